@@ -1,4 +1,4 @@
-//! Reads and validates the participants and accounts of an import.
+//! Reads and validates the participants, accounts and roles of an import.
 //!
 //! Every bad row is listed with its line. Conflicts with the cluster's state, such as ids that
 //! exist already, are left to a node.
@@ -12,6 +12,7 @@ use std::str::FromStr;
 
 use credential::password::Verifier;
 use credential::typed;
+use domain::sso::role::Role;
 use domain::{AccountId, CardNumber, ParticipantId};
 use proto::account::v1::AccountClass;
 use proto::admin::v1::{AccountRow, ParticipantRow};
@@ -52,7 +53,7 @@ const PARTICIPANTS: Layout<2> = Layout {
     excluded_by: &[ID, CLASS],
 };
 
-const ACCOUNTS: Layout<7> = Layout {
+const ACCOUNTS: Layout<8> = Layout {
     name: "accounts",
     sheet_flag: "--sheet",
     columns: [
@@ -61,8 +62,19 @@ const ACCOUNTS: Layout<7> = Layout {
         CLASS,
         column("name", &[], true),
         column("email", &["emailaddress"], false),
+        column("roles", &[], false),
         column("card", &["cardnumber"], false),
         column("card_password_phc", &["cardpasswordhash"], false),
+    ],
+    excluded_by: &[],
+};
+
+const ROLES: Layout<2> = Layout {
+    name: "roles",
+    sheet_flag: "--sheet",
+    columns: [
+        column("user_id", &["id"], true),
+        column("role", &["roles"], true),
     ],
     excluded_by: &[],
 };
@@ -118,6 +130,63 @@ pub fn read(accounts: &Path, participants: Option<&Path>) -> Result<Rows, Failur
     }
 }
 
+/// The contents of a file of roles for existing accounts.
+#[derive(Debug, Default)]
+pub struct RoleFile {
+    /// Each valid role, with its line and its account.
+    pub grants: Vec<(u32, AccountId, Role)>,
+    /// The faults of the other rows, at most [`PROBLEMS_MAX`].
+    pub problems: Vec<Problem>,
+    /// Notes on the parts that were skipped, and warnings of doubtful values.
+    pub notes: Vec<String>,
+}
+
+impl RoleFile {
+    /// Reads the file. A row without a role is skipped.
+    ///
+    /// # Errors
+    /// If the file as a whole cannot be read.
+    pub fn read(source: Source<'_>) -> Result<Self, Failure> {
+        let (mut file, mut blank) = (Self::default(), 0_u32);
+        let notes = source.read(&ROLES, &mut |record| {
+            let (line, path) = (record.line, source.path.to_owned());
+            let [id, roles] = record.values.map(Option::unwrap_or_default);
+            let id = parse_id::<AccountId>(&id).map_err(|error| format!("user_id: {error}"));
+            let roles = parse_roles(&roles).map_err(|error| format!("role: {error}"));
+            match (record.problem, id, roles) {
+                (Some(text), ..) | (_, Err(text), _) | (.., Err(text)) => {
+                    if file.problems.len() < PROBLEMS_MAX {
+                        file.problems.push(Problem { path, line, text });
+                    }
+                }
+                (None, Ok(id), Ok(roles)) => {
+                    blank += u32::from(roles.is_empty());
+                    let grants = roles.into_iter().map(|role| (line, id.clone(), role));
+                    file.grants.extend(grants);
+                }
+            }
+            Ok(())
+        })?;
+        file.notes = describe(source, &notes, std::iter::empty());
+        if blank > 0 {
+            let path = source.path.display();
+            let note = format!("{path}: rows without a role were skipped: {blank}");
+            file.notes.push(note);
+        }
+        Ok(file)
+    }
+}
+
+/// Parses roles that are separated by spaces, semicolons or commas.
+fn parse_roles(cell: &str) -> Result<BTreeSet<Role>, String> {
+    let texts = cell.split(|c: char| c.is_whitespace() || matches!(c, ';' | ','));
+    let parse = |text: &str| {
+        let role = text.parse::<Role>();
+        role.map_err(|error| format!("\"{text}\" is not a role; {error}"))
+    };
+    texts.filter(|text| !text.is_empty()).map(parse).collect()
+}
+
 /// The failure that lists bad rows.
 #[must_use]
 pub fn refused(problems: &[Problem]) -> Failure {
@@ -142,6 +211,12 @@ impl ImportFiles {
             None => Vec::new(),
         };
         let mut account_notes = files.read_accounts(accounts)?;
+        // Many clusters have no roles, so the lack of that column needs no note.
+        account_notes.retain_mut(|note| {
+            let is_absent = note.kind == NoteKind::AbsentColumns;
+            note.items.retain(|item| !is_absent || item != "roles");
+            !is_absent || !note.items.is_empty()
+        });
         if let Some(source) = participants {
             if source.path == accounts.path {
                 drop_sheet_warning(&mut participant_notes, &account_notes);
@@ -256,7 +331,7 @@ fn encoding_note<'a>(
 }
 
 /// Reports a missing half of the card's two columns once, and not for every row.
-fn check_card_columns(record: &Record<7>) -> Result<(), ReadError> {
+fn check_card_columns(record: &Record<8>) -> Result<(), ReadError> {
     let (found, missing) = match &record.values {
         [.., Some(card), None] if !card.is_empty() => ("card", "card_password_phc"),
         [.., None, Some(hash)] if !hash.is_empty() => ("card_password_phc", "card"),
@@ -277,11 +352,11 @@ struct AccountValidator {
 }
 
 impl AccountValidator {
-    fn validate(&mut self, record: Record<7>) -> Result<AccountRow, Vec<String>> {
+    fn validate(&mut self, record: Record<8>) -> Result<AccountRow, Vec<String>> {
         if let Some(problem) = record.problem {
             return Err(vec![problem]);
         }
-        let [participant, id, class, name, email, card, hash] =
+        let [participant, id, class, name, email, roles, card, hash] =
             record.values.map(Option::unwrap_or_default);
         let mut row = AccountRow {
             line: record.line,
@@ -306,6 +381,10 @@ impl AccountValidator {
         }
         server::mail::address::validate_cell(&row.email)
             .unwrap_or_else(|problem| problems.push(problem));
+        match parse_roles(&roles) {
+            Ok(roles) => row.roles = roles.iter().map(ToString::to_string).collect(),
+            Err(error) => problems.push(format!("roles: {error}")),
+        }
         if card.is_empty() != row.card_verifier.is_empty() {
             problems.push("card and card_password_phc go together".to_owned());
         }

@@ -392,3 +392,14 @@ fn oversized_and_endless_files_are_refused_without_reading_them() {
     let endless = read(Path::new("/dev/zero"), None).unwrap_err();
     assert_contains(&endless.what, &["limit is 256 KiB"]);
 }
+
+#[test]
+fn roles_are_split_and_a_malformed_one_is_reported_with_its_line() {
+    let text = "participant,id,class,name,roles\nC1,U1,user,A,b/y; a/x\nC1,U2,user,B,dealer\n";
+    let files = read_bytes(text);
+    assert_eq!(files.rows.accounts[0].roles, ["a/x", "b/y"]);
+    assert_contains(
+        &refused(&files.problems).what,
+        &[":3: roles: \"dealer\" is not a role"],
+    );
+}

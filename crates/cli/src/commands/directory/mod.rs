@@ -22,7 +22,8 @@ fn with_next_step(failure: Failure) -> Failure {
             "one of the firm's delegated administrators must do this, in the console\n    \
              list them:      tidemark account list --class da --participant ID\n    \
              create one:     tidemark account create participants/ID/delegatedAdmins/USER\n    \
-             or load users:  tidemark account import FILE"
+             or load users:  tidemark account import FILE\n    \
+             or load roles:  tidemark account import-roles FILE"
         }
         Some("ISSUER_CHOSE_EMAIL") => {
             "an operator who neither entered nor approved the address must issue the code: add \

@@ -15,6 +15,9 @@ pub enum Account {
          participants.csv --dry-run"
     )]
     Import(Import),
+    /// Grant roles to existing accounts from a CSV or Excel file. Two operators must run this.
+    #[command(after_help = "Example:\n  tidemark account import-roles roles.csv --dry-run")]
+    ImportRoles(ImportRoles),
     /// Show who has set up 2FA, and which accounts cannot.
     #[command(
         after_help = "Example:\n  tidemark account readiness --participant C00001 --accounts"
@@ -38,7 +41,7 @@ pub enum Account {
 #[derive(Debug, Clone, Args)]
 pub struct Import {
     /// The accounts, as CSV or .xlsx of at most 512 MiB. Columns: participant,id,class,name and
-    /// optionally email,card,card_password_phc.
+    /// optionally email,card,card_password_phc,roles.
     pub accounts: PathBuf,
     /// The participants, in the same formats. Columns: participant,name.
     #[arg(long, value_name = "FILE")]
@@ -56,6 +59,23 @@ pub struct Import {
     /// Skip rows that match an existing account. Use this to finish an interrupted import.
     #[arg(long)]
     pub skip_imported: bool,
+    #[command(flatten)]
+    pub connection: Connection,
+    #[command(flatten)]
+    pub change: Change,
+}
+
+/// Flags of `account import-roles`.
+#[derive(Debug, Clone, Args)]
+pub struct ImportRoles {
+    /// The roles, as CSV or .xlsx. Columns: user_id,role. A role is APPLICATION/ROLE.
+    pub file: PathBuf,
+    /// The encoding of a text file that is not UTF-8 or UTF-16.
+    #[arg(long, value_name = "NAME", value_parser = crate::import::spreadsheet::parse_encoding)]
+    pub encoding: Option<&'static encoding_rs::Encoding>,
+    /// The sheet with the roles, if the workbook has several candidates.
+    #[arg(long, value_name = "NAME")]
+    pub sheet: Option<String>,
     #[command(flatten)]
     pub connection: Connection,
     #[command(flatten)]

@@ -21,6 +21,10 @@ pub(super) mod shown;
 pub async fn run(flags: &Account, output: Output) -> Result<(), Failure> {
     match flags {
         Account::Import(flags) => already(&flags.change, import::run(flags, output).await, output),
+        Account::ImportRoles(flags) => {
+            let result = Box::pin(import::roles::run(flags, output)).await;
+            already(&flags.change, result, output)
+        }
         Account::Readiness(flags) => readiness::run(flags, output).await,
         Account::Remind(flags) => remind::run(flags, output).await,
         Account::Reviews(flags) => review::list(flags, output).await,

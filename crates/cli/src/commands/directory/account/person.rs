@@ -5,16 +5,19 @@ use proto::account::v1::{Account, ChangeReason, Method as ApiMethod};
 use proto::admin::v1::change_act::Act as RequestedAct;
 use proto::admin::v1::{
     ChangeAct, CreateChangeRequestRequest, EndAccountTokensRequest, IssueActivationCodeRequest,
-    NewAccount, NewCard, Plain, RevokeCardRequest, SuspendAccountRequest, UpdateAccountRequest,
+    NewAccount, NewCard, Plain, RemoveRoleRequest, RevokeCardRequest, SuspendAccountRequest,
+    UpdateAccountRequest,
 };
-use proto::operator::v1::{RevokeFactorOnMainLineRequest, SuspendOnMainLineRequest};
+use proto::operator::v1::{
+    RemoveRoleOnMainLineRequest, RevokeFactorOnMainLineRequest, SuspendOnMainLineRequest,
+};
 use server::config::input_file::InputFile;
 
 use super::shown::{find, row, show_to};
 use crate::args::{Change, Connection, read_input};
 use crate::commands::directory::account::person_args::{
     AccountChange, AccountCommand, CardSecret, ConditionalChange, Create, Delete, Method,
-    RegisterCard, Rename, Replace, SetEmail, Suspend, Unlock,
+    RegisterCard, RemoveRole, Rename, Replace, SetEmail, Suspend, Unlock,
 };
 use crate::commands::directory::with_next_step;
 use crate::commands::{already, confirmed};
@@ -39,6 +42,13 @@ pub(super) async fn run(act: &AccountCommand, output: Output) -> Result<(), Fail
         AccountCommand::Suspend(flags) => (&flags.on.change, suspend(flags, output).await),
         AccountCommand::RevokeCard(flags) => (&flags.change, revoke_card(flags, output).await),
         AccountCommand::RevokeOtp(flags) => (&flags.change, revoke_otp(flags, output).await),
+        AccountCommand::RemoveRole(flags) => {
+            (&flags.on.change, Box::pin(remove_role(flags, output)).await)
+        }
+        AccountCommand::GrantRole(flags) => (
+            &flags.on.of.change,
+            plain(&flags.on, RequestedAct::GrantRole(flags.role.to_string())).await,
+        ),
         AccountCommand::EndTokens(flags) => (&flags.change, end_tokens(flags, output).await),
         AccountCommand::IssueCode(flags) => (&flags.change, issue_code(flags, output).await),
         AccountCommand::Rename(flags) => (&flags.on.of.change, rename(flags, output).await),
@@ -191,6 +201,41 @@ async fn revoke_otp(flags: &AccountChange, output: Output) -> Result<(), Failure
     done(&flags.change, what, &account, &answer.notice, output)
 }
 
+async fn remove_role(flags: &RemoveRole, output: Output) -> Result<(), Failure> {
+    let (change, role) = (&flags.on.change, &flags.role);
+    let reason = change.reason.clone().unwrap_or_default();
+    let (account, notice) = if flags.main_line {
+        let account = main_line_account(&flags.on)?;
+        let node = Operator::connect(&flags.on.connection).await?;
+        let message = RemoveRoleOnMainLineRequest {
+            name: account.name.clone(),
+            role: role.to_string(),
+            reason,
+            validate_only: change.dry_run,
+            ..Default::default()
+        };
+        let answer = send!(node.emergency().remove_role_on_main_line(message), change)?;
+        (account, answer.notice)
+    } else {
+        let node = Operator::serving(&flags.on.connection).await?;
+        let account = before(&node, &flags.on, output).await?;
+        let message = RemoveRoleRequest {
+            name: account.name.clone(),
+            role: role.to_string(),
+            reason,
+            validate_only: change.dry_run,
+            ..Default::default()
+        };
+        let answer = send!(node.account().remove_role(message), change)?;
+        (account, answer.notice)
+    };
+    let (what, was) = (
+        format!("remove {role} from"),
+        format!("removed {role} from"),
+    );
+    done(change, (&what, &was), &account, &notice, output)
+}
+
 async fn end_tokens(flags: &AccountChange, output: Output) -> Result<(), Failure> {
     let node = Operator::serving(&flags.connection).await?;
     let account = before(&node, flags, output).await?;
@@ -334,6 +379,7 @@ async fn create(flags: &Create, output: Output) -> Result<(), Failure> {
         title: flags.title.clone(),
         email: flags.email.clone().unwrap_or_default(),
         card,
+        roles: flags.role.iter().map(ToString::to_string).collect(),
     });
     let node = Operator::serving(&flags.connection).await?;
     let seen = (flags.name.as_str(), None);

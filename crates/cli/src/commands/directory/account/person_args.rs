@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use domain::sso::role::Role;
 
 use crate::args::{Change, Confirm, Connection};
 
@@ -35,6 +36,12 @@ pub enum AccountCommand {
          --reason \"phone stolen\""
     )]
     RevokeOtp(AccountChange),
+    /// Remove a role immediately, and log the person out of that application's client.
+    #[command(
+        after_help = "Example:\n  tidemark account remove-role C00001U1 trading/dealer --reason \
+         \"changed desk\""
+    )]
+    RemoveRole(RemoveRole),
     /// End all of an account's tokens immediately.
     #[command(
         after_help = "Example:\n  tidemark account end-tokens C00001U1 --reason \"terminal left \
@@ -60,6 +67,13 @@ pub enum AccountCommand {
          --card-verifier-file card.phc --reason \"card expired\""
     )]
     RegisterCard(RegisterCard),
+    /// Request a role for a delegated administrator. Users get roles from their firm's
+    /// administrators, or by `account import-roles`.
+    #[command(
+        after_help = "Example:\n  tidemark account grant-role C00001A1 billing/viewer --reason \
+         \"pays the invoices\""
+    )]
+    GrantRole(GrantRole),
     /// Request that a suspension be lifted.
     #[command(
         after_help = "Example:\n  tidemark account resume C00001A1 --reason \"back from leave\""
@@ -122,6 +136,9 @@ pub struct List {
     /// Only accounts at this stage of the migration to 2FA.
     #[arg(long, value_enum)]
     pub stage: Option<Stage>,
+    /// Only the holders of this role.
+    #[arg(long, value_name = "APPLICATION/ROLE")]
+    pub role: Option<Role>,
     #[command(flatten)]
     pub connection: Connection,
 }
@@ -218,6 +235,28 @@ pub struct Suspend {
     pub on: AccountChange,
 }
 
+/// Flags of `account grant-role`.
+#[derive(Debug, Clone, Args)]
+pub struct GrantRole {
+    #[command(flatten)]
+    pub on: ConditionalChange,
+    /// The role, as APPLICATION/ROLE.
+    pub role: Role,
+}
+
+/// Flags of `account remove-role`.
+#[derive(Debug, Clone, Args)]
+pub struct RemoveRole {
+    /// Apply to the main line, so that the change survives rollover. Default: the line that is
+    /// serving, which may be a branch.
+    #[arg(long)]
+    pub main_line: bool,
+    #[command(flatten)]
+    pub on: AccountChange,
+    /// The role, as APPLICATION/ROLE.
+    pub role: Role,
+}
+
 /// Flags of `account rename`.
 #[derive(Debug, Clone, Args)]
 pub struct Rename {
@@ -238,6 +277,9 @@ pub struct Create {
     /// The registered e-mail address.
     #[arg(long)]
     pub email: Option<String>,
+    /// A role for the person. Repeatable.
+    #[arg(long, value_name = "APPLICATION/ROLE")]
+    pub role: Vec<Role>,
     /// The smartcard's number, if any. Requires --card-verifier-file.
     #[arg(long, requires = "card_verifier_file")]
     pub card: Option<String>,

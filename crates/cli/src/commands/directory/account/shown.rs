@@ -27,6 +27,7 @@ pub(super) struct Row {
     has_card: bool,
     reset: Option<&'static str>,
     last_login: String,
+    roles: Vec<String>,
     etag: String,
 }
 
@@ -73,6 +74,7 @@ pub(super) fn row(account: &Account) -> Row {
             Reset::Unspecified => None,
         },
         last_login: wire::local(account.last_login_time.as_ref()),
+        roles: account.roles.clone(),
         etag: account.etag.clone(),
     }
 }
@@ -187,7 +189,11 @@ pub(super) async fn show(flags: &Show, output: Output) -> Result<(), Failure> {
     }
     let row = row(&account);
     output.data(&serde_json::json!({ "account": row }), || {
-        table(std::slice::from_ref(&row)).text()
+        let text = table(std::slice::from_ref(&row)).text();
+        match row.roles.is_empty() {
+            true => text,
+            false => format!("{}\nroles: {}", text.trim_end(), row.roles.join(" ")),
+        }
     })
 }
 
@@ -197,6 +203,11 @@ pub(super) async fn list(flags: &List, output: Output) -> Result<(), Failure> {
         account_class: flags.class.map(class_of).unwrap_or_default().into(),
         status: flags.status.map(status_of).unwrap_or_default().into(),
         stage: flags.stage.map(stage_of).unwrap_or_default().into(),
+        role: flags
+            .role
+            .as_ref()
+            .map(ToString::to_string)
+            .unwrap_or_default(),
         ..AccountFilter::default()
     };
     let parent = parent(flags.participant.as_deref());

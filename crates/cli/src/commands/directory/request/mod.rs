@@ -80,7 +80,11 @@ fn act(request: &ChangeRequest) -> String {
                 || "no card".to_owned(),
                 |card| format!("card {}", card.number),
             );
-            format!("create, {email}, {card}: {}", new.title)
+            let roles = match new.roles.as_slice() {
+                [] => String::new(),
+                roles => format!(", roles {}", roles.join(" ")),
+            };
+            format!("create, {email}, {card}{roles}: {}", new.title)
         }
         Act::Resume(_) => "resume".to_owned(),
         Act::Unlock(method) => match Method::try_from(*method) {
@@ -94,6 +98,7 @@ fn act(request: &ChangeRequest) -> String {
         Act::ResetChannel(_) => format!("reset the channel{why}"),
         Act::ResetBoth(_) => "reset password and channel".to_owned(),
         Act::Delete(_) => "delete".to_owned(),
+        Act::GrantRole(role) => format!("grant the role {role}"),
         Act::AllowMethod(method) => match Method::try_from(*method) {
             Ok(Method::Smartcard) => "allow the smartcard".to_owned(),
             Ok(Method::Otp) => "allow OTP".to_owned(),
@@ -117,7 +122,7 @@ fn values(request: &ChangeRequest) -> serde_json::Value {
     match act {
         Act::Create(new) => serde_json::json!({
             "kind": "create", "title": new.title, "email": new.email,
-            "card": new.card.as_ref().map(|card| &card.number),
+            "card": new.card.as_ref().map(|card| &card.number), "roles": new.roles,
         }),
         Act::Resume(_) => plain("resume"),
         Act::Unlock(value) => method("unlock", *value),
@@ -131,6 +136,7 @@ fn values(request: &ChangeRequest) -> serde_json::Value {
         Act::ResetChannel(_) => replaced("reset_channel"),
         Act::ResetBoth(_) => plain("reset_both"),
         Act::Delete(_) => plain("delete"),
+        Act::GrantRole(role) => serde_json::json!({ "kind": "grant_role", "role": role }),
         Act::AllowMethod(value) => method("allow_method", *value),
     }
 }

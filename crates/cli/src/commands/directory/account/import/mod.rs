@@ -17,9 +17,11 @@ use proto::admin::v1::{
 use uuid::Uuid;
 
 mod check;
+pub(super) mod roles;
 
 use check::Checked;
 
+use crate::args::Change;
 use crate::commands::directory::account::args::Import;
 use crate::exit::{Exit, Failure};
 use crate::import::spreadsheet::Source;
@@ -124,11 +126,33 @@ pub(super) async fn run(flags: &Import, output: Output) -> Result<(), Failure> {
             .map(|part| (part.participants.as_slice(), part.accounts)),
     );
     importer.import = terms.id().to_string();
-    let approved = importer.approve(&terms).await?;
+    let approved = approve(&node, (id, &flags.change), &terms, output).await?;
     if approved.approval_count < approved.needed_count {
         return importer.report_pending(&approved);
     }
     importer.import(&parts).await
+}
+
+/// Prints the statement, signs it and submits the approval.
+async fn approve(
+    node: &Operator,
+    (id, change): (Uuid, &Change),
+    terms: &Terms,
+    output: Output,
+) -> Result<ApproveImportResponse, Failure> {
+    let seen = node.seen().await?;
+    let message = ApproveImportRequest {
+        request_id: id.to_string(),
+        participant_count: terms.participants,
+        account_count: terms.accounts,
+        part_digests: terms.parts.iter().map(|part| part.0.to_vec()).collect(),
+        approval: Some(node.sign(&terms.act(), &seen, output)?),
+    };
+    let call = |request| {
+        let mut client = node.import();
+        async move { client.approve_import(request).await }
+    };
+    node.change(id, change, message, call).await
 }
 
 /// The rows of one entry: some accounts, and the participants that they name.
@@ -205,24 +229,6 @@ struct Importer<'c> {
 }
 
 impl Importer<'_> {
-    /// Prints the statement, signs it and submits the approval.
-    async fn approve(&self, terms: &Terms) -> Result<ApproveImportResponse, Failure> {
-        let seen = self.node.seen().await?;
-        let message = ApproveImportRequest {
-            request_id: self.id.to_string(),
-            participant_count: terms.participants,
-            account_count: terms.accounts,
-            part_digests: terms.parts.iter().map(|part| part.0.to_vec()).collect(),
-            approval: Some(self.node.sign(&terms.act(), &seen, self.output)?),
-        };
-        let call = |request| {
-            let mut client = self.node.import();
-            async move { client.approve_import(request).await }
-        };
-        let change = &self.flags.change;
-        self.node.change(self.id, change, message, call).await
-    }
-
     /// Reports that the import needs another operator's approval.
     fn report_pending(&self, approved: &ApproveImportResponse) -> Result<(), Failure> {
         let (have, need) = (approved.approval_count, approved.needed_count);

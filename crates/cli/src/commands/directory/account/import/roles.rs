@@ -1,0 +1,121 @@
+//! `account import-roles`: grants roles to existing accounts, as an import that two operators approve.
+
+use domain::AccountId;
+use domain::directory::account::import::{Terms, roles_digest};
+use domain::sso::role::Role;
+use proto::admin::v1::{ImportRolesRequest, ImportRolesResponse, RoleImportRow};
+use uuid::Uuid;
+
+use super::{approve, part_id};
+use crate::args::Change;
+use crate::commands::directory::account::args::ImportRoles;
+use crate::exit::{Exit, Failure};
+use crate::import::spreadsheet::Source;
+use crate::import::{self, Problem, ROWS_MAX, RoleFile};
+use crate::operator::Operator;
+use crate::render::Output;
+
+type Grant = (u32, AccountId, Role);
+
+/// Imports one part, or only validates it if there is no import id.
+async fn send(
+    node: &Operator,
+    (id, change): (Uuid, &Change),
+    (index, part): (usize, &[Grant]),
+    import_id: Option<&str>,
+) -> Result<ImportRolesResponse, Failure> {
+    let rows = part.iter().map(|(line, account, role)| RoleImportRow {
+        line: *line,
+        user_id: account.to_string(),
+        role: role.to_string(),
+    });
+    let message = ImportRolesRequest {
+        request_id: part_id(id, index).to_string(),
+        rows: rows.collect(),
+        validate_only: import_id.is_none(),
+        import_digest: import_id.unwrap_or_default().to_owned(),
+        part: u32::try_from(index).unwrap_or(u32::MAX),
+    };
+    let call = |request| {
+        let mut client = node.import();
+        async move { client.import_roles(request).await }
+    };
+    node.change(id, change, message, call).await
+}
+
+fn terms(grants: &[Grant]) -> Terms {
+    let digest =
+        |part: &[Grant]| roles_digest(part.iter().map(|(_, id, role)| (id.as_str(), role)));
+    Terms {
+        participants: 0,
+        accounts: u32::try_from(grants.len()).unwrap_or(u32::MAX),
+        parts: grants.chunks(ROWS_MAX).map(digest).collect(),
+    }
+}
+
+pub(in super::super) async fn run(flags: &ImportRoles, output: Output) -> Result<(), Failure> {
+    let RoleFile {
+        grants,
+        mut problems,
+        notes,
+    } = RoleFile::read(Source {
+        path: &flags.file,
+        encoding: flags.encoding,
+        sheet: flags.sheet.as_deref(),
+    })?;
+    for note in &notes {
+        output.note(note);
+    }
+    if grants.is_empty() && problems.is_empty() {
+        let failure = Failure::pre_check(format!("{} has no roles", flags.file.display()));
+        return Err(failure.next("fill in the columns user_id and role"));
+    }
+    let node = Operator::connect(&flags.connection).await?;
+    let request = (node.request_id(&flags.change), &flags.change);
+    let mut new = 0_u32;
+    for part in grants.chunks(ROWS_MAX).enumerate() {
+        let checked = send(&node, request, part, None).await?;
+        new += checked.granted_count;
+        problems.extend(checked.problems.into_iter().map(|found| Problem {
+            path: flags.file.clone(),
+            line: found.line,
+            text: found.text,
+        }));
+    }
+    if !problems.is_empty() {
+        problems.sort();
+        return Err(import::refused(&problems));
+    }
+    if flags.change.dry_run {
+        let document = serde_json::json!({ "dry_run": true, "roles": new, "notes": notes });
+        return output.data(&document, || format!("{new} roles would be granted"));
+    }
+    if new == 0 && flags.change.request_id.is_none() {
+        return Err(Failure::new(Exit::Already, "all roles are already held"));
+    }
+    let terms = terms(&grants);
+    let approved = approve(&node, request, &terms, output).await?;
+    let (have, need) = (approved.approval_count, approved.needed_count);
+    let (is_done, mut granted) = (have >= need, 0_u32);
+    if is_done {
+        for part in grants.chunks(ROWS_MAX).enumerate() {
+            let sent = send(&node, request, part, Some(&approved.import_digest)).await;
+            if sent.is_err() && granted > 0 {
+                output.note(&format!(
+                    "{granted} roles were granted; import the same file again for the rest"
+                ));
+            }
+            granted += sent?.granted_count;
+        }
+    } else {
+        output.note(&format!(
+            "{have} of {need} operators have approved; nothing is granted until another operator \
+             imports the same file within 25 minutes (--as OPERATOR)"
+        ));
+    }
+    let document = serde_json::json!({
+        "dry_run": false, "done": is_done, "approvals": have, "needed": need,
+        "import": approved.import_digest, "roles": granted,
+    });
+    output.data(&document, || format!("{granted} roles granted"))
+}
