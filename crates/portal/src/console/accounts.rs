@@ -1,9 +1,10 @@
-//! Naming accounts and describing their state.
+//! Naming accounts, and describing their state and the roles that they can hold.
 
 use proto::account::v1::{AccountStatus, Stage};
+use proto::admin::v1::ListRolesRequest;
 
 use crate::i18n::ConsoleTexts;
-use crate::web::{Login, Tone};
+use crate::web::{Failure, Login, Tone, Visit};
 
 /// A short coloured label.
 pub(super) struct Tag {
@@ -46,4 +47,22 @@ pub(super) fn account_name(login: &Login, user_id: &str) -> String {
 pub(super) fn user_url(user_id: &str) -> String {
     let segment: String = url::form_urlencoded::byte_serialize(user_id.as_bytes()).collect();
     format!("/dms/users/{segment}")
+}
+
+/// The roles that the firm can grant, each with a name that includes its application's label.
+pub(super) async fn firm_roles(v: &Visit, login: &Login) -> Result<Vec<(String, String)>, Failure> {
+    let parent = login.participant();
+    let applications = match v.call_as(&login.token, ListRolesRequest { parent }).await {
+        // A node of an earlier release has no roles.
+        Err(Failure::Cluster(error)) if error.code() == tonic::Code::Unimplemented => Vec::new(),
+        listed => listed?.applications,
+    };
+    let mut roles = Vec::new();
+    for application in applications {
+        for role in application.roles {
+            let name = format!("{role} ({})", application.label);
+            roles.push((role, name));
+        }
+    }
+    Ok(roles)
 }

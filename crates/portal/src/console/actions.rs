@@ -6,8 +6,8 @@ use proto::account::v1::{Account, Method};
 use proto::admin::v1::change_act::Act;
 use proto::admin::v1::{
     ChangeAct, CreateChangeRequestRequest, DisableMethodRequest, EndAccountTokensRequest,
-    GetAccountRequest, NewAccount, Plain, RevokeCardRequest, SuspendAccountRequest,
-    UpdateAccountRequest,
+    GetAccountRequest, NewAccount, Plain, RemoveRoleRequest, RevokeCardRequest,
+    SuspendAccountRequest, UpdateAccountRequest,
 };
 
 use super::accounts::{account_name, user_url};
@@ -22,8 +22,10 @@ pub(super) enum Action {
     IssueCode,
     EndLogins,
     DisableMethod,
+    RemoveRole,
     RevokeCard,
     Suspend,
+    GrantRole,
     Resume,
     Unlock,
     SetEmail,
@@ -35,13 +37,15 @@ pub(super) enum Action {
 }
 
 /// Every action with the last segment of its URL, in the order of the menus.
-pub(super) const ACTIONS: [(&str, Action); 14] = [
+pub(super) const ACTIONS: [(&str, Action); 16] = [
     ("rename", Action::Rename),
     ("issue-code", Action::IssueCode),
     ("end-logins", Action::EndLogins),
     ("disable-method", Action::DisableMethod),
+    ("remove-role", Action::RemoveRole),
     ("revoke-card", Action::RevokeCard),
     ("suspend", Action::Suspend),
+    ("grant-role", Action::GrantRole),
     ("resume", Action::Resume),
     ("unlock", Action::Unlock),
     ("set-email", Action::SetEmail),
@@ -67,6 +71,8 @@ impl Action {
             Self::DisableMethod => (t.disable_method, ""),
             Self::RevokeCard => (t.revoke_card, t.revoke_card_text),
             Self::Suspend => (t.suspend, t.suspend_text),
+            Self::GrantRole => (t.grant_role, ""),
+            Self::RemoveRole => (t.remove_role, t.remove_role_text),
             Self::Resume => (t.resume, ""),
             Self::Unlock => (t.unlock, t.unlock_text),
             Self::SetEmail => (t.set_email, t.set_email_text),
@@ -85,7 +91,11 @@ impl Action {
     fn takes_access(self) -> bool {
         matches!(
             self,
-            Self::EndLogins | Self::DisableMethod | Self::RevokeCard | Self::Suspend
+            Self::EndLogins
+                | Self::DisableMethod
+                | Self::RemoveRole
+                | Self::RevokeCard
+                | Self::Suspend
         )
     }
 
@@ -111,6 +121,7 @@ struct ActionPage<'a> {
     title: &'a str,
     explanation: &'a str,
     methods: Vec<Method>,
+    roles: Vec<String>,
 }
 
 #[derive(Template)]
@@ -130,6 +141,7 @@ pub(super) async fn show(v: Visit, Path((id, action)): Path<(String, String)>) -
         t,
         account: &offers.account,
         methods: offers.methods(action),
+        roles: offers.roles(action),
         action,
         title,
         explanation,
@@ -151,6 +163,16 @@ pub(super) async fn submit(v: Visit, Path((id, action)): Path<(String, String)>)
         Action::ResetBoth => Some(Act::ResetBoth(Plain {})),
         Action::AllowMethod => Some(Act::AllowMethod(chosen_method(&v)?)),
         Action::Delete => Some(Act::Delete(Plain {})),
+        Action::GrantRole => Some(Act::GrantRole(v.required("role")?)),
+        Action::RemoveRole => {
+            let request = RemoveRoleRequest {
+                name: name.clone(),
+                role: v.required("role")?,
+                reason: reason.clone(),
+                ..Default::default()
+            };
+            v.call_as(token, request).await.map(|_| None)?
+        }
         Action::IssueCode => {
             // Checked here too, so that nobody steps up only to be refused.
             if !Offers::read(&v, &login, &id).await?.has(action) {
@@ -234,7 +256,7 @@ pub(super) async fn create(v: Visit) -> Reply {
     let account = NewAccount {
         title: form.required("title"),
         email: v.field("email").trim().to_owned(),
-        card: None,
+        ..NewAccount::default()
     };
     // This catches only slips. The cluster applies the full rules.
     let parts = account.email.split_once('@');
@@ -261,6 +283,11 @@ async fn create_request(v: &Visit, login: &Login, request: CreateChangeRequestRe
     let name = match v.call_as(&login.token, request).await {
         Err(failure) if failure.is("DUPLICATE_REQUEST") => {
             return Err(Failure::Invalid(ConsoleTexts::get(v.language()).duplicate));
+        }
+        Err(failure) if failure.is("ROLE_REFUSED") => {
+            return Err(Failure::Invalid(
+                ConsoleTexts::get(v.language()).role_refused,
+            ));
         }
         made => made?.name,
     };

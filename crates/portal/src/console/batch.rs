@@ -15,6 +15,7 @@ use crate::web::{Failure, Reply, Visit, Width, format};
 struct BatchPage<'a> {
     v: &'a Visit,
     t: &'a ConsoleTexts,
+    title: &'a str,
     first: &'a RequestView<'a>,
     reason: &'a str,
     rows: &'a [RequestView<'a>],
@@ -35,9 +36,15 @@ pub(super) async fn show(v: Visit, Path(id): Path<String>) -> Reply {
         .zip(requests.first())
         .ok_or(Failure::NotFound)?;
     let approvable = batch::approvable(&requests);
+    let title = if first.grants_role {
+        t.role_batch
+    } else {
+        t.batch
+    };
     let page = BatchPage {
         v: &v,
         t,
+        title,
         first,
         reason: &request.reason,
         rows: &rows,
@@ -47,7 +54,7 @@ pub(super) async fn show(v: Visit, Path(id): Path<String>) -> Reply {
         shared: rows.iter().filter(|row| row.address_shared).count(),
         fingerprint: Shown::fingerprint_of(&approvable),
     };
-    v.page(t.batch, Width::Wide, &page).await
+    v.page(title, Width::Wide, &page).await
 }
 
 pub(super) async fn decide(v: Visit, Path(id): Path<String>) -> Reply {

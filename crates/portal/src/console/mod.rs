@@ -20,7 +20,7 @@ use axum::routing::get;
 
 pub(crate) fn routes() -> Router {
     Router::new()
-        .route("/dms/users", get(user_list::list))
+        .route("/dms/users", get(user_list::list).post(user_list::grant))
         .route(
             "/dms/users/new",
             get(actions::show_create).post(actions::create),

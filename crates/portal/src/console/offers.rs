@@ -80,12 +80,30 @@ impl Offers {
         !self.account.has_card && (!self.is_set_up() || self.account.reset() == Reset::Password)
     }
 
-    fn is_requested(&self, action: Action) -> bool {
+    /// The roles to which the action could apply.
+    pub(super) fn roles(&self, action: Action) -> Vec<String> {
+        if action == Action::RemoveRole {
+            return self.account.roles.clone();
+        }
+        let is_requested = |role: &String| {
+            let mut acts = self.waiting();
+            acts.any(|act| matches!(act, Act::GrantRole(requested) if requested == role))
+        };
+        let roles = self.details.grantable_roles.iter();
+        let offered = roles.filter(|role| action == Action::GrantRole && !is_requested(role));
+        offered.cloned().collect()
+    }
+
+    /// The requested changes that could still be approved.
+    fn waiting(&self) -> impl Iterator<Item = &Act> {
         let outdated = ["CHANGE_REQUEST_OUTDATED", "MAKER_NOT_ACTIVE"];
         let pending = self.pending.iter();
-        let waiting = pending.filter(|it| !outdated.contains(&it.approval_refusal.as_str()));
-        let mut acts = waiting.filter_map(|it| it.act.as_ref()?.act.as_ref());
-        acts.any(|act| {
+        let waiting = pending.filter(move |it| !outdated.contains(&it.approval_refusal.as_str()));
+        waiting.filter_map(|it| it.act.as_ref()?.act.as_ref())
+    }
+
+    fn is_requested(&self, action: Action) -> bool {
+        self.waiting().any(|act| {
             matches!(
                 (action, act),
                 (Action::Resume, Act::Resume(_))
@@ -117,6 +135,7 @@ impl Offers {
             Action::Unlock | Action::AllowMethod | Action::DisableMethod => {
                 !self.methods(action).is_empty()
             }
+            Action::GrantRole | Action::RemoveRole => !self.roles(action).is_empty(),
             Action::Rename | Action::SetEmail | Action::Delete => true,
         }
     }

@@ -51,6 +51,7 @@ pub(super) struct RequestView<'a> {
     pub(super) address_shared: bool,
     pub(super) rejection_reason: &'a str,
     batch_size: u32,
+    pub(super) grants_role: bool,
     /// The rest of what the checker approves, and the decision if there is one.
     facts: Vec<(&'static str, String)>,
 }
@@ -62,6 +63,11 @@ impl<'a> RequestView<'a> {
         let (title, old, new) = describe(v, t, act, subject.unwrap_or(&nobody));
         let is_open = request.state() == ChangeRequestState::Open;
         let mut facts = Vec::new();
+        if let Some(Act::Create(new)) = act
+            && !new.roles.is_empty()
+        {
+            facts.push((t.roles, new.roles.join(", ")));
+        }
         facts.push((t.reason, request.reason.clone()));
         match request.change_reason() {
             // A first address replaces nothing.
@@ -98,6 +104,7 @@ impl<'a> RequestView<'a> {
             address_shared: request.address_shared,
             rejection_reason: &request.rejection_reason,
             batch_size: request.batch_size,
+            grants_role: matches!(act, Some(Act::GrantRole(_))),
             maker: format::actor(&request.maker),
             created: v.time(request.create_time),
             state: match request.state() {
@@ -152,6 +159,10 @@ fn describe(
             method(*it, t.switched_off),
             method(*it, t.active),
         ),
+        Some(Act::GrantRole(role)) => {
+            let held = or_none(&account.roles.join(", "));
+            (t.grant_role, held, format!("+ {role}"))
+        }
         None => texts(t.request, "", ""),
     }
 }
@@ -161,6 +172,7 @@ fn obstacle(t: &ConsoleTexts, request: &ChangeRequest) -> Option<&'static str> {
         "" | "MAKER_IS_CHECKER" => None,
         "MAKER_NOT_ACTIVE" => Some(t.obstacle_maker),
         "EMAIL_JUST_CHANGED" => Some(t.obstacle_email),
+        "ROLE_REFUSED" => Some(t.role_refused),
         _ => Some(t.obstacle_outdated),
     }
 }

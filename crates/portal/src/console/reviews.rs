@@ -45,6 +45,7 @@ pub(super) async fn list(v: Visit) -> Reply {
             "CardRevoked" => t.revoke_card,
             "OtpRevoked" => t.revoke_otp,
             "MethodsSet" => t.disable_method,
+            "RoleRemoved" => t.remove_role,
             "TokensEnded" => t.end_logins,
             other => other,
         },

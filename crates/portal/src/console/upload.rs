@@ -1,10 +1,11 @@
-//! Requests many e-mail addresses from a spreadsheet, after a preview with each row's problem.
+//! Requests many e-mail addresses or roles at once, after a preview with each row's problem.
 
 use askama::Template;
-use proto::admin::v1::{CreateEmailRequestsRequest, EmailRow, EmailRowCheck};
+use proto::account::v1::Account;
+use proto::admin::v1::{CreateEmailRequestsRequest, CreateRoleRequestsRequest, EmailRow, RoleRow};
 use spreadsheet::{Column, Layout, Note, NoteKind, ReadError, ReadErrorKind, Record};
 
-use super::accounts::Tag;
+use super::accounts::{Tag, firm_roles};
 use crate::batch::BATCH_MAX;
 use crate::i18n::ConsoleTexts;
 use crate::web::{Failure, Login, Reply, Tone, Visit, Width, format, uploaded_file};
@@ -28,14 +29,149 @@ const ADDRESSES: Layout<2> = Layout {
     ],
     excluded_by: &[],
 };
+const ROLES: Layout<2> = Layout {
+    name: "roles",
+    sheet_flag: "",
+    columns: [
+        Column {
+            name: "user_id",
+            aliases: &["id", "用戶識別碼"],
+            required: true,
+            keywords: &[],
+        },
+        Column {
+            name: "role",
+            aliases: &["roles", "角色"],
+            required: true,
+            keywords: &[],
+        },
+    ],
+    excluded_by: &[],
+};
 /// The most characters of a cell that the preview shows. No valid value is longer.
 const SHOWN_CHARACTERS_MAX: usize = 254;
+
+/// The kind of value that each row gives a user.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Subject {
+    Addresses,
+    Roles,
+}
+
+/// The URL and the texts that differ between the subjects.
+struct SubjectTexts {
+    url: &'static str,
+    title: &'static str,
+    lead: &'static str,
+    file_hint: &'static str,
+    file_header: &'static str,
+    no_rows: &'static str,
+    too_many_rows: &'static str,
+    summary: &'static str,
+    caution: &'static str,
+    unchanged: &'static str,
+    changed: &'static str,
+}
+
+/// A user id, and an address or a role.
+type Row = (String, String);
+
+/// The cluster's result for one row.
+struct RowCheck {
+    user: Account,
+    refusal: String,
+    address_shared: bool,
+}
+
+impl Subject {
+    /// Both subjects share one path, because only that path accepts a file.
+    fn from_url(v: &Visit) -> Self {
+        match v.query("for") {
+            "roles" => Self::Roles,
+            _ => Self::Addresses,
+        }
+    }
+
+    fn texts(self, t: &ConsoleTexts) -> SubjectTexts {
+        match self {
+            Self::Addresses => SubjectTexts {
+                url: "/dms/requests/upload",
+                title: t.upload,
+                lead: t.upload_lead,
+                file_hint: t.file_hint,
+                file_header: t.file_header,
+                no_rows: t.no_rows,
+                too_many_rows: t.too_many_rows,
+                summary: t.preview_summary,
+                caution: t.choosers_barred,
+                unchanged: t.row_same,
+                changed: t.upload_changed,
+            },
+            Self::Roles => SubjectTexts {
+                url: "/dms/requests/upload?for=roles",
+                title: t.role_upload,
+                lead: t.role_upload_lead,
+                file_hint: t.role_file_hint,
+                file_header: t.role_file_header,
+                no_rows: t.role_no_rows,
+                too_many_rows: t.role_too_many_rows,
+                summary: t.role_summary,
+                caution: t.with_approval_text,
+                unchanged: t.row_has_role,
+                changed: t.role_changed,
+            },
+        }
+    }
+
+    /// Makes the requests and returns the name of one, or only validates the rows.
+    async fn send(
+        self,
+        (v, login): (&Visit, &Login),
+        rows: Vec<Row>,
+        reason: String,
+        validate_only: bool,
+    ) -> Result<(String, Vec<RowCheck>), Failure> {
+        let rows = rows.into_iter();
+        if self == Self::Roles {
+            let rows = rows.map(|(user_id, role)| RoleRow { user_id, role });
+            let request = CreateRoleRequestsRequest {
+                rows: rows.collect(),
+                reason,
+                validate_only,
+                ..Default::default()
+            };
+            let made = v.call_as(&login.token, request).await?;
+            let checks = made.checks.into_iter().map(|check| RowCheck {
+                user: check.subject.unwrap_or_default(),
+                refusal: check.refusal,
+                address_shared: false,
+            });
+            return Ok((made.name, checks.collect()));
+        }
+        let rows = rows.map(|(user_id, email)| EmailRow { user_id, email });
+        let request = CreateEmailRequestsRequest {
+            rows: rows.collect(),
+            reason,
+            validate_only,
+            ..Default::default()
+        };
+        let made = v.call_as(&login.token, request).await?;
+        let checks = made.checks.into_iter().map(|check| RowCheck {
+            user: check.subject.unwrap_or_default(),
+            refusal: check.refusal,
+            address_shared: check.address_shared,
+        });
+        Ok((made.name, checks.collect()))
+    }
+}
 
 #[derive(Template)]
 #[template(path = "console/upload.html")]
 struct UploadPage<'a> {
     v: &'a Visit,
     t: &'a ConsoleTexts,
+    texts: SubjectTexts,
+    hint: String,
 }
 
 #[derive(Template)]
@@ -43,6 +179,7 @@ struct UploadPage<'a> {
 struct PreviewPage<'a> {
     v: &'a Visit,
     t: &'a ConsoleTexts,
+    texts: SubjectTexts,
     summary: String,
     /// The parts of the file that were not read, and the values to check.
     warnings: Vec<String>,
@@ -57,7 +194,8 @@ struct PreviewPage<'a> {
 
 struct PreviewRow {
     line: u32,
-    row: EmailRow,
+    user_id: String,
+    value: String,
     /// The user's resource name; empty if there is no such user.
     account: String,
     name: String,
@@ -76,7 +214,7 @@ enum RowOutcome {
 }
 
 impl PreviewRow {
-    fn new(t: &ConsoleTexts, record: &Record<2>, check: EmailRowCheck) -> Self {
+    fn new(t: &ConsoleTexts, subject: Subject, record: &Record<2>, check: RowCheck) -> Self {
         let problem = |text| (RowOutcome::Problem, Tag::new(text, Tone::Bad));
         let fault = record.problem.as_deref().unwrap_or_default();
         let (outcome, result) = match check.refusal.as_str() {
@@ -86,76 +224,97 @@ impl PreviewRow {
                 (RowOutcome::Shared, Tag::new(t.row_shared, Tone::Warning))
             }
             "" => (RowOutcome::Valid, Tag::new(t.row_valid, Tone::Good)),
-            "ALREADY_SO" => (RowOutcome::Unchanged, Tag::new(t.row_same, Tone::Neutral)),
+            "ALREADY_SO" => (
+                RowOutcome::Unchanged,
+                Tag::new(subject.texts(t).unchanged, Tone::Neutral),
+            ),
             "MALFORMED_EMAIL" => problem(t.row_bad_email),
+            "MALFORMED_ROLE" => problem(t.row_bad_role),
+            "ROLE_REFUSED" => problem(t.row_no_role),
             "DUPLICATE_REQUEST" => problem(t.row_duplicate),
             "TOO_MANY" => problem(t.row_no_room),
             _ => problem(t.row_no_user),
         };
-        let (user, row) = (check.subject.unwrap_or_default(), email_row(record));
+        let (user, (user_id, value)) = (check.user, row_of(record));
         let shorten = |text: &str| text.chars().take(SHOWN_CHARACTERS_MAX).collect();
         Self {
             line: record.line,
-            row: EmailRow {
-                user_id: shorten(&row.user_id),
-                email: shorten(&row.email),
-            },
+            user_id: shorten(&user_id),
+            value: shorten(&value),
             account: user.name,
             name: user.title,
-            old: user.email,
+            old: match subject {
+                Subject::Addresses => user.email,
+                Subject::Roles => user.roles.join(", "),
+            },
             outcome,
             result,
         }
     }
 }
 
-fn email_row(record: &Record<2>) -> EmailRow {
-    let [user_id, email] = record.values.clone().map(Option::unwrap_or_default);
-    EmailRow { user_id, email }
+fn row_of(record: &Record<2>) -> Row {
+    let [user_id, value] = record.values.clone().map(Option::unwrap_or_default);
+    (user_id, value)
 }
 
 pub(super) async fn show(v: Visit) -> Reply {
-    v.login().await?;
-    let t = ConsoleTexts::get(v.language());
-    let page = UploadPage { v: &v, t };
-    v.page(t.upload, Width::Narrow, &page).await
+    let (login, t) = (v.login().await?, ConsoleTexts::get(v.language()));
+    let subject = Subject::from_url(&v);
+    let hint = match subject {
+        Subject::Addresses => t.upload_routine.to_owned(),
+        Subject::Roles => {
+            let roles = firm_roles(&v, &login).await?;
+            let roles: Vec<String> = roles.into_iter().map(|(role, _)| role).collect();
+            t.role_choices.replace("LIST", &roles.join(", "))
+        }
+    };
+    let page = UploadPage {
+        v: &v,
+        t,
+        texts: subject.texts(t),
+        hint,
+    };
+    v.page(page.texts.title, Width::Narrow, &page).await
 }
 
 pub(super) async fn submit(v: Visit) -> Reply {
     let (login, t) = (v.login().await?, ConsoleTexts::get(v.language()));
-    let reason = v.required("reason")?;
+    let (subject, reason) = (Subject::from_url(&v), v.required("reason")?);
     if v.field("rows").is_empty() {
-        return preview(&v, &login, reason).await;
+        let rows = read_file(&v, subject).await?;
+        return preview(&v, &login, subject, rows, reason).await;
     }
-    let rows: Vec<(String, String)> = serde_json::from_str(v.field("rows"))
+    let rows: Vec<Row> = serde_json::from_str(v.field("rows"))
         .map_err(|_| Failure::Invalid(v.common().incomplete))?;
-    let rows = rows.into_iter();
-    let request = CreateEmailRequestsRequest {
-        rows: rows
-            .map(|(user_id, email)| EmailRow { user_id, email })
-            .collect(),
-        reason,
-        ..Default::default()
-    };
-    let changed = ["DUPLICATE_REQUEST", "ALREADY_SO", "NO_SUCH_ACCOUNT"];
-    let made = match v.call_as(&login.token, request).await {
+    let changed = [
+        "DUPLICATE_REQUEST",
+        "ALREADY_SO",
+        "NO_SUCH_ACCOUNT",
+        "ROLE_REFUSED",
+    ];
+    let (name, _) = match subject.send((&v, &login), rows, reason, false).await {
         Err(failure) if changed.iter().any(|reason| failure.is(reason)) => {
-            return Err(Failure::Invalid(t.upload_changed));
+            return Err(Failure::Invalid(subject.texts(t).changed));
         }
         made => made?,
     };
-    let url = format!("/dms/requests/{}/batch", format::last_segment(&made.name));
+    let url = format!("/dms/requests/{}/batch", format::last_segment(&name));
     Ok(v.done(&url, t.batch_made))
 }
 
-/// The rows that have an address, the number of those that have none, and the notes on the file.
+/// The rows that have a value, the number of those that have none, and the notes on the file.
 type UploadedRows = (Vec<Record<2>>, usize, Vec<Note>);
 
-fn read_rows(file: Vec<u8>, encoding: &str) -> Result<UploadedRows, ReadError> {
+fn read_rows(file: Vec<u8>, encoding: &str, subject: Subject) -> Result<UploadedRows, ReadError> {
     let (mut records, mut blank) = (Vec::new(), 0);
     let encoding = spreadsheet::parse_encoding(encoding).ok();
-    let notes = spreadsheet::read_upload(file, encoding, &ADDRESSES, &mut |record| {
-        if record.problem.is_none() && email_row(&record).email.is_empty() {
+    let layout = match subject {
+        Subject::Addresses => &ADDRESSES,
+        Subject::Roles => &ROLES,
+    };
+    let notes = spreadsheet::read_upload(file, encoding, layout, &mut |record| {
+        if record.problem.is_none() && row_of(&record).1.is_empty() {
             blank += 1;
         } else if records.len() <= BATCH_MAX {
             records.push(record);
@@ -165,42 +324,47 @@ fn read_rows(file: Vec<u8>, encoding: &str) -> Result<UploadedRows, ReadError> {
     Ok((records, blank, notes))
 }
 
-async fn preview(v: &Visit, login: &Login, reason: String) -> Reply {
+async fn read_file(v: &Visit, subject: Subject) -> Result<UploadedRows, Failure> {
     let t = ConsoleTexts::get(v.language());
+    let texts = subject.texts(t);
     let refused = |text: &str| Failure::field("file", text);
     let file = uploaded_file(v).ok_or_else(|| refused(t.no_file))?;
     let encoding = v.field("encoding").to_owned();
-    let read = tokio::task::spawn_blocking(move || read_rows(file, &encoding)).await;
-    let read = read.map_err(|_| Failure::Internal("reading a file failed"))?;
-    let (records, blank, notes) = match read {
-        Ok((records, ..)) if records.is_empty() => return Err(refused(t.no_rows)),
-        Ok((records, ..)) if records.len() > BATCH_MAX => {
-            return Err(refused(t.too_many_rows));
-        }
-        Ok(read) => read,
-        Err(error) => return Err(refused(&explain(t, &error))),
-    };
-    let request = CreateEmailRequestsRequest {
-        rows: records.iter().map(email_row).collect(),
-        reason,
-        validate_only: true,
-        ..Default::default()
-    };
-    let checks = v.call_as(&login.token, request).await?.checks;
+    let read = tokio::task::spawn_blocking(move || read_rows(file, &encoding, subject)).await;
+    match read.map_err(|_| Failure::Internal("reading a file failed"))? {
+        Ok((records, ..)) if records.is_empty() => Err(refused(texts.no_rows)),
+        Ok((records, ..)) if records.len() > BATCH_MAX => Err(refused(texts.too_many_rows)),
+        Ok(read) => Ok(read),
+        Err(error) => Err(refused(&explain(t, &texts, &error))),
+    }
+}
+
+/// Shows each row's result, and a form that submits the valid rows.
+pub(super) async fn preview(
+    v: &Visit,
+    login: &Login,
+    subject: Subject,
+    (records, blank, notes): UploadedRows,
+    reason: String,
+) -> Reply {
+    let t = ConsoleTexts::get(v.language());
+    let rows = records.iter().map(row_of).collect();
+    let (_, checks) = subject.send((v, login), rows, reason, true).await?;
     let rows = records.iter().zip(checks);
     let mut rows: Vec<_> = rows
-        .map(|(it, check)| PreviewRow::new(t, it, check))
+        .map(|(it, check)| PreviewRow::new(t, subject, it, check))
         .collect();
-    leave_out_repeated_users(t, &mut rows);
+    leave_out_repeated_users(t, subject, &mut rows);
     rows.sort_by_key(|row| row.outcome);
     let with = |outcome| rows.iter().filter(move |row| row.outcome == outcome);
     let valid = with(RowOutcome::Shared).chain(with(RowOutcome::Valid));
-    let valid: Vec<_> = valid.map(|it| (&it.row.user_id, &it.row.email)).collect();
+    let valid: Vec<_> = valid.map(|it| (&it.user_id, &it.value)).collect();
     let skipped = with(RowOutcome::Unchanged).count() + blank;
     let page = PreviewPage {
         v,
         t,
-        summary: (t.preview_summary)
+        texts: subject.texts(t),
+        summary: (subject.texts(t).summary)
             .replace("VALID", &valid.len().to_string())
             .replace("PROBLEMS", &with(RowOutcome::Problem).count().to_string())
             .replace("SKIPPED", &skipped.to_string()),
@@ -241,10 +405,10 @@ fn warning(t: &ConsoleTexts, note: &Note) -> Option<String> {
     Some(text.replace("LIST", &format!("{}{more}", note.items.join(", "))))
 }
 
-fn explain(t: &ConsoleTexts, error: &ReadError) -> String {
+fn explain(t: &ConsoleTexts, texts: &SubjectTexts, error: &ReadError) -> String {
     match error.kind {
         ReadErrorKind::Encoding => t.file_encoding.to_owned(),
-        ReadErrorKind::Header => t.file_header.to_owned(),
+        ReadErrorKind::Header => texts.file_header.to_owned(),
         ReadErrorKind::Other => {
             let line = error.line.map(|line| format!("{} {line}: ", t.row));
             let line = line.unwrap_or_default();
@@ -253,16 +417,20 @@ fn explain(t: &ConsoleTexts, error: &ReadError) -> String {
     }
 }
 
-/// If a file gives one user two addresses, either may be the wrong one.
-fn leave_out_repeated_users(t: &ConsoleTexts, rows: &mut [PreviewRow]) {
+/// If a file gives one user two addresses, either may be the wrong one. A user can have two roles.
+fn leave_out_repeated_users(t: &ConsoleTexts, subject: Subject, rows: &mut [PreviewRow]) {
     let keys = rows.iter();
     let keys: Vec<_> = keys
-        .map(|it| (it.account.clone(), it.row.email.clone()))
+        .map(|it| (it.account.clone(), it.value.clone()))
         .collect();
     for (index, row) in rows.iter_mut().enumerate() {
-        // One row is enough if the others have the same address.
-        let excludes = |(other, (account, email)): (usize, &(String, String))| {
-            *account == row.account && (*email != row.row.email || other < index)
+        // One row is enough if the others have the same value.
+        let excludes = |(other, (account, value)): (usize, &(String, String))| {
+            let conflicts = match *value == row.value {
+                true => other < index,
+                false => subject == Subject::Addresses,
+            };
+            *account == row.account && conflicts
         };
         if !row.account.is_empty() && keys.iter().enumerate().any(excludes) {
             row.outcome = RowOutcome::Problem;

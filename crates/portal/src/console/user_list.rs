@@ -1,13 +1,16 @@
-//! The list of the firm's users, with its search, filters and sorting.
+//! The list of the firm's users, with its search, filters, sorting and selection.
 
 use askama::Template;
 use proto::account::v1::{AccountStatus, Stage};
 use proto::admin::v1::{AccountOrder, SearchAccountsRequest, SearchAccountsResponse};
 
+use super::accounts::firm_roles;
 use super::lists::{self, FilterErrors, Pager};
+use super::upload::{self, Subject};
 use super::users::UserRow;
+use crate::batch::BATCH_MAX;
 use crate::i18n::{ConsoleTexts, ListTexts};
-use crate::web::{Reply, Visit, Width, format};
+use crate::web::{Failure, Login, Reply, Visit, Width, format};
 
 const PATH: &str = "/dms/users";
 /// At up to four bytes each, this fits the cluster's limit.
@@ -21,6 +24,11 @@ struct UsersPage<'a> {
     l: &'a ListTexts,
     statuses: Vec<(&'a str, &'a str)>,
     stages: Vec<(&'a str, &'a str)>,
+    /// The roles that the firm can grant. Without any, the page does not mention roles.
+    roles: &'a [(String, String)],
+    role_filters: Vec<(&'a str, &'a str)>,
+    /// The label of the button that selects every user of the list, if one batch can hold them.
+    grant_all: Option<String>,
     errors: FilterErrors,
     is_filtered: bool,
     columns: [Column; 6],
@@ -36,21 +44,22 @@ struct Column {
     sorted: Option<&'static str>,
 }
 
-pub(super) async fn list(v: Visit) -> Reply {
-    let login = v.login().await?;
-    let (t, l) = (
-        ConsoleTexts::get(v.language()),
-        ListTexts::get(v.language()),
-    );
-    let statuses = [
+/// A filter's value in the URL, its label, and its meaning.
+type Choice<T> = (&'static str, &'static str, T);
+
+fn statuses(t: &ConsoleTexts) -> [Choice<AccountStatus>; 6] {
+    [
         ("", t.all, AccountStatus::Unspecified),
         ("active", t.active, AccountStatus::Active),
         ("suspended", t.suspended, AccountStatus::Suspended),
         ("locked", t.locked, AccountStatus::Locked),
         ("held", t.held, AccountStatus::Held),
         ("deleted", t.deleted, AccountStatus::Deleted),
-    ];
-    let stages: [(_, _, &[Stage]); 4] = [
+    ]
+}
+
+fn stages(t: &ConsoleTexts) -> [Choice<&'static [Stage]>; 4] {
+    [
         ("", t.all, &[]),
         (
             "done",
@@ -59,9 +68,67 @@ pub(super) async fn list(v: Visit) -> Reply {
         ),
         ("ready", t.stage_ready, &[Stage::EmailRegistered]),
         ("no-email", t.stage_no_email, &[Stage::SmartcardOnly]),
-    ];
+    ]
+}
+
+/// The search for the filters in the URL, without its order and page.
+fn search(v: &Visit, login: &Login) -> SearchAccountsRequest {
+    let t = ConsoleTexts::get(v.language());
+    let (statuses, stages) = (statuses(t), stages(t));
     let status = statuses.iter().find(|one| one.0 == v.query("status"));
     let stage = stages.iter().find(|one| one.0 == v.query("stage"));
+    let stage = stage.map(|one| one.2).unwrap_or_default();
+    SearchAccountsRequest {
+        parent: login.participant(),
+        query: v.query("q").trim().to_owned(),
+        status: status.map_or(0, |one| one.2.into()),
+        stages: stage.iter().map(|one| i32::from(*one)).collect(),
+        role: v.query("role").to_owned(),
+        ..Default::default()
+    }
+}
+
+/// Previews the grant of one role to the selected users, or to all that match the filters.
+pub(super) async fn grant(v: Visit) -> Reply {
+    let (login, t) = (v.login().await?, ConsoleTexts::get(v.language()));
+    let (role, reason) = (v.required("grant")?, v.required("reason")?);
+    let users: Vec<String> = if v.field("users") == "all" {
+        let request = SearchAccountsRequest {
+            page_size: i32::try_from(BATCH_MAX).unwrap_or_default(),
+            ..search(&v, &login)
+        };
+        let found = v.call_as(&login.token, request).await?;
+        if !fits_one_batch(found.total_size) {
+            return Err(Failure::Invalid(t.select_fewer));
+        }
+        found.accounts.into_iter().map(|one| one.user_id).collect()
+    } else {
+        let boxes = (0..lists::PAGE_ROWS).map(|row| v.field(&format!("user-{row}")).to_owned());
+        boxes.filter(|id| !id.is_empty()).collect()
+    };
+    if users.is_empty() {
+        return Err(Failure::Invalid(t.select_somebody));
+    }
+    let records = (1_u32..).zip(users).map(|(line, id)| spreadsheet::Record {
+        line,
+        values: [Some(id), Some(role.clone())],
+        problem: None,
+    });
+    let rows = (records.collect(), 0, Vec::new());
+    upload::preview(&v, &login, Subject::Roles, rows, reason).await
+}
+
+fn fits_one_batch(users: u32) -> bool {
+    usize::try_from(users).is_ok_and(|users| users <= BATCH_MAX)
+}
+
+pub(super) async fn list(v: Visit) -> Reply {
+    let login = v.login().await?;
+    let (t, l) = (
+        ConsoleTexts::get(v.language()),
+        ListTexts::get(v.language()),
+    );
+    let roles = firm_roles(&v, &login).await?;
     let (sort, order) = match v.query("sort").trim_start_matches('-') {
         "name" => ("name", AccountOrder::Title),
         "email" => ("email", AccountOrder::Email),
@@ -71,19 +138,11 @@ pub(super) async fn list(v: Visit) -> Reply {
     let (query, descending) = (v.query("q").trim(), v.query("sort").starts_with('-'));
     let mut page = lists::page_number(&v);
     let mut request = SearchAccountsRequest {
-        parent: login.participant(),
-        query: query.to_owned(),
-        status: status.map_or(0, |one| one.2.into()),
-        stages: Vec::from_iter(
-            stage
-                .iter()
-                .flat_map(|one| one.2)
-                .map(|one| i32::from(*one)),
-        ),
         order: order.into(),
         descending,
         skip: lists::rows_before(page),
         page_size: lists::PAGE_ROWS.cast_signed(),
+        ..search(&v, &login)
     };
     let (mut errors, mut found) = (FilterErrors::default(), SearchAccountsResponse::default());
     if query.chars().count() > QUERY_CHARS_MAX {
@@ -98,7 +157,7 @@ pub(super) async fn list(v: Visit) -> Reply {
         found = v.call_as(&login.token, request).await?;
     }
 
-    let kept = ["q", "status", "stage", "sort"].map(|name| (name, v.query(name)));
+    let kept = ["q", "status", "stage", "role", "sort"].map(|name| (name, v.query(name)));
     let [filters @ .., _] = kept;
     let column = |(label, key): (&'static str, Option<&str>)| {
         let is_sorted = key == Some(sort);
@@ -126,12 +185,17 @@ pub(super) async fn list(v: Visit) -> Reply {
         (t.status, None),
     ];
     let rows = found.accounts.iter();
+    let role_filters = roles.iter().map(|(role, _)| (role.as_str(), role.as_str()));
+    let grant_all = (t.grant_all).replace("COUNT", &lists::number(found.total_size));
     let body = UsersPage {
         v: &v,
         t,
         l,
-        statuses: statuses.iter().map(|one| (one.0, one.1)).collect(),
-        stages: stages.iter().map(|one| (one.0, one.1)).collect(),
+        statuses: statuses(t).iter().map(|one| (one.0, one.1)).collect(),
+        stages: stages(t).iter().map(|one| (one.0, one.1)).collect(),
+        roles: &roles,
+        role_filters: [("", t.all)].into_iter().chain(role_filters).collect(),
+        grant_all: fits_one_batch(found.total_size).then_some(grant_all),
         errors,
         is_filtered: filters.iter().any(|(_, value)| !value.is_empty()),
         columns: columns.map(column),

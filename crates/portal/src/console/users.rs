@@ -82,10 +82,16 @@ pub(super) async fn show(v: Visit, Path(id): Path<String>) -> Reply {
         (note.text, remedy.map(|(url, it)| (*url, it.texts(t).0)))
     });
     let pending = offers.pending.iter();
+    let mut facts = facts(&v, t, account);
+    if !account.roles.is_empty() {
+        facts.push((t.roles, account.roles.join(", ")));
+    } else if offers.has(Action::GrantRole) {
+        facts.push((t.roles, t.none.to_owned()));
+    }
     let page = UserPage {
         t,
         user: UserRow::new(&v, t, account),
-        facts: facts(&v, t, account),
+        facts,
         notes: notes.collect(),
         pending: pending.map(|it| RequestView::new(&v, t, it)).collect(),
         logins: logins.collect(),

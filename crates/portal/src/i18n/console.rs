@@ -178,7 +178,34 @@ crate::texts! {
         batch_withdrawn: "The waiting requests have been withdrawn.", "待處理的申請已撤回。";
         reject_all: "Reject all", "全部拒絕";
         withdraw_all: "Withdraw all", "全部撤回";
-        step_up_batch: "Confirm your identity to approve the addresses that you have just checked.", "請核實身份，以批准你剛才核對的電郵地址。";
+        step_up_batch: "Confirm your identity to approve the requests that you have just checked.", "請核實身份，以批准你剛才核對的申請。";
+
+        role: "Role", "角色";
+        roles: "Roles", "角色";
+        grant_role: "Grant a role", "授予角色";
+        remove_role: "Remove a role", "移除角色";
+        remove_role_text: "Granting it again takes two administrators. The user may have to log in to that application again.", "如要再次授予，須經兩位管理員處理。用戶或須重新登入該應用程式。";
+        role_refused: "The role is not available to this user.", "此用戶不能獲授予該角色。";
+        select: "Select", "選取";
+        grant_selected: "Preview for the selected users", "預覽：已選取的用戶";
+        grant_all: "Preview for all COUNT users in this list", "預覽：列表中全部 COUNT 位用戶";
+        select_somebody: "Select at least one user.", "請選取最少一位用戶。";
+        select_fewer: "One batch holds up to 500 users. Narrow the list with a filter.", "每批最多 500 位用戶，請以篩選條件收窄列表。";
+        role_upload: "Upload roles", "上載角色";
+        role_upload_lead: "Request up to 500 roles at once. You see a preview first.", "每次最多可申請授予 500 個角色，提交前可先預覽。";
+        role_file_hint: "An .xlsx or CSV file of up to 1 MB, with the column headings user_id and role. Put one role in each row. Rows without a role are ignored.", "不超過 1 MB 的 .xlsx 或 CSV 檔案，須有 user_id 及 role 欄位標題。每列填寫一個角色；沒有角色的列將被略過。";
+        role_choices: "Write each role exactly like this: LIST", "請按以下寫法填寫角色：LIST";
+        role_file_header: "The file needs a row with the headings user_id and role.", "檔案須有一列 user_id 及 role 標題。";
+        role_no_rows: "No row has a role. Fill in the role column, save the file and upload it again.", "沒有任何一列填有角色。請填寫 role 欄，儲存後再上載。";
+        role_too_many_rows: "The file has more than 500 roles. Split it into smaller files.", "檔案載有超過 500 個角色，請分拆成較小的檔案。";
+        role_summary: "Ready to submit: VALID. Left out because of a problem: PROBLEMS. Already held or without a role: SKIPPED. Nothing has been submitted yet.", "可提交：VALID。因問題而略過：PROBLEMS。已有該角色或沒有填寫角色：SKIPPED。現時尚未提交任何申請。";
+        role_changed: "Nothing was submitted, because some of these users or roles have changed, or already have a request. Start again.", "部分用戶或角色已有變更，或已有申請，因此沒有提交任何申請。請重新開始。";
+        row_has_role: "Already has this role", "已有此角色";
+        row_bad_role: "Enter one role, like trading/dealer", "請輸入一個角色，例如 trading/dealer";
+        row_no_role: "This role is not available to this user", "此用戶不能獲授予該角色";
+        role_batch: "Roles for several users", "多位用戶的角色";
+        role_batch_size: "COUNT roles", "COUNT 個角色";
+        role_batch_text: "Check every row: a role gives access to an application. To leave a row out, open it and reject it first.", "請核對每一列：角色會授予應用程式的存取權。如要剔除某一列，請先開啟並拒絕該申請。";
 
         reviews_lead: "One administrator can take access away at once. Another reviews it here. A review undoes nothing.", "管理員可即時收回存取權，其後由另一位管理員在此覆核。覆核不會撤銷該操作。";
         reviewed: "Reviewed", "已覆核";

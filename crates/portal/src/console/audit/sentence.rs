@@ -51,6 +51,9 @@ impl Description {
             let method = format::method(common, event.method(), Channel::Unspecified);
             notes.push(texts.method.replace("{method}", method));
         }
+        if !event.role.is_empty() {
+            notes.push(texts.role.replace("{role}", &event.role));
+        }
         Self {
             sentence: language.pick(sentence.clone(), chinese_spacing(&sentence)),
             note: notes.join(language.pick(" ", "")),
