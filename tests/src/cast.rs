@@ -189,6 +189,7 @@ impl Person {
             email: text(self.email),
             card_number: text(self.card),
             card_verifier: text(self.card.map(|_| verifier)),
+            roles: Vec::new(),
         }
     }
 }

@@ -60,6 +60,7 @@ impl FrontEnd<'_> {
             title: "Au Ka Man".to_owned(),
             email: "au@harbour.example".to_owned(),
             card: None,
+            roles: Vec::new(),
         };
         let request = CreateChangeRequestRequest {
             account: name.to_owned(),

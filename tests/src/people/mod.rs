@@ -6,5 +6,6 @@ pub mod lock;
 pub mod login;
 pub mod mail;
 pub mod review;
+mod roles;
 pub mod setup;
 pub mod token;

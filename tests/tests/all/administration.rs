@@ -85,6 +85,7 @@ async fn account_is_created_and_deleted_and_its_id_cannot_be_reused_r10() {
             title: "New".to_owned(),
             email: "new@harbour.example".to_owned(),
             card: None,
+            roles: Vec::new(),
         })
     };
     let resource = "participants/C00001/users/C00001U9";

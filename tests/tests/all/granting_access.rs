@@ -87,6 +87,7 @@ async fn registering_a_card_and_its_password_hash_takes_two_operators_s25() {
         title: "New".to_owned(),
         email: String::new(),
         card: Some(card()),
+        roles: Vec::new(),
     });
     let new = "participants/C00001/users/C00001U9".to_owned();
     for (resource, operation) in [(new, create), (LEE.resource(), Act::RegisterCard(card()))] {
@@ -152,6 +153,7 @@ async fn import_needs_two_operators_to_approve_the_same_rows_s34() {
         email: "me@elsewhere.example".to_owned(),
         card_number: "k41".to_owned(),
         card_verifier: card.to_owned(),
+        roles: Vec::new(),
     };
     let own = verifier(CARD, cheap());
     let import = async |operator, rows: &[AccountRow]| {

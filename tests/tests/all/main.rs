@@ -50,6 +50,7 @@ mod reads;
 mod reminders;
 mod requirements;
 mod resume;
+mod roles;
 mod rounds;
 mod scripts;
 mod secret_output;

@@ -58,6 +58,9 @@ fn message(rpc: &Rpc, fixture: &ReadFixture<'_>) -> ReadCase {
             };
             Recorded(message.encode_to_vec())
         }
+        "admin.v1.AccountService/ListRoles" => {
+            NotRecorded(admin::ListRolesRequest { parent: all }.encode_to_vec())
+        }
         "admin.v1.AccountService/ListAccountTokens" => {
             Recorded(admin::ListAccountTokensRequest { name }.encode_to_vec())
         }

@@ -57,6 +57,7 @@ async fn every_kind_of_write_works_on_a_branch_and_none_survives_rollover_r46_i6
     }
     cluster.sets_up_mail(&LEE).await;
     cluster.create_firm(LONE_FIRM).await.unwrap();
+    Box::pin(cluster.declares_roles(&[])).await;
     Box::pin(super::canaries::prepare(&cluster)).await;
     Box::pin(super::provider_writes::prepare(&cluster)).await;
     let boundary = cluster.session_2().await;
@@ -359,6 +360,17 @@ async fn call_in_session_2(cluster: &Cluster, path: &str, leftovers: &mut Branch
             let maker = cluster.with_card(&CHEUNG).await;
             Box::pin(cluster.upload_and_withdraw(&maker, &LEE)).await;
             leftovers.tokens.push(maker);
+        }
+        // Called with the removal below.
+        "admin.v1.ChangeRequestService/CreateRoleRequests" => {}
+        "admin.v1.AccountService/RemoveRole" => {
+            let maker = cluster.with_card(&CHEUNG).await;
+            let checker = cluster.with_card(&SIT).await;
+            let (by, role) = (Admin::Token(&checker), "ccms/dealer");
+            let name = cluster.request_roles(&maker, &[(&CHAN, role)]).await;
+            cluster.approve_change(by, &name.unwrap()).await.unwrap();
+            cluster.remove_role(by, &CHAN, role).await.unwrap();
+            leftovers.tokens.extend([maker, checker]);
         }
         "admin.v1.ChangeRequestService/ReviewAct" => {
             let maker = cluster.with_card(&CHEUNG).await;

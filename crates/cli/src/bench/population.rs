@@ -191,6 +191,7 @@ impl Population {
                 email: email(id),
                 card_number: format!("K{id}"),
                 card_verifier: verifier.clone(),
+                roles: Vec::new(),
             };
             let rows = Rows {
                 participants: vec![firm.clone()],

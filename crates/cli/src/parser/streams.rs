@@ -17,6 +17,7 @@ const INPUTS: &[(&str, &str)] = &[
     ("account create", "card_verifier_file"),
     ("account import", "accounts"),
     ("account import", "participants"),
+    ("account import-roles", "file"),
     ("account register-card", "card_verifier_file"),
     ("application register", "public_key"),
     ("application update", "public_key"),

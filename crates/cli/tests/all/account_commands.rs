@@ -290,7 +290,36 @@ fn operator_commands_manage_the_whole_account_lifecycle_s26_s34_r10() {
     assert_eq!(listed(&cluster, &["--status", "deleted"]), ["C00001A9"]);
     let again = with(&create, &["--reason", "x", "--dry-run"]);
     cluster.expect(&again, REFUSED, &["ID_USED_BEFORE"]);
+    assert_roles_are_imported_and_removed(&cluster);
     assert_log_list_has_no_secrets(&cluster);
+}
+
+fn assert_roles_are_imported_and_removed(cluster: &Cluster) {
+    let register = ["application", "register", "ccms", "--role", "dealer"];
+    for who in ["alice", "bob"] {
+        cluster.expect(&with(&register, &["--reason", "x", "--as", who]), 0, &[]);
+    }
+    let file = cluster.path("roles.csv");
+    let import = ["account", "import-roles", file.to_str().unwrap()];
+    let rows = "user_id,role\nc00001u1,ccms/dealer\n";
+    fs::write(&file, format!("{rows}C00001U2,ccms/boss\n")).unwrap();
+    cluster.expect(&import, PRE_CHECK, &["roles.csv:3", "declares only dealer"]);
+    fs::write(&file, rows).unwrap();
+    let holders = || listed(cluster, &["--role", "ccms/dealer"]);
+    cluster.expect(&import, 0, &["1 of 2 operators"]);
+    assert!(holders().is_empty());
+    cluster.expect(&with(&import, &["--as", "bob"]), 0, &["1 roles granted"]);
+    assert_eq!(holders(), ["C00001U1"]);
+    cluster.expect(&import, ALREADY, &[]);
+    cluster.expect(&["account", "show", "C00001U1"], 0, &["roles: ccms/dealer"]);
+    let grant = ["account", "grant-role", DA, "ccms/dealer", "--reason", "x"];
+    cluster.expect(&grant, REFUSED, &["another class of account"]);
+    let user = "participants/C00001/users/C00001U1";
+    let remove = ["account", "remove-role", user, "ccms/dealer"];
+    let on_main = with(&remove, &["--main-line"]);
+    cluster.expect(&on_main, 0, &["removed ccms/dealer from"]);
+    assert!(holders().is_empty());
+    cluster.expect(&remove, ALREADY, &[]);
 }
 
 #[test]

@@ -63,6 +63,7 @@ pub(crate) fn account(number: u32) -> Imported {
                 bytes: vec![0; 113],
             },
         )),
+        roles: Default::default(),
     }
 }
 

@@ -188,6 +188,7 @@ pub(crate) fn reset(
                 title: "Canary".to_owned(),
                 email: None,
                 card: None,
+                roles: Default::default(),
             };
             let account = new.into_account(context.now, Vec::new());
             (Kind::AccountCreated, account)

@@ -118,6 +118,8 @@ impl Command {
             Self::Account(command) => match command {
                 account::Command::ApproveImport { .. } => "ApproveImport",
                 account::Command::Import { .. } => "Import",
+                account::Command::ImportRoles { .. } => "ImportRoles",
+                account::Command::RemoveRole { .. } => "RemoveRole",
                 account::Command::Suspend { .. } => "Suspend",
                 account::Command::RevokeOtp { .. } => "RevokeOtp",
                 account::Command::RevokeCard { .. } => "RevokeCard",

@@ -344,6 +344,8 @@ pub enum Rejection {
     ImportConflicts(Vec<String>),
     /// The command has invalid values. Lists the problems.
     BadValues(Vec<String>),
+    /// The account cannot hold a role. The text names the role and the cause.
+    RoleRefused(String),
     /// The target has changed since the caller read it.
     ChangedSince,
     /// No such session in the calendar.

@@ -102,9 +102,13 @@ impl Command {
             Self::Account(account::Command::Import { accounts, .. }) => {
                 accounts.iter().map(for_new_account).max().unwrap_or(V1)
             }
+            Self::Account(
+                account::Command::ImportRoles { .. } | account::Command::RemoveRole { .. },
+            ) => V5,
             Self::ChangeRequest(change_request::Command::Make { act, .. }) => for_change(act),
             Self::ChangeRequest(
                 change_request::Command::MakeAddresses { .. }
+                | change_request::Command::MakeGrants { .. }
                 | change_request::Command::DecideMany { .. },
             )
             | Self::Change(change::Command::BeginStepUp {
@@ -226,11 +230,13 @@ fn for_card(card: Option<&CardProof>) -> u32 {
 fn for_new_account(account: &Imported) -> u32 {
     let card = account.card.as_ref();
     needed_if(card.is_some_and(|(number, _)| number.needs_rules_v2()), V2)
+        .max(needed_if(!account.roles.is_empty(), V5))
 }
 
 fn for_change(act: &Act) -> u32 {
     match act {
         Act::Create(account) => for_new_account(account),
+        Act::GrantRole(_) => V5,
         Act::RegisterCard { number, .. } => needed_if(number.needs_rules_v2(), V2),
         Act::Resume
         | Act::Unlock(_)

@@ -32,6 +32,7 @@ pub(crate) fn new_user(firm: &str, name: &str) -> Act {
         title: name.into(),
         email: Some(format!("{name}@example.com")),
         card: None,
+        roles: Default::default(),
     }))
 }
 
@@ -240,6 +241,7 @@ fn id_of_a_deleted_account_cannot_be_used_again() {
         title: String::new(),
         email: None,
         card: None,
+        roles: Default::default(),
     };
     let imported = world.import(&[], &[row]);
     assert!(matches!(refused(&imported), Rejection::ImportConflicts(_)));

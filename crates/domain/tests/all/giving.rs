@@ -154,6 +154,7 @@ fn with_a_card(firm: &str, new: &str) -> [(String, Act); 2] {
         title: new.to_owned(),
         email: None,
         card: Some((number("CHOSEN-1"), sealed("chosen"))),
+        roles: Default::default(),
     }));
     let register = Act::RegisterCard {
         number: number("CHOSEN-2"),

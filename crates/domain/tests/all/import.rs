@@ -28,6 +28,7 @@ fn own_administrator(name: &str, firm: &str) -> Imported {
         title: "me".into(),
         email: Some("ann@example.com".into()),
         card: None,
+        roles: Default::default(),
     }
 }
 

@@ -51,6 +51,7 @@ mod review;
 mod revocation;
 mod revocation_keys;
 mod revocation_partitions;
+mod roles;
 mod rollover;
 mod rules_version;
 mod script;

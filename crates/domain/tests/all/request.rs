@@ -336,6 +336,7 @@ fn import_with_too_many_rows_reports_the_row_limit_and_no_other_errors() {
         title: known.title.clone(),
         email: None,
         card: None,
+        roles: Default::default(),
     };
     let conflicts = |rejection| match rejection {
         Rejection::ImportConflicts(rows) => rows,

@@ -402,6 +402,7 @@ fn review_queue_items_added_on_a_branch_are_discarded_at_rollover_r44() {
             | RepeatReason::OtpRevocation
             | RepeatReason::CardRevocation
             | RepeatReason::MethodDisabled
+            | RepeatReason::RoleRemoval
             | RepeatReason::Deletion
             | RepeatReason::RevocationList,
         ) => true,

@@ -119,6 +119,17 @@ impl TwoPersonVerifier {
                     return Err("it creates a canary account, but canaries were never enabled");
                 }
             }
+            // An import records its roles one after the other.
+            (Kind::RoleGranted, _) => {
+                let sources = [
+                    Kind::ChangeApproved,
+                    Kind::AccountsImported,
+                    Kind::RoleGranted,
+                ];
+                if last.is_some_and(|(log, kind)| log != row.log || !sources.contains(&kind)) {
+                    return Err("it grants a role without an approved change request or import");
+                }
+            }
             (kind, _) if NEEDS_CHANGE_REQUEST.contains(&kind) => {
                 let expected = Some((row.log, Kind::ChangeApproved));
                 if last != expected && last.is_some() {

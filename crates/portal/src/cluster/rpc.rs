@@ -82,6 +82,8 @@ rpcs! {
     read Accounts.search_accounts(admin::SearchAccountsRequest) -> admin::SearchAccountsResponse;
     write Accounts.suspend_account(admin::SuspendAccountRequest) -> admin::SuspendAccountResponse;
     write Accounts.disable_method(admin::DisableMethodRequest) -> admin::DisableMethodResponse;
+    read Accounts.list_roles(admin::ListRolesRequest) -> admin::ListRolesResponse;
+    write Accounts.remove_role(admin::RemoveRoleRequest) -> admin::RemoveRoleResponse;
     write Accounts.update_account(admin::UpdateAccountRequest) -> admin::UpdateAccountResponse;
     write Accounts.revoke_card(admin::RevokeCardRequest) -> admin::RevokeCardResponse;
     once Accounts.issue_activation_code(admin::IssueActivationCodeRequest) -> admin::IssueActivationCodeResponse;
@@ -95,6 +97,7 @@ rpcs! {
     write Requests.reject_change_request(admin::RejectChangeRequestRequest) -> admin::RejectChangeRequestResponse;
     write Requests.withdraw_change_request(admin::WithdrawChangeRequestRequest) -> admin::WithdrawChangeRequestResponse;
     write Requests.create_email_requests(admin::CreateEmailRequestsRequest) -> admin::CreateEmailRequestsResponse;
+    write Requests.create_role_requests(admin::CreateRoleRequestsRequest) -> admin::CreateRoleRequestsResponse;
     write Requests.decide_change_requests(admin::DecideChangeRequestsRequest) -> admin::DecideChangeRequestsResponse;
     read Requests.list_act_reviews(admin::ListActReviewsRequest) -> admin::ListActReviewsResponse;
     write Requests.review_act(admin::ReviewActRequest) -> admin::ReviewActResponse;

@@ -17,6 +17,7 @@ crate::texts! {
         operator: "Operator {name}", "操作員 {name}";
         service: "The service", "系統";
         method: "Login method: {method}.", "登入方式：{method}。";
+        role: "Role: {role}.", "角色：{role}。";
         wrong_password: "The password was wrong, or the login method was locked or not set up.", "密碼錯誤，或該登入方式已鎖定或尚未設定。";
         not_accepted: "The password, code or smartcard was not accepted.", "密碼、驗證碼或聰明卡未獲接納。";
         refused: "The service refused it. For support, the code is {code}.", "系統拒絕了此操作。查詢時請提供代碼 {code}。";
@@ -96,6 +97,8 @@ pub(crate) const EVENT_PHRASES: &[EventPhrase] = &[
     phrase("AccountRenamed", Some(Accounts), "changed the name of {user}", "change the name of {user}", "更改 {user} 的姓名"),
     phrase("AccountDeleted", Some(Accounts), "deleted the account {user}", "delete the account {user}", "刪除帳戶 {user}"),
     phrase("EmailSet", Some(Accounts), "set the e-mail address of {user}", "set the e-mail address of {user}", "設定 {user} 的電郵地址"),
+    phrase("RoleGranted", Some(Accounts), "granted a role to {user}", "grant a role to {user}", "向 {user} 授予角色"),
+    phrase("RoleRemoved", Some(Accounts), "removed a role from {user}", "remove a role from {user}", "移除 {user} 的角色"),
     phrase("MethodsSet", Some(Accounts), "changed your firm's login methods", "change your firm's login methods", "更改貴公司的登入方式"),
     phrase("MethodsSet/on", None, "switched on a login method of {user}", "switch on a login method of {user}", "啟用 {user} 的一種登入方式"),
     phrase("MethodsSet/off", None, "switched off a login method of {user}", "switch off a login method of {user}", "停用 {user} 的一種登入方式"),
@@ -127,6 +130,7 @@ pub(crate) const REFUSALS: &[(&str, &str, &str)] = &[
     ("AlreadySo", "That was already the case.", "現況已是如此。"),
     ("ApplicationDenied", "The application does not admit this person or login method.", "應用程式不接納該用戶或登入方式。"),
     ("BadValues", "A value was not valid.", "部分資料無效。"),
+    ("RoleRefused", "The role is not available to this user.", "此用戶不能獲授予該角色。"),
     ("BranchOpen", "A session at the secondary data centre was under way.", "當時正使用後備數據中心。"),
     ("CardInUse", "The smartcard belongs to another account.", "該聰明卡屬於另一帳戶。"),
     ("CentreNotServing", "The other data centre was in service.", "當時由另一數據中心提供服務。"),

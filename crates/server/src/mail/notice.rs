@@ -64,6 +64,8 @@ impl Notice {
             | Kind::CardRegistered
             | Kind::CardRevoked
             | Kind::Unlocked(_)
+            | Kind::RoleGranted(_)
+            | Kind::RoleRemoved(_)
             | Kind::MethodsChanged => ("Your account was changed", "帳戶變更通知"),
         }
     }
@@ -189,6 +191,18 @@ fn describe(kind: &Kind, zone: &Zone) -> Bilingual {
             "A login method was enabled or disabled for your account.",
             "你的帳戶登入方式已啟用或停用。",
         ),
+        Kind::RoleGranted(role) => {
+            return (
+                format!("Your account was given the role {role}."),
+                format!("你的帳戶已獲授予角色 {role}。"),
+            );
+        }
+        Kind::RoleRemoved(role) => {
+            return (
+                format!("The role {role} was removed from your account."),
+                format!("你的帳戶已被移除角色 {role}。"),
+            );
+        }
         Kind::RequestsWaiting => (
             "Another administrator of your firm has made requests that need your approval. Log in \
              as an administrator, and open \"Requests\".",
@@ -313,6 +327,8 @@ fn describe_change(kind: audit::Kind) -> (&'static str, &'static str) {
         Audited::AccountResumed => ("account resumed", "恢復帳戶"),
         Audited::AccountUnlocked => ("account unlocked", "解鎖帳戶"),
         Audited::AccountRenamed => ("name changed", "更改名稱"),
+        Audited::RoleGranted => ("role granted", "授予角色"),
+        Audited::RoleRemoved => ("role removed", "移除角色"),
         Audited::AccountDeleted => ("account deleted", "刪除帳戶"),
         Audited::EmailSet => ("e-mail address changed", "更改電郵地址"),
         Audited::CardRegistered => ("smartcard registered", "登記聰明卡"),

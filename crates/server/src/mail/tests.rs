@@ -230,6 +230,8 @@ fn kinds() -> Vec<Kind> {
         Kind::Unlocked(Method::Otp),
         Kind::Unlocked(Method::Smartcard),
         Kind::MethodsChanged,
+        Kind::RoleGranted("trading/dealer".parse().unwrap()),
+        Kind::RoleRemoved("trading/dealer".parse().unwrap()),
         Kind::SuspiciousAttempts,
         Kind::Locked,
         Kind::NotCarriedForward {

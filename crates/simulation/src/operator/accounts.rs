@@ -61,6 +61,7 @@ fn rows() -> Result<(Vec<Imported>, Vec<Verifier>), ActionError> {
             email: Some(who.email()),
             card: Some((card, sealed.map_err(text)?)),
             id,
+            roles: Default::default(),
         });
         verifiers.push(verifier);
     }

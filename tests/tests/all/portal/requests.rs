@@ -14,7 +14,11 @@ async fn two_administrators() -> (Site, Browser, Browser) {
 }
 
 async fn upload(browser: &Browser, file: &str) -> Page {
-    let form = browser.get("/dms/requests/upload").await;
+    upload_at(browser, "/dms/requests/upload", file).await
+}
+
+async fn upload_at(browser: &Browser, url: &str, file: &str) -> Page {
+    let form = browser.get(url).await;
     let token = form.between("name=\"form\" value=\"", "\"");
     let parts = [("form", token), ("reason", "migration"), ("file", file)].map(|(name, value)| {
         format!("--cut\r\ncontent-disposition: form-data; name=\"{name}\"\r\n\r\n{value}\r\n")
@@ -182,5 +186,66 @@ async fn those_who_chose_an_address_are_told_who_can_issue_its_code() {
         .submit(&form, &fields)
         .await
         .assert_has("It expires at 2023");
+    site.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn roles_are_granted_from_a_file_or_a_selection_and_removed_at_once() {
+    let (site, maker, checker) = Box::pin(two_administrators()).await;
+    let chan = format!("/dms/users/{}", CHAN.id);
+    for url in ["/dms/users", chan.as_str()] {
+        let page = maker.get(url).await;
+        assert!(!page.body.contains("Role"), "{page:#?}");
+    }
+    site.cluster.declares_roles(&[]).await;
+
+    let file = format!(
+        "user_id,role\n{chan},ccms/dealer\n{chan},ccms/clerk\n{lee},ccms/boss\n{lee},dealer\n\
+         {},ccms/clerk\n{},\n",
+        LAU.id,
+        NG.id,
+        chan = CHAN.id,
+        lee = LEE.id,
+    );
+    let preview = upload_at(&maker, "/dms/requests/upload?for=roles", &file).await;
+    preview.assert_has("Ready to submit: 2. Left out because of a problem: 3.");
+    for problem in [
+        "not available to this user",
+        "Enter one role",
+        "no such user",
+    ] {
+        preview.assert_has(problem);
+    }
+    let batch = checker.get(&submit(&maker, &preview).await.url).await;
+    batch.assert_has("Roles for several users");
+    let approved = approve(&site, &checker, &batch).await;
+    approved.assert_has("approved and carried out: 2");
+    maker.get(&chan).await.assert_has("ccms/clerk, ccms/dealer");
+
+    let list = maker.get("/dms/users").await;
+    let form = [("grant", "ccms/clerk"), ("reason", "a new desk")];
+    let nobody = maker.submit(&list, &form).await;
+    nobody.assert_has("Select at least one user");
+    let selected = [form[0], form[1], ("user-0", CHAN.id), ("user-2", LEE.id)];
+    let preview = maker.submit(&list, &selected).await;
+    preview.assert_has("Ready to submit: 1.");
+    preview.assert_has("Already has this role");
+    let holders = maker.get("/dms/users?role=ccms%2Fdealer").await;
+    holders.assert_has("Showing 1 to 1 of 1");
+    let all = [form[0], form[1], ("users", "all")];
+    let preview = maker.submit(&holders, &all).await;
+    preview.assert_has("problem: 0. Already held or without a role: 1.");
+
+    let form = maker.get(&format!("{chan}/remove-role")).await;
+    let fields = [("role", "ccms/dealer"), ("reason", "changed desk")];
+    let user = maker.submit(&form, &fields).await;
+    assert!(!user.body.contains("ccms/dealer"), "{user:#?}");
+    let reviews = checker.get("/dms/reviews").await;
+    reviews.assert_has("ccms/dealer: changed desk");
+    let form = maker.get(&format!("{chan}/grant-role")).await;
+    maker
+        .submit(&form, &fields)
+        .await
+        .assert_has("+ ccms/dealer");
     site.end().await;
 }

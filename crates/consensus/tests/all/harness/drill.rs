@@ -99,6 +99,7 @@ impl Drill {
             title: format!("user {number}"),
             email: (drill.cluster.mails_notices).then(|| format!("u{number}@firm.example")),
             card: None,
+            roles: Default::default(),
         });
         let firms = vec![Participant::new(firm.clone(), "A".into())];
         let (approve, entries) = super::import_of(vec![(firms, accounts.collect())]);

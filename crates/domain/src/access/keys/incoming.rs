@@ -52,6 +52,7 @@ pub(crate) fn encrypted_values_in(command: &Command) -> Vec<&Sealed> {
             | change_request::Command::Reject { .. }
             | change_request::Command::Withdraw { .. }
             | change_request::Command::MakeAddresses { .. }
+            | change_request::Command::MakeGrants { .. }
             | change_request::Command::DecideMany { .. },
         )
         | Command::Protection(protection::Command::Degrade | protection::Command::Recover)
@@ -130,6 +131,8 @@ fn in_account_command(command: &account::Command) -> Vec<&Sealed> {
         }
         account::Command::IssueActivationCode { code, .. } => vec![code],
         account::Command::ApproveImport { .. }
+        | account::Command::ImportRoles { .. }
+        | account::Command::RemoveRole { .. }
         | account::Command::Suspend { .. }
         | account::Command::RevokeOtp { .. }
         | account::Command::RevokeCard { .. }

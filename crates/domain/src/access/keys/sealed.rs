@@ -327,6 +327,7 @@ pub(super) fn imported_card_verifier(account: &Imported) -> Option<&Sealed> {
         class: _,       // Directory data.
         title: _,       // Directory data.
         email: _,       // Directory data.
+        roles: _,       // Directory data.
         card,
     } = account;
     card.as_ref().map(|(_, sealed)| sealed)
@@ -360,7 +361,8 @@ pub(super) fn requested_card_verifier(act: &Act) -> Option<&Sealed> {
         | Act::ResetChannel
         | Act::ResetBoth
         | Act::Delete
-        | Act::AllowMethod(_) => None,
+        | Act::AllowMethod(_)
+        | Act::GrantRole(_) => None,
     }
 }
 
@@ -497,7 +499,8 @@ fn requested_card_verifier_mut(act: &mut Act) -> Option<&mut Sealed> {
         | Act::ResetChannel
         | Act::ResetBoth
         | Act::Delete
-        | Act::AllowMethod(_) => None,
+        | Act::AllowMethod(_)
+        | Act::GrantRole(_) => None,
     }
 }
 

@@ -48,6 +48,7 @@ fn combine(firm: ParticipantId, items: Vec<MustRepeat>) -> Option<MustRepeat> {
         of: AccessTarget::Participant(firm),
         kind: RepeatReason::ParticipantSuspension,
         method: None,
+        role: None,
         stands_for: Some(changes),
         ..latest
     })

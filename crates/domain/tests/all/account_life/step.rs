@@ -359,6 +359,7 @@ fn run_approved_change(
         Act::Resume => coverage.note("resumed"),
         Act::Unlock(_) => coverage.note("unlocked"),
         Act::SetEmail(_) => coverage.note("address set"),
+        Act::GrantRole(_) => coverage.note("role granted"),
         Act::ResetChannel => coverage.note("channel reset"),
         Act::ResetPassword => {
             model.passwords.remove(&key(Method::Otp));
@@ -406,6 +407,7 @@ pub(super) fn newcomer(who: &str, has_card: bool) -> Imported {
         title: who.to_owned(),
         email: Some(format!("{who}@example.com")),
         card: has_card.then(|| (CardNumber::parse(&card).unwrap(), sealed(PASSWORDS[0]))),
+        roles: Default::default(),
     }
 }
 

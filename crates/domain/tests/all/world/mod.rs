@@ -217,6 +217,7 @@ impl World {
                             sealed("friday"),
                         )
                     }),
+                    roles: Default::default(),
                 });
             }
         }

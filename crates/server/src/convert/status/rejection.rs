@@ -297,6 +297,7 @@ pub(super) fn from_rejection(rejection: Rejection, clock: UnixMs) -> ErrorSpec {
         ),
         R::ImportConflicts(rows) => ErrorSpec::problems("IMPORT_CONFLICTS", listed("rows", rows)),
         R::BadValues(values) => ErrorSpec::problems("BAD_VALUES", listed("values", values)),
+        R::RoleRefused(problem) => ErrorSpec::precondition("ROLE_REFUSED", problem),
         R::NoSuchSession => ErrorSpec::new(
             Code::NotFound,
             "NO_SUCH_SESSION",

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use credential::typed::search_key;
 use domain::directory::account::{Account, Class};
 use domain::directory::notice::needs_reminder;
+use domain::sso::role::Role;
 use domain::{AccountId, ParticipantId, State, UnixMs};
 use proto::account::v1::{AccountStatus, Stage};
 use proto::admin::v1::AccountOrder;
@@ -54,6 +55,7 @@ struct Entry {
     id: AccountId,
     summary: AccountSummary,
     last_login: Option<UnixMs>,
+    roles: Box<[Role]>,
     /// The search keys of the name, the address and the id, separated by line breaks.
     text: String,
     title: Range<usize>,
@@ -70,6 +72,7 @@ impl Entry {
             id: account.id.clone(),
             summary: AccountSummary::new(state, account),
             last_login: account.last_login,
+            roles: account.roles.iter().cloned().collect(),
             title: 0..title.len(),
             email: title.len() + 1..title.len() + 1 + email.len(),
             byte_pairs: byte_pairs(&text),
@@ -103,6 +106,8 @@ pub(crate) struct Search {
     pub(crate) status: AccountStatus,
     /// Empty matches every stage.
     pub(crate) stages: Vec<Stage>,
+    /// Matches only the holders of this role.
+    pub(crate) role: Option<Role>,
     pub(crate) order: AccountOrder,
     pub(crate) descending: bool,
     /// The positions of the wanted accounts among all that match.
@@ -207,6 +212,7 @@ impl Roster {
             let entry = &**entry;
             if entry.byte_pairs & pairs == pairs
                 && search.accepts(&entry.summary)
+                && (search.role.as_ref()).is_none_or(|role| entry.roles.contains(role))
                 && (words.is_empty() || words.iter().all(|word| entry.text.contains(word)))
             {
                 if search.page.start <= total && total < search.page.end {

@@ -33,7 +33,9 @@ const ABOUT_ANOTHER: [Kind; 8] = [
     Kind::NoticeGivenUp,
 ];
 /// Other kinds whose detail has the reason after a colon.
-const DESCRIBED: [Kind; 4] = [
+const DESCRIBED: [Kind; 6] = [
+    Kind::RoleGranted,
+    Kind::RoleRemoved,
     Kind::MethodsSet,
     Kind::MigrationProposed,
     Kind::RemindersSent,

@@ -190,6 +190,11 @@ impl People {
                 self.requests.extend(made);
                 Some(format!("{} requests", addresses.len()))
             }
+            change_request::Command::MakeGrants { grants, .. } => {
+                let made = grants.iter().map(|it| (it.id, it.account.to_string()));
+                self.requests.extend(made);
+                Some(format!("{} requests", grants.len()))
+            }
             change_request::Command::DecideMany { ids, .. } => {
                 Some(format!("{} requests", ids.len()))
             }
@@ -202,6 +207,7 @@ fn account_subject(command: &account::Command) -> Option<String> {
         account::Command::Suspend { account, .. }
         | account::Command::RevokeOtp { account, .. }
         | account::Command::RevokeCard { account, .. }
+        | account::Command::RemoveRole { account, .. }
         | account::Command::DisableMethod { account, .. }
         | account::Command::SetTitle { account, .. }
         | account::Command::IssueActivationCode { account, .. }
@@ -209,6 +215,7 @@ fn account_subject(command: &account::Command) -> Option<String> {
         account::Command::SetParticipant { participant, .. } => Some(participant.id.to_string()),
         account::Command::ApproveImport { .. }
         | account::Command::Import { .. }
+        | account::Command::ImportRoles { .. }
         | account::Command::Review { .. } => None,
     }
 }

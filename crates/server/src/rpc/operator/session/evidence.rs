@@ -185,6 +185,10 @@ pub(super) fn repeat_reason(must_repeat: &MustRepeat) -> String {
         RepeatReason::PasswordReset => "the password was reset as lost or compromised",
         RepeatReason::ChannelReset => "the channel was reset as lost or compromised",
         RepeatReason::EmailCompromised => "the e-mail address was changed as lost or compromised",
+        RepeatReason::RoleRemoval => {
+            let role = convert::text_or_empty(must_repeat.role.as_ref());
+            return format!("the role {role} was removed");
+        }
         RepeatReason::RevocationList => "smartcards were revoked by newer revocation lists",
     };
     reason.to_owned()

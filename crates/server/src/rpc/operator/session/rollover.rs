@@ -206,6 +206,17 @@ fn repeat_commands(item: &MustRepeat, evidence: &Evidence, reason: String) -> Ve
             from: None,
             reason,
         },
+        (RepeatReason::RoleRemoval, _) => {
+            let Some(role) = item.role.clone() else {
+                return Vec::new();
+            };
+            account::Command::RemoveRole {
+                account,
+                token: None,
+                role,
+                reason,
+            }
+        }
         (RepeatReason::CardRevocation, _) => account::Command::RevokeCard {
             account,
             token: None,
