@@ -16,7 +16,7 @@ use domain::{NodeId, UnixMs};
 use crate::client::{self, registers};
 use crate::world::net;
 use crate::world::{Shared, base_file, data};
-use crate::{edge, operator};
+use crate::{edge, operator, people};
 
 /// A machine's clock. It includes any injected error, but excludes the simulation's jumps forward.
 struct MachineClock {
@@ -97,6 +97,7 @@ async fn run_node(id: u64, shared: &Arc<Shared>) -> Result<String, String> {
     }
     tokio::spawn(client::on_branch(id, node.clone(), Arc::clone(shared)));
     tokio::spawn(registers::run(id, node.clone(), Arc::clone(shared)));
+    tokio::spawn(people::openid::run(node.clone(), Arc::clone(shared)));
     tokio::spawn(operator::run(id, edge.clone(), Arc::clone(shared)));
     tokio::spawn(compact(node.clone(), Arc::clone(shared)));
     let served = tonic::transport::Server::builder()

@@ -38,7 +38,7 @@ const fn planted(
     }
 }
 
-pub(crate) static ALL: [PlantedBug; 26] = [
+pub(crate) static ALL: [PlantedBug; 28] = [
     planted(
         "early-acknowledgement",
         Fault::EarlyAcknowledgement,
@@ -116,6 +116,16 @@ pub(crate) static ALL: [PlantedBug; 26] = [
         "shadow-ignores-main-line",
         Fault::ShadowIgnoresMainLine,
         &[REVIVED],
+    ),
+    planted(
+        "code-works-twice",
+        Fault::CodeWorksTwice,
+        &["accepted twice: authorization code"],
+    ),
+    planted(
+        "branch-token-on-main-line",
+        Fault::MainLineAcceptsForeignTokens,
+        &["from another line (branch"],
     ),
 ];
 

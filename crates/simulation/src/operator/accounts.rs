@@ -67,8 +67,13 @@ fn rows() -> Result<(Vec<Imported>, Vec<Verifier>), ActionError> {
     Ok((rows, verifiers))
 }
 
-/// Imports the simulated people's accounts, after both operators have approved the import.
+/// Registers the people's application, and imports their accounts. Both operators approve each.
 pub(super) async fn import_people(node: &Node) -> ActionResult {
+    let is_registered = node.main().state().sso().applications().count() > 0;
+    if !is_registered {
+        let register = people::openid::registration().ok_or("the client's id is invalid")?;
+        propose_as_both(node, &register).await?;
+    }
     let (accounts, verifiers) = rows()?;
     let firm = ParticipantId::parse(people::PARTICIPANT).map_err(text)?;
     let firm = Participant::new(firm, "people".to_owned());

@@ -18,6 +18,7 @@ use proto::account::v1::Portal;
 use crate::world::{EAST, Scenario, Shared, WEST, World};
 
 mod expect;
+pub(crate) mod openid;
 mod person;
 mod record;
 mod rpc;

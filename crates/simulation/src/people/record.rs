@@ -10,6 +10,7 @@ use domain::{LineId, UnixMs};
 use proto::line::v1::LineReference;
 
 use super::ALL;
+use super::openid::IssuedCode;
 use crate::operator::StoredBackup;
 
 /// The number of past credentials that a person remembers and may try.
@@ -121,6 +122,8 @@ pub(crate) struct PeopleRecord {
     pub(crate) suspended: BTreeSet<(&'static str, ServingLine)>,
     /// The people who have not yet learnt of a restore.
     pub(super) unaware_of_restore: BTreeSet<&'static str>,
+    /// The codes that the OpenID Connect client received, oldest first.
+    pub(super) client_codes: Vec<IssuedCode>,
     /// The code in the last mail, by address and kind.
     mail: BTreeMap<(String, String), String>,
     passwords: u64,
