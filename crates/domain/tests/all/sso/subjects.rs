@@ -21,6 +21,7 @@ fn create(world: &mut World) -> SubjectId {
         title: "AU5".to_owned(),
         email: None,
         card: None,
+        roles: BTreeSet::new(),
     };
     let [maker, checker] = ["AD1", "AD2"].map(|who| Some(world.card_token(who)));
     let (change, _) = world.make(&front(), maker, "AU5", Act::Create(Box::new(person)));

@@ -330,6 +330,7 @@ impl Person {
     async fn window(&mut self) -> Option<SessionWindow> {
         let message = ListLandingOptionsRequest {
             portal: self.who.portal().into(),
+            for_client: false,
         };
         let result = self.send(&message, |channel, request| async move {
             AuthServiceClient::new(channel)
