@@ -3,7 +3,7 @@
 //! controls show that it finds planted values.
 
 use std::io::Write as _;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use client::{request, rpc};
@@ -46,7 +46,7 @@ const MISTYPED: Person = Person {
 
 /// Captures all log output of this process.
 #[derive(Clone, Default)]
-struct CapturedLog(Arc<Mutex<Vec<u8>>>);
+pub(crate) struct CapturedLog(pub(crate) Arc<Mutex<Vec<u8>>>);
 
 impl std::io::Write for CapturedLog {
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
@@ -58,7 +58,13 @@ impl std::io::Write for CapturedLog {
     }
 }
 
-fn capture_log() -> CapturedLog {
+/// Returns the log, which is captured from the first call on.
+pub(crate) fn capture_log() -> CapturedLog {
+    static LOG: OnceLock<CapturedLog> = OnceLock::new();
+    LOG.get_or_init(install_subscriber).clone()
+}
+
+fn install_subscriber() -> CapturedLog {
     let log = CapturedLog::default();
     let writer = log.clone();
     let filter = "trace,h2=warn,hyper=warn,hyper_util=warn,tower=warn,rustls=warn,sled=warn";

@@ -93,6 +93,8 @@ pub enum Fault {
     ShadowIgnoresMainLine = 36,
     /// An OpenID Connect code can be redeemed more than once.
     CodeWorksTwice = 37,
+    /// The main line accepts a refresh token that it has no record of, such as a branch's.
+    MainLineAcceptsForeignTokens = 38,
 }
 
 /// Turns on a fault by name, for tests that run a node as a separate process. Without the

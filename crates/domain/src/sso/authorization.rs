@@ -32,7 +32,8 @@ pub const ACCESS_LIFE_MS: u64 = 5 * 60_000;
 pub const ROTATION_GRACE_MS: u64 = 30_000;
 /// Maximum length of a `nonce`, in bytes.
 pub const NONCE_BYTES_MAX: usize = 512;
-/// Maximum number of authorizations of one login at one client. One more ends an earlier one.
+/// Maximum number of unredeemed codes, and of redeemed ones, of one login at one client. One more
+/// ends the oldest of its kind.
 pub const PER_CLIENT_LOGIN_MAX: usize = 16;
 /// Maximum number of access tokens, and of refresh tokens, that one authorization remembers.
 pub const TOKENS_KEPT: usize = 16;
@@ -281,7 +282,9 @@ pub(super) fn authorize(
             authorizations: Vec::new(),
         },
     };
-    make_room(state, &mut login);
+    make_room(state, &login.authorizations, false);
+    let stored = &state.sso.authorizations;
+    login.authorizations.retain(|id| stored.get(id).is_some());
     login.authorizations.push(new.id);
     state.sso.logins.set(login);
     state.sso.authorizations.set(Authorization {
@@ -299,15 +302,16 @@ pub(super) fn authorize(
     Ok(Effect::done(Answer::Nothing, event))
 }
 
-/// Ends the oldest unredeemed code, or else the oldest authorization. Any web page can make a
-/// browser request codes, which must not end the tokens in use.
-fn make_room(state: &mut State, login: &mut ClientLogin) {
+/// Makes room for one more redeemed, or unredeemed, authorization among `ids`. The two kinds have
+/// separate limits: any web page can make a browser request codes, which must not end the tokens in
+/// use, and old tokens must not displace the codes of concurrent requests.
+fn make_room(state: &mut State, ids: &[AuthorizationId], is_redeemed: bool) {
     let stored = &mut state.sso.authorizations;
-    login.authorizations.retain(|id| stored.get(id).is_some());
-    if login.authorizations.len() >= PER_CLIENT_LOGIN_MAX {
-        let is_unused = |id| stored.get(id).is_some_and(|one| !one.is_redeemed());
-        let oldest = login.authorizations.iter().position(is_unused);
-        stored.remove(&login.authorizations.remove(oldest.unwrap_or(0)));
+    let found = ids.iter().filter_map(|id| stored.get(id));
+    let same = found.filter(|one| one.is_redeemed() == is_redeemed);
+    let same: Vec<AuthorizationId> = same.map(|one| one.id).collect();
+    if let Some(oldest) = same.first().filter(|_| same.len() >= PER_CLIENT_LOGIN_MAX) {
+        stored.remove(oldest);
     }
 }
 
@@ -363,8 +367,11 @@ pub(super) fn redeem(
         context.now.plus(ACCESS_LIFE_MS),
     );
     keep(&mut found.refresh, given.refresh, UnixMs::NEVER);
-    state.sso.authorizations.set(found);
     let key = (token.id, given.client.clone());
+    let login = state.sso.logins.get(&key);
+    let ids = login.map(|one| one.authorizations.clone());
+    make_room(state, &ids.unwrap_or_default(), true);
+    state.sso.authorizations.set(found);
     if state.sso.logins.get(&key).is_some_and(|one| !one.is_known) {
         state.sso.logins.change(&key, |one| one.is_known = true);
     }
@@ -378,6 +385,13 @@ pub(super) fn refresh(
     presented: Digest,
     (access, next): (Digest, Digest),
 ) -> Result<Effect, Rejection> {
+    if planted::is(Fault::MainLineAcceptsForeignTokens)
+        && state.header.line == LineId::Main
+        && state.sso.authorizations.get(id).is_none()
+    {
+        let event = Event::new(Kind::ClientTokenIssued);
+        return Ok(Effect::done(Answer::Nothing, event));
+    }
     let now = context.now;
     let (mut found, token, is_public) = own(state, context, (id, client))?;
     let expiry = found.refresh_expiry(presented);

@@ -195,6 +195,9 @@ fn url_problem(url: &str, rule: UrlRule) -> Option<&'static str> {
     if host.is_empty() || authority.contains('@') {
         return Some("must name a host, without a user name");
     }
+    if host.contains(':') && !host.ends_with(']') {
+        return Some("must have a valid port, or none");
+    }
     let is_loopback =
         matches!(host, "localhost" | "127.0.0.1" | "[::1]") || host.ends_with(".localhost");
     if scheme == "http" && rule != UrlRule::Web && !is_loopback {

@@ -124,7 +124,10 @@ impl EndingsCursor {
 
     /// Ends the client logins of every login that has ended since `new`.
     pub(crate) fn end_client_logins(self, state: &mut State) {
-        if state.sso.logins.is_empty() {
+        // Most entries end no login, and `endings_from` walks through the whole stream.
+        let is_unchanged =
+            (self.generation, self.ended) == (state.header.generation, state.tokens().ended());
+        if is_unchanged || state.sso.logins.is_empty() {
             return;
         }
         let endings = state.tokens().endings_from(self.ended);

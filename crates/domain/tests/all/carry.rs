@@ -54,6 +54,9 @@ fn run_step(world: &mut World, step: Step) -> ApplyResult {
     let is_admin = who.contains('D');
     world.now = world.now.plus(u64::from(step.wait_s) * 1_000);
     let latest = world.tokens.last().copied().unwrap_or(Digest::ZERO);
+    if step.wait_s.is_multiple_of(8) {
+        crate::sso::try_connect(world, latest);
+    }
     let by_card = if is_admin {
         LandingOption::SmartcardSecurity
     } else {
@@ -162,6 +165,7 @@ struct RunResult {
 
 fn play(history: &History, with_branch: bool) -> RunResult {
     let mut main = World::in_session_1();
+    crate::sso::register(&mut main, &crate::sso::settings(crate::sso::WIKI));
     for step in &history.session_1 {
         run_step(&mut main, *step);
     }

@@ -29,7 +29,7 @@ fn code(key: u32, node: u64) -> Digest {
 }
 
 /// The usual fixture, bootstrapped with one encryption key and one digest key.
-fn founded() -> World {
+pub(crate) fn founded() -> World {
     let mut founding = founding();
     founding.keys = vec![proof(1, Purpose::Seal), proof(2, Purpose::Digest)];
     let mut world = World::empty();
@@ -42,7 +42,7 @@ fn founded() -> World {
     world
 }
 
-fn announce(world: &mut World, id: u32, purpose: Purpose) -> ApplyResult {
+pub(crate) fn announce(world: &mut World, id: u32, purpose: Purpose) -> ApplyResult {
     let key = proof(id, purpose);
     let command = Command::Keys(keys::Command::Announce { key });
     world.submit(&operator("ann"), command).result
@@ -61,12 +61,12 @@ fn use_key(world: &mut World, key: u32) -> ApplyResult {
     world.submit(&operator("ann"), command).result
 }
 
-fn retire(world: &mut World, key: u32) -> ApplyResult {
+pub(crate) fn retire(world: &mut World, key: u32) -> ApplyResult {
     let command = Command::Keys(keys::Command::Retire { key });
     world.submit(&operator("ben"), command).result
 }
 
-fn put_to_use(world: &mut World, key: u32, purpose: Purpose) {
+pub(crate) fn put_to_use(world: &mut World, key: u32, purpose: Purpose) {
     assert_eq!(
         announce(world, key, purpose),
         ApplyResult::Done(Answer::Nothing)

@@ -56,6 +56,7 @@ mod rollover;
 mod rules_version;
 mod script;
 mod shadow;
+mod sso;
 mod standards;
 mod standing_grant;
 mod taken;

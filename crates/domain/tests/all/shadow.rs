@@ -19,9 +19,9 @@ use domain::schedule::session::{Act, Command as Step, Fencing, Phase, Plan, shad
 use domain::topology::cluster::KeyPin;
 use domain::{Actor, BackEndId, Command, Digest, FrontEndId, NodeId, Rejection, State};
 
-const SHADOW: &str = "shadow-1";
+pub(crate) const SHADOW: &str = "shadow-1";
 
-fn drill_front() -> Actor {
+pub(crate) fn drill_front() -> Actor {
     Actor::FrontEnd(FrontEndId::parse("drill-web").unwrap())
 }
 
@@ -58,7 +58,7 @@ pub(crate) fn cancel(name: &str) -> Command {
 
 /// Session 1, with drill callers, a canary, and a grant for shadow drills with firm A. `AU1`, `AU2`
 /// and `BU1` have apps.
-fn ready() -> World {
+pub(crate) fn ready() -> World {
     let mut world = World::in_session_1();
     for who in ["AU1", "AU2", "BU1"] {
         world.initiate(who, "first", false);
@@ -81,7 +81,7 @@ fn ready() -> World {
 }
 
 /// Opens and confirms a shadow drill of an hour, and returns its serving branch.
-fn start(main: &mut World, with_participants: bool) -> World {
+pub(crate) fn start(main: &mut World, with_participants: bool) -> World {
     main.done(&script_actor(), open_named(SHADOW, HOUR, with_participants));
     let genesis = main.state.digests().full;
     let mut branch = main.fork_for(SHADOW, main.now);
@@ -101,7 +101,7 @@ fn start(main: &mut World, with_participants: bool) -> World {
 }
 
 /// Closes the drill on both lines, and rolls it over as its runner.
-fn finish(main: &mut World, branch: &mut World) {
+pub(crate) fn finish(main: &mut World, branch: &mut World) {
     branch.close(SHADOW, main.now);
     main.close(SHADOW, branch.now);
     main.done(&script_actor(), roll_over(branch.evidence()));

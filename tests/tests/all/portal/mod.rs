@@ -6,6 +6,7 @@ mod drills;
 mod forward_auth;
 mod lists;
 mod new_user;
+mod openid;
 mod requests;
 mod robustness;
 mod setup;
