@@ -130,6 +130,15 @@ impl BranchLogouts {
     }
 }
 
+/// Returns the logouts that a branch owes if it is dropped in this state, without a close.
+#[must_use]
+pub fn owed_by(branch: &State) -> Vec<Logout> {
+    let mut state = branch.clone();
+    super::client_login::end_where(&mut state, |_, _| true);
+    let own = state.sso.logouts.iter().filter(|one| one.branch.is_some());
+    own.cloned().collect()
+}
+
 /// Iterates over the client's queued logouts.
 pub fn queued_for<'a>(
     state: &'a State,

@@ -30,6 +30,8 @@ fn state(variant: u64) -> State {
             last_login: Some(UnixMs(value % 17)),
             taken_at: None,
             methods: Default::default(),
+            subject: None,
+            roles: Default::default(),
         }))
     };
     let header = Row::Header(State::unfounded().header().clone());

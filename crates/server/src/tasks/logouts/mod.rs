@@ -5,6 +5,7 @@
 //! A closed branch cannot commit: its results stay in memory, and the main line delivers its queue
 //! again after the rollover.
 
+mod dropped;
 mod request;
 mod schedule;
 mod worker;
@@ -51,7 +52,29 @@ impl LogoutSender {
         tokio::select! {
             () = self.follow(&edge, |node| Some(node.main())) => {}
             () = self.follow(&edge, |node| node.branch()) => {}
+            () = self.follow_drops(&edge) => {}
             () = edge.stopped() => {}
+        }
+    }
+
+    /// Remembers the branch's latest state, and notifies its clients if it is dropped.
+    async fn follow_drops(&self, edge: &Edge) {
+        let mut deliveries = JoinSet::new();
+        let mut last = None;
+        let mut notified = None;
+        loop {
+            sleep(IDLE_INTERVAL).await;
+            while deliveries.try_join_next().is_some() {}
+            // The branch is held until the next check, so that its very last entries are seen.
+            let previous = std::mem::replace(&mut last, edge.node().branch());
+            let Some(state) = previous.map(|line: Line| line.state()) else {
+                continue;
+            };
+            let line = Some(state.header().line.clone());
+            if notified != line && dropped::is_dropped(&edge.node().main().state(), &state) {
+                notified = line;
+                deliveries.spawn(dropped::notify(edge.clone(), Arc::clone(&self.http), state));
+            }
         }
     }
 

@@ -1,11 +1,12 @@
 //! Signs a logout token, and posts it to a client.
 
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
-use consensus::Line;
 use credential::jose;
 use data_encoding::BASE64URL_NOPAD;
+use domain::State;
 use domain::sso::logout::Logout;
 use domain::sso::signing_key;
 use http::header::CONTENT_TYPE;
@@ -68,13 +69,13 @@ impl LogoutClient {
     pub(super) async fn sign(
         &self,
         edge: &Edge,
-        line: &Line,
+        state: Arc<State>,
         logout: &Logout,
     ) -> Result<(Uri, String), DeliveryError> {
         // The semaphore is never closed.
         let _permit = self.signers.acquire().await;
-        let (edge, line, logout) = (edge.clone(), line.clone(), logout.clone());
-        let signed = tokio::task::spawn_blocking(move || sign_now(&edge, &line, &logout)).await;
+        let (edge, logout) = (edge.clone(), logout.clone());
+        let signed = tokio::task::spawn_blocking(move || sign_now(&edge, &state, &logout)).await;
         signed.map_err(|error| DeliveryError::Sign(error.to_string()))?
     }
 
@@ -116,10 +117,10 @@ fn server(url: &Uri) -> Option<String> {
     })
 }
 
-fn sign_now(edge: &Edge, line: &Line, logout: &Logout) -> Result<(Uri, String), DeliveryError> {
+fn sign_now(edge: &Edge, own: &State, logout: &Logout) -> Result<(Uri, String), DeliveryError> {
     // The main line has the latest settings and keys. A branch that was opened without the primary
     // can have some that the main line lacks.
-    let (main, own) = (edge.node().main().state(), line.state());
+    let main = edge.node().main().state();
     let application = main.sso().application(&logout.client);
     let application = application.or(own.sso().application(&logout.client));
     // A retired client is notified too.
@@ -128,8 +129,8 @@ fn sign_now(edge: &Edge, line: &Line, logout: &Logout) -> Result<(Uri, String), 
     let url = client.backchannel_logout_uri.as_deref();
     let url = url.and_then(|url| url.parse::<Uri>().ok());
     let url = url.ok_or(DeliveryError::NoUri)?;
-    let now = edge.now(&own);
-    let key = signing_key::current(&main, now).or(signing_key::current(&own, now));
+    let now = edge.now(own);
+    let key = signing_key::current(&main, now).or(signing_key::current(own, now));
     let key = key.ok_or_else(|| DeliveryError::Sign("there is no signing key".to_owned()))?;
     let mut id = [0_u8; 16];
     edge.entropy().fill(&mut id);

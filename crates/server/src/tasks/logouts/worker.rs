@@ -121,7 +121,7 @@ impl ClientWorker {
     }
 
     async fn attempt(&self, logout: Logout) -> (Logout, Result<(), DeliveryError>) {
-        let result = match self.http.sign(&self.edge, &self.line, &logout).await {
+        let result = match self.http.sign(&self.edge, self.line.state(), &logout).await {
             Ok(_) if !is_sender(&self.edge, &self.line) => Err(DeliveryError::Deposed),
             Ok((url, token)) => self.http.post(&url, &token).await,
             Err(error) => Err(error),

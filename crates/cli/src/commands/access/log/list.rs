@@ -123,7 +123,11 @@ impl People {
             Command::Participant(participant::Command::Say { act, .. }) => {
                 Some(act.participant.to_string())
             }
+            Command::Sso(domain::sso::Command::Authorize(new)) => {
+                self.tokens.get(&new.login).cloned()
+            }
             Command::Migration(migration::Command::Say { .. })
+            | Command::Sso(_)
             | Command::Cluster(_)
             | Command::Session(_)
             | Command::SetCalendar(_)
