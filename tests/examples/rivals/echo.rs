@@ -36,6 +36,7 @@ impl TokenService for Echo {
                 nanos: 0,
             }),
             function_status: String::new(),
+            roles: Vec::new(),
             carry_forward: CarryForward::CarriedForward.into(),
             line: Some(LineReference {
                 cluster: "0188a1f0-0000-7abc-8123-456789abcdef".to_owned(),
@@ -45,6 +46,7 @@ impl TokenService for Echo {
         };
         Ok(Response::new(IntrospectTokenResponse {
             introspection: Some(introspection),
+            denial: 0,
         }))
     }
 

@@ -485,3 +485,26 @@ async fn shadow_drill_and_switchover_log_nobody_out_of_production() {
     wait_until_queued(&cluster, 0).await;
     assert_eq!(mock.sids(), BTreeSet::from([in_drill, marker]));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cancelled_shadow_drill_logs_its_people_out() {
+    const DRILL: &str = "shadow-1";
+    let (cluster, mock, wiki) = Box::pin(start()).await;
+    let callers = Box::pin(cluster.prepare_shadow(&[WONG.participant])).await;
+    let kept = cluster.with_card(&CHAN).await;
+    wiki.sid(&cluster.front(), &kept).await;
+    cluster.open_shadow(&callers, DRILL, true).await;
+    let front = cluster.at_secondary(&callers.front);
+    let login = Box::pin(cluster.log_in_at(&front, &WONG, CCMS_CARD, CARD, By::Card)).await;
+    let in_drill = wiki.sid(&front, &login.unwrap()).await;
+
+    // The switchover cancels the drill.
+    wait_until_protected(&cluster).await;
+    until("the switchover's checks pass", async || {
+        switch(&cluster, 3, WEST).await.ok()
+    })
+    .await;
+    mock.confirmed(&in_drill).await;
+    cluster.wait_until_branch_is_deleted(DRILL).await;
+    assert_eq!(mock.sids(), BTreeSet::from([in_drill]));
+}

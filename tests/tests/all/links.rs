@@ -26,6 +26,7 @@ async fn links(cluster: &Cluster, portal: Portal) -> Vec<Link> {
     let response = call(&front, |channel| async move {
         let message = ListLandingOptionsRequest {
             portal: portal.into(),
+            for_client: false,
         };
         AuthServiceClient::new(channel)
             .list_landing_options(request(message))
