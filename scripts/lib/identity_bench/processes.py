@@ -1,0 +1,132 @@
+"""Runs commands and servers, and reads their CPU time and memory from /proc."""
+
+import asyncio
+import glob
+import os
+import re
+import signal
+import subprocess
+import time
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+START_SECONDS_MAX = 300
+STOP_SECONDS_MAX = 30
+
+
+class BenchError(Exception):
+    """A failure that invalidates the run."""
+
+
+def spawn(*command: object, **options: Any) -> subprocess.Popen[str]:
+    """Starts a process in a group of its own."""
+    return subprocess.Popen([str(word) for word in command], text=True, process_group=0, **options)
+
+
+def kill(process: subprocess.Popen[str]) -> None:
+    with suppress(ProcessLookupError):
+        os.killpg(process.pid, signal.SIGKILL)
+    process.wait(STOP_SECONDS_MAX)
+
+
+def run(*command: object, timeout: int = 120, **options: Any) -> str:
+    """Runs a command, and returns its stdout."""
+    name, pipe = Path(str(command[0])).name, subprocess.PIPE
+    process = spawn(*command, stdin=subprocess.DEVNULL, stdout=pipe, stderr=pipe, **options)
+    try:
+        stdout, stderr = process.communicate(timeout=timeout)
+    except subprocess.TimeoutExpired:
+        raise BenchError(f"{name} did not finish in {timeout} s") from None
+    finally:
+        kill(process)
+    if process.returncode != 0:
+        raise BenchError(f"{name} exited with {process.returncode}: {(stdout + stderr).strip()[-2000:]}")
+    return stdout
+
+
+def read_files(pid: int, pattern: str) -> list[str]:
+    """Returns the matching files in a process's folder of /proc. A process or thread may end meanwhile."""
+    texts = []
+    for path in glob.glob(f"/proc/{pid}/{pattern}"):
+        with suppress(FileNotFoundError, ProcessLookupError):
+            texts.append(Path(path).read_text())
+    return texts
+
+
+def family(pid: int) -> list[int]:
+    """Returns a process and its descendants."""
+    children = " ".join(read_files(pid, "task/*/children")).split()
+    return [pid, *(member for child in children for member in family(int(child)))]
+
+
+def seconds_in(stats: list[str], fields: slice) -> float:
+    """Sums clock ticks in `stat` files. The fields count from the one after the name."""
+    ticks = (int(field) for stat in stats for field in stat.rpartition(")")[2].split()[fields])
+    return sum(ticks) / os.sysconf("SC_CLK_TCK")
+
+
+class Servers:
+    """The processes of one provider. Each logs to NAME.log in the folder."""
+
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+        self.running: list[tuple[subprocess.Popen[str], Path, signal.Signals]] = []
+
+    def start(
+        self, name: str, *command: object, stop_signal: signal.Signals = signal.SIGTERM, **options: Any
+    ) -> None:
+        log = self.folder / f"{name}.log"
+        with log.open("a") as file:
+            process = spawn(
+                *command, cwd=self.folder, stdin=subprocess.DEVNULL, stdout=file, stderr=file, **options
+            )
+        self.running.append((process, log, stop_signal))
+
+    def stop(self) -> None:
+        """Shuts the servers down in reverse order, and kills any that takes too long."""
+        while self.running:
+            process, _, stop_signal = self.running[-1]
+            process.send_signal(stop_signal)
+            with suppress(subprocess.TimeoutExpired):
+                process.wait(STOP_SECONDS_MAX)
+            kill(process)
+            self.running.pop()
+
+    def check_alive(self) -> None:
+        for process, log, _ in self.running:
+            if process.poll() is not None:
+                raise BenchError(f"{log.stem} exited with {process.returncode}: see {log}")
+
+    async def wait_until(self, check: Callable[[], Awaitable[object]]) -> None:
+        """Repeats a check until it no longer raises."""
+        deadline = time.monotonic() + START_SECONDS_MAX
+        while True:
+            self.check_alive()
+            try:
+                await check()
+                return
+            except BenchError as error:
+                if time.monotonic() > deadline:
+                    raise BenchError(f"not ready: {error}; see the logs in {self.folder}") from None
+            await asyncio.sleep(0.02)
+
+    def read(self, pattern: str) -> list[str]:
+        self.check_alive()
+        pids = [pid for process, _, _ in self.running for pid in family(process.pid)]
+        return [text for pid in pids for text in read_files(pid, pattern)]
+
+    def cpu_seconds(self) -> float:
+        """Returns the user and system time of all processes, including those that have ended."""
+        return seconds_in(self.read("stat"), slice(11, 15))
+
+    def jit_seconds(self) -> float:
+        """Returns the part of that time that a JVM's compiler threads took."""
+        return seconds_in(
+            [stat for stat in self.read("task/*/stat") if "CompilerThre" in stat], slice(11, 13)
+        )
+
+    def memory_mib(self) -> float:
+        """Returns the proportional set size, in which a shared page counts once."""
+        return sum(map(int, re.findall(r"(?m)^Pss: +(\d+)", "".join(self.read("smaps_rollup"))))) / 1024
