@@ -14,12 +14,6 @@ suite("failover", MONDAY, ({ deployment, visit }) => {
   const changed = "changed after the switchover";
   let user, holder;
 
-  async function switchOver(centre) {
-    const command = ["centre", "switchover", "--to", centre, "--reason", "test"];
-    await deployment.retry([...command, "--dry-run"]);
-    await deployment.tidemark([...command, "--confirm", centre]);
-  }
-
   async function logInWithCardAt(centre) {
     assert.equal(new URL(await holder.beginCardLogin()).origin, CARD_LISTENERS[centre]);
     await holder.tab.click("#card-link");
@@ -37,7 +31,7 @@ suite("failover", MONDAY, ({ deployment, visit }) => {
     const late = await visit(wong);
     await late.openLogin("otp");
     const code = await late.enterPassword();
-    await switchOver("west");
+    await deployment.switchOver("west");
     await late.tab.submit({ code });
     await late.isLoggedIn();
     await user.tab.goto(APPLICATION);
@@ -51,7 +45,7 @@ suite("failover", MONDAY, ({ deployment, visit }) => {
   });
 
   test("after switching back, the change is kept", async () => {
-    await switchOver("east");
+    await deployment.switchOver("east");
     await user.logInWithOtp({ password: changed, service: "reports" });
   });
 

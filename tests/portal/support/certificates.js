@@ -1,6 +1,7 @@
 // Makes the web servers' certificate, smartcards, and the NSS database from which Chromium reads both.
 
 import { mkdirSync, mkdtempSync, writeFileSync } from "node:fs";
+import { isIP } from "node:net";
 import { run } from "./process.js";
 
 const NEW_KEY = {
@@ -29,14 +30,14 @@ basicConstraints = critical, CA:true
 keyUsage = critical, keyCertSign, cRLSign
 `;
 
-/** Writes `web-ca.pem`, and `login.pem` with `login.key` for these host names. */
+/** Writes `web-ca.pem`, and `login.pem` with `login.key` for these host names and IP addresses. */
 export async function issueWebCertificate(folder, names) {
-  const request = (...args) => run("openssl", ["req", "-x509", ...NEW_KEY.ec, "-days", "2", ...args], { cwd: folder });
-  await request("-subj", "/CN=Test web CA", "-keyout", "web-ca.key", "-out", "web-ca.pem");
+  const request = (...args) => run("openssl", ["req", "-x509", ...NEW_KEY.ec, "-days", "90", ...args], { cwd: folder });
+  await request("-subj", "/CN=Test web CA", "-addext", "keyUsage=keyCertSign", "-keyout", "web-ca.key", "-out", "web-ca.pem");
   await request(
     ...["-subj", `/CN=${names[0]}`, "-keyout", "login.key", "-out", "login.pem"],
     ...["-CA", "web-ca.pem", "-CAkey", "web-ca.key", "-addext", "basicConstraints=CA:false"],
-    ...["-addext", `subjectAltName=${names.map((name) => `DNS:${name}`).join()}`],
+    ...["-addext", `subjectAltName=${names.map((name) => `${isIP(name) ? "IP" : "DNS"}:${name}`).join()}`],
   );
 }
 

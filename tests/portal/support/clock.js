@@ -25,6 +25,9 @@ function requestId(seconds) {
   return `${time.slice(0, 8)}-${time.slice(8)}-7${randomUUID().slice(15)}`;
 }
 
+/** The real time, as on a phone. */
+export const REAL_CLOCK = { now: () => Date.now() / 1000, advanceBy: (step) => sleep(step * 1000 - (Date.now() % (step * 1000))) };
+
 export class SimulatedClock {
   constructor(clusterFolder, operatorAddress) {
     const read = (path) => readFileSync(`${clusterFolder}/${path}`);

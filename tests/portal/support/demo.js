@@ -1,7 +1,7 @@
 // Runs `tidemark demo --serve`, in place of a deployment.
 
 import { copyFileSync, mkdtempSync, readFileSync } from "node:fs";
-import { setTimeout as pause } from "node:timers/promises";
+import { REAL_CLOCK } from "./clock.js";
 import { Mailbox } from "./codes.js";
 import { Server } from "./process.js";
 
@@ -12,8 +12,7 @@ export class Demo {
   data = `${this.folder}/data`;
   mailbox = new Mailbox([1, 2, 3, 4, 5, 6].map((node) => `${this.data}/nodes/${node}/data/outbox`));
   certificateOrigins = ["https://127.0.0.1:*"];
-  /** The real time, as on a phone. */
-  clock = { now: () => Date.now() / 1000, advanceBy: (step) => pause(step * 1000 - (Date.now() % (step * 1000))) };
+  clock = REAL_CLOCK;
 
   async start() {
     const log = `${this.folder}/demo.log`;

@@ -6,7 +6,7 @@ import { appendFileSync, mkdtempSync, writeFileSync } from "node:fs";
 import { setTimeout as pause } from "node:timers/promises";
 import { startApplication } from "./application.js";
 import { issueWebCertificate } from "./certificates.js";
-import { SimulatedClock } from "./clock.js";
+import { REAL_CLOCK, SimulatedClock } from "./clock.js";
 import { Mailbox } from "./codes.js";
 import { accountsCsv } from "./people.js";
 import { run, Server, until } from "./process.js";
@@ -23,6 +23,8 @@ const NODES = { east: 1, west: 2 };
 
 /** The card listeners are on another site than the portal, which is the harder case for cookies. */
 export const HOST_NAMES = ["login.example.com", "card.example.net"];
+/** Each OpenID Connect client has a host name in this domain, so it too is on another site. */
+export const CLIENT_DOMAIN = "example.org";
 export const PORTAL = `https://${HOST_NAMES[0]}:${PORTS.login}`;
 export const APPLICATION = `https://${HOST_NAMES[0]}:${PORTS.application}`;
 export const PORTAL_DIRECT = `http://${HOST}:${PORTS.portal}`;
@@ -40,22 +42,26 @@ export class Deployment {
   cluster = `${this.folder}/cluster`;
   mailbox = new Mailbox(Object.values(NODES).map((node) => `${this.cluster}/nodes/${node}/data/outbox`));
   servers = {};
+  /** Ends the commands that still run when the deployment stops. */
+  stopped = new AbortController();
   url = PORTAL;
   /** The servers that ask a browser for its certificate. */
   certificateOrigins = [...Object.values(CARD_LISTENERS), STATUS];
 
-  /** `time` is the simulated Hong Kong time, such as 2023-06-12T10:00. */
+  /** `time` is the simulated Hong Kong time, such as 2023-06-12T10:00. Without it, the service is always open, on the real clock. */
   async start(time) {
     const demo = `${PORTAL_REPOSITORY}/deploy/demo`;
-    await issueWebCertificate(this.folder, HOST_NAMES);
+    const simulated = ["--simulated-clock", time, "--timetable", `${demo}/timetable.toml`, "--holidays", `${demo}/holidays.txt`];
+    this.isSimulated = Boolean(time);
+    await issueWebCertificate(this.folder, [...HOST_NAMES, `*.${CLIENT_DOMAIN}`, HOST]);
     await run(TIDEMARK_BIN, [
       ...["init", "--dir", this.cluster, "--nodes", "1", "--host", HOST, "--port", `${PORTS.east}`],
-      ...["--simulated-clock", time, "--timetable", `${demo}/timetable.toml`, "--holidays", `${demo}/holidays.txt`],
+      ...(time ? simulated : ["--always-open"]),
     ]);
     await Promise.all(Object.keys(NODES).map((centre) => this.#startNode(centre)));
     await this.retry(["status"]);
     // The secondary's node also moves the clock of an open branch.
-    this.clock = new SimulatedClock(this.cluster, `${HOST}:${PORTS.west + OPERATOR_PORT_OFFSET}`);
+    this.clock = time ? new SimulatedClock(this.cluster, `${HOST}:${PORTS.west + OPERATOR_PORT_OFFSET}`) : REAL_CLOCK;
 
     writeFileSync(`${this.folder}/accounts.csv`, accountsCsv(`${demo}/accounts.csv`));
     const files = [`${this.folder}/accounts.csv`, "--participants", `${demo}/participants.csv`];
@@ -67,6 +73,7 @@ export class Deployment {
   }
 
   async stop() {
+    this.stopped.abort();
     this.application?.close();
     await Promise.all(Object.values(this.servers).map((server) => server.kill()));
   }
@@ -78,7 +85,7 @@ export class Deployment {
 
   async bothOperators(args, codes) {
     await this.tidemark([...args, "--as", "alice"], codes);
-    await this.tidemark([...args, "--as", "bob"], codes);
+    return this.tidemark([...args, "--as", "bob"], codes);
   }
 
   /** Repeats a command that changes nothing until it exits with one of `codes`. */
@@ -88,16 +95,28 @@ export class Deployment {
     return until(`tidemark ${args.join(" ")}`, attempt).catch((timeout) => Promise.reject(failure ?? timeout));
   }
 
+  async switchOver(centre) {
+    const command = ["centre", "switchover", "--to", centre, "--reason", "test"];
+    await this.retry([...command, "--dry-run"]);
+    await this.tidemark([...command, "--confirm", centre]);
+  }
+
   /** Jumps to a Hong Kong time, and lets the portal notice. */
   async jumpTo(time) {
     await this.clock.advanceTo(time);
     await pause(PORTAL_LAG_MS);
   }
 
+  /** Registers a script as a caller, and returns the path of its profile. */
+  async registerScript(name) {
+    await run(TIDEMARK_BIN, ["certificate", "issue", `script/${name}`, "--dir", this.cluster]);
+    await this.bothOperators(["caller", "register", `${this.cluster}/scripts/${name}.pem`, "--reason", "test"]);
+    return `${this.cluster}/scripts/${name}.profile.toml`;
+  }
+
   /** Follows "Status page" in docs/portal.md. */
   async addStatusPage() {
-    await run(TIDEMARK_BIN, ["certificate", "issue", "script/status", "--dir", this.cluster]);
-    await this.bothOperators(["caller", "register", `${this.cluster}/scripts/status.pem`, "--reason", "status page"]);
+    await this.registerScript("status");
     await this.servers.portal.kill();
     await this.startPortal(`
 [status]
@@ -111,14 +130,14 @@ profile = "cluster/scripts/status.profile.toml"
 
   async startPortal(moreSettings = "") {
     const config = `${this.folder}/portal.toml`;
-    const text = adapt("portal.toml", [
+    const text = adapt("portal/portal.toml", [
       ["127.0.0.1:8400", `${HOST}:${PORTS.portal}`],
       ['"https://login.example.com"', `"${PORTAL}"`],
       ["https://login.example.com:8443", APPLICATION],
       ['"profile.toml"', '"cluster/profile.toml"'],
     ]);
     writeFileSync(config, text + moreSettings);
-    const args = ["portal", "--config", config, "--follow-clock", `${this.cluster}/profile.toml`];
+    const args = ["portal", "--config", config, ...(this.isSimulated ? ["--follow-clock", `${this.cluster}/profile.toml`] : [])];
     const isReady = (output) => output.includes("listening on");
     this.servers.portal = await Server.start(TIDEMARK_BIN, args, `${this.folder}/portal.log`, isReady);
   }
@@ -134,6 +153,9 @@ url = "${CARD_LISTENERS[centre]}"
 certificate = "${this.folder}/login.pem"
 private_key = "${this.folder}/login.key"
 return_urls = { web-1 = "${PORTAL}/card/return" }
+
+[backchannel_logout]
+anchors = "${this.folder}/web-ca.pem"
 `,
     );
     const isReady = (output) => output.includes(`${HOST}:${PORTS[centre]}`);

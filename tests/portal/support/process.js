@@ -36,10 +36,10 @@ export function run(program, args, { codes = [0], ...options } = {}) {
 /** A server process whose output goes to a file. */
 export class Server {
   /** Resolves once `isReady(output)` shows that this process has bound its ports. */
-  static async start(program, args, log, isReady) {
+  static async start(program, args, log, isReady, options = {}) {
     const server = new Server();
     const file = openSync(log, "w");
-    server.child = spawn(program, args, { stdio: ["ignore", file, file] });
+    server.child = spawn(program, args, { stdio: ["ignore", file, file], ...options });
     closeSync(file);
     const kill = () => server.child.kill("SIGKILL");
     process.once("exit", kill);

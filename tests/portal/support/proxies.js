@@ -3,17 +3,19 @@
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { Server } from "./process.js";
 
-/** Returns a file of deploy/portal with this deployment's addresses and paths. */
+/** Returns a file under deploy/ with this deployment's addresses and paths. */
 export function adapt(name, replacements) {
-  let text = readFileSync(`${process.env.PORTAL_REPOSITORY}/deploy/portal/${name}`, "utf8");
+  let text = readFileSync(`${process.env.PORTAL_REPOSITORY}/deploy/${name}`, "utf8");
   for (const [from, to] of replacements) {
-    if (!text.includes(from)) throw new Error(`deploy/portal/${name} no longer contains ${from}`);
+    if (!text.includes(from)) throw new Error(`deploy/${name} no longer contains ${from}`);
     text = text.replaceAll(from, to);
   }
   return text;
 }
 
-export const isInstalled = (program) => process.env.PATH.split(":").some((folder) => existsSync(`${folder}/${program}`));
+/** Returns the path of a program, if it is on the PATH. */
+export const locate = (program) => process.env.PATH.split(":").map((folder) => `${folder}/${program}`).find(existsSync);
+export const isInstalled = (program) => Boolean(locate(program));
 
 const common = ({ folder, host, ports }) => [
   ["127.0.0.1:8400", `${host}:${ports.portal}`],
@@ -23,7 +25,7 @@ const common = ({ folder, host, ports }) => [
 
 function nginx(site) {
   const { folder, host, ports } = site;
-  const servers = adapt("nginx.conf", [
+  const servers = adapt("portal/nginx.conf", [
     ...common(site),
     ["listen 443", `listen ${host}:${ports.login}`],
     ["listen 8443", `listen ${host}:${ports.application}`],
@@ -41,7 +43,7 @@ function nginx(site) {
 
 function caddy(site) {
   const { folder, host, ports } = site;
-  const sites = adapt("Caddyfile", [
+  const sites = adapt("portal/Caddyfile", [
     ...common(site),
     ["login.example.com:443", `login.example.com:${ports.login}`],
     ["login.example.com:8443", `login.example.com:${ports.application}`],
@@ -59,8 +61,8 @@ function traefik(site) {
   const { folder, host, ports, outagePage } = site;
   const check = ["127.0.0.1:8399", `${host}:${ports.check}`];
   const page = outagePage ? [['[] # [{ url: "http://127.0.0.1:8398" }]', `[{ url: "${outagePage}" }]`]] : [];
-  writeFileSync(`${folder}/traefik-routes.yml`, adapt("traefik-routes.yml", [...common(site), check, ...page]));
-  const settings = adapt("traefik.yml", [
+  writeFileSync(`${folder}/traefik-routes.yml`, adapt("portal/traefik-routes.yml", [...common(site), check, ...page]));
+  const settings = adapt("portal/traefik.yml", [
     check,
     ['":443"', `"${host}:${ports.login}"`],
     ['":8443"', `"${host}:${ports.application}"`],

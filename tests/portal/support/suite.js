@@ -6,18 +6,20 @@ import { after, before, describe, test } from "node:test";
 import { chromium } from "playwright-core";
 import { AccessibilityAudit, DESKTOP } from "./accessibility.js";
 import { makeHome } from "./certificates.js";
-import { Deployment, HOST, HOST_NAMES } from "./deployment.js";
+import { CLIENT_DOMAIN, Deployment, HOST, HOST_NAMES } from "./deployment.js";
 import { Tab } from "./tab.js";
 import { Visitor } from "./visitor.js";
 
 export const MONDAY = "2023-06-12T10:00";
+/** In place of a time. OpenID Connect clients check tokens against the real clock. */
+export const REAL_TIME = null;
 
 /** The browser can resolve the deployment's names and no others. */
 const launchOptions = (home) => ({
   executablePath: process.env.PORTAL_BROWSER,
   env: { ...process.env, HOME: home, XDG_CONFIG_HOME: `${home}/.config`, XDG_DATA_HOME: `${home}/.local/share` },
   args: [
-    `--host-resolver-rules=${HOST_NAMES.map((name) => `MAP ${name} ${HOST}`).join()},MAP * ~NOTFOUND,EXCLUDE localhost,EXCLUDE 127.0.0.1`,
+    `--host-resolver-rules=${[...HOST_NAMES, `*.${CLIENT_DOMAIN}`].map((name) => `MAP ${name} ${HOST}`).join()},MAP * ~NOTFOUND,EXCLUDE localhost,EXCLUDE 127.0.0.1`,
     "--no-proxy-server",
     "--disable-quic",
     "--disable-gpu",
@@ -41,7 +43,7 @@ async function launchWithCard({ folder, certificateOrigins }, card) {
 /**
  * Declares tests that run in order on one deployment, whose clock starts at `time`.
  *
- * `declare` receives the deployment and `visit(person, { card, scripts })`, which returns a
+ * `declare` receives the deployment and `visit(person, { card, scripts, audited })`, which returns a
  * `Visitor` in a browser without cookies. `card` is the smartcard in that browser's reader.
  */
 export function suite(name, time, declare, deployment = new Deployment()) {
@@ -49,11 +51,12 @@ export function suite(name, time, declare, deployment = new Deployment()) {
   const contexts = [];
   let cardless;
 
-  async function visit(person, { card, scripts = false } = {}) {
+  async function visit(person, { card, scripts = false, audited = true } = {}) {
     if (!card) cardless ??= await chromium.launch(launchOptions(await makeHome(deployment.folder)));
     const context = await (card ? launchWithCard(deployment, card) : cardless.newContext({ viewport: DESKTOP }));
     contexts.push(context);
-    return new Visitor(person, await Tab.open(context, audit, scripts, deployment.url), deployment);
+    const checks = audited ? audit : { problems: audit.problems, check() {} };
+    return new Visitor(person, await Tab.open(context, checks, scripts, deployment.url), deployment);
   }
 
   describe(name, () => {

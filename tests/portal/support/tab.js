@@ -1,6 +1,7 @@
-// A browser tab with the actions of a person. Every page that it lands on is checked for accessibility.
+// A browser tab with the actions of a person. Each of tidemark's pages that it lands on is checked for accessibility.
 
 import assert from "node:assert/strict";
+import { CLIENT_DOMAIN } from "./deployment.js";
 import { DEADLINE_MS } from "./process.js";
 
 export class Tab {
@@ -8,7 +9,7 @@ export class Tab {
   static async open(context, audit, scripts, origin) {
     const tab = Object.assign(new Tab(), { context, audit, scripts, origin, page: await context.newPage() });
     tab.page.setDefaultTimeout(DEADLINE_MS);
-    tab.page.on("pageerror", (error) => audit.problems.push(`${tab.page.url()}: ${error}`));
+    tab.page.on("pageerror", (error) => tab.isAtClient || audit.problems.push(`${tab.page.url()}: ${error}`));
     tab.page.on("console", (message) => {
       if (message.text().includes("Content Security Policy")) audit.problems.push(`${tab.page.url()}: ${message.text()}`);
     });
@@ -43,7 +44,7 @@ export class Tab {
   }
 
   async #arrived(response) {
-    if (response.headers()["content-type"]?.startsWith("text/html")) await this.audit.check(this);
+    if (!this.isAtClient && response.headers()["content-type"]?.startsWith("text/html")) await this.audit.check(this);
     return response;
   }
 
@@ -68,6 +69,11 @@ export class Tab {
 
   get path() {
     return new URL(this.page.url()).pathname;
+  }
+
+  /** Whether the page is an OpenID Connect client's. */
+  get isAtClient() {
+    return new URL(this.page.url()).hostname.endsWith(`.${CLIENT_DOMAIN}`);
   }
 
   async has(selector) {
