@@ -260,8 +260,11 @@ pub(super) fn register(
     });
     subject::pin_first_cluster(state);
     let changed = remove_undeclared_roles(state, settings);
+    let issuer = settings.client.as_ref().map(|client| &client.issuer);
     client_login::end_where(state, |state, login| {
-        let is_lost = changed.contains(&login.account) || !access::still_admits(state, login);
+        let is_lost = changed.contains(&login.account)
+            || Some(&login.issuer) != issuer
+            || !access::still_admits(state, login);
         login.client == settings.id && is_lost
     });
     let arguments = settings.arguments().into_iter();
