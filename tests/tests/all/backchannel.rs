@@ -487,7 +487,7 @@ async fn shadow_drill_and_switchover_log_nobody_out_of_production() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cancelled_shadow_drill_logs_its_people_out() {
+async fn shadow_drill_logs_people_out_at_a_suspension_and_when_it_is_cancelled() {
     const DRILL: &str = "shadow-1";
     let (cluster, mock, wiki) = Box::pin(start()).await;
     let callers = Box::pin(cluster.prepare_shadow(&[WONG.participant])).await;
@@ -498,6 +498,12 @@ async fn cancelled_shadow_drill_logs_its_people_out() {
     let login = Box::pin(cluster.log_in_at(&front, &WONG, CCMS_CARD, CARD, By::Card)).await;
     let in_drill = wiki.sid(&front, &login.unwrap()).await;
 
+    let login = Box::pin(cluster.log_in_at(&front, &NG, CCMS_CARD, CARD, By::Card)).await;
+    let suspended = wiki.sid(&front, &login.unwrap()).await;
+    cluster.suspend_main(&NG).await.unwrap();
+    mock.confirmed(&suspended).await;
+    assert!(!mock.sids().contains(&in_drill));
+
     // The switchover cancels the drill.
     wait_until_protected(&cluster).await;
     until("the switchover's checks pass", async || {
@@ -506,5 +512,5 @@ async fn cancelled_shadow_drill_logs_its_people_out() {
     .await;
     mock.confirmed(&in_drill).await;
     cluster.wait_until_branch_is_deleted(DRILL).await;
-    assert_eq!(mock.sids(), BTreeSet::from([in_drill]));
+    assert_eq!(mock.sids(), BTreeSet::from([in_drill, suspended]));
 }

@@ -225,7 +225,7 @@ pub enum Kind {
     ClientAuthenticated,
     /// A person logged in again, and the new login replaced the old one.
     LoginContinued,
-    /// Expired logins were removed, so that their clients are notified.
+    /// Logins that expired, or that the main line refuses, were removed, so that their clients are notified.
     LoginsExpired,
     /// Back-channel logouts were confirmed or given up.
     LogoutsReported,

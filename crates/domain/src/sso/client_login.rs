@@ -7,15 +7,18 @@ use serde::{Deserialize, Serialize};
 use super::authorization::AuthorizationId;
 use super::logout;
 use super::subject::SubjectId;
+use crate::access::registration::CallerId;
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
 use crate::audit::disruption::tokens_removable_until;
 use crate::audit::{Event, Kind};
 use crate::auth::token::{self, Ending, TokenId};
+use crate::line::LineId;
 use crate::primitives::id::{AccountId, ApplicationId, ClusterId, SessionId};
 use crate::primitives::table::{Expires as _, Record};
 use crate::primitives::time::UnixMs;
+use crate::schedule::session::shadow;
 use crate::state::State;
 
 /// Maximum number of client logins on a line. One entry may have to end them all.
@@ -171,6 +174,66 @@ pub(super) fn sweep(state: &mut State, context: &Context<'_>) -> Result<Effect, 
         Answer::Nothing,
         Event::new(Kind::LoginsExpired),
     ))
+}
+
+/// Returns the client login with this `sid`, by a scan.
+#[must_use]
+pub fn with_sid<'a>(state: &'a State, sid: &str) -> Option<&'a ClientLogin> {
+    let sid = Sid(sid.parse::<ClusterId>().ok()?.0);
+    state.sso.logins.iter().find(|login| login.sid == sid)
+}
+
+/// Returns some of a branch's client logins that the main line has refused since the boundary: it
+/// retired their client or front end or, in a shadow drill, restricted the person or application.
+#[must_use]
+pub fn refused_by_main(branch: &State, main: &State, now: UnixMs) -> Vec<(TokenId, ApplicationId)> {
+    // After a restart, a node's main line can still be older than the branch.
+    let knows_drill = shadow::is_branch(branch) && main.header.shadow == branch.header.shadow;
+    let is_refused = |login: &ClientLogin| {
+        let token = branch.tokens().get(&login.login, now)?;
+        let (own, latest) = (
+            branch.sso.application(&login.client)?,
+            main.sso.application(&login.client)?,
+        );
+        let front_end = main
+            .registrations
+            .get(&CallerId::FrontEnd(token.front_end.clone()))?;
+        let admitted = latest
+            .settings
+            .admit(branch.account(&login.account)?, token.method());
+        let is_admitted = admitted.is_ok() && latest.client().is_some_and(|one| one.allow_drills);
+        let person = (&login.account, token.method());
+        Some(
+            (latest.since >= own.since && !is_admitted)
+                || front_end
+                    .retired
+                    .as_ref()
+                    .is_some_and(|retired| retired.at >= token.issued_at)
+                || (knows_drill && !shadow::main_line_allows(main, branch, person, now)),
+        )
+    };
+    let logins = branch.sso.logins.iter();
+    let refused = logins.filter(|login| is_refused(login) == Some(true));
+    refused.take(SWEPT_MAX).map(Record::key).collect()
+}
+
+pub(super) fn end_refused(
+    state: &mut State,
+    context: &Context<'_>,
+    keys: &[(TokenId, ApplicationId)],
+) -> Result<Effect, Rejection> {
+    if !matches!(context.actor, Actor::Node(_)) || state.header.line == LineId::Main {
+        return Err(Rejection::NotAllowed);
+    }
+    let mut count = 0_u32;
+    for key in keys.iter().take(SWEPT_MAX) {
+        if let Some(login) = state.sso.logins.get(key).cloned() {
+            end(state, &login);
+            count += 1;
+        }
+    }
+    let event = Event::new(Kind::LoginsExpired).detail(format!("{count} refused by the main line"));
+    Ok(Effect::done(Answer::TokensEnded { count }, event))
 }
 
 /// Keeps a person logged in to their clients when they log in again in the same browser. Clients

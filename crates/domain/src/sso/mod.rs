@@ -220,6 +220,8 @@ pub enum Command {
         /// The logouts that will not be tried again.
         failed: Vec<Sid>,
     },
+    /// A branch's leader ends the client logins that the main line no longer allows.
+    EndRefused(Vec<(TokenId, ApplicationId)>),
     /// The leader removes expired logins on an idle line, so that their clients are notified.
     Sweep,
 }
@@ -236,7 +238,7 @@ impl Command {
             Self::UseAssertion(_) => Kind::ClientAuthenticated,
             Self::Continue { .. } => Kind::LoginContinued,
             Self::Report { .. } => Kind::LogoutsReported,
-            Self::Sweep => Kind::LoginsExpired,
+            Self::EndRefused(_) | Self::Sweep => Kind::LoginsExpired,
         }
     }
 
@@ -252,6 +254,7 @@ impl Command {
             Self::UseAssertion(_) => "UseAssertion",
             Self::Continue { .. } => "ContinueLogin",
             Self::Report { .. } => "ReportLogouts",
+            Self::EndRefused(_) => "EndRefusedLogins",
             Self::Sweep => "SweepLogins",
         }
     }
@@ -291,6 +294,7 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
             confirmed,
             failed,
         } => logout::report(state, context, client, (confirmed, failed)),
+        Command::EndRefused(keys) => client_login::end_refused(state, context, keys),
         Command::Sweep => client_login::sweep(state, context),
     };
     result.unwrap_or_else(|rejection| {

@@ -22,6 +22,7 @@ mod change_request;
 mod clock_repair;
 mod code_pause;
 mod codes;
+mod confirmed_email;
 mod disaster;
 mod drill_records;
 mod encoding;

@@ -65,7 +65,7 @@ crate::texts! {
         codes_paused: "The service has just moved between data centres, so your code was not checked. Wait SECONDS seconds, then enter the current code.", "服務剛切換數據中心，因此未有核對你的驗證碼。請等候 SECONDS 秒，再輸入最新的驗證碼。";
         too_many: "The limit for this action has been reached. Try again later.", "此操作已達次數上限，請稍後再試。";
         wrong_portal: "This account uses the other login page. Users and delegated administrators log in separately.", "此帳戶須使用另一登入頁面。用戶與獲授權管理員須分開登入。";
-        application_denied: "Your details were correct, but the application does not accept this login. It may need another login method. Otherwise, ask your firm's delegated administrator for access.", "你的資料正確，但此應用系統不接受這次登入。系統可能要求另一種登入方式；否則，請聯絡貴公司的獲授權管理員申請權限。";
+        application_denied: "Your details were correct, but the application does not accept this login. You may need a role in it, which your firm's delegated administrator can give you, or another login method.", "你的資料正確，但此應用系統不接受這次登入。你可能需要由貴公司的獲授權管理員指派角色，或須改用另一種登入方式。";
         bad_user_id: "A user ID has 1 to 48 English letters, digits, hyphens, underscores or full stops, and starts with a letter or digit.", "用戶識別碼須為 1 至 48 個英文字母、數字、連字號、底線或句點，並以字母或數字開頭。";
         bad_email: "Enter one e-mail address in the form name@example.com, with no spaces, quotes or accents before the @.", "請輸入一個格式如 name@example.com 的電郵地址，@ 之前不可有空格、引號或非英文字元。";
         bad_name: "Enter a name on one line, with at most 128 English or 42 Chinese characters.", "姓名須為一行，最多 128 個英文字元或 42 個中文字。";

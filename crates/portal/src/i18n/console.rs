@@ -138,7 +138,7 @@ crate::texts! {
         file_too_large: "The file is larger than 1 MB. Remove the other columns and sheets, or split it.", "檔案超過 1 MB。請刪除其他欄位及工作表，或分拆檔案。";
         preview: "Preview", "預覽";
         preview_summary: "Ready to submit: VALID. Left out because of a problem: PROBLEMS. Unchanged or without an address: SKIPPED. Nothing has been submitted yet.", "可提交：VALID。因問題而略過：PROBLEMS。沒有更改或沒有地址：SKIPPED。現時尚未提交任何申請。";
-        upload_again: "Upload another file", "上載另一個檔案";
+        upload_again: "Start again", "重新開始";
         upload_changed: "Nothing was submitted, because some of these users have changed or already have a request. Upload the file again.", "部分用戶的資料已更改或已有申請，因此沒有提交任何申請。請再次上載檔案。";
         row: "Row", "列";
         row_result: "Result", "結果";

@@ -17,6 +17,7 @@ crate::texts! {
         operator: "Operator {name}", "操作員 {name}";
         service: "The service", "系統";
         method: "Login method: {method}.", "登入方式：{method}。";
+        application: "Application: {id}.", "應用系統：{id}。";
         role: "Role: {role}.", "角色：{role}。";
         wrong_password: "The password was wrong, or the login method was locked or not set up.", "密碼錯誤，或該登入方式已鎖定或尚未設定。";
         not_accepted: "The password, code or smartcard was not accepted.", "密碼、驗證碼或聰明卡未獲接納。";

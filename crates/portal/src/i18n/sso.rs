@@ -11,6 +11,7 @@ crate::texts! {
         roles: "Roles:", "角色：";
         unavailable: "Not available in this session", "此時段未能使用";
         email_unconfirmed: "Applications get your e-mail address only once you have confirmed it:", "確認電郵地址後，應用系統才會取得該地址：";
+        email_wait: "It has just changed. You can confirm it from:", "地址剛更改，可於以下時間起確認：";
         email_send_code: "Mail me a code", "寄出驗證碼";
         email_code_sent: "Enter the code that we have mailed to you, to confirm your address.", "請輸入已寄給你的驗證碼，以確認電郵地址。";
         email_confirmed: "Your e-mail address is confirmed.", "你的電郵地址已確認。";

@@ -169,7 +169,7 @@ fn after_close(endpoint: Endpoint) -> CallEndpointResponse {
             r#"Bearer error="invalid_token""#,
         ),
         Endpoint::Introspection => (200, json!({ "active": false }).to_string(), ""),
-        Endpoint::Revocation => (200, String::new(), ""),
+        Endpoint::Revocation | Endpoint::EndSession => (200, String::new(), ""),
     };
     CallEndpointResponse {
         status,

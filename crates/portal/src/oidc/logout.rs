@@ -3,7 +3,7 @@
 use askama::Template;
 use axum::http::StatusCode;
 use axum::response::Response;
-use proto::oidc::v1::{CheckLogoutRequest, CheckLogoutResponse};
+use proto::oidc::v1::{CallEndpointRequest, CheckLogoutRequest, CheckLogoutResponse, Endpoint};
 
 use super::{PARAMETERS_BYTES_MAX, browser_logins, login_cookie};
 use crate::i18n::{SsoTexts, UserTexts};
@@ -74,7 +74,7 @@ pub(super) async fn begin(v: Visit) -> Reply {
         Some(checked) if checked.confirm || (v.is_dms() && !is_administrator) => {
             (StatusCode::OK, "")
         }
-        Some(checked) => return Ok(log_out(&v, &checked.redirect_url).await),
+        Some(checked) => return Ok(log_out(&v, checked).await),
     };
     let (checked, cookie) = (checked.unwrap_or_default(), v.login_cookie());
     let page = LogoutPage {
@@ -95,12 +95,25 @@ pub(super) async fn begin(v: Visit) -> Reply {
 /// Receives the page's own form. The page middleware turns a client's POST into a GET.
 pub(super) async fn confirm(v: Visit) -> Response {
     let checked = check(&v).await.unwrap_or_default();
-    log_out(&v, &checked.redirect_url).await
+    log_out(&v, &checked).await
 }
 
-async fn log_out(v: &Visit, redirect_url: &str) -> Response {
+/// Ends the login that the request's hint names. Returns whether the cluster confirmed it.
+async fn end_elsewhere(v: &Visit) -> bool {
+    let request = CallEndpointRequest {
+        origin: v.config().origin(),
+        endpoint: Endpoint::EndSession.into(),
+        parameters: v.path_and_query().1.to_owned(),
+        ..Default::default()
+    };
+    let ended = v.read(request).await.inspect_err(|failure| failure.log());
+    ended.is_ok_and(|response| response.status == 200)
+}
+
+async fn log_out(v: &Visit, checked: &CheckLogoutResponse) -> Response {
+    let redirect_url = &checked.redirect_url;
     let done = format!("{}{DONE_PATH}", v.base());
-    match end_browser_login(v).await {
+    match end_browser_login(v).await && (!checked.is_elsewhere || end_elsewhere(v).await) {
         // The client would report a complete logout, while the other clients stay logged in.
         false => v.redirect(&format!("{done}?unconfirmed=1")),
         true if redirect_url.is_empty() => v.redirect(&done),

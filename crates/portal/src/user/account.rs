@@ -8,7 +8,7 @@ use proto::auth::v1::{
 };
 
 use super::REJECTED;
-use super::applications::{self, ApplicationRow};
+use super::applications::{self, ApplicationRow, UnconfirmedEmail};
 use super::flow::{Flow, Operation};
 use crate::i18n::{SsoTexts, UserTexts};
 use crate::web::{
@@ -26,7 +26,7 @@ struct AccountPage<'a> {
     ends: String,
     s: &'a SsoTexts,
     applications: Vec<ApplicationRow>,
-    unconfirmed_email: String,
+    unconfirmed_email: Option<UnconfirmedEmail>,
 }
 
 #[derive(Template)]

@@ -21,8 +21,17 @@ impl ApplicationRow {
     }
 }
 
-/// Returns the rows, and the e-mail address that clients do not get until it is confirmed, if any.
-pub(super) async fn list(v: &Visit, login: &Login) -> (Vec<ApplicationRow>, String) {
+/// An e-mail address that clients do not get until the person confirms it.
+pub(super) struct UnconfirmedEmail {
+    pub(super) address: String,
+    /// When it starts to receive codes; empty if it already does.
+    pub(super) codes_from: String,
+}
+
+pub(super) async fn list(
+    v: &Visit,
+    login: &Login,
+) -> (Vec<ApplicationRow>, Option<UnconfirmedEmail>) {
     let request = ListOwnApplicationsRequest {
         access_token: login.token.clone(),
     };
@@ -35,7 +44,15 @@ pub(super) async fn list(v: &Visit, login: &Login) -> (Vec<ApplicationRow>, Stri
         reached,
         v.language(),
     );
-    (rows, own.unconfirmed_email)
+    let codes_from = own.email_codes_from_time.map(|time| v.time(Some(time)));
+    let email = UnconfirmedEmail {
+        address: own.unconfirmed_email,
+        codes_from: codes_from.unwrap_or_default(),
+    };
+    (
+        rows,
+        Some(email).filter(|email| !email.address.is_empty() && !v.is_for_drills()),
+    )
 }
 
 /// `reached` holds the login's scopes, or is `None` while business functions are closed.

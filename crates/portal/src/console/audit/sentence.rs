@@ -51,6 +51,9 @@ impl Description {
             let method = format::method(common, event.method(), Channel::Unspecified);
             notes.push(texts.method.replace("{method}", method));
         }
+        if !event.application.is_empty() {
+            notes.push(texts.application.replace("{id}", &event.application));
+        }
         if !event.role.is_empty() {
             notes.push(texts.role.replace("{role}", &event.role));
         }

@@ -2,6 +2,7 @@
 //! in another language. Stored records never change, so the text is their only source.
 
 use domain::audit::{Kind, Row, Verdict};
+use domain::sso::role::Role;
 
 /// The kinds whose whole detail is the reason that a person gave.
 const REASON_ONLY: [Kind; 15] = [
@@ -63,6 +64,35 @@ pub(super) fn reason(row: &Row) -> Option<&str> {
 pub(super) fn related_kind(row: &Row) -> Option<&str> {
     let (kind, _) = row.detail.as_deref()?.split_once(" (")?;
     ABOUT_ANOTHER.contains(&row.kind).then_some(kind)
+}
+
+/// The role that was granted or removed, or that a change request is about.
+pub(super) fn role(row: &Row) -> Option<String> {
+    let requested = || {
+        let (_, rest) = row.detail.as_deref()?.split_once(") ")?;
+        let is_grant = related_kind(row)? == "RoleGranted";
+        rest.split_once(": ")?
+            .0
+            .parse::<Role>()
+            .ok()
+            .filter(|_| is_grant)
+    };
+    let role = row.role().cloned().or_else(requested)?;
+    Some(role.to_string())
+}
+
+/// The client that a code or token was for.
+pub(super) fn application(row: &Row) -> Option<&str> {
+    let kinds = [
+        Kind::ClientAuthorized,
+        Kind::ClientTokenIssued,
+        Kind::ClientTokenRevoked,
+    ];
+    let detail = row
+        .detail
+        .as_deref()
+        .filter(|_| kinds.contains(&row.kind))?;
+    detail.split(':').next()
 }
 
 /// The code of the rejection, also for a login that was refused after its credentials passed.

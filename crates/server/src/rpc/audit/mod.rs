@@ -210,7 +210,8 @@ pub(super) fn event(row: &Row) -> wire::AuditEvent {
         related_kind: detail::related_kind(row).unwrap_or_default().to_owned(),
         method: row.method.map(convert::method).unwrap_or_default().into(),
         refusal: detail::refusal(row).unwrap_or_default().to_owned(),
-        role: convert::text_or_empty(row.role()),
+        role: detail::role(row).unwrap_or_default(),
+        application: detail::application(row).unwrap_or_default().to_owned(),
     }
 }
 

@@ -51,6 +51,9 @@ pub(super) async fn list_own(
     Ok(wire::ListOwnApplicationsResponse {
         applications,
         unconfirmed_email: convert::text_or_empty(email.map(|email| &email.address)),
+        email_codes_from_time: email
+            .filter(|email| !email.gets_codes(provider.now))
+            .map(|email| convert::time(email.codes_from)),
     })
 }
 

@@ -8,7 +8,7 @@ use domain::{Command, Rejection, State, sso};
 use proto::oidc::v1 as wire;
 
 use super::claims;
-use super::error::ProtocolError;
+use super::error::{Failure, ProtocolError};
 use super::parameters::{Parameters, QUERY_BYTES_MAX, with_query};
 use super::provider::{FrontEnd, KnownClient, Provider, browser_token};
 use crate::convert;
@@ -58,6 +58,11 @@ impl<'a> LogoutRequest<'a> {
         Ok(())
     }
 
+    /// Returns the client login that the hint names, if it has not ended.
+    fn hinted<'s>(&self, state: &'s State) -> Option<&'s ClientLogin> {
+        client_login::with_sid(state, self.hint.as_ref()?.text("sid")?)
+    }
+
     /// Whether the hint proves that the request comes from one of this login's clients.
     fn is_about(&self, state: &State, login: &Token) -> bool {
         let sid = self.hint.as_ref().and_then(|hint| hint.text("sid"));
@@ -94,17 +99,38 @@ pub(super) async fn check(
         }
         None => Portal::Ccms,
     };
-    let confirm = match provider.own_login(token_at(portal)) {
+    let own = provider.own_login(token_at(portal));
+    let is_elsewhere = own.is_none() && request.hinted(&provider.state).is_some();
+    let confirm = match own {
         Some(login) => !request.is_about(&provider.state, login),
         None => !is_certain && !token_at(portal).is_empty(),
     };
     Ok(wire::CheckLogoutResponse {
         portal: convert::portal(portal).into(),
         confirm,
+        is_elsewhere,
         problem: error.map(|error| error.description).unwrap_or_default(),
         label: convert::text_or_empty(request.known.map(|known| &known.settings.label)),
         redirect_url: request.redirect_url,
     })
+}
+
+/// Ends the login that a valid request's hint names. A browser can lose the portal's cookie, for
+/// example at a restart, and keep the client's.
+pub(super) async fn end_hinted(provider: &Provider<'_>, text: &str) -> Result<String, Failure> {
+    let mut request = LogoutRequest::default();
+    request.read(provider, text)?;
+    let hinted = request.hinted(&provider.state);
+    if let Some(login) =
+        hinted.and_then(|one| provider.state.tokens().get(&one.login, provider.now))
+    {
+        let command = token::Command::End {
+            token: login.id,
+            which: LogoutScope::This,
+        };
+        provider.propose(Command::Token(command)).await?;
+    }
+    Ok(String::new())
 }
 
 /// Ends the browser's previous login. It is no error if that has already ended.

@@ -92,8 +92,9 @@ async fn serve_endpoint(
         Endpoint::Userinfo => token_use::userinfo(provider, header, &parameters).await,
         Endpoint::Introspection => token_use::introspect(provider, header, &parameters).await,
         Endpoint::Revocation => token_use::revoke(provider, header, &parameters).await,
+        Endpoint::EndSession => logout::end_hinted(provider, &body.parameters).await,
         Endpoint::Unspecified => {
-            let should_be = "token, userinfo, introspection or revocation";
+            let should_be = "a value defined in the API";
             Err(Refusal::malformed(Field::Required("endpoint"), should_be).into())
         }
     }

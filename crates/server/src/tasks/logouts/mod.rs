@@ -18,7 +18,7 @@ use std::time::Duration;
 use consensus::{Line, Proposal};
 use domain::apply::outcome;
 use domain::sso::{self, client_login, logout};
-use domain::{Actor, ApplicationId, Command, Rejection};
+use domain::{Actor, ApplicationId, Command, LineId, Rejection};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -104,8 +104,10 @@ impl LogoutSender {
                     workers.spawn(ClientWorker::new(edge, &line, client, http).run());
                 }
             }
-            if next_sweep <= Instant::now() && needs_sweep(edge, &line) {
-                commit(edge, &line, sso::Command::Sweep).await;
+            if next_sweep <= Instant::now() {
+                if let Some(command) = sweep(edge, &line) {
+                    commit(edge, &line, command).await;
+                }
                 next_sweep = Instant::now() + IDLE_INTERVAL;
             }
             // Do not keep a dropped branch's files open while waiting.
@@ -137,11 +139,20 @@ fn clients_to_notify(edge: &Edge, line: &Line) -> Vec<ApplicationId> {
     waiting.cloned().collect()
 }
 
-fn needs_sweep(edge: &Edge, line: &Line) -> bool {
+/// Returns a command that ends logins which no other entry would end, if there are any.
+fn sweep(edge: &Edge, line: &Line) -> Option<sso::Command> {
     let state = line.state();
-    !state.header().ended
-        && client_login::needs_sweep(&state, edge.now(&state))
-        && is_sender(edge, line)
+    if state.header().ended || !is_sender(edge, line) {
+        return None;
+    }
+    let now = edge.now(&state);
+    if state.header().line != LineId::Main {
+        let refused = client_login::refused_by_main(&state, &edge.node().main().state(), now);
+        if !refused.is_empty() {
+            return Some(sso::Command::EndRefused(refused));
+        }
+    }
+    client_login::needs_sweep(&state, now).then_some(sso::Command::Sweep)
 }
 
 /// Proposes a command as this node. Returns false if it must be proposed again.

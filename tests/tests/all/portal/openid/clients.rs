@@ -220,6 +220,8 @@ async fn address_that_an_administrator_has_just_set_is_not_sent(p: &Provider) {
             (None, None)
         );
     }
+    let account = browser.get("/account").await;
+    account.assert_has("You can confirm it from");
 }
 
 async fn no_secret_or_token_is_logged_or_stored(p: &Provider) {

@@ -29,6 +29,7 @@ async fn provider_passes_our_cases_for_the_logout_plans() {
             backchannel_discovery,
             backchannel_rp_initiated_logout,
             hint_of_another_login_needs_a_confirmation,
+            hint_ends_its_login_without_the_cookie,
         ]
     );
     provider.end().await;
@@ -164,4 +165,11 @@ async fn hint_of_another_login_needs_a_confirmation(p: &Provider) {
     let other = p.flow(&[]).await;
     confirm(p, &[(HINT, other.id_token.as_str())]).await;
     p.app.assert_valid(&other).await;
+}
+
+async fn hint_ends_its_login_without_the_cookie(p: &Provider) {
+    let (browser, tokens) = p.new_login().await;
+    let page = request_logout(&p.site.browser(), &[(HINT, tokens.id_token.as_str())]).await;
+    page.assert_has("You are logged out");
+    assert_logged_out(p, &browser, &tokens).await;
 }

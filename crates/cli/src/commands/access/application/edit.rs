@@ -185,6 +185,13 @@ pub(super) fn warnings(old: Option<&Settings>, new: &Settings, new_secret: bool)
             "a credential of {id} that this replaces stops working at once"
         ));
     }
+    if old_client.is_some_and(|old| old.issuer != client.issuer) {
+        warnings.push(format!(
+            "everyone will be logged out of {id}, and can log in again only at a portal whose \
+             public_url is {}",
+            client.issuer
+        ));
+    }
     if client.backchannel_logout_uri.is_none() {
         warnings.push(format!(
             "without --backchannel-logout-uri, people may stay logged in to {id} after a logout, \

@@ -103,6 +103,6 @@ async fn retire(flags: &Retire, output: Output) -> Result<(), Failure> {
     }
     let document = json!({ "application": id, "retired": true, "ended_logins": count });
     output.data(&document, || {
-        format!("the client of {id} is retired; {count} logins ended")
+        format!("the client of {id} is retired; {count} logins ended on the main line, and any on a branch end within seconds")
     })
 }

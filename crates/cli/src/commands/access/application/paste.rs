@@ -103,7 +103,9 @@ impl<'a> ClientConfig<'a> {
                  OIDCRedirectURI {redirect}\n\
                  OIDCScope \"{SCOPES}\"\n\
                  OIDCPKCEMethod S256\n\
-                 OIDCRemoteUserClaim sub"
+                 OIDCRemoteUserClaim sub\n\
+                 OIDCSessionType server-cache\n\
+                 OIDCRefreshAccessTokenBeforeExpiry 240 logout_on_error"
             ),
             // oauth2-proxy identifies people by its e-mail claim, and `sub` has no domain.
             Program::Oauth2Proxy => format!(
@@ -116,7 +118,9 @@ impl<'a> ClientConfig<'a> {
                  code_challenge_method = \"S256\"\n\
                  oidc_email_claim = \"sub\"\n\
                  email_domains = [\"*\"]\n\
-                 oidc_groups_claim = \"roles\""
+                 oidc_groups_claim = \"roles\"\n\
+                 cookie_refresh = \"1m\"\n\
+                 cookie_expire = \"15m\""
             ),
             Program::Spring => format!(
                 "{provider}.issuer-uri={issuer}\n\
@@ -125,6 +129,7 @@ impl<'a> ClientConfig<'a> {
                  {registration}.client-secret={secret}\n\
                  {registration}.redirect-uri={redirect}\n\
                  {registration}.scope={}\n\
+                 # For refreshes and back-channel logout, see deploy/oidc/spring.\n\
                  # Spring Security 7 sends PKCE S256. Version 6 needs \
                  OAuth2AuthorizationRequestCustomizers.withPkce().",
                 SCOPES.replace(' ', ",")

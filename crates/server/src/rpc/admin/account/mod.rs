@@ -120,6 +120,7 @@ async fn list(
     }
     let matcher = matcher(&filter)?;
     let role = convert::read_optional_role(&filter.role)?;
+    roles::check_declared((&state, now), role.as_ref())?;
     let found = match filter.status() {
         AccountStatus::Deleted => tombstones(&state, &scope, participant.as_ref(), after.as_ref()),
         AccountStatus::Unspecified

@@ -101,3 +101,18 @@ pub(super) async fn remove(
         notice: edge.notice_text(carry),
     })
 }
+
+/// Refuses a filter for a role that no application declares. An empty list would suggest that
+/// nobody holds the intended one.
+pub(super) fn check_declared(
+    (state, now): (&State, UnixMs),
+    role: Option<&Role>,
+) -> Result<(), Refusal> {
+    let Some(role) = role else { return Ok(()) };
+    let application = state.sso().application(&role.application);
+    if application.is_some_and(|known| known.settings.roles.contains(&role.name)) {
+        return Ok(());
+    }
+    let problem = format!("no application declares the role {role}");
+    Err(Refusal::rejected(Rejection::RoleRefused(problem), now))
+}
