@@ -206,7 +206,9 @@ fn no_administrator_rpc_accepts_or_returns_a_password_s25() {
             "tidemark.operator.v1.ChangeCanaryPasswordRequest.current_password",
             "tidemark.operator.v1.ChangeCanaryPasswordRequest.new_password",
             "tidemark.operator.v1.ConfirmCanaryInitiationRequest.new_password",
-            "tidemark.operator.v1.LogInCanaryRequest.password"
+            "tidemark.operator.v1.LogInCanaryRequest.password",
+            // An application's secret, not a person's.
+            "tidemark.operator.v1.RegisterApplicationResponse.client_secret"
         ]
     );
     assert_eq!(secret_fields("tidemark.audit.v1"), Vec::<String>::new());

@@ -103,9 +103,9 @@ async fn forward_auth_follows_single_sign_on_and_explains_each_denial() {
         .assert_has("ccms-otp-online");
 
     Box::pin(register(&site, false, false)).await;
-    let allowed = browser
-        .send(CHECK, "x-tidemark-roles: viewer\r\n", None)
-        .await;
+    let forged = browser.send(CHECK, "x-tidemark-roles: viewer\r\n", None);
+    assert_eq!(forged.await.status, 403);
+    let allowed = browser.send(CHECK, "", None).await;
     assert_eq!(allowed.status, 200);
     assert_eq!(
         allowed.headers("x-tidemark-roles").collect::<Vec<_>>(),
