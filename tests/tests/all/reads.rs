@@ -187,9 +187,9 @@ fn message(rpc: &Rpc, fixture: &ReadFixture<'_>) -> ReadCase {
         | "operator.v1.RevocationListService/GetRevocationList"
         | "operator.v1.SessionService/ListDrills"
         | "operator.v1.SessionService/ListSessions" => NotRecorded(Vec::new()),
-        "oidc.v1.ProviderService/CheckLogout" | "oidc.v1.ProviderService/GetKeySet" => {
-            NotRecorded(Vec::new())
-        }
+        "oidc.v1.ProviderService/BatchCallEndpoint"
+        | "oidc.v1.ProviderService/CheckLogout"
+        | "oidc.v1.ProviderService/GetKeySet" => NotRecorded(Vec::new()),
         "oidc.v1.ProviderService/ListOwnApplications" => {
             let access_token = fixture.access_token.clone();
             NotRecorded(oidc::ListOwnApplicationsRequest { access_token }.encode_to_vec())

@@ -113,6 +113,7 @@ rpcs! {
     read Provider.get_key_set(oidc::GetKeySetRequest) -> oidc::GetKeySetResponse;
     read Provider.authorize(oidc::AuthorizeRequest) -> oidc::AuthorizeResponse;
     read Provider.call_endpoint(oidc::CallEndpointRequest) -> oidc::CallEndpointResponse;
+    read Provider.batch_call_endpoint(oidc::BatchCallEndpointRequest) -> oidc::BatchCallEndpointResponse;
     read Provider.check_logout(oidc::CheckLogoutRequest) -> oidc::CheckLogoutResponse;
     read Provider.continue_login(oidc::ContinueLoginRequest) -> oidc::ContinueLoginResponse;
     read Provider.list_own_applications(oidc::ListOwnApplicationsRequest) -> oidc::ListOwnApplicationsResponse;

@@ -1,4 +1,4 @@
-//! The token, userinfo, introspection and revocation endpoints. Each request is one RPC.
+//! The token, userinfo, introspection and revocation endpoints. The nodes serve each request.
 
 use std::sync::Arc;
 
@@ -16,6 +16,7 @@ use proto::oidc::v1::{CallEndpointRequest, CallEndpointResponse, Endpoint};
 use serde_json::json;
 use tonic::Code;
 
+use super::batcher::Batcher;
 use crate::cluster::{Deadline, is_closed};
 use crate::web::{Failure, Site, read_form};
 
@@ -41,9 +42,11 @@ pub(super) const ENDPOINTS: [(Endpoint, &str, &str); 4] = [
 
 pub(super) fn routes(site: &Arc<Site>) -> Router {
     let mut router = Router::new();
+    let batcher = Batcher::start(Arc::clone(site));
     for (endpoint, path, _) in ENDPOINTS {
-        let site = Arc::clone(site);
-        let handler = move |request: Request| serve(Arc::clone(&site), endpoint, request);
+        let (site, batcher) = (Arc::clone(site), batcher.clone());
+        let handler =
+            move |request: Request| serve(Arc::clone(&site), batcher.clone(), endpoint, request);
         router = router.route(path, any(handler));
     }
     router
@@ -80,7 +83,12 @@ pub(super) async fn allow_any_origin(request: Request, next: Next) -> Response {
     response
 }
 
-async fn serve(site: Arc<Site>, endpoint: Endpoint, request: Request) -> Response {
+async fn serve(
+    site: Arc<Site>,
+    batcher: Batcher,
+    endpoint: Endpoint,
+    request: Request,
+) -> Response {
     let (parts, body) = request.into_parts();
     let is_userinfo = endpoint == Endpoint::Userinfo;
     let is_allowed = parts.method == Method::POST || (is_userinfo && parts.method == Method::GET);
@@ -100,6 +108,10 @@ async fn serve(site: Arc<Site>, endpoint: Endpoint, request: Request) -> Respons
     let (cluster, deadline) = (&site.config.cluster, Deadline::for_page());
     let result = if endpoint == Endpoint::Token || message.parameters.contains("client_assertion") {
         cluster.call_without_hedging(message, deadline).await
+    } else if endpoint != Endpoint::Revocation
+        && let Some(result) = batcher.call(message.clone(), deadline).await
+    {
+        result
     } else {
         cluster.read(message, deadline).await
     };

@@ -4,6 +4,7 @@
 //! unchanged, and supplies the browser's logins and the pages.
 
 mod authorize;
+mod batcher;
 mod discovery;
 mod endpoint;
 mod logout;

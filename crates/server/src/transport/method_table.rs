@@ -81,6 +81,7 @@ impl Rpc {
                 | "oidc.v1.ProviderService/GetKeySet"
                 | "oidc.v1.ProviderService/Authorize"
                 | "oidc.v1.ProviderService/CallEndpoint"
+                | "oidc.v1.ProviderService/BatchCallEndpoint"
                 | "oidc.v1.ProviderService/CheckLogout"
                 | "oidc.v1.ProviderService/ContinueLogin"
                 | "oidc.v1.ProviderService/ListOwnApplications"

@@ -11,7 +11,7 @@ use toolkit::exit::Failure;
 
 /// The RPCs that need no login. They ignore a token, or their success does not show that one was
 /// accepted.
-const PRE_LOGIN: [&str; 11] = [
+const PRE_LOGIN: [&str; 12] = [
     "tidemark.auth.v1.AuthService.ListLandingOptions",
     "tidemark.auth.v1.AuthService.BeginLogin",
     "tidemark.auth.v1.AuthService.VerifyFactor",
@@ -22,6 +22,7 @@ const PRE_LOGIN: [&str; 11] = [
     "tidemark.oidc.v1.ProviderService.GetKeySet",
     "tidemark.oidc.v1.ProviderService.Authorize",
     "tidemark.oidc.v1.ProviderService.CallEndpoint",
+    "tidemark.oidc.v1.ProviderService.BatchCallEndpoint",
     "tidemark.oidc.v1.ProviderService.CheckLogout",
 ];
 

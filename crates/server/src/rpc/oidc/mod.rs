@@ -31,11 +31,15 @@ use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
 use crate::edge::request::RpcCall;
 
+const BATCH_REQUESTS_MAX: usize = 32;
+
 service! {
     impl ProviderService;
     fn get_key_set(wire::GetKeySetRequest) -> wire::GetKeySetResponse = key_set;
     fn authorize(wire::AuthorizeRequest) -> wire::AuthorizeResponse = authorize::authorize;
     fn call_endpoint(wire::CallEndpointRequest) -> wire::CallEndpointResponse = call_endpoint;
+    fn batch_call_endpoint(wire::BatchCallEndpointRequest)
+        -> wire::BatchCallEndpointResponse = batch_call_endpoint;
     fn check_logout(wire::CheckLogoutRequest) -> wire::CheckLogoutResponse = logout::check;
     fn continue_login(wire::ContinueLoginRequest)
         -> wire::ContinueLoginResponse = logout::continue_login;
@@ -69,7 +73,37 @@ async fn call_endpoint(
 ) -> Result<wire::CallEndpointResponse, Refusal> {
     let (front_end, body) = FrontEnd::from_call(call)?;
     let provider = Provider::read(edge, front_end, &body.origin).await?;
-    match serve_endpoint(&provider, &body).await {
+    respond(&provider, &body).await
+}
+
+/// Leaves out every request that would write, so that none waits for another or fails with it.
+async fn batch_call_endpoint(
+    edge: &Edge,
+    call: RpcCall<wire::BatchCallEndpointRequest>,
+) -> Result<wire::BatchCallEndpointResponse, Refusal> {
+    let (front_end, wire::BatchCallEndpointRequest { requests }) = FrontEnd::from_call(call)?;
+    let origin = requests.first().map_or("", |first| first.origin.as_str());
+    if requests.len() > BATCH_REQUESTS_MAX || requests.iter().any(|one| one.origin != origin) {
+        let should_be = "at most 32 requests with the same origin";
+        return Err(Refusal::malformed(Field::Required("requests"), should_be));
+    }
+    let provider = Provider::read(edge, front_end, origin).await?.read_only();
+    let mut responses = Vec::with_capacity(requests.len());
+    for request in &requests {
+        let response = match request.endpoint() {
+            Endpoint::Userinfo | Endpoint::Introspection => respond(&provider, request).await.ok(),
+            _ => None,
+        };
+        responses.push(response.unwrap_or_default());
+    }
+    Ok(wire::BatchCallEndpointResponse { responses })
+}
+
+async fn respond(
+    provider: &Provider<'_>,
+    body: &wire::CallEndpointRequest,
+) -> Result<wire::CallEndpointResponse, Refusal> {
+    match serve_endpoint(provider, body).await {
         Ok(json_body) => Ok(wire::CallEndpointResponse {
             status: 200,
             json_body,

@@ -103,6 +103,7 @@ pub(super) struct Provider<'a> {
     line: Line,
     main: Arc<State>,
     veto: MainLineVeto,
+    is_read_only: bool,
 }
 
 impl<'a> Provider<'a> {
@@ -139,7 +140,23 @@ impl<'a> Provider<'a> {
             line,
             main,
             veto,
+            is_read_only: false,
         }
+    }
+
+    /// Makes every write fail.
+    pub(super) fn read_only(mut self) -> Self {
+        self.is_read_only = true;
+        self
+    }
+
+    /// Returns the call in whose name to write.
+    fn writer(&self) -> Result<&RpcCall<()>, Refusal> {
+        if self.is_read_only {
+            let why = "this method does not write".into();
+            return Err(Refusal::NotAllowed { why });
+        }
+        Ok(&self.front_end.call)
     }
 
     /// Returns the main line's version of an application, unless this node's copy is older.
@@ -227,13 +244,16 @@ impl<'a> Provider<'a> {
 
     /// Records activity on the login, at most once a minute. Returns false if it has ended.
     pub(super) async fn touch(&self, login: &Token) -> Result<bool, Refusal> {
-        let call = &self.front_end.call;
+        if !token::is_touch_due(&self.state, login, self.now) {
+            return Ok(true);
+        }
+        let call = self.writer()?;
         token::touch(self.edge, call, &self.line, &self.state, login, self.now).await
     }
 
     /// Proposes a command without a request id.
     pub(super) async fn propose(&self, command: Command) -> Result<Answer, Refusal> {
-        let call = &self.front_end.call;
+        let call = self.writer()?;
         let applied = self.edge.propose(call, &self.line, None, command).await?;
         Ok(applied.answer)
     }

@@ -235,8 +235,7 @@ pub(super) async fn touch<B>(
     token: &Token,
     now: UnixMs,
 ) -> Result<bool, Refusal> {
-    let last_activity = token.idle_until.minus(state.policy().token_idle_ms);
-    if now.since(last_activity) < ACTIVITY_MS_MIN {
+    if !is_touch_due(state, token, now) {
         return Ok(true);
     }
     let command = domain::Command::Token(Command::Touch { token: token.id });
@@ -246,6 +245,12 @@ pub(super) async fn touch<B>(
         Err(refusal) if refusal.is(&Rejection::TokenEnded) => Ok(false),
         Err(refusal) => Err(refusal),
     }
+}
+
+/// Whether enough time has passed to record the token's activity again.
+pub(super) fn is_touch_due(state: &State, token: &Token, now: UnixMs) -> bool {
+    let last_activity = token.idle_until.minus(state.policy().token_idle_ms);
+    now.since(last_activity) >= ACTIVITY_MS_MIN
 }
 
 async fn watch(
