@@ -40,7 +40,7 @@ fn main() -> Result<(), Box<dyn Error>> {
 }
 
 /// Fields that hold what only the person and the service know, or what draws it.
-const SECRETS: [&str; 22] = [
+const SECRETS: [&str; 25] = [
     "access_token",
     "activation_code",
     "administrator_token",
@@ -53,11 +53,14 @@ const SECRETS: [&str; 22] = [
     "current_password",
     "json_body",
     "new_password",
+    "new_recovery_codes",
     "otpauth_uri",
     "parameters",
+    "passkey_second_half",
     "password",
     "previous_token",
     "qr_code_svg",
+    "recovery_code",
     "redirect_url",
     "second_half",
     "secret_base32",

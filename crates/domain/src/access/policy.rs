@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::auth::authenticator::passkey::PasskeySettings;
 use crate::auth::institution::Institution;
 use crate::auth::totp;
 use crate::primitives::digest::Digest;
@@ -99,9 +100,22 @@ pub struct Policy {
     /// The recovery point objective: a drill that loses a longer span of writes fails.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drill_rpo_ms: Option<u64>,
+    /// Whether people may create and use recovery codes.
+    #[serde(default = "enabled", skip_serializing_if = "Clone::clone")]
+    pub recovery_codes: bool,
+    /// Whether delegated administrators must log in and step up with a passkey or a card.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub phishing_resistant_administrators: bool,
+    /// The settings for passkeys; `None` if there are none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub passkeys: Option<Box<PasskeySettings>>,
 }
 
-fn is_zero(value: &u64) -> bool {
+fn enabled() -> bool {
+    true
+}
+
+pub(crate) fn is_zero(value: &u64) -> bool {
     *value == 0
 }
 
@@ -161,6 +175,9 @@ impl Default for Policy {
             drill_interval_ms: None,
             drill_rto_ms: None,
             drill_rpo_ms: None,
+            recovery_codes: true,
+            phishing_resistant_administrators: false,
+            passkeys: None,
         }
     }
 }
@@ -185,6 +202,11 @@ impl Policy {
     pub(crate) fn has_drill_settings(&self) -> bool {
         let settings = [self.drill_interval_ms, self.drill_rto_ms, self.drill_rpo_ms];
         settings.iter().any(Option::is_some)
+    }
+
+    /// Whether any setting needs rules version 5 (see `apply::rules`).
+    pub(crate) fn has_authenticator_settings(&self) -> bool {
+        !self.recovery_codes || self.phishing_resistant_administrators || self.passkeys.is_some()
     }
 
     /// The latest TOTP time step that any node could have accepted at `now`, allowing for clock
@@ -322,6 +344,11 @@ impl Policy {
             contacts.iter().all(|text| !text.contains(char::is_control)),
             "support_contact and support_contact_zh_hant must be one line each",
         );
+        check(
+            !self.phishing_resistant_administrators || self.passkeys.is_some(),
+            "phishing_resistant_administrators needs a [passkeys] table, or administrators without a card could never log in",
+        );
+        problems.extend(self.passkeys.iter().flat_map(|one| one.problems()));
         problems
     }
 }

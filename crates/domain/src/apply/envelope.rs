@@ -122,6 +122,7 @@ impl Command {
                 account::Command::RemoveRole { .. } => "RemoveRole",
                 account::Command::Suspend { .. } => "Suspend",
                 account::Command::RevokeOtp { .. } => "RevokeOtp",
+                account::Command::RevokeAuthenticator { .. } => "RevokeAuthenticator",
                 account::Command::RevokeCard { .. } => "RevokeCard",
                 account::Command::DisableMethod { .. } => "DisableMethod",
                 account::Command::SetTitle { .. } => "SetTitle",
@@ -138,6 +139,7 @@ impl Command {
                 login::Command::Begin { .. } => "BeginLogin",
                 login::Command::Resend { .. } => "ResendCode",
                 login::Command::Verify { .. } => "VerifyFactor",
+                login::Command::Passkey(_) => "LogInWithPasskey",
                 login::Command::Unheard { .. } => "Unheard",
                 login::Command::Rehash { .. } => "Rehash",
             },
@@ -157,7 +159,10 @@ impl Command {
             Self::Initiation(command) => match command {
                 initiation::Command::Request { .. } => "RequestActivation",
                 initiation::Command::Begin { .. } => "BeginInitiation",
-                initiation::Command::Confirm { .. } => "ConfirmInitiation",
+                initiation::Command::Confirm { .. } | initiation::Command::ConfirmWith { .. } => {
+                    "ConfirmInitiation"
+                }
+                initiation::Command::Recover(_) => "BeginRecovery",
             },
             Self::Change(command) => match command {
                 change::Command::Password { .. } => "ChangePassword",
@@ -165,6 +170,7 @@ impl Command {
                 change::Command::VerifyStepUp { .. } => "VerifyStepUp",
                 change::Command::BeginReplacement { .. } => "BeginReplaceChannel",
                 change::Command::ConfirmReplacement { .. } => "ConfirmReplaceChannel",
+                change::Command::Authenticators { operation, .. } => operation.method(),
             },
         }
     }

@@ -363,6 +363,7 @@ fn remove_ended(state: &mut State, now: UnixMs) {
     short.logins.remove_ended(now, REMOVALS_PER_ENTRY);
     short.activations.remove_ended(now, REMOVALS_PER_ENTRY);
     short.procedures.remove_ended(now, REMOVALS_PER_ENTRY);
+    short.challenges.remove_ended(now, REMOVALS_PER_ENTRY);
     state.change_requests.remove_ended(now, REMOVALS_PER_ENTRY);
     state.reviews.remove_ended(now, REMOVALS_PER_ENTRY);
     state.proposals.remove_ended(now, REMOVALS_PER_ENTRY);

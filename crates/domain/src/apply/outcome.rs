@@ -493,6 +493,30 @@ pub enum Rejection {
     ApplicationDenied,
     /// An OpenID Connect code, token or client assertion is unknown, used or expired.
     InvalidGrant,
+    /// The policy has no `[passkeys]` table.
+    PasskeysOff,
+    /// A passkey cannot be enrolled on a branch: the device would keep it after the rollover.
+    PasskeyOnBranch,
+    /// The passkey's hardware is not on the policy's allow-list, or did not prove it.
+    PasskeyNotAllowed,
+    /// Adding a passkey needs an existing passkey, a card or a right half from an administrator.
+    PasskeyNeedsSecondHalf,
+    /// The credentials were valid, but the policy or the application requires a passkey or a card.
+    PhishingResistantRequired,
+    /// The factor was valid, but does not take the place of the password.
+    PasswordRequired,
+    /// The passkey is already registered, or the account already receives codes by e-mail.
+    AuthenticatorExists,
+    /// The account has as many authenticators as it may.
+    AuthenticatorLimit,
+    /// The person could not log in without this authenticator.
+    LastAuthenticator,
+    /// The account has no authenticator with this id.
+    NoSuchAuthenticator,
+    /// The policy has turned recovery codes off.
+    RecoveryCodesOff,
+    /// Recovery codes cannot be created or used on a branch.
+    RecoveryOnBranch,
 }
 
 impl Rejection {

@@ -9,8 +9,8 @@ use crate::access::script::{self, ScriptOperation};
 use crate::access::{keys, registration};
 use crate::apply::envelope::Command;
 use crate::auth::change::{self, StepUpProof};
-use crate::auth::factor::CardProof;
-use crate::auth::initiation::{self, SecondProof};
+use crate::auth::factor::{CardProof, CodeProof, NewChannel};
+use crate::auth::initiation::{self, SecondProof, SetUpTarget};
 use crate::auth::login::{self, Proof};
 use crate::auth::portal::LandingOption;
 use crate::auth::{migration, token};
@@ -32,8 +32,8 @@ pub const V3: u32 = 3;
 pub const V4: u32 = 4;
 /// Adds structured data in audit records, drills that leave the primary serving, and script grants
 /// that name no session. The primary can resume before a secondary session ends. When logins move
-/// between lines, only TOTP codes that may have been used are refused. Adds applications, roles
-/// and OpenID Connect.
+/// between lines, only TOTP codes that may have been used are refused. Adds applications, roles,
+/// OpenID Connect, several authenticators, passkeys and recovery codes.
 pub const V5: u32 = 5;
 
 impl Command {
@@ -49,6 +49,42 @@ impl Command {
                 option: LandingOption::SingleSignOn { .. },
                 ..
             }) => V5,
+            Self::Account(account::Command::RevokeAuthenticator { .. })
+            | Self::Login(
+                login::Command::Passkey(_)
+                | login::Command::Verify {
+                    proof: Proof::Code(CodeProof::AppStep { .. }),
+                    ..
+                },
+            )
+            | Self::Initiation(
+                initiation::Command::ConfirmWith { .. }
+                | initiation::Command::Recover(_)
+                | initiation::Command::Confirm {
+                    proof: CodeProof::AppStep { .. },
+                    ..
+                }
+                | initiation::Command::Begin {
+                    setting: SetUpTarget::Channel(NewChannel::Passkey) | SetUpTarget::Recovery(_),
+                    ..
+                },
+            )
+            | Self::Change(
+                change::Command::Authenticators { .. }
+                | change::Command::BeginStepUp {
+                    act: change::Act::ManageAuthenticators,
+                    ..
+                }
+                | change::Command::BeginReplacement {
+                    channel: NewChannel::Passkey,
+                    ..
+                }
+                | change::Command::VerifyStepUp {
+                    proof: StepUpProof::Code(CodeProof::AppStep { .. }),
+                    ..
+                },
+            ) => V5,
+            Self::SetPolicy { policy, .. } if policy.has_authenticator_settings() => V5,
             Self::SetCalendar(calendar) if calendar.roles_undecided => V5,
             Self::SetCalendar(calendar) if calendar.needs_rules_v3() => V3,
             Self::SetCalendar(calendar) => needed_if(calendar.needs_rules_v2(), V2),
@@ -118,11 +154,13 @@ impl Command {
             Self::Login(login::Command::Verify { proof, .. }) => match proof {
                 Proof::Card(card) => for_card(card.as_ref()),
                 Proof::RejectedCard(_) => V2,
+                Proof::Passkey(_) => V5,
                 Proof::Code(_) | Proof::None => V1,
             },
             Self::Initiation(initiation::Command::Begin { second, .. }) => match second {
                 SecondProof::CardSignature(card) => for_card(card.as_ref()),
                 SecondProof::RejectedCard(_) => V2,
+                SecondProof::PasswordAndHalf { .. } => V5,
                 SecondProof::CardPassword(_)
                 | SecondProof::IssuedHalf { .. }
                 | SecondProof::CurrentPassword(_) => V1,
@@ -130,6 +168,7 @@ impl Command {
             Self::Change(change::Command::VerifyStepUp { proof, .. }) => match proof {
                 StepUpProof::Card(card) => for_card(card.as_ref()),
                 StepUpProof::RejectedCard(_) => V2,
+                StepUpProof::Passkey(_) => V5,
                 StepUpProof::Code(_) => V1,
             },
             // These commands date from version 1. Do not add a new one here: older nodes could not

@@ -3,6 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::Disruption;
+use crate::auth::authenticator::AuthenticatorId;
+use crate::auth::factor::ChannelKind;
 use crate::primitives::digest::Digest;
 use crate::sso::role::Role;
 use crate::topology::cluster::KeyPin;
@@ -48,6 +50,13 @@ pub enum Facts {
     },
     /// This role was granted or removed.
     Role(Role),
+    /// This authenticator was added, renamed or removed, or this passkey was used for a login.
+    Authenticator {
+        /// Its id within the account.
+        id: AuthenticatorId,
+        /// Its kind.
+        kind: ChannelKind,
+    },
     /// A caller was registered.
     Registration {
         /// The caller, such as `operator/alice`.
@@ -69,6 +78,7 @@ impl Facts {
             | Self::Reinstatement { .. }
             | Self::ChangeRequest { .. }
             | Self::Role(_)
+            | Self::Authenticator { .. }
             | Self::Registration { .. } => None,
         }
     }

@@ -235,6 +235,18 @@ pub enum Kind {
     RoleRemoved,
     /// A person entered a code that was mailed to their address, to confirm that address.
     EmailConfirmed,
+    /// A person started to add an authenticator.
+    AdditionBegun,
+    /// A person added an authenticator.
+    AuthenticatorAdded,
+    /// A person renamed an authenticator.
+    AuthenticatorRenamed,
+    /// An authenticator was removed by its owner, an administrator or an operator.
+    AuthenticatorRemoved,
+    /// A person created new recovery codes.
+    RecoveryCodesCreated,
+    /// A person presented a recovery code, to replace a lost authenticator.
+    RecoveryCodeUsed,
 }
 
 impl fmt::Display for Kind {
@@ -278,6 +290,11 @@ impl Kind {
             | Self::RoleGranted
             | Self::RoleRemoved
             | Self::EmailConfirmed
+            | Self::AuthenticatorAdded
+            | Self::AuthenticatorRenamed
+            | Self::AuthenticatorRemoved
+            | Self::RecoveryCodesCreated
+            | Self::RecoveryCodeUsed
             | Self::ChannelReplaced => true,
             Self::Founded
             | Self::ClockAdvanced
@@ -324,6 +341,7 @@ impl Kind {
             | Self::StepUpBegun
             | Self::StepUpVerified
             | Self::ReplacementBegun
+            | Self::AdditionBegun
             | Self::Repeated
             | Self::RemindersSent
             | Self::ForgottenTold

@@ -14,7 +14,8 @@ pub use facts::Facts;
 pub use kind::Kind;
 
 use crate::access::approval::{self, Approval};
-use crate::auth::factor::Method;
+use crate::auth::authenticator::AuthenticatorId;
+use crate::auth::factor::{ChannelKind, Method};
 use crate::auth::portal::Portal;
 use crate::directory::account::Class;
 use crate::line::LogId;
@@ -82,6 +83,8 @@ pub enum RepeatReason {
     RevocationList,
     /// A role was removed. The record's facts name it.
     RoleRemoval,
+    /// One authenticator was removed. The record's facts name it.
+    AuthenticatorRemoval,
 }
 
 /// An audit event that has not been appended to the hash chain yet.
@@ -253,6 +256,16 @@ impl Row {
     pub fn role(&self) -> Option<&Role> {
         if let Facts::Role(role) = self.facts.as_deref()? {
             Some(role)
+        } else {
+            None
+        }
+    }
+
+    /// Returns the authenticator that the record is about, if any.
+    #[must_use]
+    pub fn authenticator(&self) -> Option<(AuthenticatorId, ChannelKind)> {
+        if let Facts::Authenticator { id, kind } = self.facts.as_deref()? {
+            Some((*id, *kind))
         } else {
             None
         }

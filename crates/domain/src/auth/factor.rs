@@ -7,6 +7,8 @@ use std::ops::RangeInclusive;
 use serde::{Deserialize, Serialize};
 
 use crate::auth::attempts::CONSECUTIVE_FAILURES_MAX;
+use crate::auth::authenticator::passkey::Passkey;
+use crate::auth::authenticator::{AuthenticatorId, Inventory};
 use crate::auth::revocation::Certificate;
 use crate::primitives::id::CardNumber;
 use crate::primitives::time::UnixMs;
@@ -35,8 +37,43 @@ impl fmt::Debug for Sealed {
 pub enum Method {
     /// Smartcard and the card's password.
     Smartcard,
-    /// Password and one-time password.
+    /// Password and one-time password. Passkeys belong to this method too.
     Otp,
+}
+
+/// How a person proved themselves, in a login or a step-up.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Factor {
+    /// A one-time password.
+    #[default]
+    Code,
+    /// A smartcard.
+    Card,
+    /// A passkey as the second factor.
+    Passkey,
+    /// A passkey that verified the user, in place of the password too.
+    PasskeyAlone,
+}
+
+impl Factor {
+    /// Returns the login method that the factor belongs to.
+    #[must_use]
+    pub fn method(self) -> Method {
+        match self {
+            Self::Card => Method::Smartcard,
+            Self::Code | Self::Passkey | Self::PasskeyAlone => Method::Otp,
+        }
+    }
+
+    /// Whether the proof is bound to the site, so that a false site cannot pass it on.
+    #[must_use]
+    pub fn resists_phishing(self) -> bool {
+        self != Self::Code
+    }
+
+    pub(crate) fn is_default(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 /// One of an account's passwords. Each login method has its own.
@@ -118,7 +155,7 @@ pub enum Reset {
 pub struct Otp {
     /// The password for OTP logins.
     pub password: Password,
-    /// The source of one-time passwords.
+    /// The first authenticator. Use `authenticators` to see all.
     pub channel: Channel,
     /// Consecutive wrong one-time passwords entered after a correct password (S12, S13).
     pub failures: u32,
@@ -133,17 +170,20 @@ pub struct Otp {
     /// clock was wrongly ahead. They are never accepted again (S5).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub spent_steps: Option<RangeInclusive<u64>>,
+    /// The other authenticators, all labels, and the recovery codes.
+    #[serde(default, skip_serializing_if = "Inventory::is_empty")]
+    pub inventory: Inventory,
 }
 
 impl Otp {
-    /// Whether the channel is disabled until it is set up again (S12).
+    /// Whether one-time passwords are refused until an authenticator is set up again (S12).
     #[must_use]
     pub fn locked(&self) -> bool {
-        self.failures >= CONSECUTIVE_FAILURES_MAX || self.reset == Some(Reset::Channel)
+        self.failures >= CONSECUTIVE_FAILURES_MAX || !self.has_authenticator()
     }
 }
 
-/// The source of an account's one-time passwords.
+/// A second factor: a source of one-time passwords, or a passkey.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Channel {
     /// An authenticator app (S40: the default).
@@ -155,6 +195,8 @@ pub enum Channel {
     },
     /// Codes by e-mail to the registered address.
     Email,
+    /// A passkey. It needs rules version 5.
+    Passkey(Box<Passkey>),
 }
 
 /// The type of an OTP channel, without its secrets.
@@ -164,6 +206,8 @@ pub enum ChannelKind {
     Authenticator,
     /// Codes by e-mail.
     Email,
+    /// A passkey.
+    Passkey,
 }
 
 impl Channel {
@@ -173,6 +217,16 @@ impl Channel {
         match self {
             Self::Authenticator { .. } => ChannelKind::Authenticator,
             Self::Email => ChannelKind::Email,
+            Self::Passkey(_) => ChannelKind::Passkey,
+        }
+    }
+
+    /// Returns the passkey, if the channel is one.
+    #[must_use]
+    pub fn passkey(&self) -> Option<&Passkey> {
+        match self {
+            Self::Passkey(passkey) => Some(passkey),
+            Self::Authenticator { .. } | Self::Email => None,
         }
     }
 }
@@ -190,6 +244,8 @@ pub enum NewChannel {
         /// The encrypted code that was sent.
         code: Sealed,
     },
+    /// A passkey. Its challenge derives from the id of the operation.
+    Passkey,
 }
 
 impl NewChannel {
@@ -199,6 +255,7 @@ impl NewChannel {
         match self {
             Self::Authenticator { .. } => ChannelKind::Authenticator,
             Self::Email { .. } => ChannelKind::Email,
+            Self::Passkey => ChannelKind::Passkey,
         }
     }
 
@@ -216,7 +273,7 @@ impl NewChannel {
                 })
             }
             (Self::Email { .. }, CodeProof::Mailed { matched: true }) => Some(Channel::Email),
-            (Self::Authenticator { .. } | Self::Email { .. }, _) => None,
+            (Self::Authenticator { .. } | Self::Email { .. } | Self::Passkey, _) => None,
         }
     }
 }
@@ -245,11 +302,30 @@ impl TotpWindow {
 /// The result of the server's check of a one-time password.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CodeProof {
-    /// The TOTP step that the code matched, if any.
+    /// The TOTP step that the code matched in the account's first or new authenticator, if any.
     Step(Option<u64>),
     /// The result for an e-mailed code.
     Mailed {
         /// Whether the entered code equals the mailed code.
         matched: bool,
     },
+    /// The code matched in one of several authenticators. It needs rules version 5.
+    AppStep {
+        /// The app.
+        app: AuthenticatorId,
+        /// The TOTP step.
+        step: u64,
+    },
+}
+
+impl CodeProof {
+    /// Returns the TOTP step that the code matched, if any.
+    #[must_use]
+    pub fn step(self) -> Option<u64> {
+        match self {
+            Self::Step(step) => step,
+            Self::AppStep { step, .. } => Some(step),
+            Self::Mailed { .. } => None,
+        }
+    }
 }

@@ -1,6 +1,7 @@
 //! Authentication: logins, factors, 2FA set-up, password changes and tokens.
 
 pub mod attempts;
+pub mod authenticator;
 pub mod card;
 pub mod change;
 pub mod factor;

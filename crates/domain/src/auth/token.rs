@@ -9,7 +9,7 @@ use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
-use crate::auth::factor::{ChannelKind, Method};
+use crate::auth::factor::{ChannelKind, Factor, Method};
 use crate::auth::portal::{LandingOption, Portal};
 use crate::directory::account::Class;
 use crate::primitives::digest::Digest;
@@ -43,8 +43,11 @@ pub struct Token {
     pub class: Class,
     /// The option that the person chose on the login page.
     pub option: LandingOption,
-    /// The channel of the one-time password, if one was used (S40).
+    /// The kind of authenticator that was used; `None` for a card (S40).
     pub channel: Option<ChannelKind>,
+    /// Whether a passkey took the place of the password too.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub passwordless: bool,
     /// The front end that obtained the token. No other front end may use it.
     pub front_end: FrontEndId,
     /// The session in which the token was issued.
@@ -89,6 +92,16 @@ impl Token {
     #[must_use]
     pub fn method(&self) -> Method {
         self.option.method()
+    }
+    /// Returns how the person proved themselves.
+    #[must_use]
+    pub fn factor(&self) -> Factor {
+        match (self.method(), self.channel, self.passwordless) {
+            (Method::Smartcard, ..) => Factor::Card,
+            (Method::Otp, Some(ChannelKind::Passkey), true) => Factor::PasskeyAlone,
+            (Method::Otp, Some(ChannelKind::Passkey), false) => Factor::Passkey,
+            (Method::Otp, ..) => Factor::Code,
+        }
     }
     /// Returns when the token expires, even if it stays active. The timetable may have changed
     /// since the login, so the current session may close earlier or even have another id.

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::apply::outcome::Rejection;
 use crate::apply::planted::{self, Fault};
 use crate::apply::rules;
-use crate::auth::factor::{Channel, CodeProof, TotpWindow};
+use crate::auth::factor::{CodeProof, TotpWindow};
 use crate::auth::totp;
 use crate::directory::account::Account;
 use crate::line::LineId;
@@ -56,10 +56,7 @@ fn step_start(step: u64) -> UnixMs {
 }
 
 fn last_step(account: &Account) -> Option<u64> {
-    match account.otp.as_ref()?.channel {
-        Channel::Authenticator { last_step, .. } => Some(last_step),
-        Channel::Email => None,
-    }
+    account.otp.as_ref()?.last_step()
 }
 
 /// Returns the TOTP step to record, if this change to an account on a branch used a code. The step
@@ -163,7 +160,7 @@ pub fn paused_until(state: &State, now: UnixMs) -> Option<UnixMs> {
 /// (`totp_floor`). Such a code is not a guess, so it does not count towards locking the channel.
 pub(crate) fn is_under_floor(state: &State, proof: CodeProof) -> bool {
     let floor = state.header.totp_floor;
-    state.has_rules(rules::V5) && matches!(proof, CodeProof::Step(Some(step)) if step <= floor)
+    state.has_rules(rules::V5) && proof.step().is_some_and(|step| step <= floor)
 }
 
 /// Refuses every code while the current TOTP step is blocked against reuse. Call it before checking

@@ -140,6 +140,7 @@ const NOT_CHANGES: &[Kind] = &[
     Kind::StepUpBegun,
     Kind::StepUpVerified,
     Kind::ReplacementBegun,
+    Kind::AdditionBegun,
     Kind::Repeated,
     Kind::RemindersSent,
     Kind::ForgottenTold,
@@ -278,8 +279,21 @@ fn stable_fields(account: &Account) -> impl PartialEq + '_ {
             changed_at,
             reset,
             spent_steps: _, // Only guards against the reuse of codes.
+            inventory,
         } = otp;
-        (password_version(password), changed_at, reset)
+        // A login changes an authenticator's counter and its date of last use.
+        let names: Vec<_> = otp
+            .authenticators()
+            .map(|(label, _)| (label.id, label.name))
+            .collect();
+        let recovery = &inventory.recovery;
+        (
+            password_version(password),
+            changed_at,
+            reset,
+            names,
+            recovery,
+        )
     });
     let sso = (subject, roles);
     (

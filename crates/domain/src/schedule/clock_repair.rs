@@ -78,9 +78,7 @@ impl ClockRepair {
         let affected = |account: &&Account| {
             let mut attempts = account.attempts.values();
             attempts.any(|attempts| attempts.failed_after(self.to))
-                || account.otp.as_ref().is_some_and(|otp| {
-                    matches!(otp.channel, Channel::Authenticator { last_step, .. } if last_step > floor)
-                })
+                || account.otp.as_ref().and_then(|otp| otp.last_step()) > Some(floor)
         };
         let accounts: Vec<Account> = state.accounts().filter(affected).cloned().collect();
         for mut account in accounts {
@@ -88,12 +86,15 @@ impl ClockRepair {
                 attempts.set_back(self.to, ahead_ms);
             }
             if let Some(otp) = &mut account.otp
-                && let Channel::Authenticator { last_step, .. } = &mut otp.channel
-                && *last_step > floor
+                && let Some(last) = otp.last_step().filter(|last| *last > floor)
             {
-                let spent = first.min(*last_step)..=*last_step;
+                let spent = first.min(last)..=last;
                 otp.spent_steps = Some(merged(spent, otp.spent_steps.take(), floor));
-                *last_step = floor;
+                for channel in otp.channels_mut() {
+                    if let Channel::Authenticator { last_step, .. } = channel {
+                        *last_step = floor.min(*last_step);
+                    }
+                }
             }
             state.put_account(account);
         }

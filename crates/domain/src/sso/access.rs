@@ -4,7 +4,7 @@ use super::application::Settings;
 use super::client::Client;
 use super::client_login::ClientLogin;
 use crate::apply::outcome::Rejection;
-use crate::auth::factor::Method;
+use crate::auth::factor::Factor;
 use crate::auth::institution;
 use crate::auth::portal::LandingOption;
 use crate::auth::token::Token;
@@ -26,6 +26,8 @@ pub enum Denial {
     NoRole,
     /// It requires another login method.
     Method,
+    /// It requires a passkey or a card.
+    Phishable,
     /// It requires a more recent login.
     LoginTooOld,
 }
@@ -49,11 +51,11 @@ impl Settings {
             && (self.participants.is_empty() || self.participants.contains(&account.participant))
     }
 
-    /// Checks that the application admits this person with this login method.
+    /// Checks that the application admits this person with this proof.
     ///
     /// # Errors
     /// The first reason for refusal. Those that a new login cannot remedy come first.
-    pub fn admit(&self, account: &Account, method: Method) -> Result<(), Denial> {
+    pub fn admit(&self, account: &Account, factor: Factor) -> Result<(), Denial> {
         if !self.is_open_to(account) {
             return Err(Denial::Participant);
         }
@@ -61,7 +63,8 @@ impl Settings {
             return Err(Denial::NoRole);
         }
         match self.method {
-            Some(required) if required != method => Err(Denial::Method),
+            Some(required) if required != factor.method() => Err(Denial::Method),
+            _ if self.phishing_resistant && !factor.resists_phishing() => Err(Denial::Phishable),
             Some(_) | None => Ok(()),
         }
     }
@@ -72,7 +75,7 @@ impl Settings {
     /// The first reason for refusal.
     pub fn admit_login(&self, state: &State, token: &Token, now: UnixMs) -> Result<(), Denial> {
         let account = state.account(&token.account).ok_or(Denial::Participant)?;
-        self.admit(account, token.method())?;
+        self.admit(account, token.factor())?;
         match self.max_login_age_s {
             Some(age) if now.since(token.issued_at) > u64::from(age) * 1_000 => {
                 Err(Denial::LoginTooOld)
@@ -103,7 +106,7 @@ pub(super) fn still_admits(state: &State, login: &ClientLogin) -> bool {
     let (Some(application), Some(token)) = found else {
         return false;
     };
-    let admits = |account| application.settings.admit(account, token.method()).is_ok();
+    let admits = |account| application.settings.admit(account, token.factor()).is_ok();
     let serves = |client| serves_client(state, client);
     application.client().is_some_and(serves) && state.account(&login.account).is_some_and(admits)
 }
@@ -183,9 +186,14 @@ pub(crate) fn login_refusal(
     state: &State,
     account: &Account,
     option: LandingOption,
+    factor: Factor,
 ) -> Option<Rejection> {
     let offer = state.policy.institution().offer(option.id())?;
     let settings = settings_of(state, offer.application).filter(|_| !account.id.is_canary())?;
-    let denial = settings.admit(account, option.method()).err();
-    denial.map(|_| Rejection::ApplicationDenied)
+    Some(match settings.admit(account, factor).err()? {
+        Denial::Phishable => Rejection::PhishingResistantRequired,
+        Denial::Participant | Denial::NoRole | Denial::Method | Denial::LoginTooOld => {
+            Rejection::ApplicationDenied
+        }
+    })
 }

@@ -53,6 +53,9 @@ pub struct Settings {
     pub single_sign_on: bool,
     /// The only login method that it accepts, if any.
     pub method: Option<Method>,
+    /// Whether it accepts only logins with a passkey or a card.
+    #[serde(default)]
+    pub phishing_resistant: bool,
     /// The greatest age of a login that it accepts, in seconds.
     pub max_login_age_s: Option<u32>,
     /// Its OpenID Connect client, if any.
@@ -120,6 +123,10 @@ impl Settings {
             ("method", method.to_owned()),
             ("max login age", age.unwrap_or_default()),
         ];
+        arguments.extend(
+            self.phishing_resistant
+                .then(|| ("phishing resistant", "true".to_owned())),
+        );
         arguments.extend(self.client.iter().flat_map(Client::arguments));
         arguments
     }

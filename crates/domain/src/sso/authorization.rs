@@ -113,8 +113,8 @@ pub struct Authorization {
     pub request: Request,
     /// When the person had logged in, at the time of the request.
     pub auth_time: UnixMs,
-    /// The login method that was used then.
-    pub method: crate::auth::factor::Method,
+    /// How the person had proved themselves.
+    pub factor: crate::auth::factor::Factor,
     /// The hash of the code.
     pub code: Digest,
     /// When the code expires.
@@ -292,7 +292,7 @@ pub(super) fn authorize(
         login: token.id,
         request: new.request.clone(),
         auth_time: token.issued_at,
-        method: token.method(),
+        factor: token.factor(),
         code: new.code,
         code_ends: now.plus(CODE_LIFE_MS),
         access: Vec::new(),

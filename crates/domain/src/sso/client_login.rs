@@ -200,7 +200,7 @@ pub fn refused_by_main(branch: &State, main: &State, now: UnixMs) -> Vec<(TokenI
             .get(&CallerId::FrontEnd(token.front_end.clone()))?;
         let admitted = latest
             .settings
-            .admit(branch.account(&login.account)?, token.method());
+            .admit(branch.account(&login.account)?, token.factor());
         let is_admitted = admitted.is_ok() && latest.client().is_some_and(|one| one.allow_drills);
         let person = (&login.account, token.method());
         Some(

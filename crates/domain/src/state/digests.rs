@@ -22,7 +22,7 @@ pub struct Digests {
 #[derive(Debug, Clone)]
 pub struct DigestInputs {
     account: [SetHash; 4],
-    rest: [SetHash; 22],
+    rest: [SetHash; 23],
     header: Header,
     founding: Digest,
     centres: Digest,
@@ -60,6 +60,7 @@ impl DigestInputs {
             by_participant: _, // An index of `accounts`.
             admins: _,         // An index of `accounts`.
             by_card: _,        // An index of `accounts`.
+            by_passkey: _,     // An index of `accounts`.
             change_requests,
             reviews,
             migration,
@@ -87,6 +88,7 @@ impl DigestInputs {
             activations,
             procedures,
             mailed,
+            challenges,
         } = short_lived;
         let [notices, notified] = outbox.hashes();
         let [requests, request_floors] = requests.hashes();
@@ -120,6 +122,7 @@ impl DigestInputs {
             procedures.hash(),
             mailed.hash(),
             &sso,
+            challenges.hash(),
         ];
         let founding = founding.as_ref().map(|held| held.digest);
         let centres = centres.as_ref().map(|held| held.digest);

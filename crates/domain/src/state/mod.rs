@@ -24,15 +24,16 @@ use crate::apply::outcome::Rejection;
 use crate::apply::request::Requests;
 use crate::apply::rules;
 use crate::audit;
+use crate::auth::authenticator::passkey::{self, UsedChallenge};
 use crate::auth::change::Procedure;
 use crate::auth::initiation::Activation;
 use crate::auth::login::{Login, MailCounter, Unknown, UnknownId};
 use crate::auth::migration::{Migration, ParticipantTerms, Proposal};
 use crate::auth::revocation;
 use crate::auth::token::{KeptTokens, Tokens};
-use crate::auth::used_steps::{self, UsedStep};
+use crate::auth::used_steps::UsedStep;
+use crate::directory::account::Account;
 use crate::directory::account::review::Review;
-use crate::directory::account::{Account, Class};
 use crate::directory::change_request::ChangeRequests;
 use crate::directory::notice::Outbox;
 use crate::directory::participant::Participant;
@@ -110,6 +111,9 @@ pub struct Header {
     /// The id of the cluster before any restore, from which older accounts' subject ids derive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub first_cluster: Option<ClusterId>,
+    /// Rises whenever all recovery codes are voided.
+    #[serde(default, skip_serializing_if = "crate::access::policy::is_zero")]
+    pub recovery_generation: u64,
 }
 
 /// Tokens, unfinished logins and other records that are used once or expire soon. All of them end
@@ -121,6 +125,7 @@ pub(crate) struct ShortLived {
     pub(crate) activations: Expiring<Activation>,
     pub(crate) procedures: Expiring<Procedure>,
     pub(crate) mailed: Expiring<MailCounter>,
+    pub(crate) challenges: Expiring<UsedChallenge>,
 }
 
 impl ShortLived {
@@ -131,12 +136,14 @@ impl ShortLived {
             activations,
             procedures,
             mailed,
+            challenges,
         } = self;
         tokens.end_all();
         *logins = Expiring::default();
         *activations = Expiring::default();
         *procedures = Expiring::default();
         *mailed = Expiring::default();
+        *challenges = Expiring::default();
     }
 }
 
@@ -180,6 +187,8 @@ pub struct State {
     /// An index of delegated administrators, which avoids scanning a participant's many users.
     pub(crate) admins: OrdSet<(ParticipantId, AccountId)>,
     pub(crate) by_card: OrdMap<CardNumber, AccountId>,
+    /// The owner of each passkey, by `passkey::index_key`.
+    pub(crate) by_passkey: OrdMap<Digest, AccountId>,
     pub(crate) change_requests: ChangeRequests,
     pub(crate) reviews: Expiring<Review>,
     pub(crate) migration: Digested<Migration>,
@@ -235,6 +244,7 @@ impl State {
                 resume_deferred: None,
                 kept_tokens: None,
                 first_cluster: None,
+                recovery_generation: 0,
             },
             founding: None,
             centres: None,
@@ -247,6 +257,7 @@ impl State {
             by_participant: OrdSet::new(),
             admins: OrdSet::new(),
             by_card: OrdMap::new(),
+            by_passkey: OrdMap::new(),
             change_requests: ChangeRequests::default(),
             reviews: Expiring::default(),
             migration: Digested::new(Migration::default()),
@@ -352,6 +363,13 @@ impl State {
     #[must_use]
     pub fn account_of_card(&self, number: &CardNumber) -> Option<&Account> {
         self.accounts.get(self.by_card.get(number)?)
+    }
+
+    /// The account that has the passkey with this credential id.
+    #[must_use]
+    pub fn account_of_passkey(&self, credential_id: &[u8]) -> Option<&Account> {
+        self.accounts
+            .get(self.by_passkey.get(&passkey::index_key(credential_id))?)
     }
 
     /// Returns the open and the recently decided change requests.
@@ -542,44 +560,5 @@ impl State {
         let primary = &self.primary()?.name;
         let next = self.calendar.next_session(now, primary)?;
         Some((next.id, next.opens))
-    }
-
-    /// Stores a new or changed account, updates the participant and card indexes, and queues
-    /// notices for its owner (S28).
-    pub(crate) fn put_account(&mut self, account: Account) {
-        let id = account.id.clone();
-        let former = self.accounts.set(account);
-        let Some(stored) = self.accounts.get(&id) else {
-            return;
-        };
-        // Write the indexes only if they change, which is rare, to keep entries fast.
-        let is_indexed = !stored.deleted();
-        if former.as_ref().is_some_and(|former| !former.deleted()) != is_indexed {
-            let index_key = (stored.participant.clone(), id.clone());
-            let admins = (stored.class == Class::DelegatedAdmin).then_some(&mut self.admins);
-            for index in admins.into_iter().chain([&mut self.by_participant]) {
-                match is_indexed {
-                    true => index.insert(index_key.clone()),
-                    false => index.remove(&index_key),
-                };
-            }
-        }
-        let card = |account: &Account| account.card.as_ref().map(|card| card.number.clone());
-        let (had, has) = (former.as_deref().and_then(card), card(stored));
-        if had != has {
-            if let Some(had) = had {
-                self.by_card.remove(&had);
-            }
-            if let Some(has) = has {
-                self.by_card.insert(has, id);
-            }
-        }
-        if let Some(former) = &former {
-            let used = used_steps::newly_used(self, former, stored);
-            self.outbox.note_change(former, stored);
-            if let Some(used) = used {
-                self.used_steps.set(used);
-            }
-        }
     }
 }

@@ -1,10 +1,13 @@
-//! Queries that combine several of the state's records, and the code that stores participants and
-//! erases the accounts of deleted ones.
+//! Queries that combine several of the state's records, and the code that stores accounts and
+//! participants, and erases the accounts of deleted participants.
 
 use super::{DigestInputs, Digests, State};
 use crate::access::keys::{Key, Purpose, SecretLocation, Stage, encrypted_values};
+use crate::auth::authenticator::passkey;
+use crate::auth::factor::Channel;
+use crate::auth::used_steps;
 use crate::directory::account::review::Review;
-use crate::directory::account::{Account, By, Status};
+use crate::directory::account::{Account, By, Class, Status};
 use crate::directory::notice::REMINDERS_ROOM;
 use crate::directory::participant::Participant;
 use crate::line::LineId;
@@ -286,6 +289,62 @@ impl State {
         }
         if !self.has_accounts(&id) {
             self.erasing.remove(&id);
+        }
+    }
+
+    /// Stores a new or changed account, updates its indexes, and queues
+    /// notices for its owner (S28).
+    pub(crate) fn put_account(&mut self, account: Account) {
+        let id = account.id.clone();
+        let former = self.accounts.set(account);
+        let Some(stored) = self.accounts.get(&id) else {
+            return;
+        };
+        // Write the indexes only if they change, which is rare, to keep entries fast.
+        let is_indexed = !stored.deleted();
+        if former.as_ref().is_some_and(|former| !former.deleted()) != is_indexed {
+            let index_key = (stored.participant.clone(), id.clone());
+            let admins = (stored.class == Class::DelegatedAdmin).then_some(&mut self.admins);
+            for index in admins.into_iter().chain([&mut self.by_participant]) {
+                match is_indexed {
+                    true => index.insert(index_key.clone()),
+                    false => index.remove(&index_key),
+                };
+            }
+        }
+        let passkeys = |account: &Account| -> Vec<_> {
+            let channels = account.otp.iter().flat_map(|otp| otp.channels());
+            let all = channels.filter_map(Channel::passkey);
+            all.map(|one| passkey::index_key(&one.credential_id))
+                .collect()
+        };
+        let (had, has) = (
+            former.as_deref().map_or_else(Vec::new, passkeys),
+            passkeys(stored),
+        );
+        if had != has {
+            for key in &had {
+                self.by_passkey.remove(key);
+            }
+            self.by_passkey
+                .extend(has.into_iter().map(|key| (key, id.clone())));
+        }
+        let card = |account: &Account| account.card.as_ref().map(|card| card.number.clone());
+        let (had, has) = (former.as_deref().and_then(card), card(stored));
+        if had != has {
+            if let Some(had) = had {
+                self.by_card.remove(&had);
+            }
+            if let Some(has) = has {
+                self.by_card.insert(has, id);
+            }
+        }
+        if let Some(former) = &former {
+            let used = used_steps::newly_used(self, former, stored);
+            self.outbox.note_change(former, stored);
+            if let Some(used) = used {
+                self.used_steps.set(used);
+            }
         }
     }
 }

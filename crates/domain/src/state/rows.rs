@@ -9,6 +9,7 @@ use crate::access::policy::Policy;
 use crate::access::registration::Registration;
 use crate::access::script::Grant;
 use crate::apply::request::{ExecutedRequest, RequestFloor};
+use crate::auth::authenticator::passkey::UsedChallenge;
 use crate::auth::change::Procedure;
 use crate::auth::initiation::Activation;
 use crate::auth::login::{Login, MailCounter, Unknown};
@@ -104,6 +105,8 @@ pub enum Row {
     UsedStep(UsedStep),
     /// A record of single sign-on.
     Sso(Box<crate::sso::Row>),
+    /// A passkey challenge that has been used.
+    Challenge(UsedChallenge),
 }
 
 /// The reason why rows do not form a usable state.
@@ -140,6 +143,7 @@ impl State {
             by_participant: _, // An index of `accounts`.
             admins: _,         // An index of `accounts`.
             by_card: _,        // An index of `accounts`.
+            by_passkey: _,     // An index of `accounts`.
             change_requests,
             reviews,
             migration,
@@ -167,6 +171,7 @@ impl State {
             activations,
             procedures,
             mailed,
+            challenges,
         } = short_lived;
         std::iter::once(Row::Header(header.clone()))
             .chain(boxed(founding.as_deref().into_iter(), Row::Founding))
@@ -209,6 +214,7 @@ impl State {
             .chain(boxed(drills.iter(), Row::Drill))
             .chain(boxed(reviews.iter(), Row::Review))
             .chain(sso.rows().map(Box::new).map(Row::Sso))
+            .chain(challenges.iter().copied().map(Row::Challenge))
     }
 
     /// Rebuilds a state from its rows, in any order. The caller must verify the state's digests.
@@ -256,6 +262,7 @@ impl State {
                 Row::Registration(known) => drop(state.registrations.set(*known)),
                 Row::Drill(drill) => drop(state.drills.set(*drill)),
                 Row::Grant(grant) => state.grants.set(*grant),
+                Row::Challenge(used) => state.short_lived.challenges.set(used),
                 Row::Sso(row) => state.sso.restore(*row),
                 Row::Review(review) => state.reviews.set(*review),
             }

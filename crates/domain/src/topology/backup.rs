@@ -217,6 +217,7 @@ pub(crate) fn begin(
     let mut effect = Effect::done(Answer::Nothing, event);
     effect.events.extend(end_sessions(state, context));
     line::end_with_floor(state, context.now);
+    crate::auth::authenticator::recovery::void_all(state);
     state.sso.drop_copied_logins();
     crate::sso::subject::pin_first_cluster(state);
     state.header.line = LineId::Main;

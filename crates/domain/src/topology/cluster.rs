@@ -13,6 +13,7 @@ use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::rules;
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
+use crate::auth::authenticator::passkey;
 use crate::auth::institution;
 use crate::auth::portal::Portal;
 use crate::line::LineId;
@@ -363,7 +364,9 @@ pub(crate) fn set_policy(
         let problems = problems.into_iter().map(str::to_owned).collect();
         return Effect::rejected(Rejection::BadValues(problems), event);
     }
-    if let Err(rejection) = institution::check_not_dropped(state, policy) {
+    if let Err(rejection) = institution::check_not_dropped(state, policy)
+        .and_then(|()| passkey::check_rp_id_kept(state, policy))
+    {
         return Effect::rejected(rejection, event);
     }
     // Check here, in log order, that the policy is still the one that the caller saw. If the server
@@ -386,6 +389,10 @@ pub(crate) fn set_policy(
     if counted.have >= counted.need {
         protection::policy_changes(state, context, policy);
         institution::end_changed_logins(state, policy);
+        if policy.phishing_resistant_administrators {
+            let tokens = &mut state.short_lived.tokens;
+            tokens.end_where(|token| passkey::is_too_weak(policy, token.class, token.factor()));
+        }
         state.policy = Digested::new(policy.clone());
         let approved = event.approved(counted.act);
         effect.events.push(approved);

@@ -522,6 +522,9 @@ fn apply_promotion(
         line::end_with_floor(state, context.now);
         state.header.line_since = context.now;
     }
+    if terms.accepted_loss != Loss::None {
+        crate::auth::authenticator::recovery::void_all(state);
+    }
     state.header.epoch = terms.epoch;
     let has_other = centres.secondary.is_some();
     state.header.protection = Protection {

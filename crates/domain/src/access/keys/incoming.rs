@@ -5,7 +5,8 @@
 use super::sealed::{imported_card_verifier, in_channel, in_setting, requested_card_verifier};
 use crate::access::{registration, script};
 use crate::apply::envelope::Command;
-use crate::auth::factor::Sealed;
+use crate::auth::change::Operation;
+use crate::auth::factor::{NewChannel, Sealed};
 use crate::auth::{change, initiation, login, migration, token};
 use crate::directory::{account, change_request, notice, participant};
 use crate::schedule::session;
@@ -23,7 +24,9 @@ pub(crate) fn encrypted_values_in(command: &Command) -> Vec<&Sealed> {
                 code.iter().collect()
             }
             login::Command::Rehash { verifier, .. } => vec![verifier],
-            login::Command::Verify { .. } | login::Command::Unheard { .. } => Vec::new(),
+            login::Command::Verify { .. }
+            | login::Command::Unheard { .. }
+            | login::Command::Passkey(_) => Vec::new(),
         },
         Command::Initiation(command) => match command {
             initiation::Command::Request { code, .. } => code.iter().collect(),
@@ -31,15 +34,28 @@ pub(crate) fn encrypted_values_in(command: &Command) -> Vec<&Sealed> {
                 let found = in_setting(setting).map(|(_, sealed)| sealed);
                 found.into_iter().collect()
             }
-            initiation::Command::Confirm { password, .. } => password.iter().collect(),
+            initiation::Command::Confirm { password, .. }
+            | initiation::Command::ConfirmWith { password, .. } => password.iter().collect(),
+            initiation::Command::Recover(request) => in_new_channel(&request.channel),
         },
         Command::Change(command) => match command {
             change::Command::Password { password, .. } => vec![password],
             change::Command::BeginStepUp { code, .. } => code.iter().collect(),
-            change::Command::BeginReplacement { channel, .. } => vec![in_channel(channel).1],
-            change::Command::VerifyStepUp { .. } | change::Command::ConfirmReplacement { .. } => {
-                Vec::new()
-            }
+            change::Command::BeginReplacement { channel, .. }
+            | change::Command::Authenticators {
+                operation: Operation::BeginAddition { channel, .. },
+                ..
+            } => in_new_channel(channel),
+            change::Command::VerifyStepUp { .. }
+            | change::Command::ConfirmReplacement { .. }
+            | change::Command::Authenticators {
+                operation:
+                    Operation::ConfirmAddition { .. }
+                    | Operation::Rename { .. }
+                    | Operation::Remove { .. }
+                    | Operation::SetRecoveryCodes { .. },
+                ..
+            } => Vec::new(),
         },
         Command::Script(script::Command::ResetCanary { mailed, issued, .. }) => {
             vec![mailed, issued]
@@ -124,6 +140,11 @@ pub(crate) fn encrypted_values_in(command: &Command) -> Vec<&Sealed> {
     }
 }
 
+fn in_new_channel(channel: &NewChannel) -> Vec<&Sealed> {
+    let found = in_channel(channel).map(|(_, sealed)| sealed);
+    found.into_iter().collect()
+}
+
 fn in_account_command(command: &account::Command) -> Vec<&Sealed> {
     match command {
         account::Command::Import { accounts, .. } => {
@@ -135,6 +156,7 @@ fn in_account_command(command: &account::Command) -> Vec<&Sealed> {
         | account::Command::RemoveRole { .. }
         | account::Command::Suspend { .. }
         | account::Command::RevokeOtp { .. }
+        | account::Command::RevokeAuthenticator { .. }
         | account::Command::RevokeCard { .. }
         | account::Command::DisableMethod { .. }
         | account::Command::SetTitle { .. }

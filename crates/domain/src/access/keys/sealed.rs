@@ -27,7 +27,7 @@ pub enum SecretLocation {
         /// The login method that uses the password.
         method: Method,
     },
-    /// The seed of an account's authenticator app.
+    /// The seed of one of an account's authenticator apps.
     Seed {
         /// The account that owns the seed.
         account: AccountId,
@@ -110,6 +110,7 @@ pub(crate) fn encrypted_values<'a>(
         by_participant: _, // An index.
         admins: _,         // An index.
         by_card: _,        // An index.
+        by_passkey: _,     // An index.
         change_requests,
         reviews: _,       // Descriptions of past operations.
         migration: _,     // Settings.
@@ -136,7 +137,8 @@ pub(crate) fn encrypted_values<'a>(
         logins,
         activations,
         procedures,
-        mailed: _, // Counters.
+        mailed: _,     // Counters.
+        challenges: _, // Public data.
     } = short_lived;
 
     let accounts = accounts
@@ -200,7 +202,8 @@ fn account_secrets(
     let otp = otp.as_deref().map(|otp| {
         let Otp {
             password,
-            channel,
+            channel: _,      // In `channels`.
+            inventory: _,    // In `channels`, apart from labels and hashes.
             failures: _,     // A count.
             initiated_at: _, // A time.
             changed_at: _,   // A time.
@@ -208,14 +211,10 @@ fn account_secrets(
             spent_steps: _,  // A time.
         } = otp;
 
-        let seed = seed_of(channel).and_then(|seed| if_key_matches(seed, by));
-        let seed = seed.map(|seed| {
-            (
-                SecretLocation::Seed {
-                    account: id.clone(),
-                },
-                seed,
-            )
+        let seeds = otp.channels().filter_map(seed_of);
+        let seed = seeds.filter(move |seed| by(seed.key)).map(|seed| {
+            let account = id.clone();
+            (SecretLocation::Seed { account }, seed)
         });
         verifier(Method::Otp, password).into_iter().chain(seed)
     });
@@ -343,7 +342,7 @@ fn seed_of(channel: &Channel) -> Option<&Sealed> {
             seed,
             last_step: _, // A time.
         } => Some(seed),
-        Channel::Email => None,
+        Channel::Email | Channel::Passkey(_) => None,
     }
 }
 
@@ -371,10 +370,11 @@ pub(super) enum ProcedureSecret {
     Code,
 }
 
-pub(super) fn in_channel(channel: &NewChannel) -> (ProcedureSecret, &Sealed) {
+pub(super) fn in_channel(channel: &NewChannel) -> Option<(ProcedureSecret, &Sealed)> {
     match channel {
-        NewChannel::Authenticator { seed } => (ProcedureSecret::Seed, seed),
-        NewChannel::Email { code } => (ProcedureSecret::Code, code),
+        NewChannel::Authenticator { seed } => Some((ProcedureSecret::Seed, seed)),
+        NewChannel::Email { code } => Some((ProcedureSecret::Code, code)),
+        NewChannel::Passkey => None,
     }
 }
 
@@ -390,18 +390,20 @@ fn in_procedure(kind: &change::Kind) -> Option<(ProcedureSecret, &Sealed)> {
             act: _,      // An id.
             nonce: _,    // Public data.
             verified: _, // A switch.
+            factor: _,   // A switch.
         } => Some((ProcedureSecret::Code, code.as_ref()?)),
         change::Kind::Replacement {
             channel,
-            token: _,  // A digest.
-            reason: _, // A switch.
-        } => Some(in_channel(channel)),
+            token: _,       // A digest.
+            reason: _,      // A switch.
+            is_addition: _, // A switch.
+        } => in_channel(channel),
     }
 }
 
 pub(super) fn in_setting(setting: &SetUpTarget) -> Option<(ProcedureSecret, &Sealed)> {
     match setting {
-        SetUpTarget::Channel(channel) => Some(in_channel(channel)),
+        SetUpTarget::Channel(channel) | SetUpTarget::Recovery(channel) => in_channel(channel),
         SetUpTarget::Password { code } => Some((ProcedureSecret::Code, code.as_ref()?)),
     }
 }
@@ -424,12 +426,8 @@ pub(super) fn replace(state: &mut State, value: &Resealed) -> bool {
         }
         SecretLocation::Seed { account } => {
             done = in_account(state, account, |found| {
-                with(
-                    found
-                        .otp
-                        .as_mut()
-                        .and_then(|otp| seed_mut(&mut otp.channel)),
-                )
+                let channels = found.otp.iter_mut().flat_map(|otp| otp.channels_mut());
+                channels.map(seed_mut).any(with)
             });
         }
         SecretLocation::MailedHalf { account } => {
@@ -484,7 +482,7 @@ fn password_mut(account: &mut Account, method: Method) -> Option<&mut Password> 
 fn seed_mut(channel: &mut Channel) -> Option<&mut Sealed> {
     match channel {
         Channel::Authenticator { seed, .. } => Some(seed),
-        Channel::Email => None,
+        Channel::Email | Channel::Passkey(_) => None,
     }
 }
 
@@ -504,20 +502,23 @@ fn requested_card_verifier_mut(act: &mut Act) -> Option<&mut Sealed> {
     }
 }
 
-fn in_channel_mut(channel: &mut NewChannel) -> &mut Sealed {
+fn in_channel_mut(channel: &mut NewChannel) -> Option<&mut Sealed> {
     match channel {
-        NewChannel::Authenticator { seed } => seed,
-        NewChannel::Email { code } => code,
+        NewChannel::Authenticator { seed } => Some(seed),
+        NewChannel::Email { code } => Some(code),
+        NewChannel::Passkey => None,
     }
 }
 
 fn in_procedure_mut(kind: &mut change::Kind) -> Option<&mut Sealed> {
     match kind {
         change::Kind::SetUp { setting, .. } => match setting {
-            SetUpTarget::Channel(channel) => Some(in_channel_mut(channel)),
+            SetUpTarget::Channel(channel) | SetUpTarget::Recovery(channel) => {
+                in_channel_mut(channel)
+            }
             SetUpTarget::Password { code } => code.as_mut(),
         },
         change::Kind::StepUp { code, .. } => code.as_mut(),
-        change::Kind::Replacement { channel, .. } => Some(in_channel_mut(channel)),
+        change::Kind::Replacement { channel, .. } => in_channel_mut(channel),
     }
 }

@@ -6,8 +6,9 @@ use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, RepeatReason};
+use crate::auth::authenticator::{Authenticator, passkey};
 use crate::auth::card;
-use crate::auth::factor::{CodeProof, Method, NewChannel, Otp, Sealed, Verdict};
+use crate::auth::factor::{CodeProof, Factor, Method, NewChannel, Sealed, Verdict};
 use crate::auth::login;
 use crate::auth::token::{self, Token, TokenId};
 use crate::auth::used_steps;
@@ -42,10 +43,10 @@ pub(crate) fn count_failure(state: &mut State, mut procedure: Procedure) {
 }
 
 /// The person making a change: the presented token, its account, and the audit event.
-struct Person {
-    token: Token,
-    account: Account,
-    event: Event,
+pub(super) struct Person {
+    pub(super) token: Token,
+    pub(super) account: Account,
+    pub(super) event: Event,
 }
 
 impl Person {
@@ -79,6 +80,7 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
                 code: code.clone(),
                 nonce: *nonce,
                 verified: false,
+                factor: Factor::default(),
             };
             let ends_at = context.now.plus(state.policy.step_up_life_ms);
             if code.is_some()
@@ -103,6 +105,9 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
             channel,
             reason,
         } => {
+            if *channel == NewChannel::Passkey {
+                return Effect::rejected(Rejection::NotAllowed, person.event);
+            }
             if let (NewChannel::Email { .. }, Some(until)) =
                 (channel, email_hold_until(&person.account, context.now))
             {
@@ -113,6 +118,7 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
                 token: *token,
                 channel: channel.clone(),
                 reason: *reason,
+                is_addition: false,
             };
             begin_replacement(
                 state,
@@ -126,12 +132,16 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
         Command::ConfirmReplacement {
             procedure, proof, ..
         } => confirm_replacement(state, context, person, procedure, *proof),
+        Command::Authenticators { operation, .. } => {
+            let applied = super::authenticators::apply(state, context, person, operation);
+            applied.unwrap_or_else(|effect| *effect)
+        }
     }
 }
 
 /// If the account's e-mail address changed too recently to receive codes, returns when it can
 /// receive them.
-fn email_hold_until(account: &Account, now: UnixMs) -> Option<UnixMs> {
+pub(super) fn email_hold_until(account: &Account, now: UnixMs) -> Option<UnixMs> {
     let email = account.email.as_ref()?;
     (!email.gets_codes(now)).then_some(email.codes_from)
 }
@@ -193,7 +203,7 @@ fn set_password(
 }
 
 /// Checks the method's current password. Counts a wrong password, but not a throttled attempt.
-fn check_password(
+pub(super) fn check_password(
     state: &mut State,
     person: &mut Person,
     method: Method,
@@ -221,7 +231,11 @@ fn check_password(
 }
 
 /// Stores the changed account and ends its other tokens.
-fn commit_change(state: &mut State, person: Person, repeat: Option<RepeatReason>) -> Effect {
+pub(super) fn commit_change(
+    state: &mut State,
+    person: Person,
+    repeat: Option<RepeatReason>,
+) -> Effect {
     let others: Vec<TokenId> = state
         .short_lived
         .tokens
@@ -237,7 +251,7 @@ fn commit_change(state: &mut State, person: Person, repeat: Option<RepeatReason>
     Effect::done(Answer::Changed { carry }, person.event.repeat(repeat))
 }
 
-fn open_procedure(
+pub(super) fn open_procedure(
     state: &mut State,
     person: &Person,
     id: ProcedureId,
@@ -260,7 +274,7 @@ fn open_procedure(
                 ..
             } => true,
             Kind::StepUp {
-                act: Act::ReplaceChannel,
+                act: Act::ReplaceChannel | Act::ManageAuthenticators,
                 ..
             }
             | Kind::Replacement { .. }
@@ -301,6 +315,7 @@ fn verify_step_up(
         act,
         code,
         verified,
+        factor,
         ..
     } = &mut procedure.kind
     else {
@@ -317,33 +332,52 @@ fn verify_step_up(
             proof,
         );
     }
-    if matches!(proof, StepUpProof::Code(_))
-        && let Err(rejection) = used_steps::check_not_paused(state, context.now)
-    {
-        return Effect::rejected(rejection, person.event);
+    if matches!(proof, StepUpProof::Code(_)) {
+        if passkey::is_too_weak(&state.policy, person.account.class, Factor::Code) {
+            return Effect::rejected(Rejection::PhishingResistantRequired, person.event);
+        }
+        if let Err(rejection) = used_steps::check_not_paused(state, context.now) {
+            return Effect::rejected(rejection, person.event);
+        }
     }
     let steps = used_steps::window_of(state, &person.account.id, context.now);
     let account = &mut person.account;
     let card_rejection = match proof {
         StepUpProof::Card(shown) => card::check(state, account, shown.as_ref(), context.now).err(),
         StepUpProof::RejectedCard(reason) => Some(*reason),
-        StepUpProof::Code(_) => None,
+        StepUpProof::Code(_) | StepUpProof::Passkey(_) => None,
     };
-    let right = match (proof, &mut account.otp) {
-        (StepUpProof::Card(_) | StepUpProof::RejectedCard(_), _) => card_rejection.is_none(),
+    let proved = match (proof, &mut account.otp) {
+        (StepUpProof::Card(_) | StepUpProof::RejectedCard(_), _) => {
+            card_rejection.is_none().then_some(Factor::Card)
+        }
         (StepUpProof::Code(proof), Some(otp)) => {
-            let right = !otp.locked() && login::code_proved(otp, *proof, steps, code.is_some());
-            if right {
-                login::use_step(&mut otp.channel, *proof);
-                otp.failures = 0;
+            let right = otp.check_code(*proof, steps, code.is_some());
+            if let Some(id) = right {
+                otp.use_code(state, id, (*proof, context.now));
             } else if !used_steps::is_under_floor(state, *proof) {
                 otp.failures = otp.failures.saturating_add(1);
             }
-            right
+            right.map(|_| Factor::Code)
         }
-        (StepUpProof::Code(_), None) => false,
+        (StepUpProof::Passkey(Some(assertion)), Some(otp)) => {
+            let passkey = otp.check_passkey(*assertion);
+            let suffices = passkey.map(|passkey| assertion.suffices(passkey));
+            suffices.map(|suffices| {
+                otp.use_passkey(*assertion, false, context.now);
+                match suffices {
+                    true => Factor::PasskeyAlone,
+                    false => Factor::Passkey,
+                }
+            })
+        }
+        (StepUpProof::Code(_) | StepUpProof::Passkey(_), _) => None,
     };
+    let right = proved.is_some();
     *verified = right;
+    if *act == Act::ManageAuthenticators {
+        *factor = proved.unwrap_or_default();
+    }
     let ends_at = procedure.ends_at;
     state.put_account(person.account);
     if right {
@@ -351,7 +385,7 @@ fn verify_step_up(
         return Effect::done(Answer::ProcedureOpened { ends_at }, person.event);
     }
     match proof {
-        StepUpProof::Code(_) => count_failure(state, procedure),
+        StepUpProof::Code(_) | StepUpProof::Passkey(_) => count_failure(state, procedure),
         // A card's nonce can be used only once (S36).
         StepUpProof::Card(_) | StepUpProof::RejectedCard(_) => {
             drop(state.short_lived.procedures.remove(id))
@@ -361,25 +395,24 @@ fn verify_step_up(
     Effect::failed(Answer::CredentialsRejected, event)
 }
 
-/// Whether `step_up` is a verified step-up for this token and operation.
-fn is_stepped_up(
+/// If `step_up` is a verified step-up for this token and operation, returns its recorded factor.
+pub(super) fn stepped_up(
     state: &State,
     context: &Context<'_>,
     by: &Token,
     step_up: &ProcedureId,
     wanted: &Act,
-) -> bool {
-    own_procedure(state, context, &by.front_end, step_up).is_some_and(|procedure| match &procedure
-        .kind
-    {
+) -> Option<Factor> {
+    match &own_procedure(state, context, &by.front_end, step_up)?.kind {
         Kind::StepUp {
             token,
             act,
             verified,
+            factor,
             ..
-        } => *token == by.id && act == wanted && *verified,
-        Kind::SetUp { .. } | Kind::Replacement { .. } => false,
-    })
+        } => (*token == by.id && act == wanted && *verified).then_some(*factor),
+        Kind::SetUp { .. } | Kind::Replacement { .. } => None,
+    }
 }
 
 /// Consumes the token's step-up for the operation.
@@ -394,7 +427,7 @@ pub(crate) fn use_step_up(
 ) -> Result<(), Rejection> {
     let token = token::presented(state, context, token)?;
     let step_up = token.procedure.ok_or(Rejection::StepUpRequired)?;
-    if !is_stepped_up(state, context, token, &step_up, act) {
+    if stepped_up(state, context, token, &step_up, act).is_none() {
         return Err(Rejection::StepUpRequired);
     }
     state.short_lived.procedures.remove(&step_up);
@@ -409,7 +442,7 @@ fn begin_replacement(
     step_up: &ProcedureId,
     verdict: Verdict,
 ) -> Effect {
-    if !is_stepped_up(state, context, &person.token, step_up, &Act::ReplaceChannel) {
+    if stepped_up(state, context, &person.token, step_up, &Act::ReplaceChannel).is_none() {
         return Effect::rejected(Rejection::StepUpRequired, person.event);
     }
     if let Err(effect) = check_password(state, &mut person, Method::Otp, verdict, context.now) {
@@ -436,6 +469,7 @@ fn confirm_replacement(
         token,
         channel,
         reason,
+        is_addition: false,
     } = &procedure.kind
     else {
         return Effect::rejected(Rejection::ProcedureEnded, person.event);
@@ -454,12 +488,11 @@ fn confirm_replacement(
         count_failure(state, procedure);
         return Effect::failed(Answer::CredentialsRejected, person.event);
     };
-    **otp = Otp {
-        channel,
-        failures: 0,
-        changed_at: context.now,
-        ..Otp::clone(otp)
-    };
+    let is_kept = |one: &Authenticator| one.channel.passkey().is_some();
+    if let Err(rejection) = otp.add((state, context.now), (channel, ""), is_kept) {
+        return Effect::rejected(rejection, person.event);
+    }
+    otp.changed_at = context.now;
     let repeat = repeat(state, *reason, RepeatReason::ChannelCompromised);
     state.short_lived.procedures.remove(id);
     commit_change(state, person, repeat)

@@ -1,16 +1,20 @@
-//! Self-service commands: password change, channel replacement and step-up.
+//! Self-service commands: password change, changes to authenticators, and step-up.
 
 use serde::{Deserialize, Serialize};
 
+mod authenticators;
 mod carry_out;
 mod confirm_email;
 
+pub use authenticators::Operation;
+pub(crate) use authenticators::check_new_channel;
 pub(crate) use carry_out::{apply, count_failure, own_procedure, use_step_up};
 pub(crate) use confirm_email::mark_confirmed;
 
 use crate::audit::{self};
+use crate::auth::authenticator::passkey::Assertion;
 use crate::auth::card::CardRejection;
-use crate::auth::factor::{CardProof, CodeProof, NewChannel, Sealed, Verdict};
+use crate::auth::factor::{CardProof, CodeProof, Factor, NewChannel, Sealed, Verdict};
 use crate::auth::initiation::SetUpTarget;
 use crate::auth::token::TokenId;
 use crate::primitives::digest::Digest;
@@ -56,6 +60,8 @@ pub enum Act {
     /// Confirming the e-mail address that was set at this time. Its code is always mailed, whatever
     /// the channel. It needs rules version 5.
     ConfirmEmail(UnixMs),
+    /// One `Operation` that needs a step-up. It needs rules version 5.
+    ManageAuthenticators,
 }
 
 /// An operation that one call has started and another must complete: a 2FA set-up, a step-up or a
@@ -100,6 +106,9 @@ pub enum Kind {
         nonce: [u8; 16],
         /// Whether the second factor has been verified.
         verified: bool,
+        /// The factor that verified it. Recorded only for `Act::ManageAuthenticators`.
+        #[serde(default, skip_serializing_if = "Factor::is_default")]
+        factor: Factor,
     },
     /// A channel replacement for which the current factors have been verified.
     Replacement {
@@ -109,6 +118,9 @@ pub enum Kind {
         channel: NewChannel,
         /// The reason for the replacement.
         reason: Reason,
+        /// Whether the account keeps its other apps and its mailbox.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        is_addition: bool,
     },
 }
 
@@ -178,7 +190,8 @@ pub enum Command {
         /// The reason for the replacement.
         reason: Reason,
     },
-    /// Confirms the new channel with one of its codes, and activates it.
+    /// Confirms the new channel with one of its codes. It replaces every authenticator except
+    /// passkeys.
     ConfirmReplacement {
         /// The id of the channel replacement in progress.
         procedure: ProcedureId,
@@ -186,6 +199,13 @@ pub enum Command {
         token: TokenId,
         /// The result of checking the new channel's code.
         proof: CodeProof,
+    },
+    /// Changes the person's authenticators or recovery codes. It needs rules version 5.
+    Authenticators {
+        /// The caller's token.
+        token: TokenId,
+        /// The change.
+        operation: Operation,
     },
 }
 
@@ -199,6 +219,9 @@ pub enum StepUpProof {
     /// A card that the server rejected, with the reason for the audit trail. It needs rules version
     /// 2 (see `apply::rules`).
     RejectedCard(CardRejection),
+    /// A passkey that signed the step-up's challenge; `None` if verification failed. It needs rules
+    /// version 5.
+    Passkey(Option<Assertion>),
 }
 
 impl Command {
@@ -209,6 +232,7 @@ impl Command {
             Self::VerifyStepUp { .. } => audit::Kind::StepUpVerified,
             Self::BeginReplacement { .. } => audit::Kind::ReplacementBegun,
             Self::ConfirmReplacement { .. } => audit::Kind::ChannelReplaced,
+            Self::Authenticators { operation, .. } => operation.kind(),
         }
     }
 
@@ -218,6 +242,7 @@ impl Command {
             | Self::BeginStepUp { token, .. }
             | Self::VerifyStepUp { token, .. }
             | Self::BeginReplacement { token, .. }
+            | Self::Authenticators { token, .. }
             | Self::ConfirmReplacement { token, .. } => token,
         }
     }

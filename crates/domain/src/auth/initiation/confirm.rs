@@ -1,26 +1,38 @@
-//! Completes a 2FA set-up atomically, once the person has entered a valid code from the OTP
-//! channel.
+//! Completes a 2FA set-up or a recovery atomically, once the person has proved the authenticator.
 
 use super::{SetUpTarget, sets_up_missing_factor};
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
+use crate::auth::authenticator::{
+    self, Additions, Authenticator, FactorProof, Inventory, recovery,
+};
 use crate::auth::change;
-use crate::auth::factor::{CodeProof, Method, Otp, Sealed};
+use crate::auth::factor::{Channel, ChannelKind, Method, NewChannel, Otp, Sealed};
 use crate::auth::login;
 use crate::auth::used_steps;
-use crate::directory::account::SetUp;
+use crate::directory::account::{Account, SetUp};
 use crate::primitives::id::{FrontEndId, ProcedureId};
+use crate::primitives::time::UnixMs;
 use crate::state::State;
 
-/// Verifies the channel's code, then stores the new factors atomically.
+/// The person's input to the last step.
+pub(super) struct Confirmation<'a> {
+    pub(super) proof: &'a FactorProof,
+    pub(super) password: Option<&'a Sealed>,
+    pub(super) additions: &'a Additions,
+}
+
+/// The new credentials and the kind of authenticator that was proved; `None` for a wrong proof.
+type Attempt = Result<Option<(Otp, ChannelKind)>, Rejection>;
+
+/// Verifies the authenticator, then stores the new factors atomically.
 pub(super) fn confirm(
     state: &mut State,
     context: &Context<'_>,
     front_end: &FrontEndId,
     id: &ProcedureId,
-    proof: CodeProof,
-    password: Option<&Sealed>,
+    input: &Confirmation<'_>,
 ) -> Effect {
     let event = Event::new(Kind::Initiated);
     let found = change::own_procedure(state, context, front_end, id).cloned();
@@ -34,91 +46,152 @@ pub(super) fn confirm(
     else {
         return Effect::rejected(Rejection::ProcedureEnded, event);
     };
+    let is_recovery = matches!(setting, SetUpTarget::Recovery(_));
     let account = state
         .account(&procedure.account)
-        .filter(|account| {
-            login::may_set_up(state, account) && sets_up_missing_factor(account, &procedure.kind)
-        })
+        .filter(|account| login::may_set_up(state, account))
+        .filter(|account| is_recovery || sets_up_missing_factor(account, &procedure.kind))
         .filter(|account| account.passwords_set == *passwords_set)
         .cloned();
     let Some(mut account) = account else {
         return Effect::rejected(Rejection::ProcedureEnded, event);
     };
     let now = context.now;
-    let steps = used_steps::window_of_new_seed(state, now);
     let kind = match account.set_up() {
+        _ if is_recovery => Kind::ChannelReplaced,
         Some(SetUp::Password) => Kind::PasswordChanged,
         Some(SetUp::Channel) => Kind::ChannelReplaced,
         Some(SetUp::Both) | None => Kind::Initiated,
     };
     let event = Event::for_account(kind, &account).by(&account.id);
-    let set = match (setting, password, account.otp.clone()) {
-        (SetUpTarget::Channel(channel), Some(password), None) => {
-            let channel = channel.confirmed(proof, steps);
-            channel.map(|channel| Otp {
+    let attempt = match (setting, input.password, account.otp.is_some()) {
+        (SetUpTarget::Channel(channel), Some(_), false)
+        | (SetUpTarget::Channel(channel) | SetUpTarget::Recovery(channel), None, true) => {
+            with_new_channel(state, now, &mut account, channel, input)
+        }
+        (SetUpTarget::Password { code }, Some(password), true) => with_new_password(
+            state,
+            now,
+            &mut account,
+            (password, code.is_some()),
+            input.proof,
+        ),
+        (SetUpTarget::Channel(_) | SetUpTarget::Password { .. } | SetUpTarget::Recovery(_), ..) => {
+            let problem = "a new password belongs to an initiation and to a password's reset";
+            Err(Rejection::BadValues(vec![problem.to_owned()]))
+        }
+    };
+    let (mut otp, proved) = match attempt {
+        Ok(Some(set)) => set,
+        Ok(None) => {
+            change::count_failure(state, procedure);
+            return Effect::failed(Answer::CredentialsRejected, event);
+        }
+        Err(rejection) => return Effect::rejected(rejection, event),
+    };
+    let codes = &input.additions.recovery_codes;
+    if !codes.is_empty()
+        && let Err(rejection) = recovery::set(state, &mut otp, codes, now)
+    {
+        return Effect::rejected(rejection, event);
+    }
+    state.short_lived.procedures.remove(id);
+    otp.changed_at = now;
+    account.attempts.remove(&Method::Otp);
+    account.otp = Some(Box::new(otp));
+    if is_recovery {
+        // Whoever has the lost device may be logged in, or be recovering too.
+        state.short_lived.tokens.end_for_account(&account.id);
+        account.invalidate_procedures();
+    } else {
+        // The set-up needed a mailed code, which proves that the account's owner has the mailbox.
+        if let Some(email) = &mut account.email {
+            email.unproved = false;
+        }
+        change::mark_confirmed(state, &mut account);
+    }
+    state.put_account(account);
+    let carry = state.header.line.carry();
+    let mut effect = Effect::done(
+        Answer::Changed { carry },
+        event.detail(format!("{proved:?}")),
+    );
+    effect.holds_secret = !codes.is_empty();
+    effect
+}
+
+fn with_new_channel(
+    state: &State,
+    now: UnixMs,
+    account: &mut Account,
+    new: &NewChannel,
+    input: &Confirmation<'_>,
+) -> Attempt {
+    let Some(channel) = authenticator::confirm_new(state, now, new, input.proof)? else {
+        return Ok(None);
+    };
+    let (mut otp, kept) = match (account.otp.clone(), input.password) {
+        (Some(otp), _) if otp.reset.is_none() => (*otp, input.additions.kept.as_slice()),
+        (Some(otp), _) => (
+            Otp {
+                reset: None,
+                ..*otp
+            },
+            &[][..],
+        ),
+        (None, Some(password)) => {
+            let otp = Otp {
                 password: account.next_password(password.clone(), now),
-                channel,
+                // `add` replaces it.
+                channel: Channel::Email,
                 failures: 0,
                 initiated_at: now,
                 changed_at: now,
                 reset: None,
                 spent_steps: None,
-            })
+                inventory: Inventory::default(),
+            };
+            (otp, &[][..])
         }
-        (SetUpTarget::Channel(channel), None, Some(otp)) => {
-            let channel = channel.confirmed(proof, steps);
-            channel.map(|channel| Otp {
-                channel,
-                failures: 0,
-                changed_at: now,
-                reset: None,
-                ..*otp
-            })
-        }
-        (SetUpTarget::Password { code }, Some(password), Some(mut otp)) => {
-            if let Err(rejection) = used_steps::check_not_paused(state, now) {
-                return Effect::rejected(rejection, event);
-            }
+        (None, None) => return Err(Rejection::ProcedureEnded),
+    };
+    let is_kept = |one: &Authenticator| kept.contains(&one.label.id);
+    otp.add((state, now), (channel, &input.additions.name), is_kept)?;
+    Ok(Some((otp, new.kind())))
+}
+
+/// Sets the password, if the person proves one of the existing authenticators (S26).
+fn with_new_password(
+    state: &mut State,
+    now: UnixMs,
+    account: &mut Account,
+    (password, is_mailed): (&Sealed, bool),
+    proof: &FactorProof,
+) -> Attempt {
+    let mut otp = *account.otp.clone().ok_or(Rejection::ProcedureEnded)?;
+    let id = match *proof {
+        FactorProof::Code(code) => {
+            used_steps::check_not_paused(state, now)?;
             let steps = used_steps::window_of(state, &account.id, now);
-            let right = !otp.locked() && login::code_proved(&otp, proof, steps, code.is_some());
-            if right {
-                login::use_step(&mut otp.channel, proof);
-                Some(Otp {
-                    password: account.next_password(password.clone(), now),
-                    failures: 0,
-                    changed_at: now,
-                    reset: None,
-                    ..*otp
-                })
-            } else {
-                if !used_steps::is_under_floor(state, proof) {
+            let Some(id) = otp.check_code(code, steps, is_mailed) else {
+                if !used_steps::is_under_floor(state, code) {
                     otp.failures = otp.failures.saturating_add(1);
                 }
-                account.otp = Some(otp);
+                account.otp = Some(Box::new(otp));
                 state.put_account(account.clone());
-                None
-            }
+                return Ok(None);
+            };
+            otp.use_code(state, id, (code, now));
+            id
         }
-        (SetUpTarget::Channel(_) | SetUpTarget::Password { .. }, _, _) => {
-            let problem = "a new password belongs to an initiation and to a password's reset";
-            let rejection = Rejection::BadValues(vec![problem.to_owned()]);
-            return Effect::rejected(rejection, event);
+        FactorProof::Passkey(Some(assertion)) if otp.check_passkey(assertion).is_some() => {
+            otp.use_passkey(assertion, false, now);
+            assertion.authenticator
         }
+        FactorProof::Passkey(_) | FactorProof::NewPasskey(_) => return Ok(None),
     };
-    let Some(otp) = set else {
-        change::count_failure(state, procedure);
-        return Effect::failed(Answer::CredentialsRejected, event);
-    };
-    state.short_lived.procedures.remove(id);
-    let event = event.detail(format!("{:?}", otp.channel.kind()));
-    account.attempts.remove(&Method::Otp);
-    account.otp = Some(Box::new(otp));
-    // The set-up needed a mailed code, which proves that the account's owner has the mailbox.
-    if let Some(email) = &mut account.email {
-        email.unproved = false;
-    }
-    change::mark_confirmed(state, &mut account);
-    state.put_account(account);
-    let carry = state.header.line.carry();
-    Effect::done(Answer::Changed { carry }, event)
+    otp.password = account.next_password(password.clone(), now);
+    otp.reset = None;
+    let proved = otp.authenticator(id).map(|(_, channel)| channel.kind());
+    Ok(proved.map(|kind| (otp, kind)))
 }

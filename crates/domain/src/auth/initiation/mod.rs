@@ -11,12 +11,14 @@ use serde::{Deserialize, Serialize};
 
 mod confirm;
 
-use confirm::confirm;
+use confirm::{Confirmation, confirm};
 
 use crate::access::canary;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
+use crate::auth::authenticator::recovery::{self, Recovery};
+use crate::auth::authenticator::{Additions, FactorProof, passkey};
 use crate::auth::card::{self, CardRejection};
 use crate::auth::change::{self, PROCEDURES_MAX, Procedure};
 use crate::auth::factor::{CardProof, CodeProof, Method, NewChannel, Sealed, Verdict};
@@ -137,6 +139,8 @@ pub enum SetUpTarget {
         /// The encrypted code that was sent, if the existing channel is e-mail.
         code: Option<Sealed>,
     },
+    /// An authenticator in place of lost ones, after a recovery code.
+    Recovery(NewChannel),
 }
 
 /// The second credential that a person must present with the mailed activation code.
@@ -156,6 +160,14 @@ pub enum SecondProof {
     },
     /// The account's existing password for OTP logins. Accepted if only the channel was reset.
     CurrentPassword(Verdict),
+    /// As `CurrentPassword`, with an administrator's half of the code. A passkey needs that where
+    /// the policy requires one. It needs rules version 5.
+    PasswordAndHalf {
+        /// The result of checking the password.
+        verdict: Verdict,
+        /// Whether the entered value matches the administrator's half of the code.
+        matched: bool,
+    },
 }
 
 /// The kind of `SecondProof` that an account accepts.
@@ -223,6 +235,20 @@ pub enum Command {
         /// The encrypted hash of the new password; `None` if only the channel was reset.
         password: Option<Sealed>,
     },
+    /// Like `Confirm`, but also takes passkeys, a name and recovery codes, and completes a recovery.
+    /// It needs rules version 5.
+    ConfirmWith {
+        /// The id of the set-up.
+        procedure: ProcedureId,
+        /// The proof of the new authenticator or, if only the password is set, of an existing one.
+        proof: FactorProof,
+        /// The encrypted hash of the new password, if one is set up.
+        password: Option<Sealed>,
+        /// The name, the recovery codes and the authenticators to keep.
+        additions: Additions,
+    },
+    /// Presents the password and a recovery code, and starts a set-up. It needs rules version 5.
+    Recover(Box<Recovery>),
 }
 
 impl Command {
@@ -230,13 +256,14 @@ impl Command {
         match self {
             Self::Request { .. } => Kind::ActivationRequested,
             Self::Begin { .. } => Kind::InitiationBegun,
-            Self::Confirm { .. } => Kind::Initiated,
+            Self::Confirm { .. } | Self::ConfirmWith { .. } => Kind::Initiated,
+            Self::Recover(_) => Kind::RecoveryCodeUsed,
         }
     }
 }
 
 pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command) -> Effect {
-    let front_end = match may_initiate(state, context) {
+    let front_end = match may_initiate(state, context, command) {
         Ok(front_end) => front_end.clone(),
         Err(rejection) => return Effect::rejected(rejection, Event::new(command.kind())),
     };
@@ -284,22 +311,55 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
             procedure,
             proof,
             password,
-        } => confirm(
-            state,
-            context,
-            &front_end,
+        } => {
+            let confirmation = Confirmation {
+                proof: &FactorProof::Code(*proof),
+                password: password.as_ref(),
+                additions: &Additions::default(),
+            };
+            confirm(state, context, &front_end, procedure, &confirmation)
+        }
+        Command::ConfirmWith {
             procedure,
-            *proof,
-            password.as_ref(),
-        ),
+            proof,
+            password,
+            additions,
+        } => {
+            let confirmation = Confirmation {
+                proof,
+                password: password.as_ref(),
+                additions,
+            };
+            confirm(state, context, &front_end, procedure, &confirmation)
+        }
+        Command::Recover(request) => recovery::begin(state, context, request),
     }
 }
 
-fn may_initiate<'a>(state: &State, context: &Context<'a>) -> Result<&'a FrontEndId, Rejection> {
+fn may_initiate<'a>(
+    state: &State,
+    context: &Context<'a>,
+    command: &Command,
+) -> Result<&'a FrontEndId, Rejection> {
     let front_end = login::front_end(context)?;
+    // A session without initiation still lets people replace a lost authenticator.
+    let is_recovery = match command {
+        Command::Recover(_) => true,
+        Command::Confirm { procedure, .. } | Command::ConfirmWith { procedure, .. } => {
+            let kind = state.procedure(procedure, context.now).map(|one| &one.kind);
+            matches!(
+                kind,
+                Some(change::Kind::SetUp {
+                    setting: SetUpTarget::Recovery(_),
+                    ..
+                })
+            )
+        }
+        Command::Request { .. } | Command::Begin { .. } => false,
+    };
     match canary::admitting_session(state, context)?.initiation {
-        calendar::Initiation::Allow => Ok(front_end),
-        calendar::Initiation::Deny => Err(Rejection::InitiationDenied),
+        calendar::Initiation::Deny if !is_recovery => Err(Rejection::InitiationDenied),
+        calendar::Initiation::Allow | calendar::Initiation::Deny => Ok(front_end),
     }
 }
 
@@ -393,6 +453,15 @@ fn begin(
         state.short_lived.activations.set(activation);
         return Effect::failed(Answer::CredentialsRejected, event);
     }
+    if let change::Kind::SetUp {
+        setting: SetUpTarget::Channel(NewChannel::Passkey),
+        ..
+    } = procedure.kind
+        && let Err(rejection) =
+            passkey::check_may_enrol(state, &account, proofs.second.resists_phishing())
+    {
+        return Effect::rejected(rejection, event);
+    }
     if let Some(method) = proofs.second.password_method()
         && let Some(until) = account.wait_until(method, proofs.address, now)
     {
@@ -417,11 +486,16 @@ fn begin(
 }
 
 impl SecondProof {
+    /// Whether a false site could not have collected this credential from the person alone.
+    fn resists_phishing(&self) -> bool {
+        !matches!(self, Self::CardPassword(_) | Self::CurrentPassword(_))
+    }
+
     /// If this credential is a password, returns the login method that it belongs to.
     fn password_method(&self) -> Option<Method> {
         match self {
             Self::CardPassword(_) => Some(Method::Smartcard),
-            Self::CurrentPassword(_) => Some(Method::Otp),
+            Self::CurrentPassword(_) | Self::PasswordAndHalf { .. } => Some(Method::Otp),
             Self::CardSignature(_) | Self::RejectedCard(_) | Self::IssuedHalf { .. } => None,
         }
     }
@@ -438,7 +512,10 @@ impl SecondProof {
                 card::check(state, account, card_proof.as_ref(), now).err()
             }
             Self::RejectedCard(reason) => Some(*reason),
-            Self::CardPassword(_) | Self::CurrentPassword(_) | Self::IssuedHalf { .. } => None,
+            Self::CardPassword(_)
+            | Self::CurrentPassword(_)
+            | Self::IssuedHalf { .. }
+            | Self::PasswordAndHalf { .. } => None,
         }
     }
 }
@@ -451,7 +528,7 @@ fn sets_up_missing_factor(account: &Account, kind: &change::Kind) -> bool {
     match (account.set_up(), setting) {
         (Some(SetUp::Both | SetUp::Channel), SetUpTarget::Channel(_))
         | (Some(SetUp::Password), SetUpTarget::Password { .. }) => true,
-        (Some(_) | None, SetUpTarget::Channel(_) | SetUpTarget::Password { .. }) => false,
+        (Some(_) | None, _) => false,
     }
 }
 
@@ -470,6 +547,11 @@ fn second_right(
         SecondProof::CurrentPassword(verdict) if channel_alone => {
             password_right(account, Method::Otp, *verdict, proofs.address, now)
         }
+        SecondProof::PasswordAndHalf { verdict, matched } if channel_alone => {
+            password_right(account, Method::Otp, *verdict, proofs.address, now)
+                && *matched
+                && activation.issued(now).is_some()
+        }
         // If only the channel was reset, accept nothing but the existing password for OTP logins.
         SecondProof::CardPassword(_)
         | SecondProof::CardSignature(_)
@@ -478,7 +560,9 @@ fn second_right(
         {
             false
         }
-        SecondProof::CurrentPassword(_) | SecondProof::RejectedCard(_) => false,
+        SecondProof::CurrentPassword(_)
+        | SecondProof::PasswordAndHalf { .. }
+        | SecondProof::RejectedCard(_) => false,
         SecondProof::CardPassword(verdict) => {
             password_right(account, Method::Smartcard, *verdict, proofs.address, now)
         }

@@ -5,13 +5,14 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 
 mod mail_limit;
+mod passwordless;
 mod rehash;
 mod verify;
 
 pub use mail_limit::{MAILS_PER_HOUR_MAX, MailCounter, STEP_UP_MAILS_PER_HOUR_MAX};
 pub(crate) use mail_limit::{may_mail, may_mail_step_up};
+pub use passwordless::PasskeyLogin;
 use rehash::rehash;
-pub(crate) use verify::{code_proved, use_step};
 use verify::{own_login, verify};
 
 use crate::access::canary;
@@ -21,8 +22,9 @@ use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{self, Context, Effect};
 use crate::audit::{Event, Kind};
 use crate::auth::attempts::{Attempts, FORGOTTEN_AFTER_MS};
+use crate::auth::authenticator::passkey::Assertion;
 use crate::auth::card::CardRejection;
-use crate::auth::factor::{CardProof, Channel, CodeProof, Method, Sealed, Verdict};
+use crate::auth::factor::{CardProof, Channel, ChannelKind, CodeProof, Method, Sealed, Verdict};
 use crate::auth::portal::{LandingOption, Portal};
 use crate::auth::token::TokenId;
 use crate::directory::account::{Account, Class};
@@ -205,6 +207,8 @@ pub enum Command {
         /// The new hash of the same password, encrypted.
         verifier: Sealed,
     },
+    /// Logs in with a passkey alone. It needs rules version 5.
+    Passkey(Box<PasskeyLogin>),
 }
 
 /// The result of the server's check of the second factor.
@@ -217,6 +221,9 @@ pub enum Proof {
     /// A card that the server rejected, with the reason for the audit trail. It needs rules version
     /// 2 (see `apply::rules`).
     RejectedCard(CardRejection),
+    /// A passkey that signed this login's challenge; `None` if it is not the account's, or its
+    /// signature was invalid. It needs rules version 5.
+    Passkey(Option<Assertion>),
     /// The caller sent no second factor of the kind that the login method needs.
     None,
 }
@@ -226,7 +233,7 @@ impl Command {
         match self {
             Self::Begin { .. } => Kind::LoginBegun,
             Self::Resend { .. } => Kind::CodeResent,
-            Self::Verify { .. } => Kind::LoginVerified,
+            Self::Verify { .. } | Self::Passkey(_) => Kind::LoginVerified,
             Self::Unheard { .. } => Kind::AttemptsUnheard,
             Self::Rehash { .. } => Kind::PasswordRehashed,
         }
@@ -272,6 +279,7 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
             codes,
             token,
         } => verify(state, context, (login, *codes), proof, token),
+        Command::Passkey(login) => passwordless::log_in(state, context, login),
         Command::Unheard { counts } => record_unchecked_attempts(context, counts),
         Command::Rehash {
             account,
@@ -363,6 +371,25 @@ pub fn wait_until(
     }
 }
 
+/// Checks that the front end may start a login with this option now.
+fn check_option(
+    state: &State,
+    context: &Context<'_>,
+    front_end: &FrontEndId,
+    option: LandingOption,
+) -> Result<(), Rejection> {
+    if !serves(state, front_end, option.portal()) {
+        return Err(Rejection::PortalNotRegistered);
+    }
+    canary::admitting_session(state, context)?;
+    canary::admit_method(state, context, option.method())?;
+    // Canaries always use the same login option, even if the institution does not offer it.
+    match front_end.is_canary() {
+        true => Ok(()),
+        false => crate::auth::institution::check_offered(state, option),
+    }
+}
+
 fn begin(
     state: &mut State,
     context: &Context<'_>,
@@ -372,20 +399,7 @@ fn begin(
 ) -> Effect {
     let (portal, method) = (login.option.portal(), login.option.method());
     let event = event_about(state, Kind::LoginBegun, &login.subject).at(portal, method);
-    if !serves(state, &login.front_end, portal) {
-        return Effect::rejected(Rejection::PortalNotRegistered, event);
-    }
-    if let Err(rejection) = canary::admitting_session(state, context) {
-        return Effect::rejected(rejection, event);
-    }
-    if let Err(rejection) = canary::admit_method(state, context, method) {
-        return Effect::rejected(rejection, event);
-    }
-    // Exempt canaries: they always use the same login option, even if the institution does not
-    // offer it.
-    if let Err(rejection) = crate::auth::institution::check_offered(state, login.option)
-        && !login.front_end.is_canary()
-    {
+    if let Err(rejection) = check_option(state, context, &login.front_end, login.option) {
         return Effect::rejected(rejection, event);
     }
     if state.short_lived.logins.len() >= LOGINS_MAX {
@@ -394,7 +408,8 @@ fn begin(
     if let Some(until) = wait_until(state, &login.subject, method, login.address, context.now) {
         return Effect::rejected(Rejection::RateLimited { until }, event);
     }
-    login.password_right = check_password(state, context.now, &login, verdict);
+    let attempt = (&login.subject, method, login.address);
+    login.password_right = check_password(state, context.now, attempt, verdict);
     let send_code = code.is_some() && sends_code(state, &login, context.now);
     if send_code {
         login.code = code.cloned();
@@ -413,9 +428,13 @@ fn begin(
 }
 
 /// Returns the password's version if it is right. Otherwise counts a failure.
-fn check_password(state: &mut State, now: UnixMs, login: &Login, verdict: Verdict) -> Option<u64> {
-    let method = login.option.method();
-    match &login.subject {
+pub(crate) fn check_password(
+    state: &mut State,
+    now: UnixMs,
+    (subject, method, address): (&Subject, Method, Option<IpAddr>),
+    verdict: Verdict,
+) -> Option<u64> {
+    match subject {
         Subject::Known(id) => {
             let mut account = state.account(id)?.clone();
             let right = account
@@ -423,13 +442,13 @@ fn check_password(state: &mut State, now: UnixMs, login: &Login, verdict: Verdic
                 .filter(|password| verdict.matches(password) && !account.locked(method))
                 .map(|password| password.version);
             if right.is_none() {
-                account.attempts_mut(method).fail(login.address, now);
+                account.attempts_mut(method).fail(address, now);
                 state.put_account(account);
             }
             right
         }
         Subject::Unknown(id) => {
-            count_unknown(state, now, (*id, method), login.address);
+            count_unknown(state, now, (*id, method), address);
             None
         }
     }
@@ -481,18 +500,20 @@ fn sends_code(state: &mut State, login: &Login, now: UnixMs) -> bool {
         return false;
     };
     login.password_right.is_some()
-        && mails_codes(state, &login.subject, login.option.method(), now)
+        && mails_codes(state, login, now)
         && may_mail(state, account, now)
 }
 
-/// Whether this account receives its one-time passwords by e-mail, and can receive one now.
-fn mails_codes(state: &State, subject: &Subject, method: Method, now: UnixMs) -> bool {
-    let account = subject.account().and_then(|id| state.account(id));
+/// Whether this account receives one-time passwords by e-mail, and can receive one now. If the
+/// mailbox is not its first authenticator, a code is mailed only on request.
+fn mails_codes(state: &State, login: &Login, now: UnixMs) -> bool {
+    let method = login.option.method();
+    let account = login.subject.account().and_then(|id| state.account(id));
     account.is_some_and(|account| {
-        let mailed = account
-            .otp
-            .as_ref()
-            .is_some_and(|otp| otp.channel == Channel::Email && !otp.locked());
+        let mailed = account.otp.as_ref().is_some_and(|otp| {
+            let is_requested = login.codes > 1 && otp.has(ChannelKind::Email);
+            (otp.channel == Channel::Email || is_requested) && !otp.locked()
+        });
         let reached = account
             .email
             .as_ref()

@@ -1,5 +1,7 @@
 //! Completes a login: checks the second factor and issues the token.
 
+use std::net::IpAddr;
+
 use super::{Login, Proof, TRIES_MAX, event_about, front_end, may_log_in};
 use crate::access::canary;
 use crate::apply::outcome::{Answer, BusinessFunctions, IssuedToken, Rejection};
@@ -7,17 +9,18 @@ use crate::apply::planted::{self, Fault};
 use crate::apply::rules;
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
+use crate::auth::authenticator::{self, passkey};
 use crate::auth::card;
-use crate::auth::factor::{Channel, CodeProof, Method, Otp, TotpWindow};
+use crate::auth::factor::{ChannelKind, CodeProof, Factor, Method};
 use crate::auth::migration;
-use crate::auth::portal::Portal;
+use crate::auth::portal::{LandingOption, Portal};
 use crate::auth::revocation;
 use crate::auth::token::{TOKENS_MAX, Token, TokenId};
 use crate::auth::used_steps;
 use crate::directory::account::Account;
 use crate::directory::participant;
 use crate::line::LineId;
-use crate::primitives::id::LoginId;
+use crate::primitives::id::{FrontEndId, LoginId};
 use crate::primitives::time::UnixMs;
 use crate::schedule::calendar::{Purpose, Session};
 use crate::schedule::session::shadow;
@@ -49,51 +52,29 @@ pub(super) fn verify(
     };
     let (portal, method) = (login.option.portal(), login.option.method());
     let event = event_about(state, Kind::LoginVerified, &login.subject).at(portal, method);
-    let session = match canary::admitting_session(state, context) {
-        Ok(session) => session.into_owned(),
+    let is_code = method == Method::Otp && !matches!(proof, Proof::Passkey(_));
+    let session = match admit(state, context, (method, is_code), token) {
+        Ok(session) => session,
         Err(rejection) => return Effect::rejected(rejection, event),
     };
-    // Check again: the method may have been disabled since the login started.
-    if let Err(rejection) = canary::admit_method(state, context, method) {
-        return Effect::rejected(rejection, event);
-    }
-    if method == Method::Otp
-        && let Err(rejection) = used_steps::check_not_paused(state, context.now)
-    {
-        return Effect::rejected(rejection, event);
-    }
-    if state.short_lived.tokens.live().len() >= TOKENS_MAX {
-        return Effect::rejected(Rejection::TooMany, event);
-    }
-    // Reject a token that already exists. A faulty random source could produce one, and it would
-    // log one person in as another.
-    if state
-        .short_lived
-        .tokens
-        .live()
-        .get(token, UnixMs(0))
-        .is_some()
-    {
-        return Effect::rejected(Rejection::AlreadyDone, event);
-    }
     let account = login
         .subject
         .account()
         .and_then(|id| state.account(id))
         .filter(|account| password_still_valid(account, &login))
         .cloned();
-    let code_right = account.as_ref().is_some_and(|account| {
+    let right = account.as_ref().and_then(|account| {
         let current = login.codes == codes;
-        factor_proved(state, account, &login, proof, (context.now, current))
+        use_factor(state, account, &login, proof, (context.now, current))
     });
-    let proved = account
-        .as_ref()
-        .filter(|account| code_right && may_log_in(state, account));
-    let Some(account) = proved else {
+    let is_right = right.is_some();
+    let Some((mut account, channel)) = right.filter(|(account, _)| may_log_in(state, account))
+    else {
         let event = with_card_reason(state, event, &login, proof);
-        let is_excused =
-            matches!(proof, Proof::Code(code) if used_steps::is_under_floor(state, *code));
-        match account.filter(|_| !code_right && !is_excused) {
+        // A passkey's signature cannot be guessed, so a failure does not count towards the lock.
+        let is_excused = matches!(proof, Proof::Passkey(_))
+            || matches!(proof, Proof::Code(code) if used_steps::is_under_floor(state, *code));
+        match account.filter(|_| !is_right && !is_excused) {
             Some(account) => count_code_failure(state, account, method),
             None => equalise_timing(state, &login),
         }
@@ -107,21 +88,9 @@ pub(super) fn verify(
         return Effect::failed(Answer::CredentialsRejected, event);
     };
     state.short_lived.logins.remove(id);
-    // The person is now authenticated, so reasons for refusal that depend on the account may be
-    // revealed. The code is used up even if the login is refused.
-    let refusal = if account.class != portal.class() {
-        Some(Rejection::WrongPortal)
-    } else {
-        participant::refusal(state, account)
-            .or_else(|| migration::refusal(state, account, method, &session, context.now))
-            .or_else(|| overdue(state, proof, context.now))
-            .or_else(|| crate::sso::access::login_refusal(state, account, login.option))
-    };
-    let last_login = account.last_login;
-    let mut account = record_success(account.clone(), &login, proof, context.now);
-    if refusal.is_some() && state.has_rules(rules::V5) {
-        account.last_login = last_login;
-    }
+    account
+        .attempts_mut(method)
+        .succeed(login.address, context.now);
     let mailed_at = login.code_ends.minus(state.policy.code_life_ms);
     let is_current = account
         .email
@@ -129,6 +98,92 @@ pub(super) fn verify(
         .is_some_and(|email| email.since < mailed_at);
     if is_current && matches!(proof, Proof::Code(CodeProof::Mailed { .. })) {
         crate::auth::change::mark_confirmed(state, &mut account);
+    }
+    let (factor, event) = match proof {
+        Proof::Passkey(Some(used)) => {
+            let (id, kind) = (used.authenticator, ChannelKind::Passkey);
+            (Factor::Passkey, authenticator::with_facts(event, id, kind))
+        }
+        Proof::Card(_) => (Factor::Card, event),
+        Proof::Code(_) | Proof::Passkey(None) | Proof::RejectedCard(_) | Proof::None => {
+            (Factor::Code, event)
+        }
+    };
+    let person = Authenticated {
+        account,
+        option: login.option,
+        front_end: &login.front_end,
+        address: login.address,
+        factor,
+        channel,
+        overdue: overdue(state, proof, context.now),
+    };
+    finish(state, context, person, (&session, token), event)
+}
+
+/// Checks that a login can be completed now, whoever the person is. Returns its session.
+pub(super) fn admit(
+    state: &State,
+    context: &Context<'_>,
+    (method, is_code): (Method, bool),
+    token: &TokenId,
+) -> Result<Session, Rejection> {
+    let session = canary::admitting_session(state, context)?.into_owned();
+    // Check again: the method may have been disabled since the login started.
+    canary::admit_method(state, context, method)?;
+    if is_code {
+        used_steps::check_not_paused(state, context.now)?;
+    }
+    let live = state.short_lived.tokens.live();
+    if live.len() >= TOKENS_MAX {
+        return Err(Rejection::TooMany);
+    }
+    // Reject a token that already exists. A faulty random source could produce one, and it would
+    // log one person in as another.
+    match live.get(token, UnixMs(0)) {
+        Some(_) => Err(Rejection::AlreadyDone),
+        None => Ok(session),
+    }
+}
+
+/// A person whose credentials were right.
+pub(super) struct Authenticated<'a> {
+    /// The account, with the factor marked as used. It is not stored yet.
+    pub(super) account: Account,
+    pub(super) option: LandingOption,
+    pub(super) front_end: &'a FrontEndId,
+    pub(super) address: Option<IpAddr>,
+    pub(super) factor: Factor,
+    pub(super) channel: Option<ChannelKind>,
+    /// The refusal of a card whose revocation lists are overdue.
+    pub(super) overdue: Option<Rejection>,
+}
+
+/// Stores the account, and issues the token unless the person is refused. The person is
+/// authenticated, so reasons that depend on the account may be revealed. The factor is used up even
+/// if the login is refused.
+pub(super) fn finish(
+    state: &mut State,
+    context: &Context<'_>,
+    mut person: Authenticated<'_>,
+    (session, token): (&Session, &TokenId),
+    event: Event,
+) -> Effect {
+    let (account, option, now) = (&mut person.account, person.option, context.now);
+    let refusal = if account.class != option.portal().class() {
+        Some(Rejection::WrongPortal)
+    } else {
+        let is_weak = passkey::is_too_weak(&state.policy, account.class, person.factor);
+        participant::refusal(state, account)
+            .or_else(|| migration::refusal(state, account, option.method(), session, now))
+            .or_else(|| person.overdue.take())
+            .or_else(|| is_weak.then_some(Rejection::PhishingResistantRequired))
+            .or_else(|| crate::sso::access::login_refusal(state, account, option, person.factor))
+    };
+    if refusal.is_none() || !state.has_rules(rules::V5) {
+        let is_faulty =
+            planted::is(Fault::UnloggedAccountChange) || planted::take(Fault::DivergentAccount);
+        account.last_login = Some(now.plus(u64::from(is_faulty)));
     }
     state.put_account(account.clone());
     match refusal {
@@ -144,7 +199,7 @@ pub(super) fn verify(
             let detail = format!("for {}; no token on the main line", session.id);
             Effect::done(Answer::Nothing, event.detail(detail))
         }
-        None => issue(state, context.now, &account, &login, &session, token, event),
+        None => issue(state, now, &person, session, token, event),
     }
 }
 
@@ -158,7 +213,9 @@ fn with_card_reason(state: &State, event: Event, login: &Login, proof: &Proof) -
         (Proof::Card(card_proof), Some(account)) => {
             card::check_holder(state, account, card_proof.as_ref()).err()
         }
-        (Proof::Card(_), None) | (Proof::Code(_) | Proof::None, _) => return event,
+        (Proof::Card(_), None) | (Proof::Code(_) | Proof::Passkey(_) | Proof::None, _) => {
+            return event;
+        }
     };
     if reason.is_none() && state.has_rules(rules::V2) {
         return event.detail("card accepted; wrong password, or the account may not log in");
@@ -173,33 +230,38 @@ fn password_still_valid(account: &Account, login: &Login) -> bool {
     login.password_right.is_some() && login.password_right == version && !account.locked(method)
 }
 
-/// Whether `proof` is a valid second factor for the login's method.
-fn factor_proved(
+/// If `proof` is a valid second factor for the login's method, returns the account with that factor
+/// marked as used, and the kind of authenticator.
+fn use_factor(
     state: &State,
     account: &Account,
     login: &Login,
     proof: &Proof,
     (now, current): (UnixMs, bool),
-) -> bool {
-    match login.option.method() {
-        Method::Smartcard => match proof {
-            Proof::Card(card_proof) => {
-                card::check_holder(state, account, card_proof.as_ref()).is_ok()
-            }
-            Proof::Code(_) | Proof::RejectedCard(_) | Proof::None => false,
-        },
-        Method::Otp => account.otp.as_ref().is_some_and(|otp| {
-            !otp.locked()
-                && match proof {
-                    Proof::Code(proof) => {
-                        let mailed = current && login.code.is_some() && now < login.code_ends;
-                        let steps = used_steps::window_of(state, &account.id, now);
-                        code_proved(otp, *proof, steps, mailed)
-                    }
-                    Proof::Card(_) | Proof::RejectedCard(_) | Proof::None => false,
-                }
-        }),
-    }
+) -> Option<(Account, Option<ChannelKind>)> {
+    let mut used = account.clone();
+    let kind = match (login.option.method(), proof) {
+        (Method::Smartcard, Proof::Card(card_proof)) => {
+            card::check_holder(state, account, card_proof.as_ref()).ok()?;
+            None
+        }
+        (Method::Otp, Proof::Code(code)) => {
+            let otp = used.otp.as_mut()?;
+            let mailed = current && login.code.is_some() && now < login.code_ends;
+            let steps = used_steps::window_of(state, &account.id, now);
+            let id = otp.check_code(*code, steps, mailed)?;
+            otp.use_code(state, id, (*code, now));
+            Some(otp.authenticator(id)?.1.kind())
+        }
+        (Method::Otp, Proof::Passkey(Some(assertion))) => {
+            let otp = used.otp.as_mut()?;
+            otp.check_passkey(*assertion)?;
+            otp.use_passkey(*assertion, true, now);
+            Some(ChannelKind::Passkey)
+        }
+        (Method::Smartcard | Method::Otp, _) => return None,
+    };
+    Some((used, kind))
 }
 
 /// Rejects a verified card whose revocation lists are overdue. This cannot be checked earlier in
@@ -207,29 +269,7 @@ fn factor_proved(
 fn overdue(state: &State, proof: &Proof, now: UnixMs) -> Option<Rejection> {
     match proof {
         Proof::Card(card_proof) => revocation::overdue(state, card_proof.as_ref(), now),
-        Proof::Code(_) | Proof::RejectedCard(_) | Proof::None => None,
-    }
-}
-
-/// Whether the one-time password is valid for the channel and has not been used before (S5).
-pub(crate) fn code_proved(otp: &Otp, proof: CodeProof, steps: TotpWindow, mailed: bool) -> bool {
-    match (&otp.channel, proof) {
-        (Channel::Authenticator { last_step, .. }, CodeProof::Step(Some(step))) => {
-            let spent = otp.spent_steps.as_ref();
-            steps.admit(step, *last_step) && !spent.is_some_and(|spent| spent.contains(&step))
-        }
-        (Channel::Email, CodeProof::Mailed { matched }) => matched && mailed,
-        (Channel::Authenticator { .. }, CodeProof::Step(None) | CodeProof::Mailed { .. })
-        | (Channel::Email, CodeProof::Step(_)) => false,
-    }
-}
-
-/// Marks the TOTP step as used.
-pub(crate) fn use_step(channel: &mut Channel, proof: CodeProof) {
-    if let (Channel::Authenticator { last_step, .. }, CodeProof::Step(Some(step))) =
-        (channel, proof)
-    {
-        *last_step = step.max(*last_step);
+        Proof::Code(_) | Proof::Passkey(_) | Proof::RejectedCard(_) | Proof::None => None,
     }
 }
 
@@ -254,34 +294,16 @@ fn equalise_timing(state: &mut State, login: &Login) {
     }
 }
 
-fn record_success(mut account: Account, login: &Login, proof: &Proof, now: UnixMs) -> Account {
-    let attempts = account.attempts_mut(login.option.method());
-    attempts.succeed(login.address, now);
-    if let (Some(otp), Proof::Code(proof)) = (&mut account.otp, proof) {
-        use_step(&mut otp.channel, *proof);
-        otp.failures = 0;
-    }
-    account.last_login = Some(now);
-    if planted::is(Fault::UnloggedAccountChange) || planted::take(Fault::DivergentAccount) {
-        account.last_login = Some(now.plus(1));
-    }
-    account
-}
-
 fn issue(
     state: &mut State,
     now: UnixMs,
-    account: &Account,
-    login: &Login,
+    login: &Authenticated<'_>,
     session: &Session,
     id: &TokenId,
     event: Event,
 ) -> Effect {
     let (portal, method) = (login.option.portal(), login.option.method());
-    let channel = match method {
-        Method::Otp => account.otp.as_ref().map(|otp| otp.channel.kind()),
-        Method::Smartcard => None,
-    };
+    let (account, channel) = (&login.account, login.channel);
     let ends_at = session.closes.min(now.plus(state.policy.token_life_ms));
     let functions = match (session.business_functions_open, portal) {
         (true, _) => BusinessFunctions::Open,
@@ -299,6 +321,7 @@ fn issue(
         class: account.class,
         option: login.option,
         channel,
+        passwordless: login.factor == Factor::PasskeyAlone,
         front_end: login.front_end.clone(),
         session: session.id.clone(),
         address: login.address,

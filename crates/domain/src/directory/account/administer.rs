@@ -8,6 +8,7 @@ use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind, RepeatReason};
+use crate::auth::authenticator::{self, AuthenticatorId, passkey};
 use crate::auth::change;
 use crate::auth::factor::{Method, Sealed};
 use crate::auth::initiation::Activation;
@@ -60,6 +61,16 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
             }
         }
         Command::RevokeOtp { account, reason } => revoke_otp(state, context, account, reason),
+        Command::RevokeAuthenticator {
+            account,
+            token,
+            authenticator,
+            reason,
+        } => authorise_target(state, context, account, token.as_ref())
+            .and_then(|found| revoke_authenticator(state, context, found, *authenticator, reason))
+            .unwrap_or_else(|rejection| {
+                reject_for_account(rejection, Event::new(command.kind()), account)
+            }),
         Command::RevokeCard {
             account,
             token,
@@ -306,6 +317,24 @@ fn end_tokens(
     }
 }
 
+/// Revoking the last authenticator does not reset the channel, which takes two people.
+fn revoke_authenticator(
+    state: &mut State,
+    context: &Context<'_>,
+    (mut account, by): (Account, By),
+    id: AuthenticatorId,
+    reason: &str,
+) -> Result<Effect, Rejection> {
+    let event = authenticator::remove(state, &mut account, id)?;
+    account.taken_at = Some(context.now);
+    account.invalidate_procedures();
+    state.short_lived.tokens.end_for_account(&account.id);
+    state.put_account(account);
+    let carry = state.header.line.carry();
+    let effect = Effect::done(Answer::Changed { carry }, event.by(&by).detail(reason));
+    Ok(review::add_for_review(state, context, &by, effect))
+}
+
 fn revoke_card(
     state: &mut State,
     context: &Context<'_>,
@@ -428,7 +457,8 @@ fn issue_activation(
     code: &Sealed,
 ) -> Effect {
     let event = Event::for_account(Kind::ActivationIssued, account).by(by);
-    if account.set_up().is_none() {
+    // Where a passkey is required, this half also lets a person who has only codes add one.
+    if account.set_up().is_none() && !passkey::is_required(state, account) {
         return Effect::rejected(Rejection::AlreadyInitiated, event);
     }
     let now = context.now;

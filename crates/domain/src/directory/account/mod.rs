@@ -15,6 +15,7 @@ pub(crate) use administer::apply;
 
 use crate::audit::Kind;
 use crate::auth::attempts::Attempts;
+use crate::auth::authenticator::AuthenticatorId;
 use crate::auth::factor::{Card, Method, Otp, Password, Reset, Sealed};
 use crate::auth::migration::Methods;
 use crate::auth::token::TokenId;
@@ -472,6 +473,18 @@ pub enum Command {
         /// The reason, for the audit trail.
         reason: String,
     },
+    /// Removes one authenticator, even the last, and ends the account's tokens. It needs rules
+    /// version 5.
+    RevokeAuthenticator {
+        /// The target account.
+        account: AccountId,
+        /// The administrator's token, or `None` for an operator.
+        token: Option<TokenId>,
+        /// The authenticator to remove.
+        authenticator: AuthenticatorId,
+        /// The reason, for the audit trail.
+        reason: String,
+    },
     /// Revokes the card and ends the account's tokens.
     RevokeCard {
         /// The target account.
@@ -553,6 +566,7 @@ impl Command {
             Self::RemoveRole { .. } => Kind::RoleRemoved,
             Self::Suspend { .. } => Kind::AccountSuspended,
             Self::RevokeOtp { .. } => Kind::OtpRevoked,
+            Self::RevokeAuthenticator { .. } => Kind::AuthenticatorRemoved,
             Self::RevokeCard { .. } => Kind::CardRevoked,
             Self::DisableMethod { .. } => Kind::MethodsSet,
             Self::SetTitle { .. } => Kind::AccountRenamed,

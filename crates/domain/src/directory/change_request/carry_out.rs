@@ -227,6 +227,7 @@ fn repeat(state: &State, request: &ChangeRequest, account: &Account) -> Option<R
 fn reset(account: &mut Account, factor: Reset) {
     account.invalidate_procedures();
     match &mut account.otp {
+        Some(otp) if otp.reset.is_none() && factor == Reset::Channel => otp.reset_channel(),
         Some(otp) if otp.reset.is_none() => otp.reset = Some(factor),
         Some(_) | None => account.revoke_otp(),
     }

@@ -62,16 +62,50 @@ fn otp_notices(former: Option<&Otp>, now: Option<&Otp>) -> Vec<Kind> {
                 Some(_) | None => None,
             };
             let password = former.password.version != now.password.version;
-            let channel = channel_replaced(former, now);
+            let is_labelled = !former.inventory.is_empty() || !now.inventory.is_empty();
+            let channel = match is_labelled {
+                true => authenticator_notice(former, now),
+                false => channel_replaced(former, now).then_some(Kind::ChannelReplaced),
+            };
             [
                 password.then_some(Kind::PasswordChanged(Method::Otp)),
-                channel.then_some(Kind::ChannelReplaced),
+                channel,
+                recovery_notice(former, now),
                 reset,
             ]
             .into_iter()
             .flatten()
             .collect()
         }
+    }
+}
+
+/// Compares the authenticators by id. A reset has its own notice.
+fn authenticator_notice(former: &Otp, now: &Otp) -> Option<Kind> {
+    let only_in = |one: &Otp, other: &Otp| {
+        let mut all = one.authenticators();
+        let found = all.find(|(label, _)| other.authenticator(label.id).is_none());
+        found.map(|(_, channel)| channel.kind())
+    };
+    match (only_in(now, former), only_in(former, now)) {
+        _ if now.reset == Some(Reset::Channel) => None,
+        (Some(added), None) if former.has_authenticator() => Some(Kind::AuthenticatorAdded(added)),
+        (Some(_), _) => Some(Kind::ChannelReplaced),
+        (None, Some(removed)) => Some(Kind::AuthenticatorRemoved(removed)),
+        (None, None) => {
+            let mut pairs = former.authenticators().zip(now.authenticators());
+            let renamed = pairs.find(|((old, _), (new, _))| old.name != new.name);
+            renamed.map(|((_, channel), _)| Kind::AuthenticatorRenamed(channel.kind()))
+        }
+    }
+}
+
+fn recovery_notice(former: &Otp, now: &Otp) -> Option<Kind> {
+    let new = &now.inventory.recovery.as_ref()?.hashes;
+    match former.inventory.recovery.as_ref().map(|old| &old.hashes) {
+        Some(old) if old == new => None,
+        Some(old) if new.is_subset(old) => Some(Kind::RecoveryCodeUsed(new.len())),
+        Some(_) | None => Some(Kind::RecoveryCodesCreated),
     }
 }
 
@@ -85,8 +119,7 @@ fn channel_replaced(former: &Otp, now: &Otp) -> bool {
         (Channel::Authenticator { seed: old, .. }, Channel::Authenticator { seed: new, .. }) => {
             old != new && (old.key == new.key || former.changed_at != now.changed_at)
         }
-        (Channel::Email, Channel::Authenticator { .. })
-        | (Channel::Authenticator { .. }, Channel::Email) => true,
+        (old, new) => old.kind() != new.kind(),
     }
 }
 

@@ -82,6 +82,7 @@ fn change_of(reason: RepeatReason) -> Option<audit::Kind> {
         RepeatReason::ChannelReset => audit::Kind::ChannelReset,
         RepeatReason::EmailCompromised => audit::Kind::EmailSet,
         RepeatReason::RoleRemoval => audit::Kind::RoleRemoved,
+        RepeatReason::AuthenticatorRemoval => audit::Kind::AuthenticatorRemoved,
         RepeatReason::ParticipantSuspension | RepeatReason::RevocationList => return None,
     })
 }

@@ -13,7 +13,7 @@ use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
 use crate::audit::{self, Event};
-use crate::auth::factor::Method;
+use crate::auth::factor::{ChannelKind, Method};
 use crate::auth::token::TokenId;
 use crate::directory::account::Account;
 use crate::line::LogId;
@@ -112,6 +112,18 @@ pub enum Kind {
     Reminder,
     /// The account was created by a change request. Needs rules version 5.
     Welcome,
+    /// An authenticator of this kind was added. No notice has its name, which an intruder may choose.
+    AuthenticatorAdded(ChannelKind),
+    /// An authenticator of this kind was removed.
+    AuthenticatorRemoved(ChannelKind),
+    /// An authenticator of this kind was renamed.
+    AuthenticatorRenamed(ChannelKind),
+    /// New recovery codes replaced any earlier ones.
+    RecoveryCodesCreated,
+    /// A recovery code was used, and this many are left.
+    RecoveryCodeUsed(usize),
+    /// To the firm's administrators: this account used a recovery code.
+    ColleagueRecovered(AccountId),
 }
 
 impl Kind {
@@ -143,6 +155,12 @@ impl Kind {
             Self::NotCarriedForward { .. } => "not-carried-forward",
             Self::Reminder => "reminder",
             Self::Welcome => "welcome",
+            Self::AuthenticatorAdded(_) => "authenticator-added",
+            Self::AuthenticatorRemoved(_) => "authenticator-removed",
+            Self::AuthenticatorRenamed(_) => "authenticator-renamed",
+            Self::RecoveryCodesCreated => "recovery-codes-created",
+            Self::RecoveryCodeUsed(_) => "recovery-code-used",
+            Self::ColleagueRecovered(_) => "colleague-recovered",
         }
     }
 
@@ -150,55 +168,18 @@ impl Kind {
     /// [`Kind::counted_until`]. Notices that an attacker can trigger are sent only once per window,
     /// so that password guessing cannot flood a mailbox.
     fn count_max(&self) -> u32 {
-        match self {
-            Self::SuspiciousAttempts | Self::Locked | Self::Reminder => 1,
-            Self::Welcome
-            | Self::Initiated
-            | Self::PasswordChanged(_)
-            | Self::ChannelReplaced
-            | Self::EmailChanged
-            | Self::PasswordReset
-            | Self::ChannelReset
-            | Self::OtpRevoked
-            | Self::Suspended
-            | Self::Resumed
-            | Self::Deleted
-            | Self::CardRegistered
-            | Self::CardRevoked
-            | Self::Unlocked(_)
-            | Self::MethodsChanged
-            | Self::RoleGranted(_)
-            | Self::RoleRemoved(_)
-            | Self::RequestsWaiting
-            | Self::NotCarriedForward { .. } => PER_HOUR_MAX,
-        }
+        let is_once = matches!(
+            self,
+            Self::SuspiciousAttempts | Self::Locked | Self::Reminder
+        );
+        if is_once { 1 } else { PER_HOUR_MAX }
     }
 
     /// The end of the rate limit window: after an hour or, for reminders, at local midnight.
     fn counted_until(&self, at: UnixMs, zone: &Zone) -> UnixMs {
-        match self {
-            Self::Reminder => remind::day_ends(at, zone),
-            Self::Welcome
-            | Self::Initiated
-            | Self::PasswordChanged(_)
-            | Self::ChannelReplaced
-            | Self::EmailChanged
-            | Self::PasswordReset
-            | Self::ChannelReset
-            | Self::OtpRevoked
-            | Self::Suspended
-            | Self::Resumed
-            | Self::Deleted
-            | Self::CardRegistered
-            | Self::CardRevoked
-            | Self::Unlocked(_)
-            | Self::MethodsChanged
-            | Self::RoleGranted(_)
-            | Self::RoleRemoved(_)
-            | Self::RequestsWaiting
-            | Self::SuspiciousAttempts
-            | Self::Locked
-            | Self::NotCarriedForward { .. } => at.plus(HOUR_MS),
+        match *self == Self::Reminder {
+            true => remind::day_ends(at, zone),
+            false => at.plus(HOUR_MS),
         }
     }
 }

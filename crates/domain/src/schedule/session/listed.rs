@@ -49,6 +49,7 @@ fn combine(firm: ParticipantId, items: Vec<MustRepeat>) -> Option<MustRepeat> {
         kind: RepeatReason::ParticipantSuspension,
         method: None,
         role: None,
+        authenticator: None,
         stands_for: Some(changes),
         ..latest
     })

@@ -31,7 +31,8 @@ pub use unplanned::may_open_unplanned;
 use crate::access::approval;
 use crate::apply::Context;
 use crate::audit;
-use crate::auth::factor::Method;
+use crate::auth::authenticator::AuthenticatorId;
+use crate::auth::factor::{ChannelKind, Method};
 use crate::auth::revocation;
 use crate::auth::used_steps::UsedStep;
 use crate::directory::notice::forgotten;
@@ -347,6 +348,9 @@ pub struct MustRepeat {
     /// The role, if the change removed one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<Role>,
+    /// The authenticator, if the change removed one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub authenticator: Option<(AuthenticatorId, ChannelKind)>,
     /// The time of the change.
     pub at: UnixMs,
     /// The person who made the change.
@@ -422,18 +426,19 @@ impl Evidence {
             accounts.extend(&row.account);
             if let (Some(kind), Some(of)) = (row.repeat, AccessTarget::of(row)) {
                 // Several changes of one kind to the same account or participant give one item,
-                // except that each role has its own.
+                // except that each role and each authenticator has its own.
                 let item = MustRepeat {
                     sequence: row.sequence,
                     of: of.clone(),
                     kind,
                     method: row.method,
                     role: row.role().cloned(),
+                    authenticator: row.authenticator(),
                     at: row.at,
                     by: row.by.clone(),
                     stands_for: None,
                 };
-                let key = (of, kind, row.method, row.role());
+                let key = (of, kind, row.method, row.role(), row.authenticator());
                 items.insert(key, (row.participant.clone(), item));
             }
         }

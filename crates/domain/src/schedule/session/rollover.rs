@@ -294,6 +294,12 @@ pub fn is_repeated(
     if let Some(role) = &item.role {
         return account.is_none_or(|one| state.is_deleted(one) || !one.roles.contains(role));
     }
+    if let Some((id, _)) = item.authenticator {
+        let otp = account
+            .filter(|one| !state.is_deleted(one))
+            .and_then(|one| one.otp.as_ref());
+        return otp.is_none_or(|otp| otp.authenticator(id).is_none());
+    }
     let Some(account) = account.filter(|account| account.active() && !state.is_deleted(account))
     else {
         return true;
@@ -302,11 +308,12 @@ pub fn is_repeated(
     let set_since = |password: &Password| password.set_at > since;
     let initiated_since = |otp: &Otp| otp.initiated_at > since;
     match item.kind {
-        // The account is active here. Participant, role and revocation list items were handled above.
+        // The account is active here. The other kinds were handled above.
         RepeatReason::Suspension
         | RepeatReason::Deletion
         | RepeatReason::ParticipantSuspension
         | RepeatReason::RoleRemoval
+        | RepeatReason::AuthenticatorRemoval
         | RepeatReason::RevocationList => false,
         RepeatReason::MethodDisabled => account.methods.get(method) != Switch::On,
         RepeatReason::CardRevocation => account

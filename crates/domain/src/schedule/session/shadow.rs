@@ -133,6 +133,7 @@ pub(crate) fn check_caller(
             login::Command::Begin { .. }
                 | login::Command::Resend { .. }
                 | login::Command::Verify { .. }
+                | login::Command::Passkey(_)
         )
     );
     let is_allowed = match (is_drill_caller, is_branch(state)) {
