@@ -1,8 +1,9 @@
 //! Combines concurrent userinfo and introspection requests into one RPC.
 //!
 //! A gRPC call costs more than serving the request that it carries. A request that finds no call in
-//! progress leaves at once; those that arrive meanwhile share the next call. Nothing is cached:
-//! every call begins after its requests arrived.
+//! progress leaves at once; those that arrive meanwhile share the next call. While requests are
+//! concurrent, calls are spaced a little, so that they fill. Nothing is cached: every call begins
+//! after its requests arrived.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +11,7 @@ use std::time::Duration;
 use client::Error;
 use proto::oidc::v1::{BatchCallEndpointRequest, CallEndpointRequest, CallEndpointResponse};
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::cluster::Deadline;
 use crate::web::Site;
@@ -20,6 +21,8 @@ const BATCH_REQUESTS_MAX: usize = 32;
 const QUEUE_REQUESTS_MAX: usize = 4096;
 /// How long the next batch waits for the one in progress, so that a slow node delays little.
 const BATCH_WAIT_MAX: Duration = Duration::from_millis(5);
+/// The least time from a call with several requests to the next, unless that one is full.
+const BATCH_SPACING: Duration = Duration::from_millis(1);
 
 type Outcome = Result<CallEndpointResponse, Error>;
 
@@ -68,6 +71,7 @@ async fn run<F>(
 {
     let mut batch = Vec::new();
     while queue.recv_many(&mut batch, BATCH_REQUESTS_MAX).await > 0 {
+        let next_at = (batch.len() > 1).then(|| Instant::now() + BATCH_SPACING);
         let deadline = batch.iter().map(|one| one.deadline).min();
         let (requests, replies): (_, Vec<_>) =
             batch.drain(..).map(|one| (one.message, one.reply)).unzip();
@@ -77,6 +81,9 @@ async fn run<F>(
         if queue.len() < BATCH_REQUESTS_MAX {
             // After the timeout, the task goes on until its deadline.
             let _ = timeout(BATCH_WAIT_MAX, task).await;
+        }
+        if let Some(next_at) = next_at.filter(|_| queue.len() < BATCH_REQUESTS_MAX) {
+            sleep_until(next_at).await;
         }
     }
 }
