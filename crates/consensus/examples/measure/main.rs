@@ -130,6 +130,7 @@ fn with_authenticator(mut row: Row) -> Row {
                 changed_at: TWENTY,
                 reset: None,
                 spent_steps: None,
+                inventory: Default::default(),
             })
         });
     }

@@ -80,6 +80,7 @@ pub(crate) fn registration() -> Option<domain::Command> {
         participants: BTreeSet::new(),
         single_sign_on: false,
         method: None,
+        phishing_resistant: false,
         max_login_age_s: None,
         client: Some(client),
     };

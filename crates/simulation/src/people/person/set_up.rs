@@ -45,7 +45,7 @@ impl Person {
             },
             client_address: self.address.clone(),
             proof: Some(Proof::CardPassword(CARD_PASSWORD.to_owned())),
-            check_code_only: false,
+            ..Default::default()
         };
         let begun = self.send_single_use(
             (single_use.as_slice(), &on),
@@ -80,7 +80,7 @@ impl Person {
             code: code.clone(),
             new_password: password.clone(),
             client_address: self.address.clone(),
-            check_password_only: false,
+            ..Default::default()
         };
         let result = self.send_single_use(
             (single_use.as_slice(), on),
