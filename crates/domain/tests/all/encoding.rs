@@ -57,8 +57,8 @@ fn mutate(value: &Value) -> Option<Value> {
         Value::Number(number) => Some(Value::from(number.as_u64()? ^ 1)),
         Value::String(text) => {
             let mut changed = text.clone();
-            let last = changed.pop()?;
-            changed.push(if last == '1' { '2' } else { '1' });
+            let last = changed.pop();
+            changed.push(if last == Some('1') { '2' } else { '1' });
             Some(Value::from(changed))
         }
         Value::Bool(flag) => Some(Value::from(!flag)),

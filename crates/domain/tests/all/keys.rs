@@ -90,14 +90,14 @@ fn re_encrypted(place: SecretLocation, sealed: &Sealed, key: u32) -> Resealed {
     }
 }
 
-fn waiting(state: &State, key: u32) -> Vec<Resealed> {
+pub(crate) fn waiting(state: &State, key: u32) -> Vec<Resealed> {
     let waiting = state.to_reseal(key);
     waiting
         .map(|(place, sealed)| re_encrypted(place, sealed, key))
         .collect()
 }
 
-fn reseal(world: &mut World, key: u32, values: Vec<Resealed>) -> ApplyResult {
+pub(crate) fn reseal(world: &mut World, key: u32, values: Vec<Resealed>) -> ApplyResult {
     let command = Command::Keys(keys::Command::Reseal { key, values });
     world.submit(&node(), command).result
 }

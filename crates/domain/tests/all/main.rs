@@ -11,6 +11,7 @@
 mod account_life;
 mod always_open;
 mod approval;
+mod authenticators;
 mod backup;
 mod batch;
 mod calendar_files;

@@ -403,6 +403,7 @@ fn review_queue_items_added_on_a_branch_are_discarded_at_rollover_r44() {
             | RepeatReason::CardRevocation
             | RepeatReason::MethodDisabled
             | RepeatReason::RoleRemoval
+            | RepeatReason::AuthenticatorRemoval
             | RepeatReason::Deletion
             | RepeatReason::RevocationList,
         ) => true,

@@ -46,6 +46,7 @@ fn declare(world: &mut World, roles: &[&str], firms: &[&str]) {
         participants: firms.iter().map(|firm| firm.parse().unwrap()).collect(),
         single_sign_on: false,
         method: None,
+        phishing_resistant: false,
         max_login_age_s: None,
         client: None,
     };

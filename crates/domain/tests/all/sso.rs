@@ -57,6 +57,7 @@ pub(crate) fn settings(name: &str) -> Settings {
         participants: BTreeSet::new(),
         single_sign_on: false,
         method: None,
+        phishing_resistant: false,
         max_login_age_s: None,
         client: Some(Client {
             issuer: ISSUER.to_owned(),
@@ -109,14 +110,14 @@ fn with_clients() -> World {
 }
 
 /// Closes session 1, and returns the serving branch of session 2.
-fn open_branch(main: &mut World) -> World {
+pub(crate) fn open_branch(main: &mut World) -> World {
     main.close("S1", SATURDAY_2000);
     main.open_session_2(SATURDAY_2000);
     main.branch()
 }
 
 /// Returns the cluster that is restored from a backup of this one, a minute later.
-fn restore(world: &mut World) -> World {
+pub(crate) fn restore(world: &mut World) -> World {
     let now = world.now.plus(MINUTE);
     let (state, _) = crate::backup::restored(world, now);
     let mut restored = world.clone();
@@ -238,7 +239,7 @@ fn records(world: &World) -> Vec<domain::sso::Row> {
 }
 
 /// The state after it was stored in a snapshot and loaded again.
-fn reloaded(state: &State) -> State {
+pub(crate) fn reloaded(state: &State) -> State {
     let rows = state.rows().map(|row| encoding::encode(&row));
     State::from_rows(rows.map(|bytes| encoding::decode::<Row>(&bytes).unwrap())).unwrap()
 }
