@@ -239,6 +239,15 @@ pub(crate) fn is_too_weak(policy: &Policy, class: Class, factor: Factor) -> bool
         && !factor.resists_phishing()
 }
 
+/// Refuses an app or the mailbox as the authenticator of a set-up or a recovery, if the person could
+/// not log in afterwards.
+pub(crate) fn check_codes_usable(state: &State, account: &Account) -> Result<(), Rejection> {
+    match account.card.is_none() && is_too_weak(&state.policy, account.class, Factor::Code) {
+        true => Err(Rejection::PhishingResistantRequired),
+        false => Ok(()),
+    }
+}
+
 /// Whether the policy, or an application that is open to the account, requires a passkey or a card.
 /// A code is then not enough to add a passkey.
 #[must_use]

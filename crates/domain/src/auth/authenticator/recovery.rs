@@ -143,6 +143,11 @@ pub(crate) fn begin(state: &mut State, context: &Context<'_>, request: &Recovery
     if let Some(rejection) = refusal {
         return Effect::rejected(rejection, event);
     }
+    if request.channel != NewChannel::Passkey
+        && let Err(rejection) = passkey::check_codes_usable(state, &account)
+    {
+        return Effect::rejected(rejection, event);
+    }
     let opening = (&request.channel, request.second_half, false);
     if let Err(effect) = change::check_new_channel(state, now, (&account, &event), opening) {
         return *effect;

@@ -454,11 +454,13 @@ fn begin(
         return Effect::failed(Answer::CredentialsRejected, event);
     }
     if let change::Kind::SetUp {
-        setting: SetUpTarget::Channel(NewChannel::Passkey),
+        setting: SetUpTarget::Channel(channel),
         ..
-    } = procedure.kind
-        && let Err(rejection) =
-            passkey::check_may_enrol(state, &account, proofs.second.resists_phishing())
+    } = &procedure.kind
+        && let Err(rejection) = match *channel == NewChannel::Passkey {
+            true => passkey::check_may_enrol(state, &account, proofs.second.resists_phishing()),
+            false => passkey::check_codes_usable(state, &account),
+        }
     {
         return Effect::rejected(rejection, event);
     }

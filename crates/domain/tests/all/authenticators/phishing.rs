@@ -319,3 +319,27 @@ fn administrator_with_only_codes_gets_a_passkey_by_a_reset_the_password_and_a_ha
     let key = ids(&world, "AD1")[0];
     assert!(log_in_alone(&mut world, "AD1", key).is_some());
 }
+
+#[test]
+fn administrator_without_a_card_cannot_set_up_or_recover_with_codes_only() {
+    let mut world = ready();
+    create_codes(&mut world, "AD1", 1);
+    require_for_administrators(&mut world);
+    // With a card, the person can log in and add a passkey later.
+    assert!(is_done(&world.initiate("AD2", PASSWORD, false).result));
+    for who in ["AD1", "BD1"] {
+        revoke_card(&mut world, who);
+    }
+    world.request_activation("BD1");
+    issue_half(&mut world, "BD1");
+    for kind in [APP, MAILBOX] {
+        let request = recovery(&mut world, "AD1", hashes(1)[0], kind);
+        assert_refused(&mut world, recover(&request), REQUIRED);
+        let second = SecondProof::IssuedHalf { matched: true };
+        let setting = SetUpTarget::Channel(request.channel);
+        let (_, begin) = begin_set_up(&mut world, "BD1", second, setting);
+        assert_refused(&mut world, begin, REQUIRED);
+    }
+    let (_, begin) = passkey_set_up(&mut world, "BD1", SecondProof::IssuedHalf { matched: true });
+    world.done(&front(), begin);
+}
