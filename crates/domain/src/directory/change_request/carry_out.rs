@@ -222,13 +222,13 @@ fn repeat(state: &State, request: &ChangeRequest, account: &Account) -> Option<R
     }
 }
 
-/// Resets the password or the OTP channel. If the other one is already reset, the account must be
-/// initiated again.
+/// Resets the password or the OTP channel. If the other one is already reset or revoked, the account
+/// must be initiated again.
 fn reset(account: &mut Account, factor: Reset) {
     account.invalidate_procedures();
     match &mut account.otp {
         Some(otp) if otp.reset.is_none() && factor == Reset::Channel => otp.reset_channel(),
-        Some(otp) if otp.reset.is_none() => otp.reset = Some(factor),
+        Some(otp) if otp.reset.is_none() && otp.has_authenticator() => otp.reset = Some(factor),
         Some(_) | None => account.revoke_otp(),
     }
 }

@@ -206,3 +206,13 @@ fn reset_on_a_branch_is_repeated_only_by_removing_everything() {
         assert_nothing_survives(&mut main, &stolen);
     }
 }
+
+#[test]
+fn password_reset_after_the_last_revocation_leads_to_a_new_initiation() {
+    let mut world = ready();
+    let app = ids(&world, "AU1")[0];
+    revoke(&mut world, "AU1", app);
+    world.apply_change("AU1", Change::ResetPassword);
+    assert!(is_done(&world.initiate("AU1", "second", false).result));
+    assert!(issued(&world.login_later("AU1", OtpOnline, "second", None)));
+}
