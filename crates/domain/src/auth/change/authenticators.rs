@@ -157,6 +157,9 @@ pub(super) fn apply(
         }
         Operation::Remove { id, verdict } => return remove(state, context, person, *id, *verdict),
         Operation::SetRecoveryCodes { hashes, verdict } => {
+            if otp.reset.is_some() {
+                return Err(no_set_up());
+            }
             recovery::set(state, &mut otp, hashes, now).map_err(&rejected)?;
             let (step_up, _) = authorise(state, context, &mut person, *verdict)?;
             state.short_lived.procedures.remove(&step_up);

@@ -264,3 +264,12 @@ fn promotion_voids_codes_only_if_it_may_lose_writes() {
         assert_refused(&mut world, complete, Rejection::ProcedureEnded);
     }
 }
+
+#[test]
+fn codes_cannot_be_created_to_bypass_a_reset() {
+    let mut world = with_codes();
+    world.apply_change("AU1", Change::ResetChannel);
+    let token = by_card(&mut world, "AU1");
+    let create = set_codes(token, hashes(2), Some(right(&world, "AU1")));
+    assert_refused(&mut world, create, Rejection::InitiationRequired);
+}
