@@ -186,10 +186,11 @@ fn remove(
     if !left.is_some_and(|otp| otp.has_authenticator()) {
         return Err(reject(&person.event)(Rejection::LastAuthenticator));
     }
-    // A code would be of no use to an administrator who must log in with a passkey.
-    let is_usable = |factor| !passkey::is_too_weak(&state.policy, account.class, factor);
+    // Codes are of no use while they are locked, or to an administrator who needs a passkey.
+    let are_codes_useless = left.is_some_and(|otp| otp.locked())
+        || passkey::is_too_weak(&state.policy, account.class, Factor::Code);
     let has_passkey = left.is_some_and(|otp| otp.passkeys().next().is_some());
-    if !has_passkey && account.card.is_none() && !is_usable(Factor::Code) {
+    if !has_passkey && account.card.is_none() && are_codes_useless {
         return Err(reject(&person.event)(Rejection::LastAuthenticator));
     }
     let (step_up, _) = authorise(state, context, &mut person, verdict)?;

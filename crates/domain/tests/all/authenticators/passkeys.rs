@@ -394,3 +394,15 @@ fn allow_list_needs_attestation_and_a_listed_model_at_enrolment() {
     }
     assert!(log_in_alone(&mut world, "AU1", earlier).is_some());
 }
+
+#[test]
+fn last_passkey_stays_while_codes_are_locked() {
+    let (mut world, key) = with_key();
+    revoke_card(&mut world, "AU1");
+    lock_codes(&mut world);
+    let token = log_in_alone(&mut world, "AU1", key).unwrap();
+    let assertion = signed(&world, key);
+    step_up(&mut world, token, StepUpProof::Passkey(Some(assertion)));
+    let last = removal(token, key, None);
+    assert_refused(&mut world, last, Rejection::LastAuthenticator);
+}
