@@ -87,7 +87,9 @@ pub fn main_line_allows(
     let (Some(account), Some(copy)) = (main.account(id), branch.account(id)) else {
         return false;
     };
-    let is_code_locked = account.otp.as_ref().is_some_and(|otp| otp.locked());
+    // Wrong codes do not lock a passkey.
+    let otp = account.otp.as_ref();
+    let is_code_locked = otp.is_some_and(|otp| otp.locked() && otp.passkeys().next().is_none());
     let is_locked = account.locked(method) || (method == Method::Otp && is_code_locked);
     !is_locked
         && login::may_set_up(main, account)

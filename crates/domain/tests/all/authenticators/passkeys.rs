@@ -406,3 +406,18 @@ fn last_passkey_stays_while_codes_are_locked() {
     let last = removal(token, key, None);
     assert_refused(&mut world, last, Rejection::LastAuthenticator);
 }
+
+#[test]
+fn locked_codes_do_not_bar_a_passkey_from_a_shadow_drill() {
+    let (mut main, branch, _) = shadow_drill();
+    lock_codes(&mut main);
+    let by_code = main.login_via(&drill_front(), "AU1", totp::step(main.now));
+    assert_eq!(by_code.result, WRONG);
+    let person = (&id("AU1"), Method::Otp);
+    assert!(main_line_allows(
+        &main.state,
+        &branch.state,
+        person,
+        main.now
+    ));
+}
