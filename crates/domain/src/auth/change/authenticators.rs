@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::carry_out::{self, Person};
-use super::{Act, Kind, Reason, count_failure, own_procedure};
+use super::{Act, Kind, PROCEDURES_MAX, Reason, count_failure, own_procedure};
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
 use crate::audit::{self, Event};
@@ -118,6 +118,10 @@ pub(super) fn apply(
                 return Err(no_set_up());
             }
             otp.check_room(channel.kind()).map_err(&rejected)?;
+            // Check this before the administrator's half is spent.
+            if state.short_lived.procedures.len() >= PROCEDURES_MAX {
+                return Err(rejected(Rejection::TooMany));
+            }
             let (_, factor) = authorise(state, context, &mut person, *verdict)?;
             let opening = (channel, *second_half, factor.resists_phishing());
             check_new_channel(state, now, (&person.account, &event), opening)?;

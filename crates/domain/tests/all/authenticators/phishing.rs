@@ -343,3 +343,23 @@ fn administrator_without_a_card_cannot_set_up_or_recover_with_codes_only() {
     let (_, begin) = passkey_set_up(&mut world, "BD1", SecondProof::IssuedHalf { matched: true });
     world.done(&front(), begin);
 }
+
+#[test]
+fn half_is_not_spent_if_too_many_operations_are_open() {
+    let mut world = with_demanding_application();
+    let half = issue_half(&mut world, "AU1");
+    let proofs = (by_code(&mut world, "AU1"), Some(right(&world, "AU1")));
+    let held = world.state.tokens().get(&proofs.0, world.now).unwrap();
+    let open = world.state.procedure(&held.procedure.unwrap(), world.now);
+    let open = open.unwrap().clone();
+    let copies = (0..change::PROCEDURES_MAX).map(|number| {
+        let id = ProcedureId((u128::MAX - number as u128).to_be_bytes());
+        Row::Procedure(Box::new(change::Procedure { id, ..open.clone() }))
+    });
+    world.state = domain::State::from_rows(world.state.rows().chain(copies)).unwrap();
+    let activation = |world: &World| world.state.activation(&id("AU1"), world.now).cloned();
+    let before = activation(&world);
+    let (_, begin) = begin_addition(&mut world, proofs, PASSKEY, Some(half));
+    assert_eq!(world.rejected(&front(), begin), Rejection::TooMany);
+    assert_eq!(activation(&world), before);
+}
