@@ -79,6 +79,10 @@ impl Command {
                     channel: NewChannel::Passkey,
                     ..
                 }
+                | change::Command::ConfirmReplacement {
+                    proof: CodeProof::AppStep { .. },
+                    ..
+                }
                 | change::Command::VerifyStepUp {
                     proof: StepUpProof::Code(CodeProof::AppStep { .. }),
                     ..

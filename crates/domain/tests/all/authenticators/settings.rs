@@ -259,3 +259,18 @@ fn history_under_rules_version_4_stores_none_of_the_new_fields() {
         }
     }
 }
+
+#[test]
+fn replacement_that_names_an_app_needs_rules_version_5() {
+    let mut world = World::in_session_1_under(V4);
+    let command = Command::Change(change::Command::ConfirmReplacement {
+        procedure: ProcedureId(world.next_id()),
+        token: world.card_token("AU1"),
+        proof: app_code(&world, AuthenticatorId(0)),
+    });
+    assert_refused(
+        &mut world,
+        command,
+        Rejection::UpgradeIncomplete { needed: V5 },
+    );
+}
