@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::carry_out::{self, Person};
-use super::{Act, Kind, Reason, count_failure, own_procedure};
+use super::{Act, Kind, PROCEDURES_MAX, Reason, count_failure, own_procedure};
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
 use crate::audit::{self, Event};
@@ -118,6 +118,10 @@ pub(super) fn apply(
                 return Err(no_set_up());
             }
             otp.check_room(channel.kind()).map_err(&rejected)?;
+            // Check this before the administrator's half is spent.
+            if state.short_lived.procedures.len() >= PROCEDURES_MAX {
+                return Err(rejected(Rejection::TooMany));
+            }
             let (_, factor) = authorise(state, context, &mut person, *verdict)?;
             let opening = (channel, *second_half, factor.resists_phishing());
             check_new_channel(state, now, (&person.account, &event), opening)?;
@@ -157,6 +161,9 @@ pub(super) fn apply(
         }
         Operation::Remove { id, verdict } => return remove(state, context, person, *id, *verdict),
         Operation::SetRecoveryCodes { hashes, verdict } => {
+            if otp.reset.is_some() {
+                return Err(no_set_up());
+            }
             recovery::set(state, &mut otp, hashes, now).map_err(&rejected)?;
             let (step_up, _) = authorise(state, context, &mut person, *verdict)?;
             state.short_lived.procedures.remove(&step_up);
@@ -183,10 +190,11 @@ fn remove(
     if !left.is_some_and(|otp| otp.has_authenticator()) {
         return Err(reject(&person.event)(Rejection::LastAuthenticator));
     }
-    // A code would be of no use to an administrator who must log in with a passkey.
-    let is_usable = |factor| !passkey::is_too_weak(&state.policy, account.class, factor);
+    // Codes are of no use while they are locked, or to an administrator who needs a passkey.
+    let are_codes_useless = left.is_some_and(|otp| otp.locked())
+        || passkey::is_too_weak(&state.policy, account.class, Factor::Code);
     let has_passkey = left.is_some_and(|otp| otp.passkeys().next().is_some());
-    if !has_passkey && account.card.is_none() && !is_usable(Factor::Code) {
+    if !has_passkey && account.card.is_none() && are_codes_useless {
         return Err(reject(&person.event)(Rejection::LastAuthenticator));
     }
     let (step_up, _) = authorise(state, context, &mut person, verdict)?;
