@@ -25,7 +25,7 @@ pub const GROUP_SYMBOLS: usize = 5;
 const WIRE_BYTES_MAX: usize = 256;
 
 /// Crockford's base 32. It omits I, L, O and U, which are easily confused when read out.
-const CROCKFORD: &[u8; 32] = b"0123456789ABCDEFGHJKMNPQRSTVWXYZ";
+pub(super) const CROCKFORD: &[u8; 32] = b"0123456789ABCDEFGHJKMNPQRSTVWXYZ";
 
 /// A numeric one-time code, sent by e-mail or shown by an authenticator app.
 pub struct Code(Zeroizing<String>);
@@ -97,36 +97,13 @@ impl Half {
     /// # Errors
     /// [`Malformed`] if it is not [`HALF_SYMBOLS`] symbols of Crockford's base 32.
     pub fn parse(wire: &str) -> Result<Self, Malformed> {
-        let symbols = normalise(wire)?;
-        if symbols.chars().count() != HALF_SYMBOLS {
-            return Err(Malformed::Alphabet);
-        }
-        let mut half = Zeroizing::new(String::with_capacity(HALF_SYMBOLS));
-        for symbol in symbols.chars() {
-            let plain = match symbol.to_ascii_uppercase() {
-                'O' => '0',
-                'I' | 'L' => '1',
-                other => other,
-            };
-            if !CROCKFORD.iter().any(|known| char::from(*known) == plain) {
-                return Err(Malformed::Alphabet);
-            }
-            half.push(plain);
-        }
-        Ok(Self(half))
+        parse_crockford(wire, HALF_SYMBOLS).map(Self)
     }
 
     /// Formats the half for display: `7K3QD-0M2XA`.
     #[must_use]
     pub fn text(&self) -> Zeroizing<String> {
-        let mut text = Zeroizing::new(String::with_capacity(2 * HALF_SYMBOLS));
-        for (index, symbol) in self.0.chars().enumerate() {
-            if index > 0 && index % GROUP_SYMBOLS == 0 {
-                text.push('-');
-            }
-            text.push(symbol);
-        }
-        text
+        in_groups(&self.0)
     }
 
     /// Parses the output of [`Half::as_bytes`], after decryption.
@@ -150,7 +127,44 @@ impl Half {
     }
 }
 
-fn random_symbols(alphabet: &[u8], length: usize, entropy: &dyn Entropy) -> Zeroizing<String> {
+/// Parses exactly `length` typed symbols of Crockford's base 32.
+pub(super) fn parse_crockford(wire: &str, length: usize) -> Result<Zeroizing<String>, Malformed> {
+    let symbols = normalise(wire)?;
+    if symbols.chars().count() != length {
+        return Err(Malformed::Alphabet);
+    }
+    let mut code = Zeroizing::new(String::with_capacity(length));
+    for symbol in symbols.chars() {
+        let plain = match symbol.to_ascii_uppercase() {
+            'O' => '0',
+            'I' | 'L' => '1',
+            other => other,
+        };
+        if !CROCKFORD.iter().any(|known| char::from(*known) == plain) {
+            return Err(Malformed::Alphabet);
+        }
+        code.push(plain);
+    }
+    Ok(code)
+}
+
+/// Puts a hyphen between groups of symbols.
+pub(super) fn in_groups(symbols: &str) -> Zeroizing<String> {
+    let mut text = Zeroizing::new(String::with_capacity(2 * symbols.len()));
+    for (index, symbol) in symbols.chars().enumerate() {
+        if index > 0 && index % GROUP_SYMBOLS == 0 {
+            text.push('-');
+        }
+        text.push(symbol);
+    }
+    text
+}
+
+pub(super) fn random_symbols(
+    alphabet: &[u8],
+    length: usize,
+    entropy: &dyn Entropy,
+) -> Zeroizing<String> {
     let bound = u32::try_from(alphabet.len()).unwrap_or(0);
     let mut text = Zeroizing::new(String::with_capacity(length));
     while text.len() < length {

@@ -1,5 +1,6 @@
-//! One-time passwords: mailed codes, TOTP, and QR codes for authenticator apps.
+//! One-time passwords: mailed codes, recovery codes, TOTP, and QR codes for authenticator apps.
 
 pub mod code;
 pub mod qr;
+pub mod recovery;
 pub mod totp;
