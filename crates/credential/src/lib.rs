@@ -1,5 +1,5 @@
-//! Cryptography for tidemark: password hashes, one-time passwords, X.509, encryption and
-//! signatures.
+//! Cryptography for tidemark: password hashes, one-time passwords, passkeys, X.509, encryption
+//! and signatures.
 //!
 //! This crate only computes: the server writes its results to the Raft log, and `domain` decides
 //! whether a login succeeds. Callers pass in the time and the randomness ([`Entropy`]).
@@ -14,6 +14,7 @@ pub mod password;
 pub mod pki;
 pub mod secret;
 pub mod typed;
+pub mod webauthn;
 
 mod digest;
 mod statement;

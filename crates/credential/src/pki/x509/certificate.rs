@@ -1,4 +1,4 @@
-//! A parsed certificate of a card or a card authority.
+//! A parsed certificate of a card, an attestation key or an authority.
 
 use std::collections::BTreeMap;
 
@@ -122,6 +122,10 @@ impl ParsedCertificate {
             },
             extensions,
         })
+    }
+
+    pub(crate) fn der(&self) -> &[u8] {
+        &self.der
     }
 
     pub(crate) fn verify_signed_by(&self, issuer: &Self) -> Result<(), SignatureError> {

@@ -1,4 +1,4 @@
-//! X.509 for smartcards: parsing, signatures and path validation by RFC 5280.
+//! X.509 for smartcards and attestations: parsing, signatures and path validation by RFC 5280.
 //!
 //! TLS does not use this module; rustls validates the certificates of callers and nodes.
 

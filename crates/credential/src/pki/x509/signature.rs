@@ -1,4 +1,4 @@
-//! Verifies the signatures of cards, certificates and revocation lists.
+//! Verifies the signatures of cards, passkeys, certificates and revocation lists.
 //!
 //! The `ring` crate verifies most schemes. The `rsa` crate verifies RSA-PSS with any salt length,
 //! and `p521` verifies ECDSA P-521.
@@ -27,14 +27,14 @@ pub(crate) enum SignatureError {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum HashFunction {
+pub(crate) enum HashFunction {
     Sha256,
     Sha384,
     Sha512,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Scheme {
+pub(crate) enum Scheme {
     Pkcs1(HashFunction),
     /// RSA PKCS #1 v1.5 with SHA-1. It is accepted on revocation lists, but not on certificates.
     Pkcs1Sha1,
@@ -72,7 +72,7 @@ impl Scheme {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum KeyType {
+pub(crate) enum KeyType {
     Rsa,
     /// An RSA key that its certificate restricts to PSS.
     RsaPss,
@@ -83,7 +83,7 @@ enum KeyType {
     Unsupported,
 }
 
-/// The public key of a certificate.
+/// The public key of a certificate or a passkey.
 #[derive(Debug, Clone)]
 pub(crate) struct PublicKey {
     key_type: KeyType,
@@ -91,6 +91,11 @@ pub(crate) struct PublicKey {
 }
 
 impl PublicKey {
+    /// Wraps a key that is encoded as in a certificate's `subjectPublicKey`.
+    pub(crate) fn new(key_type: KeyType, bytes: Vec<u8>) -> Self {
+        Self { key_type, bytes }
+    }
+
     pub(crate) fn from_spki(spki: &SubjectPublicKeyInfo<'_>) -> Self {
         let bytes = spki.subject_public_key.data.to_vec();
         let parameters = spki.algorithm.parameters.as_ref();
@@ -161,7 +166,7 @@ impl PublicKey {
         valid.then_some(()).ok_or(SignatureError::Invalid)
     }
 
-    fn verify(
+    pub(crate) fn verify(
         &self,
         scheme: Scheme,
         message: &[u8],
