@@ -1,6 +1,6 @@
-//! Fuzz targets for log entries, snapshot rows, timetables, certificates and JSON Web Tokens. Each
-//! target asserts invariants on any input, and has a mutator. `corpus/` holds the seed inputs, and
-//! `scripts/fuzz` runs the targets.
+//! Fuzz targets for log entries, snapshot rows, timetables, certificates, JSON Web Tokens and
+//! passkeys. Each target asserts invariants on any input, and has a mutator. `corpus/` holds the
+//! seed inputs, and `scripts/fuzz` runs the targets.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,
@@ -15,6 +15,7 @@ mod jose;
 mod snapshot;
 mod timetable;
 mod tree;
+mod webauthn;
 
 use std::fs;
 use std::path::Path;
@@ -34,7 +35,7 @@ pub struct Target {
 }
 
 /// All fuzz targets.
-pub const TARGETS: [Target; 5] = [
+pub const TARGETS: [Target; 6] = [
     Target {
         name: "histories",
         read: history::read,
@@ -58,6 +59,11 @@ pub const TARGETS: [Target; 5] = [
     Target {
         name: "jose",
         read: jose::read,
+        mutate: FuzzRng::mutate,
+    },
+    Target {
+        name: "webauthn",
+        read: webauthn::read,
         mutate: FuzzRng::mutate,
     },
 ];
