@@ -8,12 +8,14 @@ use std::net::IpAddr;
 use credential::keys::associated::AssociatedData;
 use credential::otp::code::Code;
 use credential::otp::qr;
+use credential::otp::recovery::RecoveryCode;
 use credential::otp::totp::{self, LOOKBACK_STEPS, Parameters};
 use credential::password::breached::PasswordSha1;
 use credential::password::rules::{self, Person, Strength};
 use credential::password::{Verdict as Typed, Verifier};
 use credential::pki::card::Challenge;
 use credential::secret::{Malformed, Password, Seed};
+use domain::auth::authenticator::{AUTHENTICATORS_MAX, recovery};
 use domain::auth::factor::{Channel, ChannelKind, CodeProof, Method, NewChannel, Sealed, Verdict};
 use domain::auth::login::Subject;
 use domain::directory::account::Account;
@@ -323,16 +325,29 @@ pub fn code_proof(
         };
         return Ok(CodeProof::Mailed { matched });
     };
+    let seed = decrypt_seed(edge, account, seed)?;
+    Ok(CodeProof::Step(matched_step(edge, &seed, &typed, now)?))
+}
+
+fn decrypt_seed(edge: &Edge, account: &AccountId, seed: &Sealed) -> Result<Seed, Refusal> {
     let decrypted = edge
         .keyring()
         .decrypt(seed, &AssociatedData::seed(account))?;
-    let seed = Seed::from_bytes(decrypted).map_err(Refusal::internal)?;
+    Seed::from_bytes(decrypted).map_err(Refusal::internal)
+}
+
+fn matched_step(
+    edge: &Edge,
+    seed: &Seed,
+    typed: &Code,
+    now: UnixMs,
+) -> Result<Option<u64>, Refusal> {
     // A TOTP code is also accepted shortly before its time step begins (S8).
     let latest = now.plus(edge.node().main().state().policy().totp_early_ms);
     let lookback =
         LOOKBACK_STEPS + domain::auth::totp::step(latest) - domain::auth::totp::step(now);
-    let step = totp::matched_step(&seed, Parameters::default(), &typed, latest, lookback);
-    Ok(CodeProof::Step(step.map_err(Refusal::internal)?))
+    totp::matched_step(seed, Parameters::default(), typed, latest, lookback)
+        .map_err(Refusal::internal)
 }
 
 fn matches_encrypted_code(
@@ -346,22 +361,53 @@ fn matches_encrypted_code(
     Ok(Code::parse(text).is_ok_and(|sent| sent.matches(typed)))
 }
 
-/// Verifies a typed code against the account's current OTP channel.
+/// Verifies a typed code against each of the account's apps, and the code that was `mailed`.
 ///
 /// # Errors
 /// As [`code_proof`].
 pub fn own_code_proof(
     edge: &Edge,
-    account: &Account,
+    account: Option<&Account>,
     mailed: Option<(&Sealed, &AssociatedData)>,
     typed: &str,
     now: UnixMs,
 ) -> Result<CodeProof, Refusal> {
-    let seed = account.otp.as_ref().and_then(|otp| match &otp.channel {
-        Channel::Authenticator { seed, .. } => Some(seed),
-        Channel::Email => None,
-    });
-    code_proof(edge, &account.id, seed, mailed, typed, now)
+    let Ok(typed) = Code::parse(typed) else {
+        return Ok(CodeProof::Step(None));
+    };
+    let (mut proof, mut apps) = (CodeProof::Step(None), 0);
+    if let Some(account) = account
+        && let Some(otp) = &account.otp
+    {
+        for (label, channel) in otp.authenticators() {
+            let Channel::Authenticator { seed, .. } = channel else {
+                continue;
+            };
+            apps += 1;
+            let seed = decrypt_seed(edge, &account.id, seed)?;
+            if let Some(step) = matched_step(edge, &seed, &typed, now)? {
+                // `AppStep` needs rules version 5, and so do spares.
+                proof = match otp.inventory.spares.is_empty() {
+                    true => CodeProof::Step(Some(step)),
+                    false => CodeProof::AppStep {
+                        app: label.id,
+                        step,
+                    },
+                };
+            }
+        }
+    }
+    // Check as many keys for every user id, however many apps it has.
+    for _ in apps..AUTHENTICATORS_MAX {
+        let decoy = Seed::random(edge.entropy());
+        std::hint::black_box(matched_step(edge, &decoy, &typed, now)?);
+    }
+    if let Some((encrypted, associated)) = mailed
+        && matches_encrypted_code(edge, encrypted, associated, &typed)?
+    {
+        proof = CodeProof::Mailed { matched: true };
+    }
+    Ok(proof)
 }
 
 /// Verifies a typed code against an OTP channel that is being set up.
@@ -384,6 +430,7 @@ pub fn new_code_proof(
         NewChannel::Email { code } => {
             code_proof(edge, account, None, Some((code, &associated)), typed, now)
         }
+        NewChannel::Passkey => Ok(CodeProof::Step(None)),
     }
 }
 
@@ -442,7 +489,22 @@ pub fn enrol(
                 code: Some(code),
             })
         }
+        // The device generates the secret; see `passkey::creation`.
+        ChannelKind::Passkey => Ok(Enrolment {
+            channel: NewChannel::Passkey,
+            authenticator: None,
+            code: None,
+        }),
     }
+}
+
+/// Generates a set of recovery codes. Returns the texts to show once, and the hashes to store.
+#[must_use]
+pub fn new_recovery_codes(edge: &Edge, account: &AccountId) -> (Vec<String>, Vec<Digest>) {
+    let codes = (0..recovery::CODES).map(|_| RecoveryCode::random(edge.entropy()));
+    codes
+        .map(|code| (plain(&code.text()), code.hash(account)))
+        .unzip()
 }
 
 /// Copies a secret into a plain `String`, which tonic needs for a response.

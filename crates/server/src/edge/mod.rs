@@ -46,6 +46,7 @@ pub(crate) mod card;
 pub mod factor;
 mod key_status;
 pub(crate) mod monitor;
+pub(crate) mod passkey;
 pub mod read_log;
 pub mod request;
 mod router;

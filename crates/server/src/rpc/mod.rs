@@ -14,6 +14,7 @@ use proto::admin::v1::participant_service_server::ParticipantServiceServer;
 use proto::admin::v1::readiness_service_server::ReadinessServiceServer;
 use proto::audit::v1::audit_service_server::AuditServiceServer;
 use proto::auth::v1::auth_service_server::AuthServiceServer;
+use proto::auth::v1::authenticator_service_server::AuthenticatorServiceServer;
 use proto::oidc::v1::provider_service_server::ProviderServiceServer;
 use proto::operator::v1::application_service_server::ApplicationServiceServer;
 use proto::operator::v1::backup_service_server::BackupServiceServer;
@@ -103,6 +104,7 @@ pub fn routes(edge: &Edge, listener: Listener) -> Result<Routes, tonic_reflectio
     match listener {
         Listener::Front => {
             served.add(limited!(AuthServiceServer, edge));
+            served.add(limited!(AuthenticatorServiceServer, edge));
             served.add(limited!(ProviderServiceServer, edge));
             served.add(limited!(AccountServiceServer, edge));
             served.add(limited!(ChangeRequestServiceServer, edge));

@@ -78,6 +78,8 @@ impl Rpc {
                 | "auth.v1.AuthService/Logout"
                 | "auth.v1.AuthService/ListOwnTokens"
                 | "auth.v1.AuthService/EndOwnTokens"
+                | "auth.v1.AuthenticatorService/GetPasskeyChallenge"
+                | "auth.v1.AuthenticatorService/LogInWithPasskey"
                 | "oidc.v1.ProviderService/GetKeySet"
                 | "oidc.v1.ProviderService/Authorize"
                 | "oidc.v1.ProviderService/CallEndpoint"

@@ -169,7 +169,7 @@ fn to_message(account: &Account, state: &State, now: UnixMs) -> operator::Canary
         password_version: otp.map_or(0, |otp| otp.password.version),
         last_totp_step: match otp.map(|otp| &otp.channel) {
             Some(Channel::Authenticator { last_step, .. }) => carried.max(*last_step),
-            Some(Channel::Email) | None => 0,
+            Some(Channel::Email | Channel::Passkey(_)) | None => 0,
         },
     }
 }

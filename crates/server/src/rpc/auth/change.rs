@@ -1,37 +1,41 @@
-//! Lets logged-in people change their own password, or replace their OTP channel after a step-up
-//! (S19).
+//! Lets logged-in people step up, change their own password, or replace their OTP channel (S19).
 
 use credential::keys::associated::AssociatedData;
 use credential::otp::code::Code;
 use credential::pki::card::Challenge;
 use domain::auth::change::{Act, Command, Kind, Procedure, StepUpProof};
-use domain::auth::factor::{ChannelKind, Method};
+use domain::auth::factor::{self as factors, ChannelKind, CodeProof, Method, NewChannel};
 use domain::auth::token::Token;
-use domain::directory::account::Account;
+use domain::directory::account::{Account, Class};
 use domain::primitives::id::ProcedureId;
 use domain::{Rejection, State, UnixMs};
 use proto::auth::v1 as auth;
 use proto::auth::v1::verify_step_up_request::Factor;
 
 use super::canary;
-use super::initiation::{confirmation_proof, procedure_expiry, read_procedure};
+use super::initiation::{procedure_expiry, read_procedure};
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
 use crate::edge::card::{self, CardEvidence, CardVerdict};
 use crate::edge::factor;
+use crate::edge::passkey::{self, PasskeyResponse, Purpose};
 use crate::edge::request::RpcCall;
 use crate::mail::Letter;
 use crate::rpc::admin::change_request;
 use crate::rpc::carry_forward;
 
 /// The token and account of the logged-in caller.
-struct Person<'a> {
-    token: &'a Token,
-    account: &'a Account,
+pub(super) struct Person<'a> {
+    pub(super) token: &'a Token,
+    pub(super) account: &'a Account,
 }
 
-fn person<'a, B>(call: &RpcCall<B>, state: &'a State, now: UnixMs) -> Result<Person<'a>, Refusal> {
+pub(super) fn person<'a, B>(
+    call: &RpcCall<B>,
+    state: &'a State,
+    now: UnixMs,
+) -> Result<Person<'a>, Refusal> {
     let token = canary::live_token(call, state, now)?;
     let account = state.account(&token.account).ok_or(Refusal::TokenExpired)?;
     Ok(Person { token, account })
@@ -74,10 +78,15 @@ fn read_act(body: &auth::BeginStepUpRequest) -> Result<Act, Refusal> {
     let resource = body.resource.as_str();
     match body.act() {
         auth::StepUpAct::ReplaceChannel if resource.is_empty() => Ok(Act::ReplaceChannel),
-        auth::StepUpAct::ReplaceChannel => Err(Refusal::malformed(
-            Field::Other("resource"),
-            "empty when replacing your own channel",
-        )),
+        auth::StepUpAct::ManageAuthenticators if resource.is_empty() => {
+            Ok(Act::ManageAuthenticators)
+        }
+        auth::StepUpAct::ReplaceChannel | auth::StepUpAct::ManageAuthenticators => {
+            Err(Refusal::malformed(
+                Field::Other("resource"),
+                "empty when changing your own authenticators",
+            ))
+        }
         auth::StepUpAct::ApproveChangeRequest => {
             change_request::read_name(resource).map(Act::ApproveChange)
         }
@@ -106,6 +115,7 @@ fn challenge(
 ) -> Challenge {
     let act = match act {
         Act::ReplaceChannel => "step-up:replace-channel".to_owned(),
+        Act::ManageAuthenticators => "step-up:manage-authenticators".to_owned(),
         Act::ConfirmEmail(_) => "step-up:confirm-email".to_owned(),
         Act::ApproveChange(request) => format!("step-up:approve-change-request:{request}"),
         Act::ApproveChanges(digest) => format!("step-up:approve-change-requests:{digest}"),
@@ -121,7 +131,33 @@ fn challenge(
     }
 }
 
-/// Starts a step-up. Mails a code if the person logged in by OTP and the channel is e-mail.
+/// The ways in which a one-time password can complete a step-up.
+struct CodeSources {
+    has_app: bool,
+    mails: bool,
+}
+
+impl CodeSources {
+    /// The mailbox is used if the person logged in with it, or has nothing else at hand.
+    fn new(state: &State, person: &Person<'_>, has_passkey: bool) -> Self {
+        let (token, account) = (person.token, person.account);
+        let is_too_weak = state.policy().phishing_resistant_administrators
+            && account.class == Class::DelegatedAdmin;
+        let otp = account.otp.as_deref().filter(|_| !is_too_weak);
+        let has = |kind| otp.is_some_and(|otp| otp.has(kind));
+        let has_app = has(ChannelKind::Authenticator);
+        let has_other = has_app
+            || token.method() == Method::Smartcard
+            || (has_passkey && token.channel == Some(ChannelKind::Passkey));
+        let prefers_mail = token.channel == Some(ChannelKind::Email) || !has_other;
+        Self {
+            has_app,
+            mails: has(ChannelKind::Email) && prefers_mail,
+        }
+    }
+}
+
+/// Starts a step-up, and mails a code if the person needs one.
 pub(super) async fn begin_step_up(
     edge: &Edge,
     call: RpcCall<auth::BeginStepUpRequest>,
@@ -138,9 +174,13 @@ pub(super) async fn begin_step_up(
     };
     let procedure = ProcedureId(edge.derive_bytes("procedure id", &key));
     let nonce = edge.derive_bytes("step-up nonce", &key);
-    let mails = person.token.method() == Method::Otp
-        && person.account.otp.as_ref().map(|otp| otp.channel.kind()) == Some(ChannelKind::Email);
-    let mails = mails || matches!(act, Act::ConfirmEmail(_));
+    let confirms_email = matches!(act, Act::ConfirmEmail(_));
+    let for_passkey = Purpose::StepUp(procedure, nonce).challenge(&line.reference());
+    let passkey_challenge =
+        passkey::offer_to(&state, person.account, for_passkey).filter(|_| !confirms_email);
+    let sources = CodeSources::new(&state, &person, passkey_challenge.is_some());
+    let is_locked = person.account.otp.as_ref().is_some_and(|otp| otp.locked());
+    let mails = sources.mails || confirms_email;
     let code = mails.then(|| Code::random(edge.entropy()));
     let associated = AssociatedData::procedure_code(&person.account.id, procedure);
     let encrypted = match &code {
@@ -172,6 +212,8 @@ pub(super) async fn begin_step_up(
         step_up_id: procedure.to_string(),
         expire_time: Some(convert::time(ends_at)),
         card_challenge: Some(card::offer(edge, &call.caller, &challenge)),
+        passkey_challenge,
+        accepts_code: confirms_email || (!is_locked && (sources.has_app || sources.mails)),
     })
 }
 
@@ -182,12 +224,13 @@ fn encrypted_code(procedure: &Procedure) -> Option<&domain::Sealed> {
     }
 }
 
-/// Completes a step-up by verifying a code from the current channel, or a card.
+/// Completes a step-up by verifying a code, a passkey or a card.
 pub(super) async fn verify_step_up(
     edge: &Edge,
     call: RpcCall<auth::VerifyStepUpRequest>,
 ) -> Result<auth::VerifyStepUpResponse, Refusal> {
-    let (key, _) = edge.begin_write(&call, &call.body.request_id, &call.body.client_address)?;
+    let (key, address) =
+        edge.begin_write(&call, &call.body.request_id, &call.body.client_address)?;
     let id = read_procedure(&call.body.step_up_id, "step_up_id")?;
     let (line, state) = edge.router().read_latest(&call).await?;
     let now = edge.now(&state);
@@ -217,15 +260,31 @@ pub(super) async fn verify_step_up(
                     act: Act::ConfirmEmail(_),
                     ..
                 }) => factor::code_proof(edge, &person.account.id, None, mailed, typed, now)?,
-                Some(_) | None => factor::own_code_proof(edge, person.account, mailed, typed, now)?,
+                Some(_) | None => {
+                    factor::own_code_proof(edge, Some(person.account), mailed, typed, now)?
+                }
             })
         }
         Some(Factor::Card(signed)) => by_card(CardEvidence::Signature(signed)),
         Some(Factor::BrowserCardProof(proof)) => by_card(CardEvidence::Handshake(proof)),
+        Some(Factor::Passkey(message)) => {
+            let response = PasskeyResponse::read(&state, message, now)?;
+            // A refused passkey is logged, so limit the attempts.
+            edge.throttle()
+                .charge_step(&call, address, procedure.map(|open| open.id.0))?;
+            let nonce = procedure.and_then(|procedure| match &procedure.kind {
+                Kind::StepUp { nonce, .. } => Some(*nonce),
+                Kind::SetUp { .. } | Kind::Replacement { .. } => None,
+            });
+            StepUpProof::Passkey(nonce.and_then(|nonce| {
+                let challenge = Purpose::StepUp(id, nonce).challenge(&line.reference());
+                response.verify(Some(person.account), &challenge.0)
+            }))
+        }
         None => {
             return Err(Refusal::malformed(
                 Field::Required("factor"),
-                "a code or a card",
+                "a code, a passkey or a card",
             ));
         }
     };
@@ -237,8 +296,17 @@ pub(super) async fn verify_step_up(
     let command = domain::Command::Change(command);
     let applied = edge.propose(&call, &line, Some(key), command).await?;
     let ends_at = procedure_expiry(applied.answer)?;
+    let after = line.state();
+    let verified = after.procedure(&id, applied.clock).map(|open| &open.kind);
     Ok(auth::VerifyStepUpResponse {
         expire_time: Some(convert::time(ends_at)),
+        password_waived: matches!(
+            verified,
+            Some(Kind::StepUp {
+                factor: factors::Factor::PasskeyAlone,
+                ..
+            })
+        ),
     })
 }
 
@@ -251,6 +319,11 @@ pub(super) async fn begin_replacement(
     let (key, address) = edge.begin_write(&call, &body.request_id, &body.client_address)?;
     let reason = convert::read_reason(body.reason, "reason")?;
     let kind = convert::read_channel(body.channel)?;
+    if kind == ChannelKind::Passkey {
+        let should_be = "CHANNEL_AUTHENTICATOR or CHANNEL_EMAIL; add a passkey with \
+                         AuthenticatorService.BeginAddAuthenticator";
+        return Err(Refusal::malformed(Field::Other("channel"), should_be));
+    }
     let step_up = read_procedure(&body.step_up_id, "step_up_id")?;
     let current = factor::parse_password(&body.current_password, Field::Other("current_password"))?;
     let (line, state) = edge.router().read_latest(&call).await?;
@@ -283,6 +356,20 @@ pub(super) async fn begin_replacement(
     })
 }
 
+/// Returns the unconfirmed authenticator of the account's replacement or addition with this id.
+pub(super) fn new_channel<'a>(
+    state: &'a State,
+    account: &Account,
+    id: ProcedureId,
+    now: UnixMs,
+) -> Option<&'a NewChannel> {
+    let procedure = state.procedure(&id, now);
+    match &procedure.filter(|open| open.account == account.id)?.kind {
+        Kind::Replacement { channel, .. } => Some(channel),
+        Kind::SetUp { .. } | Kind::StepUp { .. } => None,
+    }
+}
+
 /// Verifies a code from the new channel, and makes it the account's channel.
 pub(super) async fn confirm_replacement(
     edge: &Edge,
@@ -294,17 +381,14 @@ pub(super) async fn confirm_replacement(
     let (line, state) = edge.router().read_latest(&call).await?;
     let now = edge.now(&state);
     let Person { token, account } = person(&call, &state, now)?;
-    let channel = state
-        .procedure(&id, now)
-        .filter(|procedure| procedure.account == account.id)
-        .and_then(|procedure| match &procedure.kind {
-            Kind::Replacement { channel, .. } => Some(channel),
-            Kind::SetUp { .. } | Kind::StepUp { .. } => None,
-        });
+    let proof = match new_channel(&state, account, id, now) {
+        Some(channel) => factor::new_code_proof(edge, &account.id, id, channel, &body.code, now)?,
+        None => CodeProof::Mailed { matched: false },
+    };
     let command = Command::ConfirmReplacement {
         procedure: id,
         token: token.id,
-        proof: confirmation_proof(edge, Some(account), id, channel, &body.code, now)?,
+        proof,
     };
     let command = domain::Command::Change(command);
     let applied = edge.propose(&call, &line, Some(key), command).await?;

@@ -16,7 +16,7 @@ use credential::pki::card::Challenge;
 use credential::secret::Token;
 use domain::apply::outcome::IssuedToken;
 use domain::apply::request::Key;
-use domain::auth::factor::{Channel, CodeProof, Method, Verdict};
+use domain::auth::factor::{CodeProof, Method, Verdict};
 use domain::auth::institution::Offer;
 use domain::auth::login::{Command, Login, Proof, wait_until};
 use domain::auth::migration;
@@ -34,9 +34,10 @@ use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::card::{self, CardEvidence, CardVerdict};
 use crate::edge::factor::{self, ClaimedUser};
+use crate::edge::passkey::{self, PasskeyResponse, Purpose};
 use crate::edge::request::RpcCall;
 use crate::edge::veto::MainLineVeto;
-use crate::edge::{self, Edge};
+use crate::edge::{self, AppliedCommand, Edge};
 use crate::identity::Caller;
 use crate::mail::Letter;
 
@@ -45,11 +46,11 @@ type Verify = RpcCall<auth::VerifyFactorRequest>;
 type Resend = RpcCall<auth::ResendCodeRequest>;
 
 /// The lines that handle a request to start a login or to resend its code.
-struct LoginLines {
+pub(super) struct LoginLines {
     /// The line that checks the credentials and counts failures.
-    deciding: Line,
+    pub(super) deciding: Line,
     /// The state of the `deciding` line, from a linearizable read.
-    state: Arc<State>,
+    pub(super) state: Arc<State>,
     /// In a shadow drill, the branch on which each login step is repeated after the main line.
     branch: Option<Line>,
 }
@@ -57,7 +58,7 @@ struct LoginLines {
 impl LoginLines {
     /// Normally the call's own line decides the login. If `needs_main_line`, the main line decides,
     /// and the call's line repeats each step.
-    async fn read(
+    pub(super) async fn read(
         edge: &Edge,
         (line, state): (Line, Arc<State>),
         needs_main_line: bool,
@@ -143,16 +144,28 @@ fn needs_main_line<B>(call: &RpcCall<B>, login: &Login) -> bool {
     call.is_shadow && !login.subject.account().is_some_and(AccountId::is_canary)
 }
 
+fn client_option(id: &str) -> Option<LandingOption> {
+    SINGLE_SIGN_ON_OPTIONS
+        .into_iter()
+        .find(|option| option.id() == id)
+}
+
+/// Returns the landing option with this id, if the institution offers it.
+pub(super) fn offered_option(state: &State, id: &str) -> Option<LandingOption> {
+    let institution = state.policy().institution();
+    match client_option(id) {
+        Some(option) => (!institution.scopes(option).is_empty()).then_some(option),
+        None => institution.offer(id).map(Offer::option),
+    }
+}
+
 /// Starts a login. The response does not reveal whether the user id or password is correct.
 pub(super) async fn begin(edge: &Edge, call: Begin) -> Result<auth::BeginLoginResponse, Refusal> {
     let body = &call.body;
     let key = call.key(&body.request_id, edge.keyring())?;
     let should_be = "an option returned by ListLandingOptions";
     let unknown = || Refusal::malformed(Field::Other("option"), should_be);
-    let for_client = SINGLE_SIGN_ON_OPTIONS
-        .into_iter()
-        .find(|option| option.id() == body.option);
-    if for_client.is_none() && OptionId::try_from(body.option.clone()).is_err() {
+    if client_option(&body.option).is_none() && OptionId::try_from(body.option.clone()).is_err() {
         return Err(unknown());
     }
     let address = call.client_address(&body.client_address)?;
@@ -165,14 +178,9 @@ pub(super) async fn begin(edge: &Edge, call: Begin) -> Result<auth::BeginLoginRe
     let lines = LoginLines::read(edge, own_line, is_person).await?;
     let (line, state) = (lines.deciding.clone(), Arc::clone(&lines.state));
     let now = edge.now(&state);
-    let institution = state.policy().institution();
-    let offered = match for_client {
-        Some(option) => (!institution.scopes(option).is_empty()).then_some(option),
-        None => institution.offer(&body.option).map(Offer::option),
-    };
     let option = match is_script {
         true => LandingOption::OtpOnline,
-        false => offered.ok_or_else(unknown)?,
+        false => offered_option(&state, &body.option).ok_or_else(unknown)?,
     };
     let claimed = canary::claimed_user(edge, &call, &state, &body.user_id)?;
     let method = option.method();
@@ -236,10 +244,15 @@ pub(super) async fn begin(edge: &Edge, call: Begin) -> Result<auth::BeginLoginRe
         nonce,
         expires_at: ends_at,
     };
+    let for_passkey = Purpose::Login(login, nonce).challenge(&challenge.line);
+    let passkeys = state.policy().passkeys.as_deref();
     Ok(auth::BeginLoginResponse {
         login_id: login.to_string(),
         expire_time: Some(convert::time(ends_at)),
         card_challenge: Some(card::offer(edge, &call.caller, &challenge)),
+        passkey_challenge: passkeys
+            .filter(|_| method == Method::Otp)
+            .map(|settings| passkey::offer(settings, &for_passkey.0)),
     })
 }
 
@@ -320,7 +333,8 @@ pub(super) async fn verify(
     let parsed_id = read_login_id(&call.body.login_id);
     let login = login_in_progress(&state, parsed_id.as_ref().ok(), &call.caller, now);
     let throttle = edge.throttle();
-    match login.filter(|login| login.option.method() == Method::Otp) {
+    let is_passkey = matches!(call.body.factor, Some(Factor::Passkey(_)));
+    match login.filter(|login| login.option.method() == Method::Otp && !is_passkey) {
         Some(login) => throttle.charge_code(&call, address, login.id.0, &state)?,
         None => throttle.charge_step(&call, address, login.map(|login| login.id.0))?,
     }
@@ -346,20 +360,33 @@ pub(super) async fn verify(
         .propose(&call, &line, Some(key), domain::Command::Login(command))
         .await
         .map_err(hide_unknown_login)?;
+    let option = login.map(|login| login.option);
+    complete(edge, (&call, address), (&line, applied), &token, option)
+}
+
+/// Converts the result of a login's last step to the response. A successful login does not count
+/// against the address's rate limit.
+pub(super) fn complete<B>(
+    edge: &Edge,
+    (call, address): (&RpcCall<B>, Option<IpAddr>),
+    (line, applied): (&Line, AppliedCommand),
+    token: &Token,
+    option: Option<LandingOption>,
+) -> Result<auth::VerifyFactorResponse, Refusal> {
     let Answer::TokenIssued(issued) = applied.answer else {
         return Err(edge::rejected_or_unexpected(&applied.answer));
     };
-    edge.throttle().refund(&call, address, &issued.account);
+    edge.throttle().refund(call, address, &issued.account);
     let after = line.state();
     let stored = after.tokens().get(&token.digest(), applied.clock);
     let scopes = match stored.filter(|stored| !stored.account.is_canary()) {
         Some(stored) => access::scopes(&after, stored, applied.clock),
         // The token may already have ended with the session, and a canary's has no scopes.
-        None => login.map_or_else(Vec::new, |login| {
-            state.policy().institution().scopes(login.option).to_vec()
+        None => option.map_or_else(Vec::new, |option| {
+            after.policy().institution().scopes(option).to_vec()
         }),
     };
-    Ok(issued_token(edge, &after, &token, &issued, scopes))
+    Ok(issued_token(edge, &after, token, &issued, scopes))
 }
 
 /// Verifies the second factor of a shadow drill's login on the main line, which marks the code as
@@ -377,7 +404,7 @@ async fn verify_on_main_line(
     let (main, state) = edge.router().read_main().await?;
     let now = edge.now(&state);
     let login = login_in_progress(&state, Some(&on_branch.id), &call.caller, now);
-    // A card signs the branch's challenge, with the branch's expiry time.
+    // A card or a passkey signs the branch's challenge. A card's has the branch's expiry time.
     let login = login.map(|login| Login {
         ends_at: on_branch.ends_at,
         ..login.clone()
@@ -450,7 +477,7 @@ fn prove(
     let card = match submitted {
         Some(Factor::Card(signed)) => Some(CardEvidence::Signature(signed)),
         Some(Factor::BrowserCardProof(proof)) => Some(CardEvidence::Handshake(proof)),
-        Some(Factor::Code(_)) | None => None,
+        Some(Factor::Code(_) | Factor::Passkey(_)) | None => None,
     };
     match (login.option.method(), card, submitted) {
         (Method::Smartcard, Some(proof), _) => {
@@ -475,6 +502,12 @@ fn prove(
         (Method::Otp, _, Some(Factor::Code(code))) => {
             Ok(Proof::Code(code_proof(edge, state, login, code, now)?))
         }
+        (Method::Otp, _, Some(Factor::Passkey(message))) => {
+            let response = PasskeyResponse::read(state, message, now)?;
+            let challenge = Purpose::Login(login.id, login.nonce).challenge(&line.reference());
+            let account = login.subject.account().and_then(|id| state.account(id));
+            Ok(Proof::Passkey(response.verify(account, &challenge.0)))
+        }
         (Method::Smartcard | Method::Otp, ..) => Ok(Proof::None),
     }
 }
@@ -487,29 +520,10 @@ fn code_proof(
     now: UnixMs,
 ) -> Result<CodeProof, Refusal> {
     let account = login.subject.account().and_then(|id| state.account(id));
-    let channel = account
-        .and_then(|account| account.otp.as_ref())
-        .map(|otp| &otp.channel);
-    match (account, channel) {
-        (Some(account), Some(Channel::Email)) => {
-            let associated = AssociatedData::login_code(&account.id, login.id);
-            let mailed = login
-                .code
-                .as_ref()
-                .map(|encrypted| (encrypted, &associated));
-            factor::own_code_proof(edge, account, mailed, typed, now)
-        }
-        (Some(account), Some(Channel::Authenticator { .. })) => {
-            factor::own_code_proof(edge, account, None, typed, now)
-        }
-        (Some(_) | None, None) | (None, Some(_)) => {
-            // Do the same work as for an account with a channel, so that the timing is the same.
-            let decoy =
-                credential::otp::totp::decoy(edge.entropy(), now).map_err(Refusal::internal)?;
-            let _never = Code::parse(typed).is_ok_and(|typed| typed.matches(&decoy));
-            Ok(CodeProof::Step(None))
-        }
-    }
+    let associated = AssociatedData::login_code(&factor::binding_id(account), login.id);
+    let mailed = login.code.as_ref().filter(|_| account.is_some());
+    let mailed = mailed.map(|encrypted| (encrypted, &associated));
+    factor::own_code_proof(edge, account, mailed, typed, now)
 }
 
 fn issued_token(

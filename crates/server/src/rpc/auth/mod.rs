@@ -1,13 +1,16 @@
 //! `AuthService`: maps its RPCs to handlers, and serves the landing page and a person's own tokens.
 
+mod authenticators;
 mod canary;
 pub(crate) mod change;
 pub(crate) mod initiation;
 pub(crate) mod login;
+mod passwordless;
 pub(crate) mod rehash;
 
 use consensus::replication::line::Error as LineError;
 use credential::secret::PASSWORD_LENGTH_MAX;
+use domain::apply::rules;
 use domain::auth::factor::Method;
 use domain::auth::institution::Offer;
 use domain::auth::migration;
@@ -187,6 +190,8 @@ async fn landing_options(
     let min = credential::password::rules::LENGTH_MIN;
     let max = PASSWORD_LENGTH_MAX;
     let support = edge.support();
+    let policy = state.policy();
+    let passkeys = policy.passkeys.as_deref();
     Ok(auth::ListLandingOptionsResponse {
         options,
         session: session_window(&state, &service),
@@ -208,6 +213,9 @@ async fn landing_options(
         links: links.collect(),
         institution: Some(institution(&state)),
         for_drills: call.is_shadow,
+        passkey_origins: passkeys.map_or_else(Vec::new, |settings| settings.origins.clone()),
+        recovery_codes_enabled: policy.recovery_codes && state.has_rules(rules::V5),
+        phishing_resistant_administrators: policy.phishing_resistant_administrators,
     })
 }
 

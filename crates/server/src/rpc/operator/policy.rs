@@ -1,5 +1,6 @@
 //! `PolicyService`: reads and sets the cluster's policy as TOML.
 
+use credential::webauthn;
 use domain::access::policy::Policy;
 use proto::operator::v1 as operator;
 use proto::operator::v1::policy_service_server::PolicyService;
@@ -19,6 +20,19 @@ service! {
 
 fn text(policy: &Policy) -> Result<String, Refusal> {
     toml::to_string(policy).map_err(Refusal::internal)
+}
+
+/// Describes each attestation anchor that is not a certificate.
+fn anchor_problems(policy: &Policy) -> Vec<String> {
+    let passkeys = policy.passkeys.iter();
+    let anchors = passkeys.flat_map(|settings| &settings.attestation_anchors);
+    let problem = |(pem, number): (&String, usize)| {
+        let error = webauthn::check_anchor(pem).err()?;
+        Some(format!(
+            "entry {number} of passkeys.attestation_anchors must be a certificate in PEM: {error}"
+        ))
+    };
+    anchors.zip(1..).filter_map(problem).collect()
 }
 
 async fn get(
@@ -56,6 +70,10 @@ async fn set(
     let invalid = policy.problems();
     if !invalid.is_empty() {
         return Err(problems(invalid.into_iter().map(str::to_owned).collect()));
+    }
+    let invalid = anchor_problems(&policy);
+    if !invalid.is_empty() {
+        return Err(problems(invalid));
     }
     check_display_text("support_contact", &policy.support_contact)?;
     check_display_text("support_contact_zh_hant", &policy.support_contact_zh_hant)?;

@@ -3,30 +3,31 @@
 use credential::keys::associated::{ActivationHalf, AssociatedData};
 use credential::otp::code::{Code, Half};
 use credential::pki::card::Challenge;
-use domain::auth::change::Kind;
-use domain::auth::factor::{ChannelKind, CodeProof, Method, NewChannel, Sealed, Verdict};
+use domain::auth::authenticator::passkey::{SecondHalf, is_required};
+use domain::auth::factor::{ChannelKind, NewChannel, Sealed, Verdict};
 use domain::auth::initiation::{self, Command, RequiredProof, SecondProof, SetUpTarget};
 use domain::auth::portal::Portal;
 use domain::directory::account::{Account, SetUp};
 use domain::primitives::id::{AccountId, ProcedureId};
-use domain::{Answer, Rejection, State, UnixMs};
+use domain::{Answer, State, UnixMs};
 use proto::auth::v1 as auth;
 
+mod confirm;
+pub(super) mod recovery;
 mod second;
 
+pub(super) use confirm::{confirm, new_factor_proof, read_title};
 use second::{CodeHolder, SubmittedProof};
 
 use super::canary;
-use super::login::belongs_to_caller;
 use super::text;
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::factor::{self, ClaimedUser};
+use crate::edge::passkey::{self, Purpose};
 use crate::edge::request::RpcCall;
-use crate::edge::{self, Edge, card};
-use crate::identity::Caller;
+use crate::edge::{self, AppliedCommand, Edge, card};
 use crate::mail::Letter;
-use crate::rpc::carry_forward;
 
 /// Handles a request for an activation code. The response is the same for every user id, so it does
 /// not reveal which accounts exist (R8).
@@ -128,13 +129,18 @@ pub(super) async fn begin(
         false => convert::read_channel(body.channel)?,
     };
     let (line, state) = edge.router().read_latest(&call).await?;
+    let now = edge.now(&state);
+    // On a branch, `apply` refuses the passkey once the code is right. A password's reset ignores
+    // `channel`, so a refusal here would reveal the state of the account.
+    if kind == ChannelKind::Passkey {
+        passkey::settings(&state, now)?;
+    }
     edge.throttle().charge(&call, address)?;
     let claimed = canary::claimed_user(edge, &call, &state, &body.user_id)?;
     let account = claimed
         .account
         .as_ref()
         .filter(|account| account.class == portal.class());
-    let now = edge.now(&state);
     let activation = account.and_then(|account| state.activation(&account.id, now));
     let code_matched = half_matches(
         edge,
@@ -146,7 +152,7 @@ pub(super) async fn begin(
     // A wrong code goes on to the state machine, which counts it and rejects it like any other.
     if let Some(account) = account.filter(|_| body.check_code_only && code_matched) {
         edge.throttle().refund(&call, address, &account.id);
-        return requirements(account);
+        return requirements(&state, account);
     }
     let proof = body.proof.as_ref().filter(|_| !body.check_code_only);
     let submitted = proof.map(SubmittedProof::read).transpose()?;
@@ -154,11 +160,13 @@ pub(super) async fn begin(
     // reveals nothing, and costs no password hashing.
     let second = match (account, activation, submitted) {
         (Some(account), Some(activation), Some(submitted)) if code_matched => {
+            let half = second_half(edge, &state, Some(account), &body.passkey_second_half)?;
             let holder = CodeHolder {
                 account,
                 activation,
                 portal,
                 address,
+                passkey_half: half.filter(|_| kind == ChannelKind::Passkey),
                 now,
             };
             holder
@@ -178,37 +186,29 @@ pub(super) async fn begin(
         serial: activation.map_or(0, |activation| activation.serial),
         code_matched,
         second,
-        setting: pending.setting,
+        setting: pending.setting.clone(),
     };
     let command = domain::Command::Initiation(command);
     let applied = edge.propose(&call, &line, Some(key), command).await?;
-    let ends_at = procedure_expiry(applied.answer)?;
+    let response = pending.opened(edge, (&line, &state), account, applied)?;
     if let Some(account) = account {
         edge.throttle().refund(&call, address, &account.id);
     }
-    if let (Some(code), Some(email)) = (
-        pending.code,
-        account.and_then(|account| account.email.as_ref()),
-    ) {
-        let letter = Letter::ConfirmationCode(code, ends_at);
-        edge.mail(email, letter, &line.state(), applied.at);
-    }
-    let carry = line.reference().line.carry();
-    Ok(auth::BeginInitiationResponse {
-        initiation_id: procedure.to_string(),
-        expire_time: Some(convert::time(state.expiry_in_session(ends_at))),
-        authenticator: pending.authenticator,
-        set_up: convert::set_up(pending.set_up).into(),
-        carry_forward: convert::carry(carry).into(),
-        notice: edge.notice_text(carry),
-        ..Default::default()
-    })
+    Ok(response)
 }
 
 /// Describes the set-up that the account needs. Only the holder of the mailed code may learn this.
-fn requirements(account: &Account) -> Result<auth::BeginInitiationResponse, Refusal> {
+fn requirements(
+    state: &State,
+    account: &Account,
+) -> Result<auth::BeginInitiationResponse, Refusal> {
     let set_up = account.set_up().ok_or(Refusal::CredentialsRejected)?;
-    let kept = account.otp.as_ref().filter(|_| set_up == SetUp::Password);
+    let kept = account.otp.iter().filter(|_| set_up == SetUp::Password);
+    // Prefer a source of codes, which every front end can use.
+    let kept = kept
+        .flat_map(|otp| otp.authenticators())
+        .map(|(_, channel)| channel.kind())
+        .min_by_key(|kind| *kind == ChannelKind::Passkey);
     let second_proof = match RequiredProof::for_account(account) {
         RequiredProof::Card => auth::SecondProof::Card,
         RequiredProof::IssuedHalf => auth::SecondProof::SecondHalf,
@@ -217,21 +217,66 @@ fn requirements(account: &Account) -> Result<auth::BeginInitiationResponse, Refu
     Ok(auth::BeginInitiationResponse {
         set_up: convert::set_up(set_up).into(),
         second_proof: second_proof.into(),
-        kept_channel: convert::channel(kept.map(|otp| otp.channel.kind())).into(),
+        kept_channel: convert::channel(kept).into(),
+        phishing_resistant_required: is_required(state, account),
         ..Default::default()
     })
 }
 
 /// The factors to set up, and the secret that the person needs to confirm them.
 struct PendingSetUp {
+    procedure: ProcedureId,
     setting: SetUpTarget,
     set_up: SetUp,
     authenticator: Option<auth::AuthenticatorEnrolment>,
     code: Option<Code>,
 }
 
-/// Prepares the set-up of the chosen OTP channel. If only the password was reset, the existing
-/// channel is kept, and the person must enter a code from it (S26).
+impl PendingSetUp {
+    /// If the command opened the set-up, mails its code and returns its description.
+    fn opened(
+        self,
+        edge: &Edge,
+        (line, state): (&consensus::Line, &State),
+        account: Option<&Account>,
+        applied: AppliedCommand,
+    ) -> Result<auth::BeginInitiationResponse, Refusal> {
+        let ends_at = procedure_expiry(applied.answer)?;
+        let account = account.ok_or(Refusal::CredentialsRejected)?;
+        if let (Some(code), Some(email)) = (self.code, &account.email) {
+            let letter = Letter::ConfirmationCode(code, ends_at);
+            edge.mail(email, letter, &line.state(), applied.at);
+        }
+        let (reference, procedure) = (line.reference(), self.procedure);
+        let (passkey_creation, passkey_challenge) = match &self.setting {
+            SetUpTarget::Channel(NewChannel::Passkey)
+            | SetUpTarget::Recovery(NewChannel::Passkey) => (
+                passkey::creation((&reference, state), account, procedure),
+                None,
+            ),
+            SetUpTarget::Password { .. } => {
+                let challenge = Purpose::NewPassword(procedure).challenge(&reference);
+                (None, passkey::offer_to(state, account, challenge))
+            }
+            SetUpTarget::Channel(_) | SetUpTarget::Recovery(_) => (None, None),
+        };
+        let carry = reference.line.carry();
+        Ok(auth::BeginInitiationResponse {
+            initiation_id: procedure.to_string(),
+            expire_time: Some(convert::time(state.expiry_in_session(ends_at))),
+            authenticator: self.authenticator,
+            set_up: convert::set_up(self.set_up).into(),
+            carry_forward: convert::carry(carry).into(),
+            notice: edge.notice_text(carry),
+            passkey_creation,
+            passkey_challenge,
+            ..Default::default()
+        })
+    }
+}
+
+/// Prepares the set-up of the chosen authenticator. If only the password was reset, the existing
+/// ones are kept, and the person must prove one of them (S26).
 fn prepare_set_up(
     edge: &Edge,
     line: &consensus::Line,
@@ -243,33 +288,30 @@ fn prepare_set_up(
     let set_up = account.and_then(Account::set_up).unwrap_or(SetUp::Both);
     let own = account.and_then(|account| account.otp.as_ref());
     let enrolment = factor::enrol(edge, &line.reference().line, binding_id, procedure, kind)?;
-    match (set_up, own.map(|otp| otp.channel.kind())) {
-        (SetUp::Both | SetUp::Channel, _) | (SetUp::Password, None) => Ok(PendingSetUp {
+    let Some(own) = own.filter(|_| set_up == SetUp::Password) else {
+        return Ok(PendingSetUp {
+            procedure,
             setting: SetUpTarget::Channel(enrolment.channel),
             set_up,
             authenticator: enrolment.authenticator,
             code: enrolment.code,
-        }),
-        (SetUp::Password, Some(ChannelKind::Authenticator)) => Ok(PendingSetUp {
-            setting: SetUpTarget::Password { code: None },
-            set_up,
-            authenticator: None,
-            code: None,
-        }),
-        (SetUp::Password, Some(ChannelKind::Email)) => {
-            let code = Code::random(edge.entropy());
-            let associated = AssociatedData::procedure_code(binding_id, procedure);
-            let encrypted = factor::encrypt(edge, code.as_bytes(), &associated)?;
-            Ok(PendingSetUp {
-                setting: SetUpTarget::Password {
-                    code: Some(encrypted),
-                },
-                set_up,
-                authenticator: None,
-                code: Some(code),
-            })
-        }
-    }
+        });
+    };
+    let code = own
+        .has(ChannelKind::Email)
+        .then(|| Code::random(edge.entropy()));
+    let associated = AssociatedData::procedure_code(binding_id, procedure);
+    let encrypted = match &code {
+        None => None,
+        Some(code) => Some(factor::encrypt(edge, code.as_bytes(), &associated)?),
+    };
+    Ok(PendingSetUp {
+        procedure,
+        setting: SetUpTarget::Password { code: encrypted },
+        set_up,
+        authenticator: None,
+        code,
+    })
 }
 
 /// Returns the expiry time from a `ProcedureOpened` result, or the refusal for any other result.
@@ -297,106 +339,23 @@ fn half_matches(
     Ok(Half::parse(text).is_ok_and(|stored| stored.matches(&typed)))
 }
 
-/// Verifies a code from the channel, then sets the password and channel atomically.
-pub(super) async fn confirm(
+/// Checks the administrator's half of an activation code, if the person entered one.
+pub(super) fn second_half(
     edge: &Edge,
-    call: RpcCall<auth::ConfirmInitiationRequest>,
-) -> Result<auth::ConfirmInitiationResponse, Refusal> {
-    let body = &call.body;
-    let key = call.key(&body.request_id, edge.keyring())?;
-    let address = call.client_address(&body.client_address)?;
-    let id = read_procedure(&body.initiation_id, "initiation_id")?;
-    let (line, state) = edge.router().read_latest(&call).await?;
-    let now = edge.now(&state);
-    // A script may continue only a canary's initiation. Otherwise it could learn about a real
-    // person, for example from a refused password.
-    let is_script = matches!(call.caller, Caller::Script(_));
-    let found = state
-        .procedure(&id, now)
-        .filter(|procedure| procedure.account.is_canary() == is_script);
-    let setting = found.and_then(|procedure| match &procedure.kind {
-        Kind::SetUp { setting, .. } => Some(setting),
-        Kind::StepUp { .. } | Kind::Replacement { .. } => None,
-    });
-    let in_progress = found.filter(|procedure| {
-        setting.is_some() && belongs_to_caller(&procedure.front_end, &call.caller)
-    });
-    let in_progress = in_progress.map(|procedure| procedure.id.0);
-    let account = found.and_then(|procedure| state.account(&procedure.account));
-    if body.check_password_only {
-        edge.throttle().charge_step(&call, address, in_progress)?;
-        let ended = || Refusal::rejected(Rejection::ProcedureEnded, now);
-        let account = in_progress.and(account).ok_or_else(ended)?;
-        factor::check_new_password(edge, &body.new_password, Some(account)).await?;
-        return Ok(auth::ConfirmInitiationResponse::default());
-    }
-    match in_progress.filter(|_| matches!(setting, Some(SetUpTarget::Password { .. }))) {
-        Some(reset) => edge.throttle().charge_code(&call, address, reset, &state)?,
-        None => edge.throttle().charge_step(&call, address, in_progress)?,
-    }
-    // Propose even if the initiation is not found. An earlier attempt may have completed it, and a
-    // retry must get that attempt's result.
-    let proof = match (account, setting) {
-        (Some(account), Some(SetUpTarget::Password { code })) => {
-            let associated = AssociatedData::procedure_code(&account.id, id);
-            let mailed = code.as_ref().map(|code| (code, &associated));
-            factor::own_code_proof(edge, account, mailed, &body.code, now)?
-        }
-        (account, Some(SetUpTarget::Channel(channel))) => {
-            confirmation_proof(edge, account, id, Some(channel), &body.code, now)?
-        }
-        (account, None | Some(SetUpTarget::Password { .. })) => {
-            confirmation_proof(edge, account, id, None, &body.code, now)?
-        }
-    };
-    let set_up = account.and_then(Account::set_up);
-    let password = match (account, set_up, body.new_password.as_str()) {
-        // Skip password hashing if the initiation is unknown, or sets up only the channel.
-        (None, _, _) | (Some(_), Some(SetUp::Channel), "") => None,
-        (Some(_), Some(SetUp::Channel), _) => {
-            let should_be = "omitted, because only the channel is being set up";
-            return Err(Refusal::malformed(Field::Other("new_password"), should_be));
-        }
-        (Some(account), Some(SetUp::Both | SetUp::Password) | None, text) => {
-            let lane = call.lane(address, account.id.as_str());
-            let set = factor::new_password(edge, &lane, text, Some(account), Method::Otp);
-            Some(set.await?)
-        }
-    };
-    let command = Command::Confirm {
-        procedure: id,
-        proof,
-        password,
-    };
-    let command = domain::Command::Initiation(command);
-    let applied = edge.propose(&call, &line, Some(key), command).await?;
-    let carry = carry_forward::carry(&applied)?;
-    Ok(auth::ConfirmInitiationResponse {
-        carry_forward: convert::carry(carry).into(),
-        notice: format!(
-            "{} The code that you just entered cannot be used to log in: use a new code. \
-                 剛輸入的驗證碼不能用作登入，請使用新的驗證碼。",
-            edge.notice_text(carry)
-        ),
-    })
-}
-
-/// Verifies a typed code against the OTP channel that is being set up. Reports a mismatch if the
-/// account or the channel is missing.
-pub(super) fn confirmation_proof(
-    edge: &Edge,
+    state: &State,
     account: Option<&Account>,
-    id: ProcedureId,
-    channel: Option<&NewChannel>,
     typed: &str,
-    now: UnixMs,
-) -> Result<CodeProof, Refusal> {
-    match (account, channel) {
-        (Some(account), Some(channel)) => {
-            factor::new_code_proof(edge, &account.id, id, channel, typed, now)
-        }
-        (Some(_) | None, None) | (None, Some(_)) => Ok(CodeProof::Mailed { matched: false }),
+) -> Result<Option<SecondHalf>, Refusal> {
+    if typed.trim().is_empty() {
+        return Ok(None);
     }
+    let now = edge.now(state);
+    let activation = account.and_then(|account| state.activation(&account.id, now));
+    let issued = activation.and_then(|activation| activation.issued(now));
+    Ok(Some(SecondHalf {
+        serial: activation.map_or(0, |activation| activation.serial),
+        matched: half_matches(edge, account, issued, ActivationHalf::Spoken, typed)?,
+    }))
 }
 
 pub(super) fn read_procedure(text: &str, field: &'static str) -> Result<ProcedureId, Refusal> {

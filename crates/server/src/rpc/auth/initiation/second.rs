@@ -6,6 +6,7 @@ use std::net::IpAddr;
 
 use credential::keys::associated::ActivationHalf;
 use credential::secret::Password;
+use domain::auth::authenticator::passkey::SecondHalf;
 use domain::auth::factor::Method;
 use domain::auth::initiation::{Activation, SecondProof};
 use domain::auth::portal::Portal;
@@ -55,6 +56,8 @@ pub(super) struct CodeHolder<'a> {
     pub(super) activation: &'a Activation,
     pub(super) portal: Portal,
     pub(super) address: Option<IpAddr>,
+    /// The administrator's half that was entered for a new passkey, beside the current password.
+    pub(super) passkey_half: Option<SecondHalf>,
     pub(super) now: UnixMs,
 }
 
@@ -77,9 +80,12 @@ impl CodeHolder<'_> {
                 let lane = call.lane(self.address, account.id.as_str());
                 let verdict =
                     factor::verify_password(edge, &lane, typed, Some(account), method).await?;
-                Ok(match method {
-                    Method::Smartcard => SecondProof::CardPassword(verdict),
-                    Method::Otp => SecondProof::CurrentPassword(verdict),
+                Ok(match (method, self.passkey_half) {
+                    (Method::Smartcard, _) => SecondProof::CardPassword(verdict),
+                    (Method::Otp, None) => SecondProof::CurrentPassword(verdict),
+                    (Method::Otp, Some(SecondHalf { matched, .. })) => {
+                        SecondProof::PasswordAndHalf { verdict, matched }
+                    }
                 })
             }
             SubmittedProof::SecondHalf(typed) => {
