@@ -97,7 +97,7 @@ impl People<'_> {
                 OtpChannel::Email => Channel::Email,
             }),
             client_address: ADDRESS.to_owned(),
-            check_code_only: false,
+            ..BeginInitiationRequest::default()
         };
         let begun = front
             .send(message, rpc!(AuthServiceClient::begin_initiation))
@@ -118,7 +118,7 @@ impl People<'_> {
             code,
             new_password: person.password(&args.password)?,
             client_address: ADDRESS.to_owned(),
-            check_password_only: false,
+            ..ConfirmInitiationRequest::default()
         };
         let done = front
             .send(message, rpc!(AuthServiceClient::confirm_initiation))

@@ -11,7 +11,7 @@ use toolkit::exit::Failure;
 
 /// The RPCs that need no login. They ignore a token, or their success does not show that one was
 /// accepted.
-const PRE_LOGIN: [&str; 12] = [
+const PRE_LOGIN: [&str; 15] = [
     "tidemark.auth.v1.AuthService.ListLandingOptions",
     "tidemark.auth.v1.AuthService.BeginLogin",
     "tidemark.auth.v1.AuthService.VerifyFactor",
@@ -19,6 +19,9 @@ const PRE_LOGIN: [&str; 12] = [
     "tidemark.auth.v1.AuthService.RequestActivation",
     "tidemark.auth.v1.AuthService.BeginInitiation",
     "tidemark.auth.v1.AuthService.ConfirmInitiation",
+    "tidemark.auth.v1.AuthenticatorService.GetPasskeyChallenge",
+    "tidemark.auth.v1.AuthenticatorService.LogInWithPasskey",
+    "tidemark.auth.v1.AuthenticatorService.BeginRecovery",
     "tidemark.oidc.v1.ProviderService.GetKeySet",
     "tidemark.oidc.v1.ProviderService.Authorize",
     "tidemark.oidc.v1.ProviderService.CallEndpoint",
@@ -108,7 +111,9 @@ impl SampleValues {
 
     fn text(&self, rpc: &str, field: &str) -> Option<String> {
         Some(match field {
-            "request_id" | "step_up_id" | "replacement_id" => self.request_id.clone(),
+            "request_id" | "step_up_id" | "replacement_id" | "addition_id" => {
+                self.request_id.clone()
+            }
             "name" if rpc.ends_with("ChangeRequest") => {
                 format!("changeRequests/{}", self.request_id)
             }
@@ -118,6 +123,7 @@ impl SampleValues {
             "client_address" => self.client_address.clone(),
             "access_token" => self.access_token.clone(),
             "token_id" => "0".repeat(64),
+            "authenticator_id" => "1".to_owned(),
             "code" => "000000".to_owned(),
             "line" => "main".to_owned(),
             "reason" | "title" | "current_password" | "new_password" => {
