@@ -7,14 +7,10 @@ use credential::webauthn::{self, Ceremony, ClientData};
 use domain::auth::authenticator::passkey::{self, Assertion, Passkey, PasskeySettings};
 use domain::directory::account::Account;
 use domain::primitives::encoding::encode;
-use domain::primitives::text::is_misleading;
 use domain::{Digest, LineRef, LoginId, ProcedureId, Rejection, State, UnixMs};
 use proto::auth::v1 as auth;
 
 use crate::convert::status::{Field, Refusal};
-
-/// Maximum number of characters of a refused origin that an error quotes.
-const ORIGIN_CHARS_MAX: usize = 200;
 
 /// The operation that a challenge belongs to. It can succeed only once, so the challenge can too.
 #[derive(Debug, Clone, Copy)]
@@ -127,8 +123,7 @@ fn read_client_data(
     if is_allowed {
         return Ok(client);
     }
-    let shown = client.origin.chars().filter(|one| !is_misleading(*one));
-    let origin = shown.take(ORIGIN_CHARS_MAX).collect();
+    let origin = client.origin;
     Err(Refusal::PasskeyOriginRefused { origin })
 }
 
