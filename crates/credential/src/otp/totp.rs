@@ -10,7 +10,6 @@ use zeroize::Zeroizing;
 use domain::UnixMs;
 use domain::auth::totp::STEP_MS;
 
-use crate::entropy::Entropy;
 use crate::otp::code::Code;
 use crate::secret::Seed;
 
@@ -98,16 +97,6 @@ pub fn matched_step(
         }
     }
     Ok(matched)
-}
-
-/// Computes a dummy code from a random seed. If an account has no OTP channel, the typed code is
-/// compared with this one, so that the response time does not reveal the missing channel (S23).
-///
-/// # Errors
-/// [`Error::Seed`] if the library rejects the seed.
-pub fn decoy(entropy: &dyn Entropy, now: UnixMs) -> Result<Code, Error> {
-    let seed = Seed::random(entropy);
-    code(&seed, Parameters::default(), domain::auth::totp::step(now))
 }
 
 /// Builds the provisioning URI for an authenticator app. The URI contains the seed: show it once,
@@ -267,15 +256,6 @@ mod tests {
         assert_eq!(matched_step(&seed, SIX, &given, now, 1), Ok(None));
         assert_eq!(matched_step(&seed, eight, &given, now, 1), Ok(Some(100)));
         assert_eq!(matched_step(&seed, eight, &given, UnixMs(0), 1), Ok(None));
-    }
-
-    #[test]
-    fn s23_dummy_totp_codes_used_for_constant_time_logins_differ_on_each_call() {
-        let entropy = SeededEntropy::new(5);
-        let now = UnixMs(100 * STEP_MS);
-        let (one, two) = (decoy(&entropy, now).unwrap(), decoy(&entropy, now).unwrap());
-        assert_eq!(one.text().len(), 6);
-        assert!(!one.matches(&two));
     }
 
     #[test]
