@@ -24,6 +24,7 @@ pub fn to_message(settings: &Settings) -> ApplicationSettings {
         participants: (settings.participants.iter().map(ToString::to_string)).collect(),
         single_sign_on: settings.single_sign_on,
         method: method.unwrap_or_default().into(),
+        phishing_resistant: settings.phishing_resistant,
         max_login_age_seconds: settings.max_login_age_s.unwrap_or_default(),
         client: settings.client.as_ref().map(|client| ClientSettings {
             issuer: client.issuer.clone(),
@@ -65,6 +66,7 @@ pub fn read_settings(message: &ApplicationSettings) -> Result<Settings, String> 
         single_sign_on: message.single_sign_on,
         method: super::read_method(message.method)
             .map_err(|_| "method must be METHOD_SMARTCARD or METHOD_OTP")?,
+        phishing_resistant: message.phishing_resistant,
         max_login_age_s: Some(message.max_login_age_seconds).filter(|age| *age > 0),
         client: message.client.as_ref().map(read_client).transpose()?,
     })
@@ -141,6 +143,7 @@ mod tests {
             participants: vec!["C00001".to_owned()],
             single_sign_on: false,
             method: Method::Smartcard.into(),
+            phishing_resistant: true,
             max_login_age_seconds: 300,
             client: Some(ClientSettings {
                 issuer: "https://login.example".to_owned(),

@@ -1,6 +1,7 @@
 //! Conversions between domain values and protobuf messages.
 
 pub mod application;
+pub mod authenticator;
 pub mod import;
 pub(crate) mod plan;
 pub mod status;
@@ -8,7 +9,7 @@ pub mod status;
 use credential::typed::identifier;
 use domain::apply::outcome::BusinessFunctions;
 use domain::auth::change::Reason;
-use domain::auth::factor::{ChannelKind, Method, Reset};
+use domain::auth::factor::{ChannelKind, Method, Otp, Reset};
 use domain::auth::migration::{Methods, Switch};
 use domain::auth::portal::Portal;
 use domain::directory::account::{Account, Class, SetUp, Stage, Status};
@@ -218,13 +219,14 @@ pub fn method_switches(methods: &Methods) -> Vec<account::MethodSwitch> {
         .collect()
 }
 
-/// Converts an OTP channel to its protobuf enum. `None` becomes `Unspecified`.
+/// Converts a kind of authenticator to its protobuf enum. `None` becomes `Unspecified`.
 #[must_use]
 pub fn channel(channel: Option<ChannelKind>) -> account::Channel {
     match channel {
         None => account::Channel::Unspecified,
         Some(ChannelKind::Authenticator) => account::Channel::Authenticator,
         Some(ChannelKind::Email) => account::Channel::Email,
+        Some(ChannelKind::Passkey) => account::Channel::Passkey,
     }
 }
 
@@ -263,7 +265,7 @@ pub fn set_up(set_up: SetUp) -> auth::SetUp {
     }
 }
 
-/// Reads an OTP channel field. The default is the authenticator app (S40).
+/// Reads a kind of authenticator. The default is the authenticator app (S40).
 ///
 /// # Errors
 /// `MALFORMED_CHANNEL` for an unknown enum value.
@@ -273,9 +275,10 @@ pub fn read_channel(number: i32) -> Result<ChannelKind, Refusal> {
             Ok(ChannelKind::Authenticator)
         }
         Ok(account::Channel::Email) => Ok(ChannelKind::Email),
+        Ok(account::Channel::Passkey) => Ok(ChannelKind::Passkey),
         Err(_) => Err(Refusal::malformed(
             Field::Other("channel"),
-            "CHANNEL_AUTHENTICATOR or CHANNEL_EMAIL",
+            "CHANNEL_AUTHENTICATOR, CHANNEL_EMAIL or CHANNEL_PASSKEY",
         )),
     }
 }
@@ -426,6 +429,7 @@ pub(crate) fn read_optional_role(text: &str) -> Result<Option<Role>, Refusal> {
 /// Converts an account to a message, without its secrets.
 #[must_use]
 pub fn account(state: &State, stored: &Account) -> account::Account {
+    let otp = stored.otp.as_ref().filter(|otp| otp.has_authenticator());
     account::Account {
         name: account_name(&stored.participant, stored.class, &stored.id),
         user_id: stored.id.to_string(),
@@ -437,7 +441,7 @@ pub fn account(state: &State, stored: &Account) -> account::Account {
             .as_ref()
             .map(|email| email.address.clone())
             .unwrap_or_default(),
-        channel: channel(stored.otp.as_ref().map(|otp| otp.channel.kind())).into(),
+        channel: channel(otp.map(|otp| otp.channel.kind())).into(),
         has_card: stored.card.is_some(),
         last_login_time: stored.last_login.map(time),
         etag: stored.etag().to_string(),
@@ -455,14 +459,15 @@ pub fn account(state: &State, stored: &Account) -> account::Account {
         .into(),
         method_switches: method_switches(&stored.methods),
         roles: stored.roles.iter().map(ToString::to_string).collect(),
+        authenticators: authenticator::authenticators(stored),
+        recovery_codes: Some(authenticator::recovery_codes(state, stored)),
     }
 }
 
 pub(crate) fn account_status(state: &State, stored: &Account) -> account::AccountStatus {
-    let locked = stored
-        .otp
-        .as_deref()
-        .is_some_and(domain::auth::factor::Otp::locked)
+    // Wrong codes do not lock a passkey.
+    let has_no_factor = |otp: &Otp| otp.locked() && !otp.has(ChannelKind::Passkey);
+    let locked = stored.otp.as_deref().is_some_and(has_no_factor)
         || stored.locked(Method::Smartcard)
         || stored.locked(Method::Otp);
     match &stored.status {
@@ -472,6 +477,11 @@ pub(crate) fn account_status(state: &State, stored: &Account) -> account::Accoun
         Status::Active if locked => account::AccountStatus::Locked,
         Status::Active => account::AccountStatus::Active,
     }
+}
+
+pub(crate) fn has_passkey(stored: &Account) -> bool {
+    let otp = stored.otp.as_ref();
+    otp.is_some_and(|otp| otp.has(ChannelKind::Passkey))
 }
 
 pub(crate) fn account_stage(stored: &Account) -> account::Stage {

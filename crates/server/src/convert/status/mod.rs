@@ -21,6 +21,7 @@ use spec::ErrorDetail;
 use crate::admission::hashing;
 use crate::identity;
 
+mod authenticator;
 mod caller;
 mod centre;
 mod keys;
@@ -104,6 +105,16 @@ pub enum Refusal {
     Password(credential::password::rules::Refusal),
     /// The new password exceeds the maximum length.
     PasswordTooLong,
+    /// A passkey was used on a page whose origin the policy does not allow.
+    PasskeyOriginRefused {
+        /// The origin in the client data. It is untrusted text.
+        origin: String,
+    },
+    /// A new passkey failed verification.
+    PasskeyInvalid {
+        /// The cause.
+        why: String,
+    },
     /// The session was opened already.
     AlreadyOpen {
         /// The session's id.

@@ -8,7 +8,7 @@ use tonic::Code;
 
 use super::spec::{self, ErrorSpec, LIST_ITEMS_MAX};
 use super::{RETRY_LATER, RETRY_SOON, Refusal};
-use super::{caller, centre, keys, migration};
+use super::{authenticator, caller, centre, keys, migration};
 
 pub(super) fn from_rejection(rejection: Rejection, clock: UnixMs) -> ErrorSpec {
     use Rejection as R;
@@ -157,18 +157,18 @@ pub(super) fn from_rejection(rejection: Rejection, clock: UnixMs) -> ErrorSpec {
         R::StepUpRequired => ErrorSpec::new(
             Code::PermissionDenied,
             "STEP_UP_REQUIRED",
-            "this operation needs a step-up; verify your current one-time password or smartcard \
-             first",
+            "this operation needs a step-up; verify your current one-time password, passkey or \
+             smartcard first",
         ),
         R::InitiationRequired => ErrorSpec::precondition(
             "INITIATION_REQUIRED",
-            "set up your password and one-time password first",
+            "set up your password and an authenticator first",
         )
         .about("account"),
         R::AlreadyInitiated => ErrorSpec::precondition(
             "ALREADY_INITIATED",
-            "two-factor authentication is already set up; log in with your password and one-time \
-             password",
+            "two-factor authentication is already set up; log in with your password and \
+             authenticator",
         )
         .about("account"),
         R::NoEmail => ErrorSpec::precondition(
@@ -359,6 +359,18 @@ pub(super) fn from_rejection(rejection: Rejection, clock: UnixMs) -> ErrorSpec {
             "INVALID_GRANT",
             "the code or token is unknown, used or expired; log in again",
         ),
+        R::PasskeysOff => authenticator::passkeys_off(),
+        R::PasskeyOnBranch => authenticator::passkey_on_branch(),
+        R::PasskeyNotAllowed => authenticator::passkey_not_allowed(),
+        R::PasskeyNeedsSecondHalf => authenticator::needs_second_half(),
+        R::PhishingResistantRequired => authenticator::phishing_resistant_required(),
+        R::PasswordRequired => authenticator::password_required(),
+        R::AuthenticatorExists => authenticator::exists(),
+        R::AuthenticatorLimit => authenticator::limit(),
+        R::LastAuthenticator => authenticator::last(),
+        R::NoSuchAuthenticator => authenticator::absent(),
+        R::RecoveryCodesOff => authenticator::recovery_codes_off(),
+        R::RecoveryOnBranch => authenticator::recovery_on_branch(),
         R::CallerIdUsed => caller::id_used(),
         R::RetiredWithAnotherKey => caller::retired_with_another_key(),
         R::CallerNotRetired => caller::not_retired(),

@@ -8,7 +8,7 @@ use domain::primitives::id::NodeId;
 use domain::{Rejection, UnixMs};
 use tonic::Code;
 
-use super::{Field, RETRY_SOON, Refusal, TransportRejection, rejection, words};
+use super::{Field, RETRY_SOON, Refusal, TransportRejection, authenticator, rejection, words};
 use crate::admission::hashing;
 use crate::config::MESSAGE_BYTES_MAX;
 use crate::identity;
@@ -189,6 +189,8 @@ pub(super) fn from_refusal(refusal: Refusal) -> ErrorSpec {
             "密碼太長，請使用最多 {} 個字元",
             credential::secret::PASSWORD_LENGTH_MAX
         ))),
+        Refusal::PasskeyOriginRefused { origin } => authenticator::origin_refused(&origin),
+        Refusal::PasskeyInvalid { why } => authenticator::passkey_invalid(&why),
         Refusal::AlreadyOpen { session } => ErrorSpec::precondition(
             "ALREADY_OPEN",
             format!("session {session} was already opened; nothing was changed"),

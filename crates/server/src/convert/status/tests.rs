@@ -103,6 +103,18 @@ fn rollover_error_lists_the_unanswered_must_repeat_items() {
     assert_eq!(info.metadata["items"], "7, 9");
 }
 
+#[test]
+fn refused_origin_is_named_on_one_short_line() {
+    let origin = format!("https://other.example\r\n{}", "x".repeat(20_000));
+    let status = status(Refusal::PasskeyOriginRefused { origin });
+    let message = status.message();
+    assert!(message.contains("https://other.example??x"), "{message}");
+    assert!(
+        message.contains("passkeys.origins") && message.len() < 400,
+        "{message}"
+    );
+}
+
 /// Every error that an end user can get during login, 2FA set-up or a factor change.
 fn end_user_errors() -> Vec<Status> {
     let session = SessionId::parse("S1").unwrap();
@@ -138,6 +150,18 @@ fn end_user_errors() -> Vec<Status> {
         Rejection::WrongPortal,
         Rejection::AlreadyDone,
         Rejection::LineChanged,
+        Rejection::PasskeysOff,
+        Rejection::PasskeyOnBranch,
+        Rejection::PasskeyNotAllowed,
+        Rejection::PasskeyNeedsSecondHalf,
+        Rejection::PhishingResistantRequired,
+        Rejection::PasswordRequired,
+        Rejection::AuthenticatorExists,
+        Rejection::AuthenticatorLimit,
+        Rejection::LastAuthenticator,
+        Rejection::NoSuchAuthenticator,
+        Rejection::RecoveryCodesOff,
+        Rejection::RecoveryOnBranch,
     ];
     let refusals = [
         Refusal::CredentialsRejected,
@@ -157,6 +181,13 @@ fn end_user_errors() -> Vec<Status> {
         Refusal::Password(Rule::Email),
         Refusal::Password(Rule::Breached),
         Refusal::PasswordTooLong,
+        Refusal::malformed(Field::Other("passkey"), "a WebAuthn response"),
+        Refusal::PasskeyOriginRefused {
+            origin: "https://other.example".to_owned(),
+        },
+        Refusal::PasskeyInvalid {
+            why: "its signature is wrong".to_owned(),
+        },
     ];
     let rejections = rejections.into_iter().map(rejected);
     rejections.chain(refusals.map(status)).collect()

@@ -21,8 +21,8 @@ const CHINESE: &[(&str, &str)] = &[
     ("CLOCK_OFF", BUSY),
     ("NODE_STOPPING", BUSY),
     ("OUTCOME_UNKNOWN", "未能確定結果，請稍後再試"),
-    ("INITIATION_REQUIRED", "請先設定密碼及一次性密碼"),
-    ("ALREADY_INITIATED", "密碼及一次性密碼已經設定"),
+    ("INITIATION_REQUIRED", "請先設定密碼及驗證器"),
+    ("ALREADY_INITIATED", "密碼及驗證器已經設定"),
     ("INITIATION_DENIED", "本節不可設定密碼及一次性密碼"),
     ("METHOD_OFF", "此登入方式已停用，請使用另一登入方式"),
     (
@@ -40,7 +40,62 @@ const CHINESE: &[(&str, &str)] = &[
     ),
     ("WRONG_PORTAL", "此帳戶須使用另一入口"),
     ("EMAIL_JUST_CHANGED", "電郵地址剛更改，暫不發送驗證碼"),
-    ("STEP_UP_REQUIRED", "請先驗證現有的途徑或聰明卡"),
+    (
+        "STEP_UP_REQUIRED",
+        "請先以現有的一次性密碼、通行密鑰或聰明卡驗證",
+    ),
+    (
+        "PASSKEYS_OFF",
+        "本服務不提供通行密鑰，請使用驗證器應用程式或電郵驗證碼",
+    ),
+    (
+        "PASSKEY_ON_BRANCH",
+        "本節的變更不獲保留，你的裝置會留下一個失效的通行密鑰，因此本節不可新增通行密鑰。請待主數據中心恢復服務後（通常為下一個營業日）再新增；現有的通行密鑰仍可使用",
+    ),
+    (
+        "PASSKEY_NOT_ALLOWED",
+        "此裝置並非認可型號，或未能證明其型號；請使用認可的安全密鑰，並允許瀏覽器提供其品牌及型號。請從裝置刪除未獲接納的通行密鑰",
+    ),
+    (
+        "PASSKEY_NEEDS_SECOND_HALF",
+        "你的帳戶須使用通行密鑰或聰明卡，單憑密碼或驗證碼不能新增通行密鑰；請輸入由管理員或支援人員提供且仍然有效的第二組啟動碼，或以現有的通行密鑰或聰明卡確認",
+    ),
+    (
+        "PASSKEY_INVALID",
+        "未能驗證新的通行密鑰，請再試一次或改用其他裝置",
+    ),
+    (
+        "MALFORMED_PASSKEY",
+        "未能讀取通行密鑰的回應，請再試一次或改用其他瀏覽器",
+    ),
+    (
+        "PHISHING_RESISTANT_REQUIRED",
+        "一次性密碼可被仿冒網站騙取，因此這裏須使用通行密鑰或聰明卡；如兩者皆無，請向管理員或支援人員索取第二組啟動碼，以新增通行密鑰",
+    ),
+    (
+        "PASSWORD_REQUIRED",
+        "只有會核對 PIN 碼、指紋或面容的通行密鑰才可代替密碼；請連同密碼再試一次",
+    ),
+    (
+        "AUTHENTICATOR_EXISTS",
+        "此通行密鑰已經登記，或帳戶已透過電郵收取驗證碼；請直接使用，或新增其他驗證器",
+    ),
+    (
+        "LAST_AUTHENTICATOR",
+        "移除此驗證器後你將無法登入，請先新增替代的驗證器",
+    ),
+    (
+        "NO_SUCH_AUTHENTICATOR",
+        "帳戶沒有此驗證器，或已被移除；請重新查看驗證器清單",
+    ),
+    (
+        "RECOVERY_CODES_OFF",
+        "本服務不提供復原碼；如遺失驗證器，請使用其他驗證器，或請管理員重設",
+    ),
+    (
+        "RECOVERY_ON_BRANCH",
+        "本節的變更不獲保留，已使用的復原碼會再次生效，因此本節不可使用或建立復原碼。你的復原碼未被使用。請待主數據中心恢復服務後（通常為下一個營業日）再試；在此之前，請使用其他驗證器，或請管理員重設",
+    ),
     ("PROCEDURE_ENDED", START_AGAIN),
     ("ALREADY_DONE", START_AGAIN),
     ("LINE_CHANGED", START_AGAIN),

@@ -1,0 +1,140 @@
+//! Builds the gRPC errors that concern authenticators, passkeys and recovery codes.
+
+use domain::auth::authenticator::AUTHENTICATORS_MAX;
+use tonic::Code;
+
+use super::spec::ErrorSpec;
+
+/// The caller chooses the origin, and a status must fit in the response headers.
+const ORIGIN_CHARS_MAX: usize = 128;
+
+pub(super) fn passkeys_off() -> ErrorSpec {
+    ErrorSpec::precondition(
+        "PASSKEYS_OFF",
+        "this service does not offer passkeys; use an authenticator app or e-mailed codes. \
+         Operators can offer them with a [passkeys] table in the policy",
+    )
+}
+
+pub(super) fn passkey_on_branch() -> ErrorSpec {
+    ErrorSpec::precondition(
+        "PASSKEY_ON_BRANCH",
+        "a passkey cannot be added in this session: its changes are discarded at the rollover, so \
+         your device would keep a passkey that no longer works. Add it once the primary data \
+         centre serves again, usually on the next business day. Existing passkeys work now",
+    )
+    .about("session")
+}
+
+pub(super) fn passkey_not_allowed() -> ErrorSpec {
+    ErrorSpec::precondition(
+        "PASSKEY_NOT_ALLOWED",
+        "this device is not an approved model, or did not prove its model; use an approved \
+         security key, and let the browser share its make and model. Delete the unused passkey \
+         from the device",
+    )
+}
+
+pub(super) fn needs_second_half() -> ErrorSpec {
+    ErrorSpec::precondition(
+        "PASSKEY_NEEDS_SECOND_HALF",
+        "your account requires a passkey or a smartcard, so a password or a code is not enough to \
+         add a passkey; enter a current second code from your administrator or support, or \
+         confirm with an existing passkey or smartcard",
+    )
+    .about("account")
+}
+
+pub(super) fn phishing_resistant_required() -> ErrorSpec {
+    ErrorSpec::precondition(
+        "PHISHING_RESISTANT_REQUIRED",
+        "a passkey or a smartcard is required here, because a one-time password can be phished; \
+         use one of those, or ask your administrator or support for a second code to add a passkey",
+    )
+    .about("account")
+}
+
+pub(super) fn password_required() -> ErrorSpec {
+    ErrorSpec::precondition(
+        "PASSWORD_REQUIRED",
+        "your password is needed too: only a passkey that checks your PIN, fingerprint or face can \
+         replace it. Try again with your password",
+    )
+}
+
+pub(super) fn exists() -> ErrorSpec {
+    ErrorSpec::new(
+        Code::AlreadyExists,
+        "AUTHENTICATOR_EXISTS",
+        "this passkey is already registered, or the account already receives codes by e-mail; use \
+         it, or add a different authenticator",
+    )
+}
+
+pub(super) fn limit() -> ErrorSpec {
+    let message =
+        format!("an account holds at most {AUTHENTICATORS_MAX} authenticators; remove one first");
+    ErrorSpec::precondition("AUTHENTICATOR_LIMIT", message)
+        .about("account")
+        .in_chinese(Some(format!(
+            "每個帳戶最多可有 {AUTHENTICATORS_MAX} 個驗證器，請先移除其中一個"
+        )))
+}
+
+pub(super) fn last() -> ErrorSpec {
+    ErrorSpec::precondition(
+        "LAST_AUTHENTICATOR",
+        "you could not log in without this authenticator; add its replacement first",
+    )
+    .about("account")
+}
+
+pub(super) fn absent() -> ErrorSpec {
+    ErrorSpec::new(
+        Code::NotFound,
+        "NO_SUCH_AUTHENTICATOR",
+        "the account has no authenticator with this id, and nothing was changed; list its \
+         authenticators to check the id, or whether it was already removed",
+    )
+}
+
+pub(super) fn recovery_codes_off() -> ErrorSpec {
+    ErrorSpec::precondition(
+        "RECOVERY_CODES_OFF",
+        "this service does not offer recovery codes; if you have lost an authenticator, use \
+         another one, or ask your administrator for a reset",
+    )
+}
+
+pub(super) fn recovery_on_branch() -> ErrorSpec {
+    ErrorSpec::precondition(
+        "RECOVERY_ON_BRANCH",
+        "recovery codes cannot be used or created in this session: its changes are discarded at \
+         the rollover, so a spent code would work again. No code was spent. Try again once the \
+         primary data centre serves again, usually on the next business day; until then, use \
+         another authenticator, or ask your administrator for a reset",
+    )
+    .about("session")
+}
+
+pub(super) fn origin_refused(origin: &str) -> ErrorSpec {
+    let printable = |c: char| if c.is_ascii_graphic() { c } else { '?' };
+    let shown = origin.chars().take(ORIGIN_CHARS_MAX);
+    let origin: String = shown.map(printable).collect();
+    let message = format!(
+        "passkeys do not work at {origin}; use the usual login page. If this is one of the \
+         service's portals, operators must add it to passkeys.origins in the policy, and it must \
+         be at or below passkeys.rp_id"
+    );
+    ErrorSpec::precondition("PASSKEY_ORIGIN_REFUSED", message)
+        .in_chinese(Some(format!(
+            "通行密鑰不能在 {origin} 使用，請使用正式登入頁面。如這是本服務的入口，操作員須將其加入政策的 passkeys.origins"
+        )))
+        .with("origin", origin)
+}
+
+pub(super) fn passkey_invalid(why: &str) -> ErrorSpec {
+    let message =
+        format!("the new passkey could not be verified: {why}; try again, or use another device");
+    ErrorSpec::invalid("PASSKEY_INVALID", "new_passkey", message)
+}
