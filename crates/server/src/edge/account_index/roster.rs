@@ -5,6 +5,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use credential::typed::search_key;
+use domain::auth::factor::Method;
+use domain::auth::migration::Switch;
 use domain::directory::account::{Account, Class};
 use domain::directory::notice::needs_reminder;
 use domain::sso::role::Role;
@@ -22,6 +24,12 @@ pub(crate) struct AccountSummary {
     pub(crate) stage: Stage,
     /// The time from which a reminder may be sent; `None` if the account needs none.
     pub(crate) remindable_from: Option<UnixMs>,
+    pub(crate) has_passkey: bool,
+    /// The account's own setting for smartcard logins; `None` if it has no card.
+    pub(crate) card: Option<Switch>,
+    /// The generation of its unused recovery codes, if it has any. Voiding the codes changes no
+    /// account, so the reader must compare this with the state's.
+    pub(crate) recovery_generation: Option<u64>,
 }
 
 impl AccountSummary {
@@ -31,11 +39,18 @@ impl AccountSummary {
             let next = state.outbox().next_reminder_at(&account.id);
             next.max(codes_from.unwrap_or_default())
         };
+        let otp = account.otp.as_ref();
+        let codes = otp.and_then(|otp| otp.inventory.recovery.as_ref());
+        let unused = codes.filter(|codes| !codes.hashes.is_empty());
+        let card_switch = account.methods.get(Method::Smartcard);
         Self {
             class: account.class,
             status: convert::account_status(state, account),
             stage: convert::account_stage(account),
             remindable_from: needs_reminder(account).then(next_reminder),
+            has_passkey: convert::has_passkey(account),
+            card: account.card.is_some().then_some(card_switch),
+            recovery_generation: unused.map(|codes| codes.generation),
         }
     }
 }
@@ -108,6 +123,8 @@ pub(crate) struct Search {
     pub(crate) stages: Vec<Stage>,
     /// Matches only the holders of this role.
     pub(crate) role: Option<Role>,
+    /// Matches only accounts with a passkey, or only those without.
+    pub(crate) has_passkey: Option<bool>,
     pub(crate) order: AccountOrder,
     pub(crate) descending: bool,
     /// The positions of the wanted accounts among all that match.
@@ -125,6 +142,9 @@ impl Search {
             | AccountStatus::Held => summary.status == self.status,
         };
         has_status
+            && self
+                .has_passkey
+                .is_none_or(|has| has == summary.has_passkey)
             && (!self.users_only || summary.class == Class::User)
             && (self.stages.is_empty() || self.stages.contains(&summary.stage))
     }

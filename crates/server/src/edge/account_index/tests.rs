@@ -52,6 +52,37 @@ fn updated_roster_equals_a_new_one_whichever_state_comes_next() {
 }
 
 #[test]
+fn search_selects_accounts_with_a_passkey_or_without() {
+    let holder = crate::convert::authenticator::tests::account_with_passkey();
+    let other = Account {
+        id: AccountId::parse("U2").unwrap(),
+        otp: None,
+        ..holder.clone()
+    };
+    let header = Row::Header(State::unfounded().header().clone());
+    let accounts = [holder, other].map(|one| Row::Account(Box::new(one)));
+    let state = State::from_rows(accounts.into_iter().chain([header])).unwrap();
+    let roster = Roster::build(&state, &firm(1));
+    let found = |has_passkey: Option<bool>| {
+        let (ids, _) = roster.search(&Search {
+            query: String::new(),
+            users_only: false,
+            status: Default::default(),
+            stages: Vec::new(),
+            role: None,
+            has_passkey,
+            order: Default::default(),
+            descending: false,
+            page: 0..10,
+        });
+        ids.iter().map(ToString::to_string).collect::<Vec<_>>()
+    };
+    assert_eq!(found(Some(true)), ["U1"]);
+    assert_eq!(found(Some(false)), ["U2"]);
+    assert_eq!(found(None), ["U1", "U2"]);
+}
+
+#[test]
 fn least_recently_read_firm_is_evicted() {
     let (mut rosters, state) = (Rosters::default(), state(0));
     for number in (0..).take(FIRMS_MAX + 1) {

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use domain::auth::factor::Method;
+use domain::auth::migration::Switch;
 use domain::directory::account::{Account, Class, Stage};
 use domain::directory::participant::allows_login;
 use domain::primitives::id::ParticipantId;
@@ -62,7 +64,41 @@ fn empty_report(state: &State, id: &ParticipantId) -> admin::ParticipantReadines
     }
 }
 
-fn count(firm: &mut admin::ParticipantReadiness, account: &AccountSummary, now: UnixMs) {
+/// The settings that decide whether a firm's cards and recovery codes work now.
+#[derive(Clone, Copy)]
+struct FirmSettings {
+    now: UnixMs,
+    accepts_cards: bool,
+    /// The generation of valid recovery codes; `None` if the policy has turned them off.
+    recovery_generation: Option<u64>,
+}
+
+impl FirmSettings {
+    fn read(state: &State, firm: &ParticipantId, now: UnixMs) -> Self {
+        let card = Method::Smartcard;
+        let terms = state.terms(firm);
+        let off = terms.and_then(|terms| terms.methods.get(card).off(card, now));
+        let generation = state.header().recovery_generation;
+        Self {
+            now,
+            accepts_cards: off.is_none()
+                && domain::auth::migration::admit(state, card, now).is_ok(),
+            recovery_generation: state.policy().recovery_codes.then_some(generation),
+        }
+    }
+
+    /// A card that cannot log in does not count: requiring one would lock its holder out.
+    fn resists_phishing(self, account: &AccountSummary) -> bool {
+        let is_on = |switch: Switch| switch.off(Method::Smartcard, self.now).is_none();
+        account.has_passkey || (self.accepts_cards && account.card.is_some_and(is_on))
+    }
+
+    fn is_phishable_administrator(self, account: &AccountSummary) -> bool {
+        account.class == Class::DelegatedAdmin && !self.resists_phishing(account)
+    }
+}
+
+fn count(firm: &mut admin::ParticipantReadiness, account: &AccountSummary, settings: FirmSettings) {
     firm.account_count += 1;
     match account.stage {
         wire::Stage::SmartcardOnly | wire::Stage::Unspecified => firm.without_email_count += 1,
@@ -76,9 +112,17 @@ fn count(firm: &mut admin::ParticipantReadiness, account: &AccountSummary, now: 
     if account.status == wire::AccountStatus::Suspended {
         firm.suspended_count += 1;
     }
-    if account.remindable_from.is_some_and(|from| from <= now) {
+    if account
+        .remindable_from
+        .is_some_and(|from| from <= settings.now)
+    {
         firm.remindable_count += 1;
     }
+    firm.passkey_count += u32::from(account.has_passkey);
+    firm.phishing_resistant_count += u32::from(settings.resists_phishing(account));
+    firm.phishable_administrator_count += u32::from(settings.is_phishable_administrator(account));
+    let codes = account.recovery_generation;
+    firm.recoverable_count += u32::from(codes.is_some() && codes == settings.recovery_generation);
 }
 
 async fn report(
@@ -93,21 +137,30 @@ async fn report(
     if let AdminScope::UsersOf(own) = &scope {
         // The console asks on every view of its readiness page, so use the index.
         let mut firm = empty_report(&state, own);
+        let settings = FirmSettings::read(&state, own, now);
         let counted = edge.account_index().read(&state, own, move |roster| {
-            for account in roster.summaries() {
-                if account.class == Class::User && account.status != wire::AccountStatus::Deleted {
-                    count(&mut firm, account, now);
+            let all = roster.summaries();
+            for account in all.filter(|one| one.status != wire::AccountStatus::Deleted) {
+                if account.class == Class::User {
+                    count(&mut firm, account, settings);
+                } else if settings.is_phishable_administrator(account) {
+                    // The other counts cover only the users, whom the caller manages.
+                    firm.phishable_administrator_count += 1;
                 }
             }
             (firm.account_count > 0).then_some(firm)
         });
         firms.extend(counted.await?.map(|firm| (own.clone(), firm)));
     } else {
+        let mut by_firm = BTreeMap::new();
         for account in accounts(&state, &scope, participant.as_ref(), None) {
             let firm = firms
                 .entry(account.participant.clone())
                 .or_insert_with(|| empty_report(&state, &account.participant));
-            count(firm, &AccountSummary::new(&state, account), now);
+            let settings = by_firm
+                .entry(&account.participant)
+                .or_insert_with(|| FirmSettings::read(&state, &account.participant, now));
+            count(firm, &AccountSummary::new(&state, account), *settings);
         }
     }
     edge.reads()
@@ -142,4 +195,47 @@ async fn unready(
             .collect(),
         next_page_token,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::convert::authenticator::tests::account_with_passkey;
+
+    #[test]
+    fn only_cards_and_recovery_codes_that_work_are_counted() {
+        let holder = AccountSummary::new(&State::unfounded(), &account_with_passkey());
+        let administrator = |switch| AccountSummary {
+            class: Class::DelegatedAdmin,
+            has_passkey: false,
+            card: Some(switch),
+            recovery_generation: None,
+            ..holder
+        };
+        let all = [
+            holder,
+            administrator(Switch::On),
+            administrator(Switch::Off),
+        ];
+        let counts = |accepts_cards, recovery_generation| {
+            let settings = FirmSettings {
+                now: UnixMs(0),
+                accepts_cards,
+                recovery_generation,
+            };
+            let mut firm = admin::ParticipantReadiness::default();
+            for account in &all {
+                count(&mut firm, account, settings);
+            }
+            [
+                firm.passkey_count,
+                firm.phishing_resistant_count,
+                firm.phishable_administrator_count,
+                firm.recoverable_count,
+            ]
+        };
+        assert_eq!(counts(true, Some(0)), [1, 2, 1, 1]);
+        assert_eq!(counts(false, Some(1)), [1, 1, 2, 0]);
+        assert_eq!(counts(true, None), [1, 2, 1, 0]);
+    }
 }

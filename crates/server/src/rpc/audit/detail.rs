@@ -5,7 +5,7 @@ use domain::audit::{Kind, Row, Verdict};
 use domain::sso::role::Role;
 
 /// The kinds whose whole detail is the reason that a person gave.
-const REASON_ONLY: [Kind; 15] = [
+const REASON_ONLY: [Kind; 16] = [
     Kind::AccountCreated,
     Kind::AccountSuspended,
     Kind::AccountResumed,
@@ -15,6 +15,7 @@ const REASON_ONLY: [Kind; 15] = [
     Kind::CardRegistered,
     Kind::CardRevoked,
     Kind::OtpRevoked,
+    Kind::AuthenticatorRemoved,
     Kind::PasswordReset,
     Kind::ChannelReset,
     Kind::TokensEnded,

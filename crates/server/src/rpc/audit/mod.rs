@@ -212,6 +212,7 @@ pub(super) fn event(row: &Row) -> wire::AuditEvent {
         refusal: detail::refusal(row).unwrap_or_default().to_owned(),
         role: detail::role(row).unwrap_or_default(),
         application: detail::application(row).unwrap_or_default().to_owned(),
+        channel: convert::channel(row.authenticator().map(|(_, kind)| kind)).into(),
     }
 }
 

@@ -22,6 +22,8 @@ service! {
         -> operator::SuspendParticipantOnMainLineResponse = suspend_participant_on_main;
     fn revoke_factor_on_main_line(operator::RevokeFactorOnMainLineRequest)
         -> operator::RevokeFactorOnMainLineResponse = revoke_on_main;
+    fn revoke_authenticator_on_main_line(operator::RevokeAuthenticatorOnMainLineRequest)
+        -> operator::RevokeAuthenticatorOnMainLineResponse = revoke_authenticator_on_main;
     fn remove_role_on_main_line(operator::RemoveRoleOnMainLineRequest)
         -> operator::RemoveRoleOnMainLineResponse = remove_role_on_main;
 }
@@ -92,6 +94,29 @@ async fn revoke_on_main(
     Ok(operator::RevokeFactorOnMainLineResponse {
         carry_forward: convert::carry(carry).into(),
         notice: main_line_notice(edge, "switch the account's OTP off and end its tokens"),
+    })
+}
+
+async fn revoke_authenticator_on_main(
+    edge: &Edge,
+    call: RpcCall<operator::RevokeAuthenticatorOnMainLineRequest>,
+) -> Result<operator::RevokeAuthenticatorOnMainLineResponse, Refusal> {
+    let body = &call.body;
+    let key = call.key(&body.request_id, edge.keyring())?;
+    let (line, state) = edge.router().read_latest(&call).await?;
+    let account = find_account(&call, &state, &body.name, edge.now(&state))?;
+    let command = Command::RevokeAuthenticator {
+        account: account.id.clone(),
+        token: None,
+        authenticator: convert::authenticator::read_id(&body.authenticator_id, "authenticator_id")?,
+        reason: call.reason(&body.reason)?,
+    };
+    let request = (key, body.validate_only);
+    let command = domain::Command::Account(command);
+    let carry = carry_forward::propose(edge, &call, &line, request, command).await?;
+    Ok(operator::RevokeAuthenticatorOnMainLineResponse {
+        carry_forward: convert::carry(carry).into(),
+        notice: main_line_notice(edge, "do the same"),
     })
 }
 

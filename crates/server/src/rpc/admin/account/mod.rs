@@ -2,10 +2,11 @@
 
 use credential::keys::associated::{ActivationHalf, AssociatedData};
 use credential::otp::code::Half;
+use domain::auth::authenticator::passkey;
 use domain::auth::factor::Method;
 use domain::directory::account::{Account, Command};
 use domain::primitives::id::{AccountId, ParticipantId};
-use domain::{Answer, State, UnixMs};
+use domain::{Answer, Rejection, State, UnixMs};
 use proto::account::v1::{AccountClass, AccountStatus, Stage};
 use proto::admin::v1 as admin;
 use proto::admin::v1::account_service_server::AccountService;
@@ -21,6 +22,7 @@ use crate::rpc::paging;
 use crate::rpc::scope::{AdminScope, accounts};
 use crate::rpc::service;
 
+mod authenticators;
 mod emergency;
 mod roles;
 mod search;
@@ -36,6 +38,8 @@ service! {
     fn suspend_account(admin::SuspendAccountRequest) -> admin::SuspendAccountResponse = suspend;
     fn update_account(admin::UpdateAccountRequest) -> admin::UpdateAccountResponse = update;
     fn revoke_card(admin::RevokeCardRequest) -> admin::RevokeCardResponse = revoke_card;
+    fn revoke_authenticator(admin::RevokeAuthenticatorRequest)
+        -> admin::RevokeAuthenticatorResponse = authenticators::revoke;
     fn issue_activation_code(admin::IssueActivationCodeRequest)
         -> admin::IssueActivationCodeResponse = issue_activation;
     fn disable_method(admin::DisableMethodRequest) -> admin::DisableMethodResponse = disable_method;
@@ -99,6 +103,7 @@ async fn get(
         email_unproved: account.email.as_ref().is_some_and(|it| it.unproved),
         email_on_hold: account.email.as_ref().is_some_and(|it| !it.gets_codes(now)),
         grantable_roles: roles::grantable(&state, account),
+        phishing_resistant_required: passkey::is_required(&state, account),
     })
 }
 
@@ -134,6 +139,10 @@ async fn list(
             role.as_ref()
                 .is_none_or(|role| account.roles.contains(role))
         })
+        .filter(|account| {
+            let wanted = filter.has_passkey;
+            wanted.is_none_or(|wanted| wanted == convert::has_passkey(account))
+        })
         .map(|account| convert::account(&state, account))
         .filter(|account| matcher.matches(account));
     let (page, next_page_token) = paging::take(matching, size, |account| account.user_id.clone());
@@ -165,6 +174,7 @@ fn matcher(filter: &admin::AccountFilter) -> Result<AccountMatcher<'_>, Refusal>
         .extend((status != AccountStatus::Unspecified).then(|| status.as_str_name().to_owned()));
     description.extend((stage != Stage::Unspecified).then(|| stage.as_str_name().to_owned()));
     description.extend((!filter.role.is_empty()).then(|| filter.role.trim().to_owned()));
+    description.extend(filter.has_passkey.map(|has| format!("passkey={has}")));
     Ok(AccountMatcher {
         filter,
         description: description.join(" "),
@@ -317,7 +327,8 @@ async fn issue_activation(
     let request = (Some(key), WriteMode::from_flag(body.validate_only));
     let applied = edge
         .propose_or_validate(&call, &line, request, domain::Command::Account(command))
-        .await?;
+        .await
+        .map_err(|refusal| explain_no_half(&account, refusal))?;
     let Answer::HalfIssued { carry, ends_at } = applied.answer else {
         return Err(edge::unexpected(&applied.answer));
     };
@@ -329,6 +340,21 @@ async fn issue_activation(
         carry_forward: convert::carry(carry).into(),
         notice: edge.notice_text(carry),
     })
+}
+
+/// Explains to the administrator why a person who is set up gets no activation code.
+fn explain_no_half(account: &Account, refusal: Refusal) -> Refusal {
+    if !refusal.is(&Rejection::AlreadyInitiated) {
+        return refusal;
+    }
+    let otp = account.otp.as_ref();
+    let message = match otp.is_some_and(|otp| otp.has_authenticator()) {
+        true => "the account is already set up, and needs no activation code",
+        false => "the account's last authenticator was revoked, but its channel was not reset",
+    };
+    let next = "a person with no working authenticator uses a recovery code, or needs a reset: \
+                tidemark account reset-channel";
+    refusal.explained(Some(message.to_owned()), next)
 }
 
 async fn end_tokens(

@@ -34,6 +34,7 @@ pub(super) async fn search(
         body.parent, search.query, search.status, search.stages
     );
     about.extend(search.role.as_ref().map(|role| format!(" {role}")));
+    about.extend(search.has_passkey.map(|has| format!(" passkey={has}")));
     let index = edge.account_index();
     let found = index.read(&state, &firm, move |roster| roster.search(&search));
     let (ids, total) = found.await?;
@@ -65,6 +66,7 @@ fn read_search(body: &admin::SearchAccountsRequest, scope: &AdminScope) -> Resul
         status: AccountStatus::try_from(body.status).map_err(|_| unknown("status"))?,
         stages,
         role: convert::read_optional_role(&body.role)?,
+        has_passkey: body.has_passkey,
         order: admin::AccountOrder::try_from(body.order).map_err(|_| unknown("order"))?,
         descending: body.descending,
         page: skip..skip.saturating_add(paging::read_size(body.page_size)?),
