@@ -1,5 +1,7 @@
 //! The rows that all reports of sessions and drills share.
 
+use domain::auth::authenticator::AuthenticatorId;
+use domain::auth::factor::ChannelKind;
 use domain::sso::logout::LogoutTally;
 use serde::{Deserialize, Serialize};
 
@@ -49,6 +51,20 @@ pub struct Answered {
     pub answer: String,
     /// Why, if it was waived.
     pub reason: String,
+    /// Names the authenticator, if the change removed one.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub detail: String,
+}
+
+/// Describes an authenticator's removal. It leaves out the name, which an intruder may have chosen.
+#[must_use]
+pub fn describe_removal((id, kind): (AuthenticatorId, ChannelKind)) -> String {
+    let kind = match kind {
+        ChannelKind::Authenticator => "an app",
+        ChannelKind::Email => "codes by e-mail",
+        ChannelKind::Passkey => "a passkey",
+    };
+    format!("authenticator {id} ({kind}) was removed")
 }
 
 /// A row of the completion matrix.

@@ -168,8 +168,12 @@ fn must_repeat(report: &Report) -> String {
             true => String::new(),
             false => format!(" ({})", escape(&item.reason)),
         };
+        let detail = match item.detail.is_empty() {
+            true => String::new(),
+            false => format!("; {}", escape(&item.detail)),
+        };
         text.push_str(&format!(
-            "- item {}: {} of {} by {} at {}: **{}**{why}\n",
+            "- item {}: {} of {} by {} at {}: **{}**{why}{detail}\n",
             item.item,
             escape(&item.change.kind),
             escape(&item.change.account),
@@ -271,6 +275,19 @@ mod tests {
         let text = render(&report);
         assert!(text.contains("| wiki | 10 | 4 | 3 | 2 | 1 |"), "{text}");
         assert!(text.contains(ClientLogouts::CAVEAT), "{text}");
+    }
+
+    #[test]
+    fn must_repeat_item_names_the_removed_authenticator() {
+        use domain::auth::authenticator::AuthenticatorId;
+        use domain::auth::factor::ChannelKind;
+        let mut report = report();
+        for item in &mut report.must_repeat {
+            item.detail =
+                crate::rows::describe_removal((AuthenticatorId(42), ChannelKind::Passkey));
+        }
+        let text = render(&report);
+        assert!(text.contains("**repeated**; authenticator 42 "), "{text}");
     }
 
     #[test]

@@ -60,6 +60,7 @@ pub(super) fn report() -> Report {
             change,
             answer: "repeated".to_owned(),
             reason: String::new(),
+            detail: String::new(),
         }],
         proofs: ["I1", "I4", "I5", "I6"]
             .into_iter()

@@ -16,7 +16,7 @@ use super::claims::signer;
 use super::extracts::AuditSummary;
 use crate::counted;
 use crate::detail::new_primary;
-use crate::rows::{Answered, Cell, Change, ClientLogouts};
+use crate::rows::{Answered, Cell, Change, ClientLogouts, describe_removal};
 use crate::run::RunRecord;
 
 /// Formats times in the zone of the cluster that signed, wherever the bundle is verified.
@@ -286,6 +286,7 @@ impl Contents {
                 },
                 answer: answer.to_owned(),
                 reason: reason.to_owned(),
+                detail: item.authenticator.map(describe_removal).unwrap_or_default(),
             });
         }
     }

@@ -121,7 +121,10 @@ pub(super) async fn evidence_of(
         // In a shadow drill (a drill beside production), must-repeat items need no answer and block
         // no account, so omit them.
         .filter(|_| plan.shadow.is_none())
-        .map(|one| answered_item(one, replies.and_then(|replies| replies.get(&one.sequence))))
+        .map(|one| {
+            let reply = replies.and_then(|replies| replies.get(&one.sequence));
+            answered_item(&state, one, reply)
+        })
         .collect();
     Ok(message)
 }
@@ -152,14 +155,18 @@ async fn why_not_finalised(edge: &Edge, session: &SessionId) -> String {
     }
 }
 
-fn answered_item(must_repeat: &MustRepeat, reply: Option<&Reply>) -> operator::AnsweredItem {
+fn answered_item(
+    main: &State,
+    must_repeat: &MustRepeat,
+    reply: Option<&Reply>,
+) -> operator::AnsweredItem {
     let (answer, reason) = match reply {
         None => (operator::Answer::Unspecified, String::new()),
         Some(Reply::Repeated) => (operator::Answer::Repeat, String::new()),
         Some(Reply::Waived { reason }) => (operator::Answer::Waive, reason.clone()),
     };
     operator::AnsweredItem {
-        item: Some(item(must_repeat)),
+        item: Some(item(main, must_repeat)),
         answer: answer.into(),
         reason,
     }
@@ -176,7 +183,7 @@ pub(super) fn repeat_reason(must_repeat: &MustRepeat) -> String {
     let reason = match must_repeat.kind {
         RepeatReason::Suspension => "the account was suspended",
         RepeatReason::ParticipantSuspension => "the participant was suspended",
-        RepeatReason::OtpRevocation => "password and one-time password were taken away",
+        RepeatReason::OtpRevocation => "the password and all authenticators were revoked",
         RepeatReason::MethodDisabled => "a login method was switched off",
         RepeatReason::CardRevocation => "the card was taken away",
         RepeatReason::PasswordCompromised => "the password was changed as lost or compromised",
@@ -189,12 +196,36 @@ pub(super) fn repeat_reason(must_repeat: &MustRepeat) -> String {
             let role = convert::text_or_empty(must_repeat.role.as_ref());
             return format!("the role {role} was removed");
         }
+        RepeatReason::AuthenticatorRemoval => {
+            let removed = must_repeat.authenticator;
+            return convert::text_or_empty(removed.map(::evidence::rows::describe_removal));
+        }
         RepeatReason::RevocationList => "smartcards were revoked by newer revocation lists",
     };
     reason.to_owned()
 }
 
-pub(super) fn item(must_repeat: &MustRepeat) -> operator::MustRepeat {
+/// If the main line still has the authenticator that the item removed, returns the command that
+/// revokes it there.
+fn revoke_command(main: &State, must_repeat: &MustRepeat) -> Option<String> {
+    let (id, _) = must_repeat.authenticator?;
+    let AccessTarget::Account(owner) = &must_repeat.of else {
+        return None;
+    };
+    let account = main.account(owner)?;
+    account.otp.as_ref()?.authenticator(id)?;
+    let name = convert::account_name(&account.participant, account.class, owner);
+    Some(format!(
+        "tidemark account revoke-authenticator {name} {id} --main-line --reason \"item {}\"",
+        must_repeat.sequence
+    ))
+}
+
+pub(super) fn item(main: &State, must_repeat: &MustRepeat) -> operator::MustRepeat {
+    let mut reason = repeat_reason(must_repeat);
+    if let Some(command) = revoke_command(main, must_repeat) {
+        reason.push_str(&format!("; the main line still has it: {command}"));
+    }
     operator::MustRepeat {
         item: must_repeat.sequence.to_string(),
         change: Some(operator::Change {
@@ -206,7 +237,7 @@ pub(super) fn item(must_repeat: &MustRepeat) -> operator::MustRepeat {
             time: Some(convert::time(must_repeat.at)),
             actor: must_repeat.by.clone(),
         }),
-        reason: repeat_reason(must_repeat),
+        reason,
     }
 }
 
@@ -290,4 +321,37 @@ pub(super) async fn discarded_changes(
 /// The number of changes that the rollover discards.
 pub(super) fn count(evidence: &Evidence) -> u64 {
     evidence.forgotten.values().sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use domain::auth::authenticator::AuthenticatorId;
+    use domain::auth::factor::ChannelKind;
+
+    use super::*;
+
+    #[test]
+    fn item_names_the_authenticator_and_the_command_until_the_main_line_has_none() {
+        let account = convert::authenticator::tests::account_with_passkey();
+        let of = AccessTarget::Account(account.id.clone());
+        let header = domain::Row::Header(State::unfounded().header().clone());
+        let main = State::from_rows([header, domain::Row::Account(Box::new(account))]).unwrap();
+        let reason = |id: u64| {
+            let removal = MustRepeat {
+                sequence: 12,
+                kind: RepeatReason::AuthenticatorRemoval,
+                of: of.clone(),
+                method: None,
+                role: None,
+                authenticator: Some((AuthenticatorId(id), ChannelKind::Passkey)),
+                at: domain::UnixMs(0),
+                by: String::new(),
+                stands_for: None,
+            };
+            item(&main, &removal).reason
+        };
+        let command = "revoke-authenticator participants/C1/users/U1 7 --main-line";
+        assert!(reason(7).contains(command), "{}", reason(7));
+        assert_eq!(reason(8), "authenticator 8 (a passkey) was removed");
+    }
 }

@@ -45,7 +45,10 @@ pub(super) async fn preview(
     // A shadow drill runs beside production, so its rollover starts no business day and has no
     // must-repeat items to answer.
     let plan = state.plan(&session).filter(|plan| plan.shadow.is_none());
-    let must_repeat = plan.map(|_| evidence.must_repeat.iter().map(item).collect::<Vec<_>>());
+    let must_repeat = plan.map(|_| {
+        let items = evidence.must_repeat.iter();
+        items.map(|one| item(&state, one)).collect::<Vec<_>>()
+    });
     let day = plan.map(|plan| plan.session.day);
     let next = day.and_then(|day| state.calendar().next_business_day(day));
     let found = discarded_changes(edge, &evidence, &page).await?;
@@ -217,13 +220,24 @@ fn repeat_commands(item: &MustRepeat, evidence: &Evidence, reason: String) -> Ve
                 reason,
             }
         }
+        (RepeatReason::AuthenticatorRemoval, _) => {
+            let Some((authenticator, _)) = item.authenticator else {
+                return Vec::new();
+            };
+            account::Command::RevokeAuthenticator {
+                account,
+                token: None,
+                authenticator,
+                reason,
+            }
+        }
         (RepeatReason::CardRevocation, _) => account::Command::RevokeCard {
             account,
             token: None,
             reason,
         },
-        // Revoke both the password and the OTP channel. One person may do that alone, whereas
-        // restoring either takes two.
+        // Revoke the password, every authenticator and the recovery codes. One person may do that
+        // alone, whereas restoring them takes two.
         (
             RepeatReason::OtpRevocation
             | RepeatReason::PasswordCompromised
@@ -263,6 +277,7 @@ async fn repeat<B>(
                     rejection:
                         Rejection::AlreadySo
                         | Rejection::NoSuchAccount
+                        | Rejection::NoSuchAuthenticator
                         | Rejection::OtherParticipant
                         | Rejection::RevocationListOlder { .. },
                     ..
