@@ -1,7 +1,7 @@
 //! Lists the applications that admit a person.
 
 use domain::ApplicationId;
-use domain::auth::factor::Method;
+use domain::auth::factor::Factor;
 use domain::directory::account::Account;
 use domain::sso::access::{self, Denial};
 use domain::sso::application::Application;
@@ -23,7 +23,7 @@ pub(super) async fn list_own(
     let login = provider.usable_login(&body.access_token);
     let login = login.ok_or(Refusal::TokenExpired)?;
     let account = state.account(&login.account).ok_or(Refusal::TokenExpired)?;
-    let describe = |own: &Application| describe(&provider, own, account, login.method());
+    let describe = |own: &Application| describe(&provider, own, account, login.factor());
     let listed = &state.policy().institution().applications;
     let mut applications = Vec::new();
     for one in listed.iter().filter(|one| one.portal() == login.portal()) {
@@ -62,12 +62,12 @@ fn describe(
     provider: &Provider<'_>,
     own: &Application,
     account: &Account,
-    method: Method,
+    factor: Factor,
 ) -> Option<wire::OwnApplication> {
     let (settings, latest) = (&own.settings, provider.latest(own));
     let admits = |one: &Application| {
-        let admitted = one.settings.admit(account, method);
-        matches!(admitted, Ok(()) | Err(Denial::Method))
+        let admitted = one.settings.admit(account, factor);
+        matches!(admitted, Ok(()) | Err(Denial::Method | Denial::Phishable))
     };
     let url = latest.client().and_then(|client| client.url.clone());
     let mut clients = own.client().into_iter().chain(latest.client());

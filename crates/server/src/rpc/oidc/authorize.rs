@@ -5,8 +5,9 @@
 
 use credential::jose::opaque::OpaqueToken;
 use data_encoding::BASE64URL_NOPAD;
-use domain::auth::factor::Method;
+use domain::auth::factor::{Factor, Method};
 use domain::auth::token::Token;
+use domain::directory::account::Class;
 use domain::sso::access::{Denial, LOGIN_SCOPE};
 use domain::sso::authorization::{AuthorizationId, NONCE_BYTES_MAX, NewAuthorization, Request};
 use domain::sso::client_login::Sid;
@@ -26,6 +27,8 @@ use crate::edge::Edge;
 use crate::edge::request::RpcCall;
 
 const METHODS: [Method; 2] = [Method::Otp, Method::Smartcard];
+/// The value in `acr_values` for any phishing-resistant login.
+const PHISHING_RESISTANT: &str = "phr";
 
 pub(super) async fn authorize(
     edge: &Edge,
@@ -62,6 +65,8 @@ struct LoginDemands {
     max_age_ms: Option<u64>,
     /// The acceptable methods.
     methods: Vec<Method>,
+    /// Whether only a passkey or a card is acceptable.
+    phishing_resistant: bool,
 }
 
 impl LoginDemands {
@@ -81,16 +86,27 @@ impl LoginDemands {
             false => max_age.map(|seconds| seconds.saturating_mul(1_000)),
         };
         let acr_values = parameters.list("acr_values")?;
-        let is_named = |method: &Method| acr_values.contains(&claims::acr(*method));
+        let mut named = vec![Factor::Code, Factor::Card, Factor::Passkey];
+        named.retain(|factor| {
+            acr_values.contains(&claims::acr(*factor))
+                || (factor.resists_phishing() && acr_values.contains(&PHISHING_RESISTANT))
+        });
+        // A passkey also meets a demand for a one-time password: the person may have nothing else.
         let mut methods = METHODS.to_vec();
-        if METHODS.iter().any(is_named) {
-            methods.retain(is_named);
+        if !named.is_empty() {
+            methods.retain(|method| named.iter().any(|factor| factor.method() == *method));
         }
         Ok(Self {
             is_silent,
             max_age_ms,
             methods,
+            phishing_resistant: named.contains(&Factor::Passkey) && !named.contains(&Factor::Code),
         })
+    }
+
+    fn accepts(&self, factor: Factor) -> bool {
+        self.methods.contains(&factor.method())
+            && (factor.resists_phishing() || !self.phishing_resistant)
     }
 }
 
@@ -222,13 +238,13 @@ impl<'a> VerifiedRequest<'a> {
                 let detail = "the person holds none of the application's roles";
                 Ok(self.refuse(&demands, Cause::NoRole, detail))
             }
-            Ok(()) if demands.methods.contains(&login.method()) => {
+            Ok(()) if demands.accepts(login.factor()) => {
                 match self.issue_code(login, request).await {
                     Err(refusal) if refusal.is(&Rejection::TokenEnded) => Ok(log_in()),
                     issued => Ok(issued?),
                 }
             }
-            Ok(()) | Err(Denial::Method | Denial::LoginTooOld) => Ok(log_in()),
+            Ok(()) | Err(Denial::Method | Denial::Phishable | Denial::LoginTooOld) => Ok(log_in()),
         }
     }
 
@@ -257,13 +273,23 @@ impl<'a> VerifiedRequest<'a> {
         for required in [settings.method, latest.method].into_iter().flatten() {
             demands.methods.retain(|method| *method == required);
         }
-        let mut offers = self.provider.state.policy().institution().offers();
+        let policy = self.provider.state.policy();
+        let is_for_administrators = settings.portal.class() == Class::DelegatedAdmin;
+        demands.phishing_resistant |= settings.phishing_resistant
+            || latest.phishing_resistant
+            || (is_for_administrators && policy.phishing_resistant_administrators);
+        // Otherwise the person would be sent to a login that can never meet the demand.
+        if demands.phishing_resistant && policy.passkeys.is_none() {
+            demands.methods.retain(|method| *method != Method::Otp);
+        }
+        let mut offers = policy.institution().offers();
         let is_possible = offers.any(|offer| {
             offer.application.portal() == settings.portal
                 && demands.methods.contains(&offer.definition.method)
         });
         let code = "unmet_authentication_requirements";
-        let problem = "no offered login method meets both acr_values and the application's method";
+        let problem =
+            "no offered login method meets both acr_values and the application's settings";
         is_possible
             .then_some(demands)
             .ok_or_else(|| ProtocolError::new(code, problem))
@@ -290,7 +316,11 @@ impl<'a> VerifiedRequest<'a> {
 
     fn require_login(&self, demands: &LoginDemands, start_time: UnixMs) -> Next {
         if demands.is_silent {
-            let error = ProtocolError::new("login_required", "the person must log in");
+            let problem = match demands.phishing_resistant {
+                true => "the person must log in with a passkey or a card",
+                false => "the person must log in",
+            };
+            let error = ProtocolError::new("login_required", problem);
             return Next::RedirectUrl(self.error_url(&error));
         }
         let settings = self.known.settings;
@@ -307,6 +337,7 @@ impl<'a> VerifiedRequest<'a> {
             method: only_method.map_or(0, |method| convert::method(*method).into()),
             login_hint: hint.unwrap_or_default().to_owned(),
             start_time: Some(convert::time(start_time)),
+            phishing_resistant: demands.phishing_resistant,
         })
     }
 
@@ -404,6 +435,30 @@ mod tests {
         assert!(demands("prompt=none").unwrap().is_silent);
         for text in ["prompt=none+login", "max_age=-1", "max_age=1.5"] {
             assert!(demands(text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn acr_values_can_demand_a_passkey_or_any_phishing_resistant_login() {
+        let factors = [
+            Factor::Code,
+            Factor::Card,
+            Factor::Passkey,
+            Factor::PasskeyAlone,
+        ];
+        for (values, expected) in [
+            ("urn:tidemark:acr:passkey", [false, false, true, true]),
+            ("phr", [false, true, true, true]),
+            ("urn:tidemark:acr:otp", [true, false, true, true]),
+            ("phr+urn:tidemark:acr:otp", [true; 4]),
+            ("unknown", [true; 4]),
+        ] {
+            let demanded = demands(&format!("acr_values={values}")).unwrap();
+            assert_eq!(
+                factors.map(|factor| demanded.accepts(factor)),
+                expected,
+                "{values}"
+            );
         }
     }
 

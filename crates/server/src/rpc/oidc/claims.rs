@@ -1,7 +1,7 @@
 //! Builds the claims of ID tokens, userinfo and introspection, and verifies an `id_token_hint`.
 
 use credential::jose::Jwt;
-use domain::auth::factor::Method;
+use domain::auth::factor::Factor;
 use domain::sso::authorization::{Active, Scopes};
 use domain::sso::{access, signing_key};
 use domain::{Carry, State, UnixMs};
@@ -11,11 +11,23 @@ use super::error::ProtocolError;
 use super::parameters::Parameters;
 use super::provider::Provider;
 
-/// Returns the `acr` value of a login method.
-pub(super) fn acr(method: Method) -> &'static str {
-    match method {
-        Method::Otp => "urn:tidemark:acr:otp",
-        Method::Smartcard => "urn:tidemark:acr:smartcard",
+/// Returns the `acr` value of a login.
+pub(super) fn acr(factor: Factor) -> &'static str {
+    match factor {
+        Factor::Code => "urn:tidemark:acr:otp",
+        Factor::Card => "urn:tidemark:acr:smartcard",
+        Factor::Passkey | Factor::PasskeyAlone => "urn:tidemark:acr:passkey",
+    }
+}
+
+/// Returns the `amr` values of a login. A passkey is `pop`, proof of possession of a key, because
+/// most do not prove whether that key is in hardware.
+fn amr(factor: Factor) -> [&'static str; 3] {
+    match factor {
+        Factor::Code => ["pwd", "otp", "mfa"],
+        Factor::Card => ["pwd", "sc", "mfa"],
+        Factor::Passkey => ["pwd", "pop", "mfa"],
+        Factor::PasskeyAlone => ["pop", "user", "mfa"],
     }
 }
 
@@ -70,18 +82,14 @@ impl Claims {
 
     /// The claims about the person and the login.
     pub(super) fn for_login(state: &State, active: &Active<'_>) -> Self {
-        let (login, method) = (active.client_login, active.authorization.method);
-        let second_factor = match method {
-            Method::Otp => "otp",
-            Method::Smartcard => "sc",
-        };
+        let (login, factor) = (active.client_login, active.authorization.factor);
         let mut claims = Self::for_person(state, active);
         claims.set("iss", login.issuer.as_str());
         claims.set("aud", login.client.as_str());
         claims.set("sid", login.sid.to_string());
         claims.set_time("auth_time", active.authorization.auth_time);
-        claims.set("acr", acr(method));
-        claims.set("amr", vec!["pwd", second_factor, "mfa"]);
+        claims.set("acr", acr(factor));
+        claims.set("amr", amr(factor).to_vec());
         claims
     }
 

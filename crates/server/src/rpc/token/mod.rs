@@ -52,6 +52,7 @@ async fn introspect(
         Some(Denial::Participant) => wire::Denial::Participant,
         Some(Denial::NoRole) => wire::Denial::NoRole,
         Some(Denial::Method) => wire::Denial::Method,
+        Some(Denial::Phishable) => wire::Denial::Phishable,
         Some(Denial::LoginTooOld) => wire::Denial::LoginTooOld,
     };
     Ok(wire::IntrospectTokenResponse {
