@@ -10,7 +10,7 @@ use super::{MailContext, time};
 pub(super) struct CodeWording {
     purpose: (&'static str, &'static str),
     advice: (&'static str, &'static str),
-    /// Whether the person also needs a code from the OTP channel that a password reset keeps.
+    /// Whether the person also needs one of the authenticators that a password reset keeps.
     needs_otp: bool,
 }
 
@@ -59,8 +59,8 @@ impl CodeWording {
         let until = time::readable(&context.zone, expiry);
         let (otp, otp_chinese) = match self.needs_otp {
             true => (
-                " The last step needs a one-time password.",
-                "最後一步須輸入一次性密碼。",
+                " The last step needs a one-time password or a passkey.",
+                "最後一步須使用一次性密碼或通行密鑰。",
             ),
             false => ("", ""),
         };

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use domain::access::policy::SupportText;
 use domain::audit;
-use domain::auth::factor::Method;
+use domain::auth::factor::{ChannelKind, Method};
 use domain::directory::notice::forgotten::Restriction;
 use domain::directory::notice::{self, Kind};
 use domain::primitives::id::SessionId;
@@ -51,8 +51,15 @@ impl Notice {
             Kind::RequestsWaiting => ("Requests are waiting for you", "有申請待你審批"),
             Kind::Reminder => ("Set up two-factor authentication", "請設定雙重身份驗證"),
             Kind::Welcome => ("Welcome: set up your account", "歡迎：請設定你的帳戶"),
+            Kind::AuthenticatorAdded(_) => ("An authenticator was added", "新增驗證器通知"),
+            Kind::AuthenticatorRemoved(_) => ("An authenticator was removed", "移除驗證器通知"),
+            Kind::RecoveryCodeUsed(_) | Kind::ColleagueRecovered(_) => {
+                ("A recovery code was used", "使用復原碼通知")
+            }
             Kind::Initiated
             | Kind::PasswordChanged(_)
+            | Kind::AuthenticatorRenamed(_)
+            | Kind::RecoveryCodesCreated
             | Kind::ChannelReplaced
             | Kind::EmailChanged
             | Kind::PasswordReset
@@ -122,9 +129,9 @@ fn message_id(notice: &notice::Notice, line: &LineRef) -> String {
 fn describe(kind: &Kind, zone: &Zone) -> Bilingual {
     let (english, chinese) = match kind {
         Kind::Initiated => (
-            "Two-factor authentication was set up for your account. The code that confirmed the \
-             set-up cannot be used to log in: use a new code.",
-            "你的帳戶已設定雙重身份驗證。用於確認設定的驗證碼不能用作登入，請使用新的驗證碼。",
+            "Two-factor authentication was set up for your account. If a code confirmed the \
+             set-up, it cannot be used to log in: use a new code.",
+            "你的帳戶已設定雙重身份驗證。如你以驗證碼確認設定，該驗證碼不能用作登入，請使用新的驗證碼。",
         ),
         Kind::Welcome => (
             "An account was created for you. The account name above is your user ID.\n\
@@ -142,8 +149,9 @@ fn describe(kind: &Kind, zone: &Zone) -> Bilingual {
             "你的聰明卡登入密碼已更改。",
         ),
         Kind::ChannelReplaced => (
-            "The delivery method for your one-time passwords was changed.",
-            "你的帳戶收取一次性密碼的途徑已更改。",
+            "A new authenticator was set up for your account, in place of an earlier one. \"My \
+             account\" lists those that work now.",
+            "你的帳戶已設定新的驗證器，以取代原有的驗證器。現時有效的驗證器載於「我的帳戶」。",
         ),
         Kind::EmailChanged => (
             "A new e-mail address was registered for your account.",
@@ -151,19 +159,20 @@ fn describe(kind: &Kind, zone: &Zone) -> Bilingual {
         ),
         Kind::PasswordReset => (
             "Your password was reset and no longer works. Request an activation code on the login \
-             page to set a new one. You will also need a one-time password, and either \
-             your smartcard or, if you have none, a second code from your administrator or support.",
-            "你的帳戶密碼已被重設，原有密碼已失效。請於登入頁面索取啟動碼，以設定新密碼。你亦需要一次性密碼及聰明卡；如沒有聰明卡，則需要由管理員或支援人員提供的第二組啟動碼。",
+             page to set a new one. You will also need a one-time password or a passkey, and \
+             either your smartcard or, if you have none, a second code from your administrator or support.",
+            "你的帳戶密碼已被重設，原有密碼已失效。請於登入頁面索取啟動碼，以設定新密碼。你亦需要一次性密碼或通行密鑰，以及聰明卡；如沒有聰明卡，則需要由管理員或支援人員提供的第二組啟動碼。",
         ),
         Kind::ChannelReset => (
-            "Your one-time password method was reset and no longer works. Request an activation \
-             code on the login page to set it up again. You will also need your current password.",
-            "你收取一次性密碼的途徑已被重設，原有途徑已失效。請於登入頁面索取啟動碼，以重新設定。你亦需要現有密碼。",
+            "Your authenticators were reset: your one-time passwords, passkeys and recovery codes \
+             no longer work. Request an activation code on the login page to set up a new \
+             authenticator. You will also need your current password.",
+            "你的驗證器已被重設，原有的一次性密碼、通行密鑰及復原碼均已失效。請於登入頁面索取啟動碼，以重新設定。你亦需要現有密碼。",
         ),
         Kind::OtpRevoked => (
-            "Your password and one-time password method were revoked. Request an activation code \
-             on the login page to set them up again.",
-            "你的帳戶密碼及一次性密碼已被撤銷。請於登入頁面索取啟動碼，以重新設定。",
+            "Your password, your recovery codes and all your authenticators, including passkeys, \
+             were revoked. Request an activation code on the login page to set them up again.",
+            "你的帳戶密碼、復原碼及所有驗證器（包括通行密鑰）已被撤銷。請於登入頁面索取啟動碼，以重新設定。",
         ),
         Kind::Suspended => ("Your account was suspended.", "你的帳戶已被暫停使用。"),
         Kind::Resumed => (
@@ -203,6 +212,86 @@ fn describe(kind: &Kind, zone: &Zone) -> Bilingual {
                 format!("你的帳戶已被移除角色 {role}。"),
             );
         }
+        Kind::AuthenticatorAdded(channel) => {
+            let (name, name_chinese) = describe_channel(*channel);
+            return (
+                format!(
+                    "An authenticator was added to your account: {name}.\n\
+                     If it was not you, someone else can log in as you. Remove it under \"My \
+                     account\" and change your password, or ask your administrator to revoke it."
+                ),
+                format!(
+                    "你的帳戶已新增驗證器：{name_chinese}。\n\
+                     如非你本人所為，他人可能以你的身份登入。請於「我的帳戶」將其移除並更改密碼，或請管理員將其撤銷。"
+                ),
+            );
+        }
+        Kind::AuthenticatorRemoved(channel) => {
+            let (name, name_chinese) = describe_channel(*channel);
+            return (
+                format!(
+                    "An authenticator was removed from your account: {name}. If it was your last, \
+                     use a recovery code on the login page, or ask your administrator for a \
+                     reset.\n\
+                     If neither you nor your administrator removed it, change your password and \
+                     check your authenticators under \"My account\"."
+                ),
+                format!(
+                    "你的帳戶已移除驗證器：{name_chinese}。如這是你最後一個驗證器，請於登入頁面使用復原碼，或請管理員重設。\n\
+                     如非你本人或管理員所為，請更改密碼，並於「我的帳戶」檢查你的驗證器。"
+                ),
+            );
+        }
+        Kind::AuthenticatorRenamed(channel) => {
+            let (name, name_chinese) = describe_channel(*channel);
+            return (
+                format!(
+                    "One of your authenticators was renamed: {name}.\n\
+                     If it was not you, change your password and check your authenticators under \
+                     \"My account\"."
+                ),
+                format!(
+                    "你的一個驗證器已重新命名：{name_chinese}。\n\
+                     如非你本人所為，請更改密碼，並於「我的帳戶」檢查你的驗證器。"
+                ),
+            );
+        }
+        Kind::RecoveryCodesCreated => (
+            "New recovery codes were created for your account. Any earlier ones no longer work.\n\
+             If it was not you, change your password, then create new codes and check your \
+             authenticators under \"My account\".",
+            "你的帳戶已建立新的復原碼，原有的復原碼已失效。\n\
+             如非你本人所為，請更改密碼，然後於「我的帳戶」建立新的復原碼並檢查你的驗證器。",
+        ),
+        Kind::RecoveryCodeUsed(left) => {
+            return (
+                format!(
+                    "A recovery code was used, with your password, to start replacing a lost \
+                     authenticator. Codes left: {left}. You can create new ones under \"My \
+                     account\".\n\
+                     If it was not you, someone has your password and your recovery codes. Ask \
+                     your administrator to suspend your account and reset it."
+                ),
+                format!(
+                    "你的密碼及一個復原碼已被用於更換遺失的驗證器。剩餘復原碼：{left} 個。你可於「我的帳戶」建立新的復原碼。\n\
+                     如非你本人所為，即表示他人已取得你的密碼及復原碼，請要求管理員暫停並重設你的帳戶。"
+                ),
+            );
+        }
+        Kind::ColleagueRecovered(person) => {
+            return (
+                format!(
+                    "Your firm's account {person} used a recovery code to start replacing a lost \
+                     authenticator.\n\
+                     Check with the person, by telephone or face to face. If it was not them, \
+                     suspend the account, or ask support to do so."
+                ),
+                format!(
+                    "貴公司的帳戶 {person} 已使用復原碼，以更換遺失的驗證器。\n\
+                     請致電或當面向該人員核實。如非其本人所為，請暫停該帳戶，或請支援人員代為暫停。"
+                ),
+            );
+        }
         Kind::RequestsWaiting => (
             "Another administrator of your firm has made requests that need your approval. Log in \
              as an administrator, and open \"Requests\".",
@@ -214,8 +303,9 @@ fn describe(kind: &Kind, zone: &Zone) -> Bilingual {
         ),
         Kind::Locked => (
             "Your password or your one-time passwords were locked after too many failed logins. \
-             Ask your administrator to unlock the password or reset the one-time passwords.",
-            "由於登入失敗次數過多，你的密碼或一次性密碼已被鎖定。請聯絡管理員解鎖密碼或重設一次性密碼。",
+             Ask your administrator to unlock the password or reset your authenticators. Wrong \
+             one-time passwords do not lock a passkey.",
+            "由於登入失敗次數過多，你的密碼或一次性密碼已被鎖定。請聯絡管理員解鎖密碼或重設驗證器。輸入錯誤的一次性密碼不會鎖定通行密鑰。",
         ),
         Kind::NotCarriedForward {
             session,
@@ -231,6 +321,14 @@ fn describe(kind: &Kind, zone: &Zone) -> Bilingual {
         ),
     };
     (english.to_owned(), chinese.to_owned())
+}
+
+fn describe_channel(kind: ChannelKind) -> (&'static str, &'static str) {
+    match kind {
+        ChannelKind::Authenticator => ("an authenticator app", "驗證器應用程式"),
+        ChannelKind::Email => ("codes by e-mail", "電郵驗證碼"),
+        ChannelKind::Passkey => ("a passkey", "通行密鑰"),
+    }
 }
 
 /// Lists the changes that a rollover discarded, earliest first. Then tells the person what state
@@ -261,6 +359,16 @@ fn not_carried_forward(
         chinese.push_str(&format!(
             "你於 {session} 節 {time} 作出的變更不獲保留：{zh}。\n"
         ));
+        if *kind == audit::Kind::AuthenticatorAdded {
+            english.push_str("That authenticator no longer works. Add it again if you need it.\n");
+            chinese.push_str("該驗證器已失效，如有需要請重新新增。\n");
+        } else if *kind == audit::Kind::AuthenticatorRemoved {
+            english.push_str(
+                "If you had that authenticator before the session, it works again. If it is lost, \
+                 remove it again under \"My account\", or ask your administrator to revoke it.\n",
+            );
+            chinese.push_str("如該驗證器在該節之前已存在，現已再次生效。如已遺失，請於「我的帳戶」再次移除，或請管理員將其撤銷。\n");
+        }
     }
     let outcome = match restriction {
         Some(Restriction::Held) => (
@@ -313,16 +421,13 @@ fn describe_change(kind: audit::Kind) -> (&'static str, &'static str) {
             "設定密碼及一次性密碼",
         ),
         Audited::PasswordChanged => ("password changed", "更改密碼"),
-        Audited::ChannelReplaced => (
-            "one-time password method changed",
-            "更改收取一次性密碼的途徑",
-        ),
-        Audited::OtpRevoked => (
-            "password and one-time password revoked",
-            "撤銷密碼及一次性密碼",
-        ),
+        Audited::ChannelReplaced => ("authenticator replaced", "更換驗證器"),
+        Audited::AuthenticatorAdded => ("authenticator added", "新增驗證器"),
+        Audited::AuthenticatorRenamed => ("authenticator renamed", "重新命名驗證器"),
+        Audited::AuthenticatorRemoved => ("authenticator removed", "移除驗證器"),
+        Audited::OtpRevoked => ("password and authenticators revoked", "撤銷密碼及驗證器"),
         Audited::PasswordReset => ("password reset", "重設密碼"),
-        Audited::ChannelReset => ("one-time password method reset", "重設一次性密碼"),
+        Audited::ChannelReset => ("authenticators reset", "重設驗證器"),
         Audited::AccountSuspended => ("account suspended", "暫停帳戶"),
         Audited::AccountResumed => ("account resumed", "恢復帳戶"),
         Audited::AccountUnlocked => ("account unlocked", "解鎖帳戶"),

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use domain::auth::factor::Method;
+use domain::auth::factor::{ChannelKind, Method};
 use domain::directory::notice::{Kind, NoticeId};
 
 use super::*;
@@ -241,6 +241,12 @@ fn kinds() -> Vec<Kind> {
         },
         Kind::Reminder,
         Kind::RequestsWaiting,
+        Kind::AuthenticatorAdded(ChannelKind::Passkey),
+        Kind::AuthenticatorRemoved(ChannelKind::Authenticator),
+        Kind::AuthenticatorRenamed(ChannelKind::Email),
+        Kind::RecoveryCodesCreated,
+        Kind::RecoveryCodeUsed(9),
+        Kind::ColleagueRecovered("C00001U2".parse().unwrap()),
     ]
 }
 
@@ -313,6 +319,30 @@ async fn rollover_notice_lists_each_discarded_change_with_its_time() {
     assert!(mail.contains("Your change at 22:15"), "{mail}");
     assert!(mail.contains("Use your earlier password"), "{mail}");
     assert!(mail.contains("請使用你原有的密碼"), "{mail}");
+}
+
+#[test]
+fn authenticator_notices_name_their_subject_and_the_next_step() {
+    let discarded = Kind::NotCarriedForward {
+        session: "S2-2023-06-10".parse().unwrap(),
+        changes: BTreeMap::from([(domain::audit::Kind::AuthenticatorRemoved, AT_2214)]),
+        restriction: None,
+    };
+    let colleague = Kind::ColleagueRecovered("C00001U2".parse().unwrap());
+    let added = Kind::AuthenticatorAdded(ChannelKind::Passkey);
+    for (kind, fact, step, in_chinese) in [
+        (added, "a passkey", "Remove it under", "通行密鑰"),
+        (Kind::RecoveryCodeUsed(9), "left: 9", "suspend", "9 個"),
+        (colleague, "C00001U2", "suspend the account", "C00001U2"),
+        (discarded, "it works again", "remove it again", "再次生效"),
+    ] {
+        let (english, chinese) = main_notice(kind).text(&SupportText::fallback(), &Zone::default());
+        assert!(
+            english.contains(fact) && english.contains(step),
+            "{english}"
+        );
+        assert!(chinese.contains(in_chinese), "{chinese}");
+    }
 }
 
 #[tokio::test]
