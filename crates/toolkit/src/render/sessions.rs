@@ -73,6 +73,10 @@ pub fn answered(evidence: &Evidence) -> Vec<Answered> {
                 }
                 .to_owned(),
                 reason: row.reason.clone(),
+                detail: match item.change.as_ref().map(|change| change.kind.as_str()) {
+                    Some("AuthenticatorRemoval") => item.reason.clone(),
+                    Some(_) | None => String::new(),
+                },
             })
         })
         .collect()

@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use domain::audit::{Kind, RepeatReason, Row};
+use domain::auth::authenticator::AuthenticatorId;
 use domain::auth::factor::Method;
 use domain::primitives::id::{AccountId, NodeId};
 use domain::schedule::session::AccessTarget;
+use domain::sso::role::Role;
 use domain::{LineId, LineRef};
 
 use crate::edge::Edge;
@@ -18,6 +20,15 @@ const PAGES_MAX: usize = 16;
 /// The timeout for fetching a page from a node of the branch, in addition to the round trips.
 const FETCH_TIMEOUT: Duration = Duration::from_millis(500);
 
+/// Changes with the same key make one must-repeat item.
+type ItemKey = (
+    AccessTarget,
+    RepeatReason,
+    Option<Method>,
+    Option<Role>,
+    Option<AuthenticatorId>,
+);
+
 /// The running count of a branch's changes, and the position reached in its audit trail.
 #[derive(Debug)]
 pub(crate) struct Tally {
@@ -26,7 +37,7 @@ pub(crate) struct Tally {
     branch_started: bool,
     changes: u64,
     accounts: BTreeSet<AccountId>,
-    repeats: BTreeSet<(AccessTarget, RepeatReason, Option<Method>)>,
+    repeats: BTreeSet<ItemKey>,
 }
 
 /// The numbers of changes, affected accounts and must-repeat items on a branch.
@@ -61,7 +72,10 @@ impl Tally {
             self.changes = self.changes.saturating_add(1);
             self.accounts.extend(row.account.clone());
             if let (Some(kind), Some(subject)) = (row.repeat, AccessTarget::of(row)) {
-                self.repeats.insert((subject, kind, row.method));
+                let authenticator = row.authenticator().map(|(id, _)| id);
+                let role = row.role().cloned();
+                self.repeats
+                    .insert((subject, kind, row.method, role, authenticator));
             }
         }
     }
