@@ -9,6 +9,7 @@ use proto::audit::v1 as audit;
 use proto::audit::v1::audit_service_client::AuditServiceClient as Audit;
 use proto::auth::v1 as auth;
 use proto::auth::v1::auth_service_client::AuthServiceClient as Auth;
+use proto::auth::v1::authenticator_service_client::AuthenticatorServiceClient as Authenticators;
 use proto::oidc::v1 as oidc;
 use proto::oidc::v1::provider_service_client::ProviderServiceClient as Provider;
 use proto::token::v1 as token;
@@ -77,6 +78,16 @@ rpcs! {
     read Auth.list_own_tokens(auth::ListOwnTokensRequest) -> auth::ListOwnTokensResponse;
     write Auth.end_own_tokens(auth::EndOwnTokensRequest) -> auth::EndOwnTokensResponse;
 
+    read Authenticators.get_passkey_challenge(auth::GetPasskeyChallengeRequest) -> auth::GetPasskeyChallengeResponse;
+    once Authenticators.log_in_with_passkey(auth::LogInWithPasskeyRequest) -> auth::LogInWithPasskeyResponse;
+    read Authenticators.list_own_authenticators(auth::ListOwnAuthenticatorsRequest) -> auth::ListOwnAuthenticatorsResponse;
+    once Authenticators.begin_add_authenticator(auth::BeginAddAuthenticatorRequest) -> auth::BeginAddAuthenticatorResponse;
+    once Authenticators.confirm_add_authenticator(auth::ConfirmAddAuthenticatorRequest) -> auth::ConfirmAddAuthenticatorResponse;
+    write Authenticators.rename_authenticator(auth::RenameAuthenticatorRequest) -> auth::RenameAuthenticatorResponse;
+    write Authenticators.remove_authenticator(auth::RemoveAuthenticatorRequest) -> auth::RemoveAuthenticatorResponse;
+    once Authenticators.create_recovery_codes(auth::CreateRecoveryCodesRequest) -> auth::CreateRecoveryCodesResponse;
+    once Authenticators.begin_recovery(auth::BeginRecoveryRequest) -> auth::BeginRecoveryResponse;
+
     read Accounts.get_account(admin::GetAccountRequest) -> admin::GetAccountResponse;
     read Accounts.list_accounts(admin::ListAccountsRequest) -> admin::ListAccountsResponse;
     read Accounts.search_accounts(admin::SearchAccountsRequest) -> admin::SearchAccountsResponse;
@@ -86,6 +97,7 @@ rpcs! {
     write Accounts.remove_role(admin::RemoveRoleRequest) -> admin::RemoveRoleResponse;
     write Accounts.update_account(admin::UpdateAccountRequest) -> admin::UpdateAccountResponse;
     write Accounts.revoke_card(admin::RevokeCardRequest) -> admin::RevokeCardResponse;
+    write Accounts.revoke_authenticator(admin::RevokeAuthenticatorRequest) -> admin::RevokeAuthenticatorResponse;
     once Accounts.issue_activation_code(admin::IssueActivationCodeRequest) -> admin::IssueActivationCodeResponse;
     read Accounts.list_account_tokens(admin::ListAccountTokensRequest) -> admin::ListAccountTokensResponse;
     write Accounts.end_account_tokens(admin::EndAccountTokensRequest) -> admin::EndAccountTokensResponse;

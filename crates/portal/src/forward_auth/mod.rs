@@ -136,7 +136,7 @@ async fn verify(
     match token.await? {
         Ok(token) => return Ok(Access::LoggedIn(area, Box::new(Login::new(cookie, token)))),
         Err(Denial::Participant | Denial::NoRole) => return Ok(Access::Refused(area)),
-        Err(Denial::Method | Denial::LoginTooOld | Denial::Unspecified) => {}
+        Err(Denial::Method | Denial::Phishable | Denial::LoginTooOld | Denial::Unspecified) => {}
     }
     // The token is also inactive if the scope has been removed.
     let area = cluster.info(deadline).await.as_ref().and_then(area_in);

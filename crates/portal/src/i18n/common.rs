@@ -32,6 +32,7 @@ crate::texts! {
         method_otp: "One-time password", "一次性密碼";
         channel_app: "Authenticator app", "驗證器應用程式";
         channel_email: "E-mail", "電郵";
+        channel_passkey: "Passkey", "通行密鑰";
 
         not_found_title: "Page not found", "找不到頁面";
         not_found: "This page or record does not exist. Check the address.", "此頁面或紀錄不存在，請檢查網址。";

@@ -44,6 +44,7 @@ macro_rules! texts {
     };
 }
 
+mod authenticators;
 mod common;
 mod console;
 mod events;
@@ -52,6 +53,7 @@ mod sso;
 mod status;
 mod user;
 
+pub(crate) use authenticators::AuthenticatorTexts;
 pub use common::CommonTexts;
 pub(crate) use console::ConsoleTexts;
 pub(crate) use events::{EVENT_PHRASES, EventPhrase, EventTexts, REFUSALS, Topic};

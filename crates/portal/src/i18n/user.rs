@@ -56,7 +56,7 @@ crate::texts! {
         login_rejected: "The user ID, password or one-time password is not correct. Enter a new code, or enter your password again.", "用戶識別碼、密碼或一次性密碼不正確。請輸入新的驗證碼，或重新輸入密碼。";
         code_wrong: "That code is not correct, or was already used. Enter the digits of the newest code.", "驗證碼不正確或已被使用，請輸入最新驗證碼的數字。";
         no_code: "No code? Check your password", "收不到驗證碼？請檢查密碼";
-        no_code_text: "A code is e-mailed only if your user ID and password were right. Also look in your junk folder.", "用戶識別碼及密碼正確時，系統才會發出電郵。請同時查看垃圾郵件。";
+        no_code_text: "A code is e-mailed only if your user ID and password were right. Also look in your junk folder. If e-mail is your spare, use the button below to get a code.", "用戶識別碼及密碼正確時，系統才會發出電郵。請同時查看垃圾郵件。如電郵是你的後備驗證器，請按下方按鈕索取驗證碼。";
         retype_password: "Enter my password again", "重新輸入密碼";
         resend: "Send the e-mail again", "重新發送電郵";
         resent: "If your details are correct and you use e-mail, a new code is on its way. Earlier codes no longer work.", "如資料正確而你選用電郵，新的驗證碼即將送達，之前的驗證碼將會失效。";
@@ -83,6 +83,7 @@ crate::texts! {
         half_hint: "10 letters and digits, such as 7K2MD-9XQ4B.", "共 10 個字母及數字，例如 7K2MD-9XQ4B。";
         activation_wrong: "That code is not correct or has expired. Enter the 10 letters and digits from the newest e-mail. After five wrong tries, start again.", "啟動碼不正確或已過期。請輸入最新電郵內的 10 個字母及數字。輸錯五次後須重新開始。";
         channel_title: "Choose your OTP method", "選擇一次性密碼接收方式";
+        authenticator_title: "Choose an authenticator", "選擇驗證器";
         proof_title: "Confirm your identity", "核實身份";
         proof_card_lead: "Enter the password that you use with your smartcard.", "請輸入你使用聰明卡登入時的密碼。";
         proof_use_card: "Use my smartcard instead", "改用聰明卡";
@@ -93,6 +94,7 @@ crate::texts! {
         proof_half_wrong: "That code was not accepted. Enter the 10 letters and digits that were read out to you. After five wrong tries, or once either code has expired, start again.", "啟動碼未獲接納，請輸入你獲告知的 10 個字母及數字。如輸錯五次或任何一組啟動碼已過期，須重新開始。";
         second_half: "Second code", "第二組啟動碼";
         channel: "How do you want to get one-time passwords?", "你想如何接收一次性密碼？";
+        authenticator_kind: "Which authenticator do you want to set up?", "你想設定哪種驗證器？";
         channel_app_hint: "Recommended. Works without a network connection.", "建議使用，毋須網絡連線。";
         channel_email_hint: "Codes go to your registered address.", "驗證碼會發送至你的登記電郵地址。";
         choose_password: "Choose a password", "設定密碼";

@@ -73,6 +73,7 @@ async fn authorize(v: &Visit, mut request: ClientRequest, logins: BrowserLogins)
                 area: Some(area),
                 label: login.label,
                 method: login.method,
+                phishing_resistant: login.phishing_resistant,
                 login_hint: login.login_hint,
                 start_time: login.start_time.map(|at| (at.seconds, at.nanos)),
                 issued: unix_seconds(),

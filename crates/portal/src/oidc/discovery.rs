@@ -35,7 +35,7 @@ const LISTS: [(&str, &str); 16] = [
     ("display_values_supported", "page popup"),
     (
         "acr_values_supported",
-        "urn:tidemark:acr:otp urn:tidemark:acr:smartcard",
+        "urn:tidemark:acr:otp urn:tidemark:acr:smartcard urn:tidemark:acr:passkey phr",
     ),
     (
         "claims_supported",

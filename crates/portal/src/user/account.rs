@@ -9,8 +9,9 @@ use proto::auth::v1::{
 
 use super::REJECTED;
 use super::applications::{self, ApplicationRow, UnconfirmedEmail};
+use super::authenticators;
 use super::flow::{Flow, Operation};
-use crate::i18n::{SsoTexts, UserTexts};
+use crate::i18n::{AuthenticatorTexts, SsoTexts, UserTexts};
 use crate::web::{
     Failure, FormCheck, LOGIN_SCOPE, Login, Notice, Reply, Tone, Visit, Width, format,
 };
@@ -27,6 +28,8 @@ struct AccountPage<'a> {
     s: &'a SsoTexts,
     applications: Vec<ApplicationRow>,
     unconfirmed_email: Option<UnconfirmedEmail>,
+    p: &'a AuthenticatorTexts,
+    reminder: &'a str,
 }
 
 #[derive(Template)]
@@ -69,12 +72,15 @@ pub(super) async fn show(v: Visit) -> Reply {
     let login = v.login().await?;
     let (t, common) = (UserTexts::get(v.language()), v.common());
     let (applications, unconfirmed_email) = applications::list(&v, &login).await;
+    let reminder = authenticators::reminder(&v, &login).await;
     let page = AccountPage {
         v: &v,
         t,
         login: &login,
         method: if login.by_card {
             common.method_card
+        } else if login.by_passkey {
+            common.channel_passkey
         } else {
             common.method_otp
         },
@@ -83,6 +89,8 @@ pub(super) async fn show(v: Visit) -> Reply {
         s: SsoTexts::get(v.language()),
         applications,
         unconfirmed_email,
+        p: AuthenticatorTexts::get(v.language()),
+        reminder,
     };
     v.page(t.account, Width::Wide, &page).await
 }

@@ -5,10 +5,11 @@ use proto::account::v1::Channel;
 use proto::auth::v1::BeginReplaceChannelRequest;
 
 use super::account::change_reason;
+use super::authenticators::Features;
 use super::flow::{EnrolmentKind, Flow, FlowStage, Operation, PendingEnrolment};
 use super::setup::chosen_channel;
 use super::step_up;
-use crate::i18n::UserTexts;
+use crate::i18n::{AuthenticatorTexts, UserTexts};
 use crate::web::{Reply, Visit, Width};
 
 #[derive(Template)]
@@ -16,18 +17,23 @@ use crate::web::{Reply, Visit, Width};
 struct ChannelPage<'a> {
     v: &'a Visit,
     t: &'a UserTexts,
+    p: &'a AuthenticatorTexts,
+    can: Features,
     verified: bool,
 }
 
 async fn show(v: &Visit, verified: bool) -> Reply {
     v.login().await?;
     let t = UserTexts::get(v.language());
-    v.page(
-        t.change_channel,
-        Width::Narrow,
-        &ChannelPage { v, t, verified },
-    )
-    .await
+    let page = ChannelPage {
+        v,
+        t,
+        p: AuthenticatorTexts::get(v.language()),
+        // A passkey is only ever added, and replaces nothing.
+        can: Features::default(),
+        verified,
+    };
+    v.page(t.change_channel, Width::Narrow, &page).await
 }
 
 pub(super) async fn show_start(v: Visit) -> Reply {
@@ -62,6 +68,8 @@ pub(super) async fn choose(v: &Visit, flow: &Flow, step_up_id: &str) -> Reply {
         by_mail: chosen_channel(v) == Channel::Email,
         deadline: None,
         password: None,
+        passkey: None,
+        existing: Vec::new(),
     };
     flow.advance(v, FlowStage::Enrol(pending))
 }

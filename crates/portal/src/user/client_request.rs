@@ -22,6 +22,9 @@ pub(crate) struct ClientRequest {
     pub(crate) label: String,
     /// The only acceptable login method, if there is one.
     pub(crate) method: i32,
+    /// Whether only a passkey or a card is acceptable.
+    #[serde(default)]
+    pub(crate) phishing_resistant: bool,
     pub(crate) login_hint: String,
     /// The cluster's time of the request's first arrival, in seconds and nanoseconds.
     pub(crate) start_time: Option<(i64, i32)>,

@@ -4,10 +4,11 @@ use axum::extract::Path;
 use axum::response::Response;
 use proto::auth::v1::{verify_factor_request, verify_step_up_request};
 
+use super::authenticators::{change, passkey, recovery};
 use super::client_request::ClientRequest;
 use super::flow::{Flow, FlowStage};
 use super::{REJECTED, channel, enrol, login, setup, step_up};
-use crate::i18n::UserTexts;
+use crate::i18n::{AuthenticatorTexts, UserTexts};
 use crate::web::{Failure, Notice, Reply, Tone, Visit, format};
 
 /// Shows the current step, or continues with a proof from the card listener.
@@ -24,6 +25,8 @@ pub(super) async fn show(v: Visit, Path(id): Path<String>) -> Reply {
         FlowStage::Enrol(pending) => enrol::show(&v, &flow, pending).await,
         FlowStage::StepUp(pending) => step_up::show(&v, &flow, pending).await,
         FlowStage::ChooseChannel { .. } => channel::show_choice(&v).await,
+        FlowStage::Authorise(pending) => change::show(&v, &flow, pending).await,
+        FlowStage::ShowCodes(new) => recovery::show_codes(&v, &flow, new).await,
     }
 }
 
@@ -31,10 +34,14 @@ pub(super) async fn submit(v: Visit, Path(id): Path<String>) -> Reply {
     let Some(flow) = Flow::load(&v, &id).filter(|flow| flow.area == v.area()) else {
         return Ok(flow_is_gone(&v));
     };
+    let by_passkey = passkey::is_submitted(&v);
     let reply = match (&flow.step, v.field("step")) {
         (FlowStage::Login(pending), "login") => {
-            let code = verify_factor_request::Factor::Code(v.required("code")?);
-            login::verify(&v, &flow, pending, code).await
+            let factor = match by_passkey {
+                true => verify_factor_request::Factor::Passkey(passkey::assertion(&v)?),
+                false => verify_factor_request::Factor::Code(v.required("code")?),
+            };
+            login::verify(&v, &flow, pending, factor).await
         }
         (FlowStage::Login(pending), "resend") => login::resend(&v, &flow, pending).await,
         (FlowStage::Activation(pending), _) => setup::submit(&v, &flow, pending).await,
@@ -45,17 +52,29 @@ pub(super) async fn submit(v: Visit, Path(id): Path<String>) -> Reply {
             enrol::confirm(&v, &flow, pending).await
         }
         (FlowStage::StepUp(pending), "step-up") => {
-            let code = verify_step_up_request::Factor::Code(v.required("code")?);
-            step_up::verify(&v, &flow, pending, code).await
+            let factor = match by_passkey {
+                true => verify_step_up_request::Factor::Passkey(passkey::assertion(&v)?),
+                false => verify_step_up_request::Factor::Code(v.required("code")?),
+            };
+            step_up::verify(&v, &flow, pending, factor).await
         }
         (FlowStage::ChooseChannel { step_up_id }, "channel") => {
             channel::choose(&v, &flow, step_up_id).await
         }
+        (FlowStage::Authorise(pending), "authorise") => change::submit(&v, &flow, pending).await,
         // Another tab has moved the flow on since this form was shown.
         _ => Ok(v.redirect(&flow.url())),
     };
     match reply {
         Err(failure) if failure.ends_flow() => Ok(flow.abort(&v, &failure, None)),
+        Err(failure) if by_passkey && failure.is(REJECTED) => {
+            let p = AuthenticatorTexts::get(v.language());
+            let text = match v.field("step") {
+                "login" => p.login_rejected,
+                _ => p.rejected,
+            };
+            Ok(v.failed(&flow.url(), &failure, Some(text)))
+        }
         Err(failure) => {
             let t = UserTexts::get(v.language());
             Err(match v.field("step") {
@@ -102,6 +121,8 @@ async fn accept_card(v: &Visit, flow: &Flow, proof: String) -> Reply {
         FlowStage::Login(_)
         | FlowStage::StepUp(_)
         | FlowStage::Enrol(_)
+        | FlowStage::Authorise(_)
+        | FlowStage::ShowCodes(_)
         | FlowStage::ChooseChannel { .. } => Ok(v.redirect(&flow.url())),
     };
     // A card's challenge counts once, so the flow cannot be retried.

@@ -1,16 +1,23 @@
-//! The last steps of a set-up, a reset or a channel replacement: choose a password, if one is
-//! needed, and prove the channel with a code.
+//! The last steps of a set-up, a reset, a recovery or a change of authenticators: choose a password,
+//! if one is needed, and prove the authenticator.
 
 use std::fmt::Write as _;
 
 use askama::Template;
-use proto::auth::v1::{ConfirmInitiationRequest, ConfirmReplaceChannelRequest};
+use proto::account::v1::{Channel, Method};
+use proto::auth::v1::{
+    ConfirmAddAuthenticatorRequest, ConfirmInitiationRequest, ConfirmReplaceChannelRequest,
+};
 use qrcode::{Color, QrCode};
 
 use super::account::{new_password, password_rules};
-use super::flow::{AuthenticatorKey, EnrolmentKind, Flow, FlowStage, PendingEnrolment};
+use super::authenticators::{Features, beside_name, chosen_name, passkey};
+use super::flow::{
+    AuthenticatorKey, EnrolmentKind, ExistingAuthenticator, Flow, FlowStage, NewCodes,
+    PendingEnrolment, SetupGoal,
+};
 use super::login::url_after_setup;
-use crate::i18n::UserTexts;
+use crate::i18n::{AuthenticatorTexts, UserTexts};
 use crate::web::{Failure, FormCheck, LoginCookie, Reply, Visit, Width, format};
 
 /// The blank border that scanners need, in modules.
@@ -29,6 +36,47 @@ struct EnrolPage<'a> {
     password_rules: Option<&'a str>,
     code_hint: &'a str,
     restart: &'a str,
+    p: &'a AuthenticatorTexts,
+    /// The browser's options for a new passkey.
+    creation: Option<String>,
+    /// Its options for an existing passkey, which proves a password reset.
+    passkey: Option<String>,
+    /// The id of a passkey that the cluster has just refused; empty if there is none.
+    refused: String,
+    asks_name: bool,
+    existing: Vec<KeepChoice<'a>>,
+}
+
+/// The checkbox for an authenticator that a recovering person may still have.
+struct KeepChoice<'a> {
+    field: String,
+    name: &'a str,
+    kind: &'a str,
+    added: String,
+    is_kept: bool,
+}
+
+impl<'a> KeepChoice<'a> {
+    fn new(v: &Visit, one: &'a ExistingAuthenticator) -> Self {
+        let channel = Channel::try_from(one.channel).unwrap_or(Channel::Unspecified);
+        let kind = format::method(v.common(), Method::Otp, channel);
+        let seconds = one.added;
+        Self {
+            field: keep_field(one),
+            name: if one.name.is_empty() {
+                kind
+            } else {
+                one.name.as_str()
+            },
+            kind,
+            added: v.time(Some(prost_types::Timestamp { seconds, nanos: 0 })),
+            is_kept: one.is_kept,
+        }
+    }
+}
+
+fn keep_field(one: &ExistingAuthenticator) -> String {
+    format!("keep-{}", one.id)
 }
 
 /// Drawn here because the cluster's own SVG is too large for a cookie, and a reload must show it.
@@ -65,10 +113,15 @@ impl<'a> QrImage<'a> {
 
 pub(super) async fn show(v: &Visit, flow: &Flow, pending: &PendingEnrolment) -> Reply {
     let t = UserTexts::get(v.language());
-    let mut eyebrow = t.setup;
-    if pending.kind == EnrolmentKind::Replacement {
+    let p = AuthenticatorTexts::get(v.language());
+    let (eyebrow, needs_login, asks_name) = match pending.kind {
+        EnrolmentKind::Setup(_) => (t.setup, false, pending.creates_passkey()),
+        EnrolmentKind::Replacement => (t.change_channel, true, false),
+        EnrolmentKind::Addition => (p.add, true, true),
+        EnrolmentKind::Recovery { .. } => (p.recover, false, true),
+    };
+    if needs_login {
         v.login().await?;
-        eyebrow = t.change_channel;
     }
     let (rules, needs_password) = (password_rules(v).await, pending.needs_password());
     let key = pending.authenticator.as_ref().filter(|_| !needs_password);
@@ -76,6 +129,13 @@ pub(super) async fn show(v: &Visit, flow: &Flow, pending: &PendingEnrolment) -> 
         let at = prost_types::Timestamp { seconds, nanos: 0 };
         format::time_as("%H:%M", v.zone(), Some(at))
     });
+    let options = pending.passkey.as_ref().filter(|_| !needs_password);
+    let options = options.map(ToString::to_string);
+    let (creation, passkey, refused) = match pending.creates_passkey() && !needs_password {
+        true => (options, None, passkey::take_refused(v)),
+        false => (None, options, String::new()),
+    };
+    let existing = pending.existing.iter().map(|one| KeepChoice::new(v, one));
     let page = EnrolPage {
         v,
         t,
@@ -83,6 +143,8 @@ pub(super) async fn show(v: &Visit, flow: &Flow, pending: &PendingEnrolment) -> 
         title: match key {
             _ if needs_password => t.choose_password,
             Some(_) => t.connect_app,
+            None if creation.is_some() => p.create,
+            None if passkey.is_some() => t.step_up_title,
             None => t.finish_title,
         },
         deadline,
@@ -94,6 +156,12 @@ pub(super) async fn show(v: &Visit, flow: &Flow, pending: &PendingEnrolment) -> 
             false => t.code_from_app,
         },
         restart: &flow.restart_url(),
+        p,
+        creation,
+        passkey,
+        refused,
+        asks_name,
+        existing: existing.collect(),
     };
     v.page(page.title, Width::Narrow, &page).await
 }
@@ -118,26 +186,81 @@ pub(super) async fn choose_password(v: &Visit, flow: &Flow, pending: &PendingEnr
 }
 
 pub(super) async fn confirm(v: &Visit, flow: &Flow, pending: &PendingEnrolment) -> Reply {
-    let t = UserTexts::get(v.language());
-    let code = v.required("code")?;
-    if pending.kind == EnrolmentKind::Replacement {
-        let request = ConfirmReplaceChannelRequest {
-            replacement_id: pending.id.clone(),
-            code,
-            ..Default::default()
-        };
-        v.call_as(&v.login().await?.token, request).await?;
-        flow.finish(v);
-        return Ok(v.done(&format!("{}/account", v.base()), t.channel_changed));
+    let mut pending = pending.clone();
+    for one in &mut pending.existing {
+        one.is_kept = !v.field(&keep_field(one)).is_empty();
     }
-    let request = ConfirmInitiationRequest {
-        initiation_id: pending.id.clone(),
-        code,
-        new_password: pending.password.clone().unwrap_or_default(),
+    if !pending.existing.is_empty() {
+        // After a mistyped code the ticks must still be there, or the retry would remove too much.
+        flow.advance(v, FlowStage::Enrol(pending.clone()))?;
+    }
+    let reply = match pending.kind {
+        EnrolmentKind::Replacement => confirm_replacement(v, flow, &pending).await,
+        EnrolmentKind::Addition => confirm_addition(v, flow, &pending).await,
+        EnrolmentKind::Setup(_) | EnrolmentKind::Recovery { .. } => {
+            confirm_setup(v, flow, &pending).await
+        }
+    };
+    reply.map_err(|failure| {
+        if pending.creates_passkey() {
+            passkey::note_refusal(v, &failure);
+        }
+        beside_name(v, failure)
+    })
+}
+
+async fn confirm_replacement(v: &Visit, flow: &Flow, pending: &PendingEnrolment) -> Reply {
+    let request = ConfirmReplaceChannelRequest {
+        replacement_id: pending.id.clone(),
+        code: v.required("code")?,
         ..Default::default()
     };
-    v.call(request).await?;
+    v.call_as(&v.login().await?.token, request).await?;
     flow.finish(v);
+    let text = UserTexts::get(v.language()).channel_changed;
+    Ok(v.done(&format!("{}/account", v.base()), text))
+}
+
+async fn confirm_addition(v: &Visit, flow: &Flow, pending: &PendingEnrolment) -> Reply {
+    let mut request = ConfirmAddAuthenticatorRequest {
+        addition_id: pending.id.clone(),
+        title: chosen_name(v)?,
+        ..Default::default()
+    };
+    match pending.creates_passkey() {
+        true => request.new_passkey = Some(passkey::attestation(v)?),
+        false => request.code = v.required("code")?,
+    }
+    v.call_as(&v.login().await?.token, request).await?;
+    flow.finish(v);
+    let text = AuthenticatorTexts::get(v.language()).added;
+    Ok(v.done(&flow.restart_url(), text))
+}
+
+async fn confirm_setup(v: &Visit, flow: &Flow, pending: &PendingEnrolment) -> Reply {
+    // After a password reset or a recovery, the person still has their codes.
+    let lacks_codes = matches!(
+        pending.kind,
+        EnrolmentKind::Setup(SetupGoal::Both | SetupGoal::Channel)
+    );
+    let with_recovery_codes = lacks_codes && Features::read(v).await.recovery_codes;
+    let kept = pending.existing.iter().filter(|one| one.is_kept);
+    let mut request = ConfirmInitiationRequest {
+        initiation_id: pending.id.clone(),
+        new_password: pending.password.clone().unwrap_or_default(),
+        title: chosen_name(v)?,
+        with_recovery_codes,
+        kept_authenticator_ids: kept.map(|one| one.id.clone()).collect(),
+        ..Default::default()
+    };
+    if pending.creates_passkey() {
+        request.new_passkey = Some(passkey::attestation(v)?);
+    } else if passkey::is_submitted(v) {
+        request.passkey = Some(passkey::assertion(v)?);
+    } else {
+        request.code = v.required("code")?;
+    }
+    let codes = v.call(request).await?.new_recovery_codes;
     // A smartcard login of the same person no longer needs the reminder.
     let same_person =
         |cookie: &&LoginCookie| format::last_segment(&cookie.account) == pending.user_id;
@@ -147,9 +270,35 @@ pub(super) async fn confirm(v: &Visit, flow: &Flow, pending: &PendingEnrolment) 
             ..cookie.clone()
         })?;
     }
+    let notice = closing_notice(v, pending);
+    if codes.is_empty() {
+        flow.finish(v);
+        return Ok(v.done(&url_after_setup(v, &flow.restart_url()).await, &notice));
+    }
+    let codes = NewCodes {
+        codes,
+        user_id: pending.user_id.clone(),
+        after_setup: true,
+        notice,
+    };
+    flow.advance(v, FlowStage::ShowCodes(codes))
+}
+
+/// Returns the text for the login page that follows a set-up or a recovery.
+fn closing_notice(v: &Visit, pending: &PendingEnrolment) -> String {
+    let t = UserTexts::get(v.language());
+    let p = AuthenticatorTexts::get(v.language());
+    if let EnrolmentKind::Recovery { codes_left } = pending.kind {
+        let text = match pending.authenticator {
+            Some(_) => p.recovered_app,
+            None => p.recovered,
+        };
+        return format!("{text} {} {codes_left}", p.codes_left);
+    }
     let text = match pending.by_mail {
+        _ if passkey::is_submitted(v) => p.setup_done,
         true => t.setup_done_mail,
         false => t.setup_done_app,
     };
-    Ok(v.done(&url_after_setup(v, &flow.restart_url()).await, text))
+    text.to_owned()
 }

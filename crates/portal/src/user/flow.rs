@@ -8,6 +8,7 @@ use askama::Template;
 use axum::response::Response;
 use proto::auth::v1::{AuthenticatorEnrolment, CardChallenge};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use super::card_detour;
 use crate::i18n::UserTexts;
@@ -41,6 +42,8 @@ pub(super) enum FlowStage {
     Enrol(PendingEnrolment),
     StepUp(PendingStepUp),
     ChooseChannel { step_up_id: String },
+    Authorise(PendingChange),
+    ShowCodes(NewCodes),
 }
 
 /// Waits for the second factor.
@@ -52,6 +55,8 @@ pub(super) struct PendingLogin {
     pub(super) user_id: String,
     /// Set for a smartcard login.
     pub(super) card_url: Option<String>,
+    /// The browser's options, if a passkey is offered.
+    pub(super) passkey: Option<Value>,
 }
 
 /// Waits for the activation code, the choice of a channel and the second proof, in that order.
@@ -70,6 +75,9 @@ pub(super) struct AcceptedCode {
     pub(super) proof: ProofKind,
     /// The channel that the person chose, or that the account keeps.
     pub(super) channel: Option<i32>,
+    /// Whether a password is not enough to set up a passkey.
+    #[serde(default)]
+    pub(super) passkey_required: bool,
 }
 
 /// The proof that a person needs besides the mailed code.
@@ -88,7 +96,7 @@ pub(super) enum SetupGoal {
     Channel,
 }
 
-/// Waits for the new password, if one is needed, and then for a code that proves the channel.
+/// Waits for the new password, if one is needed, and then for the proof of the authenticator.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct PendingEnrolment {
     pub(super) id: String,
@@ -101,9 +109,34 @@ pub(super) struct PendingEnrolment {
     /// The cluster sets the password and the channel in one call, and an app's code is too
     /// short-lived to be asked for first. So the password waits here, encrypted like the app's key.
     pub(super) password: Option<String>,
+    /// The browser's options for the new passkey or, if only the password is set, for an existing one.
+    pub(super) passkey: Option<Value>,
+    /// In a recovery, the authenticators that the person may still have.
+    #[serde(default)]
+    pub(super) existing: Vec<ExistingAuthenticator>,
+}
+
+/// An authenticator that a recovery removes unless it is kept. Short keys let ten fit in the cookie.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct ExistingAuthenticator {
+    #[serde(rename = "i")]
+    pub(super) id: String,
+    #[serde(rename = "c")]
+    pub(super) channel: i32,
+    #[serde(rename = "n")]
+    pub(super) name: String,
+    /// In seconds since 1970.
+    #[serde(rename = "a")]
+    pub(super) added: i64,
+    #[serde(rename = "k", default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_kept: bool,
 }
 
 impl PendingEnrolment {
+    pub(super) fn creates_passkey(&self) -> bool {
+        self.passkey.is_some() && self.kind != EnrolmentKind::Setup(SetupGoal::Password)
+    }
+
     pub(super) fn needs_password(&self) -> bool {
         let sets_password = matches!(
             self.kind,
@@ -117,6 +150,8 @@ impl PendingEnrolment {
 pub(super) enum EnrolmentKind {
     Setup(SetupGoal),
     Replacement,
+    Addition,
+    Recovery { codes_left: u32 },
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -134,12 +169,49 @@ impl From<AuthenticatorEnrolment> for AuthenticatorKey {
     }
 }
 
-/// Waits for the factor that the person logged in with.
+/// Waits for a card, a code or a passkey.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct PendingStepUp {
     pub(super) step_up_id: String,
     pub(super) card_url: Option<String>,
+    /// The browser's options, if a passkey is offered.
+    pub(super) passkey: Option<Value>,
+    #[serde(default)]
+    pub(super) refuses_code: bool,
     pub(super) operation: Operation,
+}
+
+/// Waits for the password after a step-up.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct PendingChange {
+    pub(super) change: AuthenticatorChange,
+    /// Whether an administrator's half of an activation code is needed too.
+    pub(super) needs_half: bool,
+}
+
+/// A change to one's own authenticators that needs a step-up.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) enum AuthenticatorChange {
+    Add {
+        channel: i32,
+        /// Whether a step-up with a code also needs an administrator's half.
+        is_guarded: bool,
+    },
+    Remove {
+        id: String,
+    },
+    CreateRecoveryCodes,
+}
+
+/// New recovery codes, on the way to the page that shows them.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct NewCodes {
+    /// Empty once they have been shown.
+    pub(super) codes: Vec<String>,
+    pub(super) user_id: String,
+    pub(super) after_setup: bool,
+    /// The text for the page that follows.
+    pub(super) notice: String,
 }
 
 /// What a step-up is for. Names are resource names.
@@ -147,6 +219,7 @@ pub(super) struct PendingStepUp {
 pub(crate) enum Operation {
     ReplaceChannel,
     ConfirmEmail,
+    Authenticators(AuthenticatorChange),
     Approve { request: String, account: String },
     ApproveBatch(crate::batch::Shown),
     IssueCode { account: String },

@@ -5,8 +5,10 @@ use proto::account::v1::Method;
 use proto::auth::v1::ListLandingOptionsRequest;
 use proto::token::v1::Denial;
 
+use super::authenticators::Features;
+use super::authenticators::passkey::Requirement;
 use super::client_request::ClientRequest;
-use crate::i18n::{SsoTexts, UserTexts};
+use crate::i18n::{AuthenticatorTexts, SsoTexts, UserTexts};
 use crate::web::{Reply, Visit, Width, format};
 
 struct Link<'a> {
@@ -27,6 +29,8 @@ struct LandingPage<'a> {
     v: &'a Visit,
     t: &'a UserTexts,
     s: &'a SsoTexts,
+    p: &'a AuthenticatorTexts,
+    requirement: Option<Requirement>,
     title: &'a str,
     /// The name of the client that the login is for; empty if there is none.
     application: &'a str,
@@ -74,6 +78,7 @@ pub(super) async fn show(v: Visit) -> Reply {
         Some(client) if client.has_refused_login(&v) => s.log_in_again,
         Some(_) | None => "",
     };
+    let mut needs = "";
     if let (Some(target), Some(login)) = (target, &login) {
         match v.check_scope(&target.scope).await {
             Ok(Err(Denial::Method)) => {
@@ -81,10 +86,12 @@ pub(super) async fn show(v: Visit) -> Reply {
                     .retain(|option| (option.method() == Method::Smartcard) != login.by_card);
                 demand = s.other_method;
             }
+            Ok(Err(Denial::Phishable)) => (demand, needs) = (s.other_method, "passkey"),
             Ok(Err(Denial::LoginTooOld)) => demand = s.log_in_again,
             Ok(_) | Err(_) => {}
         }
     }
+    let (can, p) = (Features::read(&v).await, AuthenticatorTexts::get(language));
     let application = client.as_ref().map_or("", |client| client.label.as_str());
     let user = client
         .as_ref()
@@ -97,7 +104,12 @@ pub(super) async fn show(v: Visit) -> Reply {
     let options = info.options.iter().map(|option| Link {
         url: format::url(
             &login_path,
-            &[("option", &option.option), ("user", user), ("next", &next)],
+            &[
+                ("option", &option.option),
+                ("user", user),
+                ("needs", needs),
+                ("next", &next),
+            ],
         ),
         label: match is_for_client && !v.is_dms() {
             true => method_title(t, option.method()).to_owned(),
@@ -109,6 +121,7 @@ pub(super) async fn show(v: Visit) -> Reply {
         },
         hint: match option.method() == Method::Smartcard {
             true => t.with_card_hint,
+            false if can.passkeys => p.option_hint,
             false => t.with_otp_hint,
         },
     });
@@ -126,6 +139,8 @@ pub(super) async fn show(v: Visit) -> Reply {
         v: &v,
         t,
         s,
+        p,
+        requirement: Requirement::for_login(&v, can, !needs.is_empty()),
         application,
         demand,
         resume: if is_for_client { &next } else { "" },

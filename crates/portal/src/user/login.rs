@@ -1,4 +1,5 @@
-//! Logging in: user id and password, then a one-time password or a smartcard.
+//! Logging in: user id and password, then a one-time password, a passkey or a smartcard. A passkey
+//! that verifies its user needs no password.
 //!
 //! The pages are the same whether or not the account exists and the password is right.
 
@@ -7,15 +8,18 @@ use axum::response::Response;
 use proto::account::v1::Method;
 use proto::auth::v1::verify_factor_request::Factor;
 use proto::auth::v1::{
-    BeginLoginRequest, LandingOption, ListLandingOptionsRequest, LogoutRequest, ResendCodeRequest,
-    VerifyFactorRequest,
+    BeginLoginRequest, LandingOption, ListLandingOptionsRequest, LogInWithPasskeyRequest,
+    LogoutRequest, ResendCodeRequest, VerifyFactorRequest, VerifyFactorResponse,
 };
 use proto::oidc::v1::ContinueLoginRequest;
 
+use super::REJECTED;
+use super::authenticators::Features;
+use super::authenticators::passkey::{self, Requirement};
 use super::client_request::ClientRequest;
 use super::flow::{Flow, FlowStage, PendingLogin, required_card_url};
 use super::landing::method_title;
-use crate::i18n::{SsoTexts, UserTexts};
+use crate::i18n::{AuthenticatorTexts, SsoTexts, UserTexts};
 use crate::web::{
     Failure, FormCheck, LoginCookie, Notice, Reply, Tone, Visit, Width, allow_any_form_target,
     format,
@@ -35,6 +39,11 @@ struct LoginPage<'a> {
     by_card: bool,
     user_id: &'a str,
     setup: String,
+    p: &'a AuthenticatorTexts,
+    can: Features,
+    requirement: Option<Requirement>,
+    challenge_path: &'a str,
+    recover: String,
 }
 
 #[derive(Template)]
@@ -44,6 +53,10 @@ struct CodePage<'a> {
     t: &'a UserTexts,
     user_id: &'a str,
     restart: &'a str,
+    p: &'a AuthenticatorTexts,
+    requirement: Option<Requirement>,
+    passkey: Option<String>,
+    recover: String,
 }
 
 pub(super) async fn show(v: Visit) -> Reply {
@@ -52,7 +65,11 @@ pub(super) async fn show(v: Visit) -> Reply {
         return Ok(choose_again(&v));
     };
     let by_card = option.method() == Method::Smartcard;
-    let setup = entry_url(&v, "setup", &option.option, v.query("user"));
+    let can = match by_card {
+        true => Features::default(),
+        false => Features::read(&v).await,
+    };
+    let requirement = Requirement::for_login(&v, can, !v.query("needs").is_empty());
     let client = ClientRequest::from_destination(&v).unwrap_or_default();
     let page = LoginPage {
         v: &v,
@@ -64,15 +81,66 @@ pub(super) async fn show(v: Visit) -> Reply {
         password_label: if by_card { t.card_password } else { t.password },
         by_card,
         user_id: v.query("user"),
-        setup: format::url(&setup, &[("next", &v.destination())]),
+        setup: sibling_url(&v, "setup", &option),
+        p: AuthenticatorTexts::get(v.language()),
+        can,
+        requirement: requirement.filter(|_| !by_card),
+        challenge_path: passkey::CHALLENGE_PATH,
+        recover: sibling_url(&v, "recover", &option),
     };
-    v.page(page.title, Width::Narrow, &page).await
+    let mut response = v.page(page.title, Width::Narrow, &page).await?;
+    if can.passkeys {
+        allow_destination(&v, &mut response);
+    }
+    Ok(response)
+}
+
+/// Returns the URL of an entry page, with the login page's option, user id and destination.
+fn sibling_url(v: &Visit, page: &str, option: &LandingOption) -> String {
+    let url = entry_url(v, page, &option.option, v.query("user"));
+    format::url(&url, &[("next", &v.destination())])
+}
+
+/// Lets a form that completes a login end at an application.
+fn allow_destination(v: &Visit, response: &mut Response) {
+    // The portal's own pages are paths, and applications are absolute URLs.
+    if v.destination().starts_with("http") || ClientRequest::from_destination(v).is_some() {
+        allow_any_form_target(response);
+    }
+}
+
+async fn log_in_with_passkey(v: &Visit, option: &LandingOption) -> Reply {
+    let request = LogInWithPasskeyRequest {
+        option: option.option.clone(),
+        passkey: Some(passkey::assertion(v)?),
+        ..Default::default()
+    };
+    let p = AuthenticatorTexts::get(v.language());
+    let response = match v.call(request).await {
+        Ok(response) => response,
+        Err(failure) if failure.is("PASSWORD_REQUIRED") => {
+            return Err(Failure::Invalid(p.needs_password));
+        }
+        Err(failure) if failure.is("APPLICATION_DENIED") => {
+            return Ok(v.failed(&v.landing_url(), &failure, None));
+        }
+        Err(failure) if failure.is(REJECTED) => {
+            let page = sibling_url(v, "login", option);
+            return Ok(v.failed(&page, &failure, Some(p.rejected)));
+        }
+        Err(failure) => return Err(failure),
+    };
+    let missing = Failure::Internal("LogInWithPasskey returned no login");
+    enter(v, response.login.ok_or(missing)?, &v.destination()).await
 }
 
 pub(super) async fn begin(v: Visit) -> Reply {
     let Some(option) = chosen_option(&v).await? else {
         return Ok(choose_again(&v));
     };
+    if passkey::is_submitted(&v) {
+        return log_in_with_passkey(&v, &option).await;
+    }
     let mut form = FormCheck::new(&v);
     let (user_id, password) = (form.required("user_id"), form.required("password"));
     form.finish()?;
@@ -82,7 +150,8 @@ pub(super) async fn begin(v: Visit) -> Reply {
         password,
         ..Default::default()
     };
-    let begun = v.call(request).await?;
+    let mut begun = v.call(request).await?;
+    let passkey = passkey::request_options(&v, begun.passkey_challenge.take()).await;
     let normalised = begun
         .card_challenge
         .as_ref()
@@ -98,6 +167,7 @@ pub(super) async fn begin(v: Visit) -> Reply {
         expires_ms,
         user_id: user_id.chars().take(64).collect(),
         card_url: card_url.transpose()?,
+        passkey,
     };
     Flow::start(&v, restart, FlowStage::Login(pending))
 }
@@ -107,17 +177,19 @@ pub(super) async fn show_factor(v: &Visit, flow: &Flow, pending: &PendingLogin) 
         return flow.show_card(v, url, "").await;
     }
     let t = UserTexts::get(v.language());
+    let (can, restart) = (Features::read(v).await, flow.restart_url());
     let page = CodePage {
         v,
         t,
         user_id: &pending.user_id,
-        restart: &flow.restart_url(),
+        restart: &restart,
+        p: AuthenticatorTexts::get(v.language()),
+        requirement: Requirement::for_login(v, can, false),
+        passkey: pending.passkey.as_ref().map(ToString::to_string),
+        recover: restart.replacen("/login", "/recover", 1),
     };
     let mut response = v.page(t.code_title, Width::Narrow, &page).await?;
-    // The portal's own pages are paths, and applications are absolute URLs.
-    if flow.destination.starts_with("http") || ClientRequest::from_destination(v).is_some() {
-        allow_any_form_target(&mut response);
-    }
+    allow_destination(v, &mut response);
     Ok(response)
 }
 
@@ -147,6 +219,12 @@ pub(super) async fn verify(
         Ok(verified) => verified,
         // The factor was right, but the account may not log in here. Another code would not help.
         Err(failure) if is_final(&failure) => return Ok(flow.abort(v, &failure, None)),
+        // The login page offers a passkey, and the way to add one.
+        Err(failure) if failure.is("PHISHING_RESISTANT_REQUIRED") => {
+            flow.finish(v);
+            let page = format::url(&flow.restart_url(), &[("needs", "passkey")]);
+            return Ok(v.failed(&page, &failure, None));
+        }
         // The landing page has the other methods.
         Err(failure) if failure.is("APPLICATION_DENIED") => {
             flow.finish(v);
@@ -159,6 +237,11 @@ pub(super) async fn verify(
         Err(failure) => return Err(failure),
     };
     flow.finish(v);
+    enter(v, verified, &flow.destination).await
+}
+
+/// Stores a new login in the browser, and leads on to its destination.
+async fn enter(v: &Visit, verified: VerifyFactorResponse, destination: &str) -> Reply {
     // The cookie of an earlier login is about to be overwritten, so nobody could end that login.
     if let Some(earlier) = v.login_cookie()
         && let Err(failure) = replace(v, &earlier.token, &verified.access_token).await
@@ -174,7 +257,7 @@ pub(super) async fn verify(
         firm: verified.participant_title,
     })?;
     let account = format!("{}/account", v.base());
-    Ok(v.redirect(match flow.destination.as_str() {
+    Ok(v.redirect(match destination {
         // The cluster decides whether a client takes part in a connectivity test.
         destination if ClientRequest::from_destination(v).is_some() => destination,
         _ if !verified.function_status.is_empty() => &account,
@@ -211,7 +294,7 @@ fn is_final(failure: &Failure) -> bool {
     .any(|reason| failure.is(reason))
 }
 
-/// Returns the URL of the `login` or `setup` page, without a destination. Long values are left out,
+/// Returns the URL of the `login`, `setup` or `recover` page, without a destination. Long values are left out,
 /// or a flow that holds the URL would not fit in its cookie.
 pub(super) fn entry_url(v: &Visit, page: &str, option: &str, user_id: &str) -> String {
     let parameters = [("option", option, 64), ("user", user_id, 48)];
@@ -255,6 +338,10 @@ async fn chosen_option(v: &Visit) -> Result<Option<LandingOption>, Failure> {
 async fn offered_options(v: &Visit) -> Result<Vec<LandingOption>, Failure> {
     if let Some(client) = ClientRequest::from_destination(v) {
         return Ok(client.landing_options(v).await?.options);
+    }
+    // Somebody whom every application refuses must still reach their account, to add a passkey.
+    if v.query("option") == passkey::ACCOUNT_OPTION && !v.is_dms() {
+        return Ok(ClientRequest::default().landing_options(v).await?.options);
     }
     let mut options = match v.info().await {
         // The cache has no options for a moment after a shadow drill opens.

@@ -4,6 +4,7 @@
 
 mod account;
 mod applications;
+mod authenticators;
 mod card_detour;
 mod channel;
 mod client_request;
@@ -26,14 +27,16 @@ pub(crate) use landing::begin_for_client;
 pub(crate) use refusal::Refusal;
 pub(crate) use step_up::begin as begin_step_up;
 
+use self::authenticators::{passkey, recovery};
 use crate::web::{Area, Visit};
 
-/// The cluster's reason for any wrong password, code or card.
+/// The cluster's reason for any wrong password, code, passkey or card.
 const REJECTED: &str = "CREDENTIALS_REJECTED";
 
 pub(crate) fn routes() -> Router {
     let mut router = Router::new()
         .route("/card/return", get(dispatch::card_return))
+        .route(passkey::CHALLENGE_PATH, get(passkey::serve_challenge))
         .route("/dms/", get(async |v: Visit| v.redirect(v.home())));
     for area in [Area::Ccms, Area::Dms] {
         router = router.route(area.home(), get(landing::show));
@@ -41,6 +44,7 @@ pub(crate) fn routes() -> Router {
             ("/login", get(login::show).post(login::begin)),
             ("/logout", get(account::show_logout).post(account::log_out)),
             ("/setup", get(setup::show).post(setup::request_code)),
+            ("/recover", get(recovery::show).post(recovery::begin)),
             ("/continue/{id}", get(dispatch::show).post(dispatch::submit)),
             ("/refused/{id}", get(refusal::show_for_proxy)),
             ("/account", get(account::show)),
@@ -52,6 +56,22 @@ pub(crate) fn routes() -> Router {
             (
                 "/account/channel",
                 get(channel::show_start).post(channel::start),
+            ),
+            (
+                "/account/authenticators",
+                get(authenticators::show).post(authenticators::start_addition),
+            ),
+            (
+                "/account/authenticators/recovery-codes",
+                post(authenticators::start_recovery_codes),
+            ),
+            (
+                "/account/authenticators/{id}/rename",
+                get(authenticators::show_rename).post(authenticators::rename),
+            ),
+            (
+                "/account/authenticators/{id}/remove",
+                get(authenticators::show_removal).post(authenticators::start_removal),
             ),
             (
                 "/account/logins",

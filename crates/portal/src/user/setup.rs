@@ -10,12 +10,13 @@ use proto::auth::v1::begin_initiation_request::Proof;
 use proto::auth::v1::{BeginInitiationRequest, RequestActivationRequest, SecondProof, SetUp};
 
 use super::REJECTED;
+use super::authenticators::{Features, passkey};
 use super::flow::{
     AcceptedCode, EnrolmentKind, Flow, FlowStage, PendingActivation, PendingEnrolment, ProofKind,
     SetupGoal, card_url,
 };
 use super::login::entry_url;
-use crate::i18n::UserTexts;
+use crate::i18n::{AuthenticatorTexts, UserTexts};
 use crate::web::{Failure, FormCheck, Reply, Visit, Width, format};
 
 /// A set-up step that follows the user id.
@@ -45,6 +46,11 @@ impl Question {
     }
 }
 
+/// Whether the person sets up a passkey for which a password is not proof enough.
+fn is_guarded(accepted: &AcceptedCode) -> bool {
+    accepted.passkey_required && accepted.channel == Some(i32::from(Channel::Passkey))
+}
+
 #[derive(Template)]
 #[template(path = "user/setup.html")]
 struct SetupPage<'a> {
@@ -63,6 +69,12 @@ struct ActivationPage<'a> {
     question: Question,
     card_page: Option<String>,
     restart: &'a str,
+    p: &'a AuthenticatorTexts,
+    can: Features,
+    passkey_required: bool,
+    is_guarded: bool,
+    /// Whether the card's password will not do.
+    needs_card: bool,
 }
 
 pub(super) async fn show(v: Visit) -> Reply {
@@ -103,11 +115,18 @@ pub(super) async fn show_activation(v: &Visit, flow: &Flow, pending: &PendingAct
     if let (Some(url), "card") = (card_url, v.query("with")) {
         return flow.show_card(v, url, "").await;
     }
+    let (can, p) = (
+        Features::read(v).await,
+        AuthenticatorTexts::get(v.language()),
+    );
+    let accepted = pending.accepted.as_ref();
+    let is_guarded = accepted.is_some_and(is_guarded);
     let page = ActivationPage {
         v,
         t,
         title: match question {
             Question::Code => t.activation_title,
+            Question::Channel if can.passkeys => t.authenticator_title,
             Question::Channel => t.channel_title,
             Question::Proof(_) => t.proof_title,
         },
@@ -115,6 +134,11 @@ pub(super) async fn show_activation(v: &Visit, flow: &Flow, pending: &PendingAct
         question,
         card_page: card_url.map(|_| format::url(&flow.url(), &[("with", "card")])),
         restart: &flow.restart_url(),
+        p,
+        can,
+        passkey_required: accepted.is_some_and(|accepted| accepted.passkey_required),
+        is_guarded,
+        needs_card: is_guarded && question == Question::Proof(ProofKind::Card),
     };
     v.page(page.title, Width::Narrow, &page).await
 }
@@ -160,6 +184,7 @@ async fn check_code(v: &Visit, pending: &PendingActivation) -> Result<AcceptedCo
             SecondProof::CurrentPassword => ProofKind::CurrentPassword,
         },
         channel: (needs.set_up() == SetUp::Password).then_some(needs.kept_channel),
+        passkey_required: needs.phishing_resistant_required && needs.set_up() != SetUp::Password,
     })
 }
 
@@ -170,7 +195,7 @@ async fn prove(
     accepted: &AcceptedCode,
 ) -> Reply {
     let t = UserTexts::get(v.language());
-    let (field, proof, text): (_, fn(String) -> Proof, _) = match accepted.proof {
+    let (field, proof, mut text): (_, fn(String) -> Proof, _) = match accepted.proof {
         ProofKind::Card => ("card_password", Proof::CardPassword, t.proof_password_wrong),
         ProofKind::SecondHalf => ("second_half", Proof::SecondHalf, t.proof_half_wrong),
         ProofKind::CurrentPassword => (
@@ -181,8 +206,13 @@ async fn prove(
     };
     let mut form = FormCheck::new(v);
     let proof = proof(form.required(field));
+    let mut half = String::new();
+    if accepted.proof == ProofKind::CurrentPassword && is_guarded(accepted) {
+        half = form.required("second_half");
+        text = AuthenticatorTexts::get(v.language()).half_or_password_wrong;
+    }
     form.finish()?;
-    let reply = begin(v, flow, pending, accepted, proof).await;
+    let reply = begin(v, flow, pending, accepted, proof, half).await;
     reply.map_err(|failure| failure.beside(REJECTED, field, text))
 }
 
@@ -197,7 +227,8 @@ pub(super) async fn accept_card(
         return Ok(v.redirect(&flow.url()));
     };
     let text = UserTexts::get(v.language()).card_rejected;
-    let reply = begin(v, flow, pending, accepted, Proof::BrowserCardProof(proof)).await;
+    let proof = Proof::BrowserCardProof(proof);
+    let reply = begin(v, flow, pending, accepted, proof, String::new()).await;
     // The mailed code may still be good with the card's password.
     reply.or_else(|failure| Ok(v.failed(&flow.url(), &failure, Some(text))))
 }
@@ -208,12 +239,14 @@ async fn begin(
     pending: &PendingActivation,
     accepted: &AcceptedCode,
     proof: Proof,
+    passkey_second_half: String,
 ) -> Reply {
     let request = BeginInitiationRequest {
         user_id: pending.user_id.clone(),
         portal: v.area().portal().into(),
         activation_code: accepted.code.clone(),
         proof: Some(proof),
+        passkey_second_half,
         channel: accepted.channel.unwrap_or_default(),
         ..Default::default()
     };
@@ -224,6 +257,10 @@ async fn begin(
         SetUp::Channel => SetupGoal::Channel,
         SetUp::Both | SetUp::Unspecified => SetupGoal::Both,
     };
+    let passkey = match begun.passkey_creation {
+        Some(creation) => Some(passkey::creation_options(creation)),
+        None => passkey::request_options(v, begun.passkey_challenge).await,
+    };
     let pending = PendingEnrolment {
         id: begun.initiation_id,
         kind: EnrolmentKind::Setup(goal),
@@ -232,6 +269,8 @@ async fn begin(
         by_mail,
         deadline: begun.expire_time.map(|at| at.seconds),
         password: None,
+        passkey,
+        existing: Vec::new(),
     };
     flow.advance(v, FlowStage::Enrol(pending))
 }
@@ -239,6 +278,7 @@ async fn begin(
 pub(super) fn chosen_channel(v: &Visit) -> Channel {
     match v.field("channel") {
         "email" => Channel::Email,
+        "passkey" => Channel::Passkey,
         _ => Channel::Authenticator,
     }
 }

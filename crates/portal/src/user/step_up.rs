@@ -8,9 +8,13 @@ use proto::admin::v1::{
 use proto::auth::v1::verify_step_up_request::Factor;
 use proto::auth::v1::{BeginStepUpRequest, StepUpAct, VerifyStepUpRequest};
 
-use super::flow::{Flow, FlowStage, Operation, PendingStepUp, required_card_url};
+use super::authenticators::{change, passkey};
+use super::flow::{
+    AuthenticatorChange, Flow, FlowStage, Operation, PendingChange, PendingStepUp,
+    required_card_url,
+};
 use crate::batch::Shown;
-use crate::i18n::{ConsoleTexts, SsoTexts, UserTexts};
+use crate::i18n::{AuthenticatorTexts, ConsoleTexts, SsoTexts, UserTexts};
 use crate::web::{Failure, Login, Notice, Reply, Tone, Visit, Width, format};
 
 #[derive(Template)]
@@ -21,6 +25,9 @@ struct StepUpPage<'a> {
     purpose: &'a str,
     /// Whether the code is mailed, whatever the person's channel.
     is_mailed: bool,
+    accepts_code: bool,
+    p: &'a AuthenticatorTexts,
+    passkey: Option<String>,
     restart: &'a str,
 }
 
@@ -33,6 +40,7 @@ pub(crate) async fn begin(v: &Visit, login: &Login, operation: Operation, origin
             (StepUpAct::ApproveChangeRequests, "")
         }
         Operation::ConfirmEmail => (StepUpAct::ConfirmEmail, ""),
+        Operation::Authenticators(_) => (StepUpAct::ManageAuthenticators, ""),
         Operation::ReplaceChannel => (StepUpAct::ReplaceChannel, ""),
         Operation::Approve { request, .. } => (StepUpAct::ApproveChangeRequest, request.as_str()),
         Operation::IssueCode { account } => (StepUpAct::IssueActivationCode, account.as_str()),
@@ -46,9 +54,24 @@ pub(crate) async fn begin(v: &Visit, login: &Login, operation: Operation, origin
     let begun = v.call_as(&login.token, request).await?;
     let card_url = (login.by_card && act != StepUpAct::ConfirmEmail)
         .then(|| required_card_url(v, begun.card_challenge));
+    let card_url = card_url.transpose()?;
+    // Only a mailed code proves an address.
+    let challenge = begun
+        .passkey_challenge
+        .filter(|_| act != StepUpAct::ConfirmEmail);
+    // A node of an earlier release sets neither field.
+    let refuses_code = challenge.is_some() && !begun.accepts_code;
+    let passkey = passkey::request_options(v, challenge).await;
+    if refuses_code && passkey.is_none() && card_url.is_none() {
+        return Err(Failure::Invalid(
+            AuthenticatorTexts::get(v.language()).passkeys_off,
+        ));
+    }
     let pending = PendingStepUp {
         step_up_id: begun.step_up_id,
-        card_url: card_url.transpose()?,
+        card_url,
+        passkey,
+        refuses_code,
         operation,
     };
     Flow::start(v, origin, FlowStage::StepUp(pending))
@@ -61,6 +84,7 @@ pub(super) async fn show(v: &Visit, flow: &Flow, pending: &PendingStepUp) -> Rep
     let about = |text, account| format!("{text} {}", format::last_segment(account));
     let purpose = match &pending.operation {
         Operation::ConfirmEmail => s.email_code_sent.to_owned(),
+        Operation::Authenticators(wanted) => change::purpose(v, wanted).to_owned(),
         Operation::ReplaceChannel => t.step_up_channel.to_owned(),
         Operation::Approve { account, .. } => about(t.step_up_approve, account),
         Operation::ApproveBatch(_) => ConsoleTexts::get(v.language()).step_up_batch.to_owned(),
@@ -74,6 +98,9 @@ pub(super) async fn show(v: &Visit, flow: &Flow, pending: &PendingStepUp) -> Rep
         t,
         purpose: &purpose,
         is_mailed: matches!(pending.operation, Operation::ConfirmEmail),
+        accepts_code: !pending.refuses_code,
+        p: AuthenticatorTexts::get(v.language()),
+        passkey: pending.passkey.as_ref().map(ToString::to_string),
         restart: &flow.restart_url(),
     };
     v.page(t.step_up_title, Width::Narrow, &page).await
@@ -87,13 +114,32 @@ pub(super) async fn verify(
 ) -> Reply {
     let login = v.login().await?;
     let step_up_id = pending.step_up_id.clone();
+    let by_code = matches!(factor, Factor::Code(_));
     let request = VerifyStepUpRequest {
         step_up_id: step_up_id.clone(),
         factor: Some(factor),
         ..Default::default()
     };
-    v.call_as(&login.token, request).await?;
+    let verified = v.call_as(&login.token, request).await?;
     let outcome = match &pending.operation {
+        Operation::Authenticators(wanted) if verified.password_waived => {
+            let reply = change::carry_out(v, flow, &login, wanted, Default::default()).await;
+            return reply.or_else(|failure| Ok(flow.abort(v, &failure, None)));
+        }
+        Operation::Authenticators(wanted) => {
+            let is_guarded = matches!(
+                wanted,
+                AuthenticatorChange::Add {
+                    is_guarded: true,
+                    ..
+                }
+            );
+            let pending = PendingChange {
+                change: wanted.clone(),
+                needs_half: is_guarded && by_code,
+            };
+            return flow.advance(v, FlowStage::Authorise(pending));
+        }
         Operation::ReplaceChannel => {
             return flow.advance(v, FlowStage::ChooseChannel { step_up_id });
         }

@@ -1,4 +1,4 @@
-//! The embedded stylesheet, script and logo.
+//! The embedded stylesheet, scripts and logo.
 
 use axum::Router;
 use axum::body::Bytes;
@@ -10,6 +10,7 @@ use crate::keys::fingerprint;
 
 const STYLESHEET: &str = include_str!("../../assets/portal.css");
 const SCRIPT: &[u8] = include_bytes!("../../assets/portal.js");
+const PASSKEY_SCRIPT: &[u8] = include_bytes!("../../assets/passkey.js");
 
 /// The static files of a brand.
 #[derive(Debug, Clone)]
@@ -27,7 +28,7 @@ impl Assets {
         let (colour, accent) = (brand.colour, brand.accent);
         let css = format!(":root {{ --brand: {colour}; --accent: {accent}; }}\n{STYLESHEET}");
         Self {
-            version: fingerprint(&[css.as_bytes(), SCRIPT, &brand.logo.bytes]),
+            version: fingerprint(&[css.as_bytes(), SCRIPT, PASSKEY_SCRIPT, &brand.logo.bytes]),
             stylesheet: css,
             brand,
         }
@@ -52,6 +53,10 @@ impl Assets {
             .route(
                 "/assets/portal.js",
                 file("text/javascript", Bytes::from_static(SCRIPT)),
+            )
+            .route(
+                "/assets/passkey.js",
+                file("text/javascript", Bytes::from_static(PASSKEY_SCRIPT)),
             )
             .route("/assets/logo", file(logo.media_type, logo.bytes.clone()))
     }

@@ -9,7 +9,7 @@ use tonic::Code;
 use super::fields::FieldErrors;
 use super::layout::{Notice, Tone};
 use crate::cluster::is_closed;
-use crate::i18n::{CommonTexts, Language};
+use crate::i18n::{AuthenticatorTexts, CommonTexts, Language};
 
 /// The result of a page's handler.
 pub type Reply = Result<Response, Failure>;
@@ -185,6 +185,7 @@ fn rate_limited(texts: &CommonTexts, wait: Duration) -> String {
 /// Returns the portal's own wording if it has one, and otherwise the cluster's.
 fn explain(error: &client::Error, language: Language, submitted: bool) -> &str {
     let texts = CommonTexts::get(language);
+    let p = AuthenticatorTexts::get(language);
     match error.reason().unwrap_or_default() {
         _ if error.outcome_unknown() && submitted => texts.outcome_unknown,
         _ if is_unavailable(error) => texts.unavailable,
@@ -207,6 +208,17 @@ fn explain(error: &client::Error, language: Language, submitted: bool) -> &str {
         "NO_EMAIL" => texts.no_email,
         "INITIATION_REQUIRED" => texts.not_set_up,
         "NOT_ALLOWED" => texts.not_allowed,
+        "PASSKEYS_OFF" => p.passkeys_off,
+        "PASSKEY_ON_BRANCH" => p.passkey_on_branch,
+        "PASSKEY_NOT_ALLOWED" => p.not_allowed,
+        "PASSKEY_NEEDS_SECOND_HALF" => p.half_wrong,
+        "MALFORMED_PASSKEY" => p.failed,
+        "PHISHING_RESISTANT_REQUIRED" => p.required_refusal,
+        "AUTHENTICATOR_EXISTS" => p.exists,
+        "AUTHENTICATOR_LIMIT" => p.limit,
+        "LAST_AUTHENTICATOR" => p.last,
+        "RECOVERY_CODES_OFF" => p.codes_off,
+        "RECOVERY_ON_BRANCH" => p.codes_on_branch,
         reason if reason.starts_with("MALFORMED_") => texts.bad_value,
         _ => language.pick(
             error.message(),

@@ -58,7 +58,7 @@ pub(super) fn missing(texts: &CommonTexts, field: &str) -> &'static str {
         "password" | "card_password" | "current_password" => texts.enter_password,
         "new_password" => texts.enter_new_password,
         "repeat_password" => texts.enter_password_again,
-        "code" | "activation_code" | "second_half" => texts.enter_code,
+        "code" | "activation_code" | "second_half" | "recovery_code" => texts.enter_code,
         "title" => texts.enter_name,
         "email" => texts.enter_email,
         "reason" => texts.enter_reason,

@@ -57,6 +57,7 @@ pub(crate) fn method(texts: &CommonTexts, method: Method, channel: Channel) -> &
         (Method::Smartcard, _) => texts.method_card,
         (_, Channel::Authenticator) => texts.channel_app,
         (_, Channel::Email) => texts.channel_email,
+        (_, Channel::Passkey) => texts.channel_passkey,
         (Method::Otp, Channel::Unspecified) => texts.method_otp,
         (Method::Unspecified, Channel::Unspecified) => NONE,
     }

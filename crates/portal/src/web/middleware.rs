@@ -25,7 +25,7 @@ use crate::i18n::{CommonTexts, ConsoleTexts};
 use crate::keys::fingerprint;
 
 const BASE_POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self'; \
-                           base-uri 'none'; frame-ancestors 'none'";
+                           connect-src 'self'; base-uri 'none'; frame-ancestors 'none'";
 
 const OPENER_POLICY: &str = "cross-origin-opener-policy";
 /// The OpenID Connect pages, to which any site may post a request.
@@ -213,7 +213,8 @@ fn finish(visit: &Visit, mut response: Response) -> Response {
 /// Whether a page of an area is on the way from an OpenID Connect client and back. A popup loses its
 /// opener if any response on that way, even a redirect, has an opener policy.
 fn may_be_in_popup(path: &str, next: &str) -> bool {
-    let is_login = matches!(path, "" | "/" | "/login" | "/setup") || path.starts_with("/continue/");
+    let is_login = matches!(path, "" | "/" | "/login" | "/setup" | "/recover")
+        || path.starts_with("/continue/");
     path.starts_with("/oauth2/")
         || path == "/card/return"
         || (is_login && next.contains(RESUME_PATH))
@@ -260,7 +261,7 @@ mod tests {
     #[test]
     fn only_the_pages_of_a_clients_login_keep_their_opener() {
         let resume = "/dms/oauth2/resume?request=x";
-        for path in ["", "/", "/login", "/setup", "/continue/1"] {
+        for path in ["", "/", "/login", "/setup", "/recover", "/continue/1"] {
             assert!(may_be_in_popup(path, resume), "{path}");
             assert!(!may_be_in_popup(path, "/account"), "{path}");
         }

@@ -1,6 +1,6 @@
 //! The two login areas, and the cookie that holds a login.
 
-use proto::account::v1::{Method, Portal};
+use proto::account::v1::{Channel, Method, Portal};
 use proto::auth::v1::Institution;
 use proto::line::v1::CarryForward;
 use proto::token::v1::Introspection;
@@ -116,6 +116,7 @@ pub(crate) struct Login {
     /// The roles in the application whose scope was checked.
     pub(crate) roles: Vec<String>,
     pub(crate) by_card: bool,
+    pub(crate) by_passkey: bool,
     /// False after a connectivity-test login.
     pub(crate) functions_open: bool,
     pub(crate) on_branch: bool,
@@ -131,6 +132,7 @@ impl Login {
             name: cookie.name,
             firm: cookie.firm,
             by_card: token.method() == Method::Smartcard,
+            by_passkey: token.channel() == Channel::Passkey,
             functions_open: token.function_status.is_empty(),
             on_branch: token.carry_forward() == CarryForward::DiscardedAtRollover,
             ends: token.expire_time,

@@ -15,6 +15,8 @@ pub(crate) const UPLOAD_PATH: &str = "/dms/requests/upload";
 const UPLOAD_BYTES_MAX: usize = 1024 * 1024;
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(30);
 const FORM_BYTES_MAX: usize = 16 * 1024;
+/// A step of a flow may carry a new passkey with its certificates.
+const FLOW_FORM_BYTES_MAX: usize = 48 * 1024;
 const FORM_TIMEOUT: Duration = Duration::from_secs(10);
 const FILE_FIELD: &str = "file";
 
@@ -23,6 +25,7 @@ pub(crate) async fn read_form(request: &Parts, body: Body) -> Option<Bytes> {
     let is_upload = request.uri.path() == UPLOAD_PATH;
     let (bytes_max, limit) = match is_upload {
         true => (UPLOAD_BYTES_MAX, UPLOAD_TIMEOUT),
+        false if request.uri.path().contains("/continue/") => (FLOW_FORM_BYTES_MAX, FORM_TIMEOUT),
         false => (FORM_BYTES_MAX, FORM_TIMEOUT),
     };
     let body = tokio::time::timeout(limit, to_bytes(body, bytes_max));

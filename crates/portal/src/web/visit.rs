@@ -72,6 +72,8 @@ struct Context {
     issued: OnceLock<String>,
     /// Whether the login lives on a branch. Set once the cluster has confirmed the login.
     on_branch: OnceLock<bool>,
+    /// Set if the page has no language switch.
+    keeps_language: OnceLock<()>,
 }
 
 impl Visit {
@@ -127,6 +129,7 @@ impl Visit {
             submitted: submitted.filter(|token: &FormToken| token.browser == browser),
             issued: OnceLock::new(),
             on_branch: OnceLock::new(),
+            keeps_language: OnceLock::new(),
             query,
             form,
             jar,
@@ -236,7 +239,8 @@ impl Visit {
         layout.for_drills = self.is_for_drills();
         let url = self.url_without_language();
         let separator = if url.contains('?') { '&' } else { '?' };
-        layout.other_language_url = match offers_chinese(self.institution()) {
+        let may_switch = context.keeps_language.get().is_none();
+        layout.other_language_url = match may_switch && offers_chinese(self.institution()) {
             true => format!("{url}{separator}lang={}", context.language.other().tag()),
             false => String::new(),
         };
@@ -260,6 +264,15 @@ impl Visit {
         }
         context.jar.remove(FLASH_COOKIE);
         layout.render()
+    }
+
+    /// For a page that is shown only once, which the switch would lose.
+    pub(crate) fn hide_language_switch(&self) {
+        self.0.keeps_language.get_or_init(|| ());
+    }
+
+    pub(crate) fn asset_version(&self) -> &str {
+        &self.0.site.assets.version
     }
 
     /// The number of requests that this administrator could approve. A page can do without it.

@@ -1,0 +1,148 @@
+//! Recovery codes: the page that shows new ones, and the form that spends one.
+//!
+//! The form and its errors are the same whether or not the account exists.
+
+use askama::Template;
+use proto::account::v1::{Authenticator, Channel};
+use proto::auth::v1::BeginRecoveryRequest;
+
+use super::{Features, passkey};
+use crate::i18n::{AuthenticatorTexts, UserTexts};
+use crate::user::REJECTED;
+use crate::user::flow::{
+    EnrolmentKind, ExistingAuthenticator, Flow, FlowStage, NewCodes, PendingEnrolment,
+};
+use crate::user::login::{entry_url, url_after_setup};
+use crate::user::setup::chosen_channel;
+use crate::web::{Failure, FormCheck, Reply, Visit, Width, format};
+
+/// Ten names must fit in a flow's cookie, beside a new passkey's options.
+const NAME_BYTES_MAX: usize = 48;
+
+#[derive(Template)]
+#[template(path = "user/recover.html")]
+struct RecoverPage<'a> {
+    v: &'a Visit,
+    t: &'a UserTexts,
+    p: &'a AuthenticatorTexts,
+    can: Features,
+    refusal: Option<&'a str>,
+    user_id: &'a str,
+    setup: String,
+}
+
+#[derive(Template)]
+#[template(path = "user/recovery_codes.html")]
+struct CodesPage<'a> {
+    t: &'a UserTexts,
+    p: &'a AuthenticatorTexts,
+    new: &'a NewCodes,
+    next: String,
+}
+
+/// Explains why recovery codes can be neither created nor used now.
+pub(super) fn refusal(v: &Visit, can: Features) -> Option<&'static str> {
+    let p = AuthenticatorTexts::get(v.language());
+    match can.recovery_codes {
+        true => can.on_branch.then_some(p.codes_on_branch),
+        false => Some(p.codes_off),
+    }
+}
+
+pub(in crate::user) async fn show(v: Visit) -> Reply {
+    let (can, p) = (
+        Features::read(&v).await,
+        AuthenticatorTexts::get(v.language()),
+    );
+    let setup = entry_url(&v, "setup", v.query("option"), v.query("user"));
+    let page = RecoverPage {
+        v: &v,
+        t: UserTexts::get(v.language()),
+        p,
+        can,
+        refusal: refusal(&v, can),
+        user_id: v.query("user"),
+        setup: format::url(&setup, &[("next", &v.destination())]),
+    };
+    v.page(p.recover, Width::Narrow, &page).await
+}
+
+pub(in crate::user) async fn begin(v: Visit) -> Reply {
+    let (p, channel) = (AuthenticatorTexts::get(v.language()), chosen_channel(&v));
+    let mut form = FormCheck::new(&v);
+    let (user_id, password) = (form.required("user_id"), form.required("password"));
+    let recovery_code = form.required("recovery_code");
+    form.finish()?;
+    let request = BeginRecoveryRequest {
+        user_id: user_id.clone(),
+        portal: v.area().portal().into(),
+        password,
+        recovery_code,
+        channel: channel.into(),
+        second_half: v.field("second_half").trim().to_owned(),
+        ..Default::default()
+    };
+    let begun = v.call(request).await.map_err(|failure| {
+        let failure = failure.beside(REJECTED, "recovery_code", p.recover_rejected);
+        failure.beside("PASSKEY_NEEDS_SECOND_HALF", "second_half", p.recover_half)
+    })?;
+    let missing = Failure::Internal("BeginRecovery returned no set-up");
+    let initiation = begun.initiation.ok_or(missing)?;
+    let by_mail = channel == Channel::Email;
+    // An account has one mailbox, so a new one replaces the old.
+    let existing = begun.authenticators.iter();
+    let existing = existing.filter(|one| !by_mail || one.channel() != Channel::Email);
+    let pending = PendingEnrolment {
+        id: initiation.initiation_id,
+        kind: EnrolmentKind::Recovery {
+            codes_left: begun.codes_left_count,
+        },
+        user_id: user_id.trim().chars().take(64).collect(),
+        authenticator: initiation.authenticator.map(Into::into),
+        by_mail,
+        deadline: initiation.expire_time.map(|at| at.seconds),
+        password: None,
+        passkey: initiation.passkey_creation.map(passkey::creation_options),
+        existing: existing.map(summarise).collect(),
+    };
+    let restart = entry_url(&v, "recover", v.query("option"), &pending.user_id);
+    Flow::start(&v, restart, FlowStage::Enrol(pending))
+}
+
+fn summarise(one: &Authenticator) -> ExistingAuthenticator {
+    let letters = one.title.char_indices();
+    let letters = letters.take_while(|(at, letter)| at + letter.len_utf8() <= NAME_BYTES_MAX);
+    ExistingAuthenticator {
+        id: one.authenticator_id.clone(),
+        channel: one.channel,
+        name: letters.map(|(_, letter)| letter).collect(),
+        added: one.create_time.map_or(0, |at| at.seconds),
+        is_kept: false,
+    }
+}
+
+/// Shows new codes, and drops them from the flow's cookie. The next visit ends the flow.
+pub(in crate::user) async fn show_codes(v: &Visit, flow: &Flow, new: &NewCodes) -> Reply {
+    if new.codes.is_empty() {
+        flow.finish(v);
+        let url = match new.after_setup {
+            true => url_after_setup(v, &flow.restart_url()).await,
+            false => flow.restart_url(),
+        };
+        return Ok(v.done(&url, &new.notice));
+    }
+    let shown = NewCodes {
+        codes: Vec::new(),
+        ..new.clone()
+    };
+    flow.advance(v, FlowStage::ShowCodes(shown))?;
+    v.hide_language_switch();
+    let p = AuthenticatorTexts::get(v.language());
+    let page = CodesPage {
+        t: UserTexts::get(v.language()),
+        p,
+        new,
+        next: format::url(&flow.url(), &[("saved", "yes")]),
+    };
+    v.page(p.codes_save, Width::Narrow, &page).await
+}
