@@ -34,7 +34,7 @@ export class AccessibilityAudit {
     if (this.#seen.has(key)) return;
     this.#seen.add(key);
     await this.#checkShown(tab, title, language);
-    // The card listener's page has both languages in one.
+    // The card listener's page has both languages in one, and recovery codes are shown only once.
     if (!translation) return;
 
     const other = await tab.newTab();

@@ -106,8 +106,20 @@ export class Visitor {
       if (goal !== "channel") await this.tab.submit({ new_password: password, repeat_password: password });
     };
     await this.tab.submit({ code: await this.#enrol(channel, prove) });
+    await this.finishSetUp();
+  }
+
+  /** Notes the recovery codes, if the page shows any, and goes on to the login page. */
+  async finishSetUp() {
+    if (await this.tab.has("#recovery-codes")) await this.saveRecoveryCodes();
     await this.tab.shows("#notice", "Set-up is complete");
     assert.equal(await this.tab.page.inputValue("#user_id"), this.person.id);
+  }
+
+  async saveRecoveryCodes() {
+    this.person.recoveryCodes = await this.tab.page.locator("#recovery-codes code").allInnerTexts();
+    assert.equal(new Set(this.person.recoveryCodes).size, 10);
+    await this.tab.click("#continue");
   }
 
   /** Runs `action`, which leads to the enrolment page, and returns a code from the channel. */

@@ -36,6 +36,7 @@ async fn register(site: &Site, smartcard_only: bool, require_role: bool) {
         participants: BTreeSet::new(),
         single_sign_on: true,
         method: smartcard_only.then_some(Method::Smartcard),
+        phishing_resistant: false,
         max_login_age_s: None,
         client: None,
     };

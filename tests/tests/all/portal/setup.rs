@@ -52,6 +52,19 @@ async fn finish(browser: &Browser, form: &Page, code: &str) -> Page {
         .await
 }
 
+/// Leaves the page of new recovery codes, and returns the codes and the next page.
+async fn save_codes(browser: &Browser, page: &Page) -> (Vec<String>, Page) {
+    assert_eq!(page.header("cache-control"), "no-store");
+    let items = page.between("id=\"recovery-codes\">", "</ul>");
+    let items = items.split("<code>").skip(1);
+    let codes: Vec<String> = items
+        .map(|item| item.split_once('<').unwrap().0.to_owned())
+        .collect();
+    assert_eq!(codes.len(), 10, "{page:#?}");
+    let next = page.between("id=\"continue\" href=\"", "\"");
+    (codes, browser.get(next).await)
+}
+
 /// Returns the mail that holds this code.
 pub(super) fn mail_with(site: &Site, code: &str) -> String {
     let mut mails = site.cluster.mails().into_iter();
@@ -98,7 +111,10 @@ async fn set_up_survives_an_error_on_every_page_and_ends_at_the_login_where_it_b
     form.assert_error("code", "not correct");
     assert!(!form.body.contains(OTP), "{form:#?}");
 
-    let login = finish(&browser, &form, &site.code(&WONG).await).await;
+    let shown = finish(&browser, &form, &site.code(&WONG).await).await;
+    let reloading = browser.snapshot();
+    let (codes, login) = save_codes(&browser, &shown).await;
+    assert!(!reloading.get(&shown.url).await.body.contains(&codes[0]));
     assert_eq!(login.url, "/login?option=ccms-otp-reports&user=C00001U2");
     login.assert_has("wait until your app shows the next one");
     login.assert_has("value=\"C00001U2\"");
@@ -123,9 +139,9 @@ async fn after_a_reset_the_page_and_the_mail_ask_for_the_proof_that_the_account_
     let form = choose_channel(&browser, &form, "email").await;
     let form = prove(&browser, &form, "current_password", OTP).await;
     let code = site.cluster.mailed(&WONG, "channel-code").await;
-    finish(&browser, &form, &code)
-        .await
-        .assert_has("wait for a new e-mail");
+    let shown = finish(&browser, &form, &code).await;
+    let (_, login) = save_codes(&browser, &shown).await;
+    login.assert_has("wait for a new e-mail");
 
     // A password reset keeps the channel, so no page offers a choice.
     site.cluster.sets_up_mail(&LEE).await;
@@ -148,6 +164,49 @@ async fn after_a_reset_the_page_and_the_mail_ask_for_the_proof_that_the_account_
     let form = choose_channel(&browser, &form, "app").await;
     let form = prove(&browser, &form, "second_half", "AAAAA-AAAAA").await;
     form.assert_error("second_half", "read out to you");
+    site.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_scripts_a_recovery_code_adds_an_app_once_and_keeps_the_ticked_mailbox() {
+    let site = Box::pin(Site::start()).await;
+    let browser = site.browser();
+    let (form, mailed) = request_code(&site, &browser, "/setup", &WONG).await;
+    let form = enter_code(&browser, &form, &mailed).await;
+    let form = choose_channel(&browser, &form, "email").await;
+    let form = prove(&browser, &form, "card_password", CARD).await;
+    let code = site.cluster.mailed(&WONG, "channel-code").await;
+    let form = choose_password(&browser, &form, OTP, OTP).await;
+    let (codes, _) = save_codes(&browser, &finish(&browser, &form, &code).await).await;
+
+    let start = browser.get("/recover").await;
+    let fields = [
+        ("user_id", WONG.id),
+        ("password", OTP),
+        ("recovery_code", codes[0].as_str()),
+        ("channel", "app"),
+    ];
+    let form = browser.submit(&start, &fields).await;
+    let key = form.between("id=\"key\">", "<").replace(' ', "");
+    site.cluster.authenticators().enrol_app(&WONG, APP, &key);
+    let keep = format!("keep-{}", form.between("name=\"keep-", "\""));
+    assert!(!form.body.contains(" checked"), "{form:#?}");
+    let mistyped = [("step", "enrol"), ("code", "12"), (keep.as_str(), "yes")];
+    let form = browser.submit(&form, &mistyped).await;
+    form.assert_has("value=\"yes\" checked");
+    let code = site.code(&WONG).await;
+    let right = [("step", "enrol"), ("code", &code), (keep.as_str(), "yes")];
+    let login = browser.submit(&form, &right).await;
+    login.assert_has("Recovery codes left: 9");
+
+    let again = browser.get("/recover").await;
+    let refused = browser.submit(&again, &fields).await;
+    refused.assert_error("recovery_code", "Each code works once");
+    assert!(!refused.body.contains(&codes[0]), "{refused:#?}");
+    let owner = site.logged_in(&WONG).await;
+    let list = owner.get("/account/authenticators").await;
+    assert_eq!(list.body.matches("scope=\"row\"").count(), 2);
+    assert!(!list.body.contains("passkey.js"), "{list:#?}");
     site.end().await;
 }
 
