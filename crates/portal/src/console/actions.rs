@@ -6,15 +6,16 @@ use proto::account::v1::{Account, Method};
 use proto::admin::v1::change_act::Act;
 use proto::admin::v1::{
     ChangeAct, CreateChangeRequestRequest, DisableMethodRequest, EndAccountTokensRequest,
-    GetAccountRequest, NewAccount, Plain, RemoveRoleRequest, RevokeCardRequest,
-    SuspendAccountRequest, UpdateAccountRequest,
+    GetAccountRequest, NewAccount, Plain, RemoveRoleRequest, RevokeAuthenticatorRequest,
+    RevokeCardRequest, SuspendAccountRequest, UpdateAccountRequest,
 };
 
 use super::accounts::{account_name, user_url};
+use super::authenticators::{self, AuthenticatorRow};
 use super::offers::Offers;
 use crate::i18n::ConsoleTexts;
 use crate::user::{Operation, begin_step_up, change_reason};
-use crate::web::{Failure, Login, Reply, Visit, Width, format};
+use crate::web::{Failure, Login, Notice, Reply, Tone, Visit, Width, format};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Action {
@@ -23,6 +24,7 @@ pub(super) enum Action {
     EndLogins,
     DisableMethod,
     RemoveRole,
+    RevokeAuthenticator,
     RevokeCard,
     Suspend,
     GrantRole,
@@ -37,12 +39,13 @@ pub(super) enum Action {
 }
 
 /// Every action with the last segment of its URL, in the order of the menus.
-pub(super) const ACTIONS: [(&str, Action); 16] = [
+pub(super) const ACTIONS: [(&str, Action); 17] = [
     ("rename", Action::Rename),
     ("issue-code", Action::IssueCode),
     ("end-logins", Action::EndLogins),
     ("disable-method", Action::DisableMethod),
     ("remove-role", Action::RemoveRole),
+    ("revoke-authenticator", Action::RevokeAuthenticator),
     ("revoke-card", Action::RevokeCard),
     ("suspend", Action::Suspend),
     ("grant-role", Action::GrantRole),
@@ -69,6 +72,7 @@ impl Action {
             Self::IssueCode => (t.issue_code, t.issue_code_text),
             Self::EndLogins => (t.end_logins, ""),
             Self::DisableMethod => (t.disable_method, ""),
+            Self::RevokeAuthenticator => (t.revoke_authenticator, t.revoke_authenticator_text),
             Self::RevokeCard => (t.revoke_card, t.revoke_card_text),
             Self::Suspend => (t.suspend, t.suspend_text),
             Self::GrantRole => (t.grant_role, ""),
@@ -77,8 +81,8 @@ impl Action {
             Self::Unlock => (t.unlock, t.unlock_text),
             Self::SetEmail => (t.set_email, t.set_email_text),
             Self::ResetPassword => (t.reset_password, t.reset_text),
-            Self::ResetChannel => (t.reset_channel, t.reset_text),
-            Self::ResetBoth => (t.reset_both, t.reset_text),
+            Self::ResetChannel => (t.reset_channel, t.reset_channel_text),
+            Self::ResetBoth => (t.reset_both, t.reset_channel_text),
             Self::AllowMethod => (t.allow_method, ""),
             Self::Delete => (t.delete, t.delete_text),
         }
@@ -94,6 +98,7 @@ impl Action {
             Self::EndLogins
                 | Self::DisableMethod
                 | Self::RemoveRole
+                | Self::RevokeAuthenticator
                 | Self::RevokeCard
                 | Self::Suspend
         )
@@ -122,6 +127,8 @@ struct ActionPage<'a> {
     explanation: &'a str,
     methods: Vec<Method>,
     roles: Vec<String>,
+    authenticators: Vec<AuthenticatorRow<'a>>,
+    warnings: Vec<&'a str>,
 }
 
 #[derive(Template)]
@@ -134,14 +141,29 @@ struct CreatePage<'a> {
 pub(super) async fn show(v: Visit, Path((id, action)): Path<(String, String)>) -> Reply {
     let (login, t) = (v.login().await?, ConsoleTexts::get(v.language()));
     let action = Action::from_segment(&action)?;
-    let (title, explanation) = action.texts(t);
+    let (title, mut explanation) = action.texts(t);
     let offers = Offers::read(&v, &login, &id).await?;
+    if action == Action::IssueCode && !offers.needs_code() && offers.needs_code_for_passkey() {
+        explanation = t.issue_code_for_passkey;
+    }
+    let (mut choices, mut warnings) = (Vec::new(), Vec::new());
+    if action == Action::RevokeAuthenticator {
+        choices = authenticators::rows(&v, &offers.account);
+        if choices.is_empty() {
+            let failure = Failure::Invalid(t.authenticator_gone);
+            return Ok(v.failed(&user_url(&id), &failure, None));
+        }
+        warnings.extend((choices.len() == 1).then_some(t.last_authenticator));
+        warnings.extend(login.on_branch.then_some(t.revoke_on_branch));
+    }
     let page = ActionPage {
         v: &v,
         t,
         account: &offers.account,
         methods: offers.methods(action),
         roles: offers.roles(action),
+        authenticators: choices,
+        warnings,
         action,
         title,
         explanation,
@@ -173,6 +195,7 @@ pub(super) async fn submit(v: Visit, Path((id, action)): Path<(String, String)>)
             };
             v.call_as(token, request).await.map(|_| None)?
         }
+        Action::RevokeAuthenticator => return revoke_authenticator(&v, &login, &id, reason).await,
         Action::IssueCode => {
             // Checked here too, so that nobody steps up only to be refused.
             if !Offers::read(&v, &login, &id).await?.has(action) {
@@ -234,6 +257,27 @@ pub(super) async fn submit(v: Visit, Path((id, action)): Path<(String, String)>)
         ..Default::default()
     };
     create_request(&v, &login, request).await
+}
+
+async fn revoke_authenticator(v: &Visit, login: &Login, id: &str, reason: String) -> Reply {
+    let (t, url) = (ConsoleTexts::get(v.language()), user_url(id));
+    let request = RevokeAuthenticatorRequest {
+        name: account_name(login, id),
+        authenticator_id: v.required("channel")?,
+        reason,
+        ..Default::default()
+    };
+    match v.call_as(&login.token, request).await {
+        Ok(_) if login.on_branch => {
+            let text = format!("{} {}", t.done, t.revoke_on_branch);
+            Ok(v.redirect_with(&url, Notice::new(Tone::Warning, &text)))
+        }
+        Ok(_) => Ok(v.done(&url, t.done)),
+        Err(failure) if failure.is("NO_SUCH_AUTHENTICATOR") => {
+            Ok(v.failed(&url, &Failure::Invalid(t.authenticator_gone), None))
+        }
+        Err(failure) => Err(failure),
+    }
 }
 
 pub(super) async fn show_create(v: Visit) -> Reply {

@@ -5,6 +5,7 @@
 mod accounts;
 mod actions;
 mod audit;
+mod authenticators;
 mod batch;
 mod lists;
 mod offers;

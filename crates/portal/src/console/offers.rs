@@ -2,7 +2,7 @@
 //!
 //! This only spares administrators a refusal. The cluster decides what is allowed.
 
-use proto::account::v1::{Account, AccountStatus, Channel, Method, MethodState, Reset};
+use proto::account::v1::{Account, AccountStatus, Channel, Method, MethodState, Reset, Stage};
 use proto::admin::v1::change_act::Act;
 use proto::admin::v1::{
     ChangeRequest, ChangeRequestState, GetAccountRequest, GetAccountResponse,
@@ -11,6 +11,7 @@ use proto::admin::v1::{
 
 use super::accounts::account_name;
 use super::actions::Action;
+use super::authenticators::{has_passkey, is_reported};
 use crate::i18n::ConsoleTexts;
 use crate::web::{Failure, Login, Visit, format};
 
@@ -72,11 +73,28 @@ impl Offers {
     }
 
     fn is_set_up(&self) -> bool {
-        self.account.channel() != Channel::Unspecified || self.account.reset() != Reset::Unspecified
+        matches!(
+            self.account.stage(),
+            Stage::Initiated | Stage::TwoFactorOnly
+        ) || self.account.channel() != Channel::Unspecified
+            || self.account.reset() != Reset::Unspecified
+    }
+
+    /// Whether the last authenticator was revoked, and no reset has followed.
+    fn is_revoked(&self) -> bool {
+        self.is_set_up()
+            && is_reported(&self.account)
+            && self.account.authenticators.is_empty()
+            && self.account.reset() != Reset::Channel
+    }
+
+    /// Whether a one-time password is not enough for the user to add a passkey.
+    pub(super) fn needs_code_for_passkey(&self) -> bool {
+        self.details.phishing_resistant_required && self.is_set_up()
     }
 
     /// Whether the user has no card with which to prove who they are in a set-up.
-    fn needs_code(&self) -> bool {
+    pub(super) fn needs_code(&self) -> bool {
         !self.account.has_card && (!self.is_set_up() || self.account.reset() == Reset::Password)
     }
 
@@ -126,9 +144,13 @@ impl Offers {
             Action::Suspend | Action::EndLogins => !suspended,
             Action::Resume => suspended,
             Action::RevokeCard => account.has_card,
+            Action::RevokeAuthenticator => !account.authenticators.is_empty(),
             Action::IssueCode => {
-                self.needs_code() && has_email && !self.chose_email && !self.details.email_on_hold
+                let is_needed = self.needs_code() || self.needs_code_for_passkey();
+                is_needed && has_email && !self.chose_email && !self.details.email_on_hold
             }
+            // The user would need an authenticator to complete it.
+            Action::ResetPassword if self.is_revoked() => false,
             Action::ResetPassword => may_reset && has_email && account.reset() != Reset::Password,
             Action::ResetChannel => may_reset && has_email && account.reset() != Reset::Channel,
             Action::ResetBoth => may_reset,
@@ -158,11 +180,26 @@ impl Offers {
             };
             note(text, Some(Action::Unlock));
         }
-        if details.channel_locked && self.account.reset() != Reset::Channel {
-            note(t.locked_channel, Some(Action::ResetChannel));
+        let (account, is_reset) = (&self.account, self.account.reset() != Reset::Unspecified);
+        if self.is_revoked() {
+            let codes = account.recovery_codes.as_ref();
+            let text = match codes.is_some_and(|codes| codes.unused_count > 0) && !is_reset {
+                true => t.revoked_recoverable,
+                false => t.revoked_needs_reset,
+            };
+            note(text, Some(Action::ResetChannel));
+        } else if details.channel_locked && account.reset() != Reset::Channel {
+            let text = match has_passkey(account) {
+                true => t.locked_codes_only,
+                false => t.locked_channel,
+            };
+            note(text, Some(Action::ResetChannel));
         }
-        if self.account.reset() != Reset::Unspecified {
+        if is_reset && !self.is_revoked() {
             note(t.reset_waits, None);
+        }
+        if self.needs_code_for_passkey() && !has_passkey(account) && !account.has_card {
+            note(t.needs_passkey, Some(Action::IssueCode));
         }
         if details.email_on_hold {
             note(t.email_on_hold, None);
@@ -185,6 +222,8 @@ impl Offers {
 
 #[cfg(test)]
 mod tests {
+    use proto::account::v1::{Authenticator, RecoveryCodes};
+
     use super::*;
     use crate::i18n::Language;
 
@@ -217,6 +256,69 @@ mod tests {
         });
         assert_eq!(remedies(&by_passwords), [Some(Action::Unlock)]);
         assert_eq!(by_passwords.methods(Action::Unlock), [Method::Smartcard]);
+    }
+
+    /// A user who is set up, has no card, and has one unused recovery code.
+    fn user_with(channels: &[Channel], details: GetAccountResponse) -> Offers {
+        let authenticators = channels.iter().map(|channel| Authenticator {
+            channel: (*channel).into(),
+            ..Authenticator::default()
+        });
+        Offers {
+            account: Account {
+                email: "a@b.example".to_owned(),
+                stage: Stage::TwoFactorOnly.into(),
+                authenticators: authenticators.collect(),
+                recovery_codes: Some(RecoveryCodes {
+                    unused_count: 1,
+                    ..RecoveryCodes::default()
+                }),
+                ..Account::default()
+            },
+            pending: Vec::new(),
+            details,
+            chose_email: false,
+        }
+    }
+
+    fn texts(offers: &Offers) -> Vec<String> {
+        let notes = offers.notes(ConsoleTexts::get(Language::English));
+        notes.into_iter().map(|note| note.text).collect()
+    }
+
+    #[test]
+    fn revoked_last_authenticator_is_not_blamed_on_wrong_codes() {
+        let t = ConsoleTexts::get(Language::English);
+        let locked = GetAccountResponse {
+            channel_locked: true,
+            ..GetAccountResponse::default()
+        };
+        let with_passkey = user_with(&[Channel::Email, Channel::Passkey], locked.clone());
+        assert_eq!(texts(&with_passkey), [t.locked_codes_only]);
+        assert!(with_passkey.has(Action::RevokeAuthenticator));
+
+        let mut revoked = user_with(&[], locked);
+        assert_eq!(texts(&revoked), [t.revoked_recoverable]);
+        assert!(revoked.has(Action::ResetChannel));
+        assert!(!revoked.has(Action::RevokeAuthenticator));
+        assert!(!revoked.has(Action::ResetPassword));
+        assert!(!revoked.has(Action::IssueCode));
+        revoked.account.recovery_codes = Some(RecoveryCodes::default());
+        assert_eq!(texts(&revoked), [t.revoked_needs_reset]);
+    }
+
+    #[test]
+    fn set_up_user_is_offered_a_code_only_where_a_passkey_is_required() {
+        for is_required in [false, true] {
+            let details = GetAccountResponse {
+                phishing_resistant_required: is_required,
+                ..GetAccountResponse::default()
+            };
+            let offers = user_with(&[Channel::Authenticator], details.clone());
+            assert_eq!(offers.has(Action::IssueCode), is_required);
+            assert_eq!(texts(&offers).len(), usize::from(is_required));
+            assert!(texts(&user_with(&[Channel::Passkey], details)).is_empty());
+        }
     }
 
     #[test]

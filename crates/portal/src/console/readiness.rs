@@ -5,6 +5,7 @@ use proto::account::v1::Stage;
 use proto::admin::v1::{AccountFilter, GetReadinessReportRequest, SendRemindersRequest};
 
 use super::accounts::{Tag, stage};
+use super::authenticators::{has_passkey, offers_passkeys};
 use super::lists::{Csv, for_each_user, number};
 use crate::i18n::{ConsoleTexts, ListTexts};
 use crate::web::{Failure, Notice, Reply, Tone, Visit, Width};
@@ -25,6 +26,8 @@ struct ReadinessPage<'a> {
     /// The label of the button that sends reminders, or the reason why there is none.
     remind: Result<String, &'a str>,
     has_missing_addresses: bool,
+    /// A label, the user list's filter and a count. Empty if the institution has no passkeys.
+    passkeys: Vec<(&'a str, &'a str, String)>,
 }
 
 /// One part of the stacked bar. Positions are percentages.
@@ -78,6 +81,12 @@ pub(super) async fn show(v: Visit) -> Reply {
             width: format!("{width:.2}"),
         }
     });
+    let mut passkeys = Vec::new();
+    if firm.passkey_count > 0 || offers_passkeys(&v).await {
+        let without = firm.account_count.saturating_sub(firm.passkey_count);
+        passkeys.push((l.with_passkey, "yes", number(firm.passkey_count)));
+        passkeys.push((l.without_passkey, "no", number(without)));
+    }
     let page = ReadinessPage {
         v: &v,
         t,
@@ -93,6 +102,7 @@ pub(super) async fn show(v: Visit) -> Reply {
             count => Ok(with_count(l.remind_one, l.remind_many, count)),
         },
         has_missing_addresses: firm.without_email_count > 0,
+        passkeys,
     };
     v.page(v.common().nav_readiness, Width::Wide, &page).await
 }
@@ -134,15 +144,28 @@ pub(super) async fn remind(v: Visit) -> Reply {
 
 pub(super) async fn download(v: Visit) -> Reply {
     let (login, t) = (v.login().await?, ConsoleTexts::get(v.language()));
-    let mut csv = Csv::new(&[t.user_id, t.name, t.email, t.status, t.stage, t.last_login]);
+    let mut csv = Csv::new(&[
+        t.user_id,
+        t.name,
+        t.email,
+        t.status,
+        t.stage,
+        t.last_login,
+        t.passkey,
+    ]);
     for_each_user(&v, &login, AccountFilter::default(), |account| {
         let last_login = account.last_login_time.map(|at| v.time(Some(at)));
-        let cells: [&str; 5] = [
+        let cells: [&str; 6] = [
             &account.title,
             &account.email,
             Tag::status(t, account.status()).text,
             stage(t, account.stage()),
             &last_login.unwrap_or_default(),
+            if has_passkey(account) {
+                t.registered
+            } else {
+                t.none
+            },
         ];
         csv.push_user(&account.user_id, &cells);
     })

@@ -136,7 +136,7 @@ fn describe(
     let or_none = |text: &str| if text.is_empty() { t.none } else { text }.to_owned();
     let texts = |title, old: &str, new: &str| (title, old.to_owned(), new.to_owned());
     let status = Tag::status(t, account.status()).text;
-    let channel = format::method(v.common(), Method::Unspecified, account.channel());
+    let kinds = super::authenticators::kinds(v, t, account);
     match act {
         Some(Act::Create(new)) => (t.create, t.none.to_owned(), or_none(&new.email)),
         Some(Act::Resume(_)) => texts(t.resume, status, t.active),
@@ -151,8 +151,8 @@ fn describe(
             texts(t.register_card, old, &card.number)
         }
         Some(Act::ResetPassword(_)) => texts(t.reset_password, t.in_use, t.user_sets_new),
-        Some(Act::ResetChannel(_)) => texts(t.reset_channel, channel, t.user_sets_new),
-        Some(Act::ResetBoth(_)) => texts(t.reset_both, channel, t.user_sets_new),
+        Some(Act::ResetChannel(_)) => texts(t.reset_channel, &kinds, t.all_removed),
+        Some(Act::ResetBoth(_)) => texts(t.reset_both, &kinds, t.all_removed),
         Some(Act::Delete(_)) => texts(t.delete, status, t.deleted),
         Some(Act::AllowMethod(it)) => (
             t.allow_method,

@@ -42,6 +42,7 @@ pub(super) async fn list(v: Visit) -> Reply {
         review,
         title: match review.kind.as_str() {
             "AccountSuspended" => t.suspend,
+            "AuthenticatorRemoved" => t.revoke_authenticator,
             "CardRevoked" => t.revoke_card,
             "OtpRevoked" => t.revoke_otp,
             "MethodsSet" => t.disable_method,

@@ -5,6 +5,7 @@ use proto::account::v1::{AccountStatus, Stage};
 use proto::admin::v1::{AccountOrder, SearchAccountsRequest, SearchAccountsResponse};
 
 use super::accounts::firm_roles;
+use super::authenticators::offers_passkeys;
 use super::lists::{self, FilterErrors, Pager};
 use super::upload::{self, Subject};
 use super::users::UserRow;
@@ -24,6 +25,8 @@ struct UsersPage<'a> {
     l: &'a ListTexts,
     statuses: Vec<(&'a str, &'a str)>,
     stages: Vec<(&'a str, &'a str)>,
+    /// Empty if the institution has no passkeys.
+    passkeys: Vec<(&'a str, &'a str)>,
     /// The roles that the firm can grant. Without any, the page does not mention roles.
     roles: &'a [(String, String)],
     role_filters: Vec<(&'a str, &'a str)>,
@@ -71,6 +74,13 @@ fn stages(t: &ConsoleTexts) -> [Choice<&'static [Stage]>; 4] {
     ]
 }
 
+fn passkeys(l: &ListTexts) -> [Choice<bool>; 2] {
+    [
+        ("yes", l.with_passkey, true),
+        ("no", l.without_passkey, false),
+    ]
+}
+
 /// The search for the filters in the URL, without its order and page.
 fn search(v: &Visit, login: &Login) -> SearchAccountsRequest {
     let t = ConsoleTexts::get(v.language());
@@ -78,12 +88,15 @@ fn search(v: &Visit, login: &Login) -> SearchAccountsRequest {
     let status = statuses.iter().find(|one| one.0 == v.query("status"));
     let stage = stages.iter().find(|one| one.0 == v.query("stage"));
     let stage = stage.map(|one| one.2).unwrap_or_default();
+    let passkeys = passkeys(ListTexts::get(v.language()));
+    let passkey = passkeys.iter().find(|one| one.0 == v.query("passkey"));
     SearchAccountsRequest {
         parent: login.participant(),
         query: v.query("q").trim().to_owned(),
         status: status.map_or(0, |one| one.2.into()),
         stages: stage.iter().map(|one| i32::from(*one)).collect(),
         role: v.query("role").to_owned(),
+        has_passkey: passkey.map(|one| one.2),
         ..Default::default()
     }
 }
@@ -157,7 +170,8 @@ pub(super) async fn list(v: Visit) -> Reply {
         found = v.call_as(&login.token, request).await?;
     }
 
-    let kept = ["q", "status", "stage", "role", "sort"].map(|name| (name, v.query(name)));
+    let kept =
+        ["q", "status", "stage", "passkey", "role", "sort"].map(|name| (name, v.query(name)));
     let [filters @ .., _] = kept;
     let column = |(label, key): (&'static str, Option<&str>)| {
         let is_sorted = key == Some(sort);
@@ -187,12 +201,18 @@ pub(super) async fn list(v: Visit) -> Reply {
     let rows = found.accounts.iter();
     let role_filters = roles.iter().map(|(role, _)| (role.as_str(), role.as_str()));
     let grant_all = (t.grant_all).replace("COUNT", &lists::number(found.total_size));
+    let mut passkey_filters = Vec::new();
+    if offers_passkeys(&v).await || !v.query("passkey").is_empty() {
+        passkey_filters.push(("", t.all));
+        passkey_filters.extend(passkeys(l).map(|one| (one.0, one.1)));
+    }
     let body = UsersPage {
         v: &v,
         t,
         l,
         statuses: statuses(t).iter().map(|one| (one.0, one.1)).collect(),
         stages: stages(t).iter().map(|one| (one.0, one.1)).collect(),
+        passkeys: passkey_filters,
         roles: &roles,
         role_filters: [("", t.all)].into_iter().chain(role_filters).collect(),
         grant_all: fits_one_batch(found.total_size).then_some(grant_all),

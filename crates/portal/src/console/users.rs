@@ -7,6 +7,7 @@ use proto::admin::v1::ListAccountTokensRequest;
 
 use super::accounts::{Tag, stage, user_url};
 use super::actions::{ACTIONS, Action};
+use super::authenticators::{self, AuthenticatorRow};
 use super::offers::Offers;
 use super::requests::RequestView;
 use crate::i18n::ConsoleTexts;
@@ -41,6 +42,7 @@ struct UserPage<'a> {
     t: &'a ConsoleTexts,
     user: UserRow<'a>,
     facts: Vec<(&'a str, String)>,
+    authenticators: Vec<AuthenticatorRow<'a>>,
     /// Time, method and address.
     logins: Vec<(String, &'a str, &'a str)>,
     /// A heading, and each action's URL segment and title.
@@ -92,6 +94,7 @@ pub(super) async fn show(v: Visit, Path(id): Path<String>) -> Reply {
         t,
         user: UserRow::new(&v, t, account),
         facts,
+        authenticators: authenticators::rows(&v, account),
         notes: notes.collect(),
         pending: pending.map(|it| RequestView::new(&v, t, it)).collect(),
         logins: logins.collect(),
@@ -111,10 +114,16 @@ fn facts(v: &Visit, t: &ConsoleTexts, account: &Account) -> Vec<(&'static str, S
     let mut facts = vec![
         (t.email, email.unwrap_or(t.none).to_owned()),
         (t.stage, stage(t, account.stage()).to_owned()),
-        (t.channel, method(Method::Unspecified, account.channel())),
+        (t.authenticators, authenticators::kinds(v, t, account)),
         (t.card, card.to_owned()),
         (t.last_login, v.time(account.last_login_time)),
     ];
+    if let Some(codes) = &account.recovery_codes {
+        facts.push((
+            t.recovery_codes,
+            authenticators::recovery_state(v, t, codes),
+        ));
+    }
     if account.email_codes_from_time.is_some() {
         facts.push((t.codes_from, v.time(account.email_codes_from_time)));
     }

@@ -35,7 +35,6 @@ crate::texts! {
         stage_done: "Set up", "已設定";
         stage_only: "Set up, no card", "已設定（沒有聰明卡）";
         details: "Details", "帳戶資料";
-        channel: "OTP method", "一次性密碼接收方式";
         card: "Smartcard", "聰明卡";
         registered: "Registered", "已登記";
         codes_from: "Address receives codes from", "電郵地址開始接收驗證碼時間";
@@ -66,9 +65,10 @@ crate::texts! {
         unlock: "Unlock", "解鎖";
         unlock_text: "Clears failed password attempts for one login method.", "清除所選登入方式的密碼錯誤紀錄。";
         reset_password: "Reset password", "重設密碼";
-        reset_channel: "Reset OTP method", "重設一次性密碼接收方式";
-        reset_both: "Reset password and OTP method", "重設密碼及一次性密碼接收方式";
+        reset_channel: "Reset all authenticators", "重設所有驗證器";
+        reset_both: "Reset password and all authenticators", "重設密碼及所有驗證器";
         reset_text: "The user is logged out, and completes the reset from the login page.", "用戶將被登出，並須於登入頁面完成重設。";
+        reset_channel_text: "Every authenticator, including passkeys, and every recovery code is removed. The user is logged out, and completes the reset from the login page.", "所有驗證器（包括通行密鑰）及所有復原碼均會被移除。用戶將被登出，並須於登入頁面完成重設。";
         delete: "Delete", "刪除帳戶";
         delete_text: "This cannot be undone, and the user ID can never be used again.", "此操作無法復原，該用戶識別碼亦不可再次使用。";
         allow_method: "Switch a login method on", "啟用登入方式";
@@ -76,10 +76,30 @@ crate::texts! {
         revoke_card: "Revoke smartcard", "撤銷聰明卡";
         revoke_card_text: "The user is logged out. Only the clearing house can register a new card.", "用戶將被登出。新聰明卡只可由結算所登記。";
         register_card: "Register smartcard", "登記聰明卡";
-        revoke_otp: "Revoke OTP", "撤銷一次性密碼";
+        revoke_otp: "Revoke password, all authenticators and recovery codes", "撤銷密碼、所有驗證器及復原碼";
         end_logins: "End all logins", "結束所有登入";
         issue_code: "Issue activation code", "發出啟動碼";
         issue_code_text: "For a user without a smartcard. You confirm your identity, then pass the code on by voice.", "適用於沒有聰明卡的用戶。你須先核實身份，再以口頭方式轉達啟動碼。";
+
+        authenticators: "Authenticators", "驗證器";
+        passkey: "Passkey", "通行密鑰";
+        kind: "Type", "類別";
+        authenticator_name: "Name", "名稱";
+        added: "Added", "新增時間";
+        last_used: "Last used", "上次使用";
+        recovery_codes: "Recovery codes", "復原碼";
+        recovery_unused: "COUNT unused, created TIME", "尚有 COUNT 個未使用，於 TIME 建立";
+        recovery_voided: "No longer valid after a recovery of the service. The user can create new ones.", "系統復原後已失效，用戶可重新建立。";
+        revoke_authenticator: "Revoke an authenticator", "撤銷驗證器";
+        revoke_authenticator_text: "The user is logged out. Other authenticators and the recovery codes keep working. If somebody else has used the account, also request a reset.", "用戶將被登出，其他驗證器及復原碼仍然有效。如帳戶曾被他人使用，請同時申請重設。";
+        last_authenticator: "This is the user's last authenticator. To set up another, the user will need a recovery code, or a reset by two administrators.", "這是用戶的最後一個驗證器。撤銷後，用戶須使用復原碼，或經兩位管理員重設，才可設定新的驗證器。";
+        revoke_on_branch: "Changes at the secondary data centre are discarded after this session, so this revocation must be repeated. It is listed for the operators. Check this user again on the next business day.", "在後備數據中心所作的更改會於本時段後捨棄，因此須再次執行此撤銷。系統會將其列入操作員的待辦清單；請於下一個營業日再次核對此用戶。";
+        authenticator_gone: "The authenticator has already been removed.", "該驗證器已被移除。";
+        revoked_recoverable: "The last authenticator was revoked. The user can set up another with the password and a recovery code. Otherwise, request a reset.", "最後一個驗證器已被撤銷。用戶可憑密碼及復原碼設定新的驗證器，否則請申請重設。";
+        revoked_needs_reset: "The last authenticator was revoked, and the user cannot use a recovery code. Setting up another needs a reset.", "最後一個驗證器已被撤銷，而用戶未能使用復原碼，須經重設才可設定新的驗證器。";
+        locked_codes_only: "Too many wrong codes have locked the one-time passwords. Passkeys still work. Ask whether somebody else knows the password.", "因驗證碼錯誤次數過多，一次性密碼已被鎖定，但通行密鑰仍可使用。請查詢是否有他人得知密碼。";
+        needs_passkey: "An application requires a passkey or a smartcard, and this user has neither. To add a passkey, the user needs an activation code from an administrator.", "有應用程式要求使用通行密鑰或聰明卡，而此用戶兩者皆無。用戶須向管理員索取啟動碼，才可新增通行密鑰。";
+        issue_code_for_passkey: "An application requires a passkey, so a one-time password is not enough to add one. The user enters this code when adding the passkey. Make sure that you are speaking to the user. You confirm your identity, then pass the code on by voice.", "有應用程式要求使用通行密鑰，因此單憑一次性密碼不能新增通行密鑰，用戶須在新增時輸入此啟動碼。請確認對方是用戶本人。你須先核實身份，再以口頭方式轉達啟動碼。";
 
         requests_lead: "Changes that give access need a second administrator.", "授予存取權的更改須由另一位管理員批准。";
         request: "Request", "申請";
@@ -104,6 +124,7 @@ crate::texts! {
         new_value: "Change to", "更改為";
         in_use: "In use", "使用中";
         user_sets_new: "The user sets a new one", "由用戶重新設定";
+        all_removed: "Every authenticator and recovery code is removed, and the user sets up again", "移除所有驗證器及復原碼，由用戶重新設定";
         has_failures: "Failed attempts", "有登入失敗紀錄";
         pending: "Waiting for approval", "等候審批";
         duplicate: "A request for this change is already waiting. Have it decided, or withdraw it first.", "此項更改已有申請等候審批。請先完成審批或撤回該申請。";

@@ -17,10 +17,11 @@ crate::texts! {
         operator: "Operator {name}", "操作員 {name}";
         service: "The service", "系統";
         method: "Login method: {method}.", "登入方式：{method}。";
+        authenticator: "Authenticator: {kind}.", "驗證器：{kind}。";
         application: "Application: {id}.", "應用系統：{id}。";
         role: "Role: {role}.", "角色：{role}。";
         wrong_password: "The password was wrong, or the login method was locked or not set up.", "密碼錯誤，或該登入方式已鎖定或尚未設定。";
-        not_accepted: "The password, code or smartcard was not accepted.", "密碼、驗證碼或聰明卡未獲接納。";
+        not_accepted: "The password, code, passkey or smartcard was not accepted.", "密碼、驗證碼、通行密鑰或聰明卡未獲接納。";
         refused: "The service refused it. For support, the code is {code}.", "系統拒絕了此操作。查詢時請提供代碼 {code}。";
     }
 }
@@ -86,9 +87,15 @@ pub(crate) const EVENT_PHRASES: &[EventPhrase] = &[
     phrase("PasswordRehashed", Some(Credentials), "had their unchanged password stored with newer protection", "have their password stored with newer protection", "更新密碼的儲存保護（密碼不變）"),
     phrase("PasswordReset", Some(Credentials), "reset the password of {user}", "reset the password of {user}", "重設 {user} 的密碼"),
     phrase("ReplacementBegun", Some(Credentials), "began to change their OTP method", "begin to change their OTP method", "開始更改一次性密碼接收方式"),
-    phrase("ChannelReplaced", Some(Credentials), "changed their OTP method", "change their OTP method", "更改一次性密碼接收方式"),
-    phrase("ChannelReset", Some(Credentials), "reset the OTP method of {user}", "reset the OTP method of {user}", "重設 {user} 的一次性密碼接收方式"),
-    phrase("OtpRevoked", Some(Credentials), "reset the password and OTP method of {user}", "reset the password and OTP method of {user}", "重設 {user} 的密碼及一次性密碼接收方式"),
+    phrase("ChannelReplaced", Some(Credentials), "replaced an authenticator", "replace an authenticator", "更換驗證器"),
+    phrase("ChannelReset", Some(Credentials), "reset all authenticators and recovery codes of {user}", "reset all authenticators and recovery codes of {user}", "重設 {user} 的所有驗證器及復原碼"),
+    phrase("OtpRevoked", Some(Credentials), "reset the password, all authenticators and recovery codes of {user}", "reset the password, all authenticators and recovery codes of {user}", "重設 {user} 的密碼、所有驗證器及復原碼"),
+    phrase("AdditionBegun", Some(Credentials), "began to add an authenticator", "begin to add an authenticator", "開始新增驗證器"),
+    phrase("AuthenticatorAdded", Some(Credentials), "added an authenticator", "add an authenticator", "新增驗證器"),
+    phrase("AuthenticatorRenamed", Some(Credentials), "renamed an authenticator", "rename an authenticator", "更改驗證器的名稱"),
+    phrase("AuthenticatorRemoved", Some(Credentials), "removed an authenticator of {user}", "remove an authenticator of {user}", "移除 {user} 的一個驗證器"),
+    phrase("RecoveryCodesCreated", Some(Credentials), "created new recovery codes", "create new recovery codes", "建立新的復原碼"),
+    phrase("RecoveryCodeUsed", Some(Credentials), "used a recovery code", "use a recovery code", "使用復原碼"),
     phrase("CardRegistered", Some(Credentials), "registered a smartcard for {user}", "register a smartcard for {user}", "為 {user} 登記聰明卡"),
     phrase("CardRevoked", Some(Credentials), "revoked the smartcard of {user}", "revoke the smartcard of {user}", "撤銷 {user} 的聰明卡"),
     phrase("AccountCreated", Some(Accounts), "created the account {user}", "create the account {user}", "新增帳戶 {user}"),
@@ -130,6 +137,8 @@ pub(crate) const REFUSALS: &[(&str, &str, &str)] = &[
     ("AlreadyInitiated", "2FA was set up already.", "帳戶早已設定雙重身份驗證。"),
     ("AlreadySo", "That was already the case.", "現況已是如此。"),
     ("ApplicationDenied", "The application does not admit this person or login method.", "應用程式不接納該用戶或登入方式。"),
+    ("AuthenticatorExists", "The authenticator was registered already.", "該驗證器早已登記。"),
+    ("AuthenticatorLimit", "The account had ten authenticators already.", "帳戶已有十個驗證器。"),
     ("BadValues", "A value was not valid.", "部分資料無效。"),
     ("RoleRefused", "The role is not available to this user.", "此用戶不能獲授予該角色。"),
     ("BranchOpen", "A session at the secondary data centre was under way.", "當時正使用後備數據中心。"),
@@ -147,18 +156,28 @@ pub(crate) const REFUSALS: &[(&str, &str, &str)] = &[
     ("InitiationDenied", "The proof of identity was not accepted.", "身份證明未獲接納。"),
     ("InitiationRequired", "2FA had not been set up.", "帳戶尚未設定雙重身份驗證。"),
     ("IssuerChoseEmail", "Whoever chose or approved the e-mail address cannot also issue the code.", "提出或批准電郵地址的人不可同時發出啟動碼。"),
+    ("LastAuthenticator", "No usable authenticator would have been left.", "移除後將沒有可用的驗證器。"),
     ("LookedAfterByAdmins", "Only your firm's administrators can do this.", "此操作只可由貴公司的管理員進行。"),
     ("MakerIsChecker", "A different person must do this.", "此操作須由另一人進行。"),
     ("MakerNotActive", "The person who made the request was no longer active.", "申請人的帳戶已不再有效。"),
     ("MethodOff", "This login method was switched off.", "該登入方式已停用。"),
     ("NoEmail", "The user had no e-mail address.", "該用戶未有電郵地址。"),
     ("NoSuchAccount", "The account did not exist.", "該帳戶不存在。"),
+    ("NoSuchAuthenticator", "The authenticator did not exist.", "該驗證器不存在。"),
     ("NotAllowed", "This person is not allowed to do this.", "該人士無權進行此操作。"),
     ("NotEnrolled", "Your firm was not enrolled for the session.", "貴公司未有報名參加該時段。"),
     ("ParticipantSuspended", "Your firm was suspended.", "貴公司當時已被暫停。"),
+    ("PasskeyNeedsSecondHalf", "The passkey needed a valid activation code from an administrator.", "新增通行密鑰須有管理員發出的有效啟動碼。"),
+    ("PasskeyNotAllowed", "The device is not on the list of permitted hardware.", "該裝置不在獲准硬件名單上。"),
+    ("PasskeyOnBranch", "Passkeys cannot be added at the secondary data centre.", "使用後備數據中心期間不能新增通行密鑰。"),
+    ("PasskeysOff", "Passkeys were switched off.", "通行密鑰當時未有啟用。"),
+    ("PasswordRequired", "The password was needed too.", "須同時輸入密碼。"),
+    ("PhishingResistantRequired", "A passkey or a smartcard was required.", "須使用通行密鑰或聰明卡。"),
     ("PortalNotRegistered", "The website does not offer this login.", "該網站不提供此登入。"),
     ("ProcedureEnded", "The step had expired or was already completed.", "該步驟已逾時或已完成。"),
     ("RateLimited", "There had been too many attempts.", "嘗試次數過多。"),
+    ("RecoveryCodesOff", "Recovery codes were switched off.", "復原碼當時已停用。"),
+    ("RecoveryOnBranch", "Recovery codes do not work at the secondary data centre.", "使用後備數據中心期間不能使用復原碼。"),
     ("RevocationsOverdue", "The list of revoked smartcards was out of date.", "聰明卡撤銷名單已過期。"),
     ("SessionClosed", "The service was closed.", "當時服務已關閉。"),
     ("StepUpRequired", "The identity check was missing or had expired.", "未有核實身份，或核實已逾時。"),

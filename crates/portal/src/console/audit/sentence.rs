@@ -48,8 +48,12 @@ impl Description {
         let mut notes = Vec::from_iter(failed.then(|| cause(language, event)));
         if event.method() != Method::Unspecified && shows_method(&event.kind) {
             let common = CommonTexts::get(language);
-            let method = format::method(common, event.method(), Channel::Unspecified);
+            let method = format::method(common, event.method(), event.channel());
             notes.push(texts.method.replace("{method}", method));
+        } else if event.channel() != Channel::Unspecified {
+            let common = CommonTexts::get(language);
+            let kind = format::method(common, Method::Unspecified, event.channel());
+            notes.push(texts.authenticator.replace("{kind}", kind));
         }
         if !event.application.is_empty() {
             notes.push(texts.application.replace("{id}", &event.application));
@@ -166,6 +170,21 @@ mod tests {
             let sentence = |language| Description::new(language, &event).sentence;
             assert_eq!(sentence(Language::English), english);
             assert_eq!(sentence(Language::Chinese), chinese);
+        }
+    }
+
+    #[test]
+    fn passkey_is_named_in_logins_and_in_changes() {
+        for (kind, note) in [
+            ("LoginVerified", "Login method: Passkey."),
+            ("AuthenticatorRemoved", "Authenticator: Passkey."),
+        ] {
+            let event = AuditEvent {
+                method: Method::Otp.into(),
+                channel: Channel::Passkey.into(),
+                ..event(kind, "U1", "")
+            };
+            assert_eq!(Description::new(Language::English, &event).note, note);
         }
     }
 
