@@ -28,6 +28,7 @@ struct ReadinessPage<'a> {
     has_missing_addresses: bool,
     /// A label, the user list's filter and a count. Empty if the institution has no passkeys.
     passkeys: Vec<(&'a str, &'a str, String)>,
+    phishable_administrators: String,
 }
 
 /// One part of the stacked bar. Positions are percentages.
@@ -103,6 +104,7 @@ pub(super) async fn show(v: Visit) -> Reply {
         },
         has_missing_addresses: firm.without_email_count > 0,
         passkeys,
+        phishable_administrators: number(firm.phishable_administrator_count),
     };
     v.page(v.common().nav_readiness, Width::Wide, &page).await
 }

@@ -83,10 +83,10 @@ crate::texts! {
 
         authenticators: "Authenticators", "驗證器";
         passkey: "Passkey", "通行密鑰";
-        kind: "Type", "類別";
+        kind: "Kind", "類型";
         authenticator_name: "Name", "名稱";
         added: "Added", "新增時間";
-        last_used: "Last used", "上次使用";
+        last_used: "Last used", "最後使用";
         recovery_codes: "Recovery codes", "復原碼";
         recovery_unused: "COUNT unused, created TIME", "尚有 COUNT 個未使用，於 TIME 建立";
         recovery_voided: "No longer valid after a recovery of the service. The user can create new ones.", "系統復原後已失效，用戶可重新建立。";
@@ -99,7 +99,7 @@ crate::texts! {
         revoked_needs_reset: "The last authenticator was revoked, and the user cannot use a recovery code. Setting up another needs a reset.", "最後一個驗證器已被撤銷，而用戶未能使用復原碼，須經重設才可設定新的驗證器。";
         locked_codes_only: "Too many wrong codes have locked the one-time passwords. Passkeys still work. Ask whether somebody else knows the password.", "因驗證碼錯誤次數過多，一次性密碼已被鎖定，但通行密鑰仍可使用。請查詢是否有他人得知密碼。";
         needs_passkey: "An application requires a passkey or a smartcard, and this user has neither. To add a passkey, the user needs an activation code from an administrator.", "有應用程式要求使用通行密鑰或聰明卡，而此用戶兩者皆無。用戶須向管理員索取啟動碼，才可新增通行密鑰。";
-        issue_code_for_passkey: "An application requires a passkey, so a one-time password is not enough to add one. The user enters this code when adding the passkey. Make sure that you are speaking to the user. You confirm your identity, then pass the code on by voice.", "有應用程式要求使用通行密鑰，因此單憑一次性密碼不能新增通行密鑰，用戶須在新增時輸入此啟動碼。請確認對方是用戶本人。你須先核實身份，再以口頭方式轉達啟動碼。";
+        issue_code_for_passkey: "An application requires a passkey, so a one-time password is not enough to add one. The user enters this code as the “second code” when adding the passkey. Make sure that you are speaking to the user. You confirm your identity, then pass the code on by voice.", "有應用程式要求使用通行密鑰，因此單憑一次性密碼不能新增通行密鑰，用戶須在新增時輸入此啟動碼，作為「第二組啟動碼」。請確認對方是用戶本人。你須先核實身份，再以口頭方式轉達啟動碼。";
 
         requests_lead: "Changes that give access need a second administrator.", "授予存取權的更改須由另一位管理員批准。";
         request: "Request", "申請";

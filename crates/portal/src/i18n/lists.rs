@@ -14,6 +14,7 @@ crate::texts! {
         passkeys_title: "Passkeys", "通行密鑰";
         passkeys_text: "Unlike a code, a passkey cannot be used by a false website. Users add one under “My account”.", "通行密鑰與驗證碼不同，不會被偽冒網站盜用。用戶可在「我的帳戶」新增。";
         with_passkey: "With a passkey", "已有通行密鑰";
+        phishable_administrators: "Administrators with neither a passkey nor a working smartcard", "未有通行密鑰或有效聰明卡的管理員";
         without_passkey: "Without a passkey", "未有通行密鑰";
         remind_title: "Remind people to set up 2FA", "提示用戶設定雙重身份驗證";
         remind_text: "Each active user who has an e-mail address and has not set up 2FA gets one e-mail, at most once a day.", "系統會向已有電郵地址但尚未設定雙重身份驗證的正常用戶寄出電郵，每人每日最多一封。";
