@@ -252,7 +252,7 @@ impl Population {
             proof: Some(Proof::CardPassword(CARD.to_owned())),
             channel: OtpKind::Authenticator.into(),
             client_address: address(number),
-            check_code_only: false,
+            ..BeginInitiationRequest::default()
         };
         let begun = node.begin_initiation(request(begin)).await;
         let begun = begun.map_err(failure_key)?.into_inner();
@@ -269,7 +269,7 @@ impl Population {
             code: person.code()?,
             new_password: PASSWORD.to_owned(),
             client_address: address(number),
-            check_password_only: false,
+            ..ConfirmInitiationRequest::default()
         };
         let confirmed = node.confirm_initiation(request(confirm)).await;
         confirmed.map_err(failure_key)?;

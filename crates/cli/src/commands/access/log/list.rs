@@ -110,6 +110,7 @@ impl People {
                 change::Command::Password { token, .. }
                 | change::Command::BeginStepUp { token, .. }
                 | change::Command::VerifyStepUp { token, .. }
+                | change::Command::Authenticators { token, .. }
                 | change::Command::BeginReplacement { token, .. }
                 | change::Command::ConfirmReplacement { token, .. },
             )
@@ -158,6 +159,11 @@ impl People {
                     .extend(owner.clone().map(|owner| (*token, owner)));
                 owner
             }
+            login::Command::Passkey(login) => {
+                let owner = login.proof.as_ref()?.0.to_string();
+                self.tokens.insert(login.token, owner.clone());
+                Some(owner)
+            }
             login::Command::Rehash { account, .. } => Some(account.to_string()),
             login::Command::Unheard { .. } => None,
         }
@@ -168,16 +174,21 @@ impl People {
             initiation::Command::Request { subject, .. } => named(subject),
             initiation::Command::Begin {
                 procedure, subject, ..
-            } => {
-                let owner = named(subject);
-                self.procedures
-                    .extend(owner.clone().map(|owner| (*procedure, owner)));
-                owner
+            } => self.begin_procedure(*procedure, subject),
+            initiation::Command::Recover(recovery) => {
+                self.begin_procedure(recovery.procedure, &recovery.subject)
             }
-            initiation::Command::Confirm { procedure, .. } => {
+            initiation::Command::Confirm { procedure, .. }
+            | initiation::Command::ConfirmWith { procedure, .. } => {
                 self.procedures.get(procedure).cloned()
             }
         }
+    }
+
+    fn begin_procedure(&mut self, procedure: ProcedureId, subject: &Subject) -> Option<String> {
+        let owner = named(subject)?;
+        self.procedures.insert(procedure, owner.clone());
+        Some(owner)
     }
 
     fn request_subject(&mut self, command: &change_request::Command) -> Option<String> {
@@ -210,6 +221,7 @@ fn account_subject(command: &account::Command) -> Option<String> {
     match command {
         account::Command::Suspend { account, .. }
         | account::Command::RevokeOtp { account, .. }
+        | account::Command::RevokeAuthenticator { account, .. }
         | account::Command::RevokeCard { account, .. }
         | account::Command::RemoveRole { account, .. }
         | account::Command::DisableMethod { account, .. }

@@ -225,6 +225,8 @@ fn failure(error: &client::Error, if_rejected: &str) -> Failure {
             "pass --portal administrators for a delegated administrator, or --portal users for \
              anyone else",
         )
+    } else if error.is("PHISHING_RESISTANT_REQUIRED") {
+        failure.next("log in at the portal with a passkey or a card; this command uses only codes")
     } else if let Some(next) = operator::tls::next_step(error.message()) {
         failure.next(next)
     } else if error.is("LINE_CHANGED") {

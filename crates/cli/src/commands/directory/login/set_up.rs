@@ -57,7 +57,7 @@ pub(super) async fn run(
             code: code.trim().to_owned(),
             new_password: password.as_deref().cloned().unwrap_or_default(),
             client_address: CLIENT_ADDRESS.to_owned(),
-            check_password_only: false,
+            ..ConfirmInitiationRequest::default()
         };
         let call = rpc!(AuthServiceClient::confirm_initiation);
         match front.pool.at_most_once().send(message, call).await {
@@ -119,7 +119,7 @@ async fn begin(
             Channel::Email => account::Channel::Email.into(),
         },
         client_address: CLIENT_ADDRESS.to_owned(),
-        check_code_only: false,
+        ..BeginInitiationRequest::default()
     };
     let call = rpc!(AuthServiceClient::begin_initiation);
     let begun = front.pool.at_most_once().send(message, call).await;

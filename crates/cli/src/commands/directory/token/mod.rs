@@ -48,6 +48,7 @@ fn method(token: &AccountToken) -> &'static str {
     match (token.method(), token.channel()) {
         (Method::Smartcard, _) => "smartcard",
         (Method::Otp, Channel::Email) => "otp by e-mail",
+        (Method::Otp, Channel::Passkey) => "passkey",
         (Method::Otp, Channel::Authenticator | Channel::Unspecified) => "otp",
         (Method::Unspecified, _) => "-",
     }
