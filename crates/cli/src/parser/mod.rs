@@ -214,7 +214,10 @@ impl Command {
             Self::Account(
                 account::args::Account::Readiness(_)
                     | account::args::Account::Reviews(_)
-                    | account::args::Account::Person(account::person_args::AccountCommand::List(_))
+                    | account::args::Account::Person(
+                        account::person_args::AccountCommand::List(_)
+                            | account::person_args::AccountCommand::Authenticators(_)
+                    )
             ) | Self::Application(application::args::Application::List(_))
                 | Self::Audit(audit::args::Audit::List(_))
                 | Self::Calendar(calendar::args::Calendar::Lint(_))

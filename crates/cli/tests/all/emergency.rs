@@ -8,7 +8,7 @@ use proto::operator::v1::Answer;
 use tests::cast::WONG;
 
 use crate::cluster::{Cluster, TIDEMARK, code_and_text, until_ok, with};
-use crate::exit::{ALREADY, USAGE};
+use crate::exit::{ALREADY, PRE_CHECK, USAGE};
 use crate::grpc_clients::GrpcClients;
 
 const WHY: [&str; 2] = ["--reason", "the telephone was stolen"];
@@ -36,6 +36,17 @@ fn assert_introspection_hides_token(cluster: &Cluster, token: &str) {
 
 /// Removes access on the main line while a branch serves logins.
 fn remove_access_on_main_line(cluster: &Cluster, name: &str) {
+    let listed = cluster.expect(&["account", "authenticators", name], 0, &[]);
+    let row = listed.lines().find(|line| line.contains(" authenticator "));
+    let id = row.and_then(|row| row.split(' ').next()).unwrap();
+    let one = ["account", "revoke-authenticator", name, id, "--main-line"];
+    let one = with(&one, &WHY);
+    cluster.expect(&with(&one, &["--dry-run"]), 0, &["would revoke", id]);
+    cluster.expect(&one, 0, &["revoked authenticator", name]);
+    cluster.expect(&one, PRE_CHECK, &["NO_SUCH_AUTHENTICATOR"]);
+    // The branch still has it.
+    cluster.expect(&["account", "authenticators", name], 0, &[id]);
+
     let revoke = with(&["account", "revoke-otp", name], &WHY);
     let suspend = with(&["account", "suspend", name, "--main-line"], &WHY);
     for (args, would, done, branch_hint) in [

@@ -220,6 +220,10 @@ fn known(reason: &str) -> Option<(Exit, &'static str)> {
             "another operator must issue it (--as OPERATOR); if there is none, run tidemark \
                  caller register",
         ),
+        // Not `Already`: with --ok-if-done, a mistyped id would pass for a revocation.
+        "NO_SUCH_AUTHENTICATOR" => {
+            pre_check("list the remaining ones: tidemark account authenticators USER")
+        }
         "CARD_IN_USE" => refused("check the card number; a card can belong to only one account"),
         "KEY_ID_USED" => {
             refused("add a key with an id that was never used: tidemark key add --id ID")

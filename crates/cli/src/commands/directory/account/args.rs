@@ -18,7 +18,7 @@ pub enum Account {
     /// Grant roles to existing accounts from a CSV or Excel file. Two operators must run this.
     #[command(after_help = "Example:\n  tidemark account import-roles roles.csv --dry-run")]
     ImportRoles(ImportRoles),
-    /// Show who has set up 2FA, and which accounts cannot.
+    /// Show who has set up 2FA or a passkey, and which accounts cannot.
     #[command(
         after_help = "Example:\n  tidemark account readiness --participant C00001 --accounts"
     )]

@@ -6,6 +6,7 @@ use crate::exit::Failure;
 use crate::render::Output;
 
 pub mod args;
+mod authenticators;
 mod import;
 pub(super) mod person;
 pub mod person_args;

@@ -5,19 +5,21 @@ use proto::account::v1::{Account, ChangeReason, Method as ApiMethod};
 use proto::admin::v1::change_act::Act as RequestedAct;
 use proto::admin::v1::{
     ChangeAct, CreateChangeRequestRequest, EndAccountTokensRequest, IssueActivationCodeRequest,
-    NewAccount, NewCard, Plain, RemoveRoleRequest, RevokeCardRequest, SuspendAccountRequest,
-    UpdateAccountRequest,
+    NewAccount, NewCard, Plain, RemoveRoleRequest, RevokeAuthenticatorRequest, RevokeCardRequest,
+    SuspendAccountRequest, UpdateAccountRequest,
 };
 use proto::operator::v1::{
-    RemoveRoleOnMainLineRequest, RevokeFactorOnMainLineRequest, SuspendOnMainLineRequest,
+    RemoveRoleOnMainLineRequest, RevokeAuthenticatorOnMainLineRequest,
+    RevokeFactorOnMainLineRequest, SuspendOnMainLineRequest,
 };
 use server::config::input_file::InputFile;
 
+use super::authenticators::Inventory;
 use super::shown::{find, row, show_to};
 use crate::args::{Change, Connection, read_input};
 use crate::commands::directory::account::person_args::{
     AccountChange, AccountCommand, CardSecret, ConditionalChange, Create, Delete, Method,
-    RegisterCard, RemoveRole, Rename, Replace, SetEmail, Suspend, Unlock,
+    RegisterCard, RemoveRole, Rename, Replace, RevokeAuthenticator, SetEmail, Suspend, Unlock,
 };
 use crate::commands::directory::with_next_step;
 use crate::commands::{already, confirmed};
@@ -38,10 +40,17 @@ pub(super) async fn run(act: &AccountCommand, output: Output) -> Result<(), Fail
         |flags, requested| Box::pin(request_for_account(flags, (requested, NO_REASON), output));
     let (change, done) = match act {
         AccountCommand::Show(flags) => return super::shown::show(flags, output).await,
+        AccountCommand::Authenticators(flags) => {
+            return Box::pin(super::shown::authenticators(flags, output)).await;
+        }
         AccountCommand::List(flags) => return super::shown::list(flags, output).await,
         AccountCommand::Suspend(flags) => (&flags.on.change, suspend(flags, output).await),
         AccountCommand::RevokeCard(flags) => (&flags.change, revoke_card(flags, output).await),
         AccountCommand::RevokeOtp(flags) => (&flags.change, revoke_otp(flags, output).await),
+        AccountCommand::RevokeAuthenticator(flags) => (
+            &flags.on.change,
+            Box::pin(revoke_authenticator(flags, output)).await,
+        ),
         AccountCommand::RemoveRole(flags) => {
             (&flags.on.change, Box::pin(remove_role(flags, output)).await)
         }
@@ -199,6 +208,52 @@ async fn revoke_otp(flags: &AccountChange, output: Output) -> Result<(), Failure
     )?;
     let what = ("revoke the OTP of", "revoked the OTP of");
     done(&flags.change, what, &account, &answer.notice, output)
+}
+
+async fn revoke_authenticator(flags: &RevokeAuthenticator, output: Output) -> Result<(), Failure> {
+    let (change, id) = (&flags.on.change, flags.authenticator.to_string());
+    let reason = change.reason.clone().unwrap_or_default();
+    let (account, notice) = if flags.main_line {
+        let account = main_line_account(&flags.on)?;
+        let node = Operator::connect(&flags.on.connection).await?;
+        let message = RevokeAuthenticatorOnMainLineRequest {
+            name: account.name.clone(),
+            authenticator_id: id.clone(),
+            reason,
+            validate_only: change.dry_run,
+            ..Default::default()
+        };
+        let answer = send!(
+            node.emergency().revoke_authenticator_on_main_line(message),
+            change
+        )?;
+        (account, answer.notice)
+    } else {
+        let node = Operator::serving(&flags.on.connection).await?;
+        let account = before(&node, &flags.on, output).await?;
+        output.note(&Inventory::new(&account).text());
+        if matches!(account.authenticators.as_slice(), [only] if only.authenticator_id == id) {
+            output.note(&format!(
+                "warning: this is the last authenticator. Without it, the person needs a recovery \
+                 code, or tidemark account reset-channel {}",
+                account.user_id
+            ));
+        }
+        let message = RevokeAuthenticatorRequest {
+            name: account.name.clone(),
+            authenticator_id: id.clone(),
+            reason,
+            validate_only: change.dry_run,
+            ..Default::default()
+        };
+        let answer = send!(node.account().revoke_authenticator(message), change)?;
+        (account, answer.notice)
+    };
+    let (what, was) = (
+        format!("revoke authenticator {id} of"),
+        format!("revoked authenticator {id} of"),
+    );
+    done(change, (&what, &was), &account, &notice, output)
 }
 
 async fn remove_role(flags: &RemoveRole, output: Output) -> Result<(), Failure> {

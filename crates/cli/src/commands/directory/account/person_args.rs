@@ -11,9 +11,12 @@ use crate::args::{Change, Confirm, Connection};
 /// request, which a second person approves.
 #[derive(Debug, Clone, Subcommand)]
 pub enum AccountCommand {
-    /// Show one account.
+    /// Show one account, with its authenticators and recovery codes.
     #[command(after_help = "Example:\n  tidemark account show C00001U1")]
     Show(Show),
+    /// List an account's authenticators, and count its recovery codes.
+    #[command(after_help = "Example:\n  tidemark account authenticators C00001U1")]
+    Authenticators(Show),
     /// List accounts.
     #[command(
         after_help = "Example:\n  tidemark account list --participant C00001 --status locked"
@@ -29,8 +32,15 @@ pub enum AccountCommand {
         after_help = "Example:\n  tidemark account revoke-card C00001U1 --reason \"card lost\""
     )]
     RevokeCard(AccountChange),
-    /// Revoke an account's 2FA on the main line immediately, even while a branch is serving. Takes
-    /// the resource name.
+    /// Remove one authenticator and end the account's tokens immediately. After the last one, the
+    /// person needs a recovery code, or `account reset-channel`.
+    #[command(
+        after_help = "Example:\n  tidemark account revoke-authenticator C00001U1 1686391260000 \
+         --reason \"key lost\""
+    )]
+    RevokeAuthenticator(RevokeAuthenticator),
+    /// Revoke an account's 2FA password, and every authenticator and recovery code, on the main line
+    /// immediately, even while a branch is serving. Takes the resource name.
     #[command(
         after_help = "Example:\n  tidemark account revoke-otp participants/C00001/users/C00001U1 \
          --reason \"phone stolen\""
@@ -49,7 +59,8 @@ pub enum AccountCommand {
     )]
     EndTokens(AccountChange),
     /// Issue the second half of an activation code, which a person without a smartcard needs to set
-    /// up 2FA. Whoever entered or approved their e-mail address cannot issue it.
+    /// up 2FA. Where a passkey is required, it also lets a person with only codes add one. Whoever
+    /// entered or approved a new person's e-mail address cannot issue it.
     #[command(after_help = "Example:\n  tidemark account issue-code C00001A1 --as carol")]
     IssueCode(AccountChange),
     /// Change the account holder's name.
@@ -91,18 +102,20 @@ pub enum AccountCommand {
          \"new domain\""
     )]
     SetEmail(SetEmail),
-    /// Request a reset of the 2FA password. The code channel (app or e-mail) stays.
+    /// Request a reset of the 2FA password. The authenticators stay.
     #[command(
         after_help = "Example:\n  tidemark account reset-password C00001A1 --reason forgotten"
     )]
     ResetPassword(Replace),
-    /// Request a reset of the code channel (app or e-mail). The password stays.
+    /// Request the removal of every authenticator, including passkeys, and every recovery code. The
+    /// password stays.
     #[command(
         after_help = "Example:\n  tidemark account reset-channel C00001A1 --lost --reason \
          \"phone lost\""
     )]
     ResetChannel(Replace),
-    /// Request a reset of both password and channel. The person sets up 2FA again.
+    /// Request the removal of the 2FA password, and of every authenticator and recovery code. The
+    /// person sets up 2FA again.
     #[command(after_help = "Example:\n  tidemark account reset C00001A1 --reason \"both lost\"")]
     Reset(ConditionalChange),
     /// Request permanent deletion of an account. Its id cannot be reused.
@@ -112,7 +125,7 @@ pub enum AccountCommand {
     Delete(Delete),
 }
 
-/// Flags of `account show`.
+/// Flags of `account show` and `account authenticators`.
 #[derive(Debug, Clone, Args)]
 pub struct Show {
     /// The user id, or the resource name.
@@ -139,8 +152,20 @@ pub struct List {
     /// Only the holders of this role.
     #[arg(long, value_name = "APPLICATION/ROLE")]
     pub role: Option<Role>,
+    /// Only accounts with a passkey, or only those without.
+    #[arg(long, value_enum)]
+    pub passkey: Option<YesNo>,
     #[command(flatten)]
     pub connection: Connection,
+}
+
+/// The value of a filter.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum YesNo {
+    /// Has at least one.
+    Yes,
+    /// Has none.
+    No,
 }
 
 /// The class of an account.
@@ -188,7 +213,7 @@ pub enum Stage {
 pub enum Method {
     /// Smartcard and card password.
     Smartcard,
-    /// Password and one-time code.
+    /// Password and one-time code, or a passkey.
     Otp,
 }
 
@@ -255,6 +280,19 @@ pub struct RemoveRole {
     pub on: AccountChange,
     /// The role, as APPLICATION/ROLE.
     pub role: Role,
+}
+
+/// Flags of `account revoke-authenticator`.
+#[derive(Debug, Clone, Args)]
+pub struct RevokeAuthenticator {
+    /// Apply to the main line, so that the change survives rollover. Default: the line that is
+    /// serving, which may be a branch.
+    #[arg(long)]
+    pub main_line: bool,
+    #[command(flatten)]
+    pub on: AccountChange,
+    /// The authenticator's id, from `account authenticators`.
+    pub authenticator: u64,
 }
 
 /// Flags of `account rename`.

@@ -1,6 +1,6 @@
 //! `account readiness`: reports each participant's progress with 2FA set-up (R8, R10).
 
-use proto::account::v1::{Account, AccountStatus, Stage};
+use proto::account::v1::{Account, AccountStatus, Authenticator, Channel, Stage};
 use proto::admin::v1::{
     AccountFilter, GetReadinessReportRequest, ListUnreadyAccountsRequest, UnreadyReason,
 };
@@ -24,6 +24,10 @@ struct Row {
     initiated: u32,
     two_factor_only: u32,
     suspended: u32,
+    with_passkey: u32,
+    phishing_resistant: u32,
+    phishable_administrators: u32,
+    with_recovery_codes: u32,
 }
 
 impl Row {
@@ -39,6 +43,14 @@ impl Row {
         let mut cells = vec![self.participant.clone()];
         cells.extend(counts.iter().map(ToString::to_string));
         cells.push(self.state.to_owned());
+        // After the state, so that the released CSV columns keep their positions.
+        let later = [
+            self.with_passkey,
+            self.phishing_resistant,
+            self.phishable_administrators,
+            self.with_recovery_codes,
+        ];
+        cells.extend(later.iter().map(ToString::to_string));
         cells
     }
 }
@@ -56,11 +68,14 @@ struct Person {
     stage: &'static str,
     status: &'static str,
     email: String,
+    has_passkey: bool,
 }
 
 impl Person {
     fn from_account(account: Account) -> Self {
+        let is_passkey = |one: &Authenticator| one.channel() == Channel::Passkey;
         Self {
+            has_passkey: account.authenticators.iter().any(is_passkey),
             stage: match account.stage() {
                 Stage::SmartcardOnly => "no e-mail",
                 Stage::EmailRegistered => "not initiated",
@@ -119,6 +134,10 @@ pub(super) async fn run(flags: &Readiness, output: Output) -> Result<(), Failure
             initiated: row.initiated_count,
             two_factor_only: row.two_factor_only_count,
             suspended: row.suspended_count,
+            with_passkey: row.passkey_count,
+            phishing_resistant: row.phishing_resistant_count,
+            phishable_administrators: row.phishable_administrator_count,
+            with_recovery_codes: row.recoverable_count,
         })
         .collect();
     let headings = [
@@ -130,6 +149,10 @@ pub(super) async fn run(flags: &Readiness, output: Output) -> Result<(), Failure
         "2FA ONLY",
         "SUSPENDED",
         "STATE",
+        "PASSKEY",
+        "PASSKEY OR CARD",
+        "ADMINS WITH NEITHER",
+        "RECOVERY CODES",
     ];
     let mut table = Table::new(&headings);
     for row in &rows {
@@ -150,7 +173,7 @@ pub(super) async fn run(flags: &Readiness, output: Output) -> Result<(), Failure
 }
 
 fn people_table(people: &[Person]) -> Table {
-    let mut table = Table::new(&["ACCOUNT", "NAME", "STAGE", "STATUS", "E-MAIL"]);
+    let mut table = Table::new(&["ACCOUNT", "NAME", "STAGE", "STATUS", "E-MAIL", "PASSKEY"]);
     for person in people {
         table.row([
             person.account.as_str(),
@@ -158,6 +181,7 @@ fn people_table(people: &[Person]) -> Table {
             person.stage,
             person.status,
             &person.email,
+            if person.has_passkey { "yes" } else { "no" },
         ]);
     }
     table

@@ -1,11 +1,12 @@
-//! `account show` and `account list`.
+//! `account show`, `account authenticators` and `account list`.
 
-use proto::account::v1::{Account, AccountClass, AccountStatus, Channel, Reset, Stage};
+use proto::account::v1::{Account, AccountClass, AccountStatus, Reset, Stage};
 use proto::admin::v1::{
     AccountFilter, GetAccountRequest, ListAccountsRequest, ListAccountsResponse,
 };
 use serde::Serialize;
 
+use super::authenticators::{Inventory, kind};
 use crate::commands::directory::account::person_args::{self, List, Show};
 use crate::commands::directory::parent;
 use crate::exit::Failure;
@@ -29,6 +30,8 @@ pub(super) struct Row {
     last_login: String,
     roles: Vec<String>,
     etag: String,
+    #[serde(flatten)]
+    inventory: Inventory,
 }
 
 /// An account's fields in words.
@@ -62,11 +65,7 @@ pub(super) fn row(account: &Account) -> Row {
             .email_codes_from_time
             .as_ref()
             .map(|at| wire::local(Some(at))),
-        channel: match account.channel() {
-            Channel::Authenticator => "authenticator",
-            Channel::Email => "e-mail",
-            Channel::Unspecified => "-",
-        },
+        channel: kind(account.channel()),
         has_card: account.has_card,
         reset: match account.reset() {
             Reset::Password => Some("password"),
@@ -76,6 +75,7 @@ pub(super) fn row(account: &Account) -> Row {
         last_login: wire::local(account.last_login_time.as_ref()),
         roles: account.roles.clone(),
         etag: account.etag.clone(),
+        inventory: Inventory::new(account),
     }
 }
 
@@ -189,12 +189,21 @@ pub(super) async fn show(flags: &Show, output: Output) -> Result<(), Failure> {
     }
     let row = row(&account);
     output.data(&serde_json::json!({ "account": row }), || {
-        let text = table(std::slice::from_ref(&row)).text();
-        match row.roles.is_empty() {
-            true => text,
-            false => format!("{}\nroles: {}", text.trim_end(), row.roles.join(" ")),
+        let mut text = table(std::slice::from_ref(&row)).text();
+        if !row.roles.is_empty() {
+            text.push_str(&format!("\nroles: {}", row.roles.join(" ")));
         }
+        format!("{text}\n\n{}", row.inventory.text())
     })
+}
+
+pub(super) async fn authenticators(flags: &Show, output: Output) -> Result<(), Failure> {
+    let node = Operator::serving(&flags.connection).await?;
+    let inventory = Inventory::new(&find(&node, &flags.account).await?);
+    match output.csv() {
+        true => output.rows(&inventory.table()),
+        false => output.data(&inventory, || inventory.text()),
+    }
 }
 
 pub(super) async fn list(flags: &List, output: Output) -> Result<(), Failure> {
@@ -208,6 +217,9 @@ pub(super) async fn list(flags: &List, output: Output) -> Result<(), Failure> {
             .as_ref()
             .map(ToString::to_string)
             .unwrap_or_default(),
+        has_passkey: flags
+            .passkey
+            .map(|wanted| wanted == person_args::YesNo::Yes),
         ..AccountFilter::default()
     };
     let parent = parent(flags.participant.as_deref());
