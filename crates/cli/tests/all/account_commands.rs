@@ -56,7 +56,8 @@ fn assert_readiness_json(cluster: &Cluster) {
     let firm = serde_json::json!({
         "participant": "participants/C00001", "state": "active", "accounts": 6,
         "without_email": 1, "not_initiated": 4, "initiated": 1, "two_factor_only": 0,
-        "suspended": 0,
+        "suspended": 0, "with_passkey": 0, "phishing_resistant": 5,
+        "phishable_administrators": 0, "with_recovery_codes": 0,
     });
     assert_eq!(printed["participants"][0], firm);
     let unready = serde_json::json!([
@@ -73,7 +74,7 @@ fn assert_readiness_json(cluster: &Cluster) {
     assert_eq!(printed["accounts"].as_array().unwrap().len(), 2);
     let person = serde_json::json!({
         "account": "participants/C00003/delegatedAdmins/C00003A1", "title": "Kwan Yuen Ting",
-        "stage": "no e-mail", "status": "active", "email": "",
+        "stage": "no e-mail", "status": "active", "email": "", "has_passkey": false,
     });
     assert_eq!(printed["accounts"][0], person);
 }
@@ -153,6 +154,7 @@ fn assert_log_list_has_no_secrets(cluster: &Cluster) {
         })
     };
     assert!(has("VerifyFactor", "front-end/"), "{text}");
+    assert!(has("RevokeAuthenticator", "operator/alice"), "{text}");
     assert!(has("RevokeCard", "operator/alice"), "{text}");
     assert!(has("ApproveChangeRequest", "operator/bob"), "{text}");
     assert!(!text.contains("argon2"), "{text}");
@@ -246,6 +248,8 @@ fn operator_commands_manage_the_whole_account_lifecycle_s26_s34_r10() {
     register_card_with_issuer_hash(&cluster, &with(&card, &file));
     assert_eq!(show(&cluster, DA)["stage"], "initiated");
 
+    assert_authenticator_is_listed_and_revoked(&cluster);
+
     // The three kinds of reset (S26). The first also checks the account's etag.
     let etag = show(&cluster, DA)["etag"].clone();
     let reset = ["account", "reset-password", DA, "--etag"];
@@ -292,6 +296,34 @@ fn operator_commands_manage_the_whole_account_lifecycle_s26_s34_r10() {
     cluster.expect(&again, REFUSED, &["ID_USED_BEFORE"]);
     assert_roles_are_imported_and_removed(&cluster);
     assert_log_list_has_no_secrets(&cluster);
+}
+
+fn assert_authenticator_is_listed_and_revoked(cluster: &Cluster) {
+    let list = ["account", "authenticators", DA];
+    let before = json(cluster, &list);
+    assert_eq!(before["authenticators"][0]["kind"], "authenticator");
+    assert_eq!(before["recovery_codes"]["unused"], 0);
+    assert_eq!(
+        show(cluster, DA)["authenticators"],
+        before["authenticators"]
+    );
+    let id = before["authenticators"][0]["id"].as_str().unwrap();
+    cluster.expect(&["account", "show", DA], 0, &[id, "recovery codes: none"]);
+    let csv = with(&list, &["--output", "csv"]);
+    cluster.expect(&csv, 0, &["AUTHENTICATOR,KIND,", id]);
+    assert!(listed(cluster, &["--passkey", "yes"]).is_empty());
+    assert_eq!(listed(cluster, &["--passkey", "no"]), listed(cluster, &[]));
+
+    let revoke = ["account", "revoke-authenticator", "--reason", "phone lost"];
+    cluster.expect(&with(&revoke, &[DA, "phone"]), USAGE, &["AUTHENTICATOR"]);
+    let mistyped = with(&revoke, &[DA, "5", "--ok-if-done"]);
+    cluster.expect(&mistyped, PRE_CHECK, &["NO_SUCH_AUTHENTICATOR"]);
+    let right = with(&revoke, &[DA, id]);
+    let warned = ["would revoke authenticator", "the last authenticator"];
+    cluster.expect(&with(&right, &["--dry-run"]), 0, &warned);
+    assert_eq!(json(cluster, &list), before);
+    cluster.expect(&right, 0, &["revoked authenticator"]);
+    cluster.expect(&list, 0, &["authenticators: none"]);
 }
 
 fn assert_roles_are_imported_and_removed(cluster: &Cluster) {
@@ -357,6 +389,35 @@ fn disabling_an_account_method_takes_one_operator_and_enabling_takes_two_s34() {
     }
     let odd = ["policy", "set", file.to_str().unwrap(), "--etag", "odd"];
     cluster.expect(&odd, USAGE, &["etag"]);
+    assert_policy_turns_passkeys_on(&cluster);
+}
+
+fn assert_policy_turns_passkeys_on(cluster: &Cluster) {
+    cluster.expect(&["policy", "show"], 0, &["# [passkeys]"]);
+    let before = json(cluster, &["policy", "show"]);
+    let before = before["policy"].as_str().unwrap();
+    let file = cluster.path("passkeys.toml");
+    let write = |origin: &str| {
+        let text = format!(
+            "phishing_resistant_administrators = true\n{before}\n\
+             [passkeys]\nrp_id = 'example.com'\norigins = ['{origin}']\n"
+        );
+        fs::write(&file, text).unwrap();
+    };
+    let set = ["policy", "set", file.to_str().unwrap()];
+    let dry = with(&set, &["--dry-run"]);
+    write("https://login.example.com/");
+    cluster.expect(&dry, PRE_CHECK, &["passkeys.origins", "final slash"]);
+    write("https://login.example.com");
+    let changes = [
+        "+ rp_id = \"example.com\"",
+        "administrators will be logged out",
+    ];
+    cluster.expect(&dry, 0, &changes);
+    cluster.expect(&set, 0, &["1 of 2 operators"]);
+    cluster.expect(&with(&set, &["--as", "bob"]), 0, &changes);
+    let after = cluster.expect(&["policy", "show"], 0, &["\n[passkeys]\n"]);
+    assert!(!after.contains("# [passkeys]"), "{after}");
 }
 
 #[test]

@@ -112,7 +112,13 @@ fn update(cluster: &Cluster) {
     let narrow = command(
         "update",
         "trading",
-        &["--role", "dealer", "--require-role", "--allow-drills"],
+        &[
+            "--role",
+            "dealer",
+            "--require-role",
+            "--allow-drills",
+            "--phishing-resistant",
+        ],
     );
     cluster.expect(
         &narrow,
@@ -121,6 +127,8 @@ fn update(cluster: &Cluster) {
             "trading/viewer will be removed",
             "locked out",
             "+ allow drills",
+            "+ phishing resistant",
+            "without a passkey or a card",
         ],
     );
     cluster.expect(
@@ -129,15 +137,22 @@ fn update(cluster: &Cluster) {
         &["change approved by alice"],
     );
     cluster.expect(&with(&narrow, BOB), 0, &["done, 2 of 2", "(unchanged)"]);
+    assert_eq!(shown(cluster, "trading")["phishing_resistant"], true);
     let open = command(
         "update",
         "trading",
-        &["--clear", "roles", "--require-role=false"],
+        &[
+            "--clear",
+            "roles",
+            "--require-role=false",
+            "--phishing-resistant=false",
+        ],
     );
     cluster.expect_two_approvals(&open, 0, "done, 2 of 2");
     let now = shown(cluster, "trading");
     assert_eq!(now["roles"], json!([]));
     assert_eq!(now["require_role"], false);
+    assert_eq!(now["phishing_resistant"], false);
     assert_eq!(now["client"]["allow_drills"], true);
     cluster.expect(&open, ALREADY, &[]);
 

@@ -110,6 +110,9 @@ pub struct Rules {
     /// Accept only logins with this method.
     #[arg(long, value_enum)]
     pub method: Option<Method>,
+    /// Accept only logins with a passkey or a card.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub phishing_resistant: Option<bool>,
     /// Require a new login if the person's login is older than this.
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub max_login_age: Option<Duration>,

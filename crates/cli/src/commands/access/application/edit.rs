@@ -108,6 +108,7 @@ fn apply_rules(settings: &mut ApplicationSettings, flags: &Rules) {
     set_list(&mut settings.participants, &flags.participant);
     set(&mut settings.single_sign_on, flags.single_sign_on);
     set(&mut settings.method, method.map(i32::from));
+    set(&mut settings.phishing_resistant, flags.phishing_resistant);
     set(&mut settings.max_login_age_seconds, age);
 }
 
@@ -166,6 +167,13 @@ pub(super) fn warnings(old: Option<&Settings>, new: &Settings, new_secret: bool)
         warnings.push(format!(
             "everyone without a role will be locked out of {id}. To avoid that, declare the roles \
              and have them assigned before you add --require-role"
+        ));
+    }
+    if new.phishing_resistant && !old.is_some_and(|old| old.phishing_resistant) {
+        warnings.push(format!(
+            "everyone without a passkey or a card will be locked out of {id}, and will need an \
+             administrator's half of an activation code to add a passkey. Passkeys need a \
+             [passkeys] table in the policy. See who has one: tidemark account readiness"
         ));
     }
     let is_narrowed = |old: &Settings| {

@@ -143,6 +143,7 @@ impl Entry {
             "roles": settings.roles, "require_role": settings.require_role,
             "participants": settings.participants, "single_sign_on": settings.single_sign_on,
             "method": self.argument("method"), "max_login_age_seconds": settings.max_login_age_s,
+            "phishing_resistant": settings.phishing_resistant,
             "client": client, "state": self.state(), "approved_by": record.approvers,
             "waits": self.is_waiting(), "new_secret": record.new_secret,
             "retired": self.is_retired(), "queued_logouts": record.queued_logout_count,

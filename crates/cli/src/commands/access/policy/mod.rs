@@ -1,6 +1,7 @@
 //! `policy`: shows and sets the security policy as one TOML file.
 
 pub mod args;
+mod passkeys;
 
 use domain::Digest;
 use domain::access::approval::Act;
@@ -31,7 +32,8 @@ async fn show(connection: &Connection, output: Output) -> Result<(), Failure> {
     let answer = read_response(node.policy().get_policy(request).await)?;
     let document = serde_json::json!({ "policy": answer.policy_toml, "etag": answer.etag });
     output.data(&document, || {
-        format!("# etag {}\n{}", answer.etag, answer.policy_toml)
+        let policy = passkeys::with_examples(&answer.policy_toml);
+        format!("# etag {}\n{policy}", answer.etag)
     })
 }
 
@@ -63,10 +65,17 @@ async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
             "--etag is not valid: {error}; copy it from `tidemark policy show`"
         ))
     })?;
+    let parse = |text: &str| toml::from_str::<domain::access::policy::Policy>(text);
+    if let (Ok(old), Ok(new)) = (parse(&before), parse(&text)) {
+        for warning in passkeys::warnings(&old, &new) {
+            output.note(&format!("warning: {warning}"));
+        }
+    }
+    let before = passkeys::comparable(&before);
     // An invalid file is sent unsigned, so that the node reports all of its problems at once.
-    let approval = match toml::from_str::<domain::access::policy::Policy>(&text) {
+    let approval = match parse(&text) {
         Ok(policy) if !flags.change.dry_run => {
-            output.note(&differences(&before, &text).join("\n"));
+            output.note(&differences(&before, &passkeys::comparable(&text)).join("\n"));
             let act = Act::Policy(Box::new(policy), etag);
             Some(node.sign(&act, &seen, output)?)
         }
@@ -80,7 +89,7 @@ async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
         ..Default::default()
     };
     let answer = send!(node.policy().set_policy(message), &flags.change)?;
-    let changed = differences(&before, &answer.policy_toml);
+    let changed = differences(&before, &passkeys::comparable(&answer.policy_toml));
     if flags.change.dry_run {
         output.note("dry run: nothing was changed");
     }
