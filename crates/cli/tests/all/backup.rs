@@ -200,7 +200,7 @@ fn cli_takes_verifies_and_restores_a_backup() {
     // The restored cluster has a new identity and the same accounts.
     let flags = restore(&file, &keys, &dir, &port);
     let dry = [&flags[..], &["--dry-run"]].concat();
-    expect(&dry, 0, &["nothing was written"]);
+    expect(&dry, 0, &["nothing was written", "recovery codes are void"]);
     assert!(!dir.exists());
     let unknown_centre = [&flags[..], &["--primary", "north"]].concat();
     expect(&unknown_centre, USAGE, &["east and west"]);

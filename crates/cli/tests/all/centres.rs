@@ -84,7 +84,11 @@ fn primary_moves_by_switchover_and_by_promotion_after_a_centre_is_lost() {
     cluster.expect(
         &second,
         LOSS,
-        &["west is the primary", "both centres may be serving"],
+        &[
+            "west is the primary",
+            "both centres may be serving",
+            "recovery codes are void",
+        ],
     );
 
     for firm in ["C00081", "C00082"] {

@@ -3,7 +3,9 @@
 use std::path::Path;
 
 use evidence::markdown::markdown_document;
+use evidence::rows::Answered;
 use proto::operator::v1::{Change, Evidence, PlanStage, Session};
+use serde::Serialize;
 use serde_json::json;
 
 use super::sessions::{answered, change, logouts, logouts_text, stage_text};
@@ -73,7 +75,7 @@ pub fn document(session: &str, evidence: &Evidence) -> serde_json::Value {
         "forgotten": evidence.forgotten.iter().map(change).collect::<Vec<_>>(),
         "forgotten_count": evidence.forgotten_count,
         "partial": is_partial(evidence),
-        "must_repeat": answered(evidence),
+        "must_repeat": decided_items(evidence),
         "logouts": logouts(&evidence.logouts),
         "unplanned": evidence
             .session
@@ -162,6 +164,24 @@ fn is_partial(evidence: &Evidence) -> bool {
     (evidence.forgotten.len() as u64) < evidence.forgotten_count
 }
 
+/// A must-repeat item with its decision.
+#[derive(Serialize)]
+struct DecidedItem {
+    #[serde(flatten)]
+    row: Answered,
+    /// The node's description, which names a removed role or authenticator.
+    detail: String,
+}
+
+fn decided_items(evidence: &Evidence) -> Vec<DecidedItem> {
+    let items = evidence.answered.iter().filter_map(|row| row.item.as_ref());
+    let pairs = answered(evidence).into_iter().zip(items);
+    Vec::from_iter(pairs.map(|(row, item)| DecidedItem {
+        row,
+        detail: item.reason.clone(),
+    }))
+}
+
 /// Lists the discarded changes and the must-repeat items.
 fn discarded_changes(evidence: &Evidence) -> String {
     let mut text = format!("## Discarded changes: {}\n\n", evidence.forgotten_count);
@@ -172,18 +192,48 @@ fn discarded_changes(evidence: &Evidence) -> String {
         ));
     }
     text.push_str(&changes_table(&evidence.forgotten));
-    let answered = answered(evidence);
+    let answered = decided_items(evidence);
     text.push_str(&format!("\n\n## To repeat: {}\n\n", answered.len()));
-    let mut table = Table::new(&["ITEM", "KIND", "ACCOUNT", "DECISION", "REASON"]);
-    for row in answered {
+    let mut table = Table::new(&["ITEM", "KIND", "ACCOUNT", "DETAIL", "DECISION", "REASON"]);
+    for DecidedItem { row, detail } in answered {
         table.row([
             row.item,
             row.change.kind,
             row.change.account,
+            detail,
             row.answer,
             row.reason,
         ]);
     }
     text.push_str(&table.text());
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::operator::v1::{AnsweredItem, MustRepeat};
+
+    use super::*;
+
+    #[test]
+    fn the_report_names_a_removed_role_and_a_removed_authenticator() {
+        let details = ["the role ccms/dealer was removed", "passkey 7 was removed"];
+        let item = |detail: &str| AnsweredItem {
+            item: Some(MustRepeat {
+                reason: detail.to_owned(),
+                ..MustRepeat::default()
+            }),
+            ..AnsweredItem::default()
+        };
+        let evidence = Evidence {
+            answered: Vec::from(details.map(item)),
+            ..Evidence::default()
+        };
+        let (report, json) = (text("S2", &evidence), document("S2", &evidence));
+        for (index, detail) in details.into_iter().enumerate() {
+            assert!(report.contains(detail), "{report}");
+            assert_eq!(json["must_repeat"][index]["detail"], detail);
+            assert_eq!(json["must_repeat"][index]["answer"], "unanswered");
+        }
+    }
 }

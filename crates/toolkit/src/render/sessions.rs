@@ -106,7 +106,16 @@ pub fn logouts_text(rows: &[ClientLogouts]) -> String {
     format!("\n\n{table}\n\n{warning}{}", ClientLogouts::CAVEAT)
 }
 
-/// Formats must-repeat items as a table.
+/// The kinds of must-repeat item whose repeat can revoke all of an account's 2FA.
+const REVOKING_KINDS: [&str; 5] = [
+    "OtpRevocation",
+    "PasswordCompromised",
+    "PasswordReset",
+    "ChannelCompromised",
+    "ChannelReset",
+];
+
+/// Formats must-repeat items as a table, with a note on repeats that remove more than their item.
 pub fn must_repeat_table(items: &[MustRepeat]) -> String {
     let mut table = Table::new(&["ITEM", "KIND", "ACCOUNT", "AT", "BY", "REASON"]);
     for item in items {
@@ -120,5 +129,13 @@ pub fn must_repeat_table(items: &[MustRepeat]) -> String {
             item.reason.clone(),
         ]);
     }
-    table.text()
+    let mut text = table.text();
+    let mut changes = items.iter().filter_map(|item| item.change.as_ref());
+    if changes.any(|change| REVOKING_KINDS.contains(&change.kind.as_str())) {
+        text.push_str(
+            "\nRepeating a change to a 2FA password or channel revokes that password, and every \
+             authenticator and recovery code.",
+        );
+    }
+    text
 }

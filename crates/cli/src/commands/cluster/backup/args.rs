@@ -20,7 +20,8 @@ pub enum Backup {
     /// Print a backup's header without verifying it.
     #[command(after_help = "Example:\n  tidemark backup show monday.backup")]
     Show(Show),
-    /// Create a new cluster from a backup. The old cluster's nodes cannot join it.
+    /// Create a new cluster from a backup. The old cluster's nodes cannot join it, and all recovery
+    /// codes are void in it.
     #[command(
         after_help = "Example:\n  tidemark backup restore monday.backup --keys keys.toml --init restored \
              --by alice --reason \"both centres lost\""

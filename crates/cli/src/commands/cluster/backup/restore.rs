@@ -106,11 +106,13 @@ fn print_result(
         "front_ends": plan.front_ends,
         "back_ends": plan.back_ends,
         "restored_from": document(backup),
+        "recovery_codes_voided": !flags.dry_run,
     });
     output.data(&document, || {
         let dir = flags.init.display();
         let from = format!(
-            "backup {} of cluster {}: {} accounts as of {}\n{}",
+            "backup {} of cluster {}: {} accounts as of {}\n{}\n\
+             recovery codes are void after a restore; people create new ones under My account",
             backup.id,
             backup.cluster,
             backup.accounts,

@@ -87,7 +87,8 @@ pub struct Promote {
     /// The centre that becomes the primary.
     #[arg(long, value_name = "CENTRE")]
     pub to: String,
-    /// The data loss that you accept: 0, a maximum number of log entries, or unknown.
+    /// The data loss that you accept: 0, a maximum number of log entries, or unknown. Any value
+    /// but 0 voids all recovery codes.
     #[arg(long, value_name = "0|NUMBER|unknown", value_parser = accepted_loss)]
     pub accept_loss: Option<Loss>,
     /// Continue even if the old primary cannot be fenced. Both centres may then serve at once.

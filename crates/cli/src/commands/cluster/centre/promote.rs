@@ -279,6 +279,9 @@ pub(super) async fn run(flags: &Promote, output: Output) -> Result<(), Failure> 
             };
         }
     };
+    // The signed loss voids the codes, even if fencing then shows that nothing was lost.
+    let signed = message.terms.as_ref().map(PromotionTerms::accepted_loss);
+    let voids_codes = signed != Some(Loss::None);
     let mut client = node.centre();
     let promoted = client.promote(node.request(message, None));
     let answer = tokio::select! {
@@ -290,7 +293,7 @@ pub(super) async fn run(flags: &Promote, output: Output) -> Result<(), Failure> 
         output.note(&super::topology(&node.status().await?));
         calendar::warn_after_role_change(&node, output).await;
     }
-    show(&answer, node.node(), output)
+    show(&answer, node.node(), voids_codes, output)
 }
 
 /// Adds a failure to unfreeze to the original failure.
@@ -422,7 +425,9 @@ fn confirm_terms(
     }
     let logins = match terms.accepted_loss() {
         Loss::None => "Users stay logged in unless a drill may have paused the primary",
-        Loss::AtMost | Loss::Unknown | Loss::Unspecified => "All users are logged out",
+        Loss::AtMost | Loss::Unknown | Loss::Unspecified => {
+            "All users are logged out, all recovery codes become void"
+        }
     };
     let warning = format!(
         "{} will replace {} as the primary. {logins}, and {} must be wiped before it rejoins.",
@@ -466,7 +471,12 @@ fn fence(kind: Fence) -> &'static str {
     }
 }
 
-fn show(answer: &PromoteResponse, node: u64, output: Output) -> Result<(), Failure> {
+fn show(
+    answer: &PromoteResponse,
+    node: u64,
+    voids_codes: bool,
+    output: Output,
+) -> Result<(), Failure> {
     let done = !answer.primary.is_empty();
     let ms = millis(answer.duration);
     let document = serde_json::json!({
@@ -475,11 +485,19 @@ fn show(answer: &PromoteResponse, node: u64, output: Output) -> Result<(), Failu
         "fence": done.then(|| fence(answer.fence())),
         "loss": done.then(|| loss(answer.loss(), answer.loss_entries)),
         "duration_ms": done.then_some(ms),
+        "recovery_codes_voided": done.then_some(voids_codes),
     });
     output.data(&document, || {
         if done {
+            let codes = match voids_codes {
+                true => {
+                    "\nrecovery codes are void, because a loss was accepted; people create new \
+                     ones under My account"
+                }
+                false => "",
+            };
             format!(
-                "{} is the primary (took {ms} ms)\nfencing: {}\ndata loss: {} ({})",
+                "{} is the primary (took {ms} ms)\nfencing: {}\ndata loss: {} ({}){codes}",
                 answer.primary,
                 fence(answer.fence()),
                 loss(answer.loss(), answer.loss_entries),

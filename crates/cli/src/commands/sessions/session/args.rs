@@ -106,7 +106,8 @@ pub struct Close {
 pub struct Rollover {
     /// The session id, as shown by `session list`.
     pub session: String,
-    /// Apply this must-repeat item to the main line. Repeatable.
+    /// Apply this must-repeat item to the main line. Repeatable. Repeating a revocation of 2FA, or a lost password or
+    /// channel, revokes the 2FA password and every authenticator and recovery code.
     #[arg(long, value_name = "ITEM")]
     pub repeat: Vec<String>,
     /// Discard this must-repeat item; requires --reason. Repeatable.
@@ -128,7 +129,8 @@ pub struct Rollover {
 pub struct AnswerHolds {
     /// The session id, as shown by `session list`.
     pub session: String,
-    /// Apply this held item to the main line. Repeatable.
+    /// Apply this held item to the main line. Repeatable. Repeating a revocation of 2FA, or a lost password or
+    /// channel, revokes the 2FA password and every authenticator and recovery code.
     #[arg(long, value_name = "ITEM")]
     pub repeat: Vec<String>,
     /// Discard this held item; requires --reason. Repeatable.
