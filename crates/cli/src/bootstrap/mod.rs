@@ -13,6 +13,7 @@ use credential::pki::certificate::Holder;
 use credential::pki::subject::Subject;
 use domain::access::policy::Policy;
 use domain::access::registration;
+use domain::auth::authenticator::passkey::PasskeySettings;
 use domain::auth::portal::Portal;
 use domain::schedule::calendar::Calendar;
 use domain::topology::backup::{self, Backup, Restored};
@@ -52,6 +53,8 @@ pub struct Plan {
     pub title: String,
     /// The institution's name, languages and applications; `None` for the preset.
     pub institution: Option<Box<domain::auth::institution::Institution>>,
+    /// The policy's `[passkeys]` table, if the portal's address is known already.
+    pub passkeys: Option<Box<PasskeySettings>>,
     /// The centre that is primary at first.
     pub primary: CentreName,
     /// The secondary centre; `None` in a single-centre cluster.
@@ -288,6 +291,7 @@ fn record(plan: &Plan, cluster: ClusterId) -> Result<Founding, Failure> {
         back_ends: Vec::new(),
         policy: Policy {
             institution: plan.institution.clone(),
+            passkeys: plan.passkeys.clone(),
             ..Policy::for_new_cluster()
         },
         calendar: plan.calendar.clone(),

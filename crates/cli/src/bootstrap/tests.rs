@@ -26,6 +26,7 @@ fn plan() -> Plan {
     Plan {
         title: "test".to_owned(),
         institution: None,
+        passkeys: None,
         primary: "east".parse().unwrap(),
         secondary: Some("west".parse().unwrap()),
         nodes: vec![node(1, "east"), node(2, "west")],

@@ -213,6 +213,7 @@ pub(crate) fn plan(flags: &Init) -> Result<Plan, Failure> {
     Ok(Plan {
         title: flags.title.clone(),
         institution,
+        passkeys: None,
         primary,
         secondary,
         nodes,

@@ -105,6 +105,7 @@ fn a_password_changed_at_the_secondary_is_gone_on_the_next_business_day() {
     });
     let output = server.output();
     assert!(output.contains("client id      demo-app\n"), "{output}");
+    assert!(output.contains("choose a passkey"), "{output}");
     let secret = between(&output, "client secret  ", "\n").unwrap();
     assert!(secret.chars().all(char::is_alphanumeric), "{output}");
     let card_password = between(&output, &format!("{USER}  user"), "\n")

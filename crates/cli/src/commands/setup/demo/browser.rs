@@ -6,6 +6,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
 
+use domain::auth::authenticator::passkey::PasskeySettings;
 use portal::config::CookieSecurity;
 use portal::{Config, CookieKeys, Portal};
 use tokio::net::TcpListener;
@@ -47,6 +48,7 @@ pub(super) async fn run(
     let drill = Drill::read(file)?;
     let plan = Plan {
         simulated: None,
+        passkeys: Some(Box::new(passkeys(address))),
         ..cluster::plan(&drill, file)?
     };
     bootstrap::found(&plan, folder)?;
@@ -94,6 +96,18 @@ pub(super) async fn run(
 
 fn origin(address: SocketAddr) -> String {
     format!("http://localhost:{}", address.port())
+}
+
+/// Browsers allow WebAuthn without TLS at `localhost`, but at no IP address.
+fn passkeys(portal: SocketAddr) -> PasskeySettings {
+    // A browser omits the default port from the origin that it reports.
+    let origin = origin(portal);
+    let origin = origin.strip_suffix(":80").unwrap_or(&origin);
+    PasskeySettings {
+        rp_id: "localhost".to_owned(),
+        origins: vec![origin.to_owned()],
+        ..PasskeySettings::default()
+    }
 }
 
 /// Adds a card listener to each node's configuration. It can use the node's own certificate, which
@@ -158,6 +172,10 @@ fn announce(
                 person.user_id, person.card_password
             ));
         }
+        text.push_str(
+            "\nTo use this device's fingerprint, face or PIN, choose a passkey under Set up 2FA.\n\
+             It works at localhost, not at 127.0.0.1, and stays on the device until you delete it.\n",
+        );
         if let Some(client) = client {
             text.push_str(&format!(
                 "\nTo connect an application with OpenID Connect:\n{}\n",
@@ -169,4 +187,18 @@ fn announce(
             profile.display()
         )
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn passkeys_work_at_the_demos_origin_on_any_port() {
+        for (port, reported) in [(8080, "http://localhost:8080"), (80, "http://localhost")] {
+            let settings = passkeys(SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
+            assert!(settings.problems().is_empty(), "{settings:?}");
+            assert!(settings.allows(reported, "localhost"), "{settings:?}");
+        }
+    }
 }

@@ -71,6 +71,7 @@ pub(super) fn plan(drill: &Drill, file: &Path) -> Result<Plan, Failure> {
     Ok(Plan {
         title: "demo".to_owned(),
         institution: None,
+        passkeys: None,
         primary,
         secondary: Some(secondary),
         nodes,

@@ -27,7 +27,7 @@ portal::texts! {
         as_user: "As a user", "以用戶身份";
         as_administrator: "As an administrator", "以管理員身份";
         set_up: "Set up 2FA", "設定雙重身份驗證";
-        set_up_hint: "Choose a password, and an authenticator app or e-mail. The codes arrive in this page's mailbox. Prove who you are with the smartcard password.", "選擇密碼，以及驗證器應用程式或電郵。驗證碼會寄到本頁的郵箱。請以聰明卡密碼證明身份。";
+        set_up_hint: "Choose a password, and a passkey on this device, an authenticator app or e-mail. The codes arrive in this page's mailbox. Prove who you are with the smartcard password.", "選擇密碼，以及本裝置的通行密鑰、驗證器應用程式或電郵。驗證碼會寄到本頁的郵箱。請以聰明卡密碼證明身份。";
         first_login: "Log in with OTP", "以一次性密碼登入";
         carried_login: "Log in with session 1's 2FA", "以第一節的雙重身份驗證登入";
         card_login: "Log in with a smartcard", "以聰明卡登入";
