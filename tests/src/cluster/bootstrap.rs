@@ -68,6 +68,7 @@ pub(super) fn write_files(
     let plan = Plan {
         title: "test".to_owned(),
         institution: None,
+        passkeys: None,
         primary: name(EAST),
         secondary: (west > 0).then(|| name(WEST)),
         nodes,
