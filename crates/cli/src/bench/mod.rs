@@ -3,11 +3,13 @@
 
 pub mod load;
 pub mod metrics;
+mod passkey;
 pub mod plot;
 mod population;
 mod scenario;
 
 pub use load::{Arrivals, LoadPlan, Workload, offer};
 pub use metrics::LoadMetrics;
+pub use passkey::PasskeyLogin;
 pub use population::Population;
 pub use scenario::{Change, Hashing, Initiation, Introspection, Login, Mixed};

@@ -18,7 +18,10 @@ use proto::account::v1::{AccountClass, Channel as OtpKind, Portal};
 use proto::admin::v1::{AccountRow, ParticipantRow};
 use proto::auth::v1::auth_service_client::AuthServiceClient;
 use proto::auth::v1::begin_initiation_request::Proof;
-use proto::auth::v1::{BeginInitiationRequest, ConfirmInitiationRequest, RequestActivationRequest};
+use proto::auth::v1::{
+    BeginInitiationRequest, BeginInitiationResponse, ConfirmInitiationRequest,
+    RequestActivationRequest,
+};
 use proto::operator::v1::GetStatusRequest;
 use proto::operator::v1::cluster_service_client::ClusterServiceClient;
 use tokio::sync::Mutex;
@@ -214,48 +217,93 @@ impl Population {
     /// # Errors
     /// The first failed call.
     pub async fn add_users(&self, count: usize, output: Output) -> Result<(), Failure> {
+        let initiate = |number, id| self.initiate(number, id);
+        let people = self.set_up_users(count, output, initiate).await?;
+        self.people.lock().await.extend(people);
+        Ok(())
+    }
+
+    /// Imports `count` users, and runs `set_up` with each one's number and id.
+    pub(super) async fn set_up_users<T, Fut>(
+        &self,
+        count: usize,
+        output: Output,
+        set_up: impl Fn(usize, String) -> Fut,
+    ) -> Result<Vec<T>, Failure>
+    where
+        Fut: Future<Output = Result<T, String>>,
+    {
         let ids = self.import_accounts(AccountClass::User, count).await?;
         let mut set_ups = stream::iter(ids.into_iter().enumerate())
-            .map(|(number, id)| self.initiate(number, id))
+            .map(|(number, id)| set_up(number, id))
             .buffer_unordered(SETUP_CONCURRENCY);
         let failed = |why: String| {
             Failure::pre_check(format!("cannot set up 2FA for a benchmark user: {why}"))
         };
-        let mut ready = 0;
+        let mut people = Vec::new();
         while let Some(person) = set_ups.try_next().await.map_err(failed)? {
-            self.people.lock().await.push_back(person);
-            ready += 1;
+            people.push(person);
+            let ready = people.len();
             if ready % 100 == 0 || ready == count {
                 output.note(&format!("set up 2FA for {ready} of {count} users"));
             }
         }
-        Ok(())
+        Ok(people)
     }
 
-    /// Sets up an app and a password, with the mailed code and the card's password.
-    pub(super) async fn initiate(&self, number: usize, user_id: String) -> Result<Person, String> {
+    /// Starts a 2FA set-up, with the mailed code and the card's password.
+    pub(super) async fn begin_set_up(
+        &self,
+        number: usize,
+        user_id: &str,
+        kind: OtpKind,
+    ) -> Result<BeginInitiationResponse, String> {
         let mut node = AuthServiceClient::new(self.front(number)?);
         let activation = RequestActivationRequest {
             request_id: self.clock.request_id(),
-            user_id: user_id.clone(),
+            user_id: user_id.to_owned(),
             portal: Portal::Ccms.into(),
             client_address: address(number),
         };
         let requested = node.request_activation(request(activation)).await;
         requested.map_err(failure_key)?;
-        let code = self.mailed(&user_id, "activation-code").await?;
+        let code = self.mailed(user_id, "activation-code").await?;
         let begin = BeginInitiationRequest {
             request_id: self.clock.request_id(),
-            user_id: user_id.clone(),
+            user_id: user_id.to_owned(),
             portal: Portal::Ccms.into(),
             activation_code: code,
             proof: Some(Proof::CardPassword(CARD.to_owned())),
-            channel: OtpKind::Authenticator.into(),
+            channel: kind.into(),
             client_address: address(number),
-            check_code_only: false,
+            ..BeginInitiationRequest::default()
         };
         let begun = node.begin_initiation(request(begin)).await;
-        let begun = begun.map_err(failure_key)?.into_inner();
+        Ok(begun.map_err(failure_key)?.into_inner())
+    }
+
+    /// Completes a set-up with the password. `proof` has its id, and the code or the new passkey.
+    pub(super) async fn confirm_set_up(
+        &self,
+        number: usize,
+        proof: ConfirmInitiationRequest,
+    ) -> Result<(), String> {
+        let confirm = ConfirmInitiationRequest {
+            request_id: self.clock.request_id(),
+            new_password: PASSWORD.to_owned(),
+            client_address: address(number),
+            ..proof
+        };
+        let mut node = AuthServiceClient::new(self.front(number)?);
+        let confirmed = node.confirm_initiation(request(confirm)).await;
+        confirmed.map(drop).map_err(failure_key)
+    }
+
+    /// Sets up an app and a password.
+    pub(super) async fn initiate(&self, number: usize, user_id: String) -> Result<Person, String> {
+        let begun = self
+            .begin_set_up(number, &user_id, OtpKind::Authenticator)
+            .await?;
         let secret = begun.authenticator.map(|app| app.secret_base32);
         let seed = Seed::parse(&secret.unwrap_or_default()).map_err(|_| "NO_SEED".to_owned())?;
         let person = Person {
@@ -263,16 +311,12 @@ impl Population {
             seed,
             used: totp::step(self.clock.estimate()),
         };
-        let confirm = ConfirmInitiationRequest {
-            request_id: self.clock.request_id(),
+        let proof = ConfirmInitiationRequest {
             initiation_id: begun.initiation_id,
             code: person.code()?,
-            new_password: PASSWORD.to_owned(),
-            client_address: address(number),
-            check_password_only: false,
+            ..ConfirmInitiationRequest::default()
         };
-        let confirmed = node.confirm_initiation(request(confirm)).await;
-        confirmed.map_err(failure_key)?;
+        self.confirm_set_up(number, proof).await?;
         Ok(person)
     }
 

@@ -23,7 +23,7 @@ use super::population::{PASSWORD, Person, Population, address, failure_key, nth}
 use crate::exit::Failure;
 
 /// The login option that users choose.
-const OPTION: &str = "ccms-otp-online";
+pub(super) const OPTION: &str = "ccms-otp-online";
 /// The scope that token checks require.
 const SCOPE: &str = "online-functions";
 
@@ -144,14 +144,22 @@ impl Workload for Login {
     async fn once(&self, client: usize) -> Result<(), String> {
         let (person, token) = log_in(&self.0, client).await?;
         self.0.release(person).await;
-        let message = LogoutRequest {
-            request_id: self.0.clock.request_id(),
-            client_address: address(client),
-        };
-        let mut node = AuthServiceClient::new(self.0.front(client)?);
-        let out = node.logout(request_as(message, &token)).await;
-        out.map(drop).map_err(failure_key)
+        log_out(&self.0, client, &token).await
     }
+}
+
+pub(super) async fn log_out(
+    population: &Population,
+    client: usize,
+    token: &str,
+) -> Result<(), String> {
+    let message = LogoutRequest {
+        request_id: population.clock.request_id(),
+        client_address: address(client),
+    };
+    let mut node = AuthServiceClient::new(population.front(client)?);
+    let out = node.logout(request_as(message, token)).await;
+    out.map(drop).map_err(failure_key)
 }
 
 /// Logs in the next idle user. A user who fails is not reused, as the account may be throttled.

@@ -19,6 +19,9 @@ pub enum Bench {
     /// Measure complete logins: password, one-time code and logout.
     #[command(after_help = "Example:\n  tidemark bench login --people 600 --rate 10")]
     Login(Run),
+    /// Measure passkey logins without a password: challenge, signature and logout.
+    #[command(after_help = "Example:\n  tidemark bench passkey --clients 128")]
+    Passkey(Run),
     /// Measure authenticator app enrolment, including delivery of the mailed code.
     #[command(after_help = "Example:\n  tidemark bench initiation --people 100")]
     Initiation(Run),

@@ -10,7 +10,7 @@ use proto::token::v1::Freshness;
 use self::args::{Bench, Hashing as Threads, Run};
 use crate::bench::{
     Arrivals, Change, Hashing, Initiation, Introspection, LoadMetrics, LoadPlan, Login, Mixed,
-    Population, Workload, offer, plot,
+    PasskeyLogin, Population, Workload, offer, plot,
 };
 use crate::exit::{Exit, Failure};
 use crate::profile::Profile;
@@ -47,6 +47,13 @@ pub async fn run(flags: &Bench, output: Output) -> Result<(), Failure> {
         Bench::Login(run) => {
             let population = population(run, run.people, output).await?;
             measure("login", Login::new(&population), run, output).await
+        }
+        Bench::Passkey(run) => {
+            let population = population(run, 0, output).await?;
+            // A passkey's counter must rise, so two clients cannot use one at the same time.
+            let people = run.people.max(run.clients);
+            let work = Box::pin(PasskeyLogin::new(&population, people, output)).await?;
+            measure("passkey", work, run, output).await
         }
         Bench::Initiation(run) => {
             let population = population(run, 0, output).await?;
