@@ -46,6 +46,23 @@ where
     Ok(pool(endpoints).send(message.clone(), rpc).await?)
 }
 
+/// Like [`send`], with a person's token.
+///
+/// # Errors
+/// As [`call`].
+pub async fn send_as<M: Clone, T, Fut>(
+    endpoints: &[Endpoint],
+    token: &str,
+    message: &M,
+    rpc: impl Fn(Channel, Request<M>) -> Fut,
+) -> Result<T, Status>
+where
+    Fut: Future<Output = Result<Response<T>, Status>>,
+{
+    let pool = pool(endpoints).with_token(token);
+    Ok(pool.send(message.clone(), rpc).await?)
+}
+
 /// Returns the error reason of a status, if it has one.
 #[must_use]
 pub fn reason_of(status: &Status) -> Option<String> {

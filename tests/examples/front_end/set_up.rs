@@ -79,7 +79,7 @@ impl FrontEnd<'_> {
             proof: Some(proof),
             channel: channel.into(),
             client_address: CLIENT_ADDRESS.to_owned(),
-            check_code_only: false,
+            ..BeginInitiationRequest::default()
         };
         let begun = self
             .pool
@@ -105,7 +105,7 @@ impl FrontEnd<'_> {
             code,
             new_password: password.to_owned(),
             client_address: CLIENT_ADDRESS.to_owned(),
-            check_password_only: false,
+            ..ConfirmInitiationRequest::default()
         };
         let done = self
             .pool

@@ -142,7 +142,9 @@ fn input_type(pool: &DescriptorPool, rpc: &Rpc) -> MessageDescriptor {
 fn pick_endpoint(cluster: &Cluster, rng: &FuzzRng, rpc: &Rpc, by_person: bool) -> Endpoint {
     let endpoints = match rpc.service.as_str() {
         admin if by_person && admin.starts_with("tidemark.admin.") => cluster.front(),
-        "tidemark.auth.v1.AuthService" | "tidemark.oidc.v1.ProviderService" => cluster.front(),
+        "tidemark.auth.v1.AuthService"
+        | "tidemark.auth.v1.AuthenticatorService"
+        | "tidemark.oidc.v1.ProviderService" => cluster.front(),
         "tidemark.token.v1.TokenService" => cluster.back().to_vec(),
         _ => cluster.operators(1).to_vec(),
     };

@@ -36,6 +36,7 @@ impl Cluster {
             single_sign_on: false,
             method: None,
             max_login_age_s: None,
+            phishing_resistant: false,
             client: None,
         };
         let act = Act::Application(Box::new(settings.clone()), false);

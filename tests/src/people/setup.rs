@@ -62,7 +62,7 @@ impl Cluster {
             channel: channel.into(),
             client_address: ADDRESS.to_owned(),
             proof: Some(proof),
-            check_code_only: false,
+            ..BeginInitiationRequest::default()
         };
         send(
             &self.front(),
@@ -88,7 +88,7 @@ impl Cluster {
             code: code.to_owned(),
             new_password: password.to_owned(),
             client_address: ADDRESS.to_owned(),
-            check_password_only: false,
+            ..ConfirmInitiationRequest::default()
         };
         send(
             &self.front(),

@@ -162,6 +162,7 @@ impl App {
             single_sign_on: false,
             method: None,
             max_login_age_s: None,
+            phishing_resistant: false,
             client: Some(Client {
                 issuer: ISSUER.to_owned(),
                 authentication: Authentication::Secret,

@@ -231,7 +231,7 @@ async fn call_unauthenticated_rpcs(
         channel: OtpChannel::Authenticator.into(),
         client_address: address(),
         proof: None,
-        check_code_only: false,
+        ..BeginInitiationRequest::default()
     };
     reasons.push(rejection_reason(
         client.begin_initiation(request(initiation)).await,
@@ -242,7 +242,7 @@ async fn call_unauthenticated_rpcs(
         code: "12345678".to_owned(),
         new_password: OTP.to_owned(),
         client_address: address(),
-        check_password_only: false,
+        ..ConfirmInitiationRequest::default()
     };
     reasons.push(rejection_reason(
         client.confirm_initiation(request(confirmation)).await,

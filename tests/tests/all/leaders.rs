@@ -113,7 +113,7 @@ async fn initiation_is_atomic_when_the_leader_stops_r30_r31() {
             code,
             new_password: OTP.to_owned(),
             client_address: ADDRESS.to_owned(),
-            check_password_only: false,
+            ..ConfirmInitiationRequest::default()
         };
         let pending = tokio::spawn(async move {
             AuthServiceClient::new(endpoint.channel)

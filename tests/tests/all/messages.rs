@@ -20,7 +20,9 @@ const TOO_LARGE: usize = 2 * server::config::MESSAGE_BYTES_MAX;
 
 fn endpoint_for(cluster: &Cluster, rpc: &Rpc) -> Endpoint {
     let endpoints = match rpc.service.as_str() {
-        "tidemark.auth.v1.AuthService" | "tidemark.oidc.v1.ProviderService" => cluster.front(),
+        "tidemark.auth.v1.AuthService"
+        | "tidemark.auth.v1.AuthenticatorService"
+        | "tidemark.oidc.v1.ProviderService" => cluster.front(),
         "tidemark.token.v1.TokenService" => cluster.back().to_vec(),
         _ => cluster.operators(1).to_vec(),
     };
@@ -31,6 +33,7 @@ fn endpoint_for(cluster: &Cluster, rpc: &Rpc) -> Endpoint {
 async fn malformed_or_oversized_message_is_rejected_and_changes_nothing() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
+    Box::pin(crate::passkeys::front_end::enable(&cluster)).await;
     let before = cluster.agreed_digests().await;
     let table = MethodTable::read().unwrap();
     for rpc in table.rpcs() {

@@ -1,4 +1,5 @@
-//! Makes each write of `ProviderService` on a branch, for the test in `writes.rs`.
+//! A public OpenID Connect client over gRPC. For `writes.rs`, it makes each write of
+//! `ProviderService` on a branch.
 
 use client::rpc;
 use data_encoding::BASE64URL_NOPAD;
@@ -13,18 +14,25 @@ use proto::operator::v1::application_service_client::ApplicationServiceClient;
 use proto::operator::v1::{ApplicationSettings, ClientSettings, RegisterApplicationRequest};
 use serde_json::Value;
 use server::convert::application::read_settings;
-use tests::Cluster;
 use tests::calls::send;
 use tests::cast::CHAN;
+use tests::{Cluster, Token};
 use url::Url;
 
-const ISSUER: &str = "https://login.example";
+pub(crate) const ISSUER: &str = "https://login.example";
 const CALLBACK: &str = "https://app.example/callback";
+const VERIFIER: &str = "vvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvv";
+
+/// Registers the client `app`.
+pub(crate) async fn prepare(cluster: &Cluster) {
+    Box::pin(register(cluster, "app", false)).await;
+}
 
 /// Registers a public client that accepts drills.
-pub(crate) async fn prepare(cluster: &Cluster) {
+pub(crate) async fn register(cluster: &Cluster, client: &str, phishing_resistant: bool) {
     let settings = ApplicationSettings {
-        application: "app".to_owned(),
+        application: client.to_owned(),
+        phishing_resistant,
         label: "App".to_owned(),
         portal: Portal::Ccms.into(),
         client: Some(ClientSettings {
@@ -52,12 +60,12 @@ pub(crate) async fn prepare(cluster: &Cluster) {
     }
 }
 
-async fn token_endpoint(cluster: &Cluster, grant: &str) -> Value {
+async fn token_endpoint(cluster: &Cluster, client: &str, grant: &str) -> Value {
     let message = CallEndpointRequest {
         origin: ISSUER.to_owned(),
         endpoint: Endpoint::Token.into(),
         authorization: String::new(),
-        parameters: format!("client_id=app&{grant}"),
+        parameters: format!("client_id={client}&{grant}"),
     };
     let call = rpc!(ProviderServiceClient::call_endpoint);
     let response = send(&cluster.front(), &message, call).await.unwrap();
@@ -67,37 +75,47 @@ async fn token_endpoint(cluster: &Cluster, grant: &str) -> Value {
 /// Returns the token endpoint's response to the refresh token.
 pub(crate) async fn refresh(cluster: &Cluster, token: &str) -> Value {
     let grant = format!("grant_type=refresh_token&refresh_token={token}");
-    token_endpoint(cluster, &grant).await
+    token_endpoint(cluster, "app", &grant).await
 }
 
-/// Logs a person in to the client, and replaces their login. Returns the client's refresh token.
-pub(crate) async fn write_on_branch(cluster: &Cluster) -> String {
-    let (front, first) = (cluster.front(), cluster.with_card(&CHAN).await);
-    let verifier = "v".repeat(43);
-    let challenge = BASE64URL_NOPAD.encode(&credential::jose::sha256(&verifier).0);
+/// Sends an authentication request, with `more` parameters, from a browser that has this login.
+pub(crate) async fn authorize(cluster: &Cluster, client: &str, login: &Token, more: &str) -> Next {
+    let challenge = BASE64URL_NOPAD.encode(&credential::jose::sha256(VERIFIER).0);
     let message = AuthorizeRequest {
         origin: ISSUER.to_owned(),
         parameters: format!(
-            "client_id=app&response_type=code&scope=openid&redirect_uri={CALLBACK}\
-             &code_challenge={challenge}&code_challenge_method=S256"
+            "client_id={client}&response_type=code&scope=openid&redirect_uri={CALLBACK}\
+             &code_challenge={challenge}&code_challenge_method=S256{more}"
         ),
         logins: Some(BrowserLogins {
-            user_token: first.text.clone(),
+            user_token: login.text.clone(),
             administrator_token: String::new(),
         }),
         start_time: None,
     };
-    let response = send(&front, &message, rpc!(ProviderServiceClient::authorize)).await;
-    let Some(Next::RedirectUrl(url)) = response.unwrap().next else {
+    let call = rpc!(ProviderServiceClient::authorize);
+    let response = send(&cluster.front(), &message, call).await.unwrap();
+    response.next.unwrap()
+}
+
+/// Runs the code flow, and returns the token endpoint's response.
+pub(crate) async fn code_flow(cluster: &Cluster, client: &str, login: &Token, more: &str) -> Value {
+    let Next::RedirectUrl(url) = Box::pin(authorize(cluster, client, login, more)).await else {
         panic!("the login was not accepted");
     };
     let url = Url::parse(&url).unwrap();
     let (name, code) = url.query_pairs().into_owned().next().unwrap();
     assert_eq!(name, "code", "{url}");
     let grant = format!(
-        "grant_type=authorization_code&code={code}&redirect_uri={CALLBACK}&code_verifier={verifier}"
+        "grant_type=authorization_code&code={code}&redirect_uri={CALLBACK}&code_verifier={VERIFIER}"
     );
-    let issued = token_endpoint(cluster, &grant).await;
+    Box::pin(token_endpoint(cluster, client, &grant)).await
+}
+
+/// Logs a person in to the client, and replaces their login. Returns the client's refresh token.
+pub(crate) async fn write_on_branch(cluster: &Cluster) -> String {
+    let (front, first) = (cluster.front(), cluster.with_card(&CHAN).await);
+    let issued = code_flow(cluster, "app", &first, "").await;
 
     let message = ContinueLoginRequest {
         access_token: cluster.with_card(&CHAN).await.text,

@@ -8,16 +8,14 @@ use proto::admin::v1 as admin;
 use proto::admin::v1::Plain;
 use proto::admin::v1::change_act::Act;
 use proto::audit::v1 as audit;
-use proto::auth::v1 as auth;
-use proto::auth::v1::auth_service_client::AuthServiceClient;
 use proto::oidc::v1 as oidc;
 use proto::operator::v1 as operator;
 use server::transport::method_table::{MethodTable, Rpc};
+use tests::Cluster;
 use tests::administration::Admin;
 use tests::cast::{CHAN, CHEUNG, LEE};
 use tests::cluster::{S1, S2};
-use tests::raw::send;
-use tests::{Cluster, Token};
+use tests::raw::{send, send_request};
 
 /// An encoded request, and whether the call must leave an audit record.
 enum ReadCase {
@@ -175,6 +173,7 @@ fn message(rpc: &Rpc, fixture: &ReadFixture<'_>) -> ReadCase {
         "audit.v1.AuditService/ListAuditTrails"
         | "audit.v1.AuditService/ListSecondarySessions"
         | "auth.v1.AuthService/ListLandingOptions"
+        | "auth.v1.AuthenticatorService/GetPasskeyChallenge"
         | "operator.v1.CalendarService/GetCalendar"
         | "operator.v1.CalendarService/LintCalendar"
         | "operator.v1.CanaryService/GetCanaries"
@@ -215,7 +214,9 @@ fn message(rpc: &Rpc, fixture: &ReadFixture<'_>) -> ReadCase {
 /// The endpoint of `node` that serves this RPC.
 fn endpoint_for(cluster: &Cluster, rpc: &Rpc, node: u64) -> Endpoint {
     let endpoints = match rpc.service.as_str() {
-        "tidemark.auth.v1.AuthService" | "tidemark.oidc.v1.ProviderService" => cluster.front(),
+        "tidemark.auth.v1.AuthService"
+        | "tidemark.auth.v1.AuthenticatorService"
+        | "tidemark.oidc.v1.ProviderService" => cluster.front(),
         "tidemark.token.v1.TokenService" => cluster.back().to_vec(),
         _ => cluster.operators(1).to_vec(),
     };
@@ -247,16 +248,11 @@ async fn recorded_reads(cluster: &Cluster, node: u64, rpc: &Rpc) -> usize {
     rpc_events.count()
 }
 
-async fn own_tokens(endpoint: &Endpoint, token: &Token) {
-    let message = request_as(auth::ListOwnTokensRequest::default(), &token.text);
-    let mut client = AuthServiceClient::new(endpoint.channel.clone());
-    client.list_own_tokens(message).await.unwrap();
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn read_rpc_is_audited_exactly_once_if_it_can_return_personal_data_and_otherwise_not() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.serves_at("2023-06-10 18:00").await;
+    Box::pin(crate::passkeys::front_end::enable(&cluster)).await;
     let token = cluster.with_card(&CHEUNG).await;
     let operation = Act::Delete(Plain {});
     let made = cluster
@@ -295,8 +291,10 @@ async fn read_rpc_is_audited_exactly_once_if_it_can_return_personal_data_and_oth
     for rpc in now {
         let before = recorded_reads(fixture.cluster, node, rpc).await;
         let endpoint = endpoint_for(&cluster, rpc, node);
-        let expected = if rpc.path.ends_with("/ListOwnTokens") {
-            own_tokens(&endpoint, &token).await;
+        let expected = if rpc.path.starts_with("/tidemark.auth.") && rpc.path.contains("/ListOwn") {
+            // A person's own tokens or authenticators.
+            let own = request_as(Vec::new(), &token.text);
+            send_request(&endpoint, &rpc.path, own).await.unwrap();
             1
         } else {
             let (bytes, expected) = match message(rpc, &fixture) {

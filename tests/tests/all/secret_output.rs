@@ -4,7 +4,9 @@ use proto::account::v1::Channel;
 use proto::auth::v1::begin_initiation_request::Proof;
 use proto::auth::v1::verify_factor_request::Factor;
 use proto::auth::v1::{
-    BeginInitiationResponse, BeginLoginRequest, VerifyFactorRequest, VerifyFactorResponse,
+    BeginInitiationResponse, BeginLoginRequest, BeginRecoveryRequest, ConfirmInitiationResponse,
+    CreateRecoveryCodesResponse, LogInWithPasskeyResponse, VerifyFactorRequest,
+    VerifyFactorResponse,
 };
 use tests::cast::{CARD, LEE, WONG};
 use tests::{Cluster, Person};
@@ -65,4 +67,13 @@ fn debug_output_of_a_message_with_secrets_shows_only_its_name_r52() {
         ..VerifyFactorResponse::default()
     };
     assert_eq!(format!("{response:?}"), "VerifyFactorResponse { .. }");
+    let login = Some(response);
+    assert!(!format!("{:?}", LogInWithPasskeyResponse { login }).contains("a token"));
+    for printed in [
+        format!("{:?}", BeginRecoveryRequest::default()),
+        format!("{:?}", ConfirmInitiationResponse::default()),
+        format!("{:?}", CreateRecoveryCodesResponse::default()),
+    ] {
+        assert!(printed.ends_with(" { .. }"), "{printed}");
+    }
 }

@@ -315,6 +315,11 @@ async fn r52_no_plaintext_secret_appears_in_any_file_or_log_after_a_full_drill()
     requested.await.unwrap();
     cluster.change_password(&by_app, OTP, OTP_S2).await.unwrap();
 
+    for code in Box::pin(crate::passkeys::recovery::use_codes(&cluster)).await {
+        secrets.add("a recovery code without hyphens", code.replace('-', ""));
+        secrets.add("a recovery code", code);
+    }
+
     // Rotate both kinds of key, and re-encrypt all secrets.
     let before = std::fs::read_to_string(cluster.key_file(1)).unwrap();
     cluster.rotate(3, Purpose::Seal).await;

@@ -24,7 +24,7 @@ fn secret_fields(package: &str) -> Vec<String> {
         .map(|field| field.full_name().to_owned())
         .filter(|name| {
             [
-                "password", "seed", "secret", "hint", "question", "pin", "verifier",
+                "password", "seed", "secret", "hint", "question", "pin", "verifier", "recovery",
             ]
             .iter()
             .any(|word| {

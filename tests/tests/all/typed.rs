@@ -49,6 +49,7 @@ async fn full_width_user_ids_and_codes_are_accepted_at_every_step() {
         let code = match channel {
             Channel::Email => cluster.mailed(person, "login-code").await,
             Channel::Authenticator | Channel::Unspecified => cluster.app_code(person, APP).await,
+            Channel::Passkey => unreachable!("a passkey has no code to type"),
         };
         let code = Factor::Code(full_width(&code));
         cluster

@@ -3,13 +3,16 @@
 
 use std::collections::BTreeMap;
 
+use credential::webauthn::software::SoftwarePasskey;
 use domain::auth::factor::Method;
 use proto::auth::v1::verify_factor_request::Factor;
 use proto::auth::v1::{BeginLoginResponse, RequestActivationResponse};
-use tests::cast::{APP, CARD, CARD_S2, CHAN, HO, LEE, NG, OTP, OTP_S2, WONG, YIP};
+use tests::cast::{APP, CARD, CARD_S2, CHAN, HO, LAU, LEE, NG, OTP, OTP_S2, WONG, YIP};
 use tests::{Cluster, Person};
 use tonic::Status;
 use tonic_types::StatusExt;
+
+use crate::passkeys::front_end::{self, RP_ID};
 
 /// A user id that does not exist.
 const NOBODY: Person = Person {
@@ -31,6 +34,9 @@ fn normalise_login(person: &Person, response: &BeginLoginResponse) -> BeginLogin
     challenge.expire_unix_ms = 0;
     for byte in &mut challenge.nonce {
         *byte = 0;
+    }
+    if let Some(passkey) = &mut response.passkey_challenge {
+        passkey.challenge.fill(0);
     }
     response.login_id = "x".repeat(response.login_id.len());
     response
@@ -83,6 +89,8 @@ async fn failed_logins_get_identical_responses_whatever_the_cause_s23() {
     cluster.sets_up_app(&NG).await;
     cluster.lock(&[&NG], Method::Smartcard).await;
     cluster.lock(&[&NG], Method::Otp).await;
+    Box::pin(front_end::enable(&cluster)).await;
+    let (mut registered, _) = Box::pin(front_end::set_up(&cluster, &LAU)).await;
     let (card, otp) = (CHAN.card_option(), CHAN.otp_option());
 
     let by_card = [
@@ -118,6 +126,28 @@ async fn failed_logins_get_identical_responses_whatever_the_cause_s23() {
         let shown = |_: &BeginLoginResponse| Factor::Code(code.to_owned());
         let response = failed_login(&cluster, (person, otp, password), shown).await;
         responses.push((format!("by code: {what}"), response));
+    }
+    let mut unregistered = SoftwarePasskey::new(RP_ID, &[7; 16]).unwrap();
+    let by_passkey = [
+        ("nobody", &NOBODY, OTP, true),
+        ("not set up", &CHAN, OTP, true),
+        ("another's passkey", &WONG, OTP, true),
+        ("a wrong password", &LAU, OTP_S2, true),
+        ("no passkey", &WONG, OTP, false),
+        ("an unknown passkey", &LAU, OTP, false),
+    ];
+    for (what, person, password, is_registered) in by_passkey {
+        let passkey = match is_registered {
+            true => &mut registered,
+            false => &mut unregistered,
+        };
+        let shown = |begun: &BeginLoginResponse| {
+            let challenge = begun.passkey_challenge.as_ref().unwrap();
+            Factor::Passkey(front_end::sign(passkey, &challenge.challenge))
+        };
+        let response = failed_login(&cluster, (person, otp, password), shown).await;
+        // The first step must not differ from that of a login by code either.
+        responses.push((format!("by code: with a passkey, {what}"), response));
     }
     let (_, (_, first)) = responses.first().unwrap();
     assert!(first.contains("CREDENTIALS_REJECTED"), "{first}");

@@ -27,6 +27,8 @@ use tests::cluster::{S2, refused};
 use tests::token::ADDRESS;
 use tests::{By, Cluster, Token};
 
+use crate::passkeys::branch_writes as passkeys;
+
 /// A participant without accounts.
 const LONE_FIRM: &str = "C00009";
 
@@ -56,6 +58,7 @@ async fn every_kind_of_write_works_on_a_branch_and_none_survives_rollover_r46_i6
         cluster.sets_up_app(person).await;
     }
     cluster.sets_up_mail(&LEE).await;
+    let mut passkey = Box::pin(passkeys::prepare(&cluster)).await;
     cluster.create_firm(LONE_FIRM).await.unwrap();
     Box::pin(cluster.declares_roles(&[])).await;
     Box::pin(super::canaries::prepare(&cluster)).await;
@@ -63,6 +66,8 @@ async fn every_kind_of_write_works_on_a_branch_and_none_survives_rollover_r46_i6
     let boundary = cluster.session_2().await;
 
     let mut leftovers = BranchLeftovers::default();
+    let token = Box::pin(passkeys::write_on_branch(&cluster, &mut passkey)).await;
+    leftovers.tokens.push(token);
     for path in serving_writes() {
         Box::pin(call_in_session_2(&cluster, &path, &mut leftovers)).await;
     }
@@ -75,6 +80,9 @@ async fn every_kind_of_write_works_on_a_branch_and_none_survives_rollover_r46_i6
     for kind in [
         "PasswordChanged",
         "ChannelReplaced",
+        "AuthenticatorAdded",
+        "AuthenticatorRenamed",
+        "AuthenticatorRemoved",
         "Initiated",
         "AccountSuspended",
         "AccountCreated",
@@ -108,6 +116,7 @@ async fn every_kind_of_write_works_on_a_branch_and_none_survives_rollover_r46_i6
     cluster.with_card(&CHAN).await;
     cluster.with_card(&NG).await;
     cluster.with_card(&HO).await;
+    Box::pin(passkeys::assert_discarded(&cluster, &mut passkey)).await;
     cluster.end().await;
 }
 
@@ -133,6 +142,16 @@ fn normalise_kind(kind: &str) -> String {
 async fn call_in_session_2(cluster: &Cluster, path: &str, leftovers: &mut BranchLeftovers) {
     let front = cluster.front();
     match path.trim_start_matches("/tidemark.") {
+        // Called by `passkeys::write_on_branch`.
+        "auth.v1.AuthenticatorService/LogInWithPasskey"
+        | "auth.v1.AuthenticatorService/BeginAddAuthenticator"
+        | "auth.v1.AuthenticatorService/ConfirmAddAuthenticator"
+        | "auth.v1.AuthenticatorService/RenameAuthenticator"
+        | "auth.v1.AuthenticatorService/RemoveAuthenticator"
+        | "admin.v1.AccountService/RevokeAuthenticator" => {}
+        // A branch refuses these two, which `passkeys::write_on_branch` checks.
+        "auth.v1.AuthenticatorService/CreateRecoveryCodes"
+        | "auth.v1.AuthenticatorService/BeginRecovery" => {}
         "operator.v1.CanaryService/BeginCanaryInitiation" => {
             Box::pin(super::canaries::write_on_branch(cluster)).await;
         }

@@ -39,7 +39,7 @@ async fn landing(front: &[Endpoint]) -> Result<ListLandingOptionsResponse, Statu
     send(front, &ListLandingOptionsRequest::default(), list).await
 }
 
-async fn is_active(back: &[Endpoint], token: &Token) -> bool {
+pub(crate) async fn is_active(back: &[Endpoint], token: &Token) -> bool {
     let message = token.introspection_request(token.scope(), true);
     let response = send(back, &message, rpc!(TokenServiceClient::introspect_token)).await;
     response.unwrap().introspection.unwrap().active

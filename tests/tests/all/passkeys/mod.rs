@@ -1,0 +1,8 @@
+//! Tests passkeys, several authenticators and recovery codes over gRPC, with a software passkey.
+
+mod boundary;
+pub(crate) mod branch_writes;
+pub(crate) mod front_end;
+mod logins;
+mod openid;
+pub(crate) mod recovery;
