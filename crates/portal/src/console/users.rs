@@ -2,7 +2,7 @@
 
 use askama::Template;
 use axum::extract::Path;
-use proto::account::v1::{Account, AccountStatus, Method, MethodState, Reset};
+use proto::account::v1::{Account, AccountStatus, MethodState, Reset};
 use proto::admin::v1::ListAccountTokensRequest;
 
 use super::accounts::{Tag, stage, user_url};

@@ -92,7 +92,10 @@ async fn batch_call_endpoint(
     for request in &requests {
         let response = match request.endpoint() {
             Endpoint::Userinfo | Endpoint::Introspection => respond(&provider, request).await.ok(),
-            _ => None,
+            Endpoint::Unspecified
+            | Endpoint::Token
+            | Endpoint::Revocation
+            | Endpoint::EndSession => None,
         };
         responses.push(response.unwrap_or_default());
     }
