@@ -10,6 +10,7 @@
   const FETCH_MS = 10_000;
   const RESEND_MS = 5000;
   const RENEW_MS_MIN = 15_000;
+  const CLOCK_CHECK_MS = 1000;
   // The form itself expires after an hour.
   const autofillEnds = Date.now() + 3_600_000;
   const decode = (text) => Uint8Array.from(atob(text.replaceAll("-", "+").replaceAll("_", "/")), (letter) => letter.charCodeAt(0));
@@ -82,9 +83,12 @@
     const { signal } = (autofill = new AbortController());
     if (!data.source || Date.now() > autofillEnds || !(await PublicKeyCredential.isConditionalMediationAvailable?.())) return;
     const options = await loadOptions().catch(() => null);
-    const renew = () => signal.aborted || isBusy || offerAutofill();
-    setTimeout(renew, Math.max((options?.timeout ?? 0) * 0.8, RENEW_MS_MIN));
-    if (!options || signal.aborted) return;
+    if (signal.aborted) return;
+    // A timer can stand still while the computer sleeps, so the clock decides.
+    const renewAt = Date.now() + Math.max((options?.timeout ?? 0) * 0.8, RENEW_MS_MIN);
+    const timer = setInterval(() => isBusy || Date.now() < renewAt || offerAutofill(), CLOCK_CHECK_MS);
+    signal.addEventListener("abort", () => clearInterval(timer));
+    if (!options) return;
     // The person did not press anything here, so a failure needs no message.
     await callBrowser(options, { mediation: "conditional", signal }).then(toFields).then(send, () => {});
   }
