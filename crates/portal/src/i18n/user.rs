@@ -142,7 +142,7 @@ crate::texts! {
         why_lost: "It is lost, or somebody else may have it", "已遺失或可能外洩";
         change_channel: "Change OTP method", "更改一次性密碼接收方式";
         change_channel_hint: "Move to a new phone, or switch between app and e-mail.", "轉用新電話，或切換應用程式與電郵。";
-        change_channel_lead: "First confirm your identity with the method you logged in with. Then choose the new one.", "請先以本次登入所用的方式核實身份，然後選擇新的接收方式。";
+        change_channel_lead: "First confirm your identity with the method you logged in with. Then choose the new one. It replaces all your authenticator apps and e-mail codes, but no passkey.", "請先以本次登入所用的方式核實身份，然後選擇新的接收方式。新方式會取代你所有的驗證器應用程式及電郵驗證碼，但不會取代通行密鑰。";
         channel_changed: "Your OTP method has been changed.", "一次性密碼接收方式已更改。";
         logins: "Active logins", "現有登入";
         logins_hint: "See where you are logged in, and end logins.", "查看及結束你的登入。";
