@@ -195,6 +195,8 @@ suite("passkeys", SESSION_ONE, ({ deployment, visit }) => {
     await tab.goto(LIST);
     await tab.shows("#passkey-on-branch", "your device would keep it");
     assert.equal(await tab.has('#add button[value="passkey"], #recovery button'), false);
+    await tab.click('tbody tr:first-child a[href$="/remove"]');
+    await tab.shows("#removal-stays", "repeated afterwards");
     await tab.goto("/recover");
     await tab.shows("#no-recovery", "a used code would work again");
 

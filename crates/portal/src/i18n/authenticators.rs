@@ -49,7 +49,9 @@ crate::texts! {
         remove_title: "Remove this authenticator?", "移除此驗證器？";
         remove_lead: "It will no longer work, and your other logins will end.", "移除後將不能再使用，你的其他登入亦會結束。";
         removed: "The authenticator has been removed.", "驗證器已移除。";
-        last: "You cannot remove the last authenticator that you can log in with. Add another first.", "不能移除最後一個可用作登入的驗證器，請先新增另一個。";
+        last: "You cannot remove the last authenticator that you can log in with. Add another first. One added during a session at the secondary data centre does not count, because it is discarded afterwards. If the device was stolen, ask your administrator or support to revoke it.", "不能移除最後一個可用作登入的驗證器，請先新增另一個。使用後備數據中心期間新增的驗證器其後會被捨棄，因此不計算在內。如裝置被盜，請要求管理員或支援人員將其撤銷。";
+        last_passkey: "This is your only passkey, and administrators cannot log in with a code. Add another passkey first, or log in with your smartcard to remove this one. If the device was stolen, ask support to revoke it.", "這是你唯一的通行密鑰，而管理員不能以驗證碼登入。請先新增另一個通行密鑰，或以聰明卡登入後再移除。如裝置被盜，請要求支援人員將其撤銷。";
+        remove_on_branch: "Unlike other changes in this session, a removal is repeated afterwards, and so stays. Authenticators added in this session are discarded, so you must keep one that you had before.", "與本節的其他變更不同，移除操作會於本節結束後再次執行，因此會保留。本節新增的驗證器會被捨棄，所以你須保留一個原有的驗證器。";
         add: "Add an authenticator", "新增驗證器";
         add_app: "Add an authenticator app", "新增驗證器應用程式";
         add_email: "Add e-mail", "新增電郵";

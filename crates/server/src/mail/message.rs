@@ -13,6 +13,10 @@ use super::{DeliveryError, DeliveryStep, FailureCause, Letter, MailContext, Mark
 
 const DRILL_WARNING: &str = "DRILL: changes made in this session are discarded afterwards.\n";
 const DRILL_WARNING_CHINESE: &str = "演習：在本節作出的變更不會保留。\n";
+const REMOVAL_WARNING: &str = "DRILL: other changes made in this session are discarded afterwards, \
+                               but this removal is repeated, and so stays (except in a shadow drill).\n";
+const REMOVAL_WARNING_CHINESE: &str =
+    "演習：在本節作出的其他變更不會保留，但此項移除會於其後再次執行，因此會保留（影子演習除外）。\n";
 
 /// How the body is encoded for transfer.
 #[derive(Debug, Clone, Copy)]
@@ -110,11 +114,16 @@ impl<'a> OutgoingMessage<'a> {
             let end = if name.is_empty() { "" } else { "\n" };
             Zeroizing::new(format!("{warning}{text}{name}{end}"))
         };
-        let english = part(DRILL_WARNING, &english, &sender.name);
+        let is_removal = matches!(self.letter, Letter::Notice(notice) if notice.is_removal());
+        let (warning, warning_chinese) = match is_removal {
+            true => (REMOVAL_WARNING, REMOVAL_WARNING_CHINESE),
+            false => (DRILL_WARNING, DRILL_WARNING_CHINESE),
+        };
+        let english = part(warning, &english, &sender.name);
         match &sender.chinese_name {
             None => english,
             Some(name) => {
-                let chinese = part(DRILL_WARNING_CHINESE, &chinese, name);
+                let chinese = part(warning_chinese, &chinese, name);
                 Zeroizing::new(format!("{}\n{}", *english, *chinese))
             }
         }

@@ -38,6 +38,11 @@ impl Notice {
         &self.message_id
     }
 
+    /// Whether it reports the removal of an authenticator, which rollover repeats.
+    pub(super) fn is_removal(&self) -> bool {
+        matches!(self.notice.kind, Kind::AuthenticatorRemoved(_))
+    }
+
     pub(super) fn subject(&self) -> (&'static str, &'static str) {
         match &self.notice.kind {
             Kind::SuspiciousAttempts | Kind::Locked => ("Failed logins", "登入失敗通知"),

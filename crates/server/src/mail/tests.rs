@@ -171,6 +171,9 @@ async fn mail_of_a_branch_is_marked_as_drill_mail() {
     assert!(mail.contains("DRILL: changes made"), "{mail}");
     assert!(mail.contains("X-Tidemark-Drill: yes"), "{mail}");
     assert!(!mail.contains("://"), "{mail}");
+    let removal = main_notice(Kind::AuthenticatorRemoved(ChannelKind::Passkey));
+    let mail = sent(&Letter::Notice(removal), Mark::Drill).await;
+    assert!(mail.contains("this removal is repeated"), "{mail}");
 }
 
 #[tokio::test]

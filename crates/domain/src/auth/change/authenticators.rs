@@ -11,6 +11,7 @@ use crate::auth::authenticator::passkey::{self, SecondHalf};
 use crate::auth::authenticator::{self, AuthenticatorId, FactorProof, recovery};
 use crate::auth::factor::{Factor, Method, NewChannel, Verdict};
 use crate::directory::account::Account;
+use crate::line::LineId;
 use crate::primitives::digest::Digest;
 use crate::primitives::id::ProcedureId;
 use crate::primitives::time::UnixMs;
@@ -186,7 +187,19 @@ fn remove(
 ) -> Step {
     let mut account = person.account.clone();
     let event = authenticator::remove(state, &mut account, id).map_err(reject(&person.event))?;
-    let left = account.otp.as_deref();
+    // Rollover discards a branch's additions and repeats its removals, so an authenticator from the
+    // main line must leave another one from there.
+    let (on_branch, since) = (state.header.line != LineId::Main, state.header.line_since);
+    let before = person.account.otp.as_ref();
+    let removed = before.and_then(|otp| otp.authenticator(id));
+    let mut lasting = account.otp.clone();
+    if on_branch
+        && removed.is_some_and(|(label, _)| label.created_at < since)
+        && let Some(otp) = &mut lasting
+    {
+        otp.edit(|all| all.retain(|one| one.label.created_at < since));
+    }
+    let left = lasting.as_deref();
     if !left.is_some_and(|otp| otp.has_authenticator()) {
         return Err(reject(&person.event)(Rejection::LastAuthenticator));
     }

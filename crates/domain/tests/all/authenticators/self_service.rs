@@ -174,6 +174,21 @@ fn last_authenticator_cannot_be_removed() {
 }
 
 #[test]
+fn addition_on_a_branch_does_not_replace_the_last_authenticator_from_the_main_line() {
+    let mut main = ready();
+    let first = ids(&main, "AU1")[0];
+    let spare = add(&mut main, "AU1", APP);
+    let mut branch = open_branch(&mut main);
+    let discarded = add(&mut branch, "AU1", APP);
+    remove(&mut branch, "AU1", spare);
+    let (token, verdict) = (by_card(&mut branch, "AU1"), Some(right(&branch, "AU1")));
+    let last = removal(token, first, verdict);
+    assert_refused(&mut branch, last, Rejection::LastAuthenticator);
+    remove(&mut branch, "AU1", discarded);
+    assert_eq!(ids(&branch, "AU1"), [first]);
+}
+
+#[test]
 fn removal_ends_the_other_logins_and_the_addition_that_a_thief_began() {
     let mut world = ready();
     let stolen = add(&mut world, "AU1", PASSKEY);

@@ -82,7 +82,10 @@ struct ItemPage<'a> {
     title: &'a str,
     row: Row,
     is_removal: bool,
-    is_last: bool,
+    /// Why it cannot be removed.
+    obstacle: Option<&'static str>,
+    /// Whether rollover repeats a removal.
+    is_repeated: bool,
 }
 
 struct Row {
@@ -206,9 +209,9 @@ pub(super) async fn start_recovery_codes(v: Visit) -> Reply {
 
 pub(super) async fn start_removal(v: Visit, Path(id): Path<String>) -> Reply {
     let login = v.login().await?;
-    let (_, is_last) = find(&v, &login, &id).await?;
-    if is_last {
-        return Err(Failure::Invalid(AuthenticatorTexts::get(v.language()).last));
+    let (_, obstacle) = find(&v, &login, &id).await?;
+    if let Some(text) = obstacle {
+        return Err(Failure::Invalid(text));
     }
     begin(&v, &login, AuthenticatorChange::Remove { id }).await
 }
@@ -217,11 +220,29 @@ async fn begin(v: &Visit, login: &Login, change: AuthenticatorChange) -> Reply {
     step_up::begin(v, login, Operation::Authenticators(change), list_url(v)).await
 }
 
-/// Returns one of the person's authenticators, and whether it is the only one.
-async fn find(v: &Visit, login: &Login, id: &str) -> Result<(Row, bool), Failure> {
+/// Returns one of the person's authenticators, and the reason why it cannot be removed, if any.
+async fn find(v: &Visit, login: &Login, id: &str) -> Result<(Row, Option<&'static str>), Failure> {
+    // Only a card login shows the portal that the person has a card.
+    let needs_passkey = Features::read(v).await.refuses_codes && !login.by_card;
     let all = list(v, login).await?.authenticators;
     let found = all.iter().find(|one| one.authenticator_id == id);
-    Ok((Row::new(v, found.ok_or(Failure::NotFound)?), all.len() == 1))
+    let found = found.ok_or(Failure::NotFound)?;
+    let p = AuthenticatorTexts::get(v.language());
+    Ok((Row::new(v, found), removal_obstacle(p, &all, found, needs_passkey)))
+}
+
+fn removal_obstacle(
+    p: &AuthenticatorTexts,
+    all: &[Authenticator],
+    one: &Authenticator,
+    needs_passkey: bool,
+) -> Option<&'static str> {
+    if all.len() == 1 {
+        return Some(p.last);
+    }
+    let passkeys = all.iter().filter(|other| other.channel() == Channel::Passkey);
+    let is_only_passkey = one.channel() == Channel::Passkey && passkeys.count() == 1;
+    (needs_passkey && is_only_passkey).then_some(p.last_passkey)
 }
 
 pub(super) async fn show_rename(v: Visit, Path(id): Path<String>) -> Reply {
@@ -234,7 +255,7 @@ pub(super) async fn show_removal(v: Visit, Path(id): Path<String>) -> Reply {
 
 async fn show_item(v: &Visit, id: &str, is_removal: bool) -> Reply {
     let login = v.login().await?;
-    let (row, is_last) = find(v, &login, id).await?;
+    let (row, obstacle) = find(v, &login, id).await?;
     let p = AuthenticatorTexts::get(v.language());
     let page = ItemPage {
         v,
@@ -243,7 +264,8 @@ async fn show_item(v: &Visit, id: &str, is_removal: bool) -> Reply {
         title: if is_removal { p.remove_title } else { p.rename },
         row,
         is_removal,
-        is_last,
+        obstacle,
+        is_repeated: login.on_branch && !v.is_for_drills(),
     };
     v.page(page.title, Width::Narrow, &page).await
 }
@@ -278,4 +300,23 @@ pub(super) fn beside_name(v: &Visit, failure: Failure) -> Failure {
     let text = AuthenticatorTexts::get(v.language()).bad_name;
     let failure = failure.beside("MALFORMED_TITLE", "title", text);
     failure.beside("BAD_VALUES", "title", text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::i18n::Language;
+
+    #[test]
+    fn only_passkey_is_kept_where_codes_are_refused() {
+        let p = AuthenticatorTexts::get(Language::English);
+        let all = [Channel::Authenticator, Channel::Passkey].map(|channel| Authenticator {
+            channel: channel.into(),
+            ..Default::default()
+        });
+        let [app, key] = &all;
+        assert_eq!(removal_obstacle(p, &all, key, true), Some(p.last_passkey));
+        assert_eq!(removal_obstacle(p, &all, key, false), None);
+        assert_eq!(removal_obstacle(p, &all, app, true), None);
+    }
 }

@@ -84,7 +84,9 @@ pub(super) fn limit() -> ErrorSpec {
 pub(super) fn last() -> ErrorSpec {
     ErrorSpec::precondition(
         "LAST_AUTHENTICATOR",
-        "you could not log in without this authenticator; add its replacement first",
+        "you could not log in without this authenticator; add its replacement first. One that is \
+         added during a session at the secondary data centre does not count, because it is \
+         discarded afterwards. If the device was stolen, ask your administrator to revoke it",
     )
     .about("account")
 }
