@@ -125,6 +125,23 @@ fn count(firm: &mut admin::ParticipantReadiness, account: &AccountSummary, setti
     firm.recoverable_count += u32::from(codes.is_some() && codes == settings.recovery_generation);
 }
 
+/// Counts a firm for its own administrator. `None` if there is nothing to report.
+fn count_own_firm<'a>(
+    mut firm: admin::ParticipantReadiness,
+    all: impl Iterator<Item = &'a AccountSummary>,
+    settings: FirmSettings,
+) -> Option<admin::ParticipantReadiness> {
+    for account in all.filter(|one| one.status != wire::AccountStatus::Deleted) {
+        if account.class == Class::User {
+            count(&mut firm, account, settings);
+        } else if settings.is_phishable_administrator(account) {
+            // The other counts cover only the users, whom the caller manages.
+            firm.phishable_administrator_count += 1;
+        }
+    }
+    (firm.account_count > 0 || firm.phishable_administrator_count > 0).then_some(firm)
+}
+
 async fn report(
     edge: &Edge,
     call: RpcCall<admin::GetReadinessReportRequest>,
@@ -136,19 +153,10 @@ async fn report(
     let mut firms: BTreeMap<ParticipantId, admin::ParticipantReadiness> = BTreeMap::new();
     if let AdminScope::UsersOf(own) = &scope {
         // The console asks on every view of its readiness page, so use the index.
-        let mut firm = empty_report(&state, own);
+        let firm = empty_report(&state, own);
         let settings = FirmSettings::read(&state, own, now);
         let counted = edge.account_index().read(&state, own, move |roster| {
-            let all = roster.summaries();
-            for account in all.filter(|one| one.status != wire::AccountStatus::Deleted) {
-                if account.class == Class::User {
-                    count(&mut firm, account, settings);
-                } else if settings.is_phishable_administrator(account) {
-                    // The other counts cover only the users, whom the caller manages.
-                    firm.phishable_administrator_count += 1;
-                }
-            }
-            (firm.account_count > 0).then_some(firm)
+            count_own_firm(firm, roster.summaries(), settings)
         });
         firms.extend(counted.await?.map(|firm| (own.clone(), firm)));
     } else {
@@ -237,5 +245,15 @@ mod tests {
         assert_eq!(counts(true, Some(0)), [1, 2, 1, 1]);
         assert_eq!(counts(false, Some(1)), [1, 1, 2, 0]);
         assert_eq!(counts(true, None), [1, 2, 1, 0]);
+
+        // A firm without users still sees its administrators.
+        let settings = FirmSettings {
+            now: UnixMs(0),
+            accepts_cards: true,
+            recovery_generation: None,
+        };
+        let empty = admin::ParticipantReadiness::default();
+        let own = count_own_firm(empty, all.iter().skip(1), settings);
+        assert_eq!(own.map(|firm| firm.phishable_administrator_count), Some(1));
     }
 }
