@@ -16,7 +16,7 @@ use crate::identity;
 /// The maximum number of items that an error lists. A gRPC status is sent in response headers,
 /// which clients limit to 16 KiB in total.
 pub(super) const LIST_ITEMS_MAX: usize = 20;
-/// Maximum length of one item's location or description, in bytes.
+/// Maximum length of one item's location, and of its description in a full list, in bytes.
 const ITEM_BYTES_MAX: usize = 128;
 /// Maximum length of the joined list in the error message, in bytes.
 const LIST_BYTES_MAX: usize = 1_024;
@@ -73,9 +73,11 @@ impl ErrorSpec {
     pub(super) fn problems(reason: &str, mut problems: Vec<(String, String)>) -> Self {
         let more = problems.len().saturating_sub(LIST_ITEMS_MAX);
         problems.truncate(LIST_ITEMS_MAX);
+        // The items of a short list share the room of a full one.
+        let share = LIST_ITEMS_MAX * ITEM_BYTES_MAX / problems.len().max(1);
         for (at, what) in &mut problems {
             shorten(at, ITEM_BYTES_MAX);
-            shorten(what, ITEM_BYTES_MAX);
+            shorten(what, share.min(LIST_BYTES_MAX));
         }
         let mut message = problems
             .iter()

@@ -281,4 +281,10 @@ fn long_list_of_errors_is_truncated_to_fit_in_grpc_headers() {
         let named = status.get_details_bad_request();
         assert!(named.is_none_or(|named| named.field_violations.len() == 20));
     }
+    let cause = "a long cause ".repeat(30);
+    let single = status(Refusal::Problems {
+        reason: "BAD_POLICY",
+        problems: vec![("policy".to_owned(), cause.clone())],
+    });
+    assert!(single.message().contains(&cause), "{single:?}");
 }

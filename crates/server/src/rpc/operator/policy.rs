@@ -22,6 +22,33 @@ fn text(policy: &Policy) -> Result<String, Refusal> {
     toml::to_string(policy).map_err(Refusal::internal)
 }
 
+/// Describes a TOML error on one line: the cause, its place, a hint, and last the valid keys, whose
+/// list may be cut.
+fn parse_problem(source: &str, error: &toml::de::Error) -> String {
+    const QUOTED_CHARS_MAX: usize = 60;
+    let message = error.message();
+    let keys_at = message.find(", expected one of").unwrap_or(message.len());
+    let (cause, keys) = message.split_at(keys_at);
+    let is_missing = cause.starts_with("missing field");
+    // A missing top-level key has no place.
+    let span = error.span().filter(|span| !is_missing || span.start > 0);
+    let before = span.and_then(|span| source.get(..span.start));
+    let place = before.map_or_else(String::new, |before| {
+        let index = before.matches('\n').count();
+        let line = source.lines().nth(index).unwrap_or_default();
+        let line: String = line.trim().chars().take(QUOTED_CHARS_MAX).collect();
+        format!(" at line {} ({line})", index + 1)
+    });
+    let hint = if is_missing {
+        "; start from the output of `tidemark policy show`"
+    } else if cause.starts_with("unknown field") {
+        "; a top-level key must stand above the first [table]"
+    } else {
+        ""
+    };
+    format!("{cause}{place}{hint}{}", keys.replacen(',', ";", 1))
+}
+
 /// Describes each attestation anchor that is not a certificate.
 fn anchor_problems(policy: &Policy) -> Vec<String> {
     let passkeys = policy.passkeys.iter();
@@ -62,7 +89,7 @@ async fn set(
             .collect(),
     };
     let policy: Policy =
-        toml::from_str(&body.policy_toml).map_err(|invalid| problems(vec![invalid.to_string()]))?;
+        toml::from_str(&body.policy_toml).map_err(|invalid| problems(vec![parse_problem(&body.policy_toml, &invalid)]))?;
     let invalid = policy.institution().problems();
     if !invalid.is_empty() {
         return Err(problems(invalid));
@@ -87,4 +114,26 @@ async fn set(
         approval_count: have,
         needed_count: need,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn toml_error_starts_with_its_cause_and_has_a_hint() {
+        let misplaced = "[passkeys]\nphishing_resistant_administrators = true";
+        let no_list = "[passkeys]\norigins = 'https://example.com'";
+        for (source, cause, detail) in [
+            (misplaced, "unknown field", "above the first [table]"),
+            (no_list, "invalid type", "line 2 (origins ="),
+            ("", "missing field", "tidemark policy show"),
+        ] {
+            let error = toml::from_str::<Policy>(source).err();
+            let problem = error.map(|error| parse_problem(source, &error));
+            let problem = problem.unwrap_or_default();
+            assert!(problem.starts_with(cause), "{problem}");
+            assert!(problem.contains(detail), "{problem}");
+        }
+    }
 }
