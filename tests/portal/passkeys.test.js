@@ -233,6 +233,16 @@ suite("passkeys", SESSION_ONE, ({ deployment, visit }) => {
     await logIn();
   });
 
+  test("where administrators need a passkey, their recovery preselects it", async () => {
+    const file = `${deployment.folder}/policy.toml`;
+    const { stdout } = await deployment.tidemark(["policy", "show"]);
+    writeFileSync(file, `phishing_resistant_administrators = true\n${stdout}`);
+    await deployment.bothOperators(["policy", "set", file, "--reason", "test"]);
+    const chosen = 'input[value="passkey"]:checked';
+    await until("the passkey to be preselected", async () => (await other.tab.goto("/dms/recover"), other.tab.has(chosen)));
+    await other.tab.shows("main", "Only if you have a smartcard");
+  });
+
   test("after a promotion the passkey works, and the voided recovery codes are replaced", async () => {
     await deployment.servers.east.kill();
     const promote = ["centre", "promote", "--to", "west", "--confirm", "west", "--node", "2", "--reason", "east is lost"];

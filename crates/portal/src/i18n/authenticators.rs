@@ -24,6 +24,7 @@ crate::texts! {
         required_by_application: "This application needs a passkey or a smartcard. A one-time password is not enough.", "此應用系統須以通行密鑰或聰明卡登入，不接受一次性密碼。";
         required_by_policy: "Administrators must use a passkey or a smartcard. If you have neither, contact support.", "管理員須使用通行密鑰或聰明卡。如兩者皆沒有，請聯絡支援人員。";
         required_refusal: "A one-time password is not enough here. Use a passkey or a smartcard.", "此處不接受一次性密碼，請使用通行密鑰或聰明卡。";
+        codes_need_card: "Only if you have a smartcard. Administrators cannot log in with a code.", "只適用於持有聰明卡的人士。管理員不能以驗證碼登入。";
         required_somewhere: "Some of your access needs a passkey or a smartcard.", "你的部分服務須以通行密鑰或聰明卡登入。";
         add_in_account: "No passkey yet? Add one under My account", "未有通行密鑰？請在「我的帳戶」新增";
         half_user: "To add a passkey without an existing passkey or a smartcard, you need a second code. Ask your firm's delegated administrator to issue it and read it out to you.", "如沒有現有的通行密鑰或聰明卡，新增通行密鑰須使用第二組啟動碼。請聯絡貴公司的獲授權管理員發出，並以口頭方式告知你。";

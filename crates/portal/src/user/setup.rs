@@ -251,7 +251,22 @@ async fn begin(
         ..Default::default()
     };
     let by_mail = request.channel() == Channel::Email;
-    let begun = v.call(request).await?;
+    let begun = match v.call(request).await {
+        // The mailed code is still good, so return to the choice of an authenticator.
+        Err(failure) if failure.is("PHISHING_RESISTANT_REQUIRED") => {
+            let accepted = Some(AcceptedCode {
+                channel: None,
+                ..accepted.clone()
+            });
+            let pending = PendingActivation {
+                accepted,
+                ..pending.clone()
+            };
+            flow.advance(v, FlowStage::Activation(pending))?;
+            return Ok(v.failed(&flow.url(), &failure, None));
+        }
+        begun => begun?,
+    };
     let goal = match begun.set_up() {
         SetUp::Password => SetupGoal::Password,
         SetUp::Channel => SetupGoal::Channel,
