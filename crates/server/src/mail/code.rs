@@ -40,8 +40,9 @@ pub(super) fn activation(proof: RequiredProof, set_up: SetUp) -> CodeWording {
                 "你亦需要由管理員或支援人員口頭告知的第二組啟動碼。",
             ),
             RequiredProof::CurrentPassword => (
-                "You also need your current password for OTP login.",
-                "你亦需要現時以一次性密碼登入所用的密碼。",
+                "You also need your current password for OTP login. If you must use a passkey, you \
+                 also need a second code from your administrator or support.",
+                "你亦需要現時以一次性密碼登入所用的密碼。如你須使用通行密鑰，另需由管理員或支援人員提供的第二組啟動碼。",
             ),
         },
     }

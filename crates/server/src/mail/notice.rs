@@ -171,8 +171,9 @@ fn describe(kind: &Kind, zone: &Zone) -> Bilingual {
         Kind::ChannelReset => (
             "Your authenticators were reset: your one-time passwords, passkeys and recovery codes \
              no longer work. Request an activation code on the login page to set up a new \
-             authenticator. You will also need your current password.",
-            "你的驗證器已被重設，原有的一次性密碼、通行密鑰及復原碼均已失效。請於登入頁面索取啟動碼，以重新設定。你亦需要現有密碼。",
+             authenticator. You will also need your current password. If you must use a passkey, \
+             you also need a second code from your administrator or support.",
+            "你的驗證器已被重設，原有的一次性密碼、通行密鑰及復原碼均已失效。請於登入頁面索取啟動碼，以重新設定。你亦需要現有密碼。如你須使用通行密鑰，另需由管理員或支援人員提供的第二組啟動碼。",
         ),
         Kind::OtpRevoked => (
             "Your password, your recovery codes and all your authenticators, including passkeys, \

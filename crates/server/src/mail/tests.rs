@@ -336,6 +336,7 @@ fn authenticator_notices_name_their_subject_and_the_next_step() {
     for (kind, fact, step, in_chinese) in [
         (added, "a passkey", "Remove it under", "通行密鑰"),
         (Kind::RecoveryCodeUsed(9), "left: 9", "suspend", "9 個"),
+        (Kind::ChannelReset, "password", "second code", "第二組"),
         (colleague, "C00001U2", "suspend the account", "C00001U2"),
         (discarded, "it works again", "remove it again", "再次生效"),
     ] {

@@ -55,8 +55,8 @@ pub(super) fn warnings(old: &Policy, new: &Policy) -> Vec<String> {
     if new.phishing_resistant_administrators && !old.phishing_resistant_administrators {
         warnings.push(
             "delegated administrators will be logged out unless they used a passkey or a card. \
-             Those with neither will need account reset-channel and account issue-code. Count \
-             them first: tidemark account readiness"
+             Those with neither will need account issue-code, and either a recovery code at \
+             /dms/recover or account reset-channel. Count them first: tidemark account readiness"
                 .to_owned(),
         );
     }
@@ -120,7 +120,9 @@ mod tests {
     fn only_changes_that_lock_people_out_have_warnings() {
         let strict: Policy = toml::from_str(&uncommented()).unwrap();
         assert!(warnings(&strict, &strict).is_empty());
-        assert_eq!(warnings(&Policy::default(), &strict).len(), 2);
+        let tightened = warnings(&Policy::default(), &strict);
+        assert_eq!(tightened.len(), 2);
+        assert!(tightened[0].contains("/dms/recover"), "{tightened:?}");
         assert_eq!(
             warnings(&strict, &Policy::default()),
             [
