@@ -46,7 +46,7 @@ impl Description {
             .replace("{by}", &by);
 
         let mut notes = Vec::from_iter(failed.then(|| cause(language, event)));
-        if event.method() != Method::Unspecified && shows_method(&event.kind) {
+        if event.method() != Method::Unspecified && shows_method(event) {
             let common = CommonTexts::get(language);
             let method = format::method(common, event.method(), event.channel());
             notes.push(texts.method.replace("{method}", method));
@@ -101,11 +101,15 @@ fn variant<'a>(event: &AuditEvent, kind: &'a str) -> &'a str {
 }
 
 /// Other kinds record how the person had logged in, which is beside their point.
-fn shows_method(kind: &str) -> bool {
-    matches!(
-        kind,
-        "LoginBegun" | "LoginVerified" | "ConnectivityCompleted" | "MethodsSet"
-    )
+fn shows_method(event: &AuditEvent) -> bool {
+    // Passkeys belong to the OTP method, and only a successful login records that one was used.
+    let is_exact = event.method() != Method::Otp || event.channel() != Channel::Unspecified;
+    match event.kind.as_str() {
+        "MethodsSet" => true,
+        "LoginVerified" => is_exact || event.verdict == "Done",
+        "LoginBegun" | "ConnectivityCompleted" => is_exact,
+        _ => false,
+    }
 }
 
 /// People are named by user id. Nodes, scripts and front ends are all "the service" to a firm.
@@ -185,6 +189,17 @@ mod tests {
                 ..event(kind, "U1", "")
             };
             assert_eq!(Description::new(Language::English, &event).note, note);
+        }
+    }
+
+    #[test]
+    fn one_time_password_is_not_named_if_it_may_have_been_a_passkey() {
+        for kind in ["LoginBegun", "ConnectivityCompleted"] {
+            let event = AuditEvent {
+                method: Method::Otp.into(),
+                ..event(kind, "U1", "")
+            };
+            assert_eq!(Description::new(Language::English, &event).note, "");
         }
     }
 

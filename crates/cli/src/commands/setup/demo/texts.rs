@@ -51,6 +51,12 @@ portal::texts! {
         channel_replaced: "OTP method replaced", "更換一次性密碼方式";
         suspended: "Account suspended", "暫停帳戶";
         requested: "Change requested", "提出變更申請";
+        addition_begun: "Adding an authenticator started", "開始新增驗證器";
+        authenticator_added: "Authenticator added", "新增驗證器";
+        authenticator_renamed: "Authenticator renamed", "重新命名驗證器";
+        authenticator_removed: "Authenticator removed", "移除驗證器";
+        codes_created: "Recovery codes created", "建立復原碼";
+        code_used: "Recovery code used", "使用復原碼";
         other_change: "Other change", "其他變更";
         report: "Signed report", "已簽署的報告";
         report_text: "The nodes signed proofs of what was carried forward and what was discarded. The report is in English.", "節點已就保留及捨棄的內容簽署證明。報告只提供英文版。";

@@ -40,17 +40,26 @@ impl DemoPage<'_> {
 
     /// Describes a kind of audit record.
     fn change(&self, kind: &str) -> String {
-        let t = self.t;
+        describe_change(self.t, kind)
+    }
+}
+
+fn describe_change(t: &DemoTexts, kind: &str) -> String {
         let text = match kind {
             "PasswordChanged" => t.password_changed,
             "Initiated" => t.initiated,
             "ChannelReplaced" => t.channel_replaced,
             "AccountSuspended" => t.suspended,
             "ChangeRequested" => t.requested,
+            "AdditionBegun" => t.addition_begun,
+            "AuthenticatorAdded" => t.authenticator_added,
+            "AuthenticatorRenamed" => t.authenticator_renamed,
+            "AuthenticatorRemoved" => t.authenticator_removed,
+            "RecoveryCodesCreated" => t.codes_created,
+            "RecoveryCodeUsed" => t.code_used,
             _ => return format!("{} ({kind})", t.other_change),
         };
-        text.to_owned()
-    }
+    text.to_owned()
 }
 
 struct Tag {
@@ -205,4 +214,17 @@ fn time_of_day(at: UnixMs) -> String {
     let at = jiff::Timestamp::from_millisecond(i64::try_from(at.0).unwrap_or(i64::MAX));
     let local = at.unwrap_or_default().to_zoned(stages::hong_kong());
     local.strftime("%H:%M:%S").to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn changes_to_authenticators_have_words() {
+        let t = DemoTexts::get(portal::Language::English);
+        for kind in ["AdditionBegun", "AuthenticatorAdded", "AuthenticatorRenamed", "AuthenticatorRemoved", "RecoveryCodesCreated", "RecoveryCodeUsed"] {
+            assert!(!describe_change(t, kind).contains(kind), "{kind}");
+        }
+    }
 }
