@@ -15,8 +15,7 @@ const DRILL_WARNING: &str = "DRILL: changes made in this session are discarded a
 const DRILL_WARNING_CHINESE: &str = "演習：在本節作出的變更不會保留。\n";
 const REMOVAL_WARNING: &str = "DRILL: other changes made in this session are discarded afterwards, \
                                but this removal is repeated, and so stays (except in a shadow drill).\n";
-const REMOVAL_WARNING_CHINESE: &str =
-    "演習：在本節作出的其他變更不會保留，但此項移除會於其後再次執行，因此會保留（影子演習除外）。\n";
+const REMOVAL_WARNING_CHINESE: &str = "演習：在本節作出的其他變更不會保留，但此項移除會於其後再次執行，因此會保留（影子演習除外）。\n";
 
 /// How the body is encoded for transfer.
 #[derive(Debug, Clone, Copy)]

@@ -228,7 +228,10 @@ async fn find(v: &Visit, login: &Login, id: &str) -> Result<(Row, Option<&'stati
     let found = all.iter().find(|one| one.authenticator_id == id);
     let found = found.ok_or(Failure::NotFound)?;
     let p = AuthenticatorTexts::get(v.language());
-    Ok((Row::new(v, found), removal_obstacle(p, &all, found, needs_passkey)))
+    Ok((
+        Row::new(v, found),
+        removal_obstacle(p, &all, found, needs_passkey),
+    ))
 }
 
 fn removal_obstacle(
@@ -240,7 +243,9 @@ fn removal_obstacle(
     if all.len() == 1 {
         return Some(p.last);
     }
-    let passkeys = all.iter().filter(|other| other.channel() == Channel::Passkey);
+    let passkeys = all
+        .iter()
+        .filter(|other| other.channel() == Channel::Passkey);
     let is_only_passkey = one.channel() == Channel::Passkey && passkeys.count() == 1;
     (needs_passkey && is_only_passkey).then_some(p.last_passkey)
 }

@@ -16,8 +16,10 @@ use crate::user::login::{entry_url, url_after_setup};
 use crate::user::setup::chosen_channel;
 use crate::web::{Failure, FormCheck, Reply, Visit, Width, format};
 
-/// Ten names must fit in a flow's cookie, beside a new passkey's options.
+/// Ten names must fit in a flow's cookie, beside a new passkey's options. Counted as JSON.
 const NAME_BYTES_MAX: usize = 48;
+/// A cookie holds over 2,900 bytes of JSON. The rest is for the flow, the ticks and a margin.
+const PENDING_BYTES_MAX: usize = 2300;
 
 #[derive(Template)]
 #[template(path = "user/recover.html")]
@@ -92,7 +94,7 @@ pub(in crate::user) async fn begin(v: Visit) -> Reply {
     // An account has one mailbox, so a new one replaces the old.
     let existing = begun.authenticators.iter();
     let existing = existing.filter(|one| !by_mail || one.channel() != Channel::Email);
-    let pending = PendingEnrolment {
+    let mut pending = PendingEnrolment {
         id: initiation.initiation_id,
         kind: EnrolmentKind::Recovery {
             codes_left: begun.codes_left_count,
@@ -105,17 +107,36 @@ pub(in crate::user) async fn begin(v: Visit) -> Reply {
         passkey: initiation.passkey_creation.map(passkey::creation_options),
         existing: existing.map(summarise).collect(),
     };
+    fit_in_cookie(&mut pending);
     let restart = entry_url(&v, "recover", v.query("option"), &pending.user_id);
     Flow::start(&v, restart, FlowStage::Enrol(pending))
 }
 
+fn json_bytes(value: &impl serde::Serialize) -> usize {
+    serde_json::to_vec(value).map_or(0, |json| json.len())
+}
+
+/// The recovery code is already spent, so the flow must fit. Excluded passkeys make room: without
+/// its entry, a device can at worst create a second passkey.
+fn fit_in_cookie(pending: &mut PendingEnrolment) {
+    while json_bytes(&*pending) > PENDING_BYTES_MAX {
+        let options = pending.passkey.as_mut();
+        let excluded = options.and_then(|all| all.get_mut("excludeCredentials")?.as_array_mut());
+        if excluded.and_then(Vec::pop).is_none() {
+            return;
+        }
+    }
+}
+
 fn summarise(one: &Authenticator) -> ExistingAuthenticator {
-    let letters = one.title.char_indices();
-    let letters = letters.take_while(|(at, letter)| at + letter.len_utf8() <= NAME_BYTES_MAX);
+    let mut name = one.title.clone();
+    while json_bytes(&name) > NAME_BYTES_MAX + "\"\"".len() {
+        name.pop();
+    }
     ExistingAuthenticator {
         id: one.authenticator_id.clone(),
         channel: one.channel,
-        name: letters.map(|(_, letter)| letter).collect(),
+        name,
         added: one.create_time.map_or(0, |at| at.seconds),
         is_kept: false,
     }
@@ -145,4 +166,40 @@ pub(in crate::user) async fn show_codes(v: &Visit, flow: &Flow, new: &NewCodes) 
         next: format::url(&flow.url(), &[("saved", "yes")]),
     };
     v.page(p.codes_save, Width::Narrow, &page).await
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::auth::v1::PasskeyCreation;
+
+    use super::*;
+
+    #[test]
+    fn ten_names_that_need_escaping_fit_in_the_cookie() {
+        let one = Authenticator {
+            authenticator_id: "1686400000000".to_owned(),
+            title: "\"\\".repeat(20),
+            ..Default::default()
+        };
+        assert_eq!(summarise(&one).name.len(), NAME_BYTES_MAX / 2);
+        let creation = PasskeyCreation {
+            excluded_credential_ids: vec![vec![1; 64]; 10],
+            user_display_name: "陳".repeat(100),
+            ..Default::default()
+        };
+        let mut pending = PendingEnrolment {
+            id: "0".repeat(64),
+            kind: EnrolmentKind::Recovery { codes_left: 9 },
+            user_id: "U".repeat(64),
+            authenticator: None,
+            by_mail: false,
+            deadline: None,
+            password: None,
+            passkey: Some(passkey::creation_options(creation)),
+            existing: vec![summarise(&one); 10],
+        };
+        assert!(json_bytes(&pending) > PENDING_BYTES_MAX);
+        fit_in_cookie(&mut pending);
+        assert!(json_bytes(&pending) <= PENDING_BYTES_MAX);
+    }
 }

@@ -88,8 +88,8 @@ async fn set(
             .map(|what| ("policy".to_owned(), what))
             .collect(),
     };
-    let policy: Policy =
-        toml::from_str(&body.policy_toml).map_err(|invalid| problems(vec![parse_problem(&body.policy_toml, &invalid)]))?;
+    let policy: Policy = toml::from_str(&body.policy_toml)
+        .map_err(|invalid| problems(vec![parse_problem(&body.policy_toml, &invalid)]))?;
     let invalid = policy.institution().problems();
     if !invalid.is_empty() {
         return Err(problems(invalid));

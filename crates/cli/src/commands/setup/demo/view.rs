@@ -45,20 +45,20 @@ impl DemoPage<'_> {
 }
 
 fn describe_change(t: &DemoTexts, kind: &str) -> String {
-        let text = match kind {
-            "PasswordChanged" => t.password_changed,
-            "Initiated" => t.initiated,
-            "ChannelReplaced" => t.channel_replaced,
-            "AccountSuspended" => t.suspended,
-            "ChangeRequested" => t.requested,
-            "AdditionBegun" => t.addition_begun,
-            "AuthenticatorAdded" => t.authenticator_added,
-            "AuthenticatorRenamed" => t.authenticator_renamed,
-            "AuthenticatorRemoved" => t.authenticator_removed,
-            "RecoveryCodesCreated" => t.codes_created,
-            "RecoveryCodeUsed" => t.code_used,
-            _ => return format!("{} ({kind})", t.other_change),
-        };
+    let text = match kind {
+        "PasswordChanged" => t.password_changed,
+        "Initiated" => t.initiated,
+        "ChannelReplaced" => t.channel_replaced,
+        "AccountSuspended" => t.suspended,
+        "ChangeRequested" => t.requested,
+        "AdditionBegun" => t.addition_begun,
+        "AuthenticatorAdded" => t.authenticator_added,
+        "AuthenticatorRenamed" => t.authenticator_renamed,
+        "AuthenticatorRemoved" => t.authenticator_removed,
+        "RecoveryCodesCreated" => t.codes_created,
+        "RecoveryCodeUsed" => t.code_used,
+        _ => return format!("{} ({kind})", t.other_change),
+    };
     text.to_owned()
 }
 
@@ -223,7 +223,14 @@ mod tests {
     #[test]
     fn changes_to_authenticators_have_words() {
         let t = DemoTexts::get(portal::Language::English);
-        for kind in ["AdditionBegun", "AuthenticatorAdded", "AuthenticatorRenamed", "AuthenticatorRemoved", "RecoveryCodesCreated", "RecoveryCodeUsed"] {
+        for kind in [
+            "AdditionBegun",
+            "AuthenticatorAdded",
+            "AuthenticatorRenamed",
+            "AuthenticatorRemoved",
+            "RecoveryCodesCreated",
+            "RecoveryCodeUsed",
+        ] {
             assert!(!describe_change(t, kind).contains(kind), "{kind}");
         }
     }
