@@ -179,6 +179,7 @@ fn addition_on_a_branch_does_not_replace_the_last_authenticator_from_the_main_li
     let first = ids(&main, "AU1")[0];
     let spare = add(&mut main, "AU1", APP);
     let mut branch = open_branch(&mut main);
+    branch.at(branch.now.plus(5 * MINUTE));
     let discarded = add(&mut branch, "AU1", APP);
     remove(&mut branch, "AU1", spare);
     let (token, verdict) = (by_card(&mut branch, "AU1"), Some(right(&branch, "AU1")));
