@@ -26,11 +26,12 @@ const HEAVY_DEPENDENCIES: [(&str, &[&str]); 12] = [
 ];
 
 /// The workspace crates on which each crate may depend.
-const LAYERS: [(&str, &[&str]); 15] = [
+const LAYERS: [(&str, &[&str]); 16] = [
     ("domain", &[]),
     ("credential", &["domain"]),
     ("proto", &[]),
     ("paxos", &[]),
+    ("witness", &[]),
     ("listen", &[]),
     ("testkit", &[]),
     ("client", &["proto"]),

@@ -6,4 +6,5 @@ mod promotion;
 mod session;
 mod switchover;
 mod unplanned;
+mod witness;
 mod world;

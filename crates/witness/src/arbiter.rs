@@ -1,0 +1,257 @@
+//! The witness itself.
+
+use serde::{Deserialize, Serialize};
+
+use crate::{Grant, Operation, Record, Request};
+
+/// The witness refuses automatic claims until the primary's leader has been silent for this long.
+/// It outlasts an election at the primary.
+pub const LEADER_SILENCE_MS: u64 = 3_000;
+
+/// The witness's state.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Witness<C> {
+    record: Record<C>,
+    /// Set for good once a node has seen a higher sequence number. Otherwise the witness could catch
+    /// up with another history, and be trusted again.
+    went_back: bool,
+    /// The last request of the primary's leader. A restart counts as one.
+    #[serde(skip)]
+    leader_heard_ms: u64,
+}
+
+/// The reason why the witness refuses a request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum Refusal {
+    /// A node has seen a later record than the witness has.
+    #[error("the witness runs on an old copy of its data; replace it")]
+    WentBack,
+    /// The operation belongs to the other centre.
+    #[error("only the primary may degrade, and only the secondary may promote")]
+    WrongCentre,
+    /// The request is for an earlier tenure, or for one that the primary has not begun here.
+    #[error("the witness knows another primary, or none")]
+    OtherTenure,
+    /// The record has changed since the sender read it.
+    #[error("the witness's record has changed; read it again")]
+    Changed,
+    /// This grant is in force.
+    #[error("the witness has already given a grant")]
+    Granted(Grant),
+    /// The grant to give back is not in force.
+    #[error("the witness has not given this grant")]
+    NotGranted,
+    /// An automatic claim, while the primary's leader is in contact.
+    #[error("the witness still hears from the primary's leader")]
+    LeaderAlive,
+}
+
+impl<C> Default for Witness<C> {
+    /// A new witness grants no promotion until a primary has reported its secondary in sync.
+    fn default() -> Self {
+        Self {
+            record: Record {
+                sequence: 0,
+                tenure: None,
+                grant: None,
+            },
+            went_back: false,
+            leader_heard_ms: 0,
+        }
+    }
+}
+
+impl<C: Clone + Eq> Witness<C> {
+    /// Returns the record to sign and send with the response, even with a refusal.
+    ///
+    /// # Errors
+    /// `WentBack`: such a witness must sign nothing.
+    pub fn record(&self) -> Result<&Record<C>, Refusal> {
+        match self.went_back {
+            true => Err(Refusal::WentBack),
+            false => Ok(&self.record),
+        }
+    }
+
+    /// Handles a request from a node of `centre`. `uptime_ms` is the monotonic time since the
+    /// process started. Make the serialised state durable before responding, even after a refusal.
+    /// For a dry run, call this on a clone.
+    ///
+    /// # Errors
+    /// A refusal leaves the record unchanged.
+    pub fn handle(
+        &mut self,
+        centre: &C,
+        request: &Request<C>,
+        uptime_ms: u64,
+    ) -> Result<(), Refusal> {
+        self.went_back |= request.seen > self.record.sequence;
+        let known = self.record()?.tenure.as_ref();
+        let is_current = known == Some(&request.tenure);
+        let is_later = known.is_none_or(|known| known.is_before(&request.tenure));
+        let (is_for_primary, next) = match request.operation {
+            Operation::Read => return Ok(()),
+            Operation::Heartbeat | Operation::Clear => (true, None),
+            Operation::Degrade => (true, Some(Grant::Degrade)),
+            Operation::Claim { .. } => (false, Some(Grant::Promote)),
+            Operation::Release => (false, None),
+        };
+        if is_for_primary != (*centre == request.tenure.primary) {
+            return Err(Refusal::WrongCentre);
+        }
+        if is_for_primary && (is_current || is_later) {
+            self.leader_heard_ms = uptime_ms;
+        }
+        // A tenure begins degraded: after a promotion, the new secondary has nothing.
+        let begins = is_later && request.operation == Operation::Degrade;
+        if !is_current && !begins {
+            return Err(Refusal::OtherTenure);
+        }
+        if request.operation == Operation::Heartbeat {
+            return Ok(());
+        }
+        if request.seen != self.record.sequence {
+            return Err(Refusal::Changed);
+        }
+        if !begins {
+            self.check_change(request.operation, uptime_ms)?;
+        }
+        self.record = Record {
+            sequence: self.record.sequence.saturating_add(1),
+            tenure: Some(request.tenure.clone()),
+            grant: next,
+        };
+        Ok(())
+    }
+
+    fn check_change(&self, operation: Operation, uptime_ms: u64) -> Result<(), Refusal> {
+        let is_silent = uptime_ms.saturating_sub(self.leader_heard_ms) >= LEADER_SILENCE_MS;
+        match (operation, self.record.grant) {
+            (Operation::Claim { automatic: true }, None) if !is_silent => Err(Refusal::LeaderAlive),
+            // A second degrade gets a new number, which defeats a `Clear` that is still on its way.
+            (Operation::Degrade | Operation::Clear, Some(Grant::Degrade))
+            | (Operation::Degrade | Operation::Claim { .. }, None)
+            | (Operation::Release, Some(Grant::Promote)) => Ok(()),
+            (Operation::Degrade | Operation::Claim { .. }, Some(grant)) => {
+                Err(Refusal::Granted(grant))
+            }
+            (Operation::Clear | Operation::Release | Operation::Read | Operation::Heartbeat, _) => {
+                Err(Refusal::NotGranted)
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Tenure;
+
+    const MANUAL: Operation = Operation::Claim { automatic: false };
+    const AUTOMATIC: Operation = Operation::Claim { automatic: true };
+    const EAST: Tenure<&str> = Tenure {
+        epoch: 1,
+        switchovers: 0,
+        primary: "east",
+    };
+
+    /// Sends a request from a node that has seen the current record.
+    fn send(
+        witness: &mut Witness<&'static str>,
+        (centre, tenure): (&'static str, Tenure<&'static str>),
+        operation: Operation,
+        uptime_ms: u64,
+    ) -> Result<(), Refusal> {
+        let before = witness.record.clone();
+        let request = Request {
+            tenure,
+            seen: before.sequence,
+            operation,
+        };
+        let result = witness.handle(&centre, &request, uptime_ms);
+        assert!(result.is_ok() || witness.record == before);
+        result
+    }
+
+    fn in_sync() -> Witness<&'static str> {
+        let mut witness = Witness::default();
+        for operation in [Operation::Degrade, Operation::Clear] {
+            assert_eq!(send(&mut witness, ("east", EAST), operation, 0), Ok(()));
+        }
+        witness
+    }
+
+    #[test]
+    fn automatic_claim_waits_for_the_leaders_silence_and_a_manual_one_does_not() {
+        let mut witness = in_sync();
+        let beat = send(&mut witness, ("east", EAST), Operation::Heartbeat, 10_000);
+        assert_eq!(beat, Ok(()));
+        let claim = |operation, at| send(&mut witness.clone(), ("west", EAST), operation, at);
+        assert_eq!(claim(AUTOMATIC, 12_999), Err(Refusal::LeaderAlive));
+        assert_eq!(claim(AUTOMATIC, 13_000), Ok(()));
+        assert_eq!(claim(MANUAL, 10_000), Ok(()));
+    }
+
+    #[test]
+    fn each_centre_has_only_its_own_operations() {
+        for (centre, operation) in [
+            ("west", Operation::Heartbeat),
+            ("west", Operation::Degrade),
+            ("west", Operation::Clear),
+            ("east", MANUAL),
+            ("east", Operation::Release),
+        ] {
+            let result = send(&mut in_sync(), (centre, EAST), operation, 0);
+            assert_eq!(result, Err(Refusal::WrongCentre), "{operation:?}");
+        }
+    }
+
+    #[test]
+    fn after_a_promotion_the_old_primary_gets_no_grant_until_it_is_in_sync() {
+        let mut witness = in_sync();
+        let west = Tenure {
+            epoch: 2,
+            switchovers: 0,
+            primary: "west",
+        };
+        let (other, degraded) = (Refusal::OtherTenure, Refusal::Granted(Grant::Degrade));
+        for (centre, tenure, operation, expected) in [
+            ("west", &EAST, MANUAL, Ok(())),
+            (
+                "east",
+                &EAST,
+                Operation::Degrade,
+                Err(Refusal::Granted(Grant::Promote)),
+            ),
+            ("east", &west, MANUAL, Err(other)),
+            ("west", &west, Operation::Degrade, Ok(())),
+            ("east", &EAST, Operation::Degrade, Err(other)),
+            ("east", &west, MANUAL, Err(degraded)),
+            ("west", &west, Operation::Clear, Ok(())),
+            ("east", &west, MANUAL, Ok(())),
+        ] {
+            let result = send(&mut witness, (centre, tenure.clone()), operation, 0);
+            assert_eq!(result, expected, "{centre} {tenure:?} {operation:?}");
+        }
+    }
+
+    #[test]
+    fn new_witness_grants_no_promotion() {
+        let result = send(&mut Witness::default(), ("west", EAST), MANUAL, 0);
+        assert_eq!(result, Err(Refusal::OtherTenure));
+    }
+
+    #[test]
+    fn witness_that_went_back_also_refuses_nodes_that_do_not_know_it() {
+        let mut witness = in_sync();
+        let request = Request {
+            tenure: EAST,
+            seen: 3,
+            operation: Operation::Read,
+        };
+        assert_eq!(witness.handle(&"east", &request, 0), Err(Refusal::WentBack));
+        let claim = send(&mut witness, ("west", EAST), MANUAL, 0);
+        assert_eq!(claim, Err(Refusal::WentBack));
+        assert_eq!(witness.record(), Err(Refusal::WentBack));
+    }
+}
