@@ -39,5 +39,10 @@ fn sighup_applies_valid_settings_and_ignores_unusable_ones() {
     reload(&config("127.0.0.2:0", "https"), "needs a restart");
     assert!(!demands_https());
     reload(&config("127.0.0.1:0", "https"), "reloaded portal.toml");
-    assert!(demands_https());
+    // The previous server may still accept a connection while it stops.
+    until_ok("the new settings", || {
+        demands_https()
+            .then_some(())
+            .ok_or("no HSTS header".to_owned())
+    });
 }
