@@ -248,8 +248,6 @@ fn operator_commands_manage_the_whole_account_lifecycle_s26_s34_r10() {
     register_card_with_issuer_hash(&cluster, &with(&card, &file));
     assert_eq!(show(&cluster, DA)["stage"], "initiated");
 
-    assert_authenticator_is_listed_and_revoked(&cluster);
-
     // The three kinds of reset (S26). The first also checks the account's etag.
     let etag = show(&cluster, DA)["etag"].clone();
     let reset = ["account", "reset-password", DA, "--etag"];
@@ -262,6 +260,7 @@ fn operator_commands_manage_the_whole_account_lifecycle_s26_s34_r10() {
     let again = ["account", "reset-password", DA, "--reason", "x"];
     cluster.expect(&again, ALREADY, &[]);
     cluster.expect(&with(&again, &["--dry-run"]), ALREADY, &[]);
+    assert_authenticator_is_listed_and_revoked(&cluster);
     request_and_approve(&cluster, &["account", "reset", DA]);
     assert_eq!(show(&cluster, DA)["stage"], "e-mail registered");
     let channel = ["account", "reset-channel", DA, "--reason", "x"];
