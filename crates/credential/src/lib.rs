@@ -15,6 +15,7 @@ pub mod pki;
 pub mod secret;
 pub mod typed;
 pub mod webauthn;
+pub mod witness;
 
 mod digest;
 mod statement;

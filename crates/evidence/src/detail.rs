@@ -60,6 +60,7 @@ fn parse_released(kind: Kind, text: &str) -> Option<Facts> {
                     _ => at_most().map_or(Loss::Unknown, Loss::AtMost),
                 },
                 disruption: None,
+                claim: None,
             }
         }
         Kind::NodesChanged => {

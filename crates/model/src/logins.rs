@@ -175,6 +175,7 @@ impl LoginModel {
                 extra_entries: None,
             }),
             contested: false,
+            claimed: false,
         };
         let is_lossless = evidence.claim().0 == Loss::None;
         let branch_may_have_served = state.drill_has_begun && !state.secondary.has_rollover;

@@ -305,6 +305,7 @@ fn claim(found: &SigningFacts, nodes: usize) -> Loss {
             extra_entries: stopped.extra_entries,
         }),
         contested: false,
+        claimed: false,
     };
     match inputs.claim().0 {
         promotion::Loss::None => Loss::None,

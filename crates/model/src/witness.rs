@@ -273,8 +273,8 @@ impl WitnessModel {
     fn switch(state: &mut WitnessState) -> Option<()> {
         let has_write = state.write != Write::NotYet;
         let is_ready = |node: &Node| state.is_following(node) && node.has_write == has_write;
-        (state.tenure.switchovers == 0 && state.majority(is_ready)).then_some(())?;
-        state.tenure.switchovers += 1;
+        (state.tenure.generation == 0 && state.majority(is_ready)).then_some(())?;
+        state.tenure.generation += 1;
         state.tenure.primary = !state.tenure.primary;
         state.nodes = std::array::from_fn(|_| Node {
             has_write,
@@ -340,7 +340,7 @@ impl Model for WitnessModel {
             requests: BTreeSet::new(),
             tenure: Tenure {
                 epoch: 1,
-                switchovers: 0,
+                generation: 0,
                 primary: true,
             },
             ledger: Ledger::default(),
@@ -410,8 +410,8 @@ impl Model for WitnessModel {
             Property::sometimes(
                 "the secondary promotes",
                 |model: &Self, state: &WitnessState| {
-                    let switchovers = u64::from(model.switchover);
-                    state.promoted == Some(true) && state.tenure.switchovers == switchovers
+                    let generation = u64::from(model.switchover);
+                    state.promoted == Some(true) && state.tenure.generation == generation
                 },
             ),
             Property::sometimes(

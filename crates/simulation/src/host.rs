@@ -83,6 +83,7 @@ async fn run_node(id: u64, shared: &Arc<Shared>) -> Result<String, String> {
         versions: Versions::default(),
         // Simulated operators do not sign their approvals, so skip the verification.
         order_verifier: Arc::new(|_, _| Ok(())),
+        record_verifier: credential::witness::verify,
     };
     let node = Node::open(config)
         .await

@@ -151,7 +151,7 @@ mod tests {
     const AUTOMATIC: Operation = Operation::Claim { automatic: true };
     const EAST: Tenure<&str> = Tenure {
         epoch: 1,
-        switchovers: 0,
+        generation: 0,
         primary: "east",
     };
 
@@ -211,7 +211,7 @@ mod tests {
         let mut witness = in_sync();
         let west = Tenure {
             epoch: 2,
-            switchovers: 0,
+            generation: 0,
             primary: "west",
         };
         let (other, degraded) = (Refusal::OtherTenure, Refusal::Granted(Grant::Degrade));

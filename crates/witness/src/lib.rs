@@ -19,20 +19,20 @@ pub use arbiter::{LEADER_SILENCE_MS, Refusal, Witness};
 pub use primary::{Entry, Ledger, Replication, Step};
 pub use secondary::{Voter, release_request};
 
-/// A period in which one centre is the primary. A promotion or a switchover begins the next one.
+/// A period in which one centre is the primary. Grants end with it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Tenure<C> {
     /// The main line's epoch.
     pub epoch: u64,
-    /// The number of completed switchovers. Only committed ones count.
-    pub switchovers: u64,
+    /// Rises within an epoch, for example at a switchover. Only committed changes count.
+    pub generation: u64,
     /// The primary centre.
     pub primary: C,
 }
 
 impl<C> Tenure<C> {
     fn is_before(&self, other: &Self) -> bool {
-        (self.epoch, self.switchovers) < (other.epoch, other.switchovers)
+        (self.epoch, self.generation) < (other.epoch, other.generation)
     }
 }
 
@@ -64,7 +64,10 @@ impl<C: PartialEq> Record<C> {
     }
 
     /// Checks that the record is `known` itself or a later one.
-    fn check_follows(&self, known: Option<&Self>) -> Result<(), Error> {
+    ///
+    /// # Errors
+    /// `Outdated`.
+    pub fn check_follows(&self, known: Option<&Self>) -> Result<(), Error> {
         match known.is_none_or(|known| self == known || self.sequence > known.sequence) {
             true => Ok(()),
             false => Err(Error::Outdated),

@@ -121,18 +121,42 @@ impl<C: Clone + Eq> Voter<C> {
     }
 }
 
-/// Returns the request that gives a claim back, once no order can use it. An order needs a majority
-/// of the secondary's `registered` nodes, so a majority must have `spent` the claim.
+/// Returns the request that gives a claim back, once no order can use it. An order names a majority
+/// of the secondary's `registered` nodes, and starts a line once a majority of those has accepted
+/// it. So two nodes of three must have `spent` the claim, and four of five.
 #[must_use]
 pub fn release_request<C: Clone>(
     claim: &Record<C>,
     spent: usize,
     registered: usize,
 ) -> Option<Request<C>> {
-    let tenure = claim.tenure.clone().filter(|_| spent > registered / 2)?;
+    let majority = |nodes: usize| nodes / 2 + 1;
+    let unspent = registered.saturating_sub(spent);
+    let is_unusable = spent >= majority(registered) && unspent < majority(majority(registered));
+    let tenure = claim.tenure.clone().filter(|_| is_unusable)?;
     Some(Request {
         tenure,
         seen: claim.sequence,
         operation: Operation::Release,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn claim_is_released_only_when_too_few_nodes_remain_to_start_any_order() {
+        let claim = Record {
+            sequence: 3,
+            tenure: Some(Tenure {
+                epoch: 1,
+                generation: 0,
+                primary: "east",
+            }),
+            grant: Some(Grant::Promote),
+        };
+        let needed = |all| (0..=all).find(|spent| release_request(&claim, *spent, all).is_some());
+        assert_eq!([1, 2, 3, 4, 5, 7].map(needed), [1, 2, 2, 3, 4, 5].map(Some));
+    }
 }

@@ -27,7 +27,7 @@ const HEAVY_DEPENDENCIES: [(&str, &[&str]); 12] = [
 
 /// The workspace crates on which each crate may depend.
 const LAYERS: [(&str, &[&str]); 16] = [
-    ("domain", &[]),
+    ("domain", &["witness"]),
     ("credential", &["domain"]),
     ("proto", &[]),
     ("paxos", &[]),

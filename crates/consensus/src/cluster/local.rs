@@ -1,6 +1,7 @@
 //! The data that all of a node's components share: its identity, storage, clock and running lines.
 
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, RwLock, RwLockWriteGuard};
 
 use domain::apply::planted::{self, Fault};
@@ -40,6 +41,8 @@ pub struct LocalNode {
     pub(super) disk: Disk,
     pub(super) trails: Trails,
     pub(super) builders: Arc<Semaphore>,
+    /// Whether an earlier main line of this process had contact with a leader.
+    pub(super) had_leader: AtomicBool,
 }
 
 impl LocalNode {
@@ -147,8 +150,14 @@ impl LocalNode {
         let start = self.line_start(reference, log, machine);
         let line = Line::start(start, named).await?;
         self.clock.follow(shared);
+        self.had_leader.store(self.has_followed(), Ordering::SeqCst);
         self.main.send_replace(line);
         Ok(())
+    }
+
+    /// Whether this node has had contact with a leader of the main line since it started.
+    pub(crate) fn has_followed(&self) -> bool {
+        self.had_leader.load(Ordering::SeqCst) || self.main().inner.contact.has_happened()
     }
 
     /// The branch, if one runs here.

@@ -15,6 +15,7 @@ use crate::cluster::audit::backfill;
 use crate::cluster::failover::dropped::DroppedTails;
 use crate::cluster::failover::promotion::{self, FailoverClient, OrderVerifier};
 use crate::cluster::failover::standing;
+use crate::cluster::failover::witness::{self, RecordVerifier, WitnessClient};
 use crate::cluster::local::NodeClock;
 use crate::cluster::membership::rollback::{self, RollbackGuard, RolledBack};
 use crate::cluster::membership::seen::SeenNodes;
@@ -59,6 +60,8 @@ pub struct Config {
     pub base_clock: Arc<dyn Clock>,
     /// Verifies the operators' signatures on an order to promote a centre.
     pub order_verifier: OrderVerifier,
+    /// Verifies the witness's signatures.
+    pub record_verifier: RecordVerifier,
     /// Whether this node e-mails notices to users, and calls `mark_mailed` once a branch has sent
     /// all of its own. If false, an ended branch is deleted without waiting for its e-mails.
     pub mails_notices: bool,
@@ -94,6 +97,7 @@ struct Components {
     mail: BranchMail,
     failover: Failover,
     client: Arc<FailoverClient>,
+    witness: WitnessClient,
     dropped: DroppedTails,
     membership: Membership,
     unplanned: UnplannedOpen,
@@ -199,6 +203,7 @@ impl Node {
             disk,
             trails,
             builders,
+            had_leader: false.into(),
         };
         let local = Arc::new(local);
         let monitor = Arc::new(PeerMonitor::new(&local));
@@ -209,6 +214,7 @@ impl Node {
         let client = Arc::new(FailoverClient::new(&local, &monitor, &failover));
         let inner = Arc::new(Components {
             mail: BranchMail::new(&local, &monitor, config.mails_notices),
+            witness: WitnessClient::new(&local, &failover, config.record_verifier),
             dropped: DroppedTails::new(&local, &failover, &client, &audit),
             membership: Membership::new(&local, &monitor, &failover, seen),
             unplanned: UnplannedOpen::new(&local, &monitor, &orders, &branches, &failover),
@@ -249,6 +255,8 @@ impl Node {
         );
         tasks.spawn("session plans", reconcile::follow(node.clone()));
         tasks.spawn("promotion", promotion::follow(node.clone()));
+        tasks.spawn("witness contact", witness::poll(node.clone()));
+        tasks.spawn("witness grants", witness::primary::run(node.clone()));
         tasks.spawn("rollback watch", rollback::watch(node.clone()));
         tasks.spawn("audit backfill", backfill::run(node.clone()));
         tasks.spawn("audit upkeep", upkeep::run(node.trails.clone()));
@@ -332,6 +340,12 @@ impl Node {
     #[must_use]
     pub fn failover_client(&self) -> &FailoverClient {
         &self.inner.client
+    }
+
+    /// This node's connection to the witness.
+    #[must_use]
+    pub fn witness(&self) -> &WitnessClient {
+        &self.inner.witness
     }
 
     /// Finds and saves an old primary's records that the new main line lacks after a promotion.

@@ -18,7 +18,7 @@ use crate::primitives::id::{BackEndId, FrontEndId, NodeId, OperatorId, ScriptId}
 use crate::primitives::time::UnixMs;
 use crate::schedule::{calendar, session};
 use crate::topology::{centre, cluster};
-use crate::topology::{promotion, protection};
+use crate::topology::{promotion, protection, witness};
 
 /// The sender of a command.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -100,9 +100,20 @@ pub enum Command {
     Promote(Box<promotion::Begin>),
     /// Applications and OpenID Connect.
     Sso(crate::sso::Command),
+    /// The witness's settings and records.
+    Witness(Box<witness::Command>),
 }
 
 impl Command {
+    /// Whether the response waits for the secondary, where the replication mode requires that.
+    #[must_use]
+    pub fn waits_for_secondary(&self) -> bool {
+        if let Self::Signed(signed) = self {
+            return signed.command.waits_for_secondary();
+        }
+        !matches!(self, Self::Witness(command) if !command.waits_for_secondary())
+    }
+
     /// The command's name in request deduplication records.
     #[must_use]
     pub fn method(&self) -> &'static str {
@@ -152,6 +163,7 @@ impl Command {
             Self::Centre(command) => command.method(),
             Self::Promote(_) => "Promote",
             Self::Sso(command) => command.method(),
+            Self::Witness(command) => command.method(),
             Self::Token(command) => match command {
                 token::Command::End { .. } => "EndToken",
                 token::Command::Touch { .. } => "TouchToken",

@@ -29,7 +29,7 @@ use crate::schedule::session;
 use crate::sso::{self, client_login::EndingsCursor};
 use crate::state::State;
 use crate::topology::{centre, cluster};
-use crate::topology::{promotion, protection};
+use crate::topology::{promotion, protection, witness};
 
 /// Maximum number of expired records that one entry removes from each table.
 const REMOVALS_PER_ENTRY: usize = 64;
@@ -270,6 +270,7 @@ fn may_jump(state: &State, envelope: &Envelope) -> bool {
             | Command::Registration(_)
             | Command::Script(_)
             | Command::Sso(_)
+            | Command::Witness(_)
             | Command::Signed(_) => false,
         }
 }
@@ -352,6 +353,7 @@ fn execute(
         Command::Protection(command) => protection::apply(state, context, *command),
         Command::Centre(command) => centre::apply(state, context, command),
         Command::Sso(command) => sso::apply(state, context, command),
+        Command::Witness(command) => witness::apply(state, context, command),
         Command::Promote(begin) => promotion::begin(state, context, begin),
     }
 }
@@ -512,6 +514,7 @@ fn kind_of(command: &Command) -> Kind {
         Command::Centre(command) => command.kind(),
         Command::Promote(_) => Kind::Promoted,
         Command::Sso(command) => command.kind(),
+        Command::Witness(command) => command.kind(),
     }
 }
 

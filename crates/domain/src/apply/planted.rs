@@ -95,6 +95,18 @@ pub enum Fault {
     CodeWorksTwice = 37,
     /// The main line accepts a refresh token that it has no record of, such as a branch's.
     MainLineAcceptsForeignTokens = 38,
+    /// The witness clears a degrade by itself, although the secondary has not caught up.
+    WitnessClearsDegrade = 39,
+    /// A witnessed primary degrades without a grant.
+    DegradeWithoutGrant = 40,
+    /// A witnessed primary confirms reads without a lease from the secondary.
+    ReadWithoutLease = 41,
+    /// Breaks the lease's clock assumption: the primary's clock runs at a tenth of the secondary's.
+    SlowLeaseClock = 42,
+    /// The secondary treats a claim that the witness refused as granted.
+    RefusedClaimUsed = 43,
+    /// The secondary does not wait for the primary's read lease to end.
+    SkipLeaseWait = 44,
 }
 
 /// Turns on a fault by name, for tests that run a node as a separate process. Without the

@@ -9,6 +9,7 @@ use crate::primitives::digest::Digest;
 use crate::sso::role::Role;
 use crate::topology::cluster::KeyPin;
 use crate::topology::promotion::Loss;
+use crate::topology::witness::{Change, Claim, SignedRecord};
 
 /// The structured data of one audit record. It is written from rules version 5 on (see
 /// `apply::rules`).
@@ -29,6 +30,9 @@ pub enum Facts {
         /// passwords.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         disruption: Option<Disruption>,
+        /// The witness's grant, and any standing order.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        claim: Option<Box<Claim>>,
     },
     /// An old primary was reinstated. The operators signed the list of its audit records that the
     /// promotion lost.
@@ -67,6 +71,10 @@ pub enum Facts {
     },
     /// The log entry ended all tokens, paused the line, or briefly blocked one-time passwords.
     Disruption(Disruption),
+    /// Operators made this change to the witness.
+    WitnessChange(Change),
+    /// The entry used or stored this record of the witness.
+    WitnessRecord(SignedRecord),
 }
 
 impl Facts {
@@ -78,6 +86,8 @@ impl Facts {
             | Self::Reinstatement { .. }
             | Self::ChangeRequest { .. }
             | Self::Role(_)
+            | Self::WitnessChange(_)
+            | Self::WitnessRecord(_)
             | Self::Authenticator { .. }
             | Self::Registration { .. } => None,
         }

@@ -23,6 +23,8 @@ pub enum Kind {
     ProtectionDegraded,
     /// Replication is synchronous again.
     ProtectionRecovered,
+    /// The secondary knows that `strict` mode has ended, or that a witness was dismissed.
+    ProtectionConfirmed,
     /// A switchover began. Neither centre serves logins until it ends.
     SwitchStarted,
     /// A switchover completed: the other centre is the primary.
@@ -31,6 +33,12 @@ pub enum Kind {
     SwitchGivenUp,
     /// A promotion started a new main line.
     Promoted,
+    /// Operators added, replaced, removed or overrode the witness, or changed its mode.
+    WitnessChanged,
+    /// The main line stored a signed record of the witness.
+    WitnessRecorded,
+    /// In observe mode, the secondary would have promoted itself.
+    PromotionObserved,
     /// A centre's set of nodes was changed.
     NodesChanged,
     /// A change of nodes completed: only the secondary's new nodes now count towards protection.
@@ -304,7 +312,11 @@ impl Kind {
             | Self::PolicySet
             | Self::ProtectionDegraded
             | Self::ProtectionRecovered
+            | Self::ProtectionConfirmed
             | Self::Promoted
+            | Self::WitnessChanged
+            | Self::WitnessRecorded
+            | Self::PromotionObserved
             | Self::NodesChanged
             | Self::NodesSettled
             | Self::SwitchStarted

@@ -51,6 +51,7 @@ use crate::topology::centre::Centres;
 use crate::topology::cluster::Founding;
 use crate::topology::promotion::PromotionOrder;
 use crate::topology::protection::Protection;
+use crate::topology::witness::Witnessing;
 
 /// The newest rules version (the version of `apply`'s behaviour) that this binary supports. The
 /// leader moves a line to it once every node supports it.
@@ -114,6 +115,12 @@ pub struct Header {
     /// Rises whenever all recovery codes are voided.
     #[serde(default, skip_serializing_if = "crate::access::policy::is_zero")]
     pub recovery_generation: u64,
+    /// The witness, if the cluster has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub witness: Option<Arc<Witnessing>>,
+    /// Rises whenever the witness's grants end within an epoch, as at a switchover.
+    #[serde(default, skip_serializing_if = "crate::access::policy::is_zero")]
+    pub tenure_generation: u64,
 }
 
 /// Tokens, unfinished logins and other records that are used once or expire soon. All of them end
@@ -245,6 +252,8 @@ impl State {
                 kept_tokens: None,
                 first_cluster: None,
                 recovery_generation: 0,
+                witness: None,
+                tenure_generation: 0,
             },
             founding: None,
             centres: None,

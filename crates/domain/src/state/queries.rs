@@ -158,6 +158,12 @@ impl State {
         self.promotion_order.as_deref()
     }
 
+    /// Returns the cluster's witness, if it has one.
+    #[must_use]
+    pub fn witness(&self) -> Option<&crate::topology::witness::Witnessing> {
+        self.header.witness.as_deref()
+    }
+
     /// Whether this line's rules version (the version of `apply`'s behaviour) is at least
     /// `version`.
     #[must_use]

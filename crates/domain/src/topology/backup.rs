@@ -128,6 +128,8 @@ pub fn base(backup: &State) -> State {
     base.centres = None;
     base.promotion_order = None;
     base.header.epoch = 1;
+    // A witness belongs to one cluster.
+    base.header.witness = None;
     base
 }
 

@@ -1,6 +1,7 @@
 //! Cluster-wide commands: initialisation, policy, rules version and the clock.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
@@ -27,7 +28,8 @@ use crate::schedule::clock_repair::ClockRepair;
 use crate::state::{Digested, RULES_VERSION, State};
 use crate::topology::backup::{self, BackupId, Restored};
 use crate::topology::centre::Centres;
-use crate::topology::protection;
+use crate::topology::protection::{self, Mode};
+use crate::topology::witness::{Appointment, Witnessing};
 
 /// The SHA-256 hash of a certificate's public key, by which the cluster recognises a caller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -130,6 +132,9 @@ pub struct Founding {
     /// absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rules_version: Option<u32>,
+    /// The first witness, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub witness: Option<Box<Appointment>>,
 }
 
 impl std::fmt::Display for KeyPin {
@@ -164,6 +169,13 @@ impl Founding {
         }
         if self.rules_version > Some(RULES_VERSION) {
             problems.push("the record was written by a newer tidemark version".to_owned());
+        }
+        if let Some(witness) = &self.witness {
+            let (has_secondary, mode) = (self.secondary.is_some(), self.policy.protection);
+            problems.extend(witness.settings.problem(has_secondary, mode));
+            if self.rules_version < Some(rules::V5) || self.restored.is_some() {
+                problems.push("add the witness once this cluster is running".to_owned());
+            }
         }
         if self.primary.nodes.is_empty() {
             problems.push("the primary centre has no nodes".to_owned());
@@ -309,6 +321,8 @@ fn initialise(state: &mut State, context: &Context<'_>, founding: &Founding) -> 
     }
     state.policy = Digested::new(founding.policy.clone());
     state.calendar = Digested::new(founding.calendar.clone());
+    let witness = founding.witness.as_deref().cloned();
+    state.header.witness = witness.map(Witnessing::new).map(Arc::new);
     state.keys = keys::initial_keys(&founding.keys, context.now);
     registration::register_initial_callers(state, founding, context.now);
     Effect::done(Answer::Nothing, event.detail(founding.title.clone()))
@@ -359,7 +373,10 @@ pub(crate) fn set_policy(
     if let Err(rejection) = may_set(state, context) {
         return Effect::rejected(rejection, event);
     }
-    let problems = policy.problems();
+    let mut problems = policy.problems();
+    if policy.protection == Mode::Async && state.witness().is_some() {
+        problems.push("a witness needs protection to be sync or strict; remove the witness first");
+    }
     if !problems.is_empty() {
         let problems = problems.into_iter().map(str::to_owned).collect();
         return Effect::rejected(Rejection::BadValues(problems), event);

@@ -1,7 +1,8 @@
-//! The shape of the cluster: centres, nodes, replication mode, promotion and backups.
+//! The shape of the cluster: centres, nodes, replication mode, promotion, witness and backups.
 
 pub mod backup;
 pub mod centre;
 pub mod cluster;
 pub mod promotion;
 pub mod protection;
+pub mod witness;

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::access::policy::Policy;
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
+use crate::apply::planted::{self, Fault};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
 use crate::line::LineId;
@@ -55,6 +56,10 @@ pub struct Protection {
     /// The index of the log entry that switched to `async` mode, or 0. Responses wait until the
     /// secondary has this entry, unless replication is degraded.
     pub sync_until: u64,
+    /// The index of the log entry that removed or replaced a witness, or 0. Until the secondary has
+    /// this entry, it could claim that witness, so responses wait until it does.
+    #[serde(default, skip_serializing_if = "crate::access::policy::is_zero")]
+    pub witnessed_until: u64,
 }
 
 impl Protection {
@@ -64,17 +69,23 @@ impl Protection {
     pub fn needed(&self, mode: Mode, index: u64) -> u64 {
         match (mode, self.degraded_since) {
             (Mode::Strict, _) | (Mode::Sync, None) => index,
-            (Mode::Sync | Mode::Async, Some(_)) => self.strict_until,
-            (Mode::Async, None) => self.strict_until.max(self.sync_until),
+            (Mode::Sync | Mode::Async, Some(_)) => self.promised_until(),
+            (Mode::Async, None) => self.promised_until().max(self.sync_until),
         }
+    }
+
+    /// The index up to which the secondary needs the log to know that the primary may degrade.
+    #[must_use]
+    pub fn promised_until(&self) -> u64 {
+        self.strict_until.max(self.witnessed_until)
     }
 
     /// Whether replication may degrade, given that the secondary has the log up to index
     /// `persisted`. It may not in `strict` mode, nor until the secondary has the entry that left
-    /// that mode.
+    /// that mode or dismissed a witness. A witnessed line also needs a grant.
     #[must_use]
     pub fn may_degrade(&self, mode: Mode, persisted: u64) -> bool {
-        mode != Mode::Strict && self.degraded_since.is_none() && persisted >= self.strict_until
+        mode != Mode::Strict && self.degraded_since.is_none() && persisted >= self.promised_until()
     }
 
     /// Returns the total degraded time, including the current period.
@@ -82,6 +93,22 @@ impl Protection {
     pub fn degraded_ms_at(&self, now: UnixMs) -> u64 {
         let period_ms = self.degraded_since.map_or(0, |since| now.since(since));
         self.degraded_ms.saturating_add(period_ms)
+    }
+
+    /// Starts a degraded period, and returns whether there was none.
+    pub(crate) fn degrade(&mut self, now: UnixMs) -> bool {
+        let is_new = self.degraded_since.is_none();
+        self.degraded_since.get_or_insert(now);
+        self.degraded_count = self.degraded_count.saturating_add(u64::from(is_new));
+        is_new
+    }
+
+    /// Ends the degraded period, if there is one, and returns the audit event.
+    pub(crate) fn recover(&mut self, now: UnixMs) -> Option<Event> {
+        let period_ms = now.since(self.degraded_since.take()?);
+        self.degraded_ms = self.degraded_ms.saturating_add(period_ms);
+        let detail = format!("after {} s without the secondary", period_ms / 1_000);
+        Some(Event::new(Kind::ProtectionRecovered).detail(detail))
     }
 
     /// Records that the entry at `index` changes the replication mode.
@@ -109,6 +136,9 @@ pub enum Command {
     Degrade,
     /// The secondary has caught up: responses wait for it again.
     Recover,
+    /// The secondary has the log up to this index. A new leader does not know the secondary's
+    /// progress, so without this entry it could not degrade after a weaker mode had taken effect.
+    Confirm(u64),
 }
 
 impl Command {
@@ -118,6 +148,7 @@ impl Command {
         match self {
             Self::Degrade => "Degrade",
             Self::Recover => "Recover",
+            Self::Confirm(_) => "ConfirmProtection",
         }
     }
 
@@ -125,6 +156,7 @@ impl Command {
         match self {
             Self::Degrade => Kind::ProtectionDegraded,
             Self::Recover => Kind::ProtectionRecovered,
+            Self::Confirm(_) => Kind::ProtectionConfirmed,
         }
     }
 }
@@ -137,30 +169,23 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: Command) 
     if state.header.line != LineId::Main {
         return Effect::rejected(Rejection::MainLineOnly, event);
     }
-    let mode = state.policy.protection;
+    let needs_grant = state.witness().is_some() && !planted::is(Fault::DegradeWithoutGrant);
     let protection = &mut state.header.protection;
-    match (command, protection.degraded_since) {
-        (Command::Degrade, _) if mode == Mode::Strict => {
-            Effect::rejected(Rejection::NotAllowed, event)
+    let done = match command {
+        Command::Degrade if state.policy.protection == Mode::Strict || needs_grant => {
+            return Effect::rejected(Rejection::NotAllowed, event);
         }
-        (Command::Degrade, Some(_)) | (Command::Recover, None) => {
-            Effect::rejected(Rejection::AlreadySo, event)
+        Command::Degrade => protection.degrade(context.now).then(|| event.clone()),
+        Command::Recover => protection.recover(context.now),
+        Command::Confirm(index) if (1..=index).contains(&protection.promised_until()) => {
+            (protection.strict_until, protection.witnessed_until) = (0, 0);
+            Some(event.clone())
         }
-        (Command::Degrade, None) => {
-            protection.degraded_since = Some(context.now);
-            protection.degraded_count = protection.degraded_count.saturating_add(1);
-            Effect::done(Answer::Nothing, event)
-        }
-        (Command::Recover, Some(since)) => {
-            let period_ms = context.now.since(since);
-            protection.degraded_since = None;
-            protection.degraded_ms = protection.degraded_ms.saturating_add(period_ms);
-            let seconds = period_ms / 1_000;
-            Effect::done(
-                Answer::Nothing,
-                event.detail(format!("after {seconds} s without the secondary")),
-            )
-        }
+        Command::Confirm(_) => None,
+    };
+    match done {
+        Some(event) => Effect::done(Answer::Nothing, event),
+        None => Effect::rejected(Rejection::AlreadySo, event),
     }
 }
 

@@ -32,6 +32,8 @@ pub enum Fencing {
     Acknowledged,
     /// The configured fencing program (`fence_hook`) reported success.
     Hook,
+    /// The witness granted the promotion, and the old primary's read lease has ended.
+    Witness,
     /// The old primary was not fenced and may still be running. The operators accepted the risk of
     /// split brain.
     None,
@@ -183,7 +185,7 @@ impl<'a> OldPrimary<'a> {
         entropy: &dyn Entropy,
         new: &FreezeReport,
     ) -> (Option<FencedPrimaryReport>, BTreeMap<NodeId, FreezeId>) {
-        let reports = FreezeReports::collect(self.node, entropy, self.members.clone()).await;
+        let reports = FreezeReports::collect(self.node, entropy, self.members.clone(), None).await;
         let Some(best) = reports.best().ok().filter(|_| reports.has_majority()) else {
             self.release(&reports.ids()).await;
             return (None, BTreeMap::new());

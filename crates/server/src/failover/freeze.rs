@@ -8,6 +8,7 @@ use consensus::cluster::failover::promotion::{self, FreezeReport};
 use credential::Entropy;
 use domain::NodeId;
 use domain::topology::promotion::FreezeId;
+use domain::topology::witness::SignedRecord;
 
 use super::not_promoted;
 use crate::convert::status::Refusal;
@@ -28,6 +29,7 @@ impl FreezeReports {
         node: &Node,
         entropy: &dyn Entropy,
         mut members: BTreeSet<NodeId>,
+        claim: Option<&SignedRecord>,
     ) -> Self {
         let mut reports = Self::default();
         for _ in 0..ROUNDS_MAX {
@@ -37,7 +39,7 @@ impl FreezeReports {
             let targets = members.iter().copied().collect();
             let replies = node
                 .failover_client()
-                .freeze_nodes(targets, epoch, id)
+                .freeze_nodes(targets, epoch, id, claim)
                 .await
                 .into_iter();
             reports.0 = replies

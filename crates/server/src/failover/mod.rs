@@ -8,6 +8,8 @@ use domain::{NodeId, Rejection, State};
 
 use crate::convert::status::Refusal;
 
+pub mod automatic;
+mod claim;
 mod fence;
 mod freeze;
 pub mod membership;

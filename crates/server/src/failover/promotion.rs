@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use consensus::Node;
 use consensus::cluster::failover::promotion::FreezeReport;
+use consensus::cluster::failover::witness::secondary;
 use credential::Entropy;
 use domain::access::approval::{Act, Approval, ApprovalMap};
 use domain::topology::cluster::Centre;
@@ -19,11 +20,11 @@ use tokio::time::{Duration, Instant};
 
 use super::fence::{FenceOutcome, OldPrimary, check_loss, rival_order};
 use super::terms::{check_dead_nodes, check_reports};
-use super::{Fencing, FreezeReports, not_promoted, rejected};
+use super::{Fencing, FreezeReports, claim, not_promoted, rejected};
 use crate::convert::status::Refusal;
 
 /// How long a call waits for the new main line to start.
-const START_TIMEOUT: Duration = Duration::from_secs(15);
+pub(super) const START_TIMEOUT: Duration = Duration::from_secs(15);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A proposed promotion and the approvals that this node has collected for it so far. Both are kept
@@ -66,6 +67,8 @@ pub struct Assessment {
     pub was_frozen: bool,
     /// Whether a conflicting promotion started a second main line in this epoch.
     pub is_contested: bool,
+    /// Whether the witness would grant the promotion, or else why not. `None` without a witness.
+    pub witness: Option<Result<(), String>>,
 }
 
 /// The state of a promotion after an approval.
@@ -82,8 +85,9 @@ pub struct Progress {
 /// An approved promotion that is ready for [`Coordinator::start`].
 #[derive(Debug)]
 pub struct Decision {
-    order: PromotionOrder,
-    deadline: Instant,
+    /// The promotion order.
+    pub order: PromotionOrder,
+    pub(super) deadline: Instant,
     /// How the old primary was stopped.
     pub fencing: Fencing,
     /// The old primary's nodes that confirmed that they have stopped.
@@ -136,8 +140,12 @@ impl Coordinator<'_> {
     pub async fn assess(&self, centre: &Centre) -> Result<Assessment, Refusal> {
         let was_frozen = self.node.failover().standing().sealed.is_some();
         let reports = self.freeze(centre).await;
-        let (loss_evidence, best) = self.summarise(&reports)?;
+        let (mut loss_evidence, best) = self.summarise(&reports)?;
+        let mut terms = self.terms(centre, &reports, &best, Loss::Unknown);
+        let witness = self.claim_manually(&terms, &best, true).await;
+        loss_evidence.claimed = matches!(witness, Some(Ok(_)));
         let (loss, loss_reason) = loss_evidence.claim();
+        terms.accepted_loss = loss;
         let state = self.final_state().await?;
         let old = OldPrimary::find(self.node, &state, &centre.name);
         let is_reachable = old.as_ref().is_some_and(OldPrimary::is_reachable);
@@ -145,19 +153,6 @@ impl Coordinator<'_> {
             had_degraded: false,
             extra_entries: None,
         });
-        let left_out = reports.0.iter().filter(|(_, reply)| reply.is_err());
-        let terms = Terms {
-            centre: centre.name.clone(),
-            epoch: best.seal.epoch,
-            boundary: best.last,
-            genesis: best.digest,
-            voters: reports.ids(),
-            left_out: left_out.map(|(node, _)| *node).collect(),
-            accepted_loss: loss,
-            accepts_split_brain: false,
-            old: self.node.main_line_digest(),
-            reason: String::new(),
-        };
         Ok(Assessment {
             terms,
             reports,
@@ -173,11 +168,35 @@ impl Coordinator<'_> {
             old_primary: old.map(|old| old.name),
             was_frozen,
             is_contested: rival_order(self.node).is_some(),
+            witness: witness.map(|claimed| claimed.map(drop)),
         })
     }
 
+    /// Returns the terms that continue from the `best` log, without a reason.
+    pub(super) fn terms(
+        &self,
+        centre: &Centre,
+        reports: &FreezeReports,
+        best: &FreezeReport,
+        accepted_loss: Loss,
+    ) -> Terms {
+        let left_out = reports.0.iter().filter(|(_, reply)| reply.is_err());
+        Terms {
+            centre: centre.name.clone(),
+            epoch: best.seal.epoch,
+            boundary: best.last,
+            genesis: best.digest,
+            voters: reports.ids(),
+            left_out: left_out.map(|(node, _)| *node).collect(),
+            accepted_loss,
+            accepts_split_brain: false,
+            old: self.node.main_line_digest(),
+            reason: String::new(),
+        }
+    }
+
     /// Records one operator's approval of the promotion in `terms`. Once there are enough
-    /// approvals, also fences the old primary. `dead` lists the nodes that the operator declares
+    /// approvals, also claims the witness, or else fences the old primary. `dead` lists the nodes that the operator declares
     /// dead, and `verify` returns the operator's verified approval. Both are ignored if this node
     /// has already accepted the promotion.
     ///
@@ -214,7 +233,32 @@ impl Coordinator<'_> {
             false if progress.approvals < progress.needed => return Ok(progress),
             false => Some(self.reassess(&order.terms, &centre).await?),
         };
-        let outcome = self.fence(&state, &order, new).await?;
+        let claimed = match &new {
+            Some((evidence, best)) if !evidence.contested => {
+                self.claim_manually(&order.terms, best, false).await
+            }
+            Some(_) | None => None,
+        };
+        let not_granted = match claimed {
+            Some(Ok(grant)) => {
+                progress.decision = Some(self.decide_manually(order, &centre, grant).await?);
+                return Ok(progress);
+            }
+            None if order.claim.is_some() => {
+                progress.decision = Some(claim::decision(order, "as the witness confirmed"));
+                return Ok(progress);
+            }
+            Some(Err(why)) => Some(why),
+            None => None,
+        };
+        let outcome = self.fence(&state, &order, new).await;
+        let outcome = outcome.map_err(|refusal| match (not_granted, &refusal) {
+            (Some(why), Refusal::NotFenced { .. } | Refusal::NotPromoted { .. }) => {
+                let next = format!("the witness gave no grant ({why}); assess again");
+                refusal.explained(None, next)
+            }
+            (Some(_) | None, _) => refusal,
+        })?;
         let as_signed = (order.terms.accepted_loss, "as accepted by the operators");
         let (loss, loss_reason) = outcome
             .loss_evidence
@@ -284,10 +328,13 @@ impl Coordinator<'_> {
         });
         let released = join_all(calls).await;
         self.pending.set(None);
+        if let Some(claim) = secondary::unused_claim(self.node) {
+            secondary::give_back(self.node, &claim).await;
+        }
         released.into_iter().flatten().collect()
     }
 
-    fn own_centre(&self) -> Result<Centre, Refusal> {
+    pub(super) fn own_centre(&self) -> Result<Centre, Refusal> {
         let id = self.node.id();
         let centre = self.node.centres().of_node(id).cloned();
         centre.ok_or_else(|| not_promoted(format!("node {id} is not a member of a centre")))
@@ -353,12 +400,15 @@ impl Coordinator<'_> {
     }
 
     async fn freeze(&self, centre: &Centre) -> FreezeReports {
-        FreezeReports::collect(self.node, self.entropy, member_ids(centre)).await
+        FreezeReports::collect(self.node, self.entropy, member_ids(centre), None).await
     }
 
     /// Summarises the new primary's frozen nodes: the facts that determine the data loss, and the
     /// report with the most up-to-date log.
-    fn summarise(&self, reports: &FreezeReports) -> Result<(LossEvidence, FreezeReport), Refusal> {
+    pub(super) fn summarise(
+        &self,
+        reports: &FreezeReports,
+    ) -> Result<(LossEvidence, FreezeReport), Refusal> {
         let best = reports.best()?;
         let loss_evidence = LossEvidence {
             nodes: reports.0.len(),
@@ -367,6 +417,7 @@ impl Coordinator<'_> {
             degraded: best.degraded,
             stopped: None,
             contested: rival_order(self.node).is_some(),
+            claimed: false,
         };
         Ok((loss_evidence, best.clone()))
     }
@@ -399,7 +450,11 @@ impl Coordinator<'_> {
         by.retain(|_, approval| now < approval.statement.expires_at);
         by.insert(operator, approval);
         self.pending.set(Some((terms.clone(), by.clone())));
-        Ok(PromotionOrder { terms, by })
+        Ok(PromotionOrder {
+            terms,
+            by,
+            claim: None,
+        })
     }
 
     /// Reads the frozen nodes again, and fails if they no longer match the promotion that the
@@ -446,6 +501,6 @@ impl Coordinator<'_> {
     }
 }
 
-fn member_ids(centre: &Centre) -> BTreeSet<NodeId> {
+pub(super) fn member_ids(centre: &Centre) -> BTreeSet<NodeId> {
     centre.nodes.iter().map(|node| node.id).collect()
 }

@@ -172,6 +172,7 @@ impl Node {
             dialer: Dialer::tls(files.credentials.client(), peer_name).with_overrides(overrides),
             base_clock: environment.clock,
             order_verifier: Arc::new(crate::failover::verify::verify_signatures),
+            record_verifier: credential::witness::verify,
             mails_notices: true,
             versions: consensus::replication::transport::versions::Versions::default(),
         })
@@ -227,6 +228,11 @@ impl Node {
             "mail",
             post::run(lines, outbox, environment.mail_pace, serving.stopping()),
         );
+        let promoter = edge.clone();
+        tasks.spawn("automatic promotion", async move {
+            let coordinator = rpc::operator::centre::promote::coordinator(&promoter);
+            Box::pin(crate::failover::automatic::run(coordinator, |_| ())).await;
+        });
         tasks.spawn("logouts", logouts.run(edge.clone()));
         tasks.spawn("keys", key_watcher::run(edge.clone(), config.keys.clone()));
         tasks.spawn(

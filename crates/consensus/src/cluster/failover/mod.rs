@@ -1,5 +1,6 @@
-//! Failover: this node's part in a promotion, and in reinstating the old primary.
+//! Failover: this node's part in a promotion, at the witness, and in reinstating the old primary.
 
 pub mod dropped;
 pub mod promotion;
 pub mod standing;
+pub mod witness;

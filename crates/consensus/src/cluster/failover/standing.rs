@@ -1,8 +1,10 @@
 //! This node's stored promotion state: whether it is frozen, and which promotion order it accepted.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use domain::topology::promotion::{FreezeId, PromotionOrder};
+use domain::topology::witness::{Record, RecordError, SignedRecord, Tenure, Voter};
 use serde::{Deserialize, Serialize};
 
 use crate::storage::identity::{self, Error};
@@ -37,9 +39,50 @@ pub struct EpochStanding {
     /// The epoch in which the node joined the cluster. Promotions up to this epoch do not fence it.
     #[serde(default)]
     pub joined: u64,
+    /// The witness's latest record, and this node's promises about it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub witness: Option<Arc<WitnessMemory>>,
+}
+
+/// A node's memory of the witness.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WitnessMemory {
+    voter: Voter,
+    /// The latest record.
+    pub last: SignedRecord,
 }
 
 impl EpochStanding {
+    /// Applies a step of the witness's rules that uses this record. Changes nothing if it fails.
+    pub(super) fn use_record(
+        &mut self,
+        signed: &SignedRecord,
+        step: impl FnOnce(&mut Voter, &Tenure, &Record) -> Result<(), RecordError>,
+    ) -> Result<(), RecordError> {
+        let tenure = signed.record.tenure.as_ref();
+        let mut voter = match self.witness.as_deref() {
+            Some(known) if known.last.witness == signed.witness => known.voter.clone(),
+            // A new witness always has a later tenure than the one that it replaces.
+            Some(known) if known.last.record.tenure.as_ref() >= tenure => {
+                return Err(RecordError::Outdated);
+            }
+            Some(_) | None => Voter::default(),
+        };
+        let tenure = tenure.ok_or(RecordError::NotGranted)?;
+        step(&mut voter, tenure, &signed.record)?;
+        let last = signed.clone();
+        self.witness = Some(Arc::new(WitnessMemory { voter, last }));
+        Ok(())
+    }
+
+    /// Whether the node is frozen under the witness's latest record.
+    pub(super) fn is_frozen_under_claim(&self) -> bool {
+        self.witness.as_deref().is_some_and(|known| {
+            let mut tenure = known.last.record.tenure.iter();
+            tenure.any(|tenure| known.voter.is_frozen(tenure))
+        })
+    }
+
     /// The lowest epoch in which this node may take part.
     #[must_use]
     pub fn epoch(&self) -> u64 {

@@ -5,6 +5,7 @@ use domain::primitives::encoding;
 use proto::peer::v1 as peer;
 
 use crate::cluster::Node;
+use crate::cluster::failover::witness::secondary;
 use crate::cluster::membership::rollback;
 use crate::cluster::monitor::facts::VERSION;
 use crate::replication::line::Role;
@@ -70,6 +71,13 @@ pub(crate) fn build(node: &Node) -> peer::GetNodeStatusResponse {
         clock_step_held_ms: node.clock_step_held_ms(),
         store_batches: node.disk.batches(),
         peer_progress: node.rollback().peer_progress(node.peers()),
+        witness: node
+            .witness()
+            .contact()
+            .map(|contact| peer::WitnessContact {
+                problem: contact.err().unwrap_or_default(),
+                ready_to_promote: secondary::is_ready_to_promote(node),
+            }),
     }
 }
 

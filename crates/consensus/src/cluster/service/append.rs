@@ -21,6 +21,7 @@ pub(super) fn append(
     let expected = first.line.clone();
     let refused: Arc<Mutex<Option<Status>>> = Arc::default();
     let refusal = Arc::clone(&refused);
+    let receiver = line.clone();
     let requests = stream::once(async { Ok(first) })
         .chain(inbound)
         // Even a stopped openraft engine keeps reading this stream, so end it when the line stops.
@@ -37,6 +38,7 @@ pub(super) fn append(
                     "the append request has a gap in its entries",
                 ));
             }
+            receiver.note_leader_contact();
             Ok(request)
         })
         // The first invalid message ends the stream, and its error is the last response.

@@ -160,6 +160,7 @@ impl PeerService for Service {
         let response = if request.pre_vote {
             line.unless_stopped(raft.pre_vote(vote)).await
         } else {
+            line.note_leader_contact();
             line.unless_stopped(raft.vote(vote)).await
         };
         let response = response.ok_or_else(|| stopped(Fatal::Stopped))?;
@@ -198,6 +199,7 @@ impl PeerService for Service {
             Box::pin(chunks),
         )
         .await?;
+        line.note_leader_contact();
         let response = line
             .inner
             .raft
@@ -349,7 +351,12 @@ impl PeerService for Service {
         self.check_cluster(&request.cluster)?;
         let line = wire::read_digest(&request.beginning).ok();
         let id = freeze_id(&request.seal)?;
-        let report = self.node.failover().freeze(request.epoch, id, line).await;
+        let claim = match request.claim.is_empty() {
+            true => None,
+            false => Some(decoded(&request.claim)?),
+        };
+        let report = self.node.failover().freeze(request.epoch, id, line, claim);
+        let report = report.await;
         let report = report.map_err(precondition_failed)?;
         Ok(Response::new(peer::SealResponse {
             report: encoding::encode(&report).into(),
@@ -363,6 +370,10 @@ impl PeerService for Service {
         let request = request.into_inner();
         self.check_cluster(&request.cluster)?;
         let released = match request.seal.is_empty() {
+            true if !request.claim.is_empty() => {
+                let spent = self.node.failover().spend(decoded(&request.claim)?).await;
+                spent.map(|()| true)
+            }
             true => self.node.failover().release_if_frozen(None).await,
             false => {
                 let released = self

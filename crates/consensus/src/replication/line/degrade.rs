@@ -5,11 +5,13 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use domain::Command;
+use domain::apply::planted::{self, Fault};
+use domain::apply::rules;
 use domain::topology::protection::{self, Mode};
 use tokio::time::{Instant, MissedTickBehavior};
 
 use super::proposal::{Attempt, Proposal};
-use super::protection::CHECK_EVERY;
+use super::protection::{CHECK_EVERY, secondary_silence};
 use crate::replication::line::{DEFAULT_TIMEOUT, Line};
 
 /// How many consecutive checks must find the secondary caught up before synchronous replication
@@ -20,19 +22,29 @@ const STEADY_CHECKS: u32 = 10;
 const LAG_CHECKS: usize = 5;
 
 /// Background task of the leader. Degrades to asynchronous replication when the secondary
-/// acknowledges nothing for too long, and recovers once it has caught up.
+/// acknowledges nothing for too long, and recovers once it has caught up. With a witness, it only
+/// publishes which of the two is due, because both involve the witness's grant.
 pub(crate) async fn guard(line: Line) {
     let mut clock = tokio::time::interval(CHECK_EVERY);
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut progress = SecondaryProgress::now(&line);
     loop {
         if !line.is_leader() {
+            line.inner.due.send_replace(None);
             line.until_leader().await;
             progress = SecondaryProgress::now(&line);
         }
         clock.tick().await;
         progress.update(&line);
-        let Some(command) = progress.due(&line) else {
+        let due = progress.due(&line);
+        let needs_witness = line.state().witness().is_some()
+            && match due {
+                Some(protection::Command::Confirm(_)) => false,
+                Some(protection::Command::Degrade) => !planted::is(Fault::DegradeWithoutGrant),
+                Some(protection::Command::Recover) | None => true,
+            };
+        line.inner.due.send_replace(due.filter(|_| needs_witness));
+        let Some(command) = due.filter(|_| !needs_witness) else {
             continue;
         };
         let deadline = Instant::now() + DEFAULT_TIMEOUT;
@@ -43,6 +55,7 @@ pub(crate) async fn guard(line: Line) {
                 committed,
                 "the secondary is not acknowledging writes; degrading to asynchronous replication"
             ),
+            protection::Command::Confirm(_) => {}
             protection::Command::Recover => {
                 tracing::info!(
                     committed,
@@ -63,6 +76,7 @@ struct SecondaryProgress {
     /// The last time that the secondary made progress, or had nothing left to acknowledge.
     silent_since: Instant,
     caught_up: u32,
+    is_degraded: bool,
 }
 
 impl SecondaryProgress {
@@ -73,19 +87,26 @@ impl SecondaryProgress {
             last_logs: vec![line.last_log_index().unwrap_or(0); LAG_CHECKS].into(),
             silent_since: Instant::now(),
             caught_up: 0,
+            is_degraded: line.state().header().protection.degraded_since.is_some(),
         }
     }
 
     fn update(&mut self, line: &Line) {
-        let Some(persisted) = line.persisted_by_secondary() else {
+        let state = line.state();
+        let is_same = self.is_degraded == state.header().protection.degraded_since.is_some();
+        let Some(persisted) = line.persisted_by_secondary().filter(|_| is_same) else {
             *self = Self::now(line);
             return;
         };
         let last_log = line.last_log_index().unwrap_or(0);
         let term = line.term();
         let moved = persisted > self.persisted || term != self.term;
-        if moved || persisted >= last_log {
+        if moved || (persisted >= last_log && state.witness().is_none()) {
             self.silent_since = Instant::now();
+        } else if persisted >= last_log {
+            // With a witness, reads need the secondary too, so even an idle line must degrade.
+            let heard = Instant::now().checked_sub(secondary_silence(line));
+            self.silent_since = self.silent_since.max(heard.unwrap_or(self.silent_since));
         }
         self.last_logs.push_back(last_log);
         self.caught_up = if Some(persisted) >= self.last_logs.pop_front() {
@@ -102,6 +123,9 @@ impl SecondaryProgress {
         state.founding()?;
         let mode = state.policy().protection;
         let promise = state.header().protection;
+        if state.has_rules(rules::V5) && (1..=self.persisted).contains(&promise.promised_until()) {
+            return Some(protection::Command::Confirm(self.persisted));
+        }
         if promise.degraded_since.is_some() {
             // Right after a promotion there is no secondary, so replication must stay degraded.
             state.secondary_nodes().next()?;

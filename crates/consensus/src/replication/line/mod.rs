@@ -6,6 +6,7 @@
 mod degrade;
 pub(crate) mod forward;
 pub mod group;
+pub mod lease;
 pub(crate) mod proposal;
 pub mod propose;
 pub(crate) mod protection;
@@ -28,6 +29,7 @@ use tokio::sync::{Semaphore, mpsc, watch};
 
 use self::forward::Forwarder;
 use self::group::Group;
+use self::lease::LeaderContact;
 use crate::replication::line::protection::Persisted;
 use crate::replication::machine::{Machine, Raft, Shared};
 use crate::replication::transport::network::Network;
@@ -174,6 +176,9 @@ pub(crate) struct Inner {
     pub(crate) rounds: mpsc::Sender<read::ReadRound>,
     pub(crate) recent: Mutex<Option<read::CachedRead>>,
     pub(crate) persisted: watch::Sender<Persisted>,
+    /// On the leader of a witnessed line: the change of replication status that is due.
+    pub(crate) due: watch::Sender<Option<domain::topology::protection::Command>>,
+    pub(crate) contact: LeaderContact,
     clock_is_ok: AtomicBool,
     last_good: LastGoodReading,
     stopped: watch::Sender<bool>,
@@ -237,6 +242,8 @@ impl Line {
                 rounds,
                 recent: Mutex::new(None),
                 persisted: persisted.clone(),
+                due: watch::Sender::default(),
+                contact: LeaderContact::new(),
                 clock_is_ok: AtomicBool::new(start.clock_is_ok),
                 last_good: start.last_good,
                 stopped,
@@ -292,6 +299,13 @@ impl Line {
     pub fn persisted_by_secondary(&self) -> Option<u64> {
         let known = *self.inner.persisted.borrow();
         (self.is_leader() && known.term == self.term()).then_some(known.index)
+    }
+
+    /// Call this before the Raft engine gets a message that could renew a leader's read lease.
+    pub(crate) fn note_leader_contact(&self) {
+        if !*self.inner.stopped.borrow() {
+            self.inner.contact.note();
+        }
     }
 
     /// Resolves once this node leads.

@@ -181,15 +181,19 @@ impl Line {
                 return Attempt::Retry;
             };
         }
+        let waits = envelope.command.waits_for_secondary();
         match self.submit(envelope, deadline).await {
             // A rejection also reveals state, so it waits for the secondary like a change.
-            Attempt::Done(at, outcome) => {
+            Attempt::Done(at, outcome) if waits => {
                 match protection::protect(self, at, at.term, deadline).await {
                     Ok(known_at) => Attempt::Done(known_at, outcome),
                     Err(_) => Attempt::Unclear,
                 }
             }
-            other @ (Attempt::Retry | Attempt::Unclear | Attempt::Refused(_)) => other,
+            other @ (Attempt::Done(..)
+            | Attempt::Retry
+            | Attempt::Unclear
+            | Attempt::Refused(_)) => other,
         }
     }
 

@@ -13,13 +13,13 @@ use domain::topology::protection::{self, Mode};
 use domain::{LineId, LogId, NodeId};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
-use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver as _;
+use openraft::{Instant as _, ServerState};
 use proto::peer::v1 as peer;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::replication::line::{Error, Line};
+use crate::replication::line::{Error, Line, lease};
 use crate::replication::machine::Shared;
 use crate::replication::transport::heartbeat::{self, Pacing};
 use crate::storage::raft;
@@ -94,7 +94,8 @@ pub(crate) async fn protect(
 
 /// In the `strict` replication mode, waits until a majority of the secondary acknowledges a message
 /// sent after `since`. Runs on the leader of `term`. Even a read of old data must wait, because the
-/// secondary may have been promoted and changed that data.
+/// secondary may have been promoted and changed that data. With a witness, an earlier message is
+/// enough (see `lease`).
 ///
 /// # Errors
 /// As `protect`.
@@ -158,15 +159,12 @@ async fn heartbeats_since(
 ) -> Result<(), Error> {
     let mut metrics = line.inner.raft.metrics();
     loop {
-        let acknowledged: Vec<(u64, u64)> = {
-            let metrics = metrics.borrow_and_update();
-            let sent = metrics.heartbeat.iter().flatten();
-            let sent = sent.filter_map(|(node, sent)| Some((*node, **sent.as_ref()?)));
-            sent.map(|(node, sent)| (node, u64::from(sent >= since)))
-                .collect()
+        // Mark the metrics as seen first, so that an entry that degrades the line ends the wait.
+        drop(metrics.borrow_and_update());
+        let Some(lease) = lease::length(&line.state()) else {
+            return Ok(());
         };
-        let is_strict = line.state().policy().protection == Mode::Strict;
-        if !is_strict || confirmed(line, &acknowledged) > 0 {
+        if acknowledged(line, |sent| u64::from(sent + lease >= since)) > 0 {
             return Ok(());
         }
         let moved = tokio::time::timeout_at(deadline, metrics.changed()).await;
@@ -176,6 +174,26 @@ async fn heartbeats_since(
             (Ok(_) | Err(_), _) => return Err(Error::OutcomeUnknown),
         }
     }
+}
+
+/// Maps the sending time of each node's last acknowledged message to a value, and returns the
+/// highest value that a majority of the secondary has reached.
+fn acknowledged(line: &Line, value: impl Fn(raft::Instant) -> u64) -> u64 {
+    let values: Vec<(u64, u64)> = {
+        let metrics = line.inner.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let sent = metrics.heartbeat.iter().flatten();
+        sent.filter_map(|(node, sent)| Some((*node, value(**sent.as_ref()?))))
+            .collect()
+    };
+    confirmed(line, &values)
+}
+
+/// The age of the last message that a majority of the secondary has acknowledged.
+pub(super) fn secondary_silence(line: &Line) -> Duration {
+    let age_ms = |sent: raft::Instant| u64::try_from(sent.elapsed().as_millis());
+    let recency = acknowledged(line, |sent| u64::MAX - age_ms(sent).unwrap_or(u64::MAX));
+    Duration::from_millis(u64::MAX - recency)
 }
 
 /// Limits the rate of the main line's heartbeats to the secondary centre, because no read waits for

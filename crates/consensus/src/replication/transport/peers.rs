@@ -6,9 +6,11 @@ use std::fmt;
 use std::sync::{Arc, Mutex, RwLock};
 use std::time::Duration;
 
+use domain::topology::witness::{Settings, WitnessKey};
 use domain::{CentreName, ClusterId, NodeId};
 use proto::peer::v1::JoinRequest;
 use proto::peer::v1::peer_service_client::PeerServiceClient;
+use rustls_pki_types::TrustAnchor;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, ClientTlsConfig, Endpoint};
 
@@ -139,14 +141,24 @@ impl Dialer {
             address: address.clone(),
             source,
         };
+        let secure = |config: ClientTlsConfig, name: fn(NodeId) -> String| {
+            config.domain_name(name(peer.node.slot()))
+        };
+        self.connect(address, secure).map_err(bad)
+    }
+
+    /// `secure` adapts the TLS settings to the server, given the function that names nodes.
+    fn connect(
+        &self,
+        address: &str,
+        secure: impl FnOnce(ClientTlsConfig, fn(NodeId) -> String) -> ClientTlsConfig,
+    ) -> Result<Channel, tonic::transport::Error> {
         let endpoint = match &self.security {
             Security::Plaintext | Security::Through(_) => {
-                Endpoint::from_shared(format!("http://{address}")).map_err(bad)?
+                Endpoint::from_shared(format!("http://{address}"))?
             }
-            Security::Tls { config, name } => Endpoint::from_shared(format!("https://{address}"))
-                .map_err(bad)?
-                .tls_config(config.as_ref().clone().domain_name(name(peer.node.slot())))
-                .map_err(bad)?,
+            Security::Tls { config, name } => Endpoint::from_shared(format!("https://{address}"))?
+                .tls_config(secure(config.as_ref().clone(), *name))?,
         };
         let endpoint = endpoint
             .connect_timeout(CONNECT_TIMEOUT)
@@ -162,6 +174,29 @@ impl Dialer {
             Security::Plaintext | Security::Tls { .. } => endpoint.connect_lazy(),
         })
     }
+}
+
+/// The DNS name in a witness's self-signed certificate, and the only part of its subject: a common
+/// name of type `UTF8String`. The certificate must not be a CA's.
+pub const WITNESS_NAME: &str = "witness.tidemark.internal";
+
+/// Returns the anchor of a witness's certificate. Its key is its identity, so it needs no CA.
+fn witness_anchor(key: WitnessKey) -> TrustAnchor<'static> {
+    // The DER contents of a name with one common name of 25 bytes, and of an Ed25519 public key.
+    const NAME_PREFIX: &[u8] = b"\x31\x22\x30\x20\x06\x03\x55\x04\x03\x0c\x19";
+    const KEY_PREFIX: &[u8] = b"\x30\x05\x06\x03\x2b\x65\x70\x03\x21\x00";
+    TrustAnchor {
+        subject: [NAME_PREFIX, WITNESS_NAME.as_bytes()].concat().into(),
+        subject_public_key_info: [KEY_PREFIX, &key.0].concat().into(),
+        name_constraints: None,
+    }
+}
+
+/// Returns the innermost cause of a failed call, for an operator.
+pub(crate) fn root_cause(status: &tonic::Status) -> String {
+    let causes = std::iter::successors(status.source(), |&cause| cause.source());
+    let root = causes.last().map(ToString::to_string);
+    root.unwrap_or_else(|| status.message().to_owned())
 }
 
 /// The directory of the cluster's nodes, this one included.
@@ -298,13 +333,19 @@ impl Peers {
         });
         match tokio::time::timeout(PROBE_TIMEOUT, call).await {
             Ok(Ok(_)) => Ok(()),
-            Ok(Err(status)) => {
-                let causes = std::iter::successors(status.source(), |&cause| cause.source());
-                let root = causes.last().map(ToString::to_string);
-                Err(root.unwrap_or_else(|| status.message().to_owned()))
-            }
+            Ok(Err(status)) => Err(root_cause(&status)),
             Err(_) => Err("the connection timed out".to_owned()),
         }
+    }
+
+    /// Creates a channel to a witness, with this node's certificate.
+    pub(crate) fn witness_channel(&self, witness: &Settings) -> Result<Channel, String> {
+        let secure = |config: ClientTlsConfig, _| {
+            let config = config.trust_anchor(witness_anchor(witness.key));
+            config.domain_name(WITNESS_NAME)
+        };
+        let channel = lock(&self.inner.dialer).connect(&witness.address, secure);
+        channel.map_err(|error| error.to_string())
     }
 
     /// The cluster's id.

@@ -228,6 +228,7 @@ impl Cluster {
             versions: self.versions.get(&id).cloned().unwrap_or_default(),
             // Test approvals have no signatures, so accept them all.
             order_verifier: Arc::new(|_, _| Ok(())),
+            record_verifier: |_, _| true,
         }
     }
 

@@ -32,7 +32,7 @@ use crate::sso;
 use crate::state::State;
 use crate::topology::centre::{self, nodes};
 use crate::topology::cluster::KeyPin;
-use crate::topology::promotion;
+use crate::topology::{promotion, witness};
 
 /// Maximum lifetime of an approval: 30 minutes (accounts.md, "Administration").
 pub const TTL_MS_MAX: u64 = 30 * 60 * 1_000;
@@ -115,6 +115,8 @@ pub enum Act {
     Nodes(Box<nodes::Change>),
     /// Registers an application's settings. The flag replaces its client's secret.
     Application(Box<sso::application::Settings>, bool),
+    /// Sets, removes or overrides the witness.
+    Witness(witness::Change),
 }
 
 impl Act {
@@ -142,6 +144,7 @@ impl Act {
             Self::Promotion(_) => "centre.promote",
             Self::Nodes(_) => "centre.nodes",
             Self::Application(..) => "application.register",
+            Self::Witness(change) => change.name(),
         }
     }
 
@@ -180,6 +183,7 @@ impl Act {
             Self::Grant(terms) => terms.arguments(),
             Self::Promotion(terms) => terms.arguments(),
             Self::Nodes(change) => change.arguments(),
+            Self::Witness(change) => change.arguments(),
             Self::Application(settings, new_secret) => {
                 let mut arguments = settings.arguments();
                 arguments.push(("new secret", new_secret.to_string()));
@@ -258,6 +262,10 @@ impl Act {
                 new_secret,
                 ..
             }) => Some(Self::Application(settings.clone(), *new_secret)),
+            Command::Witness(command) => match &**command {
+                witness::Command::Change { change, .. } => Some(Self::Witness(change.clone())),
+                witness::Command::Record(..) | witness::Command::WouldHavePromoted { .. } => None,
+            },
             Command::Signed(signed) => Self::from_command(state, &signed.command),
             Command::Cluster(_)
             | Command::Session(_)
@@ -318,7 +326,7 @@ pub fn is_recorded_as(kind: Kind, act: &str) -> Option<bool> {
 
 /// For each kind of audit record that reports an executed operation, the names of the approvals
 /// that can authorise it (S34).
-const EXECUTED_AS: [(Kind, &[&str]); 16] = [
+const EXECUTED_AS: [(Kind, &[&str]); 17] = [
     (Kind::ApplicationRegistered, &["application.register"]),
     (Kind::PolicySet, &["policy.set"]),
     (Kind::AccountsImported, &["account.import"]),
@@ -350,7 +358,12 @@ const EXECUTED_AS: [(Kind, &[&str]); 16] = [
         Kind::SessionAbandoned,
         &["session.abandon", "session.resume"],
     ),
-    (Kind::Promoted, &["centre.promote"]),
+    // An automatic promotion runs under the standing order.
+    (Kind::Promoted, &["centre.promote", "witness.set"]),
+    (
+        Kind::WitnessChanged,
+        &["witness.set", "witness.remove", "witness.override"],
+    ),
 ];
 
 /// Whether an audit record of `kind` can report that the operation named `act` was executed.

@@ -71,7 +71,12 @@ pub(crate) fn encrypted_values_in(command: &Command) -> Vec<&Sealed> {
             | change_request::Command::MakeGrants { .. }
             | change_request::Command::DecideMany { .. },
         )
-        | Command::Protection(protection::Command::Degrade | protection::Command::Recover)
+        | Command::Witness(_)
+        | Command::Protection(
+            protection::Command::Degrade
+            | protection::Command::Recover
+            | protection::Command::Confirm(_),
+        )
         | Command::Centre(
             centre::Command::SwitchStart { .. }
             | centre::Command::SwitchDone { .. }

@@ -387,6 +387,7 @@ fn is_grantable(command: &AnyCommand) -> bool {
         | AnyCommand::Notice(_)
         | AnyCommand::Keys(_)
         | AnyCommand::Protection(_)
+        | AnyCommand::Witness(_)
         | AnyCommand::Promote(_)
         | AnyCommand::Registration(_)
         | AnyCommand::Sso(_)

@@ -27,7 +27,7 @@ pub(super) fn check(centres: &Centres, change: &Change, moved: &Node) -> Result<
     Err(Rejection::BadValues(vec![problem]))
 }
 
-fn can_be_dialled(address: &str) -> bool {
+pub(crate) fn can_be_dialled(address: &str) -> bool {
     if let Ok(socket) = address.parse::<SocketAddr>() {
         return socket.port() != 0 && !socket.ip().is_unspecified();
     }

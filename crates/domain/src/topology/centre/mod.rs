@@ -19,10 +19,12 @@ use crate::primitives::time::UnixMs;
 use crate::schedule::calendar::SessionsToMove;
 use crate::state::{Digested, State};
 use crate::topology::cluster::{Centre, Founding};
+use crate::topology::witness;
 
 mod address;
 pub mod nodes;
 
+pub(crate) use address::can_be_dialled;
 pub use nodes::may_change_nodes;
 
 /// A cluster's centres, by role.
@@ -300,6 +302,7 @@ fn finish(
         centres.record_role_move(&former.name);
         moved = move_business_sessions(state, &former.name, &centres.primary.name, context.now);
         centres.secondary = Some(former);
+        witness::end_tenure(state);
     }
     let primary_name = &centres.primary.name;
     let detail = format!(

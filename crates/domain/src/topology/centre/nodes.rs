@@ -20,6 +20,7 @@ use crate::line::LogId;
 use crate::primitives::id::{CentreName, NodeId};
 use crate::state::{Digested, State};
 use crate::topology::cluster::{self, Node};
+use crate::topology::witness;
 
 /// Maximum nodes per centre.
 pub const NODES_MAX: usize = 9;
@@ -333,6 +334,11 @@ pub(super) fn change(
     if let Some(centres) = state.centres() {
         let centres = centres.after(change, context.at.index, degraded);
         state.centres = Some(Digested::new(centres));
+    }
+    // While degraded, removed nodes may never learn of the change. They must not be able to claim
+    // the witness once their replacements are in sync.
+    if degraded && change.moved.is_none() {
+        witness::end_tenure(state);
     }
     let dropped = change.tail.as_ref().map_or_else(String::new, |tail| {
         format!("; dropped, and kept apart: {}", tail.describe())

@@ -274,6 +274,11 @@ impl Refusal {
         spec::from_refusal(self).reason
     }
 
+    /// The message that the caller would get in the status.
+    pub(crate) fn message(self) -> String {
+        spec::from_refusal(self).message
+    }
+
     /// Builds an internal error from its cause.
     pub(crate) fn internal(cause: impl ToString) -> Self {
         Self::Internal(cause.to_string())

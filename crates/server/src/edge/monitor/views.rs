@@ -134,6 +134,7 @@ impl NodeView {
             round_trip_us: self
                 .round_trip
                 .and_then(|took| u64::try_from(took.as_micros()).ok()),
+            witness_problem: None,
         }
     }
 }

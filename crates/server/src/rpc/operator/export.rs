@@ -143,6 +143,7 @@ mod tests {
             dialer: Dialer::plaintext(),
             base_clock: Arc::new(WallClock),
             order_verifier: Arc::new(|_, _| Ok(())),
+            record_verifier: |_, _| true,
             mails_notices: false,
             versions: consensus::replication::transport::versions::Versions::default(),
         })

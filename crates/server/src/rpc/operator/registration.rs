@@ -275,6 +275,7 @@ fn waiting(edge: &Edge, state: &State, wanted: &RegistrationFilter) -> Vec<opera
             | Act::DeleteCaller(_)
             | Act::Grant(_)
             | Act::Promotion(_)
+            | Act::Witness(_)
             | Act::Nodes(_) => None,
         })
         .take(paging::PAGE_MAX)

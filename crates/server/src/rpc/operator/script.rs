@@ -191,6 +191,7 @@ async fn list(
         | Act::Register(_)
         | Act::DeleteCaller(_)
         | Act::Promotion(_)
+        | Act::Witness(_)
         | Act::Nodes(_) => None,
     });
     let wanted = |grant: &operator::Grant| {

@@ -27,7 +27,7 @@ use crate::edge::request::RpcCall;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum age of the state that a revocation stream or a local token check may use. See step 5 of
 /// "Login" in docs/accounts.md.
-pub(super) const AGE_MAX: Duration = Duration::from_secs(1);
+pub(super) const AGE_MAX: Duration = line::lease::CACHED_READ_MAX;
 /// How often a watch asks the leader to confirm that this node's state is current. A slow
 /// confirmation delays the next one. All watches on a node share these requests.
 const CONFIRM_INTERVAL: Duration = Duration::from_millis(250);

@@ -139,6 +139,7 @@ impl People {
             | Command::Script(_)
             | Command::Keys(_)
             | Command::Protection(_)
+            | Command::Witness(_)
             | Command::Centre(_)
             | Command::Promote(_) => None,
         }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use domain::NodeId;
 use domain::primitives::encoding;
 use domain::topology::promotion::{FreezeId, PromotionOrder};
+use domain::topology::witness::SignedRecord;
 use futures::future::join_all;
 use proto::peer::v1 as peer;
 
@@ -70,10 +71,11 @@ impl FailoverClient {
         nodes: Vec<NodeId>,
         epoch: u64,
         id: FreezeId,
+        claim: Option<&SignedRecord>,
     ) -> Vec<(NodeId, Result<FreezeReport, Error>)> {
         let requests = nodes
             .into_iter()
-            .map(|node| async move { (node, self.request_freeze(node, epoch, id).await) });
+            .map(|node| async move { (node, self.request_freeze(node, epoch, id, claim).await) });
         let mut reports = join_all(requests).await;
         while let Some((node, freeze)) = exclude_unusable_report(&mut reports) {
             if let Err(error) = self.request_release(node, freeze).await {
@@ -88,16 +90,18 @@ impl FailoverClient {
         node: NodeId,
         epoch: u64,
         id: FreezeId,
+        claim: Option<&SignedRecord>,
     ) -> Result<FreezeReport, Error> {
         let line = self.local.main_line_digest();
         if node == self.local.id() {
-            return self.failover.freeze(epoch, id, line).await;
+            return self.failover.freeze(epoch, id, line, claim.cloned()).await;
         }
         let request = peer::SealRequest {
             cluster: self.local.cluster().0.to_vec().into(),
             epoch,
             seal: id.0.to_vec().into(),
             beginning: line.map(|line| line.0.to_vec().into()).unwrap_or_default(),
+            claim: claim.map(encoding::encode).unwrap_or_default().into(),
         };
         let mut client = self.peer_client(node)?;
         let probe = peer::GetNodeStatusRequest {
@@ -121,7 +125,7 @@ impl FailoverClient {
         if node == self.local.id() {
             return self.failover.release(id).await;
         }
-        self.send_release(node, id.0.to_vec()).await?;
+        self.send_release(node, id.0.to_vec(), Vec::new()).await?;
         Ok(())
     }
 
@@ -135,13 +139,32 @@ impl FailoverClient {
         if node == self.local.id() {
             return self.failover.release_if_frozen(None).await;
         }
-        self.send_release(node, Vec::new()).await
+        self.send_release(node, Vec::new(), Vec::new()).await
     }
 
-    async fn send_release(&self, node: NodeId, freeze: Vec<u8>) -> Result<bool, Error> {
+    /// Makes a node promise to accept no order that uses the claim.
+    pub(crate) async fn request_spend(
+        &self,
+        node: NodeId,
+        claim: &SignedRecord,
+    ) -> Result<(), Error> {
+        if node == self.local.id() {
+            return self.failover.spend(claim.clone()).await;
+        }
+        let spent = self.send_release(node, Vec::new(), encoding::encode(claim));
+        spent.await.map(drop)
+    }
+
+    async fn send_release(
+        &self,
+        node: NodeId,
+        freeze: Vec<u8>,
+        claim: Vec<u8>,
+    ) -> Result<bool, Error> {
         let request = peer::ReleaseSealRequest {
             cluster: self.local.cluster().0.to_vec().into(),
             seal: freeze.into(),
+            claim: claim.into(),
         };
         let mut client = self.peer_client(node)?;
         let response = await_promotion_response(node, client.release_seal(request)).await?;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use domain::apply::planted::{self, Fault};
 use domain::state::State;
 use domain::topology::promotion::{FreezeId, PromotionOrder, Terms, ends_at};
+use domain::topology::witness::{self, RecordError, SignedRecord, Tenure, Voter};
 use domain::{Digest, Rejection};
 
 use super::{FreezeReport, OrderAcceptance, OrderResponse, POLL_EVERY, refused};
@@ -26,6 +27,7 @@ impl Failover {
     /// Freezes this node: durably promises to reject epochs below `epoch`, stops the main line, and
     /// reports its log. A node that is already frozen reports again under its existing freeze id.
     /// `line` is the digest that identifies the caller's main line; the first epoch has none.
+    /// With the witness's grant (`claim`), returns only once the primary's read lease has ended.
     ///
     /// # Errors
     /// `Promotion` when `epoch` is not the next epoch, this node's main line is not the caller's or
@@ -36,9 +38,16 @@ impl Failover {
         epoch: u64,
         id: FreezeId,
         line: Option<Digest>,
+        claim: Option<SignedRecord>,
     ) -> Result<FreezeReport, Error> {
-        let this = self.clone();
-        run_to_completion(async move { this.freeze_inner(epoch, id, line).await }).await
+        let (this, is_claimed) = (self.clone(), claim.is_some());
+        let frozen = async move { this.freeze_inner(epoch, id, line, claim).await };
+        let report = run_to_completion(frozen).await?;
+        if is_claimed {
+            // If the line restarts meanwhile, the report's freeze id is void.
+            self.local.main().inner.contact.outlast_lease().await;
+        }
+        Ok(report)
     }
 
     async fn freeze_inner(
@@ -46,6 +55,7 @@ impl Failover {
         epoch: u64,
         id: FreezeId,
         line: Option<Digest>,
+        claim: Option<SignedRecord>,
     ) -> Result<FreezeReport, Error> {
         let _one_at_a_time = self.change().await?;
         let main = self.local.main();
@@ -63,6 +73,16 @@ impl Failover {
             )));
         }
         let mut standing = self.standing();
+        if let Some(claim) = &claim {
+            // A lagging node may support a claim, but not one from before its own last switchover.
+            let own = witness::tenure(&main.state());
+            let is_current = |tenure: &Tenure| tenure.epoch == mine && own.as_ref() <= Some(tenure);
+            let used = match claim.record.tenure.as_ref().is_some_and(is_current) {
+                true => standing.use_record(claim, Voter::freeze),
+                false => Err(RecordError::Outdated),
+            };
+            used.map_err(|error| self.refused_claim(error))?;
+        }
         if self.is_fenced_for_epoch(epoch, &standing) {
             // The node is already fenced, so only report its log. This happens when a promotion
             // fenced this node, was called off at the other centre, and is now being tried again.
@@ -81,7 +101,12 @@ impl Failover {
             )));
         }
         let freeze = match standing.sealed {
-            Some(freeze) if freeze.epoch == epoch => freeze,
+            Some(freeze) if freeze.epoch == epoch => {
+                if claim.is_some() {
+                    self.promise(standing).await?;
+                }
+                freeze
+            }
             Some(_) | None => {
                 // Do not freeze a node whose line has not begun: it has no state to continue from.
                 self.validation_state(&main).await?;
@@ -126,13 +151,63 @@ impl Failover {
 
     async fn release_inner(&self, id: Option<FreezeId>) -> Result<bool, Error> {
         let _one_at_a_time = self.change().await?;
-        let mut standing = self.standing();
-        let releasable = standing
-            .releasable()
-            .filter(|freeze| id.is_none_or(|id| id == freeze.id));
-        let Some(Freeze { id, .. }) = releasable else {
-            return Ok(false);
-        };
+        let standing = self.standing();
+        let freeze = standing.releasable();
+        match freeze.filter(|freeze| id.is_none_or(|id| id == freeze.id)) {
+            Some(freeze) => self.unfreeze(standing, freeze.id).await.map(|()| true),
+            None => Ok(false),
+        }
+    }
+
+    /// Stores a record of the witness. A later one ends a freeze under a claim, unless it shows that
+    /// the promotion has happened.
+    pub(crate) async fn observe_record(&self, signed: SignedRecord) -> Result<(), Error> {
+        let this = self.clone();
+        run_to_completion(async move {
+            let _one_at_a_time = this.change().await?;
+            let mut standing = this.standing();
+            let (was_frozen, before) = (standing.is_frozen_under_claim(), standing.witness.clone());
+            let observed = standing.use_record(&signed, |voter, _, record| voter.observe(record));
+            if observed.is_err() || standing.witness == before {
+                return Ok(());
+            }
+            let epoch = signed.record.tenure.map(|tenure| tenure.epoch);
+            let is_over = was_frozen && epoch == Some(this.local.main().reference().epoch);
+            this.store_claim(standing, is_over).await
+        })
+        .await
+    }
+
+    /// Promises to accept no order that uses the claim, and ends a freeze under it.
+    pub(crate) async fn spend(&self, claim: SignedRecord) -> Result<(), Error> {
+        let this = self.clone();
+        run_to_completion(async move {
+            let _one_at_a_time = this.change().await?;
+            let mut standing = this.standing();
+            let was_frozen = standing.is_frozen_under_claim();
+            let epoch = claim.record.tenure.as_ref().map(|tenure| tenure.epoch);
+            let spent = match Some(standing.accepted_epoch()) > epoch {
+                true => Err(RecordError::InUse),
+                false => standing.use_record(&claim, Voter::spend),
+            };
+            spent.map_err(|error| this.refused_claim(error))?;
+            this.store_claim(standing, was_frozen).await
+        })
+        .await
+    }
+
+    async fn store_claim(&self, standing: EpochStanding, ends_freeze: bool) -> Result<(), Error> {
+        match standing.releasable().filter(|_| ends_freeze) {
+            Some(freeze) => self.unfreeze(standing, freeze.id).await,
+            None => self.promise(standing).await,
+        }
+    }
+
+    fn refused_claim(&self, error: RecordError) -> Error {
+        refused(format!("node {}: {error}", self.local.id()))
+    }
+
+    async fn unfreeze(&self, mut standing: EpochStanding, id: FreezeId) -> Result<(), Error> {
         standing.sealed = None;
         self.write_standing(&standing).await?;
         *self.cached_tail() = None;
@@ -150,7 +225,7 @@ impl Failover {
         }
         // Update the copy in memory last, so that a failed restart of the line can be retried.
         self.standing.send_replace(standing);
-        Ok(true)
+        Ok(())
     }
 
     /// Durably accepts a promotion order. A node of the promoted centre continues with the new main
@@ -286,6 +361,14 @@ impl Failover {
                 "node {} is not frozen as the promotion order states",
                 self.local.id()
             )));
+        }
+        if let Some(claim) = order
+            .claim
+            .as_ref()
+            .filter(|_| !has_begun && named.is_some())
+        {
+            let accepted = standing.use_record(&claim.grant, Voter::accept);
+            accepted.map_err(|error| self.refused_claim(error))?;
         }
         Ok(())
     }

@@ -7,6 +7,7 @@ use domain::schedule::session::unplanned::UncommittedChange;
 use domain::state::State;
 use domain::topology::promotion::FencedPrimaryReport;
 use domain::topology::protection::Mode;
+use domain::topology::witness::{self, Appointment, Settings, Tenure};
 use domain::{Digest, LogId, NodeId, UnixMs};
 use serde::{Deserialize, Serialize};
 
@@ -48,6 +49,34 @@ pub struct FreezeReport {
     /// The total number of changes that are not known to be committed, listed or not.
     #[serde(default)]
     pub uncommitted_count: u64,
+    /// Set if a grant of this witness proves that the primary has acknowledged no more than this
+    /// log holds, given that it is the best of a majority.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub witness: Option<Box<WitnessReport>>,
+}
+
+/// The witness according to a frozen node's whole log.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WitnessReport {
+    /// Its settings.
+    pub settings: Settings,
+    /// The old primary's tenure.
+    pub tenure: Tenure,
+    /// The standing order, if it is valid and nothing in the log suspends it.
+    pub standing_order: Option<Appointment>,
+}
+
+impl WitnessReport {
+    fn from_log(tail: &ReplayedLog) -> Option<Self> {
+        let state = &tail.state;
+        let is_in_sync = state.header().protection.degraded_since.is_none();
+        (tail.is_witness_settled && is_in_sync).then_some(Self {
+            settings: state.witness()?.settings().clone(),
+            tenure: witness::tenure(state)?,
+            standing_order: witness::standing_order(state)
+                .filter(|_| witness::blocker(state).is_none()),
+        })
+    }
 }
 
 /// Returns the report whose log the new main line should continue; `None` if there are no reports.
@@ -113,6 +142,7 @@ impl FreezeReport {
             switching: tail.state.centres().is_some_and(|one| one.switch.is_some()),
             uncommitted: tail.uncommitted_changes(),
             uncommitted_count: tail.rows.len() as u64,
+            witness: WitnessReport::from_log(tail).map(Box::new),
         }
     }
 }
@@ -166,6 +196,7 @@ mod tests {
             switching: false,
             uncommitted: Vec::new(),
             uncommitted_count: 0,
+            witness: None,
         }
     }
 

@@ -29,6 +29,8 @@ pub(crate) struct ReplayedLog {
     pub(crate) rows: Vec<audit::Row>,
     /// The weakest replication mode since the last entry that is known to be committed.
     pub(crate) mode: Mode,
+    /// Whether the witness and its tenure are the same since that entry, without a switchover.
+    pub(crate) is_witness_settled: bool,
 }
 
 impl ReplayedLog {
@@ -190,6 +192,14 @@ fn replay_any(shared: &Shared) -> Result<ReplayedLog, Error> {
     // Keep the weakest replication mode: a later leader may have overwritten an entry that set a
     // stronger one.
     let mut mode = state.policy().protection;
+    let witness_of = |state: &State| {
+        let is_settled = state.centres()?.switch.is_none();
+        is_settled.then_some((
+            state.witness()?.settings().key,
+            state.header().tenure_generation,
+        ))
+    };
+    let mut witness = witness_of(&state);
     let mut next = applied.index.saturating_add(1);
     while next <= last.index {
         let upto = next.saturating_add(PAGE).min(last.index);
@@ -202,6 +212,7 @@ fn replay_any(shared: &Shared) -> Result<ReplayedLog, Error> {
             if let EntryPayload::Normal(Proposed(envelope)) = &entry.payload {
                 rows.extend(domain::apply(&mut state, &line, at, envelope).audit);
                 mode = mode.min(state.policy().protection);
+                witness = witness.filter(|first| Some(*first) == witness_of(&state));
             }
             next = next.saturating_add(1);
         }
@@ -216,5 +227,6 @@ fn replay_any(shared: &Shared) -> Result<ReplayedLog, Error> {
         state,
         rows,
         mode,
+        is_witness_settled: witness.is_some(),
     })
 }

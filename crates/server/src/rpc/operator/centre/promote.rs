@@ -59,6 +59,8 @@ pub(super) async fn assess(
         now_time: Some(convert::time(edge.now(&edge.node().main().state()))),
         uncommitted: uncommitted.map(message::entry).collect(),
         uncommitted_count: assessment.best.uncommitted_count,
+        witness_would_grant: assessment.witness == Some(Ok(())),
+        witness_problem: assessment.witness.and_then(Result::err).unwrap_or_default(),
         waiting: pending.as_ref().map(|(terms, _)| message::terms(terms)),
         approvers: pending
             .map(|(_, by)| by.keys().map(ToString::to_string).collect())
@@ -93,6 +95,7 @@ pub(super) async fn promote(
     let fence = match decision.fencing {
         Fencing::Acknowledged => operator::Fence::Acknowledged,
         Fencing::Hook => operator::Fence::Hook,
+        Fencing::Witness => operator::Fence::Witness,
         Fencing::None => operator::Fence::None,
     };
     Ok(operator::PromoteResponse {

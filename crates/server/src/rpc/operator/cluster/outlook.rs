@@ -36,6 +36,7 @@ pub(super) fn estimate(
         degraded: state.header().protection.degraded_since.is_some(),
         stopped: None,
         contested: is_contested,
+        claimed: false,
     };
     let (claim, reason) = loss_evidence.claim();
     // Frozen nodes acknowledge nothing, and do not learn that the primary has degraded.

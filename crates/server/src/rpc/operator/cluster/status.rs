@@ -121,6 +121,7 @@ pub(super) async fn status(
         },
         promoted_centre: superseded.map_or_else(String::new, |centre| centre.to_string()),
         backup: Some(backup(node)),
+        witness: None,
     })
 }
 

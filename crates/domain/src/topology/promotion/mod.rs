@@ -2,7 +2,7 @@
 //!
 //! The secondary's nodes are first frozen, so that their logs stop changing. Two operators then
 //! sign the promotion's terms. The signed `PromotionOrder` starts the new line, and fences any node
-//! of the old primary that receives it. This module also assesses the data loss. Stored field names
+//! of the old primary that receives it. `loss` assesses the data loss. Stored field names
 //! call the order a "certificate", and a node's freeze a "seal".
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,7 +27,12 @@ use crate::schedule::session::{self, Plan};
 use crate::state::{Digested, State};
 use crate::topology::centre::{self, Centres, RetiredNode};
 use crate::topology::cluster::Centre;
-use crate::topology::protection::{self, Mode, Protection};
+use crate::topology::protection::Protection;
+use crate::topology::witness::{self, Claim, Settings, Witnessing};
+
+mod loss;
+
+pub use loss::{FencedPrimaryReport, Loss, LossEvidence};
 
 /// Identifies one freeze of a node, which stops its log from changing before a promotion. A node
 /// that is released and frozen again gets a new id.
@@ -60,40 +65,6 @@ impl std::str::FromStr for FreezeId {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("a freeze id is 32 hexadecimal digits")]
 pub struct InvalidFreezeId;
-
-/// The acknowledged writes of the old main line that a promotion loses.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Loss {
-    /// No loss.
-    None,
-    /// At most this many log entries. The new primary cannot know which.
-    AtMost(u64),
-    /// The loss cannot be bounded.
-    Unknown,
-}
-
-impl Loss {
-    /// Whether this accepted loss is at least as large as the assessed loss, `found`.
-    #[must_use]
-    pub fn covers(self, found: Self) -> bool {
-        match (self, found) {
-            (Self::Unknown, _) | (_, Self::None) => true,
-            (Self::AtMost(most), Self::AtMost(entries)) => entries <= most,
-            (Self::None, Self::AtMost(_)) | (Self::None | Self::AtMost(_), Self::Unknown) => false,
-        }
-    }
-}
-
-impl fmt::Display for Loss {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::None => f.write_str("0"),
-            Self::AtMost(entries) => write!(f, "at most {entries} entries"),
-            Self::Unknown => f.write_str("unknown"),
-        }
-    }
-}
 
 /// The terms of a promotion, which two operators sign.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -194,102 +165,25 @@ impl Terms {
 pub struct PromotionOrder {
     /// The conditions of the promotion that the operators approved.
     pub terms: Terms,
-    /// The operators' signed approvals.
+    /// The operators' signed approvals of `act`.
     pub by: ApprovalMap,
+    /// The witness's grant, if the promotion has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub claim: Option<Box<Claim>>,
 }
 
-/// The facts from which a promotion's data loss is assessed.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LossEvidence {
-    /// The number of nodes at the centre being promoted.
-    pub nodes: usize,
-    /// The number of that centre's nodes that were frozen for the promotion.
-    pub frozen: usize,
-    /// The replication mode, according to the state of the most up-to-date node.
-    pub mode: Mode,
-    /// Whether replication is degraded, according to the state of the most up-to-date node.
-    pub degraded: bool,
-    /// The report from the old primary. It is present only if a majority of its nodes is fenced.
-    pub stopped: Option<FencedPrimaryReport>,
-    /// Whether two rival main lines started in the old epoch. If so, the promoted centre lacks the
-    /// writes of the other one.
-    pub contested: bool,
-}
-
-/// The report from a fenced majority of the old primary's nodes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct FencedPrimaryReport {
-    /// Whether the old primary degraded replication after the last entry that the secondary has.
-    pub had_degraded: bool,
-    /// The most log entries that the fenced nodes can have and the new line lacks. `None` if the
-    /// logs cannot be compared.
-    pub extra_entries: Option<u64>,
-}
-
-impl LossEvidence {
-    /// Returns the provable bound on the loss, with an explanation (replication.md, Promotion 4).
+impl PromotionOrder {
+    /// Returns the standing order, if this is an automatic promotion.
     #[must_use]
-    pub fn claim(&self) -> (Loss, &'static str) {
-        if self.contested {
-            return (
-                Loss::Unknown,
-                "two main lines started in this epoch, and the other one also acknowledged writes",
-            );
-        }
-        let (loss, why) = self.zero_or_unknown_loss();
-        // A majority of the old primary's nodes has every committed entry, so the extra entries on
-        // the fenced nodes bound the loss.
-        match (loss, self.stopped.and_then(|stopped| stopped.extra_entries)) {
-            (Loss::Unknown, Some(entries)) => (Loss::AtMost(entries), why),
-            (loss, _) => (loss, why),
-        }
+    pub fn standing_order(&self) -> Option<&Settings> {
+        self.claim.as_ref()?.standing_order.as_ref()
     }
 
-    fn zero_or_unknown_loss(&self) -> (Loss, &'static str) {
-        // The frozen nodes must overlap every quorum. Otherwise the other nodes may hold an
-        // acknowledged write that no frozen node has.
-        let enough = self
-            .nodes
-            .saturating_sub(protection::quorum(self.nodes))
-            .saturating_add(1);
-        if self.frozen < enough {
-            return (
-                Loss::Unknown,
-                "too few of this centre's nodes are available: the others may hold acknowledged \
-                 writes",
-            );
-        }
-        if self.degraded {
-            return (
-                Loss::Unknown,
-                "replication was degraded: writes were acknowledged without this centre",
-            );
-        }
-        match (self.mode, self.stopped.map(|stopped| stopped.had_degraded)) {
-            (Mode::Async, _) => (
-                Loss::Unknown,
-                "the replication mode is async: writes are acknowledged without waiting for this \
-                 centre",
-            ),
-            (Mode::Strict, _) => (
-                Loss::None,
-                "the replication mode is strict: every acknowledged write reached this centre",
-            ),
-            (Mode::Sync, Some(false)) => (
-                Loss::None,
-                "the old primary is fenced, and replication was synchronous until then",
-            ),
-            (Mode::Sync, Some(true)) => (
-                Loss::Unknown,
-                "the old primary had degraded to asynchronous replication and acknowledged writes \
-                 without this centre",
-            ),
-            (Mode::Sync, None) => (
-                Loss::Unknown,
-                "the old primary is not fenced, and may have degraded to asynchronous replication \
-                 since the last contact",
-            ),
-        }
+    /// Returns the operation that the operators signed: the terms, or the standing order.
+    #[must_use]
+    pub fn act(&self) -> Act {
+        let by_terms = || Act::Promotion(Box::new(self.terms.clone()));
+        self.standing_order().map_or_else(by_terms, Settings::act)
     }
 }
 
@@ -366,8 +260,23 @@ fn check_approvals(
     certificate: &PromotionOrder,
     epoch: u64,
 ) -> Result<(), Rejection> {
-    let act = Act::Promotion(Box::new(certificate.terms.clone()));
+    let (act, terms) = (certificate.act(), &certificate.terms);
+    let is_automatic = certificate.standing_order().is_some();
+    let accepts_nothing = terms.accepted_loss == Loss::None
+        && !terms.accepts_split_brain
+        && terms.voters.len() > terms.left_out.len();
+    let mut claim = certificate.claim.iter();
+    if claim.any(|claim| !claim.allows(&terms.centre, terms.epoch))
+        || (is_automatic && !accepts_nothing)
+    {
+        return Err(Rejection::ApprovalDiffers);
+    }
     for (operator, approval) in &certificate.by {
+        // A standing order outlasts the epoch in which it was signed.
+        let epoch = match is_automatic {
+            true => approval.statement.epoch.min(epoch),
+            false => epoch,
+        };
         approval::check_matches(state, operator, approval, &act, epoch)?;
     }
     approval::require_enough(state, &certificate.by)
@@ -405,7 +314,14 @@ fn may_begin(
     }
     may_promote(state, &certificate.terms)?;
     check_order(state, certificate)?;
-    if context.genesis != Some(certificate.terms.genesis) {
+    // The old primary and lagging nodes cannot check this: they may have other settings.
+    let settings = state.witness().map(Witnessing::settings);
+    let is_own_claim = certificate.claim.as_ref().is_none_or(|claim| {
+        settings.is_some_and(|settings| settings.key == claim.grant.witness)
+            && claim.grant.record.tenure == witness::tenure(state)
+            && (claim.standing_order.is_none() || claim.standing_order.as_ref() == settings)
+    });
+    if context.genesis != Some(certificate.terms.genesis) || !is_own_claim {
         return Err(Rejection::EvidenceDiffers);
     }
     let centres = state.centres().ok_or(Rejection::NotFounded)?;
@@ -494,13 +410,14 @@ fn apply_promotion(
         signed.join(", "),
         terms.reason,
     );
-    let act = Act::Promotion(Box::new(terms.clone())).digest();
+    let act = certificate.act().digest();
     let event = Event::new(Kind::Promoted)
         .detail(detail)
         .facts(Facts::Promotion {
             primary: terms.centre.to_string(),
             loss: terms.accepted_loss,
             disruption: None,
+            claim: certificate.claim.clone(),
         })
         .approved_by(act, &certificate.by);
     let mut effect = Effect::done(Answer::Nothing, event);
@@ -538,7 +455,9 @@ fn apply_promotion(
         degraded_ms: state.header.protection.degraded_ms_at(context.now),
         strict_until: 0,
         sync_until: 0,
+        witnessed_until: 0,
     };
+    witness::begin_epoch(state);
     state.centres = Some(Digested::new(centres));
     state.promotion_order = Some(Digested::new(certificate.clone()));
     // The log restarts at 0, so queued notices need ids that cannot collide with new ones.
@@ -546,9 +465,12 @@ fn apply_promotion(
     effect
 }
 
-/// Returns the order's expiry time: the earliest expiry of its approvals.
+/// Returns the order's expiry time: the earliest expiry of its approvals. A standing order has none.
 #[must_use]
 pub fn ends_at(certificate: &PromotionOrder) -> UnixMs {
+    if certificate.standing_order().is_some() {
+        return UnixMs(u64::MAX);
+    }
     let ends = certificate.by.values().map(|one| one.statement.expires_at);
     ends.min().unwrap_or_default()
 }

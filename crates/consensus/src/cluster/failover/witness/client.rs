@@ -1,0 +1,200 @@
+//! A node's connection to the witness. It verifies and remembers every record.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use domain::primitives::encoding;
+use domain::topology::witness::{
+    self, Operation, Refusal, Request, Settings, SignedRecord, Tenure, WitnessKey,
+};
+use domain::{CentreName, ClusterId};
+use proto::peer::v1 as peer;
+use proto::peer::v1::witness_service_client::WitnessServiceClient;
+use tonic::transport::Channel;
+
+use crate::cluster::{Failover, LocalNode};
+use crate::replication::transport::peers::root_cause;
+use crate::runtime::locks::lock;
+
+/// It allows for a new connection, and is shorter than the silence that permits a claim.
+const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Whether the key that a record names signed it for this cluster.
+pub type RecordVerifier = fn(ClusterId, &SignedRecord) -> bool;
+
+/// The witness's record after a request, and its refusal of that request, if any.
+pub(super) type Reply = (SignedRecord, Option<Refusal>);
+
+/// A node's connection to the witness.
+pub struct WitnessClient {
+    local: Arc<LocalNode>,
+    failover: Failover,
+    verifier: RecordVerifier,
+    /// Dropped after a failure, so that the next call uses the current certificates.
+    channel: Mutex<Option<(Settings, Channel)>>,
+    /// The result of the last call to this witness.
+    contact: Mutex<Option<(WitnessKey, Result<SignedRecord, String>)>>,
+}
+
+impl WitnessClient {
+    pub(crate) fn new(
+        local: &Arc<LocalNode>,
+        failover: &Failover,
+        verifier: RecordVerifier,
+    ) -> Self {
+        Self {
+            local: Arc::clone(local),
+            failover: failover.clone(),
+            verifier,
+            channel: Mutex::default(),
+            contact: Mutex::default(),
+        }
+    }
+
+    /// Returns the record from the last call to the cluster's witness, or why that call failed.
+    /// `None` if this node knows of no witness.
+    #[must_use]
+    pub fn contact(&self) -> Option<Result<SignedRecord, String>> {
+        let key = self.local.main().state().witness()?.settings().key;
+        Some(match lock(&self.contact).as_ref() {
+            Some((known, result)) if *known == key => result.clone(),
+            Some(_) | None => Err("it has not responded yet".to_owned()),
+        })
+    }
+
+    /// Checks that a witness responds at its address, has its key, and serves this cluster.
+    ///
+    /// # Errors
+    /// The cause, for an operator.
+    #[crate::boxed]
+    pub async fn probe(&self, settings: &Settings) -> Result<SignedRecord, String> {
+        let tenure = witness::tenure(&self.local.main().state());
+        let tenure = tenure.ok_or("the cluster is still initialising")?;
+        let read = self.request(settings, &tenure, Operation::Read);
+        let channel = self.local.peers().witness_channel(settings)?;
+        let reply = self.exchange(channel, settings, (&tenure.primary, &read), true);
+        Ok(reply.await?.0)
+    }
+
+    /// Builds a request that carries the highest sequence number that this node has seen.
+    pub(super) fn request(
+        &self,
+        settings: &Settings,
+        tenure: &Tenure,
+        operation: Operation,
+    ) -> Request {
+        let known = self.known(settings.key);
+        Request {
+            tenure: tenure.clone(),
+            seen: known.map_or(0, |known| known.record.sequence),
+            operation,
+        }
+    }
+
+    /// Returns this witness's latest record on this node's disk.
+    fn known(&self, key: WitnessKey) -> Option<SignedRecord> {
+        let stored = self.failover.standing().witness;
+        let stored = stored.map(|memory| memory.last.clone());
+        let state = self.local.main().state();
+        let logged = state.witness().and_then(|witness| witness.last.clone());
+        let all = stored.into_iter().chain(logged);
+        all.filter(|signed| signed.witness == key)
+            .max_by_key(|signed| signed.record.sequence)
+    }
+
+    /// Sends a request for `centre`, and stores the record before it returns.
+    pub(super) async fn call(
+        &self,
+        settings: &Settings,
+        message: (&CentreName, &Request),
+        dry_run: bool,
+    ) -> Result<Reply, String> {
+        // Compare with the record from before the call: a concurrent call may return a later one.
+        let before = self.known(settings.key);
+        let reply = async {
+            let channel = self.channel(settings)?;
+            let reply = self.exchange(channel, settings, message, dry_run).await?;
+            let before = before.as_ref().map(|signed| &signed.record);
+            let follows = reply.0.record.check_follows(before);
+            follows.map_err(|_| Refusal::WentBack.to_string())?;
+            if before != Some(&reply.0.record) {
+                let stored = self.failover.observe_record(reply.0.clone()).await;
+                stored.map_err(|error| format!("cannot store its record: {error}"))?;
+            }
+            Ok(reply)
+        };
+        let reply: Result<Reply, String> = reply.await;
+        self.note(settings, reply.clone().map(|(signed, _)| signed));
+        reply
+    }
+
+    fn note(&self, settings: &Settings, result: Result<SignedRecord, String>) {
+        let mut contact = lock(&self.contact);
+        let before = contact.as_ref().filter(|(key, _)| *key == settings.key);
+        let address = &settings.address;
+        match (before.map(|(_, before)| before), &result) {
+            (Some(Ok(old)), Ok(new)) if old.record.sequence > new.record.sequence => return,
+            (Some(Ok(_)), Ok(_)) | (Some(Err(_)), Err(_)) => {}
+            (_, Ok(_)) => tracing::info!(address, "the witness is reachable"),
+            (_, Err(error)) => tracing::warn!(address, error, "cannot use the witness"),
+        }
+        if result.is_err() {
+            *lock(&self.channel) = None;
+        }
+        *contact = Some((settings.key, result));
+    }
+
+    fn channel(&self, settings: &Settings) -> Result<Channel, String> {
+        let mut cached = lock(&self.channel);
+        if let Some((_, channel)) = cached.as_ref().filter(|(known, _)| known == settings) {
+            return Ok(channel.clone());
+        }
+        let channel = self.local.peers().witness_channel(settings)?;
+        *cached = Some((settings.clone(), channel.clone()));
+        Ok(channel)
+    }
+
+    async fn exchange(
+        &self,
+        channel: Channel,
+        settings: &Settings,
+        (centre, request): (&CentreName, &Request),
+        dry_run: bool,
+    ) -> Result<Reply, String> {
+        let cluster = self.local.cluster();
+        let message = peer::DecideRequest {
+            cluster: cluster.0.to_vec().into(),
+            centre: centre.to_string(),
+            request: encoding::encode(request).into(),
+            dry_run,
+        };
+        let mut client = WitnessServiceClient::new(channel);
+        let response = tokio::time::timeout(CALL_TIMEOUT, client.decide(message)).await;
+        let response = response.map_err(|_| "the call timed out")?;
+        let response = response.map_err(|status| explain(&root_cause(&status)))?;
+        let response = response.into_inner();
+        let refusal: Option<Refusal> = match response.refusal.is_empty() {
+            true => None,
+            false => Some(encoding::decode(&response.refusal).map_err(|error| error.to_string())?),
+        };
+        if refusal == Some(Refusal::WentBack) {
+            return Err(Refusal::WentBack.to_string());
+        }
+        let signed: SignedRecord =
+            encoding::decode(&response.record).map_err(|error| error.to_string())?;
+        if signed.witness != settings.key || !(self.verifier)(cluster, &signed) {
+            return Err(OTHER_KEY.to_owned());
+        }
+        Ok((signed, refusal))
+    }
+}
+
+const OTHER_KEY: &str = "the server at this address does not have the witness's key";
+
+/// The witness's key is its only trust anchor, so an invalid certificate means another key.
+fn explain(cause: &str) -> String {
+    match cause.contains("invalid peer certificate") {
+        true => OTHER_KEY.to_owned(),
+        false => cause.to_owned(),
+    }
+}

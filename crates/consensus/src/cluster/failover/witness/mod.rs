@@ -1,0 +1,62 @@
+//! The witness, and the nodes' side of its protocol (docs/witness.md).
+
+mod client;
+pub(crate) mod primary;
+pub mod secondary;
+pub mod service;
+
+use std::time::Duration;
+
+use domain::topology::witness::{self, Operation};
+use tokio::time::{Instant, MissedTickBehavior};
+
+pub use self::client::{RecordVerifier, WitnessClient};
+use crate::cluster::Node;
+
+/// How often each node calls the witness.
+const POLL_EVERY: Duration = Duration::from_millis(500);
+/// A claim that no order has used for this long is given back, because its coordinator has failed.
+const CLAIM_IDLE_MAX: Duration = Duration::from_secs(15);
+
+/// Background task of every node. It reads the witness's record, and gives an abandoned claim back.
+pub(crate) async fn poll(node: Node) {
+    let mut clock = tokio::time::interval(POLL_EVERY);
+    clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut idle: Option<(u64, Instant)> = None;
+    loop {
+        clock.tick().await;
+        contact(&node).await;
+        let Some(claim) = secondary::unused_claim(&node) else {
+            continue;
+        };
+        match idle {
+            Some((sequence, since)) if sequence == claim.record.sequence => {
+                if since.elapsed() >= CLAIM_IDLE_MAX {
+                    secondary::give_back(&node, &claim).await;
+                    idle = None;
+                }
+            }
+            Some(_) | None => idle = Some((claim.record.sequence, Instant::now())),
+        }
+    }
+}
+
+/// Calls the witness once. The call of a leader with a quorum also defers automatic claims.
+async fn contact(node: &Node) -> Option<()> {
+    let main = node.main();
+    let state = main.state();
+    let (settings, tenure) = (state.witness()?.settings(), witness::tenure(&state)?);
+    let has_quorum = main.is_leader() && {
+        let confirmed = main.lead_and_apply(Instant::now() + POLL_EVERY);
+        matches!(tokio::time::timeout(POLL_EVERY, confirmed).await, Ok(Ok(_)))
+    };
+    let operation = match has_quorum && tenure.epoch == main.reference().epoch {
+        true => Operation::Heartbeat,
+        false => Operation::Read,
+    };
+    let request = node.witness().request(settings, &tenure, operation);
+    let reply = node
+        .witness()
+        .call(settings, (&tenure.primary, &request), false);
+    reply.await.ok().map(drop)
+}

@@ -1,0 +1,163 @@
+//! The secondary's steps at the witness: it detects the loss of the primary, claims the witness, and
+//! gives an unused claim back.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use domain::topology::witness::{
+    self, Grant, LEADER_SILENCE_MS, Operation, Settings, SignedRecord, Tenure, Voter, WitnessMode,
+};
+use domain::{LineId, NodeId, State};
+use futures::future::join_all;
+use proto::peer::v1 as peer;
+
+use crate::cluster::Node;
+
+const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Whether this node would support an automatic promotion now.
+///
+/// A node that has not heard from the primary since it started never does. It may have been fenced
+/// for an override, or the centres may be starting one after the other.
+#[must_use]
+pub fn is_ready_to_promote(node: &Node) -> bool {
+    let main = node.main();
+    let (state, epoch) = (main.state(), main.reference().epoch);
+    let (Some(witnessing), Some(tenure)) = (state.witness(), witness::tenure(&state)) else {
+        return false;
+    };
+    let is_in_sync = |signed: SignedRecord| {
+        signed.record.tenure.as_ref() == Some(&tenure)
+            && signed.record.grant != Some(Grant::Degrade)
+    };
+    let standing = node.failover().standing();
+    witnessing.settings().mode != WitnessMode::Manual
+        && main.inner.contact.silence() >= Duration::from_millis(LEADER_SILENCE_MS)
+        && node.has_followed()
+        && state.secondary_nodes().any(|id| id == node.id())
+        && tenure.epoch == epoch
+        && standing.accepted_epoch() <= epoch
+        && !standing.is_contested(epoch)
+        && node.clock_verdict().is_good()
+        && node
+            .witness()
+            .contact()
+            .and_then(Result::ok)
+            .is_some_and(is_in_sync)
+        && witness::blocker_at(&state, node.time().max(state.header().clock)).is_none()
+        && !runs_session(node, &state)
+}
+
+/// Whether this node has the branch of an unfinished session. The main line may not know of it.
+fn runs_session(node: &Node, main: &State) -> bool {
+    node.branch()
+        .is_some_and(|branch| match branch.reference().line {
+            LineId::Main => false,
+            LineId::Branch { session, .. } => main
+                .plan(&session)
+                .is_none_or(|plan| plan.shadow.is_none() && !plan.branch_is_over()),
+        })
+}
+
+/// Whether this node should coordinate an automatic promotion: a majority of the secondary is ready,
+/// and this is the first such node.
+#[crate::boxed]
+pub async fn should_coordinate(node: &Node) -> bool {
+    if !is_ready_to_promote(node) {
+        return false;
+    }
+    let members: Vec<NodeId> = node.main().state().secondary_nodes().collect();
+    let others = members.iter().copied().filter(|id| *id != node.id());
+    let polls = others.map(|id| async move {
+        let request = peer::GetNodeStatusRequest {
+            cluster: node.cluster().0.to_vec().into(),
+        };
+        let mut client = node.peers().client(id)?;
+        let status = tokio::time::timeout(STATUS_TIMEOUT, client.get_node_status(request)).await;
+        let status = status.ok()?.ok()?.into_inner();
+        (status.node == id.0 && status.witness?.ready_to_promote).then_some(id)
+    });
+    let mut ready: BTreeSet<NodeId> = join_all(polls).await.into_iter().flatten().collect();
+    ready.insert(node.id());
+    ready.len() > members.len() / 2 && ready.first() == Some(&node.id())
+}
+
+/// The authority for a claim, and whether to make it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ClaimOptions {
+    /// Whether the standing order is the authority, and not two operators.
+    pub automatic: bool,
+    /// Only checks that the witness would grant the claim.
+    pub dry_run: bool,
+}
+
+/// Claims the witness for this node's centre, or takes over the centre's existing claim. Returns
+/// the witness's record, which holds the grant unless this is a dry run.
+///
+/// # Errors
+/// The reason why there is no grant, for an operator.
+#[crate::boxed]
+pub async fn claim(
+    node: &Node,
+    settings: &Settings,
+    tenure: &Tenure,
+    options: ClaimOptions,
+) -> Result<SignedRecord, String> {
+    let centre = node.centre().ok_or("this node is in no centre")?.name;
+    let client = node.witness();
+    let unusable = |error| format!("the witness cannot be used: {error}");
+    let read = client.request(settings, tenure, Operation::Read);
+    let read = client.call(settings, (&centre, &read), false).await;
+    let (signed, _) = read.map_err(unusable)?;
+    if signed.record.grants(Grant::Promote, tenure) {
+        return Ok(signed);
+    }
+    let mut voter = Voter::default();
+    let observed = voter.observe(&signed.record);
+    observed.map_err(|error| error.to_string())?;
+    let request = voter.claim_request(tenure, options.automatic).ok_or(
+        "the witness has let the primary degrade, or has not heard that this centre is in sync",
+    )?;
+    let reply = client.call(settings, (&centre, &request), options.dry_run);
+    match reply.await.map_err(unusable)? {
+        (signed, None) => Ok(signed),
+        (_, Some(refusal)) => Err(refusal.to_string()),
+    }
+}
+
+/// Returns the claim of this node's centre, unless a promotion order uses it.
+#[must_use]
+pub fn unused_claim(node: &Node) -> Option<SignedRecord> {
+    let standing = node.failover().standing();
+    let signed = &standing.witness.as_ref()?.last;
+    let tenure = signed.record.tenure.as_ref()?;
+    let is_unused = signed.record.grant == Some(Grant::Promote)
+        && tenure.epoch == node.main().reference().epoch
+        && standing.accepted_epoch() <= tenure.epoch
+        && !node.is_at(&tenure.primary);
+    is_unused.then(|| signed.clone())
+}
+
+/// Makes a claim unusable at this centre, which also ends the freezes under it. If enough nodes
+/// confirm that, releases the claim at the witness.
+#[crate::boxed]
+pub async fn give_back(node: &Node, claim: &SignedRecord) {
+    let (Some(centre), state) = (node.centre(), node.main().state()) else {
+        return;
+    };
+    let members = centre.nodes.iter();
+    let calls = members.map(|member| node.failover_client().request_spend(member.id, claim));
+    let spent = join_all(calls).await.into_iter().flatten().count();
+    let request = witness::release_request(&claim.record, spent, centre.nodes.len());
+    let settings = state.witness().map(|witness| witness.settings());
+    let settings = settings.filter(|settings| settings.key == claim.witness);
+    let mut is_released = false;
+    if let (Some(settings), Some(request)) = (settings, request) {
+        let reply = node
+            .witness()
+            .call(settings, (&centre.name, &request), false);
+        is_released = matches!(reply.await, Ok((signed, _)) if signed != *claim);
+    }
+    let sequence = claim.record.sequence;
+    tracing::warn!(sequence, spent, is_released, "gave up an unused claim");
+}

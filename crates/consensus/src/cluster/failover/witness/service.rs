@@ -1,0 +1,200 @@
+//! The witness's gRPC service and its one file. The caller adds TLS and authenticates the nodes.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use domain::apply::planted::{self, Fault};
+use domain::primitives::encoding;
+use domain::topology::witness::{
+    Arbiter, Grant, Operation, Record, Refusal, Request, SignedRecord, WitnessKey,
+};
+use domain::{CentreName, ClusterId};
+use proto::peer::v1 as peer;
+use proto::peer::v1::witness_service_server::{WitnessService, WitnessServiceServer};
+use serde::{Deserialize, Serialize};
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+use tonic::{Response, Status};
+
+use crate::cluster::{Error, blocking};
+use crate::replication::wire;
+use crate::runtime::blocking::run_to_completion;
+use crate::storage::identity;
+
+const FILE: &str = "record";
+const CONTEXT: &[u8] = b"witness";
+const REQUEST_BYTES_MAX: usize = 4 * 1024;
+
+/// Signs a record with the witness's key.
+pub type RecordSigner = Box<dyn Fn(&Record) -> SignedRecord + Send + Sync>;
+
+#[derive(Clone, Serialize, Deserialize)]
+struct Stored {
+    cluster: ClusterId,
+    key: WitnessKey,
+    arbiter: Arbiter,
+}
+
+/// A running witness. Clones are handles to the same one.
+#[derive(Clone)]
+pub struct Witness(Arc<Inner>);
+
+struct Inner {
+    cluster: ClusterId,
+    file: PathBuf,
+    signer: RecordSigner,
+    started: Instant,
+    stored: Mutex<Stored>,
+}
+
+impl Witness {
+    /// Opens the witness's data folder, or creates it. No other process may use the folder.
+    ///
+    /// # Errors
+    /// If the folder is damaged, cannot be written, or belongs to another cluster or key.
+    #[crate::boxed]
+    pub async fn open(
+        data: &Path,
+        cluster: ClusterId,
+        key: WitnessKey,
+        signer: RecordSigner,
+    ) -> Result<Self, Error> {
+        let file = data.join(FILE);
+        let path = file.clone();
+        let stored = blocking(move || {
+            let stored = read(&path)?.unwrap_or_else(|| Stored {
+                cluster,
+                key,
+                arbiter: Arbiter::default(),
+            });
+            if (stored.cluster, stored.key) != (cluster, key) {
+                return Err(Error::Promotion(format!(
+                    "{} belongs to witness {} of cluster {}; choose an empty data folder",
+                    path.display(),
+                    stored.key,
+                    stored.cluster
+                )));
+            }
+            // The last process may have stopped before its fsync.
+            identity::write_record(&path, CONTEXT, &stored)?;
+            Ok(stored)
+        });
+        Ok(Self(Arc::new(Inner {
+            cluster,
+            file,
+            signer,
+            stored: Mutex::new(stored.await?),
+            started: Instant::now(),
+        })))
+    }
+
+    /// Returns the service, ready for a listener.
+    #[must_use]
+    pub fn server(&self) -> WitnessServiceServer<Self> {
+        WitnessServiceServer::new(self.clone()).max_decoding_message_size(REQUEST_BYTES_MAX)
+    }
+
+    /// Returns the current record.
+    ///
+    /// # Errors
+    /// `WentBack` if the witness runs on an old copy of its data.
+    #[crate::boxed]
+    pub async fn record(&self) -> Result<Record, Refusal> {
+        self.0.stored.lock().await.arbiter.record().cloned()
+    }
+
+    async fn handle(
+        self,
+        centre: CentreName,
+        request: Request,
+        dry_run: bool,
+    ) -> Result<peer::DecideResponse, Error> {
+        let mut stored = self.0.stored.lock().await;
+        let mut next = stored.clone();
+        let uptime_ms = u64::try_from(self.0.started.elapsed().as_millis()).unwrap_or(u64::MAX);
+        if planted::is(Fault::WitnessClearsDegrade) {
+            clear_unasked(&mut next.arbiter, &request);
+        }
+        let result = next.arbiter.handle(&centre, &request, uptime_ms);
+        if !dry_run {
+            let record = next.arbiter.record();
+            if record != stored.arbiter.record() {
+                let (file, written) = (self.0.file.clone(), next.clone());
+                blocking(move || Ok(identity::write_record(&file, CONTEXT, &written)?)).await?;
+                log_change(record);
+            }
+            *stored = next;
+        }
+        let signed = stored.arbiter.record().ok().map(&self.0.signer);
+        let (record, refusal) = (
+            signed.map(|signed| encoding::encode(&signed)),
+            result.err().map(|refusal| encoding::encode(&refusal)),
+        );
+        Ok(peer::DecideResponse {
+            record: record.unwrap_or_default().into(),
+            refusal: refusal.unwrap_or_default().into(),
+        })
+    }
+}
+
+fn read(file: &Path) -> Result<Option<Stored>, Error> {
+    identity::read_record(file, CONTEXT).map_err(|error| {
+        let identity::Error::Damaged { why, .. } = &error else {
+            return error.into();
+        };
+        Error::Promotion(format!(
+            "{} is damaged: {why}; do not restore it, but set up a new witness and run tidemark \
+             witness replace",
+            file.display()
+        ))
+    })
+}
+
+fn log_change(record: Result<&Record, Refusal>) {
+    let Ok(record) = record else {
+        tracing::error!("{}", Refusal::WentBack);
+        return;
+    };
+    let primary = record.tenure.as_ref().map(|tenure| tenure.primary.as_str());
+    let text = match record.grant {
+        None => "the secondary is in sync; no grant is in force",
+        Some(Grant::Degrade) => "granted: the primary may degrade",
+        Some(Grant::Promote) => "granted: the secondary may promote",
+    };
+    tracing::info!(sequence = record.sequence, primary, "{text}");
+}
+
+/// The planted fault `WitnessClearsDegrade`.
+fn clear_unasked(arbiter: &mut Arbiter, request: &Request) {
+    if let (Operation::Read, Ok(record)) = (request.operation, arbiter.record()) {
+        let clear = Request {
+            seen: record.sequence,
+            operation: Operation::Clear,
+            ..request.clone()
+        };
+        let _refused = arbiter.handle(&request.tenure.primary, &clear, 0);
+    }
+}
+
+#[tonic::async_trait]
+impl WitnessService for Witness {
+    async fn decide(
+        &self,
+        request: tonic::Request<peer::DecideRequest>,
+    ) -> Result<Response<peer::DecideResponse>, Status> {
+        let message = request.into_inner();
+        if wire::read_cluster(&message.cluster)? != self.0.cluster {
+            let why = format!("this witness belongs to cluster {}", self.0.cluster);
+            return Err(Status::failed_precondition(why));
+        }
+        let malformed = |error: &dyn ToString| Status::invalid_argument(error.to_string());
+        let centre = CentreName::parse(&message.centre).map_err(|error| malformed(&error))?;
+        let request = encoding::decode(&message.request).map_err(|error| malformed(&error))?;
+        // A cancelled call must not leave the disk ahead of the memory.
+        let handled = run_to_completion(self.clone().handle(centre, request, message.dry_run));
+        handled.await.map(Response::new).map_err(|error| {
+            tracing::error!(%error, "cannot store the witness's record");
+            Status::unavailable(format!("the witness cannot store its record: {error}"))
+        })
+    }
+}

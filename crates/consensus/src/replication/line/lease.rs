@@ -1,0 +1,85 @@
+//! The read lease of a primary that has a witness.
+//!
+//! The leader confirms a read only if a majority of the secondary has acknowledged a message that
+//! it sent at most `READ_LEASE` before. A node of the secondary supports a witnessed promotion only
+//! `LEASE_WAIT` after the last message that it accepted. The two majorities overlap, so the old
+//! primary has stopped confirming reads before the new one serves.
+//!
+//! This assumes that the primary's monotonic clocks never stop, and run at least 86% as fast as the
+//! secondary's. Writes do not depend on it.
+
+use std::sync::Mutex;
+use std::time::Duration;
+
+use domain::State;
+use domain::apply::planted::{self, Fault};
+use domain::topology::protection::Mode;
+use tokio::time::Instant;
+
+use crate::runtime::locks::lock;
+
+const READ_LEASE: Duration = Duration::from_secs(2);
+/// The longest time for which a node may reuse a confirmed read.
+pub const CACHED_READ_MAX: Duration = Duration::from_secs(1);
+/// The margin for the clocks' rates.
+const MARGIN: Duration = Duration::from_millis(500);
+const LEASE_WAIT: Duration = READ_LEASE
+    .saturating_add(CACHED_READ_MAX)
+    .saturating_add(MARGIN);
+
+/// Returns how old the secondary's acknowledgement may be at the start of a read, or `None` if
+/// reads need none.
+pub(super) fn length(state: &State) -> Option<Duration> {
+    let protection = &state.header().protection;
+    let is_witnessed = state.witness().is_some() || protection.witnessed_until > 0;
+    if state.policy().protection == Mode::Strict {
+        Some(Duration::ZERO)
+    } else if !is_witnessed
+        || protection.degraded_since.is_some()
+        || planted::is(Fault::ReadWithoutLease)
+    {
+        None
+    } else if planted::is(Fault::SlowLeaseClock) {
+        Some(READ_LEASE * 10)
+    } else {
+        Some(READ_LEASE)
+    }
+}
+
+/// The last time at which a line on this node accepted a message that could renew a leader's lease.
+#[derive(Debug)]
+pub(crate) struct LeaderContact {
+    /// An earlier process may have accepted one just before this.
+    started: Instant,
+    last: Mutex<Option<Instant>>,
+}
+
+impl LeaderContact {
+    pub(super) fn new() -> Self {
+        Self {
+            started: Instant::now(),
+            last: Mutex::new(None),
+        }
+    }
+
+    pub(super) fn note(&self) {
+        *lock(&self.last) = Some(Instant::now());
+    }
+
+    /// Whether there was any contact since the line started.
+    pub(crate) fn has_happened(&self) -> bool {
+        lock(&self.last).is_some()
+    }
+
+    /// The time since the last contact, or since the line started.
+    pub(crate) fn silence(&self) -> Duration {
+        lock(&self.last).unwrap_or(self.started).elapsed()
+    }
+
+    /// Waits until no lease can rest on this node. The line must have stopped.
+    pub(crate) async fn outlast_lease(&self) {
+        if !planted::is(Fault::SkipLeaseWait) {
+            tokio::time::sleep(LEASE_WAIT.saturating_sub(self.silence())).await;
+        }
+    }
+}
