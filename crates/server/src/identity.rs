@@ -288,6 +288,7 @@ mod tests {
             keys: Vec::new(),
             restored: None,
             rules_version: Some(domain::state::RULES_VERSION),
+            witness: None,
         }
     }
 

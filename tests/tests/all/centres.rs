@@ -322,7 +322,7 @@ async fn primary_frozen_by_an_interrupted_promotion_serves_again_once_it_is_unfr
     let node = cluster.node(4).lines();
     let read = node
         .failover_client()
-        .freeze_nodes(nodes, 2, FreezeId([7; 16]))
+        .freeze_nodes(nodes, 2, FreezeId([7; 16]), None)
         .await;
     assert!(read.iter().all(|(_, report)| report.is_ok()), "{read:?}");
     cluster.stop(4).await;

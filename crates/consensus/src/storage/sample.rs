@@ -107,6 +107,7 @@ pub(crate) fn bootstrap(index: u64) -> Entry {
         keys: Vec::new(),
         restored: None,
         rules_version: Some(domain::state::RULES_VERSION),
+        witness: None,
     };
     let command = Command::Cluster(cluster::Command::Found(Box::new(founding)));
     normal(index, envelope(index, Actor::Node(NodeId(1)), command))

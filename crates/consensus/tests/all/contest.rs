@@ -161,7 +161,7 @@ async fn after_a_split_brain_operators_can_keep_the_minority_half_and_wipe_the_m
     let results = cluster
         .node(4)
         .failover_client()
-        .freeze_nodes(vec![NodeId(4)], epoch, id)
+        .freeze_nodes(vec![NodeId(4)], epoch, id, None)
         .await;
     let reports = results
         .into_iter()

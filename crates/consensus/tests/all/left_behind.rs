@@ -165,6 +165,7 @@ async fn promote_without(cluster: &Cluster, third: u64) {
             vec![NodeId(third)],
             2,
             FreezeId([4; 16]),
+            None,
         );
         let (_, report) = response.await.remove(0);
         report.unwrap_err().to_string().contains("with entries to")

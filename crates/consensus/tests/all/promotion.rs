@@ -56,7 +56,12 @@ pub(crate) async fn freeze_nodes(
     let results = cluster
         .node(at)
         .failover_client()
-        .freeze_nodes(nodes, epoch, FreezeId([u8::try_from(at).unwrap(); 16]))
+        .freeze_nodes(
+            nodes,
+            epoch,
+            FreezeId([u8::try_from(at).unwrap(); 16]),
+            None,
+        )
         .await;
     results
         .into_iter()
@@ -113,6 +118,7 @@ pub(crate) fn signed_order_for(
     PromotionOrder {
         terms,
         by: by.into_iter().collect(),
+        claim: None,
     }
 }
 

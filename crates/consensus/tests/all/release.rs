@@ -138,7 +138,7 @@ async fn freezing_and_unfreezing_a_node_complete_even_if_the_caller_cancels_the_
     let cluster = six(Mode::Sync).await;
     let node = cluster.node(4);
     let id = FreezeId([7; 16]);
-    let cancelled = node.failover().freeze(2, id, None).now_or_never();
+    let cancelled = node.failover().freeze(2, id, None, None).now_or_never();
     assert!(cancelled.is_none(), "the call waits for the disk");
     until("the main line has stopped", async || {
         cluster.main(4).running().is_err()

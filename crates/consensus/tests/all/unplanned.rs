@@ -218,11 +218,12 @@ async fn opening_a_session_without_the_primary_is_rejected_unless_all_its_precon
     let late = order(&drill, 6).await.unwrap_err();
     assert!(late.contains("OutsideSession"), "{late}");
     let nodes = (4..=5).map(domain::NodeId).collect();
-    let frozen = drill
-        .cluster
-        .node(4)
-        .failover_client()
-        .freeze_nodes(nodes, 2, FreezeId([1; 16]));
+    let frozen =
+        drill
+            .cluster
+            .node(4)
+            .failover_client()
+            .freeze_nodes(nodes, 2, FreezeId([1; 16]), None);
     assert!(frozen.await.iter().all(|(_, result)| result.is_ok()));
     let frozen = order(&drill, 6).await.unwrap_err();
     assert!(frozen.contains("frozen"), "{frozen}");

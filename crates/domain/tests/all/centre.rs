@@ -131,6 +131,7 @@ pub(crate) fn signed_order(world: &World, terms: Terms, who: &[&str]) -> Promoti
     PromotionOrder {
         by: by.collect(),
         terms,
+        claim: None,
     }
 }
 
@@ -252,6 +253,7 @@ fn promotion_reports_zero_data_loss_only_if_no_acknowledged_write_can_be_missing
         degraded: false,
         stopped: None,
         contested: false,
+        claimed: false,
     };
     let loss = |found: LossEvidence| found.claim().0;
     assert_eq!(loss(found.clone()), Loss::None);

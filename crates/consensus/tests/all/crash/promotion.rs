@@ -154,7 +154,7 @@ async fn first_node_to_enter_the_new_epoch_stays_in_that_epoch_after_a_crash() {
     let frozen = cluster
         .node(4)
         .failover()
-        .freeze(3, FreezeId([9; 16]), line)
+        .freeze(3, FreezeId([9; 16]), line, None)
         .await;
     let why = frozen.map(drop).unwrap_err().to_string();
     assert!(why.contains("has not begun here"), "{why}");

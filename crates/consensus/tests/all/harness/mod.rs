@@ -186,6 +186,7 @@ impl Cluster {
             keys: Vec::new(),
             restored: None,
             rules_version: Some(domain::state::RULES_VERSION),
+            witness: None,
         };
         Self {
             founding,

@@ -145,6 +145,7 @@ pub fn founding() -> cluster::Founding {
         keys: Vec::new(),
         restored: None,
         rules_version: Some(domain::state::RULES_VERSION),
+        witness: None,
     }
 }
 

@@ -133,6 +133,7 @@ mod tests {
             keys: Vec::new(),
             restored: None,
             rules_version: Some(domain::state::RULES_VERSION),
+            witness: None,
         };
         let node = Node::open(consensus::cluster::node::Config {
             others: Vec::new(),
