@@ -41,7 +41,7 @@ pub struct LocalNode {
     pub(super) disk: Disk,
     pub(super) trails: Trails,
     pub(super) builders: Arc<Semaphore>,
-    /// Whether an earlier main line of this process had contact with a leader.
+    /// Whether an earlier main line of this process had caught up with a leader.
     pub(super) had_leader: AtomicBool,
 }
 
@@ -155,9 +155,11 @@ impl LocalNode {
         Ok(())
     }
 
-    /// Whether this node has had contact with a leader of the main line since it started.
+    /// Whether this node has caught up with a leader of the main line since it started.
     pub(crate) fn has_followed(&self) -> bool {
-        self.had_leader.load(Ordering::SeqCst) || self.main().inner.contact.has_happened()
+        let main = self.main();
+        let applied = main.applied().borrow().map_or(0, |at| at.index);
+        self.had_leader.load(Ordering::SeqCst) || main.inner.contact.has_caught_up(applied)
     }
 
     /// The branch, if one runs here.

@@ -111,7 +111,11 @@ impl Command {
         if let Self::Signed(signed) = self {
             return signed.command.waits_for_secondary();
         }
-        !matches!(self, Self::Witness(command) if !command.waits_for_secondary())
+        if let Self::Witness(command) = self {
+            return command.waits_for_secondary();
+        }
+        // The task that proposes `Confirm` must stay free to degrade.
+        !matches!(self, Self::Protection(protection::Command::Confirm(_)))
     }
 
     /// The command's name in request deduplication records.

@@ -39,6 +39,9 @@ pub(super) fn append(
                 ));
             }
             receiver.note_leader_contact();
+            if let Some(committed) = &request.leader_commit {
+                receiver.inner.contact.note_commit(committed.index);
+            }
             Ok(request)
         })
         // The first invalid message ends the stream, and its error is the last response.

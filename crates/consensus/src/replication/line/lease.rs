@@ -8,7 +8,7 @@
 //! This assumes that the primary's monotonic clocks never stop, and run at least 86% as fast as the
 //! secondary's. Writes do not depend on it.
 
-use std::sync::Mutex;
+use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
 
 use domain::State;
@@ -52,6 +52,8 @@ pub(crate) struct LeaderContact {
     /// An earlier process may have accepted one just before this.
     started: Instant,
     last: Mutex<Option<Instant>>,
+    /// The first commit index that a leader has sent since the line started.
+    first_commit: OnceLock<u64>,
 }
 
 impl LeaderContact {
@@ -59,6 +61,7 @@ impl LeaderContact {
         Self {
             started: Instant::now(),
             last: Mutex::new(None),
+            first_commit: OnceLock::new(),
         }
     }
 
@@ -66,9 +69,14 @@ impl LeaderContact {
         *lock(&self.last) = Some(Instant::now());
     }
 
-    /// Whether there was any contact since the line started.
-    pub(crate) fn has_happened(&self) -> bool {
-        lock(&self.last).is_some()
+    pub(crate) fn note_commit(&self, index: u64) {
+        self.first_commit.get_or_init(|| index);
+    }
+
+    /// Whether the entries up to `applied` include everything that was committed while the line was
+    /// not running on this node.
+    pub(crate) fn has_caught_up(&self, applied: u64) -> bool {
+        self.first_commit.get().is_some_and(|at| *at <= applied)
     }
 
     /// The time since the last contact, or since the line started.

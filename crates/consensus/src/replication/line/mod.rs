@@ -204,12 +204,17 @@ impl Line {
         let config = config(&start.reference, start.clock_is_ok)?;
         let shared = start.machine.shared();
         let stopped = watch::Sender::new(false);
+        let lacks_quorum = Arc::new(AtomicBool::new(false));
         let network = Network::new(
             start.peers.clone(),
             wire::line_ref_with_digest(&start.reference, beginning),
             start.log.clone(),
             stopped.subscribe(),
-            protection::heartbeat_pacing(&start.reference.line, Arc::clone(&shared)),
+            protection::heartbeat_pacing(
+                &start.reference.line,
+                Arc::clone(&shared),
+                Arc::clone(&lacks_quorum),
+            ),
         );
         let raft = Box::pin(Raft::new(
             start.peers.me().0,
@@ -262,7 +267,8 @@ impl Line {
             tasks.spawn("protection", degrade::guard(line.clone()));
         }
         tasks.spawn("ticks", ticks::suspend_while_following(line.clone()));
-        tasks.spawn("heartbeats", ticks::send_heartbeats(line.clone()));
+        let heartbeats = ticks::send_heartbeats(line.clone(), lacks_quorum);
+        tasks.spawn("heartbeats", heartbeats);
         tasks.spawn("election log", group::log_elections(line.clone()));
         Ok(line)
     }

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use domain::apply::planted::{self, Fault};
@@ -198,14 +199,33 @@ pub(super) fn secondary_silence(line: &Line) -> Duration {
 
 /// Limits the rate of the main line's heartbeats to the secondary centre, because no read waits for
 /// them. The `strict` replication mode has no limit, as its reads do wait (see `followed_since`).
-pub(crate) fn heartbeat_pacing(line: &LineId, shared: Arc<Shared>) -> Pacing {
+///
+/// With a witness, a leader that `lacks_quorum` sends the secondary none. openraft's leader never
+/// steps down by itself, so its heartbeats would prevent an automatic promotion for ever.
+pub(crate) fn heartbeat_pacing(
+    line: &LineId,
+    shared: Arc<Shared>,
+    lacks_quorum: Arc<AtomicBool>,
+) -> Pacing {
     let is_main = *line == LineId::Main;
+    let watched = Arc::clone(&shared);
+    let is_withheld = move |target: NodeId| {
+        if !is_main || !lacks_quorum.load(Ordering::SeqCst) {
+            return false;
+        }
+        let state = watched.state();
+        // The secondary votes during a switchover.
+        state.witness().is_some()
+            && state.centres().is_some_and(|all| all.switch.is_none())
+            && state.secondary_nodes().any(|node| node == target)
+    };
     Pacing::new(move |target| {
         let state = shared.state();
         is_main
             && state.policy().protection != Mode::Strict
             && state.secondary_nodes().any(|node| node == target)
     })
+    .withholding(is_withheld)
 }
 
 /// Keeps `Line::persisted` up to date for as long as the line runs.

@@ -7,6 +7,8 @@
 //! follower needs the ticks only to notice its election timeout. So they stay off until the leader
 //! has been silent for the shortest election timeout.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use openraft::Instant as _;
@@ -16,16 +18,28 @@ use tokio::sync::oneshot;
 use crate::replication::line::{ELECTION_MIN_MS, HEARTBEAT_MS, Line};
 
 const SHORTEST_TIMEOUT: Duration = Duration::from_millis(ELECTION_MIN_MS);
+/// A leader lacks a quorum once none has responded for this long. It outlasts an election timeout.
+const QUORUM_SILENCE: Duration = Duration::from_secs(1);
 
-/// Sends the regular heartbeats while this node leads, for as long as the line runs.
-pub(super) async fn send_heartbeats(line: Line) {
+/// Sends the regular heartbeats while this node leads, for as long as the line runs. Also keeps
+/// `lacks_quorum` up to date.
+pub(super) async fn send_heartbeats(line: Line, lacks_quorum: Arc<AtomicBool>) {
     let trigger = line.inner.raft.trigger();
     loop {
         line.until_leader().await;
+        lacks_quorum.store(has_lost_quorum(&line), Ordering::SeqCst);
         // A failed engine is reported by `Line::failed`.
         let _failed = line.unless_stopped(trigger.heartbeat()).await;
         tokio::time::sleep(Duration::from_millis(HEARTBEAT_MS)).await;
     }
+}
+
+fn has_lost_quorum(line: &Line) -> bool {
+    let metrics = line.inner.raft.metrics();
+    let acknowledged = metrics.borrow_watched().last_quorum_acked;
+    // A sole voter's time advances only when a learner responds.
+    acknowledged.is_some_and(|sent| sent.elapsed() >= QUORUM_SILENCE)
+        && line.group().membership().voters.len() > 1
 }
 
 /// Turns openraft's timer off while this node hears from a leader, and on otherwise. Runs for as

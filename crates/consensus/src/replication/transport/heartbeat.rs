@@ -28,6 +28,7 @@ const PACED_INTERVAL: Duration = Duration::from_millis(20);
 #[derive(Clone)]
 pub(crate) struct Pacing {
     applies_to: Arc<dyn Fn(NodeId) -> bool + Send + Sync>,
+    withheld_from: Arc<dyn Fn(NodeId) -> bool + Send + Sync>,
     last_sent: Option<Instant>,
 }
 
@@ -35,13 +36,26 @@ impl Pacing {
     pub(crate) fn new(applies_to: impl Fn(NodeId) -> bool + Send + Sync + 'static) -> Self {
         Self {
             applies_to: Arc::new(applies_to),
+            withheld_from: Arc::new(|_| false),
             last_sent: None,
+        }
+    }
+
+    /// Sends no heartbeat at all to a member for as long as `from` returns true for it.
+    pub(crate) fn withholding(self, from: impl Fn(NodeId) -> bool + Send + Sync + 'static) -> Self {
+        Self {
+            withheld_from: Arc::new(from),
+            ..self
         }
     }
 
     /// Waits until the next heartbeat to `target` may be sent. If more heartbeats become due during
     /// the wait, openraft keeps only the newest.
     pub(super) async fn wait(&mut self, target: NodeId) {
+        // openraft's timeout for the heartbeat ends this loop.
+        while (self.withheld_from)(target) {
+            tokio::time::sleep(PACED_INTERVAL).await;
+        }
         if let Some(due) = self.last_sent.map(|sent| sent + PACED_INTERVAL)
             && Instant::now() < due
             && (self.applies_to)(target)

@@ -12,6 +12,7 @@ use tokio::time::{Instant, MissedTickBehavior};
 
 pub use self::client::{RecordVerifier, WitnessClient};
 use crate::cluster::Node;
+use crate::replication::Line;
 
 /// How often each node calls the witness.
 const POLL_EVERY: Duration = Duration::from_millis(500);
@@ -41,16 +42,20 @@ pub(crate) async fn poll(node: Node) {
     }
 }
 
+/// Whether this node leads, and a quorum confirms that now.
+async fn has_quorum(main: &Line) -> bool {
+    main.is_leader() && {
+        let confirmed = main.lead_and_apply(Instant::now() + POLL_EVERY);
+        matches!(tokio::time::timeout(POLL_EVERY, confirmed).await, Ok(Ok(_)))
+    }
+}
+
 /// Calls the witness once. The call of a leader with a quorum also defers automatic claims.
 async fn contact(node: &Node) -> Option<()> {
     let main = node.main();
     let state = main.state();
     let (settings, tenure) = (state.witness()?.settings(), witness::tenure(&state)?);
-    let has_quorum = main.is_leader() && {
-        let confirmed = main.lead_and_apply(Instant::now() + POLL_EVERY);
-        matches!(tokio::time::timeout(POLL_EVERY, confirmed).await, Ok(Ok(_)))
-    };
-    let operation = match has_quorum && tenure.epoch == main.reference().epoch {
+    let operation = match has_quorum(&main).await && tenure.epoch == main.reference().epoch {
         true => Operation::Heartbeat,
         false => Operation::Read,
     };

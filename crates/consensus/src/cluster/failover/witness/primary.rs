@@ -7,7 +7,7 @@ use domain::topology::protection::Command::{Degrade, Recover};
 use domain::topology::witness::{self, Command, RecordUse, Replication, Step};
 use tokio::time::Instant;
 
-use super::POLL_EVERY;
+use super::{POLL_EVERY, has_quorum};
 use crate::cluster::Node;
 use crate::replication::{Line, Proposal};
 
@@ -63,6 +63,10 @@ async fn next_command(node: &Node, main: &Line) -> Option<domain::Command> {
     let usage = match step.ok()?? {
         Step::Propose(entry) => RecordUse::from(&entry),
         Step::Send(request) if is_reachable => {
+            // Without a quorum, a grant would be useless here, and would prevent a promotion.
+            if !has_quorum(main).await {
+                return None;
+            }
             let message = (&tenure.primary, &request);
             let sent = node.witness().call(witnessing.settings(), message, false);
             let refusal = sent.await.ok()?.1?;

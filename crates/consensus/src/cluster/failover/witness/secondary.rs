@@ -17,8 +17,9 @@ const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Whether this node would support an automatic promotion now.
 ///
-/// A node that has not heard from the primary since it started never does. It may have been fenced
-/// for an override, or the centres may be starting one after the other.
+/// A node that has not caught up with the primary since it started never does. It may have been
+/// fenced for an override, or the centres may be starting one after the other. Nor does a node that
+/// operators have frozen: a failed automatic attempt would end their freeze, and void their terms.
 #[must_use]
 pub fn is_ready_to_promote(node: &Node) -> bool {
     let main = node.main();
@@ -38,6 +39,7 @@ pub fn is_ready_to_promote(node: &Node) -> bool {
         && tenure.epoch == epoch
         && standing.accepted_epoch() <= epoch
         && !standing.is_contested(epoch)
+        && (standing.releasable().is_none() || standing.is_frozen_under_claim())
         && node.clock_verdict().is_good()
         && node
             .witness()
@@ -91,8 +93,11 @@ pub struct ClaimOptions {
     pub dry_run: bool,
 }
 
-/// Claims the witness for this node's centre, or takes over the centre's existing claim. Returns
-/// the witness's record, which holds the grant unless this is a dry run.
+/// Claims the witness for this node's centre. Returns the witness's record, which holds the grant
+/// unless this is a dry run.
+///
+/// Only operators take over an existing claim. Its coordinator may still be running, and two orders
+/// for the same frozen nodes could leave neither with a majority.
 ///
 /// # Errors
 /// The reason why there is no grant, for an operator.
@@ -110,7 +115,10 @@ pub async fn claim(
     let read = client.call(settings, (&centre, &read), false).await;
     let (signed, _) = read.map_err(unusable)?;
     if signed.record.grants(Grant::Promote, tenure) {
-        return Ok(signed);
+        return match options.automatic {
+            true => Err("this centre has already claimed the witness".to_owned()),
+            false => Ok(signed),
+        };
     }
     let mut voter = Voter::default();
     let observed = voter.observe(&signed.record);
@@ -131,7 +139,10 @@ pub fn unused_claim(node: &Node) -> Option<SignedRecord> {
     let standing = node.failover().standing();
     let signed = &standing.witness.as_ref()?.last;
     let tenure = signed.record.tenure.as_ref()?;
+    // The claim at a dismissed witness is never released, so it matters only while it freezes.
+    let key = node.main().state().witness().map(|one| one.settings().key);
     let is_unused = signed.record.grant == Some(Grant::Promote)
+        && (key == Some(signed.witness) || standing.is_frozen_under_claim())
         && tenure.epoch == node.main().reference().epoch
         && standing.accepted_epoch() <= tenure.epoch
         && !node.is_at(&tenure.primary);
