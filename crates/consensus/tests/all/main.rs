@@ -34,3 +34,4 @@ mod undecided;
 mod unheard;
 mod unplanned;
 mod upgrade;
+mod witness;

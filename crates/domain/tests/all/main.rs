@@ -66,4 +66,5 @@ mod time_zone;
 mod timetable;
 mod unplanned;
 mod used_steps;
+mod witness;
 mod world;
