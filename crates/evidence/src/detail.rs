@@ -3,11 +3,13 @@
 //! Records from before rules version 5 have only English `detail` text. That text is part of the
 //! record's hash and so never changes. No other module parses it.
 
-use domain::audit::{Facts, Kind, Row};
+use domain::access::approval::is_executed_as;
+use domain::audit::{Facts, Kind, Row, Verdict};
 use domain::schedule::session::shadow;
 use domain::topology::cluster::KeyPin;
 use domain::topology::promotion::Loss;
-use domain::{Digest, SessionId};
+use domain::topology::witness::{Claim, Settings};
+use domain::{CentreName, Digest, SessionId};
 
 pub(crate) fn facts(row: &Row) -> Option<Facts> {
     match &row.facts {
@@ -22,6 +24,62 @@ pub(crate) fn new_primary(row: &Row) -> String {
         Some(Facts::Switchover { primary } | Facts::Promotion { primary, .. }) => primary,
         Some(_) | None => String::new(),
     }
+}
+
+/// The witness's grant, if the record is a promotion that had one.
+pub(crate) fn witness_claim(row: &Row) -> Option<&Claim> {
+    let Facts::Promotion { claim, .. } = row.facts.as_deref()? else {
+        return None;
+    };
+    claim.as_deref().filter(|_| row.kind == Kind::Promoted)
+}
+
+/// The standing order, if the record is an automatic promotion.
+pub(crate) fn standing_order(row: &Row) -> Option<&Settings> {
+    witness_claim(row)?.standing_order.as_ref()
+}
+
+/// Whether approvals of the operation named `act` can authorise the record. Those of a witness's
+/// settings authorise a promotion only as its standing order.
+pub(crate) fn authorises(row: &Row, act: &str) -> bool {
+    match standing_order(row) {
+        Some(order) => act == order.act().name(),
+        None if row.kind == Kind::Promoted => act == "centre.promote",
+        None => is_executed_as(row.kind, act),
+    }
+}
+
+/// Whether a promotion has a grant that lets it start `epoch`. A standing order accepts no loss.
+/// Verifies no signature.
+pub(crate) fn is_granted(row: &Row, epoch: u64) -> bool {
+    let Some(Facts::Promotion {
+        primary,
+        loss,
+        claim: Some(claim),
+        ..
+    }) = row.facts.as_deref()
+    else {
+        return false;
+    };
+    CentreName::parse(primary).is_ok_and(|centre| claim.allows(&centre, epoch))
+        && (claim.standing_order.is_none() || *loss == Loss::None)
+}
+
+/// The epoch that a promotion ended; `None` for a switchover. A standing order may have been signed
+/// in an earlier epoch, so only the grant shows an automatic promotion's.
+#[must_use]
+pub fn ended_epoch(change: &Row) -> Option<u64> {
+    match witness_claim(change).filter(|claim| claim.standing_order.is_some()) {
+        Some(claim) => Some(claim.grant.record.tenure.as_ref()?.epoch),
+        None => Some(change.approved.as_ref()?.by.first()?.statement.epoch),
+    }
+}
+
+/// The caller that the record retires, such as `operator/alice`. Its detail starts with that name.
+pub(crate) fn retired_caller(row: &Row) -> Option<&str> {
+    let is_retirement = row.kind == Kind::CallerRetired && row.verdict == Verdict::Done;
+    let detail = row.detail.as_deref().filter(|_| is_retirement)?;
+    Some(detail.split_once(": ")?.0)
 }
 
 /// The session that a session command's record is about. Its detail starts with the id.
@@ -123,6 +181,7 @@ mod tests {
                 primary,
                 loss,
                 disruption: None,
+                claim: None,
             };
             assert_eq!(found, Some(expected));
         }

@@ -22,8 +22,10 @@ pub mod view;
 #[cfg(test)]
 mod tests;
 
+pub use detail::ended_epoch;
 pub use periods::Periods;
 pub use plural::counted;
 pub use proof::{Proof, Severity, Verdict};
 pub use verify::Assessment;
 pub use verify::claims::{Basis, Claim};
+pub use verify::witness::WitnessedPromotion;

@@ -9,12 +9,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use domain::access::approval::{
-    Approval, TTL_MS_MAX, is_executed_as, is_recorded_as, requires_approvals,
-};
+use domain::access::approval::{Approval, TTL_MS_MAX, is_recorded_as, requires_approvals};
 use domain::access::canary;
 use domain::audit::{Kind, Row, Verdict};
 use domain::{Digest, LogId, ParticipantId, UnixMs};
+
+use crate::detail::{authorises, standing_order};
 
 /// Record kinds that must directly follow the approval of a change request, in the same log entry.
 const NEEDS_CHANGE_REQUEST: [Kind; 8] = [
@@ -148,13 +148,17 @@ impl TwoPersonVerifier {
         let mut by = BTreeSet::new();
         for (signer, approval) in with {
             let statement = &approval.statement;
-            if statement.arguments != approved.act || !is_executed_as(row.kind, &statement.act) {
+            if statement.arguments != approved.act || !authorises(row, &statement.act) {
                 return Err("an attached approval is for a different operation");
             }
             by.insert(signer.as_str());
         }
+        // An automatic promotion carries its whole standing order, even in a partial export.
+        if standing_order(row).is_some() && by.len() < OPERATORS_MIN {
+            return Err("its standing order lacks the approvals of two operators");
+        }
         if let Some(approved_operations) = self.approved_operations.get(&approved.act) {
-            if !is_executed_as(row.kind, &approved_operations.name) {
+            if !authorises(row, &approved_operations.name) {
                 return Err("a different operation was approved");
             }
             let counts = approved_operations

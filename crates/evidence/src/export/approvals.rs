@@ -15,6 +15,7 @@ use domain::primitives::id::ClusterId;
 use domain::topology::cluster::KeyPin;
 
 use super::acts::TwoPersonVerifier;
+use crate::detail;
 use credential::approval;
 use credential::pki::certificate::{self, Holder};
 
@@ -26,6 +27,8 @@ pub(super) struct ApprovalVerifier {
     /// The operator, key and operation of each recorded approval that can open a session. An
     /// unplanned opening repeats its approvals, and an operator may have a new key by then.
     openings: BTreeSet<(String, KeyPin, Digest)>,
+    /// The callers that are retired. A standing order does not expire, but ends with its signers.
+    retired: BTreeSet<String>,
     cluster: Option<ClusterId>,
     count: u64,
     two_person: TwoPersonVerifier,
@@ -35,6 +38,11 @@ impl ApprovalVerifier {
     /// The number of approvals verified so far.
     pub(super) fn count(&self) -> u64 {
         self.count
+    }
+
+    /// The cluster that the approvals so far are for.
+    pub(super) fn cluster(&self) -> Option<ClusterId> {
+        self.cluster
     }
 
     /// Whether all approvals so far are for this cluster.
@@ -54,6 +62,9 @@ impl ApprovalVerifier {
             let recorded = (signer.clone(), signed.key, signed.statement.arguments);
             if !self.openings.contains(&recorded) {
                 self.check_key(&signer, signed)?;
+            }
+            if self.retired.contains(&signer) && detail::standing_order(row).is_some() {
+                return Err("a signer of its standing order was retired");
             }
             with.push((signer, signed));
             self.count += 1;
@@ -142,7 +153,12 @@ impl ApprovalVerifier {
 
     /// If the row registers an operator, expects the registered key in their later approvals.
     fn note_registration(&mut self, row: &Row) {
-        if let Some(Facts::Registration { holder, key }) = crate::detail::facts(row) {
+        let retired = detail::retired_caller(row);
+        self.retired.extend(retired.map(str::to_owned));
+        if let Some(Facts::Registration { holder, key }) = detail::facts(row) {
+            if row.kind == Kind::CallerRegistered && row.verdict == Verdict::Done {
+                self.retired.remove(&holder);
+            }
             match key {
                 Some(key) => self.keys.insert(holder, key),
                 None => self.keys.remove(&holder),

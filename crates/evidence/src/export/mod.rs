@@ -13,7 +13,10 @@ use domain::{LineId, LogId, UnixMs};
 
 mod acts;
 mod approvals;
+mod witness;
 
+pub use self::witness::WitnessSummary;
+use self::witness::WitnessVerifier;
 use approvals::ApprovalVerifier;
 
 use credential::keys::checkpoint::{Checkpoint, Claim, PublicKey, Trail};
@@ -193,7 +196,8 @@ impl Reader {
     }
 }
 
-/// Verifies an export incrementally: the hash chain, operators' approvals and checkpoints.
+/// Verifies an export incrementally: the hash chain, operators' approvals, the witness's records and
+/// checkpoints.
 #[derive(Debug, Default)]
 pub struct ExportVerifier {
     reader: Reader,
@@ -210,6 +214,7 @@ pub struct ExportVerifier {
     checkpoints: u64,
     ended_at: Option<UnixMs>,
     approvals: ApprovalVerifier,
+    witness: WitnessVerifier,
 }
 
 #[derive(Debug)]
@@ -264,6 +269,8 @@ pub struct ExportSummary {
     pub checkpoints: Option<u64>,
     /// The number of verified operator approvals.
     pub approvals: u64,
+    /// The verified grants and automatic promotions.
+    pub witness: WitnessSummary,
     /// The time of the final checkpoint.
     pub ended_at: Option<UnixMs>,
 }
@@ -296,6 +303,12 @@ impl ExportVerifier {
             match record {
                 Record::Row(row) => self.verify_row(&row)?,
                 Record::Checkpoint(checkpoint) => self.verify_checkpoint(&checkpoint)?,
+            }
+            let checkpointed = self.trail.as_ref().map(Trail::cluster);
+            if let Some(cluster) = checkpointed.or(self.approvals.cluster()) {
+                let why = "the witness's signature is invalid for this cluster";
+                let verified = self.witness.verify_signatures(cluster);
+                verified.map_err(|sequence| Fault::Row { sequence, why })?;
             }
         }
         Ok(())
@@ -335,7 +348,8 @@ impl ExportVerifier {
                 self.restored = row.kind == Kind::Restored;
             }
         }
-        if let Err(why) = self.approvals.verify_row(row) {
+        let approved = self.approvals.verify_row(row);
+        if let Err(why) = approved.and_then(|()| self.witness.verify_row(row)) {
             return wrong(why);
         }
         self.last = Some(LastRow {
@@ -432,6 +446,7 @@ impl ExportVerifier {
             epochs: self.epochs,
             head: self.last.map(|last| last.head),
             approvals: self.approvals.count(),
+            witness: self.witness.into_summary(),
             checkpoints: (!self.keys.is_empty()).then_some(self.checkpoints),
             ended_at: self.ended_at,
         })

@@ -27,7 +27,7 @@ use domain::{ClusterId, Digest, LogId, NodeId, UnixMs};
 use crate::Assessment;
 use crate::run::{Probe, ProbeWrite, RunRecord, Sample, Targets};
 
-const CLUSTER: ClusterId = ClusterId([7; 16]);
+pub(super) const CLUSTER: ClusterId = ClusterId([7; 16]);
 pub(super) const START: UnixMs = UnixMs(1_686_405_600_000);
 /// Text that is markup in HTML and XML, and that reverses what follows it.
 pub(super) const HOSTILE: &str = "<script>\"a\" & ]]>\u{202e}\u{1}";
@@ -52,7 +52,7 @@ fn append(rows: &mut Vec<Row>, first_second: usize, kind: Kind, account: Option<
 }
 
 /// Links the rows into a hash chain, with one log entry each.
-fn chain(rows: &mut [Row], mut head: Head) {
+pub(super) fn chain(rows: &mut [Row], mut head: Head) {
     for row in rows {
         (row.sequence, row.previous) = (head.sequence, head.hash);
         row.log.index = head.sequence;
@@ -171,6 +171,7 @@ pub(super) struct Drill {
     pub(super) plan: Plan,
     pub(super) main: Vec<Row>,
     pub(super) branch: Vec<Row>,
+    pub(super) dropped: Vec<Row>,
     pub(super) run: RunRecord,
     pub(super) grants: Vec<Grant>,
     /// Replaces the plan as the bundle's subject.
@@ -287,6 +288,7 @@ impl Drill {
             plan,
             main,
             branch,
+            dropped: Vec::new(),
             run,
             grants: Vec::new(),
             subject: None,
@@ -328,7 +330,11 @@ impl Drill {
             service: self.service.clone(),
             logouts: self.logouts.clone(),
         });
-        for (extract, rows) in [(Extract::Main, &self.main), (Extract::Branch, &self.branch)] {
+        for (extract, rows) in [
+            (Extract::Main, &self.main),
+            (Extract::Branch, &self.branch),
+            (Extract::Dropped, &self.dropped),
+        ] {
             for row in rows {
                 writer.row(extract, row);
             }

@@ -4,6 +4,7 @@ mod fixture;
 mod logouts;
 mod outage;
 mod shadow;
+mod witnessed;
 
 use std::io::Cursor;
 

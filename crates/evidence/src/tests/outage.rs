@@ -204,11 +204,12 @@ fn a_forced_resumption_counts_the_lost_branch_and_the_pause_of_codes() {
 }
 
 /// The old primary's last record is at 20 s, and the promotion at 31 s.
-fn promotion(disruption: Option<Disruption>, due: &[(u64, u64)]) -> Drill {
+pub(super) fn promotion(disruption: Option<Disruption>, due: &[(u64, u64)]) -> Drill {
     let facts = Facts::Promotion {
         primary: "west".to_owned(),
         loss: Loss::None,
         disruption,
+        claim: None,
     };
     let promoted = Row {
         facts: Some(Box::new(facts)),

@@ -431,15 +431,24 @@ fn role_change(cluster: ClusterId, terms: Option<&Terms>, audit: &AuditSummary) 
     let detail = format!("{} at main-line entry {}", new_primary(row), row.log);
     let mut claims = vec![Claim::new("role-change", what, Basis::Nodes, Ok(detail))];
     if let Some(approved) = row.approved.as_ref().filter(|_| row.kind == Kind::Promoted) {
-        let (arguments, basis) = match terms {
-            Some(terms) => {
+        let order = detail::standing_order(row);
+        let (arguments, basis) = match (order, terms) {
+            (Some(order), _) => (order.act().digest(), Basis::Recomputed),
+            (None, Some(terms)) => {
                 let act = Act::Promotion(Box::new(terms.clone()));
                 (act.digest(), Basis::Recomputed)
             }
-            None => (approved.act, Basis::Nodes),
+            (None, None) => (approved.act, Basis::Nodes),
         };
-        let signed = signed_by_two(cluster, approved.by.iter(), arguments);
-        let what = "Two operators signed the promotion order";
+        let mut acts = approved.by.iter().map(|signed| &signed.statement.act);
+        let signed = match acts.all(|act| detail::authorises(row, act)) {
+            true => signed_by_two(cluster, approved.by.iter(), arguments),
+            false => Err("an approval is for a different operation".to_owned()),
+        };
+        let what = match order {
+            Some(_) => "Two operators signed the standing order for automatic promotion",
+            None => "Two operators signed the promotion order",
+        };
         claims.push(Claim::new("approvals", what, basis, signed));
     }
     claims
@@ -462,8 +471,7 @@ pub enum LossList {
 impl LossList {
     /// Assesses a promotion's audit record.
     pub(crate) fn of_promotion(promoted: &Row, is_listed: bool, audit: &AuditSummary) -> Self {
-        let approvals = promoted.approved.iter().flat_map(|approved| &approved.by);
-        let epoch = approvals.map(|signed| signed.statement.epoch).next();
+        let epoch = detail::ended_epoch(promoted);
         let confirms = |row: &Row| match detail::facts(row) {
             Some(Facts::Reinstatement {
                 epoch: signed,
@@ -477,13 +485,14 @@ impl LossList {
             }
             Some(_) | None => false,
         };
-        if matches!(
-            detail::facts(promoted),
-            Some(Facts::Promotion {
-                loss: Loss::None,
-                ..
-            })
-        ) {
+        let is_lossless = match detail::facts(promoted) {
+            // A grant proves this, even if the operators would have accepted a loss. The proof fails
+            // if the old primary degraded anyway, as after an override.
+            Some(Facts::Promotion { claim: Some(_), .. }) => !audit.dropped_degrade,
+            Some(Facts::Promotion { loss, .. }) => loss == Loss::None,
+            Some(_) | None => false,
+        };
+        if is_lossless {
             Self::NothingLost
         } else if audit.on_main(Kind::NodesChanged).any(confirms) {
             Self::Final

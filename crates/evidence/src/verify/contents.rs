@@ -187,7 +187,7 @@ impl Contents {
         contents
     }
 
-    fn describe(&mut self, label: &str, value: impl ToString) {
+    pub(super) fn describe(&mut self, label: &str, value: impl ToString) {
         self.plan.push((label.to_owned(), value.to_string()));
     }
 

@@ -8,10 +8,10 @@ use domain::auth::factor::Method;
 use domain::directory::account::Class;
 use domain::{AccountId, ParticipantId, UnixMs};
 
-use crate::detail::is_shadow_step;
+use crate::detail::{is_shadow_step, standing_order};
 
 /// The events that a timeline shows.
-const MILESTONES: [(Kind, &str); 17] = [
+const MILESTONES: [(Kind, &str); 18] = [
     (Kind::SessionOpened, "Boundary fixed; main line paused"),
     (Kind::SessionAdopted, "Main line adopted the session"),
     (Kind::BranchStarted, "Branch started"),
@@ -29,6 +29,7 @@ const MILESTONES: [(Kind, &str); 17] = [
     (Kind::ProtectionDegraded, "Replication became asynchronous"),
     (Kind::ProtectionRecovered, "Replication synchronous again"),
     (Kind::NodesChanged, "Nodes changed"),
+    (Kind::WitnessChanged, "Witness changed"),
 ];
 
 /// The rejections of a login that mean that the service was not available.
@@ -43,6 +44,9 @@ const UNAVAILABLE: [&str; 4] = [
 pub(crate) fn milestone(row: &Row) -> Option<&'static str> {
     if row.kind == Kind::SessionOpened && is_shadow_step(row) {
         return Some("Boundary of a shadow drill fixed");
+    }
+    if standing_order(row).is_some() {
+        return Some("Automatic promotion");
     }
     let found = MILESTONES.iter().find(|(listed, _)| *listed == row.kind);
     found.map(|(_, name)| *name)
@@ -110,6 +114,8 @@ pub(crate) struct AuditSummary {
     pub(crate) logins_during_branch: u64,
     /// Changes among the dropped rows.
     pub(crate) lost: Vec<Row>,
+    /// Whether the old primary degraded replication in the dropped rows.
+    pub(crate) dropped_degrade: bool,
     pub(crate) logins: BTreeMap<(ParticipantId, AccountId, Class, Method), LoginCount>,
     /// All logins on the branch, or between a drill's two switchovers, including the canaries'.
     pub(crate) secondary_logins: LoginCount,
@@ -166,6 +172,7 @@ impl AuditSummary {
             }
             Extract::Dropped => {
                 self.dropped.follow(&row);
+                self.dropped_degrade |= is_done && row.kind == Kind::ProtectionDegraded;
                 self.lost.extend(Some(row).filter(Row::is_change));
             }
         }

@@ -8,13 +8,14 @@ mod extracts;
 pub(crate) mod impact;
 pub(crate) mod recovery;
 pub(crate) mod timeline;
+pub(crate) mod witness;
 
 use std::io::{Read, Seek};
 
 use crate::bundle::{Bundle, BundleError, BundleSubject, ClusterFacts};
 use credential::keys::checkpoint::PublicKey;
 use data_encoding::BASE64;
-use domain::audit::Kind;
+use domain::audit::{Kind, Row};
 use domain::drill::statement::Finding;
 use domain::schedule::session::{Ending, Plan};
 use serde::Serialize;
@@ -25,10 +26,11 @@ use self::extracts::AuditSummary;
 use self::impact::Impact;
 use self::recovery::Objective;
 use self::timeline::Timeline;
+use self::witness::WitnessedPromotion;
 use crate::proof::{Severity, Verdict};
 use crate::rows::ClientLogouts;
 use crate::run::RunRecord;
-use crate::{counted, statements};
+use crate::{counted, detail, statements};
 
 /// The node-signed proofs without which a drill cannot pass.
 const SESSION_PROOFS: &[&str] = &["I1", "I3", "nodes, full", "nodes, account", "I4", "I5"];
@@ -78,6 +80,9 @@ pub struct Assessment {
     pub impact: Option<Impact>,
     /// For a promotion: how complete the list of lost changes is.
     pub loss_list: Option<LossList>,
+    /// For a promotion under the witness's grant: its authority, and that grant.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub witness: Option<WitnessedPromotion>,
     /// The plan and the lists.
     #[serde(flatten)]
     pub contents: Contents,
@@ -112,11 +117,20 @@ impl Assessment {
         let is_shadow = facts.plan().is_some_and(|plan| plan.shadow.is_some());
         let mut rto = Objective::drill_outage(&run.samples, impact.as_ref(), is_shadow);
         let mut rpo = Objective::drill_loss(&run.writes, is_shadow);
-        let mut loss_list = None;
+        let (mut loss_list, mut witness) = (None, None);
         match (&facts.subject, &audit.after_fork) {
-            (BundleSubject::RoleChange { loss_listed, .. }, Some(row)) => {
+            (
+                BundleSubject::RoleChange {
+                    terms, loss_listed, ..
+                },
+                Some(row),
+            ) => {
                 let promoted = row.kind == Kind::Promoted;
                 loss_list = promoted.then(|| LossList::of_promotion(row, *loss_listed, &audit));
+                witness = loss_list.and_then(|list| {
+                    WitnessedPromotion::new(facts.cluster, row, terms.as_deref(), list)
+                });
+                claims.extend(witness.as_ref().map(WitnessedPromotion::claim));
                 claims.extend(loss_list.map(|list| list.claim(&audit)));
                 rto = Objective::recorded_outage(row, &audit, impact.as_ref());
                 rpo = Objective::recorded_loss(loss_list, &audit);
@@ -154,10 +168,15 @@ impl Assessment {
             }
         }
 
+        let mut contents = Contents::new(&facts, &audit, &run, &time);
+        for (label, value) in witness.iter().flat_map(WitnessedPromotion::lines) {
+            contents.describe(label, value);
+        }
+
         Ok(Self {
             schema: Self::SCHEMA,
             result: overall(&claims),
-            title: title(&facts, &run, loss_list.is_some()),
+            title: title(&facts, &run, audit.after_fork.as_ref()),
             cluster: facts.cluster.to_string(),
             cluster_title: facts.title.clone(),
             institution: facts.institution.clone(),
@@ -170,7 +189,8 @@ impl Assessment {
             rpo,
             impact,
             loss_list,
-            contents: Contents::new(&facts, &audit, &run, &time),
+            witness,
+            contents,
             timeline: Timeline::new(&facts, &audit, &run),
             facts,
             run,
@@ -248,7 +268,9 @@ fn overall(claims: &[Claim]) -> Verdict {
     }
 }
 
-fn title(facts: &ClusterFacts, run: &RunRecord, is_promotion: bool) -> String {
+fn title(facts: &ClusterFacts, run: &RunRecord, change: Option<&Row>) -> String {
+    let is_promotion = change.is_some_and(|row| row.kind == Kind::Promoted);
+    let is_automatic = change.and_then(detail::standing_order).is_some();
     match &facts.subject {
         BundleSubject::Session(plan) if plan.unplanned.is_some() => {
             format!("Drill with the primary off, session {}", plan.session.id)
@@ -260,6 +282,9 @@ fn title(facts: &ClusterFacts, run: &RunRecord, is_promotion: bool) -> String {
         BundleSubject::Period => {
             let day = LocalTime::new(&facts.zone).format(run.started, "%Y-%m-%d");
             format!("Failover-and-return drill, {day}")
+        }
+        BundleSubject::RoleChange { .. } if is_automatic => {
+            "Failover by automatic promotion".to_owned()
         }
         BundleSubject::RoleChange { .. } if is_promotion => "Failover by promotion".to_owned(),
         BundleSubject::RoleChange { .. } => "Switchover".to_owned(),

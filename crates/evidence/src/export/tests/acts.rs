@@ -18,7 +18,7 @@ fn approved_trail(act: &str, kind: Kind) -> (Vec<Row>, [IssuedCertificate; 2]) {
     (rows, by)
 }
 
-fn assert_row_fault(rows: Vec<Row>, at: u64, words: &str) {
+pub(super) fn assert_row_fault(rows: Vec<Row>, at: u64, words: &str) {
     let fault = resign_and_verify(&keyring(1), rows).unwrap_err();
     assert!(
         matches!(fault, Fault::Row { sequence, .. } if sequence == at),

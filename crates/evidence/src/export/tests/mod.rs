@@ -277,6 +277,7 @@ fn approval_for_a_different_cluster_is_detected() {
 
 mod acts;
 mod epochs;
+mod witnessed;
 
 fn signed(by: &Keyring, trail: &LineId, rows: &[Row], claim: Claim) -> Vec<u8> {
     let body = CheckpointBody {

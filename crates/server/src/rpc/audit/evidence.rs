@@ -15,6 +15,7 @@ use domain::schedule::session::Plan;
 use domain::sso::logout::{self, LogoutTally};
 use domain::{ParticipantId, Rejection, SessionId, State, UnixMs};
 use evidence::bundle::{BundleSubject, BundleWriter, ClusterFacts, Extract};
+use evidence::ended_epoch;
 use futures::{StreamExt, stream};
 use proto::audit::v1::export_evidence_request::Subject;
 use proto::audit::v1::{self as wire, AuditGapKind};
@@ -230,11 +231,6 @@ fn last_primary_session(state: &State, before: UnixMs) -> Option<UnixMs> {
         .filter(|plan| plan.boundary.is_none() && !plan.was_never_opened());
     let opened = at_primary.map(|plan| plan.opened_at);
     opened.filter(|at| *at <= before).max()
-}
-
-/// The epoch that a promotion ended, taken from its approvals. `None` for a switchover.
-fn ended_epoch(change: &Row) -> Option<u64> {
-    Some(change.approved.as_ref()?.by.first()?.statement.epoch)
 }
 
 fn find_plan<'a>(state: &'a State, session: &str) -> Result<&'a Plan, Refusal> {

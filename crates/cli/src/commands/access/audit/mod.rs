@@ -6,7 +6,8 @@ use std::path::Path;
 
 use credential::keys::checkpoint::PublicKey;
 use domain::Digest;
-use evidence::export::{ExportSummary, ExportVerifier, Fault};
+use evidence::counted;
+use evidence::export::{ExportSummary, ExportVerifier, Fault, WitnessSummary};
 use proto::audit::v1::ExportAuditRequest;
 use serde::Serialize;
 
@@ -55,6 +56,7 @@ struct Verified {
     fault: Option<String>,
     first: u64,
     epochs: Vec<u64>,
+    witness: WitnessSummary,
     #[serde(flatten)]
     coverage: Coverage,
 }
@@ -84,6 +86,22 @@ fn epochs(whole: &ExportSummary) -> String {
         [first, .., last] => format!(", epochs {first} to {last}"),
         [] | [_] => String::new(),
     }
+}
+
+/// Further lines for a trail that has records of a witness.
+fn witness_text(witness: &WitnessSummary) -> String {
+    if *witness == WitnessSummary::default() {
+        return String::new();
+    }
+    let assumed = witness.assumed_key.as_ref().map(|key| {
+        format!("\nthe trail starts after witness {key} was appointed; check that key separately")
+    });
+    format!(
+        "\nwitness: {} and {} verified{}",
+        counted(witness.grants, "grant"),
+        counted(witness.automatic_promotions, "automatic promotion"),
+        assumed.unwrap_or_default()
+    )
 }
 
 /// Checks the trail's last hash against `--head`.
@@ -143,6 +161,7 @@ fn verify_file(path: &Path, flags: &Verify, output: Output) -> Result<(), Failur
         "file": path, "line": trail, "rows": whole.rows, "first": whole.first,
         "head": head(&whole), "checkpoints": whole.checkpoints, "approvals": whole.approvals,
         "ended_at": whole.ended_at.map(local_time::format), "epochs": whole.epochs,
+        "witness": whole.witness,
     });
     coverage.add_to(&mut document);
     output.data(&document, || {
@@ -154,11 +173,12 @@ fn verify_file(path: &Path, flags: &Verify, output: Output) -> Result<(), Failur
         let ended = whole.ended_at.map(local_time::format).unwrap_or_default();
         format!(
             "{trail}: {} rows from {}{}, whole and in order, head {}\n{signed}; {approved}; \
-             exported {ended}{}",
+             exported {ended}{}{}",
             whole.rows,
             whole.first,
             epochs(&whole),
             head(&whole),
+            witness_text(&whole.witness),
             coverage
                 .notes()
                 .map(|note| format!("\n{note}"))
@@ -210,7 +230,9 @@ async fn verify(flags: &Verify, output: Output) -> Result<(), Failure> {
                 let why = format!("NOT VERIFIED: {}", failure.what);
                 table.row([&node.to_string(), "-", "-", &why]);
             }
-            table.text()
+            let longest = found.iter().max_by_key(|row| row.rows);
+            let witness = longest.map(|row| witness_text(&row.witness));
+            format!("{}{}", table.text(), witness.unwrap_or_default())
         },
     )?;
     let broken = found.iter().filter(|row| row.fault.is_some()).count();
@@ -271,6 +293,7 @@ async fn verify_node(node: &Operator, line: &str, keys: &[PublicKey]) -> Result<
             first: whole.first,
             coverage: coverage.unwrap_or_else(|| Coverage::from_chain(&whole)),
             epochs: whole.epochs,
+            witness: whole.witness,
         },
         Err(fault) => Verified {
             node: node.node(),
@@ -279,6 +302,7 @@ async fn verify_node(node: &Operator, line: &str, keys: &[PublicKey]) -> Result<
             fault: Some(fault.to_string()),
             first: 0,
             epochs: Vec::new(),
+            witness: WitnessSummary::default(),
             coverage: Coverage::default(),
         },
     })

@@ -8,6 +8,7 @@ use domain::auth::token::TokenId;
 use domain::auth::{change, initiation, login, migration, token};
 use domain::directory::{account, change_request, participant};
 use domain::primitives::id::{ChangeRequestId, LoginId, ProcedureId};
+use domain::topology::witness;
 use domain::{Command, Envelope, LogId};
 use serde::Serialize;
 
@@ -21,7 +22,7 @@ struct Entry {
     entry: String,
     time: Option<String>,
     kind: Option<&'static str>,
-    /// The account or participant that the command is about.
+    /// The account, participant or other subject that the command is about.
     about: Option<String>,
     by: Option<String>,
 }
@@ -105,6 +106,7 @@ impl People {
             Command::Account(command) => account_subject(command),
             Command::Login(command) => self.login_subject(command),
             Command::Initiation(command) => self.initiation_subject(command),
+            Command::Witness(command) => witness_subject(command),
             Command::ChangeRequest(command) => self.request_subject(command),
             Command::Change(
                 change::Command::Password { token, .. }
@@ -139,7 +141,6 @@ impl People {
             | Command::Script(_)
             | Command::Keys(_)
             | Command::Protection(_)
-            | Command::Witness(_)
             | Command::Centre(_)
             | Command::Promote(_) => None,
         }
@@ -234,6 +235,22 @@ fn account_subject(command: &account::Command) -> Option<String> {
         | account::Command::Import { .. }
         | account::Command::ImportRoles { .. }
         | account::Command::Review { .. } => None,
+    }
+}
+
+/// The operation that an operator approves, or the witness's record that the leader uses.
+fn witness_subject(command: &witness::Command) -> Option<String> {
+    match command {
+        witness::Command::Change { change, .. } => Some(change.name().to_owned()),
+        witness::Command::Record(usage, signed) => {
+            let usage = match usage {
+                witness::RecordUse::Note => "stored",
+                witness::RecordUse::Degrade => "used to degrade",
+                witness::RecordUse::Settle => "given up",
+            };
+            Some(format!("record {} {usage}", signed.record.sequence))
+        }
+        witness::Command::WouldHavePromoted { .. } => None,
     }
 }
 
