@@ -13,7 +13,7 @@ use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::rules;
 use crate::apply::{Context, Effect};
-use crate::audit::{Event, Kind};
+use crate::audit::{Event, Facts, Kind};
 use crate::auth::authenticator::passkey;
 use crate::auth::institution;
 use crate::auth::portal::Portal;
@@ -29,7 +29,7 @@ use crate::state::{Digested, RULES_VERSION, State};
 use crate::topology::backup::{self, BackupId, Restored};
 use crate::topology::centre::Centres;
 use crate::topology::protection::{self, Mode};
-use crate::topology::witness::{Appointment, Witnessing};
+use crate::topology::witness::{Appointment, Change, Witnessing};
 
 /// The SHA-256 hash of a certificate's public key, by which the cluster recognises a caller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -325,7 +325,11 @@ fn initialise(state: &mut State, context: &Context<'_>, founding: &Founding) -> 
     state.header.witness = witness.map(Witnessing::new).map(Arc::new);
     state.keys = keys::initial_keys(&founding.keys, context.now);
     registration::register_initial_callers(state, founding, context.now);
-    Effect::done(Answer::Nothing, event.detail(founding.title.clone()))
+    let mut event = event.detail(founding.title.clone());
+    if let Some(witness) = &founding.witness {
+        event = event.facts(Facts::WitnessChange(Change::Set(witness.settings.clone())));
+    }
+    Effect::done(Answer::Nothing, event)
 }
 
 fn advance(state: &mut State, context: &Context<'_>, to: UnixMs, offset_ms: Option<i64>) -> Effect {

@@ -46,7 +46,9 @@ fn text(assessment: &Assessment) -> String {
         format!("{measured}, target {target} ({})", objective.method)
     });
     let effects = assessment.impact.iter().flat_map(|impact| impact.lines());
-    let effects: String = effects
+    let witness = assessment.witness.iter().flat_map(|one| one.lines());
+    let effects: String = witness
+        .chain(effects)
         .map(|(label, value)| label.to_lowercase() + ": " + &value + "\n")
         .collect();
     let logouts = logouts_text(&assessment.contents.logouts);

@@ -400,8 +400,19 @@ fn apply_promotion(
         Some(_) | None => String::new(),
     };
     let signed: Vec<String> = certificate.by.keys().map(ToString::to_string).collect();
+    let granted = certificate
+        .claim
+        .as_ref()
+        .map_or_else(String::new, |claim| {
+            let grant = &claim.grant;
+            format!(
+                "; grant {} of witness {}",
+                grant.record.sequence, grant.witness
+            )
+        });
     let detail = format!(
-        "{} in epoch {}, from entry {} with digest {}; loss accepted: {}; signed by {}: {}{moved}",
+        "{} in epoch {}, from entry {} with digest {}; loss accepted: {}{granted}; signed by {}: \
+         {}{moved}",
         terms.centre,
         terms.epoch,
         terms.boundary,
