@@ -5,6 +5,7 @@ pub mod authenticator;
 pub mod import;
 pub(crate) mod plan;
 pub mod status;
+pub mod witness;
 
 use credential::typed::identifier;
 use domain::apply::outcome::BusinessFunctions;

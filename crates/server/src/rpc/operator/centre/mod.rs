@@ -1,4 +1,5 @@
-//! `CentreService`: moves the primary role between centres, by switchover or by promotion.
+//! `CentreService`: moves the primary role between centres, by switchover or by promotion, and
+//! changes the witness.
 
 use domain::CentreName;
 use domain::topology::centre::Command;
@@ -14,8 +15,10 @@ use crate::edge::Edge;
 use crate::edge::request::RpcCall;
 use crate::rpc::service;
 
+pub(super) mod fence;
 mod message;
 pub(crate) mod promote;
+mod witness;
 
 /// How long a call waits for the secondary to catch up and for the voters to change.
 const SWITCH_MAX: Duration = Duration::from_secs(20);
@@ -30,6 +33,8 @@ service! {
     fn promote(operator::PromoteRequest) -> operator::PromoteResponse = promote::promote;
     fn release_seals(operator::ReleaseSealsRequest)
         -> operator::ReleaseSealsResponse = promote::release;
+    fn change_witness(operator::ChangeWitnessRequest)
+        -> operator::ChangeWitnessResponse = witness::change;
 }
 
 pub(super) fn read_centre(text: &str) -> Result<CentreName, Refusal> {

@@ -8,7 +8,7 @@
 use consensus::Line;
 use domain::apply::request::Key;
 use domain::auth::used_steps;
-use domain::primitives::id::{CentreName, NodeId, SessionId};
+use domain::primitives::id::{NodeId, SessionId};
 use domain::schedule::calendar::Session;
 use domain::schedule::session::{Act, Command, Fencing, Phase};
 use domain::{LineId, LineRef, Rejection};
@@ -19,7 +19,7 @@ use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::request::RpcCall;
 use crate::edge::{Edge, WriteMode};
-use crate::failover;
+use crate::rpc::operator::centre::fence;
 
 pub(super) async fn abandon(
     edge: &Edge,
@@ -70,13 +70,12 @@ fn read_fencing(
 ) -> Result<Option<Fencing>, Refusal> {
     let malformed = |field, should_be| Err(Refusal::malformed(Field::Other(field), should_be));
     let for_shadow = "unset for a shadow drill, which does not pause the primary";
-    match (body.fence, body.accept_split_brain) {
-        (false, false) => Ok(None),
-        (true, true) => malformed("fence", "unset if accept_split_brain is set"),
-        (true, false) if is_shadow => malformed("fence", for_shadow),
-        (false, true) if is_shadow => malformed("accept_split_brain", for_shadow),
-        (true, false) => Ok(Some(Fencing::Hook)),
-        (false, true) => Ok(Some(Fencing::SplitBrainAccepted)),
+    match fence::read_fencing(body.fence, body.accept_split_brain)? {
+        Some(Fencing::Hook) if is_shadow => malformed("fence", for_shadow),
+        Some(Fencing::SplitBrainAccepted) if is_shadow => {
+            malformed("accept_split_brain", for_shadow)
+        }
+        fencing => Ok(fencing),
     }
 }
 
@@ -170,37 +169,14 @@ impl Abandonment<'_> {
         self.submit(command).await
     }
 
-    /// Fences the session's centre by running the executable configured on this node (the fence
-    /// hook). A dry run only checks that the hook could be run.
     async fn fence(&self, session: &Session) -> Result<(), Refusal> {
-        let (node, centre) = (self.edge.node(), &session.centre);
-        let failed = |why: String| not_fenced(centre, &self.id, &why);
-        if node.is_at(centre) {
-            let refusal = failed(format!("node {} would fence itself", node.id()));
-            return Err(refusal.explained(None, "choose a node of the primary with --node"));
-        }
-        let Some(hook) = self.edge.parts().fence_hook.as_deref() else {
-            return Err(failed(format!("node {} has no fence hook", node.id())));
-        };
-        if self.write_mode == WriteMode::ValidateOnly {
-            return Ok(());
-        }
-        let result = failover::run_fence_hook(hook, centre).await;
-        result.map_err(|error| {
-            tracing::error!(%error, "the fence hook did not stop the secondary");
-            failed(format!("the fence hook failed ({error})"))
-        })
+        let id = &self.id;
+        let instead = format!(
+            "two operators run tidemark session approve {id} --act resume, and one runs tidemark \
+             session abandon {id} --accept-split-brain"
+        );
+        fence::fence_secondary(self.edge, &session.centre, self.write_mode, &instead).await
     }
-}
-
-fn not_fenced(centre: &CentreName, id: &SessionId, why: &str) -> Refusal {
-    let message = format!("{centre} is not fenced: {why}. The primary has not resumed");
-    let next = format!(
-        "stop {centre}'s nodes yourself; then two operators run tidemark session approve {id} \
-         --act resume, and one runs tidemark session abandon {id} --accept-split-brain"
-    );
-    let centre = centre.clone();
-    Refusal::NotFenced { centre, stopped: 0 }.explained(Some(message), next)
 }
 
 /// Returns the members of `nodes` that report running the session's branch.
