@@ -39,7 +39,7 @@ pub const GROUPS: [(&str, &[&str]); 6] = [
     ),
     (
         "Maintain and recover the cluster",
-        &["centre", "node", "backup", "key", "clock"],
+        &["centre", "node", "witness", "backup", "key", "clock"],
     ),
     (
         "Control access",

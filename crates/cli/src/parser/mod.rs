@@ -5,7 +5,7 @@ use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use crate::commands::access::{
     application, audit, caller, canary, institution, log, policy, script,
 };
-use crate::commands::cluster::{backup, bench, centre, clock, doctor, key, node, status};
+use crate::commands::cluster::{backup, bench, centre, clock, doctor, key, node, status, witness};
 use crate::commands::directory::{account, login, method, participant, request, revocation, token};
 use crate::commands::sessions::{calendar, drill, session};
 use crate::commands::setup::{certificate, demo, init, manual, serve};
@@ -83,6 +83,8 @@ pub enum Command {
     /// List, add, remove or replace nodes.
     #[command(subcommand)]
     Node(node::args::Node),
+    /// Run, add, replace, remove or override the witness.
+    Witness(witness::args::Witness),
     /// Check, show or set the timetable and holidays.
     #[command(subcommand)]
     Calendar(calendar::args::Calendar),
@@ -185,6 +187,7 @@ impl Command {
             Self::Institution(flags) => institution::run(&flags, output).await,
             Self::Centre(flags) => centre::run(&flags, output).await,
             Self::Node(flags) => node::run(&flags, output).await,
+            Self::Witness(flags) => Box::pin(witness::run(flags, output)).await,
             Self::Key(flags) => key::run(&flags, output).await,
             Self::Backup(flags) => backup::run(&flags, output).await,
             Self::Bench(flags) => Box::pin(bench::run(&flags, output)).await,

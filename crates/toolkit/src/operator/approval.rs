@@ -3,6 +3,8 @@
 //! `domain` defines the statement, so the CLI and the nodes agree on it.
 
 use domain::access::approval::Act;
+use domain::schedule::session::Fencing;
+use domain::topology::witness::{self, WitnessMode};
 use domain::{ClusterId, UnixMs};
 use proto::approval::v1::Approval;
 use proto::operator::v1::GetStatusResponse;
@@ -131,6 +133,27 @@ fn display_argument(act: &Act, name: &str, value: String) -> String {
     }
 }
 
+/// Explains an operation whose arguments do not show its full effect.
+fn consequence(act: &Act) -> Option<&'static str> {
+    let Act::Witness(change) = act else {
+        return None;
+    };
+    if matches!(change, witness::Change::Set(new) if new.mode == WitnessMode::Automatic) {
+        return Some(
+            "This is a standing order: if the primary is lost, the secondary promotes itself in \
+             your name, with no person involved. Once approved, it does not expire. To withdraw \
+             it, change the mode.",
+        );
+    }
+    change.fencing().map(|fencing| match fencing {
+        Fencing::Hook => "The last approval stops the secondary, and the primary continues alone.",
+        Fencing::SplitBrainAccepted => {
+            "If the secondary is running and reaches the witness, both centres may serve, and its \
+             promotion would wrongly report no loss."
+        }
+    })
+}
+
 /// Prints the statement to be signed on stderr.
 pub fn show(act: &Act, seen: &LinePosition, output: Output) {
     let mut text = format!("signing       {}", act.name());
@@ -149,6 +172,9 @@ pub fn show(act: &Act, seen: &LinePosition, output: Output) {
         "cluster", seen.cluster, seen.epoch, seen.index
     ));
     output.note(&text);
+    if let Some(consequence) = consequence(act) {
+        output.note(consequence);
+    }
 }
 
 #[cfg(test)]
@@ -183,6 +209,21 @@ mod tests {
         assert_eq!(shown(&act, "from"), "2023-06-10 20:00:00+08:00");
         assert_eq!(shown(&act, "until"), "2023-06-11 02:00:00+08:00");
         assert_eq!(shown(&act, "script"), "saturday");
+    }
+
+    #[test]
+    fn only_automatic_mode_is_shown_as_a_standing_order() {
+        let explained = |mode| {
+            let settings = witness::Settings {
+                key: witness::WitnessKey([7; 32]),
+                address: "witness.example.net:7450".to_owned(),
+                mode,
+            };
+            consequence(&settings.act())
+        };
+        let automatic = explained(WitnessMode::Automatic).unwrap();
+        assert!(automatic.contains("standing order"));
+        assert_eq!(explained(WitnessMode::Observe), None);
     }
 
     #[test]

@@ -10,3 +10,4 @@ pub mod key;
 pub mod node;
 mod round_trip;
 pub mod status;
+pub mod witness;

@@ -14,7 +14,8 @@ pub enum Centre {
     /// Fail over to the secondary after the primary is lost. Needs two operators.
     ///
     /// Freezes the secondary's nodes and shows the possible data loss before it prompts. Both
-    /// operators run the same command against the same node.
+    /// operators run the same command against the same node. If a witness grants the promotion, no
+    /// flag for loss or split brain is needed.
     #[command(
         after_help = "Examples:\n  tidemark centre promote --to west --reason \"east is down\" --dry-run\n  \
         tidemark centre promote --to west --reason \"east is down\" --accept-loss unknown --as alice"

@@ -175,6 +175,23 @@ fn check_dead_nodes(flags: &Promote, terms: &PromotionTerms) -> Result<(), Failu
     )))
 }
 
+/// Whether the promotion would run under the witness's grant.
+fn is_witnessed(found: &AssessPromotionResponse) -> bool {
+    found.witness_would_grant && !found.contested
+}
+
+fn witness_note(found: &AssessPromotionResponse) -> Option<String> {
+    if is_witnessed(found) {
+        return Some(format!(
+            "witness: would grant this promotion; the last approval claims it. The grant stops {}, \
+             so no fence hook, --accept-loss or --accept-split-brain is needed",
+            found.primary
+        ));
+    }
+    let problem = &found.witness_problem;
+    (!problem.is_empty()).then(|| format!("witness: would not grant this promotion: {problem}"))
+}
+
 /// Prints each node's log position and the possible data loss.
 fn print_assessment(found: &AssessPromotionResponse, terms: &PromotionTerms, output: Output) {
     output.note(&evidence(found));
@@ -198,6 +215,9 @@ fn print_assessment(found: &AssessPromotionResponse, terms: &PromotionTerms, out
                  replicating synchronously",
         );
     }
+    if let Some(note) = witness_note(found) {
+        output.note(&note);
+    }
     match found.primary_heard_node_ids.as_slice() {
         [] if found.contested => output.note(&format!(
             "a competing main line for this epoch was started by unreachable nodes of {}",
@@ -208,6 +228,13 @@ fn print_assessment(found: &AssessPromotionResponse, terms: &PromotionTerms, out
             "a competing main line for this epoch was started by node {} of {}",
             listed(reachable),
             found.primary
+        )),
+        reachable if is_witnessed(found) => output.note(&format!(
+            "node {} of {} is still reachable: use tidemark centre switchover. While {} is frozen, \
+             the primary degrades, and the witness then refuses this promotion",
+            listed(reachable),
+            found.primary,
+            terms.centre
         )),
         reachable => output.note(&format!(
             "node {} of {} is still reachable: try tidemark centre switchover first, which \
@@ -423,6 +450,9 @@ fn confirm_terms(
             waiting.reason
         ));
     }
+    if is_witnessed(found) && terms.accepted_loss() != Loss::None {
+        output.note("this --accept-loss logs all users out, although nothing is lost: omit it");
+    }
     let logins = match terms.accepted_loss() {
         Loss::None => "Users stay logged in unless a drill may have paused the primary",
         Loss::AtMost | Loss::Unknown | Loss::Unspecified => {
@@ -456,6 +486,8 @@ fn print_dry_run(
         "primary": found.primary,
         "primary_heard": found.primary_heard_node_ids,
         "uncommitted": found.uncommitted_count,
+        "witness_would_grant": is_witnessed(found),
+        "witness_problem": (!found.witness_problem.is_empty()).then_some(&found.witness_problem),
     });
     output.data(&document, || {
         format!("dry run: nothing was promoted, and {back}")
@@ -466,6 +498,7 @@ fn fence(kind: Fence) -> &'static str {
     match kind {
         Fence::Acknowledged => "acknowledged",
         Fence::Hook => "by the hook",
+        Fence::Witness => "by the witness",
         Fence::None => "none",
         Fence::Unspecified => "-",
     }
@@ -515,7 +548,9 @@ fn show(
         output.note(super::report::HINT);
     }
     let (problem, first) = match (done, answer.fence(), answer.loss()) {
-        (false, _, _) | (true, Fence::Acknowledged | Fence::Hook, Loss::None) => return Ok(()),
+        (false, _, _) | (true, Fence::Acknowledged | Fence::Hook | Fence::Witness, Loss::None) => {
+            return Ok(());
+        }
         (true, Fence::None, _) => (
             "the old primary was not fenced: both centres may be serving",
             "stop the old primary's nodes now; ",
@@ -532,6 +567,16 @@ fn show(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn flags_are_called_unnecessary_only_if_the_witness_would_be_claimed() {
+        let mut found = AssessPromotionResponse::default();
+        assert_eq!(witness_note(&found), None);
+        found.witness_would_grant = true;
+        assert!(witness_note(&found).is_some_and(|note| note.contains("no fence hook")));
+        found.contested = true;
+        assert_eq!(witness_note(&found), None);
+    }
 
     #[test]
     fn a_failure_to_unfreeze_does_not_hide_the_original_failure() {

@@ -27,7 +27,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The failure, with its exit code.
 pub(super) async fn run(flags: &Reinstate, output: Output) -> Result<(), Failure> {
     let operator = Operator::connect(&flags.connection).await?;
-    output.note(&super::topology(&operator.status().await?));
+    let status = operator.status().await?;
+    output.note(&super::topology(&status));
     let message = AssessReinstatementRequest {
         centre: flags.centre.clone(),
         dead_node_ids: flags.name_dead.clone(),
@@ -60,6 +61,12 @@ pub(super) async fn run(flags: &Reinstate, output: Output) -> Result<(), Failure
             listed(&lost)
         ));
     }
+    if status.witness.is_some() && (found.record_count > 0 || !lost.is_empty()) {
+        output.note(
+            "if the witness granted the promotion, none of these writes was acknowledged, unless \
+             operators overrode it at the old primary",
+        );
+    }
     let rejoining: Vec<u64> = change.add.iter().map(|node| node.node_id).collect();
     if !flags.change.dry_run {
         let question = format!(
@@ -75,7 +82,7 @@ pub(super) async fn run(flags: &Reinstate, output: Output) -> Result<(), Failure
         output.note(super::report::HINT);
         if !lost.is_empty() {
             let what = format!(
-                "reinstated, but writes held only by node {} are lost and cannot be listed",
+                "reinstated, but any writes held only by node {} are lost and cannot be listed",
                 listed(&lost)
             );
             return Err(Failure::new(Exit::Loss, what).next(

@@ -83,7 +83,16 @@ pub(in crate::commands) async fn submit(
         ..Default::default()
     };
     let answer = send!(node.nodes().change_nodes(message), flags)?;
-    let (have, need) = (answer.approval_count, answer.needed_count);
+    report_approvals(answer.approval_count, answer.needed_count, flags, output)
+}
+
+/// Prints the approval count. Returns whether the change took effect.
+pub(in crate::commands) fn report_approvals(
+    have: u32,
+    need: u32,
+    flags: &args::Change,
+    output: Output,
+) -> Result<bool, Failure> {
     let done = !flags.dry_run && have >= need;
     let document = serde_json::json!({
         "dry_run": flags.dry_run, "approvals": have, "needed": need, "done": done,
