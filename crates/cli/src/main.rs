@@ -35,7 +35,8 @@ fn run(flags: Tidemark) -> io::Result<Exit> {
     if is_node {
         server::admission::hashing::restrict_huge_pages();
     }
-    let _log = logging::init(is_node)?;
+    let is_witness = matches!(&flags.command, Command::Witness(flags) if flags.is_serve());
+    let _log = logging::init(is_node || is_witness)?;
     domain::apply::planted::plant_named(|| std::env::var("TIDEMARK_PLANTED_FAULT").ok());
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()

@@ -83,6 +83,7 @@ pub(super) fn all(
     // wait too long.
     let reviews = waiting::reviews(state, now);
     reasons.extend(reviews.map(|text| (Verdict::Ok, text)));
+    reasons.extend(waiting::witness_change(state, now).map(|text| (Verdict::Ok, text)));
     let mut findings = domain::schedule::calendar::lint_for_cluster(state, state.calendar(), now);
     // Drop this finding, because the calendar check cannot know whether the secondary has opened
     // the session without the primary.

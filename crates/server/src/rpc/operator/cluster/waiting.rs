@@ -64,6 +64,22 @@ pub(super) fn pending_acts(edge: &Edge, state: &State, now: UnixMs) -> Vec<opera
     acts.chain(proposals).chain(promotion).collect()
 }
 
+/// Describes a change of the witness that awaits another approval, if there is one.
+pub(super) fn witness_change(state: &State, now: UnixMs) -> Option<String> {
+    state.pending(now).find_map(|pending| {
+        let Act::Witness(change) = &pending.act else {
+            return None;
+        };
+        let current = state.witness().map(|witness| witness.settings());
+        let by: Vec<String> = pending.by.keys().map(ToString::to_string).collect();
+        Some(format!(
+            "{} approved a change of the witness; another operator runs: {}",
+            by.join(" and "),
+            convert::witness::command(change, current)
+        ))
+    })
+}
+
 /// Describes the removals of access that await review by a second person, if there are any.
 pub(super) fn reviews(state: &State, now: UnixMs) -> Option<String> {
     let unreviewed = state.reviews(now).filter(|act| act.reviewed.is_none());
