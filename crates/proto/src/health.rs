@@ -187,6 +187,34 @@ pub fn key_file(node: &NodeStatus) -> Option<Fault> {
     })
 }
 
+/// One fault for each reason why reachable nodes cannot use the witness.
+#[must_use]
+pub fn witness_faults<'a>(nodes: impl IntoIterator<Item = &'a NodeStatus>) -> Vec<Fault> {
+    let mut by_problem: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for node in nodes {
+        if node.reachable && !node.witness_problem().is_empty() {
+            let ids = by_problem.entry(node.witness_problem()).or_default();
+            ids.push(node.node_id.to_string());
+        }
+    }
+    let describe = |(problem, ids): (&str, Vec<String>)| {
+        let ids = ids.join(", ");
+        let found = format!("WITNESS_UNUSABLE: node {ids} cannot use the witness ({problem})");
+        let next = match problem.contains("old copy") {
+            true => {
+                "two operators run tidemark witness replace; see \
+                 docs/runbooks/witness.md#replace-the-witness"
+            }
+            false => {
+                "check the witness and the network path to it; see \
+                 docs/runbooks/witness.md#the-witness-is-unreachable"
+            }
+        };
+        fault(Impact::Attention, found, next)
+    };
+    by_problem.into_iter().map(describe).collect()
+}
+
 /// Reports a mail queue that is late or long. `now_seconds` is the cluster's Unix time.
 #[must_use]
 pub fn mail_queue(mail: &MailStatus, now_seconds: i64) -> Option<Fault> {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use consensus::Line;
 use consensus::cluster::monitor::facts::VERSION;
 use consensus::runtime::clock::ClockVerdict;
+use domain::topology::witness::WitnessMode;
 use domain::{LineId, UnixMs, drill};
 use http::StatusCode;
 use prometheus_client::encoding::{EncodeLabelSet, text};
@@ -18,9 +19,11 @@ use prometheus_client::registry::Registry;
 
 use super::{certificates, probes, rules};
 use crate::edge::Edge;
+use crate::edge::monitor::halt;
 use crate::edge::monitor::logouts::backlogs;
 use crate::edge::monitor::service::Service;
-use crate::edge::monitor::views::current_branch_plan;
+use crate::edge::monitor::views::{self, current_branch_plan};
+use crate::edge::monitor::witness::{Obstacle, WitnessView, awaits_reinstatement};
 use crate::transport::plain_http;
 use crate::transport::rpc_metrics::RpcMetrics;
 
@@ -95,7 +98,7 @@ fn registry(edge: &Edge, rpc_metrics: &RpcMetrics) -> Registry {
     );
     // Omit this gauge if a promotion has replaced this node's main line. The node cannot tell
     // whether the new primary is serving.
-    if edge.router().superseded().is_none() {
+    if edge.router().superseded().is_none() && halt::replaced_by(edge).is_none() {
         let is_down = matches!(Service::current(edge), Service::Down(..));
         let help = "1 while a session is due and no reachable node serves it";
         gauge(&mut metrics, "service_down", help, i64::from(is_down));
@@ -103,6 +106,7 @@ fn registry(edge: &Edge, rpc_metrics: &RpcMetrics) -> Registry {
     faults(&mut metrics, edge);
     let (now, plan) = (edge.now(&state), current_branch_plan(&state));
     protection(&mut metrics, &state, now);
+    witness(&mut metrics, edge, &state);
     gauge(
         &mut metrics,
         "rollover_overdue",
@@ -179,6 +183,43 @@ fn protection(metrics: &mut Registry, state: &domain::State, now: UnixMs) {
     let name = state.policy().protection.name().to_owned();
     mode.get_or_create(&ModeLabel { mode: name }).set(1);
     metrics.register("protection_mode", "The configured replication mode", mode);
+}
+
+/// Registers the witness's mode and faults. Without a witness, there are no faults.
+fn witness(metrics: &mut Registry, edge: &Edge, state: &domain::State) {
+    let nodes = views::nodes(edge);
+    let view = WitnessView::new(edge, state, &nodes);
+    let mode: Family<ModeLabel, Gauge> = Family::default();
+    let name = view
+        .as_ref()
+        .map_or("none", |view| view.mode.name())
+        .to_owned();
+    mode.get_or_create(&ModeLabel { mode: name }).set(1);
+    metrics.register("witness_mode", "The witness's mode, or none", mode);
+    let is_unusable = view.as_ref().is_some_and(|view| view.record.is_none());
+    let help = "1 while this node cannot use the witness";
+    gauge(metrics, "witness_unusable", help, i64::from(is_unusable));
+    let is_overridden = state.witness().is_some_and(|witness| witness.is_overridden);
+    let help = "1 from an override until both the witness and the secondary know of it";
+    gauge(
+        metrics,
+        "witness_overridden",
+        help,
+        i64::from(is_overridden),
+    );
+    let automatic = view.filter(|view| view.mode == WitnessMode::Automatic);
+    let obstacle = automatic.and_then(|view| view.obstacle());
+    let is_off = obstacle.is_some_and(|found| !found.is_planned() && found != Obstacle::Unknown);
+    let help = "1 while automatic mode would not promote, except around a drill or switchover";
+    gauge(metrics, "automatic_promotion_off", help, i64::from(is_off));
+    let is_promoted = awaits_reinstatement(state);
+    let help = "1 from an automatic promotion until the old primary is reinstated";
+    gauge(
+        metrics,
+        "promoted_automatically",
+        help,
+        i64::from(is_promoted),
+    );
 }
 
 /// Registers the drill metrics, such as the time since a drill last passed. A cluster with one

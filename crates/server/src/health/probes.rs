@@ -6,12 +6,13 @@
 
 use consensus::Line;
 use consensus::runtime::clock::ClockVerdict;
-use domain::{CentreName, Rejection, SessionId, UnixMs};
+use domain::{CentreName, LineId, Rejection, SessionId, UnixMs};
 use http::StatusCode;
 use proto::health::LAG_MAX;
 
 use super::certificates;
 use crate::edge::Edge;
+use crate::edge::monitor::halt::{self, Halt};
 use crate::edge::monitor::service::Service;
 use crate::transport::plain_http::{self, TEXT};
 
@@ -49,6 +50,9 @@ pub enum NotServingReason {
     /// The named centre was promoted without this node.
     #[error("{0} was promoted, and this node is not part of its main line")]
     Superseded(CentreName),
+    /// This node's centre is a witnessed primary that has lost the secondary, and may not degrade.
+    #[error("the primary has lost the secondary, and may not continue alone; run tidemark status")]
+    Halted,
     /// The named centre serves logins instead.
     #[error("{0} serves")]
     Elsewhere(CentreName),
@@ -166,6 +170,9 @@ fn check_node(edge: &Edge, line: &Line) -> Result<(), NotServingReason> {
     if !clock.is_good() {
         return Err(NotServingReason::ClockOff);
     }
+    if line.reference().line == LineId::Main {
+        check_witnessed_primary(edge, line)?;
+    }
     if !edge.router().has_leader(line) {
         return Err(match edge.router().superseded() {
             Some(promoted) => NotServingReason::Superseded(promoted),
@@ -180,5 +187,18 @@ fn check_node(edge: &Edge, line: &Line) -> Result<(), NotServingReason> {
     match edge.progress().lag(node.id(), line) {
         Some(lag) if lag.is_stalled() => Err(NotServingReason::Stalled(lag.duration().as_secs())),
         Some(_) | None => Ok(()),
+    }
+}
+
+/// Such a primary keeps its leader when it is cut off. A load balancer must still leave it, because
+/// the secondary may have been promoted.
+fn check_witnessed_primary(edge: &Edge, main: &Line) -> Result<(), NotServingReason> {
+    if let Some(promoted) = halt::replaced_by(edge) {
+        return Err(NotServingReason::Superseded(promoted));
+    }
+    let is_at_primary = (main.state().primary()).is_some_and(|at| edge.router().is_here(&at.name));
+    match is_at_primary && Halt::current(edge).is_some() {
+        true => Err(NotServingReason::Halted),
+        false => Ok(()),
     }
 }

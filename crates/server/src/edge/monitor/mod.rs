@@ -1,5 +1,6 @@
 //! This node's view of the cluster: peers' reports, replication lag, and a branch's changes.
 
+pub(crate) mod halt;
 pub(crate) mod logouts;
 pub(crate) mod progress;
 pub(crate) mod revocation_fetches;
@@ -7,3 +8,4 @@ pub(crate) mod service;
 pub(crate) mod tally;
 pub(crate) mod uncovered_cards;
 pub(crate) mod views;
+pub(crate) mod witness;

@@ -8,6 +8,7 @@ use domain::schedule::session::{PLANS_MAX, Plan};
 use domain::topology::protection::Mode;
 use domain::{LineId, LineRef, NodeId, SessionId, State, UnixMs};
 
+use super::halt::Halt;
 use super::views::{self, LineView, NodeView, current_branch_plan};
 use crate::edge::Edge;
 use crate::edge::router::LineRouter;
@@ -45,6 +46,8 @@ pub(crate) enum OutageCause {
     NotStarted,
     /// Strict replication refuses every login, because the secondary has no quorum.
     NoSecondary,
+    /// A witnessed primary has lost the secondary, and may not degrade.
+    Halted(Halt),
 }
 
 impl Service {
@@ -167,6 +170,9 @@ fn main_line_outage(
     let own = edge.node().main().reference();
     if !is_led(views, |line| *line == own) {
         return Some((OutageCause::NoLeader, UnixMs(0)));
+    }
+    if let Some(halt) = Halt::assess(edge, views) {
+        return Some((OutageCause::Halted(halt), UnixMs(0)));
     }
     if let Some(plan) = current_branch_plan(main) {
         let cause = OutageCause::AwaitsRollover(plan.session.id.clone());

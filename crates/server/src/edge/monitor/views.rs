@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use consensus::Line;
+use consensus::cluster::failover::witness::secondary;
 use consensus::cluster::monitor::facts::{self, HostFacts, VERSION};
 use consensus::replication::line::Role;
 use domain::primitives::id::{CentreName, NodeId};
@@ -67,6 +68,10 @@ pub(crate) struct NodeView {
     pub(crate) version: String,
     /// The reason that the node gave for refusing this node's calls.
     pub(crate) refusal: Option<String>,
+    /// Why it cannot use the witness; empty if it can, and `None` if it knows of none.
+    pub(crate) witness_problem: Option<String>,
+    /// Whether it has lost the primary, and would support an automatic promotion.
+    pub(crate) is_ready_to_promote: bool,
     pub(crate) facts: HostFacts,
     pub(crate) lines: Vec<LineView>,
 }
@@ -90,6 +95,8 @@ impl NodeView {
             canary_age_ms: None,
             version: String::new(),
             refusal: None,
+            witness_problem: None,
+            is_ready_to_promote: false,
             facts: HostFacts::default(),
             lines: Vec::new(),
         }
@@ -102,6 +109,10 @@ impl NodeView {
 
     pub(crate) fn is_frozen(&self) -> bool {
         self.frozen == Some(true)
+    }
+
+    pub(crate) fn lacks_witness(&self) -> bool {
+        (self.witness_problem.as_ref()).is_some_and(|problem| !problem.is_empty())
     }
 
     pub(crate) fn line(&self, reference: &LineRef) -> Option<&LineView> {
@@ -134,7 +145,7 @@ impl NodeView {
             round_trip_us: self
                 .round_trip
                 .and_then(|took| u64::try_from(took.as_micros()).ok()),
-            witness_problem: None,
+            witness_problem: self.witness_problem.clone(),
         }
     }
 }
@@ -251,6 +262,9 @@ fn node_view(edge: &Edge, centre: &Centre, node: &domain::topology::cluster::Nod
         node_view.facts = own.monitor().facts();
         node_view.frozen = Some(own.failover().standing().releasable().is_some());
         node_view.clock_step_held_ms = own.clock_step_held_ms();
+        let contact = own.witness().contact();
+        node_view.witness_problem = contact.map(|result| result.err().unwrap_or_default());
+        node_view.is_ready_to_promote = secondary::is_ready_to_promote(own);
         node_view.lines = std::iter::once(&own.main())
             .chain(own.branch().as_ref())
             .map(|line| own_line(own, line))
@@ -274,6 +288,10 @@ fn node_view(edge: &Edge, centre: &Centre, node: &domain::topology::cluster::Nod
         node_view.is_fenced = report.fenced;
         node_view.frozen = report.frozen;
         node_view.clock_step_held_ms = report.clock_step_held_ms;
+        if let Some(contact) = report.witness {
+            node_view.is_ready_to_promote = contact.ready_to_promote;
+            node_view.witness_problem = Some(contact.problem);
+        }
         node_view.version = report.version;
         node_view.facts = report.facts.map(HostFacts::read).unwrap_or_default();
         node_view.lines = report.lines.into_iter().filter_map(peer_line).collect();

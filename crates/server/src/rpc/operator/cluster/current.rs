@@ -9,9 +9,11 @@ use domain::{CentreName, SessionId, State, UnixMs};
 use proto::operator::v1::Verdict;
 
 use super::reasons::Reason;
+use super::witness;
 use crate::edge::Edge;
 use crate::edge::monitor::service::{OutageCause, Service};
 use crate::edge::monitor::views::{NodeView, current_branch_plan};
+use crate::edge::monitor::witness::WitnessView;
 
 /// Operators can force the primary to resume without knowing whether the secondary opened its
 /// session. If the secondary stays unreachable, the status warns of a possible branch for this long
@@ -61,6 +63,9 @@ pub(super) fn summary(state: &State, service: &Service, verdict: Verdict) -> Str
 pub(super) fn superseded_summary(edge: &Edge, promoted: &CentreName) -> String {
     match edge.router().is_here(promoted) {
         true => format!("{promoted} was promoted without this node: use another of its nodes"),
+        false if edge.router().superseded().is_none() => {
+            format!("{promoted} was promoted, according to the witness: use a node of {promoted}")
+        }
         false => {
             format!("{promoted} was promoted, and this node has stopped: use a node of {promoted}")
         }
@@ -69,7 +74,12 @@ pub(super) fn superseded_summary(edge: &Edge, promoted: &CentreName) -> String {
 
 /// Returns the status error for a session that should be open but is not. It names the operator's
 /// next command, and ends with the runbook. The portal's status page relies on that form.
-pub(super) fn outage(edge: &Edge, state: &State, service: &Service) -> Option<Reason> {
+pub(super) fn outage(
+    edge: &Edge,
+    state: &State,
+    service: &Service,
+    witness_view: Option<&WitnessView<'_>>,
+) -> Option<Reason> {
     let Service::Down(session, cause) = service else {
         return None;
     };
@@ -84,10 +94,14 @@ pub(super) fn outage(edge: &Edge, state: &State, service: &Service) -> Option<Re
                 ),
                 None => ("backup restore".to_owned(), "restore.md"),
             };
-            let text = format!(
-                "the main line has no working leader at {centre}: restore its nodes; if they are \
-                 lost, power them off or isolate them, and then run tidemark {command}"
-            );
+            let step = witness_view.and_then(|view| witness::leaderless_next_step(view, &command));
+            let step = step.unwrap_or_else(|| {
+                format!(
+                    "restore its nodes; if they are lost, power them off or isolate them, and \
+                     then run tidemark {command}"
+                )
+            });
+            let text = format!("the main line has no working leader at {centre}: {step}");
             (text, runbook)
         }
         OutageCause::NoLeader => (
@@ -123,12 +137,8 @@ pub(super) fn outage(edge: &Edge, state: &State, service: &Service) -> Option<Re
             ),
             GENERAL_RUNBOOK,
         ),
-        OutageCause::NoSecondary => (
-            "strict replication refuses every login without the secondary: restore the nodes that \
-             tidemark doctor reports"
-                .to_owned(),
-            "protection.md",
-        ),
+        OutageCause::NoSecondary => (witness::STRICT_OUTAGE.to_owned(), "protection.md"),
+        OutageCause::Halted(halt) => witness::halted(state, *halt),
     };
     let text = format!("SERVICE_DOWN: {text}; see docs/runbooks/{runbook}");
     Some((Verdict::Error, text))

@@ -23,6 +23,7 @@ mod outlook;
 mod reasons;
 mod status;
 mod waiting;
+mod witness;
 
 service! {
     impl ClusterService;

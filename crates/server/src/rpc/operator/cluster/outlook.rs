@@ -12,12 +12,13 @@ use proto::operator::v1 as operator;
 use crate::edge::monitor::views::NodeView;
 
 /// Estimates the loss from a promotion. `None` if the secondary has no nodes, or during a
-/// switchover.
+/// switchover. `would_grant` is whether the witness would grant the promotion.
 pub(super) fn estimate(
     centres: &Centres,
     state: &State,
     views: &[NodeView],
     is_contested: bool,
+    would_grant: bool,
 ) -> Option<operator::PromotionOutlook> {
     if centres.switch.is_some() {
         return None;
@@ -36,7 +37,7 @@ pub(super) fn estimate(
         degraded: state.header().protection.degraded_since.is_some(),
         stopped: None,
         contested: is_contested,
-        claimed: false,
+        claimed: would_grant,
     };
     let (claim, reason) = loss_evidence.claim();
     // Frozen nodes acknowledge nothing, and do not learn that the primary has degraded.
@@ -52,6 +53,9 @@ pub(super) fn estimate(
     .claim();
     // The text from `claim` assumes that the primary has failed. It is still running, so reword it.
     let reason = match (claim, fenced) {
+        (Loss::None, _) if would_grant => {
+            "the witness confirms that the secondary is in sync, so no fence is needed".to_owned()
+        }
         (Loss::Unknown, Loss::None) => format!(
             "replication is synchronous; fencing {primary} during a promotion confirms that \
              nothing is lost"
@@ -120,7 +124,10 @@ mod tests {
                 .map(|(id, last_contact)| node(id, "east", last_contact));
             let west = (4..=6).map(|id| node(id, "west", Some(0)));
             let views: Vec<NodeView> = east.chain(west).collect();
-            let outlook = estimate(&centres, &State::default(), &views, false).unwrap();
+            let outlook = estimate(&centres, &State::default(), &views, false, false).unwrap();
+            let witnessed = estimate(&centres, &State::default(), &views, false, true).unwrap();
+            assert!(witnessed.loses_nothing && witnessed.loses_nothing_if_fenced);
+            assert!(witnessed.reason.ends_with("no fence is needed"));
             assert!(outlook.ready && !outlook.loses_nothing);
             let reads_healthy = outlook.reason.starts_with("replication is synchronous");
             assert_eq!(reads_healthy, outlook.loses_nothing_if_fenced);

@@ -11,10 +11,13 @@ use proto::health::{self, LAG_MAX};
 use proto::operator::v1::Verdict;
 
 use super::super::session;
-use super::{current, node_faults, waiting};
+use super::{current, node_faults, waiting, witness};
 use crate::edge::Edge;
+use crate::edge::monitor::halt::{self, Halt};
 use crate::edge::monitor::logouts::backlogs;
+use crate::edge::monitor::service::{OutageCause, Service};
 use crate::edge::monitor::views::{NodeView, current_branch_plan, listed};
+use crate::edge::monitor::witness::WitnessView;
 use crate::health::{probes, rules};
 
 /// Describes the subject of a hold: an account, a participant or a set of cards.
@@ -35,6 +38,7 @@ pub(super) fn all(
     state: &State,
     views: &[NodeView],
     differing: &[String],
+    service: &Service,
 ) -> Vec<Reason> {
     let mut reasons: Vec<Reason> = differing
         .iter()
@@ -65,6 +69,7 @@ pub(super) fn all(
     check_logouts(edge, &mut reasons);
     reasons.extend(session::unplanned::reasons(edge, state));
     check_protection(state, &mut reasons);
+    check_witness(edge, state, views, service, &mut reasons);
     for hold in state.holds() {
         let items: Vec<String> = hold
             .items
@@ -346,6 +351,35 @@ fn check_protection(state: &State, reasons: &mut Vec<Reason>) {
         }
     };
     reasons.push((Verdict::Warning, text));
+}
+
+fn check_witness(
+    edge: &Edge,
+    state: &State,
+    views: &[NodeView],
+    service: &Service,
+    reasons: &mut Vec<Reason>,
+) {
+    if edge.router().superseded().is_some() {
+        return;
+    }
+    if let Some(promoted) = halt::replaced_by(edge) {
+        reasons.push(witness::replaced(edge, &promoted));
+        return;
+    }
+    // While a session is due, the outage has this text.
+    if !matches!(service, Service::Down(_, OutageCause::Halted(_)))
+        && let Some(halt) = Halt::assess(edge, views)
+    {
+        let (text, runbook) = witness::halted(state, halt);
+        reasons.push((
+            Verdict::Error,
+            format!("{text}; see docs/runbooks/{runbook}"),
+        ));
+    }
+    if let Some(view) = WitnessView::new(edge, state, views) {
+        reasons.extend(witness::reasons(state, &view));
+    }
 }
 
 /// Warns if the go-live date, on which smartcard login should end, has come without approval.

@@ -10,13 +10,14 @@ use proto::operator::v1::Verdict;
 
 use super::super::session;
 use super::reasons::{self, is_contested};
-use super::{current, outlook, waiting};
+use super::{current, outlook, waiting, witness};
 use crate::convert;
 use crate::convert::status::Refusal;
 use crate::edge::Edge;
 use crate::edge::monitor::service::{OutageCause, Service};
-use crate::edge::monitor::tally;
 use crate::edge::monitor::views::{self, NodeView, current_branch_plan, digest_mismatches};
+use crate::edge::monitor::witness::WitnessView;
+use crate::edge::monitor::{halt, tally};
 use crate::edge::request::RpcCall;
 use crate::rpc::audit;
 
@@ -31,7 +32,7 @@ pub(super) async fn status(
     let founding = node.founding();
     let known = views::nodes(edge);
     let differing = digest_mismatches(edge, &known);
-    let superseded = edge.router().superseded();
+    let superseded = (edge.router().superseded()).or_else(|| halt::replaced_by(edge));
     // If a promotion has made this node's main line obsolete, the node cannot know which session is
     // open.
     let service = match superseded {
@@ -39,9 +40,11 @@ pub(super) async fn status(
         Some(_) => Service::Closed(None),
     };
     let rollover = rollover(edge, &state).await;
-    let mut reasons = reasons::all(edge, &state, &known, &differing);
+    let witness_view = WitnessView::new(edge, &state, &known);
+    let would_grant = witness_view.as_ref().is_some_and(WitnessView::would_grant);
+    let mut reasons = reasons::all(edge, &state, &known, &differing, &service);
     let other_verdict = reasons.first().map_or(Verdict::Ok, |(verdict, _)| *verdict);
-    if let Some(outage) = current::outage(edge, &state, &service) {
+    if let Some(outage) = current::outage(edge, &state, &service, witness_view.as_ref()) {
         // List the outage first, after any digest mismatches, which are more serious.
         reasons.insert(differing.len().min(reasons.len()), outage);
     }
@@ -116,12 +119,12 @@ pub(super) async fn status(
         // A node whose main line is obsolete has no current data from which to estimate a
         // promotion's loss.
         promotion: match &superseded {
-            None => outlook::estimate(&centres, &state, &known, is_contested(node)),
+            None => outlook::estimate(&centres, &state, &known, is_contested(node), would_grant),
             Some(_) => None,
         },
         promoted_centre: superseded.map_or_else(String::new, |centre| centre.to_string()),
         backup: Some(backup(node)),
-        witness: None,
+        witness: witness_view.and_then(|view| witness::message(edge, &state, &view)),
     })
 }
 

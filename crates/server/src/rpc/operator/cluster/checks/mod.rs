@@ -1,7 +1,7 @@
 //! Pre-checks for a switchover. All of them run, so the operator sees every problem at once.
 
 use domain::{CentreName, LineId, Rejection, State, UnixMs};
-use proto::health::LAG_MAX;
+use proto::health::{self, LAG_MAX};
 use proto::operator::v1::{Check, Verdict};
 
 use crate::edge::Edge;
@@ -39,6 +39,7 @@ pub(in crate::rpc) async fn before_switchover(
         certificates(edge.node().base_time(), &targets),
         disks(&targets),
     ];
+    checks.extend(state.witness().map(|_| witness(&views)));
     for check in &mut checks {
         check.text = state.calendar().zone.localise(&check.text);
     }
@@ -189,6 +190,22 @@ fn versions(views: &[NodeView]) -> Check {
                 several.join(" and ")
             );
             check("VERSIONS", Verdict::Warning, text)
+        }
+    }
+}
+
+/// A switchover works without the witness, but the new primary has no grant until it is back.
+fn witness(views: &[NodeView]) -> Check {
+    let messages: Vec<_> = views.iter().map(NodeView::message).collect();
+    match health::witness_faults(&messages).first() {
+        None => check(
+            "WITNESS",
+            Verdict::Ok,
+            "every reachable node can use the witness",
+        ),
+        Some(fault) => {
+            let text = format!("{}: {}", fault.found, fault.next);
+            check("WITNESS", Verdict::Warning, text)
         }
     }
 }

@@ -217,3 +217,12 @@ fn switchover_check_fails_unless_a_majority_of_the_target_nodes_is_reachable() {
         assert_eq!(verdict(&found), expected, "{found:?}");
     }
 }
+
+#[test]
+fn unusable_witness_is_a_warning_before_a_switchover() {
+    for (problem, expected) in [("", Verdict::Ok), ("timed out", Verdict::Warning)] {
+        let mut target = following(4, 1, 2);
+        target.witness_problem = Some(problem.to_owned());
+        assert_eq!(verdict(&witness(&[target])), expected);
+    }
+}
