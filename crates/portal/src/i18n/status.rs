@@ -82,5 +82,23 @@ crate::texts! {
         loss_none: "None", "沒有";
         loss_none_if_fenced: "None if the primary confirms fencing, otherwise unknown", "如主數據中心確認已隔離則沒有，否則不明";
         loss_unknown: "Unknown", "不明";
+
+        witness: "Witness", "見證者";
+        witness_address: "Address", "地址";
+        witness_mode: "Mode", "模式";
+        mode_manual: "Manual", "手動";
+        mode_observe: "Observe", "觀察";
+        mode_automatic: "Automatic", "自動";
+        witness_unusable: "Unavailable", "無法使用";
+        witness_overridden: "Overridden", "已被操作員推翻";
+        witness_no_record: "No current record", "沒有最新記錄";
+        witness_in_sync: "Secondary in sync", "後備數據中心已同步";
+        witness_may_degrade: "Primary may degrade", "主數據中心可降級";
+        witness_may_promote: "Secondary may promote", "後備數據中心可升級";
+        automatic_promotion: "Automatic promotion", "自動升為主中心";
+        automatic_ready: "Ready", "已就緒";
+        automatic_off: "Off", "關閉";
+        standing_order: "Standing order signed by", "常設指令簽署人";
+        observed: "Would last have promoted", "最近一次原會升級的時間";
     }
 }

@@ -5,6 +5,7 @@
 
 mod snapshot;
 mod view;
+mod witness;
 
 use std::sync::Arc;
 

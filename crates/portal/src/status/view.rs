@@ -9,6 +9,7 @@ use proto::operator::v1::{
 };
 
 use super::snapshot::Snapshot;
+use super::witness::WitnessView;
 use crate::i18n::StatusTexts;
 use crate::web::{Tone, format};
 
@@ -38,6 +39,7 @@ pub(super) struct Overview<'a> {
     session: Option<SessionView<'a>>,
     branch: Option<BranchView<'a>>,
     promotion: Option<PromotionView<'a>>,
+    witness: Option<WitnessView<'a>>,
     timetable: Vec<SessionView<'a>>,
 }
 
@@ -211,6 +213,7 @@ impl<'a> Overview<'a> {
                 .promotion
                 .as_ref()
                 .map(|outlook| PromotionView::new(t, outlook)),
+            witness: (status.witness.as_ref()).map(|witness| WitnessView::new(t, zone, witness)),
             timetable: shown.take(SESSIONS).map(session).collect(),
         }
     }
@@ -435,6 +438,18 @@ mod tests {
             sessions: vec![session],
             silent_nodes: 0,
         }
+    }
+
+    #[test]
+    fn the_witness_has_a_panel_only_if_there_is_one() {
+        let mut found = snapshot(150, true, &[]);
+        assert!(!render(&found).contains("id=\"witness\""));
+        found.status.witness = Some(proto::operator::v1::WitnessStatus {
+            problem: "timed out".to_owned(),
+            ..Default::default()
+        });
+        let shown = render(&found);
+        assert!(shown.contains("bad\">Unavailable<") && shown.contains(">timed out<"));
     }
 
     #[test]

@@ -30,6 +30,7 @@ mod mail;
 mod nodes;
 mod queries;
 mod revocations;
+mod witness;
 
 /// The timeout for one node's response.
 const ANSWER_MAX: Duration = Duration::from_secs(5);

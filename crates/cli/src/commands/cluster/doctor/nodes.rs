@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use proto::operator::v1::{GetStatusResponse, NodeStatus};
 use server::health::rules;
 
-use super::{Check, Level, NodeProbe, certificates, faults};
+use super::{Check, Level, NodeProbe, certificates, faults, witness};
 use crate::commands::cluster::round_trip;
 use bytesize::ByteSize;
 
@@ -57,6 +57,7 @@ pub(super) fn facts(found: &[NodeProbe<'_>], status: &GetStatusResponse) -> Vec<
     checks.extend(certificates::of_nodes(found, status));
     checks.extend(key_files(&nodes));
     checks.extend(fence(&nodes));
+    checks.extend(witness::check(status, &nodes));
     checks
 }
 
@@ -184,13 +185,17 @@ fn key_files(nodes: &[&NodeStatus]) -> Vec<Check> {
 /// Whether every node can run the fence hook, since any of them may coordinate a promotion.
 fn fence(nodes: &[&NodeStatus]) -> Vec<Check> {
     const NAME: &str = "fence";
+    let promotion = match nodes.iter().any(|node| node.witness_problem.is_some()) {
+        true => "a promotion without the witness's grant",
+        false => "a promotion",
+    };
     let broken = nodes
         .iter()
         .filter(|node| !node.fence_hook_problem.is_empty());
     let mut checks: Vec<Check> = broken
         .map(|node| {
             let found = format!("node {}: {}", node.node_id, node.fence_hook_problem);
-            let next = "fix the hook on that node; a promotion through it needs the hook";
+            let next = format!("fix the hook on that node; {promotion} through it needs the hook");
             Check::problem(Level::Error, NAME, found, next)
         })
         .collect();
@@ -201,7 +206,9 @@ fn fence(nodes: &[&NodeStatus]) -> Vec<Check> {
         0 => {}
         all if all == nodes.len() => checks.push(Check::ok(
             NAME,
-            "no fence hook is set: before a promotion, stop an unreachable primary by hand",
+            format!(
+                "no fence hook is set: before {promotion}, stop an unreachable primary by hand"
+            ),
         )),
         _ => {
             let found = format!(

@@ -22,6 +22,7 @@ pub mod args;
 mod lines;
 mod outlook;
 mod watch;
+mod witness;
 
 /// Shows the status. An error verdict is an exit code too, so that a monitor can use it.
 ///
@@ -114,6 +115,7 @@ fn document(status: &GetStatusResponse, rows: &[LineRow], age: Duration) -> serd
         "protection": status.protection.as_ref().map(|of| protection(of, rows)),
         "round_trip_ms": round_trip::between_centres_ms(status),
         "promotion": status.promotion.as_ref().map(outlook::document),
+        "witness": status.witness.as_ref().map(witness::document),
     })
 }
 
@@ -206,6 +208,9 @@ fn text(status: &GetStatusResponse, rows: &[LineRow], age: Duration, each_node: 
                  replication none: {centre} is the only centre; if it is lost, only a backup can \
                  restore it"
         ));
+    }
+    if let Some(found) = &status.witness {
+        text.push_str(&format!("\n{}", witness::text(found)));
     }
     if let Some(promotion) = &status.promotion {
         text.push_str(&format!("\n{}", outlook::text(promotion)));
