@@ -334,3 +334,48 @@ tests:
             exp_annotations:
               summary: No drill has passed recently.
               runbook: docs/runbooks/alerts.md#no-drill-has-passed
+
+  - name: one node reports each fault of the witness, and later both find automatic promotion off
+    interval: 1m
+    input_series:
+      - {series: 'tidemark_witness_unusable{job="tidemark",instance="a"}', values: '0x4 1x25'}
+      - {series: 'tidemark_witness_unusable{job="tidemark",instance="b"}', values: '0x30'}
+      - {series: 'tidemark_witness_overridden{job="tidemark",instance="a"}', values: '0x4 1x25'}
+      - {series: 'tidemark_witness_overridden{job="tidemark",instance="b"}', values: '0x30'}
+      - {series: 'tidemark_automatic_promotion_off{job="tidemark",instance="a"}', values: '0x4 1x25'}
+      - {series: 'tidemark_automatic_promotion_off{job="tidemark",instance="b"}', values: '0x9 1x20'}
+      - {series: 'tidemark_promoted_automatically{job="tidemark",instance="a"}', values: '0x4 1x25'}
+      - {series: 'tidemark_promoted_automatically{job="tidemark",instance="b"}', values: '0x30'}
+    alert_rule_test:
+      - {alertname: TidemarkWitnessUnusable, eval_time: 6m}
+      - alertname: TidemarkWitnessUnusable
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: {job: tidemark, severity: warning}
+            exp_annotations:
+              summary: "Nodes that cannot use the witness: 1."
+              runbook: docs/runbooks/witness.md#the-witness-is-unreachable
+      - {alertname: TidemarkWitnessOverridden, eval_time: 9m}
+      - alertname: TidemarkWitnessOverridden
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {job: tidemark, severity: warning}
+            exp_annotations:
+              summary: The witness is overridden, and may grant a promotion that loses writes.
+              runbook: docs/runbooks/witness.md#the-primary-has-lost-both-the-witness-and-the-secondary
+      - {alertname: TidemarkAutomaticPromotionOff, eval_time: 19m}
+      - alertname: TidemarkAutomaticPromotionOff
+        eval_time: 21m
+        exp_alerts:
+          - exp_labels: {job: tidemark, severity: warning}
+            exp_annotations:
+              summary: The secondary would not promote itself if the primary failed.
+              runbook: docs/runbooks/alerts.md#automatic-promotion-is-off
+      - {alertname: TidemarkPromotedAutomatically, eval_time: 4m}
+      - alertname: TidemarkPromotedAutomatically
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {job: tidemark, severity: critical}
+            exp_annotations:
+              summary: The secondary promoted itself, and the old primary is not reinstated.
+              runbook: docs/runbooks/witness.md#after-an-automatic-promotion

@@ -45,6 +45,37 @@ groups:
           summary: New writes are lost if the primary fails.
           runbook: docs/runbooks/protection.md
 
+      - alert: TidemarkWitnessUnusable
+        expr: sum by (job) (tidemark_witness_unusable) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Nodes that cannot use the witness: {{ $value }}."
+          runbook: docs/runbooks/witness.md#the-witness-is-unreachable
+
+      - alert: TidemarkWitnessOverridden
+        expr: max by (job) (tidemark_witness_overridden) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The witness is overridden, and may grant a promotion that loses writes.
+          runbook: docs/runbooks/witness.md#the-primary-has-lost-both-the-witness-and-the-secondary
+
+      - alert: TidemarkAutomaticPromotionOff
+        expr: min by (job) (tidemark_automatic_promotion_off) == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The secondary would not promote itself if the primary failed.
+          runbook: docs/runbooks/alerts.md#automatic-promotion-is-off
+
+      - alert: TidemarkPromotedAutomatically
+        expr: max by (job) (tidemark_promoted_automatically) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: The secondary promoted itself, and the old primary is not reinstated.
+          runbook: docs/runbooks/witness.md#after-an-automatic-promotion
+
       - alert: TidemarkNodeStalled
         expr: tidemark_line_stalled == 1
         for: 1m
