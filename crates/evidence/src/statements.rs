@@ -108,7 +108,7 @@ fn readiness(statements: &[Statement]) -> Vec<Proof> {
             false => proof,
         }
     };
-    vec![
+    let mut proofs = vec![
         prove(
             "readiness-secrets",
             "every account's secrets decrypt with the secondary's keys",
@@ -133,7 +133,16 @@ fn readiness(statements: &[Statement]) -> Vec<Proof> {
             "mail goes to a folder",
             |one| &one.mail,
         ),
-    ]
+    ];
+    if found.iter().any(|(_, one)| !one.witness.is_empty()) {
+        proofs.push(prove(
+            "readiness-witness",
+            "the secondary can use the witness",
+            "the cluster has no witness",
+            |one| &one.witness,
+        ));
+    }
+    proofs
 }
 
 fn no_failures(id: &str, claim: &str, tallies: &[(u64, &Tally)]) -> Proof {

@@ -89,6 +89,9 @@ pub struct Readiness {
     pub cards: Tally,
     /// The mail relay, which must accept a connection made in the same way as for real mail.
     pub mail: Tally,
+    /// The witness, which must respond with its key. Omitted if the cluster has none.
+    #[serde(default, skip_serializing_if = "Tally::is_empty")]
+    pub witness: Tally,
 }
 
 /// The results of running one check on several items. If `checked` is 0, nothing was tested.
@@ -105,6 +108,12 @@ pub struct Tally {
 impl Tally {
     /// Maximum number of failures that are described.
     pub const PROBLEMS_MAX: usize = 5;
+
+    /// Whether nothing was checked.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.checked == 0
+    }
 
     /// Counts one item.
     pub fn add(&mut self, result: Result<(), String>) {

@@ -128,6 +128,7 @@ fn a_shadow_drill_passes_without_an_outage_and_the_primary_stays_primary() {
     let html = view::html(&assessment).unwrap();
     assert!(html.contains("keys (not checked: node 3)"), "{html}");
     assert!(!html.contains("main line paused"), "{html}");
+    assert!(!html.contains("readiness-witness"), "{html}");
 }
 
 #[test]
@@ -136,7 +137,7 @@ fn each_claim_of_a_shadow_drill_fails_on_its_fault() {
     fn readiness(parts: &mut Parts) -> &mut Readiness {
         parts.readiness.as_mut().unwrap()
     }
-    let cases: [(&str, Fault); 13] = [
+    let cases: [(&str, Fault); 14] = [
         ("primary-undisturbed", |parts| {
             parts.main[0].facts = Some(Box::new(Facts::Disruption(disruption(10, 4, None))));
         }),
@@ -151,6 +152,9 @@ fn each_claim_of_a_shadow_drill_fails_on_its_fault() {
         }),
         ("readiness-cards", |parts| {
             readiness(parts).cards = tally(Err("overdue"))
+        }),
+        ("readiness-witness", |parts| {
+            readiness(parts).witness = tally(Err("timed out"))
         }),
         ("readiness-mail", |parts| {
             readiness(parts).mail = tally(Err("refused"))

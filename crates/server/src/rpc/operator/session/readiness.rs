@@ -38,6 +38,10 @@ pub(super) async fn readiness(edge: &Edge, session: &SessionId) -> Result<Readin
         mail.add(result.map_err(|error| error.to_string()));
     }
     let node = edge.node();
+    let (main, mut witness) = (node.main().state(), Tally::default());
+    if let Some(witnessing) = main.witness() {
+        witness.add(node.witness().probe(witnessing.settings()).await.map(drop));
+    }
     let expiries = node.monitor().facts().certificates;
     let members = node.centre().into_iter().flat_map(|centre| centre.nodes);
     Ok(Readiness {
@@ -47,6 +51,7 @@ pub(super) async fn readiness(edge: &Edge, session: &SessionId) -> Result<Readin
         certificates: check_certificates(&expiries, node.base_time()),
         cards: check_cards(edge, &state, &expiries),
         mail,
+        witness,
     })
 }
 
