@@ -42,6 +42,8 @@ pub fn open(path: &Path) -> io::Result<File> {
 pub enum InputFile {
     /// A node's configuration file, `node.toml`.
     NodeConfig,
+    /// A witness's configuration file, `witness.toml`.
+    WitnessConfig,
     /// The cluster's bootstrap file, `founding.json`.
     Founding,
     /// A node's key file.
@@ -69,6 +71,7 @@ impl InputFile {
     fn limit(self) -> (u64, &'static str) {
         match self {
             Self::NodeConfig => (64 * KIB, "a node configuration"),
+            Self::WitnessConfig => (64 * KIB, "a witness configuration"),
             Self::Founding => (16 * MIB, "a founding file"),
             Self::Keys => (
                 credential::keys::key_file::FILE_BYTES_MAX as u64,

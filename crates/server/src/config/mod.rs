@@ -14,6 +14,7 @@ pub mod outbound_tls;
 pub mod reloadable;
 pub mod revocation_lists;
 pub mod web;
+pub mod witness;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -45,7 +46,7 @@ pub fn peer_name(node: NodeId) -> String {
     format!("node-{node}.tidemark.internal")
 }
 
-/// An error from reading or validating `node.toml`.
+/// An error from reading or validating `node.toml` or `witness.toml`.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The file could not be read.
