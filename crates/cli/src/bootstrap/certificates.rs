@@ -144,7 +144,7 @@ impl CaRole {
         dir.join(format!("ca/{}.{extension}", self.name()))
     }
 
-    /// Its trust anchor file, in a node's folder.
+    /// Its trust anchor file, in a node's or a witness's folder.
     pub(crate) fn anchor_file(self, node: &Path) -> PathBuf {
         let plural = if self == Self::Card { "s" } else { "" };
         node.join(format!("anchors/{}{plural}.pem", self.name()))
@@ -396,6 +396,11 @@ impl Issued {
             Some((certificate.with_extension(extension), text?, mode))
         });
         files.collect()
+    }
+
+    /// The private key and the certificate, both PEM, unless either is made elsewhere.
+    pub(super) fn key_and_certificate(&self) -> Option<(&str, &str)> {
+        Some((self.private.as_ref()?.pem(), self.certificate.as_deref()?))
     }
 
     /// Writes the files. Never overwrites.

@@ -26,10 +26,13 @@ use crate::exit::{Failure, file_failure};
 use crate::profile;
 
 pub mod certificates;
+pub(crate) mod witness;
 
 use certificates::{
     CERTIFICATE_DAYS, Ca, ClusterCas, Issued, KeySources, certificate_path, not_made, valid_for,
 };
+use witness::NewWitness;
+pub use witness::PlannedWitness;
 
 /// A node of the new cluster.
 #[derive(Debug, Clone)]
@@ -61,6 +64,8 @@ pub struct Plan {
     pub secondary: Option<CentreName>,
     /// The nodes of both centres.
     pub nodes: Vec<PlannedNode>,
+    /// The witness, if any.
+    pub witness: Option<PlannedWitness>,
     /// The TLS server name of every node (R19).
     pub server_name: String,
     /// Operators' keys and CAs that already exist.
@@ -155,6 +160,12 @@ pub fn found_on(plan: &Plan, base: Option<&Base<'_>>, folder: &Path) -> Result<C
         let key = certify(&authorities.back, Holder::BackEnd(id.clone()))?;
         founding.back_ends.push(BackEnd { id, key });
     }
+    let has_health = plan.nodes.iter().any(|node| node.health.is_some());
+    let generate = |planned: &PlannedWitness| NewWitness::generate(planned, has_health);
+    let new_witness = plan.witness.as_ref().map(generate).transpose()?;
+    if let Some(new) = &new_witness {
+        founding.witness = Some(Box::new(new.appoint(cluster, &callers, plan.now)?));
+    }
 
     let keys = match base {
         Some(base) => Zeroizing::new(base.keys.to_owned()),
@@ -179,6 +190,10 @@ pub fn found_on(plan: &Plan, base: Option<&Base<'_>>, folder: &Path) -> Result<C
     }
     for (holder, issued) in &callers {
         writer.identity(holder, issued)?;
+    }
+    if let Some(new) = &new_witness {
+        let anchors = authorities.peer.certificate_pem();
+        new.write(&folder.join(witness::FOLDER), cluster, anchors)?;
     }
     writer.profile(cluster)?;
     if let Some(base) = base {
@@ -242,13 +257,13 @@ fn validate_record(founding: &Founding) -> Result<(), Failure> {
 }
 
 /// Creates the folder, or checks that it is empty.
-fn ensure_empty(folder: &Path) -> Result<(), Failure> {
+pub(crate) fn ensure_empty(folder: &Path) -> Result<(), Failure> {
     fs::create_dir_all(folder).map_err(|error| file_failure("create", folder, &error))?;
     let mut there = fs::read_dir(folder).map_err(|error| file_failure("read", folder, &error))?;
     if there.next().is_some() {
         return Err(
             Failure::pre_check(format!("{} is not empty", folder.display()))
-                .next("choose a new or empty folder; a cluster's keys are never overwritten"),
+                .next("choose a new or empty folder; keys are never overwritten"),
         );
     }
     Ok(())
@@ -300,6 +315,7 @@ fn record(plan: &Plan, cluster: ClusterId) -> Result<Founding, Failure> {
         keys: Vec::new(),
         restored: None,
         rules_version: Some(domain::state::RULES_VERSION),
+        witness: None,
     })
 }
 

@@ -30,6 +30,7 @@ fn plan() -> Plan {
         primary: "east".parse().unwrap(),
         secondary: Some("west".parse().unwrap()),
         nodes: vec![node(1, "east"), node(2, "west")],
+        witness: None,
         server_name: "www.ccass.com".to_owned(),
         sources: KeySources::default(),
         operators: vec!["alice".parse().unwrap(), "bob".parse().unwrap()],

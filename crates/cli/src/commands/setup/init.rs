@@ -10,8 +10,10 @@ use domain::{CentreName, NodeId, UnixMs};
 use server::config::address::Host;
 use server::config::input_file::InputFile;
 
+use super::witness::{self, FirstWitness};
 use crate::args::read_input;
 use crate::bootstrap::certificates::KeySources;
+use crate::bootstrap::witness::{FOLDER, config_path, read_founding};
 use crate::bootstrap::{self, Plan, PlannedNode};
 use crate::commands::access::institution;
 use crate::exit::Failure;
@@ -66,6 +68,9 @@ pub struct Init {
     /// Serve metrics on a sixth port, in plain HTTP without authentication.
     #[arg(long)]
     pub metrics: bool,
+    /// The witness, if any.
+    #[command(flatten)]
+    pub first_witness: FirstWitness,
     /// The DNS name that clients use for both centres. Default: `www.ccass.com`, or
     /// `login.tidemark.internal` for another institution.
     #[arg(long)]
@@ -112,13 +117,30 @@ pub fn run(flags: &Init, output: Output) -> Result<(), Failure> {
     for warning in &warnings {
         output.note(&format!("warning: {warning}"));
     }
+    let appointed = match plan.witness {
+        Some(_) => read_founding(&flags.dir.join("nodes/1/founding.json"))?.witness,
+        None => None,
+    };
     let document = serde_json::json!({
         "cluster": cluster.to_string(),
         "folder": flags.dir,
         "nodes": plan.nodes.iter().map(|node| node.id.0).collect::<Vec<u64>>(),
         "warnings": warnings,
+        "witness": appointed.as_ref().map(|one| serde_json::json!({
+            "key": one.settings.key.to_string(),
+            "address": one.settings.address,
+            "mode": one.settings.mode.name(),
+            "standing_order_signers": one.by.keys().collect::<Vec<_>>(),
+            "config": config_path(&flags.dir.join(FOLDER)),
+        })),
     });
-    output.data(&document, || next_steps(&plan, cluster, flags))
+    output.data(&document, || {
+        let mut text = next_steps(&plan, cluster, flags);
+        if let Some(appointed) = &appointed {
+            text.push_str(&witness::next_steps(appointed, &flags.dir));
+        }
+        text
+    })
 }
 
 /// Whether the institution is not the preset's.
@@ -216,6 +238,7 @@ pub(crate) fn plan(flags: &Init) -> Result<Plan, Failure> {
         passkeys: None,
         primary,
         secondary,
+        witness: flags.first_witness.plan(&nodes)?,
         nodes,
         server_name: flags
             .server_name

@@ -8,3 +8,4 @@ pub(crate) mod notify;
 pub mod portal;
 pub mod serve;
 mod stop;
+pub mod witness;

@@ -192,7 +192,7 @@ fn not_started(error: server::node::Error) -> Failure {
     Failure::pre_check(format!("cannot start the node: {error}"))
 }
 
-fn listen_for(kind: SignalKind) -> Result<Signal, Failure> {
+pub(super) fn listen_for(kind: SignalKind) -> Result<Signal, Failure> {
     signal(kind).map_err(|error| Failure::internal(format!("cannot handle signals: {error}")))
 }
 

@@ -16,6 +16,7 @@ use crate::bootstrap::certificates::{
     CA_DAYS, CaRole, certificate_path, not_made, read_bundle, read_external_ca,
     read_folder_profile, shell_word, unusable, utc, valid_for,
 };
+use crate::bootstrap::witness;
 use crate::commands::setup::init::now;
 use crate::exit::{Exit, Failure, file_failure};
 use crate::render::Output;
@@ -72,10 +73,14 @@ impl CaRotation {
         replace(&file("pem"), &trusted.to_pem(), 0o644)
     }
 
-    /// Makes the nodes' anchor files trust the new CA, and the old one only if `keep_old`.
+    /// Makes the nodes' and the witness's anchor files trust the new CA, and the old one only if `keep_old`.
     fn update_anchors(&self, dir: &Path, keep_old: bool) -> Result<(), Failure> {
-        for node in node_folders(dir)? {
-            let path = self.role.anchor_file(&node);
+        let mut folders = node_folders(dir)?;
+        // A witness trusts only the nodes' CA, and its folder may have been moved to its site.
+        let witness = dir.join(witness::FOLDER);
+        folders.extend(Some(witness).filter(|folder| self.role.anchor_file(folder).exists()));
+        for folder in folders {
+            let path = self.role.anchor_file(&folder);
             let anchors = read_bundle(&path)?;
             let others = anchors.without(&self.old);
             // A node that trusts only the institution's own cards must not trust software cards.
@@ -255,6 +260,11 @@ fn report(
         lines.push(format!("{age} {} CA: {result}", role.name()));
     }
     output.data(&document, || lines.join("\n"))?;
+    if results.iter().any(|(role, _)| *role == CaRole::Peer) {
+        output.note(
+            "If the cluster has a witness, copy ca/peer.pem to its anchors/, and send it SIGHUP.",
+        );
+    }
     output.note(next);
     Ok(())
 }
