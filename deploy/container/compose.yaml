@@ -1,4 +1,5 @@
 # A trial: two centres of three nodes, and the portal. See docs/deployment.md#containers.
+# With COMPOSE_PROFILES=witness from the first start on, the cluster has a witness in automatic mode.
 # All keys are in one volume, so this is not for production.
 x-container: &container
   image: ${TIDEMARK_IMAGE:-tidemark}
@@ -18,14 +19,17 @@ services:
   # Creates the cluster at the first start.
   init:
     <<: *container
+    environment:
+      PROFILES: ${COMPOSE_PROFILES:-}
     entrypoint: [/bin/sh, -ec]
     command:
       - |
         [ ! -e cluster ] || exit 0
         rm -rf new
+        case $$PROFILES in *witness*) set -- --witness automatic --witness-address witness:7446 ;; esac
         tidemark init --dir new --always-open --server-name login.example.net \
             --host east-1,east-2,east-3,west-1,west-2,west-3 --port 7443 --health --metrics \
-            --operators alice,bob,carol
+            --operators alice,bob,carol "$$@"
         tidemark portal --config new/portal.toml --init new/profile.toml
         # A published port's connections come from a private address of the container network.
         sed -i 's/127.0.0.1:8400/0.0.0.0:8400/' new/portal.toml
@@ -50,6 +54,11 @@ services:
   west-3:
     <<: *service
     command: [serve, --config, cluster/nodes/6/node.toml]
+
+  witness:
+    <<: *service
+    profiles: [witness]
+    command: [witness, serve, --config, cluster/witness/witness.toml]
 
   portal:
     <<: *service
