@@ -73,6 +73,7 @@ pub(super) fn write_files(
         secondary: (west > 0).then(|| name(WEST)),
         nodes,
         server_name: SERVER_NAME.to_owned(),
+        witness: None,
         sources: Default::default(),
         operators: ["alice", "bob", "carol"]
             .map(|id| id.parse().unwrap())

@@ -10,4 +10,5 @@ mod key_tests;
 pub mod revocation;
 pub mod software_card;
 pub mod subject;
+pub mod witness;
 pub(crate) mod x509;

@@ -72,7 +72,7 @@ fn check_data(config: &Config) -> Result<(), Error> {
 
 /// Returns `folder`, or its nearest existing parent if it is missing. Fails unless this user can
 /// write there.
-fn writable_ancestor<'a>(key: &str, folder: &'a Path) -> Result<&'a Path, Error> {
+pub(super) fn writable_ancestor<'a>(key: &str, folder: &'a Path) -> Result<&'a Path, Error> {
     let existing = folder.ancestors().find(|path| path.exists());
     let existing = existing.unwrap_or(Path::new("."));
     let access = Access::WRITE_OK | Access::EXEC_OK;
@@ -111,7 +111,7 @@ async fn check_listeners(config: &Config) -> Result<(), Error> {
     Ok(())
 }
 
-fn overlap(one: SocketAddr, other: SocketAddr) -> bool {
+pub(super) fn overlap(one: SocketAddr, other: SocketAddr) -> bool {
     let is_wildcard = one.ip().is_unspecified() || other.ip().is_unspecified();
     let same_host = one.ip() == other.ip() || (is_wildcard && one.is_ipv4() == other.is_ipv4());
     one.port() != 0 && one.port() == other.port() && same_host

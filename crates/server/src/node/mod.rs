@@ -52,6 +52,7 @@ mod check;
 mod error;
 mod listen;
 mod shutdown;
+pub mod witness;
 
 use card_login::BoundCardListener;
 use certificates::{CertificateFiles, CertificateReloader};

@@ -154,6 +154,12 @@ fn every_node_config_key_is_documented() {
 }
 
 #[test]
+fn every_witness_config_key_is_documented() {
+    let keys = serde_names(&code("server/src/config/witness.rs"));
+    assert_documented(&keys, 8, &section(CONFIGURATION, "The witness"));
+}
+
+#[test]
 fn every_policy_config_key_is_documented() {
     let keys = serde_names(&code("domain/src/access/policy.rs"));
     assert_documented(&keys, 21, &section(CONFIGURATION, "The policy"));

@@ -339,7 +339,10 @@ impl Peers {
     }
 
     /// Creates a channel to a witness, with this node's certificate.
-    pub(crate) fn witness_channel(&self, witness: &Settings) -> Result<Channel, String> {
+    ///
+    /// # Errors
+    /// If the address or the TLS settings are unusable.
+    pub fn witness_channel(&self, witness: &Settings) -> Result<Channel, String> {
         let secure = |config: ClientTlsConfig, _| {
             let config = config.trust_anchor(witness_anchor(witness.key));
             config.domain_name(WITNESS_NAME)

@@ -22,6 +22,7 @@ const WARNINGS_MAX: usize = 16;
 #[derive(Debug, Clone)]
 pub(super) struct HandshakeLog {
     listener: Listener,
+    explain: fn(Listener, &rustls::Error) -> String,
     recent: Arc<Mutex<Vec<Warning>>>,
 }
 
@@ -36,7 +37,15 @@ impl HandshakeLog {
     pub(super) fn new(listener: Listener) -> Self {
         Self {
             listener,
+            explain: reason,
             recent: Arc::default(),
+        }
+    }
+
+    pub(super) fn for_witness() -> Self {
+        Self {
+            explain: witness_reason,
+            ..Self::new(Listener::Peer)
         }
     }
 
@@ -45,7 +54,7 @@ impl HandshakeLog {
     pub(super) fn failed(&self, from: Option<SocketAddr>, error: &io::Error) {
         let listener = self.listener;
         let tls = error.get_ref().and_then(|inner| inner.downcast_ref());
-        match from.zip(tls.map(|tls| reason(listener, tls))) {
+        match from.zip(tls.map(|tls| (self.explain)(listener, tls))) {
             Some((from, reason)) if self.admit(from.ip(), &reason, Instant::now()) => {
                 tracing::warn!(%listener, from = %from.ip(), "a TLS handshake failed: {reason}");
             }
@@ -67,6 +76,16 @@ impl HandshakeLog {
         });
         true
     }
+}
+
+/// A node verifies a witness by its registered key, not by a CA.
+fn witness_reason(listener: Listener, error: &rustls::Error) -> String {
+    if matches!(error, rustls::Error::AlertReceived(_)) {
+        return "the client expects another key or a node at this address; if this witness is \
+                new, run tidemark witness replace"
+            .to_owned();
+    }
+    reason(listener, error)
 }
 
 fn reason(listener: Listener, error: &rustls::Error) -> String {

@@ -5,6 +5,7 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::cluster::monitor::facts;
@@ -12,6 +13,7 @@ use consensus::runtime::tasks::{TaskFailure, TaskSet};
 use credential::pki::certificate;
 use futures::{Stream, StreamExt as _};
 use listen::Acceptor;
+use rustls::ServerConfig;
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::service::Routes;
@@ -48,7 +50,7 @@ const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 pub enum Error {
     /// The address cannot be bound.
     #[error(
-        "cannot listen at {address} (listen.{listener}): {source}; free the port or change node.toml"
+        "cannot listen at {address} (listen.{listener}): {source}; free the port or change the setting"
     )]
     Bind {
         /// The listener.
@@ -59,7 +61,7 @@ pub enum Error {
         source: std::io::Error,
     },
     /// A bound socket cannot start listening.
-    #[error("cannot listen at {address}: {source}; free the port or change node.toml")]
+    #[error("cannot listen at {address}: {source}; free the port or change the setting")]
     Listen {
         /// The bound address.
         address: SocketAddr,
@@ -76,7 +78,7 @@ pub enum Error {
     },
     /// The address of the health or metrics listener cannot be bound.
     #[error(
-        "cannot listen at {address} (listen.health or listen.metrics): {source}; free the port or change node.toml"
+        "cannot listen at {address} (listen.health or listen.metrics): {source}; free the port or change the setting"
     )]
     BindHealth {
         /// The configured address.
@@ -203,7 +205,8 @@ impl ListenerSet {
         if listener != Listener::Peer {
             server = server.concurrency_limit_per_connection(CALLS_PER_CONNECTION_MAX);
         }
-        let incoming = self.accept(bound, credentials)?;
+        let tls = Box::new(move || credentials.get().server(listener));
+        let incoming = self.accept(bound, tls, HandshakeLog::new(listener))?;
         let mut stopping = self.stop.subscribe();
         let web = web.clone();
         self.tasks.spawn("gRPC server", async move {
@@ -229,19 +232,45 @@ impl ListenerSet {
         Ok(())
     }
 
-    /// Accepts connections until `stop`. Each handshake uses the latest reloaded credentials.
+    /// Serves a witness's routes until `stop`. They must authenticate their callers.
+    pub(crate) fn add_witness(
+        &self,
+        bound: BoundListener,
+        tls: Reloadable<ServerConfig>,
+        routes: Routes,
+    ) -> Result<(), Error> {
+        let log = HandshakeLog::for_witness();
+        let incoming = self.accept(bound, Box::new(move || tls.get()), log)?;
+        let mut stopping = self.stopping();
+        let mut server = Server::builder()
+            .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
+            .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
+            .concurrency_limit_per_connection(CALLS_PER_CONNECTION_MAX);
+        self.tasks.spawn("gRPC server", async move {
+            let stop = async move {
+                let _stopped = stopping.wait_for(|stop| *stop).await;
+            };
+            let served = server.add_routes(routes);
+            if let Err(error) = served.serve_with_incoming_shutdown(incoming, stop).await {
+                tracing::error!(%error, "gRPC listener failed");
+            }
+        });
+        Ok(())
+    }
+
+    /// Accepts connections until `stop`. Each handshake calls `tls` for the latest configuration.
     fn accept(
         &self,
         bound: BoundListener,
-        credentials: Reloadable<Credentials>,
+        tls: Box<dyn Fn() -> Arc<ServerConfig> + Send + Sync>,
+        log: HandshakeLog,
     ) -> Result<impl Stream<Item = std::io::Result<TlsConnection>> + use<>, Error> {
         let listener = bound.listener;
         let cap = DescriptorBudget::current().connections(listener);
         let acceptor = Acceptor::new(bound.port.listen()?, listener.role(), cap);
         let (established, incoming) = mpsc::channel(HANDOVER_QUEUE);
-        let log = HandshakeLog::new(listener);
         let set_up = move |socket: tokio::net::TcpStream, _, permit| {
-            let (config, established) = (credentials.get().server(listener), established.clone());
+            let (config, established) = (tls(), established.clone());
             let (log, from) = (log.clone(), socket.peer_addr().ok());
             async move {
                 match TlsConnection::handshake(socket, permit, config).await {

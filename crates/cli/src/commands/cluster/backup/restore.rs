@@ -192,6 +192,7 @@ fn plan(
         port: flags.port,
         health: settings.health,
         metrics: settings.metrics,
+        first_witness: Default::default(),
         server_name: Some(settings.server_name.clone()),
         sources: flags.sources.clone(),
         operators: or(&flags.operators, |known| match &known.holder {

@@ -76,6 +76,7 @@ pub(super) fn plan(drill: &Drill, file: &Path) -> Result<Plan, Failure> {
         secondary: Some(secondary),
         nodes,
         server_name: init::DEFAULT_SERVER_NAME.to_owned(),
+        witness: None,
         sources: Default::default(),
         operators: vec![
             "alice".parse().map_err(parsed)?,
