@@ -1,10 +1,13 @@
-//! Checks that `tidemark demo` passes outside the repository and logs no warning or error.
+//! Checks that `tidemark demo` and its disaster pass outside the repository, without a warning.
 
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use crate::cluster::{TIDEMARK, code_and_text, repository};
+use serde_json::Value;
+
+use crate::cluster::{TIDEMARK, code_and_text, repository, tidemark, with};
+use crate::exit::USAGE;
 
 /// Runs the demo in a folder with the default log filter, checks it, and returns its output.
 fn run_demo(folder: &Path, arguments: &[&str]) -> String {
@@ -64,4 +67,52 @@ fn the_demo_plays_a_drill_file_with_data_relative_to_that_file() {
     fs::write(folder.path().join("own/drill.toml"), drill).unwrap();
     let text = run_demo(folder.path(), &["--drill", "own/drill.toml"]);
     assert!(text.contains("A step of the given file"), "{text}");
+}
+
+#[test]
+fn the_disaster_demo_loses_nothing_and_leaves_only_its_verifiable_evidence() {
+    let temporary = tempfile::tempdir().unwrap();
+    let output = Command::new(TIDEMARK)
+        .args(["demo", "--disaster", "--output", "json"])
+        .current_dir(temporary.path())
+        .env_remove("TIDEMARK_LOG")
+        .env("TMPDIR", temporary.path())
+        .stdin(Stdio::null())
+        .output()
+        .unwrap();
+    let (code, text) = code_and_text(&output);
+    assert_eq!(code, 0, "{text}");
+    let document: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let proofs = document["proofs"].as_array().unwrap();
+    let passed = proofs.iter().filter(|proof| proof["result"] == "PASS");
+    let passed: Vec<&str> = passed.map(|it| it["id"].as_str().unwrap()).collect();
+    assert_eq!(passed, ["first-login", "writes", "tokens", "unattended"]);
+    assert!(text.contains("0 of 4 tokens ended"), "{text}");
+    assert!(text.contains("signed by alice and bob"), "{text}");
+    assert_eq!(document["evidence"]["loss_list"], "nothing-lost", "{text}");
+    assert_eq!(fs::read_dir(temporary.path()).unwrap().count(), 1);
+
+    let bundle = document["bundle"].as_str().unwrap();
+    let key = document["evidence"]["key"].as_str().unwrap();
+    let (code, claims) = code_and_text(&tidemark(&["drill", "verify", bundle, "--key", key]));
+    assert_eq!(code, 0, "{claims}");
+}
+
+#[test]
+fn the_disaster_demo_refuses_the_flags_of_the_other_demos() {
+    let parent = tempfile::tempdir().unwrap();
+    let folder = parent.path().join("cluster");
+    let demo = ["demo", "--disaster", "--data-dir", folder.to_str().unwrap()];
+    let others: [&[&str]; 4] = [
+        &["--serve"],
+        &["--drill", "drill.toml"],
+        &["--port", "0"],
+        &["--redirect-uri", "http://localhost/back"],
+    ];
+    for flag in others {
+        let (code, text) = code_and_text(&tidemark(&with(&demo, flag)));
+        assert_eq!(code, USAGE, "{text}");
+        assert!(text.contains(flag[0]), "{text}");
+        assert!(!folder.exists());
+    }
 }

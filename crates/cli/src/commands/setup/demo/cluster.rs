@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use domain::schedule::calendar::{Calendar, Timetable};
 use domain::{CentreName, NodeId};
+use server::config::address::HostPort;
 use server::node::Node;
 
 use crate::bootstrap::{Plan, PlannedNode};
@@ -36,6 +37,17 @@ pub(super) async fn start_all(
     Ok(())
 }
 
+/// Returns a free loopback address that no node of the plan uses.
+pub(super) fn spare_address(plan: &Plan) -> Result<HostPort, Failure> {
+    // The nodes' ports are not bound yet, so the system may offer them again.
+    let taken: Vec<&HostPort> = plan.nodes.iter().flat_map(|node| &node.listen).collect();
+    let offers = (0..=taken.len()).filter_map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).ok());
+    let mut offers = offers.filter_map(|offer| offer.local_addr().ok());
+    let free = offers.find(|offer| taken.iter().all(|used| used.port() != offer.port()));
+    let free = free.map(HostPort::from);
+    free.ok_or_else(|| Failure::pre_check("no port of 127.0.0.1 is free"))
+}
+
 pub(super) fn plan(drill: &Drill, file: &Path) -> Result<Plan, Failure> {
     let name =
         |text: &str| CentreName::parse(text).map_err(|error| Failure::internal(error.to_string()));
@@ -45,7 +57,7 @@ pub(super) fn plan(drill: &Drill, file: &Path) -> Result<Plan, Failure> {
     // Keep each port bound until all are chosen, so that no two nodes get the same one.
     let mut held = Vec::new();
     for index in 0..2 * NODES {
-        let mut free = || -> Result<server::config::address::HostPort, Failure> {
+        let mut free = || -> Result<HostPort, Failure> {
             let failed = |error: std::io::Error| {
                 file_failure("listen on", &PathBuf::from("127.0.0.1"), &error)
             };

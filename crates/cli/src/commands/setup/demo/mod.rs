@@ -1,9 +1,10 @@
-//! `demo`: runs six nodes in this process, and plays a drill or serves the portal.
+//! `demo`: runs six nodes on this machine, and plays a drill or a disaster, or serves the portal.
 
 mod application;
 mod browser;
 mod checklist;
 mod cluster;
+mod disaster;
 mod mailbox;
 mod page;
 mod people;
@@ -25,6 +26,7 @@ use crate::commands::sessions::drill as verb;
 use crate::exit::{Failure, file_failure};
 use crate::profile::Profile;
 use crate::render::Output;
+use domain::ClusterId;
 use drill::scenario::{self, BuiltinDrill, Drill};
 use evidence::summary::Report;
 
@@ -54,6 +56,16 @@ pub struct Demo {
     /// Another redirect URI for the OpenID Connect client `demo-app`. Repeat for each.
     #[arg(long, value_name = "URL", requires = "serve")]
     pub redirect_uri: Vec<String>,
+    /// Destroy the primary of a cluster that has a witness, instead of running the drill.
+    #[arg(long, conflicts_with_all = ["drill", "serve", "port", "redirect_uri"])]
+    pub disaster: bool,
+}
+
+impl Demo {
+    /// The folder that gets `evidence/`, if the flags name one.
+    fn report_folder(&self) -> Option<&Path> {
+        self.report.as_deref().or(self.data_dir.as_deref())
+    }
 }
 
 /// Starts six nodes, runs the drill, and writes the report.
@@ -89,14 +101,34 @@ pub async fn run(flags: &Demo, output: Output) -> Result<(), Failure> {
         ))
         .await;
     }
-    let drill = Drill::read(&file)?;
-    let plan = plan(&drill, &file)?;
+    let result = match flags.disaster {
+        true => Box::pin(disaster::run(&file, &folder, flags, output)).await,
+        false => Box::pin(run_drill(&file, &folder, flags, output)).await,
+    };
+    // The folder is empty if nothing could be set up.
+    if flags.keep
+        && folder.join("profile.toml").exists()
+        && let Some(temporary) = temporary
+    {
+        output.note(&format!("kept: {}", temporary.keep().display()));
+    }
+    result
+}
+
+async fn run_drill(
+    file: &Path,
+    folder: &Path,
+    flags: &Demo,
+    output: Output,
+) -> Result<(), Failure> {
+    let drill = Drill::read(file)?;
+    let plan = plan(&drill, file)?;
     let mut nodes = Vec::new();
     let demo = async {
-        bootstrap::found(&plan, &folder)?;
+        bootstrap::found(&plan, folder)?;
         output.note(&format!("six nodes in {}", folder.display()));
-        start_all(&plan, &folder, &mut nodes).await?;
-        Box::pin(play(&file, &folder, flags, output)).await
+        start_all(&plan, folder, &mut nodes).await?;
+        Box::pin(play(file, folder, flags, output)).await
     };
     // Polled first, so that a signal during the set-up also stops the nodes and removes their folder.
     let mut stopped = pin!(serve::stopped());
@@ -109,21 +141,24 @@ pub async fn run(flags: &Demo, output: Output) -> Result<(), Failure> {
     let mut result =
         played.and_then(|report| verb::finish(&report, flags.report.as_deref(), output));
     if flags.keep && has_report {
-        output.note(&connection_help(&plan, &drill, &folder));
+        let report = format!("session report {}", drill.second_session);
+        let commands = ["calendar show", &report, "audit verify --all-nodes"];
+        output.note(&connection_help(&plan, &drill, folder, &commands));
         result = result.and(stopped.await);
     }
     stop::cluster(nodes).await;
-    if flags.keep
-        && let Some(temporary) = temporary
-    {
-        output.note(&format!("kept: {}", temporary.keep().display()));
-    }
     result
 }
 
 /// The default folder for the evidence, which outlives a temporary cluster. It is removed on drop
 /// if it is empty, as after an interrupted drill.
 struct EvidenceFolder(PathBuf);
+
+impl EvidenceFolder {
+    fn temporary(cluster: ClusterId) -> Self {
+        Self(std::env::temp_dir().join(format!("tidemark-demo-{cluster}")))
+    }
+}
 
 impl Drop for EvidenceFolder {
     fn drop(&mut self) {
@@ -134,15 +169,14 @@ impl Drop for EvidenceFolder {
 
 async fn play(file: &Path, folder: &Path, flags: &Demo, output: Output) -> Result<Report, Failure> {
     let profile = Profile::read(&folder.join("profile.toml"))?;
-    let id = profile.cluster().to_string();
-    let temporary = EvidenceFolder(std::env::temp_dir().join(format!("tidemark-demo-{id}")));
-    let chosen = flags.report.as_deref().or(flags.data_dir.as_deref());
-    let setting = verb::setting(profile, file, Some(chosen.unwrap_or(&temporary.0)))?;
+    let temporary = EvidenceFolder::temporary(profile.cluster());
+    let chosen = flags.report_folder().unwrap_or(&temporary.0);
+    let setting = verb::setting(profile, file, Some(chosen))?;
     scenario::play(file, setting, output).await
 }
 
 /// Lists the addresses, certificates, logins and next commands for `--keep`.
-fn connection_help(plan: &Plan, drill: &Drill, folder: &Path) -> String {
+fn connection_help(plan: &Plan, drill: &Drill, folder: &Path, commands: &[&str]) -> String {
     let profile = folder.join("profile.toml");
     let mut text = format!(
         "\nthe cluster keeps running until you press \
@@ -170,10 +204,9 @@ fn connection_help(plan: &Plan, drill: &Drill, folder: &Path) -> String {
         ));
     }
     text.push_str(&format!(
-        "\nnext steps:\n  export TIDEMARK_PROFILE={}\n  tidemark status\n  \
-         tidemark calendar show\n  tidemark session report {}\n  tidemark audit verify --all-nodes",
+        "\nnext steps:\n  export TIDEMARK_PROFILE={}\n  tidemark status\n  tidemark {}",
         profile.display(),
-        drill.second_session
+        commands.join("\n  tidemark ")
     ));
     text
 }
