@@ -18,7 +18,7 @@ use crate::grpc_clients::GrpcClients;
 
 /// Writes a hook that records its arguments and exits with the code in the file `verdict`. If the
 /// code is 0, the hook first kills the processes listed in the file `processes`.
-fn write_hook(path: &Path) {
+pub(crate) fn write_hook(path: &Path) {
     let text = "#!/bin/sh\n\
                 here=$(dirname \"$0\")\n\
                 echo \"$# $1\" >>\"$here/called\"\n\
@@ -45,11 +45,11 @@ fn cluster_with_hook() -> Option<Cluster> {
     cluster.ready().then_some(cluster)
 }
 
-fn hook_calls(cluster: &Cluster) -> String {
+pub(crate) fn hook_calls(cluster: &Cluster) -> String {
     fs::read_to_string(cluster.path("called")).unwrap_or_default()
 }
 
-fn set_hook_exit_code(cluster: &Cluster, code: &str) {
+pub(crate) fn set_hook_exit_code(cluster: &Cluster, code: &str) {
     fs::write(cluster.path("verdict"), code).unwrap();
 }
 

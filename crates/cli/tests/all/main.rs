@@ -54,3 +54,4 @@ mod streams;
 mod time_zone;
 mod true_status;
 mod unix;
+mod witness;

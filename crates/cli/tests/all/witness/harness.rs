@@ -1,0 +1,137 @@
+//! Starts a witnessed cluster, and reads the witness's state from `status`.
+
+use std::fs::File;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+
+use serde_json::Value;
+use testkit::ports::free_address;
+
+use crate::cluster::{Cluster, TIDEMARK, repository, until_ok, with};
+use crate::exit::{DONE, LOSS};
+
+/// The only node of east, which is the first primary.
+pub(super) const EAST: u64 = 1;
+/// The only node of west.
+pub(super) const WEST: u64 = 2;
+
+/// A `witness serve` process. Dropping it sends SIGKILL.
+pub(super) struct Witness(Child);
+
+impl Witness {
+    /// Starts the witness whose `witness.toml` is in `folder`.
+    pub(super) fn start(folder: &Path) -> Self {
+        let log = File::options()
+            .create(true)
+            .append(true)
+            .open(folder.with_extension("log"));
+        let child = Command::new(TIDEMARK)
+            .args(["witness", "serve", "--config"])
+            .arg(folder.join("witness.toml"))
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .stderr(log.unwrap())
+            .spawn();
+        Self(child.unwrap())
+    }
+}
+
+impl Drop for Witness {
+    fn drop(&mut self) {
+        let _gone_already = self.0.kill();
+        let _status = self.0.wait();
+    }
+}
+
+/// Initialises an always-open service with one node per centre. Its timetable has no drill for
+/// years, so nothing blocks an automatic promotion.
+pub(super) fn initialise(flags: &[&str]) -> Cluster {
+    let timetable = repository("deploy/london/timetable.toml");
+    Cluster::initialise_with(&timetable, &with(&["--nodes", "1"], flags))
+}
+
+/// Starts a cluster from `init --witness MODE`, and waits until it is ready for a disaster.
+/// `configure` runs before any process starts.
+pub(super) fn start(mode: &str, configure: fn(&Cluster)) -> (Cluster, Witness) {
+    // Retry, because another test may bind a free port first.
+    for _ in 0..5 {
+        let address = free_address().to_string();
+        let mut cluster = initialise(&["--witness", mode, "--witness-address", &address]);
+        configure(&cluster);
+        let witness = Witness::start(&cluster.path("witness"));
+        cluster.spawn(&[EAST, WEST]);
+        if cluster.ready() {
+            wait_until_ready(&cluster, WEST);
+            return (cluster, witness);
+        }
+    }
+    panic!("no cluster came up on any ports");
+}
+
+/// The `witness` object of a node's status, or `None` if the node does not respond.
+pub(super) fn status(cluster: &Cluster, node: u64) -> Option<Value> {
+    let output = cluster.status(node, &["--output", "json"]);
+    let document: Value = serde_json::from_slice(&output.stdout).ok()?;
+    Some(document["witness"].clone())
+}
+
+/// Waits until a node's `witness` object meets the condition, and returns it.
+pub(super) fn wait_for(
+    cluster: &Cluster,
+    node: u64,
+    awaited: &str,
+    holds: impl Fn(&Value) -> bool,
+) -> Value {
+    let mut last = None;
+    until_ok(awaited, || {
+        last = status(cluster, node);
+        let is_met = last.as_ref().is_some_and(&holds);
+        is_met.then_some(()).ok_or_else(|| format!("{last:?}"))
+    });
+    last.unwrap()
+}
+
+/// Waits until the witness would let this node of the secondary be promoted.
+pub(super) fn wait_until_ready(cluster: &Cluster, node: u64) -> Value {
+    wait_for(cluster, node, "the witness is ready", |witness| {
+        witness["grant"] == "none"
+            && witness["problem"].is_null()
+            && witness["overridden"] == false
+            && (witness["mode"] == "manual" || witness["automatic_blocker"].is_null())
+    })
+}
+
+/// Runs a command that must succeed, whether or not the secondary confirms it.
+pub(super) fn succeed(cluster: &Cluster, args: &[&str]) {
+    let (code, text) = cluster.operator(args);
+    assert!([DONE, LOSS].contains(&code), "{args:?}: {code}\n{text}");
+}
+
+/// Returns the same command for the second operator.
+pub(super) fn as_bob<'a>(args: &[&'a str]) -> Vec<&'a str> {
+    with(args, &["--as", "bob"])
+}
+
+/// The command that creates a participant.
+pub(super) fn create(firm: &str) -> [&str; 4] {
+    ["participant", "create", firm, "A firm"]
+}
+
+/// Waits until a node shows the participant.
+pub(super) fn wait_for_firm(cluster: &Cluster, node: u64, firm: &str) {
+    let node = node.to_string();
+    until_ok("the node has the participant", || {
+        let (code, text) = cluster.operator(&["participant", "show", firm, "--node", &node]);
+        (code == DONE).then_some(()).ok_or(text)
+    });
+}
+
+/// Waits until a node runs the main line of this epoch.
+pub(super) fn wait_for_epoch(cluster: &Cluster, node: u64, epoch: u64) {
+    let node = node.to_string();
+    until_ok("the node runs the epoch", || {
+        let (_, text) = cluster.operator(&["status", "--node", &node]);
+        let is_running = text.contains(&format!("main, epoch {epoch}"));
+        is_running.then_some(()).ok_or(text)
+    });
+}

@@ -1,0 +1,6 @@
+//! Tests the witness with real processes: one node in each centre, and the witness.
+
+mod harness;
+mod membership;
+mod overrides;
+mod promotion;
