@@ -55,3 +55,4 @@ mod time_zone;
 mod true_status;
 mod unix;
 mod witness_process;
+mod witness;
