@@ -57,7 +57,9 @@ pub enum Command {
     )]
     Portal(crate::commands::setup::portal::Portal),
     /// Run a complete drill on a temporary six-node cluster.
-    #[command(after_help = "Example:\n  tidemark demo --report evidence")]
+    #[command(
+        after_help = "Examples:\n  tidemark demo --report evidence\n  tidemark demo --disaster"
+    )]
     Demo(demo::Demo),
     /// Log in as a person, or set up their two-factor authentication (2FA).
     #[command(

@@ -91,7 +91,10 @@ pub fn write_summary(report: &Report, folder: &Path) -> Result<(), Failure> {
 /// Prepares for a bundle in `folder`, so that a run fails before it starts if it cannot write there.
 /// An earlier run's folder is renamed, because its bundle must not be lost or mistaken for the new
 /// run's. Returns the renamed folder's path.
-pub(crate) fn make_room(folder: &Path) -> Result<Option<PathBuf>, Failure> {
+///
+/// # Errors
+/// If the parent folder cannot be written to, or the earlier folder cannot be renamed.
+pub fn make_room(folder: &Path) -> Result<Option<PathBuf>, Failure> {
     let parent = folder.parent().unwrap_or(folder);
     fs::create_dir_all(parent)
         .and_then(|()| tempfile::tempfile_in(parent))
