@@ -54,5 +54,5 @@ mod streams;
 mod time_zone;
 mod true_status;
 mod unix;
-mod witness_process;
 mod witness;
+mod witness_process;

@@ -13,7 +13,6 @@ use std::time::Duration;
 
 use domain::State;
 use domain::apply::planted::{self, Fault};
-use domain::topology::protection::Mode;
 use tokio::time::Instant;
 
 use crate::runtime::locks::lock;
@@ -28,15 +27,11 @@ const LEASE_WAIT: Duration = READ_LEASE
     .saturating_add(MARGIN);
 
 /// Returns how old the secondary's acknowledgement may be at the start of a read, or `None` if
-/// reads need none.
+/// reads need none. `strict` mode has its own, stronger rule.
 pub(super) fn length(state: &State) -> Option<Duration> {
     let protection = &state.header().protection;
     let is_witnessed = state.witness().is_some() || protection.witnessed_until > 0;
-    if state.policy().protection == Mode::Strict {
-        Some(Duration::ZERO)
-    } else if !is_witnessed
-        || protection.degraded_since.is_some()
-        || planted::is(Fault::ReadWithoutLease)
+    if !is_witnessed || protection.degraded_since.is_some() || planted::is(Fault::ReadWithoutLease)
     {
         None
     } else if planted::is(Fault::SlowLeaseClock) {

@@ -32,6 +32,7 @@ use self::group::Group;
 use self::lease::LeaderContact;
 use crate::replication::line::protection::Persisted;
 use crate::replication::machine::{Machine, Raft, Shared};
+use crate::replication::transport::heartbeat::Pacing;
 use crate::replication::transport::network::Network;
 use crate::replication::transport::peers::Peers;
 use crate::replication::transport::wire;
@@ -179,6 +180,7 @@ pub(crate) struct Inner {
     /// On the leader of a witnessed line: the change of replication status that is due.
     pub(crate) due: watch::Sender<Option<domain::topology::protection::Command>>,
     pub(crate) contact: LeaderContact,
+    pacing: Pacing,
     clock_is_ok: AtomicBool,
     last_good: LastGoodReading,
     stopped: watch::Sender<bool>,
@@ -205,16 +207,14 @@ impl Line {
         let shared = start.machine.shared();
         let stopped = watch::Sender::new(false);
         let lacks_quorum = Arc::new(AtomicBool::new(false));
+        let (line, lacks) = (&start.reference.line, Arc::clone(&lacks_quorum));
+        let pacing = protection::heartbeat_pacing(line, Arc::clone(&shared), lacks);
         let network = Network::new(
             start.peers.clone(),
             wire::line_ref_with_digest(&start.reference, beginning),
             start.log.clone(),
             stopped.subscribe(),
-            protection::heartbeat_pacing(
-                &start.reference.line,
-                Arc::clone(&shared),
-                Arc::clone(&lacks_quorum),
-            ),
+            pacing.clone(),
         );
         let raft = Box::pin(Raft::new(
             start.peers.me().0,
@@ -249,6 +249,7 @@ impl Line {
                 persisted: persisted.clone(),
                 due: watch::Sender::default(),
                 contact: LeaderContact::new(),
+                pacing,
                 clock_is_ok: AtomicBool::new(start.clock_is_ok),
                 last_good: start.last_good,
                 stopped,

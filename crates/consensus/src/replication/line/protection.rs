@@ -14,8 +14,8 @@ use domain::topology::protection::{self, Mode};
 use domain::{LineId, LogId, NodeId};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
+use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver as _;
-use openraft::{Instant as _, ServerState};
 use proto::peer::v1 as peer;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -160,12 +160,22 @@ async fn heartbeats_since(
 ) -> Result<(), Error> {
     let mut metrics = line.inner.raft.metrics();
     loop {
-        // Mark the metrics as seen first, so that an entry that degrades the line ends the wait.
-        drop(metrics.borrow_and_update());
-        let Some(lease) = lease::length(&line.state()) else {
-            return Ok(());
+        let acknowledged: Vec<(u64, u64)> = {
+            let metrics = metrics.borrow_and_update();
+            let sent = metrics.heartbeat.iter().flatten();
+            let sent = sent.filter_map(|(node, sent)| Some((*node, **sent.as_ref()?)));
+            sent.map(|(node, sent)| (node, u64::from(sent >= since)))
+                .collect()
         };
-        if acknowledged(line, |sent| u64::from(sent + lease >= since)) > 0 {
+        let state = line.state();
+        let is_confirmed = match state.policy().protection {
+            Mode::Strict => confirmed(line, &acknowledged) > 0,
+            Mode::Sync | Mode::Async => {
+                lease::length(&state).is_none_or(|lease| secondary_silence(line) <= lease)
+            }
+        };
+        drop(state);
+        if is_confirmed {
             return Ok(());
         }
         let moved = tokio::time::timeout_at(deadline, metrics.changed()).await;
@@ -177,24 +187,15 @@ async fn heartbeats_since(
     }
 }
 
-/// Maps the sending time of each node's last acknowledged message to a value, and returns the
-/// highest value that a majority of the secondary has reached.
-fn acknowledged(line: &Line, value: impl Fn(raft::Instant) -> u64) -> u64 {
-    let values: Vec<(u64, u64)> = {
-        let metrics = line.inner.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let sent = metrics.heartbeat.iter().flatten();
-        sent.filter_map(|(node, sent)| Some((*node, value(**sent.as_ref()?))))
-            .collect()
-    };
-    confirmed(line, &values)
-}
-
-/// The age of the last message that a majority of the secondary has acknowledged.
+/// The age of the last heartbeat that a majority of the secondary has responded to.
 pub(super) fn secondary_silence(line: &Line) -> Duration {
-    let age_ms = |sent: raft::Instant| u64::try_from(sent.elapsed().as_millis());
-    let recency = acknowledged(line, |sent| u64::MAX - age_ms(sent).unwrap_or(u64::MAX));
-    Duration::from_millis(u64::MAX - recency)
+    let recency = |(node, sent): (NodeId, Instant)| {
+        let age_ms = u64::try_from(sent.elapsed().as_millis()).unwrap_or(u64::MAX);
+        (node.0, u64::MAX - age_ms)
+    };
+    let responded = line.inner.pacing.responded().into_iter();
+    let recencies: Vec<(u64, u64)> = responded.map(recency).collect();
+    Duration::from_millis(u64::MAX - confirmed(line, &recencies))
 }
 
 /// Limits the rate of the main line's heartbeats to the secondary centre, because no read waits for

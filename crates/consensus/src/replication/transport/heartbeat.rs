@@ -3,8 +3,9 @@
 //! openraft makes a separate call for every heartbeat, and every batch of linearizable reads causes
 //! a heartbeat. Opening a gRPC stream each time would cost several times as much as the message.
 
+use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use domain::NodeId;
@@ -17,6 +18,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 use crate::replication::transport::peers::Client;
+use crate::runtime::locks::lock;
 use crate::storage::raft::{TypeConfig, Vote};
 
 /// The shortest time between two heartbeats to a rate-limited member. It is well below the regular
@@ -30,6 +32,8 @@ pub(crate) struct Pacing {
     applies_to: Arc<dyn Fn(NodeId) -> bool + Send + Sync>,
     withheld_from: Arc<dyn Fn(NodeId) -> bool + Send + Sync>,
     last_sent: Option<Instant>,
+    /// Shared by all clones: when the last heartbeat that each member responded to was sent.
+    responded: Arc<Mutex<BTreeMap<NodeId, Instant>>>,
 }
 
 impl Pacing {
@@ -38,6 +42,7 @@ impl Pacing {
             applies_to: Arc::new(applies_to),
             withheld_from: Arc::new(|_| false),
             last_sent: None,
+            responded: Arc::default(),
         }
     }
 
@@ -47,6 +52,17 @@ impl Pacing {
             withheld_from: Arc::new(from),
             ..self
         }
+    }
+
+    /// Records that `target` has responded to this link's last heartbeat.
+    pub(super) fn note_response(&self, target: NodeId) {
+        lock(&self.responded).extend(self.last_sent.map(|sent| (target, sent)));
+    }
+
+    /// Returns the sending time of the last heartbeat that each member responded to. openraft's own
+    /// times can be later: it credits a response to every request up to the same log index.
+    pub(crate) fn responded(&self) -> BTreeMap<NodeId, Instant> {
+        lock(&self.responded).clone()
     }
 
     /// Waits until the next heartbeat to `target` may be sent. If more heartbeats become due during

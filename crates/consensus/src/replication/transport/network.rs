@@ -378,6 +378,7 @@ impl Link {
             }
         };
         let result: StreamAppendResult<TypeConfig> = decoded(&response.result)?;
+        self.pacing.note_response(self.target);
         // The follower ends the stream after a rejection.
         self.heartbeats = result.is_ok().then_some(open);
         Ok(result)
