@@ -316,6 +316,7 @@ async fn promotion_with_forged_approvals_fences_no_node_s34() {
             .into_iter()
             .map(|(who, one)| (name(who), one))
             .collect::<BTreeMap<_, _>>(),
+        claim: None,
     };
     let (alice, bob) = (approval_by(1, &operation), approval_by(2, &operation));
     let mut bad_signature = bob.clone();
@@ -394,6 +395,7 @@ async fn node_rejects_a_request_to_freeze_that_names_a_different_main_line() {
         epoch: 2,
         seal: vec![1; 16].into(),
         beginning: vec![2; 32].into(),
+        claim: None,
     };
     let refused = cluster.peer(4, 5).seal(request).await.unwrap_err();
     assert!(

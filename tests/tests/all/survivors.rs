@@ -57,6 +57,7 @@ async fn promotion_order(cluster: &Cluster, requested: &PromotionTerms) -> Promo
     PromotionOrder {
         terms,
         by: by.into_iter().collect(),
+        claim: None,
     }
 }
 

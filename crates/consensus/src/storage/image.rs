@@ -99,6 +99,7 @@ enum PieceRef<'a> {
 }
 
 #[derive(Deserialize)]
+#[allow(clippy::large_enum_variant, reason = "nearly all pieces are rows")]
 enum Piece {
     Header(Header),
     Row(Row),

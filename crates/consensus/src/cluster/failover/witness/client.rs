@@ -113,7 +113,7 @@ impl WitnessClient {
         let before = self.known(settings.key);
         let reply = async {
             let channel = self.channel(settings)?;
-            let reply = self.exchange(channel, settings, message, dry_run).await?;
+            let reply = Box::pin(self.exchange(channel, settings, message, dry_run)).await?;
             let before = before.as_ref().map(|signed| &signed.record);
             let follows = reply.0.record.check_follows(before);
             follows.map_err(|_| Refusal::WentBack.to_string())?;
@@ -123,7 +123,7 @@ impl WitnessClient {
             }
             Ok(reply)
         };
-        let reply: Result<Reply, String> = reply.await;
+        let reply: Result<Reply, String> = Box::pin(reply).await;
         self.note(settings, reply.clone().map(|(signed, _)| signed));
         reply
     }

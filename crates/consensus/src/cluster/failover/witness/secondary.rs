@@ -96,8 +96,8 @@ pub struct ClaimOptions {
 /// Claims the witness for this node's centre. Returns the witness's record, which holds the grant
 /// unless this is a dry run.
 ///
-/// Only operators take over an existing claim. Its coordinator may still be running, and two orders
-/// for the same frozen nodes could leave neither with a majority.
+/// In automatic mode, nobody takes over an existing claim. Its coordinator may still be running, and
+/// two orders for the same frozen nodes could leave neither with a majority.
 ///
 /// # Errors
 /// The reason why there is no grant, for an operator.
@@ -115,8 +115,10 @@ pub async fn claim(
     let read = client.call(settings, (&centre, &read), false).await;
     let (signed, _) = read.map_err(unusable)?;
     if signed.record.grants(Grant::Promote, tenure) {
-        return match options.automatic {
-            true => Err("this centre has already claimed the witness".to_owned()),
+        return match settings.mode == WitnessMode::Automatic || options.automatic {
+            true => {
+                Err("another promotion of this centre has claimed it in the last 15 s".to_owned())
+            }
             false => Ok(signed),
         };
     }
