@@ -1,8 +1,7 @@
 //! A pool of connections that retries calls and follows the serving centre.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout_at};
@@ -17,6 +16,11 @@ use crate::retry::{Decision, decide};
 
 /// The pause between two rounds over the nodes, if no node asked for a longer one.
 const ROUND_PAUSE: Duration = Duration::from_millis(100);
+/// After an attempt that took this long to fail, the node's whole centre may be lost.
+const SLOW_FAILURE: Duration = Duration::from_secs(2);
+
+/// Endpoints in the order in which a call tries them.
+type Order = VecDeque<Arc<Endpoint>>;
 
 /// Names a method of a generated client for [`Pool::send`]: `rpc!(AuthServiceClient::logout)`.
 #[macro_export]
@@ -50,12 +54,14 @@ impl Default for Timeouts {
 /// Connections to the same listener of several nodes, usually all nodes of both centres.
 ///
 /// A call starts at the node that responded last. It moves past dead nodes, and follows the serving
-/// centre through drills, switchovers and promotions. Clones are cheap and share the connections.
+/// centre through drills, switchovers and promotions. After a node that hangs it tries the other
+/// centre, which either serves or redirects at once, so that a lost centre does not cost a timeout
+/// for each of its nodes. Clones are cheap and share the connections.
 #[derive(Debug, Clone)]
 pub struct Pool {
     endpoints: Arc<[Endpoint]>,
-    /// The index of the endpoint that the next call tries first.
-    preferred: Arc<AtomicUsize>,
+    /// The order for the next call.
+    order: Arc<Mutex<Order>>,
     timeouts: Timeouts,
     bearer: Option<AsciiMetadataValue>,
     at_most_once: bool,
@@ -65,9 +71,11 @@ pub struct Pool {
 impl Pool {
     /// Creates a pool with the default time limits. Nothing is sent yet.
     pub fn new(endpoints: impl IntoIterator<Item = Endpoint>) -> Self {
+        let endpoints: Arc<[Endpoint]> = endpoints.into_iter().collect();
+        let order: Order = endpoints.iter().cloned().map(Arc::new).collect();
         Self {
-            endpoints: endpoints.into_iter().collect(),
-            preferred: Arc::default(),
+            order: Arc::new(Mutex::new(order)),
+            endpoints,
             timeouts: Timeouts::default(),
             bearer: None,
             at_most_once: false,
@@ -116,9 +124,10 @@ impl Pool {
     #[must_use]
     pub fn in_centre(&self, centre: &str) -> Self {
         let endpoints = self.endpoints.iter().filter(|at| at.centre == centre);
+        let centre = Self::new(endpoints.cloned());
         Self {
-            endpoints: endpoints.cloned().collect(),
-            preferred: Arc::default(),
+            endpoints: centre.endpoints,
+            order: centre.order,
             ..self.clone()
         }
     }
@@ -170,12 +179,13 @@ impl Pool {
         let mut pause = ROUND_PAUSE;
         let mut maybe_applied = false;
         let mut last_rejection = None;
-        while let Some((index, endpoint)) = round.pop_front() {
+        while let Some(endpoint) = round.pop_front() {
+            let began = Instant::now();
             // A hung node does not enforce the request's timeout, so enforce it here too.
-            let limit = deadline.min(Instant::now() + self.timeouts.attempt);
+            let limit = deadline.min(began + self.timeouts.attempt);
             let error = match timeout_at(limit, attempt(endpoint.channel.clone())).await {
                 Ok(Ok(response)) => {
-                    self.preferred.store(index, Ordering::Relaxed);
+                    self.prefer(&endpoint);
                     return Ok(response.into_inner());
                 }
                 Ok(Err(status)) => Error::from(status),
@@ -190,13 +200,22 @@ impl Pool {
                 Decision::Redirect(centre) => {
                     round
                         .make_contiguous()
-                        .sort_by_key(|(_, at)| at.centre != centre);
+                        .sort_by_key(|at| at.centre != centre);
                     self.follow_redirects && self.endpoints.iter().any(|at| at.centre == centre)
                 }
             };
-            // Later calls skip a node that failed, even if this call ends here.
-            let next = index + usize::from(error.is_transient());
-            self.preferred.store(next, Ordering::Relaxed);
+            if error.is_transient() {
+                // An election is slow too, but it ends in the same centre.
+                let is_slow = Instant::now() >= limit.min(began + SLOW_FAILURE);
+                let leave_centre = is_slow && self.follow_redirects && !error.is("NO_LEADER");
+                // Later calls skip a node that failed, even if this call ends here.
+                self.avoid(&endpoint, leave_centre);
+                if leave_centre {
+                    put_other_centre_first(&mut round, &endpoint.centre);
+                }
+            } else {
+                self.prefer(&endpoint);
+            }
 
             pause = pause.max(error.retry_delay().unwrap_or_default());
             let wait = if round.is_empty() {
@@ -226,12 +245,40 @@ impl Pool {
         Err(Status::failed_precondition("no node address is configured for this call").into())
     }
 
-    /// Returns every endpoint with its index, starting at the preferred one.
-    fn round(&self) -> VecDeque<(usize, &Endpoint)> {
-        let mut round: VecDeque<_> = self.endpoints.iter().enumerate().collect();
-        let first = self.preferred.load(Ordering::Relaxed);
-        round.rotate_left(first.checked_rem(round.len()).unwrap_or(0));
-        round
+    fn order(&self) -> MutexGuard<'_, Order> {
+        self.order.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns every endpoint, starting at the preferred one.
+    fn round(&self) -> Order {
+        self.order().clone()
+    }
+
+    /// Lets later calls start at this endpoint, and continue in its centre.
+    fn prefer(&self, endpoint: &Arc<Endpoint>) {
+        self.order()
+            .make_contiguous()
+            .sort_by_key(|at| (!Arc::ptr_eq(at, endpoint), at.centre != endpoint.centre));
+    }
+
+    /// Lets later calls try this endpoint last. A failure that is reported late thus does not lead
+    /// them away from a node that another call has found meanwhile.
+    fn avoid(&self, endpoint: &Arc<Endpoint>, leave_centre: bool) {
+        let mut order = self.order();
+        order
+            .make_contiguous()
+            .sort_by_key(|at| Arc::ptr_eq(at, endpoint));
+        if leave_centre {
+            put_other_centre_first(&mut order, &endpoint.centre);
+        }
+    }
+}
+
+/// Moves one endpoint to the front: the first that is not in this centre.
+fn put_other_centre_first(order: &mut Order, centre: &str) {
+    let position = order.iter().position(|at| at.centre != centre);
+    if let Some(endpoint) = position.and_then(|position| order.remove(position)) {
+        order.push_front(endpoint);
     }
 }
 

@@ -1,7 +1,7 @@
 //! Tests of the retry decisions, against scripted responses.
 
 use std::collections::HashMap;
-use std::sync::Mutex;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tonic::Code;
 use tonic_types::{ErrorDetails, StatusExt as _};
@@ -23,6 +23,10 @@ fn rejection(code: Code, reason: &str) -> Status {
     Status::with_error_details(code, "rejected", details)
 }
 
+fn moved_to_west() -> Status {
+    rejection(Code::FailedPrecondition, "CENTRE_NOT_SERVING")
+}
+
 fn refused_connection() -> Status {
     Status::from_error(Box::new(tonic::ConnectError("refused".into())))
 }
@@ -40,7 +44,7 @@ async fn run(pool: &Pool, failures: Vec<Status>) -> (Result<(), Error>, usize) {
 }
 
 fn first_node(pool: &Pool) -> u64 {
-    pool.round()[0].1.node
+    pool.round()[0].node
 }
 
 #[tokio::test]
@@ -57,7 +61,7 @@ async fn dead_and_leaderless_nodes_are_skipped_by_later_calls_too() {
 #[tokio::test]
 async fn redirect_is_followed_only_to_a_centre_in_the_pool() {
     let pool = pool();
-    let moved = || vec![rejection(Code::FailedPrecondition, "CENTRE_NOT_SERVING")];
+    let moved = || vec![moved_to_west()];
     assert!(run(&pool, moved()).await.0.is_ok());
     assert_eq!(first_node(&pool), 4);
     for pool in [pool.in_centre("east"), pool.without_redirects()] {
@@ -120,7 +124,66 @@ async fn call_to_hung_nodes_ends_at_its_deadline() {
     let result: Result<(), _> = pool.call(|_| std::future::pending()).await;
     assert!(result.unwrap_err().outcome_unknown());
     assert!(began.elapsed() < ATTEMPT_TIMEOUT);
+    assert_eq!(first_node(&pool), 4);
+}
+
+/// The first attempt hangs until its time limit. Later attempts are as in `run`.
+async fn run_after_hang(pool: &Pool, failures: Vec<Status>) -> Result<(), Error> {
+    let pool = pool.with_timeouts(Timeouts {
+        attempt: Duration::from_millis(50),
+        ..Timeouts::default()
+    });
+    let attempts = AtomicUsize::new(0);
+    let result = pool.call(|_| {
+        let number = attempts.fetch_add(1, Ordering::Relaxed).checked_sub(1);
+        let failure = number.map(|number| failures.get(number).cloned());
+        async move {
+            match failure {
+                None => std::future::pending().await,
+                Some(failure) => failure.map_or(Ok(Response::new(())), Err),
+            }
+        }
+    });
+    result.await
+}
+
+#[tokio::test]
+async fn other_centre_is_tried_after_one_hung_node() {
+    let pool = pool();
+    run_after_hang(&pool, Vec::new()).await.unwrap();
+    let order: Vec<u64> = pool.round().iter().map(|at| at.node).collect();
+    assert_eq!(order, [4, 5, 6, 2, 3, 1]);
+}
+
+#[tokio::test]
+async fn redirect_does_not_lead_back_to_the_hung_node() {
+    let pool = pool();
+    run(&pool, vec![moved_to_west()]).await.0.unwrap();
+    assert_eq!(first_node(&pool), 4);
+    let lost = run_after_hang(&pool.at_most_once(), Vec::new()).await;
+    assert!(lost.unwrap_err().outcome_unknown());
+    assert_eq!(first_node(&pool), 1);
+    run(&pool, vec![moved_to_west()]).await.0.unwrap();
+    assert_eq!(first_node(&pool), 5);
+}
+
+#[tokio::test]
+async fn pool_without_redirects_stays_in_the_centre_of_a_hung_node() {
+    let pool = pool().without_redirects();
+    run_after_hang(&pool, Vec::new()).await.unwrap();
     assert_eq!(first_node(&pool), 2);
+}
+
+#[tokio::test]
+async fn late_failure_does_not_lead_away_from_the_serving_centre() {
+    let pool = pool();
+    let once = pool.at_most_once();
+    let (late, (served, _)) = tokio::join!(
+        run_after_hang(&once, Vec::new()),
+        run(&pool, vec![moved_to_west()])
+    );
+    assert!(late.is_err() && served.is_ok());
+    assert_eq!(first_node(&pool), 4);
 }
 
 #[tokio::test]
