@@ -46,10 +46,13 @@ class Tidemark(Provider):
         self.register_client()
         await self.add_people()
 
-    def configure(self) -> None:
+    def initialise(self) -> None:
         self.command(
             "init", "--dir=cluster", "--port", self.node_port, "--single-centre", "--nodes=1", "--always-open"
         )
+
+    def configure(self) -> None:
+        self.initialise()
         self.command("portal", "--config=portal.toml", "--init=cluster/profile.toml")
         config = self.folder / "portal.toml"
         config.write_text(
