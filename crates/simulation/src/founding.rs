@@ -4,18 +4,21 @@
 
 use std::collections::BTreeSet;
 
+use consensus::cluster::node::FIRST_EPOCH;
 use consensus::simulated::dice;
+use domain::access::approval::{Approval, ApprovalMap, TTL_MS_MAX};
 use domain::access::policy::Policy;
 use domain::schedule::calendar::{Calendar, Day, Initiation, Purpose, Session, Timetable};
 use domain::topology::backup::{self, Restored};
 use domain::topology::cluster::{self, Centre, Founding, KeyPin, Operator};
 use domain::topology::protection::Mode;
-use domain::{CentreName, NodeId, OperatorId, SessionId, UnixMs};
+use domain::topology::witness::{Appointment, WitnessMode};
+use domain::{CentreName, ClusterId, NodeId, OperatorId, SessionId, UnixMs};
 
 use crate::edge::{self, Callers};
 use crate::operator::StoredBackup;
 use crate::world::net;
-use crate::world::{EAST, EPOCH_MS, Scenario, WEST, host};
+use crate::world::{EAST, EPOCH_MS, Scenario, WEST, host, witness};
 
 /// The number of days that the timetable covers. No run gets that far.
 const DAYS: u64 = 90;
@@ -73,11 +76,30 @@ fn calendar(scenario: Option<Scenario>) -> Calendar {
 /// Picks the initial replication mode: sometimes `strict`, otherwise `sync`. Scheduled drills need
 /// `sync`, because under `strict` a primary that is cut off can do nothing.
 fn protection(scenario: Option<Scenario>) -> Mode {
-    if !scenario.is_some_and(Scenario::has_scheduled_drills) && dice::once_in(3) {
-        Mode::Strict
-    } else {
-        Mode::Sync
+    let is_strict = match scenario.and_then(Scenario::witness_plan) {
+        Some(plan) => plan.is_strict,
+        None => !scenario.is_some_and(Scenario::has_scheduled_drills) && dice::once_in(3),
+    };
+    if is_strict { Mode::Strict } else { Mode::Sync }
+}
+
+/// Returns the first witness. In automatic mode, it has a standing order without signatures.
+fn appointment(cluster: ClusterId, mode: WitnessMode) -> Option<Appointment> {
+    let settings = witness::settings(0, mode)?;
+    let (act, expires_at) = (settings.act(), UnixMs(EPOCH_MS).plus(TTL_MS_MAX));
+    let mut by = ApprovalMap::new();
+    if mode == WitnessMode::Automatic {
+        for (name, key) in OPERATORS {
+            let approval = Approval {
+                statement: act.statement((cluster, FIRST_EPOCH), 0, expires_at),
+                key: KeyPin([key; 32]),
+                certificate: Vec::new(),
+                signature: Vec::new(),
+            };
+            by.insert(OperatorId::parse(name).ok()?, approval);
+        }
     }
+    Some(Appointment { settings, by })
 }
 
 /// Picks how long a line remembers request ids for deduplication. Half of the time this is the
@@ -108,6 +130,10 @@ pub(crate) fn founding(callers: &Callers, scenario: Option<Scenario>) -> Option<
             key: KeyPin([*key; 32]),
         })
     });
+    let witness = match scenario.and_then(Scenario::witness_plan) {
+        Some(plan) => Some(Box::new(appointment(callers.cluster, plan.mode)?)),
+        None => None,
+    };
     Some(Founding {
         cluster: callers.cluster,
         title: "simulation".to_owned(),
@@ -127,6 +153,7 @@ pub(crate) fn founding(callers: &Callers, scenario: Option<Scenario>) -> Option<
         keys: Vec::new(),
         restored: None,
         rules_version: Some(domain::state::RULES_VERSION),
+        witness,
     })
 }
 

@@ -93,10 +93,17 @@ async fn run_node(id: u64, shared: &Arc<Shared>) -> Result<String, String> {
     let edge = edge::open(node.clone(), shared, stopping)?;
     shared.begin(id, node.clone());
     shared.note(&format!("node {id} is running"));
-    for _ in 0..client::CLIENTS_PER_NODE {
+    if shared.witness_plan().is_some() {
+        // One client and no drills keep a witness seed cheap.
         tokio::spawn(client::on_main(id, node.clone(), Arc::clone(shared)));
+        let promoter = operator::promote_automatically(edge.clone(), Arc::clone(shared));
+        tokio::task::spawn_local(promoter);
+    } else {
+        for _ in 0..client::CLIENTS_PER_NODE {
+            tokio::spawn(client::on_main(id, node.clone(), Arc::clone(shared)));
+        }
+        tokio::spawn(client::on_branch(id, node.clone(), Arc::clone(shared)));
     }
-    tokio::spawn(client::on_branch(id, node.clone(), Arc::clone(shared)));
     tokio::spawn(registers::run(id, node.clone(), Arc::clone(shared)));
     tokio::spawn(people::openid::run(node.clone(), Arc::clone(shared)));
     tokio::spawn(operator::run(id, edge.clone(), Arc::clone(shared)));

@@ -1,9 +1,10 @@
-//! Deterministic simulation of six nodes in two centres. Run it with `scripts/sim`.
+//! Deterministic simulation of six nodes in two centres, and a witness. Run it with `scripts/sim`.
 //!
 //! The real `server`, `consensus` and `domain` code runs on one thread. turmoil provides network
 //! and time, and `consensus::simulated` the disks. One seed determines the whole trace.
 //!
-//! Not simulated: TLS, and the server's tasks other than serving requests (docs/testing.md).
+//! Not simulated: TLS, and the server's tasks other than serving requests and automatic promotion
+//! (docs/testing.md).
 
 #![allow(
     clippy::print_stdout,

@@ -25,6 +25,11 @@ const ORDER: &str = "is not linearizable";
 const REUSED: &str = "I6: accepted twice";
 /// Symptom: a token was active after a logout, a password change or a suspension.
 const REVIVED: &str = "had ended";
+/// Symptom: an old primary confirmed a read after a witnessed promotion.
+const STALE: &str = "confirmed a stale read";
+/// Symptoms: an old primary acknowledged a write after a promotion that claimed to have fenced it.
+const LATE_MARK: &str = "after that line had stopped";
+const LATE_WRITE: &str = "acknowledged a late write";
 
 const fn planted(
     name: &'static str,
@@ -38,7 +43,7 @@ const fn planted(
     }
 }
 
-pub(crate) static ALL: [PlantedBug; 28] = [
+pub(crate) static ALL: [PlantedBug; 34] = [
     planted(
         "early-acknowledgement",
         Fault::EarlyAcknowledgement,
@@ -127,6 +132,28 @@ pub(crate) static ALL: [PlantedBug; 28] = [
         Fault::MainLineAcceptsForeignTokens,
         &["from another line (branch"],
     ),
+    planted(
+        "witness-clears-degrade",
+        Fault::WitnessClearsDegrade,
+        &[LOST, ORDER, LATE_MARK, LATE_WRITE],
+    ),
+    planted(
+        "degrade-without-grant",
+        Fault::DegradeWithoutGrant,
+        &[LOST, ORDER, LATE_MARK, LATE_WRITE],
+    ),
+    planted(
+        "read-without-lease",
+        Fault::ReadWithoutLease,
+        &[STALE, ORDER],
+    ),
+    planted(
+        "refused-claim-used",
+        Fault::RefusedClaimUsed,
+        &[LOST, ORDER, LATE_MARK, LATE_WRITE],
+    ),
+    planted("skipped-lease-wait", Fault::SkipLeaseWait, &[STALE, ORDER]),
+    planted("slow-lease-clock", Fault::SlowLeaseClock, &[STALE]),
 ];
 
 impl PlantedBug {

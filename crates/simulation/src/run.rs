@@ -24,6 +24,8 @@ const CHAOS_MS: (u64, u64) = (15_000, 60_000);
 /// The shortest and longest time for which a `Scenario` run injects faults. It is long enough for
 /// two or three drills or promotions.
 const CHAOS_SCENARIO_MS: (u64, u64) = (50_000, 70_000);
+/// The same for a witness seed. An episode that is in progress then still runs to its end.
+const CHAOS_WITNESS_MS: (u64, u64) = (22_000, 30_000);
 /// One in this many runs that took a backup goes on to restore it. The restored cluster then gets
 /// faults for a time within `CHAOS_RESTORED_MS`.
 const RESTORES_ONCE_IN: u64 = 6;
@@ -216,6 +218,9 @@ impl Run {
 
     fn execute(&mut self, seed: u64) -> Result<(), String> {
         self.wait_until_initialised()?;
+        if self.world.shared.witness_plan().is_some() {
+            return self.run_with_faults(CHAOS_WITNESS_MS);
+        }
         if self.world.shared.scenario().is_some() {
             return self.run_with_faults(CHAOS_SCENARIO_MS);
         }
@@ -318,7 +323,7 @@ impl Run {
         self.world.set_quiet(false);
         self.world.set_operator_mode(OperatorMode::Busy);
         let end = self.world.shared.now_ms() + dice::between(least_ms, most_ms);
-        while self.world.shared.now_ms() < end {
+        while self.world.shared.now_ms() < end || self.chaos.is_in_episode() {
             self.chaos.step(&mut self.world);
             self.step()?;
         }
@@ -389,6 +394,8 @@ impl Run {
         let operations = checks::linear(&self.world.shared.record().history, &claims)?;
         self.audits()?;
         let sealed = checks::branches(&self.world)?.len();
+        // This comes last, so that a run that reports a stale read has lost no write.
+        checks::one_primary(&self.world.shared.record().history, &claims)?;
         let mut summary = self.world.shared.summary();
         summary.count("marks-on-main:lost-as-a-promotion-said", lost);
         summary.count("registers:histories", KEYS);

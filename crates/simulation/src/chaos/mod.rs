@@ -11,6 +11,9 @@ use domain::{NodeId, SessionId};
 use crate::operator::SecondaryOutage;
 use crate::world::{EAST, Scenario, Theme, WEST, World, all};
 
+mod episodes;
+mod witness;
+
 /// The range of the pause between two faults, for each `Theme`.
 const CALM_MS: (u64, u64) = (100, 2_500);
 const CALM_BETWEEN_DISASTERS_MS: (u64, u64) = (2_000, 6_000);
@@ -120,6 +123,7 @@ pub(crate) struct Chaos {
     power_cuts: BTreeMap<u64, u64>,
     /// Scheduled network changes: the nodes to isolate, by time. An empty list repairs all links.
     links: BTreeMap<u64, Vec<u64>>,
+    episodes: witness::EpisodeRunner,
 }
 
 /// Removes and returns the nodes whose scheduled time has come.
@@ -208,6 +212,9 @@ impl Chaos {
         }
         if self.disks_recover_at_ms.take_if(|at| *at <= now).is_some() {
             all().for_each(|id| world.clear_stall(id));
+        }
+        if let Some(plan) = world.shared.witness_plan() {
+            return self.step_with_witness(world, plan);
         }
         if let Some(scenario) = world.shared.scenario() {
             return self.step_in_scenario(world, scenario);

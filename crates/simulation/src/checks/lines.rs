@@ -13,6 +13,7 @@ use super::missed::MissedWatch;
 use super::openings::OpeningWatch;
 use super::own_plans;
 use super::promotions::ObservedPromotions;
+use super::witness::WitnessWatch;
 use crate::client::name_of;
 use crate::world::World;
 
@@ -99,6 +100,7 @@ pub(crate) struct Observations {
     pub(super) boundaries: GenesisWatch,
     pub(super) openings: OpeningWatch,
     pub(super) missed: MissedWatch,
+    pub(super) witness: WitnessWatch,
     pub(crate) floors: FloorWatch,
     pub(crate) promotions: ObservedPromotions,
 }

@@ -22,6 +22,7 @@ mod missed;
 mod openings;
 mod people;
 mod promotions;
+mod witness;
 
 pub(crate) use backups::{backups, restored};
 pub(crate) use branches::branches;
@@ -29,6 +30,7 @@ pub(crate) use linear::linear;
 pub(crate) use lines::Observations;
 pub(crate) use marks::marks;
 pub(crate) use people::{may_be_lost, people, people_since};
+pub(crate) use witness::{SERVES_WITHIN_MS, one_primary};
 
 /// The number of audit rows read at once.
 const PAGE: usize = 4096;
@@ -70,6 +72,7 @@ pub(crate) fn check_nodes(world: &World, observations: &mut Observations) -> Res
     observations.boundaries.check(world)?;
     observations.openings.check(world)?;
     observations.missed.check(world)?;
+    observations.witness.check(world)?;
     for (id, node) in world.shared.nodes() {
         let (main, branch) = (node.main(), node.branch());
         observations.check_line(world, id, &main)?;
@@ -137,7 +140,7 @@ pub(crate) fn settled(world: &World) -> Result<(), String> {
 }
 
 /// Checks that all six nodes are running, and that no drill, switchover, promotion or membership
-/// change is unfinished.
+/// change is unfinished. A witness must hold no grant.
 ///
 /// # Errors
 /// The first node that is down, or the first operation that is unfinished.
@@ -185,6 +188,7 @@ fn node_idle(slot: u64, node: &Node) -> Result<(), String> {
     if centres.former.is_some() {
         return Err("waits for a membership change to finish".to_owned());
     }
+    witness::is_settled(node, &state)?;
     if let Some(session) = state.active_branch().or(state.header().shadow.as_ref()) {
         return Err(format!("waits for the end of {session}"));
     }

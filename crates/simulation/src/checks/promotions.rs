@@ -129,10 +129,11 @@ impl ObservedPromotions {
     pub(super) fn check_tokens(&self, world: &World) -> Result<(), String> {
         let checks = std::mem::take(&mut world.shared.people().inherited_tokens);
         for check in checks {
-            let fate = |epoch: u64| {
-                self.0
-                    .get(&epoch)
-                    .map_or(TokenFate::Either, |one| one.tokens)
+            let overridden = world.shared.operators().witness.overridden.clone();
+            // After an override, a promotion may lose a token that it means to keep.
+            let fate = |epoch: u64| match self.0.get(&epoch).map(|one| one.tokens) {
+                Some(TokenFate::Kept) if overridden.contains(&(epoch - 1)) => TokenFate::Either,
+                fate => fate.unwrap_or(TokenFate::Either),
             };
             let fates: Vec<TokenFate> =
                 (check.issued_in + 1..=check.checked_in).map(fate).collect();
@@ -161,6 +162,7 @@ impl ObservedPromotions {
     }
 
     /// Returns the data loss that each observed promotion reported, by the epoch that it started.
+    /// If operators overrode the witness, only a fence that the old primary acknowledged counts.
     ///
     /// # Errors
     /// If a main line started from a promotion that the operators never approved.
@@ -172,8 +174,11 @@ impl ObservedPromotions {
                 .claims
                 .get(&observed.terms.line())
                 .copied();
-            let claim =
+            let mut claim =
                 claim.ok_or_else(|| format!("I12: no promotion was decided for epoch {epoch}"))?;
+            if !claim.acknowledged && operators.witness.overridden.contains(&(epoch - 1)) {
+                (claim.loss, claim.witnessed) = (Loss::Unknown, false);
+            }
             Ok((*epoch, claim))
         });
         claims.collect()

@@ -187,6 +187,14 @@ impl ClientRecord {
         })
     }
 
+    /// Whether the main line of `epoch` has acknowledged a test write.
+    pub(crate) fn has_served(&self, epoch: u64) -> bool {
+        let mut lines = self.main_lines().map(|(_, line_marks)| line_marks);
+        lines.any(|line| {
+            line.epoch == epoch && line.marks.values().any(|one| *one == MarkStatus::Done)
+        })
+    }
+
     /// Returns the test writes that were sent to this line and have the given status.
     pub(crate) fn status(&self, line: &LineRef, wanted: MarkStatus) -> Vec<Mark> {
         let marks = self
@@ -251,7 +259,7 @@ impl ClientRecord {
 pub(crate) async fn on_main(id: u64, node: Node, shared: Arc<Shared>) {
     loop {
         tokio::time::sleep(Duration::from_millis(dice::between(5, PAUSE_MS_MAX))).await;
-        if shared.quiet() {
+        if shared.quiet_at(id) {
             continue;
         }
         let line = node.main();
@@ -366,7 +374,12 @@ async fn send_mark(id: u64, line: &Line, mark: Mark, shared: &Shared) -> Option<
         shared.report_violation(violation);
         MarkStatus::Unknown
     });
-    if status == MarkStatus::Done && line_has_stopped {
+    let is_overridden = shared
+        .operators()
+        .witness
+        .overridden
+        .contains(&reference.epoch);
+    if status == MarkStatus::Done && line_has_stopped && !is_overridden {
         let violation =
             format!("I12: {mark:?} was acknowledged on {name} after that line had stopped");
         shared.report_violation(violation);

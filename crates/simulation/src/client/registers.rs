@@ -140,7 +140,7 @@ pub(crate) async fn run(id: u64, node: Node, shared: Arc<Shared>) {
 async fn writes(id: u64, node: &Node, shared: &Shared) {
     loop {
         pause(WRITES_MS_MAX).await;
-        if !shared.quiet() {
+        if !shared.quiet_at(id) {
             write(id, node, shared, dice::below(KEYS)).await;
         }
     }

@@ -29,14 +29,16 @@ mod promotion;
 mod reinstate;
 mod scenario;
 mod unplanned;
+mod witness;
 
 pub(crate) use backup::StoredBackup;
 pub(crate) use clock::ClockIncident;
 pub(crate) use drill::must_open;
-pub(crate) use promotion::Claim;
 use promotion::Promotions;
+pub(crate) use promotion::{Claim, promote_automatically};
 use scenario::ScenarioState;
 pub(crate) use scenario::{SecondaryOutage, served_session};
+pub(crate) use witness::{Expectation, WitnessState, WitnessTask, follows_dead_order};
 
 /// The maximum pause between an operator's actions: normally, and in `OperatorMode::Ending`.
 const PAUSE_MS_MAX: u64 = 3_000;
@@ -87,6 +89,7 @@ pub(crate) struct OperatorState {
     /// nothing else.
     pub(crate) clock_incident: Option<ClockIncident>,
     pub(crate) scenario: ScenarioState,
+    pub(crate) witness: WitnessState,
 }
 
 impl OperatorState {
@@ -101,6 +104,11 @@ impl OperatorState {
     /// Whether an operator is acting at any node.
     pub(crate) const fn is_acting(&self) -> bool {
         self.at.is_some()
+    }
+
+    /// The machine at which an operator is acting.
+    pub(crate) const fn acting_at(&self) -> Option<u64> {
+        self.at
     }
 
     /// Records that the operator at this node is no longer acting, so that another may act.
@@ -253,7 +261,7 @@ async fn repair(node: &Node, shared: &Shared, state: &State) -> Option<ActionRes
 fn find_stranded_node(shared: &Shared, state: &State) -> Option<NodeId> {
     let (centres, epoch) = (state.centres()?, state.header().epoch);
     let nodes = shared.nodes();
-    let epochs = nodes.values().map(|node| node.main().reference().epoch);
+    let epochs = nodes.values().map(|node| shared.epoch_of(node));
     if epochs.max() != Some(epoch) {
         return None;
     }
@@ -272,16 +280,18 @@ fn find_stranded_node(shared: &Shared, state: &State) -> Option<NodeId> {
         let gets_no_entries = is_older || (was_dropped && node.main().applied().borrow().is_none());
         let was_replaced =
             (member < node.id() && gets_no_entries) || (is_fenced_member && is_older);
-        let is_stranded =
-            was_replaced || member == node.id() && stopped_for_abandoned_promotion(node, epoch);
+        let has_stopped =
+            stopped_for_abandoned_promotion(node, epoch) || follows_dead_order(shared, node);
+        let is_stranded = was_replaced || member == node.id() && has_stopped;
         is_stranded.then_some(member)
     })
 }
 
 /// Whether a node in the `latest` epoch has stopped its main line for a promotion that operators
-/// then abandoned.
+/// then abandoned. An order with the witness's grant needs no operator, and may still be starting.
 pub(crate) fn stopped_for_abandoned_promotion(node: &Node, latest: u64) -> bool {
     let accepted = node.failover().standing().accepted;
+    let accepted = accepted.filter(|order| order.claim.is_none());
     node.main().reference().epoch == latest && accepted.is_some_and(|one| one.terms.epoch > latest)
 }
 

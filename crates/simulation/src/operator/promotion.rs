@@ -1,21 +1,24 @@
 //! Simulated operators promote the secondary by the runbook, with the production failover code.
 //!
 //! This module only decides when to assess, approve, retry or call off a promotion, and records the
-//! reported data loss for the checks. It never signs two promotions for one epoch, and never
-//! declares nodes dead.
+//! reported data loss for the checks. It never declares nodes dead. Only with a witness can two
+//! orders for one epoch arise, because nodes then promote and unfreeze by themselves.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::Node;
+use consensus::cluster::failover::witness::secondary;
 use consensus::simulated::dice;
 use domain::topology::promotion::{Loss, Terms};
 use domain::{Digest, NodeId, OperatorId, Rejection};
 use server::convert::status::Refusal;
 use server::edge::Edge;
-use server::failover::{Assessment, Decision, Fencing};
+use server::failover::{Assessment, Decision, Fencing, automatic};
 use server::simulated::coordinator;
 
+use super::witness::can_never_start;
 use super::{
     ActionResult, OPERATORS, OperatorMode, approval, refused, stopped_for_abandoned_promotion,
 };
@@ -81,20 +84,55 @@ pub(crate) struct Claim {
     pub(crate) loss: Loss,
     /// Whether a majority of the old primary confirmed that it has stopped.
     pub(crate) acknowledged: bool,
+    /// Whether the witness's grant and the end of the read lease have fenced the old primary.
+    pub(crate) witnessed: bool,
     /// The time at which the promotion was decided, on the linearizability check's logical clock.
     pub(crate) moment: u64,
 }
 
 impl Claim {
+    fn from_decision(shared: &Shared, decision: &Decision) -> Self {
+        let terms = &decision.order.terms;
+        let signed = terms.accepted_loss;
+        shared.note(&format!(
+            "epoch {} from {}: signed loss {signed}, reported {}: {}; fencing: {:?}",
+            terms.epoch, terms.boundary, decision.loss, decision.loss_reason, decision.fencing
+        ));
+        Self {
+            loss: match signed.covers(decision.loss) {
+                true => decision.loss,
+                false => signed,
+            },
+            acknowledged: decision.fencing == Fencing::Acknowledged,
+            witnessed: decision.fencing == Fencing::Witness,
+            moment: shared.record().history.moment(),
+        }
+    }
+
     /// Whether the promotion guarantees that no acknowledged write was lost.
     pub(crate) fn is_zero(&self) -> bool {
         self.loss == Loss::None
     }
 }
 
+/// Runs a node's shipped task that promotes its centre, and records each decision for the checks.
+pub(crate) async fn promote_automatically(edge: Edge, shared: Arc<Shared>) {
+    let record = |decision: &Decision| {
+        let id = edge.node().id();
+        shared.note(&format!("node {id} promotes under the standing order"));
+        let claim = Claim::from_decision(&shared, decision);
+        let claims = &mut shared.operators().promotions.claims;
+        claims.entry(decision.order.terms.line()).or_insert(claim);
+    };
+    Box::pin(automatic::run(coordinator(&edge), record)).await;
+}
+
 /// Starts, continues or calls off a promotion. Returns `None` if there is nothing to do.
 pub(super) async fn turn(edge: &Edge, shared: &Shared, mode: OperatorMode) -> Option<ActionResult> {
     track_frozen(shared);
+    if shared.witness_plan().is_some() {
+        notice_automatic_steps(shared);
+    }
     let (terms, is_frozen, must_release, alarmed) = {
         let promotions = &mut shared.operators().promotions;
         let is_frozen = !promotions.frozen.is_empty();
@@ -127,15 +165,39 @@ pub(super) async fn turn(edge: &Edge, shared: &Shared, mode: OperatorMode) -> Op
 }
 
 /// Updates the set of nodes that are frozen for a promotion. A frozen node that goes down stays in
-/// the set, unless its disk is lost.
+/// the set, unless its disk is lost. Operators ignore a freeze under a claim that they did not make,
+/// because the nodes must end that by themselves.
 fn track_frozen(shared: &Shared) {
     let nodes = shared.nodes();
     let mut operators = shared.operators();
     let frozen = all().filter(|slot| match nodes.get(slot) {
-        Some(node) => node.failover().standing().releasable().is_some(),
+        Some(node) => {
+            let is_ours = operators.promotions.frozen.contains(slot)
+                || secondary::unused_claim(node).is_none();
+            is_ours && node.failover().standing().releasable().is_some()
+        }
         None => operators.promotions.frozen.contains(slot) && !operators.lost.contains_key(slot),
     });
     operators.promotions.frozen = frozen.collect();
+}
+
+/// Drops an attempt or an alarm that an automatic promotion or a returned claim has made pointless.
+fn notice_automatic_steps(shared: &Shared) {
+    let terms = {
+        let operators = shared.operators();
+        let attempt = operators.promotions.attempt.as_ref();
+        attempt.map(|attempt| attempt.terms.clone())
+    };
+    let is_futile = terms.is_some_and(|terms| can_never_start(shared, &terms));
+    let has_secondary = shared
+        .latest()
+        .is_none_or(|state| state.secondary_nodes().count() > 0);
+    let promotions = &mut shared.operators().promotions;
+    promotions.alarmed &= has_secondary;
+    if is_futile {
+        promotions.attempt = None;
+        promotions.must_release = true;
+    }
 }
 
 /// Whether most of the primary's nodes have stopped for a promotion that was then abandoned. Only a
@@ -144,9 +206,7 @@ fn primary_stopped_for_abandoned_promotion(node: &Node, shared: &Shared) -> bool
     let (epoch, centres) = (node.main().reference().epoch, node.centres());
     let primary: Vec<NodeId> = centres.primary.nodes.iter().map(|one| one.id).collect();
     let nodes = shared.nodes();
-    let is_latest = nodes
-        .values()
-        .all(|one| one.main().reference().epoch <= epoch);
+    let is_latest = nodes.values().all(|one| shared.epoch_of(one) <= epoch);
     let stopped = nodes
         .values()
         .filter(|one| primary.contains(&one.id()) && stopped_for_abandoned_promotion(one, epoch));
@@ -164,9 +224,15 @@ async fn assess(edge: &Edge, shared: &Shared) -> ActionResult {
     shared.operators().promotions.alarmed = false;
     shared.operators().promotions.frozen.extend(all());
     let assessment = coordinator.assess(&centre).await.map_err(refused)?;
+    // If the witness would grant the promotion, operators usually accept no risk.
+    let (accepted_loss, accepts_split_brain) =
+        match matches!(assessment.witness, Some(Ok(()))) && !dice::once_in(4) {
+            true => (assessment.terms.accepted_loss, false),
+            false => (loss_to_sign(shared, &assessment), dice::once_in(2)),
+        };
     let terms = Terms {
-        accepted_loss: loss_to_sign(shared, &assessment),
-        accepts_split_brain: dice::once_in(2),
+        accepted_loss,
+        accepts_split_brain,
         reason: "chance".to_owned(),
         ..assessment.terms
     };
@@ -178,7 +244,8 @@ async fn assess(edge: &Edge, shared: &Shared) -> ActionResult {
         return Ok(None);
     }
     let [hurried, calm] = REVIEW_MS_MAX;
-    let review_ms = dice::below(if dice::once_in(2) { hurried } else { calm });
+    let is_hurried = shared.operators().witness.is_hurried || dice::once_in(2);
+    let review_ms = dice::below(if is_hurried { hurried } else { calm });
     tokio::time::sleep(Duration::from_millis(review_ms)).await;
     shared.operators().promotions.attempt = Some(Attempt {
         terms: terms.clone(),
@@ -228,6 +295,7 @@ async fn promote(edge: &Edge, shared: &Shared, terms: &Terms) -> ActionResult {
     promotions.must_release = true;
     let claim = promotions.attempt.take().and_then(|attempt| attempt.claim);
     Ok(claim.map(|claim| match (claim.acknowledged, claim.loss) {
+        _ if claim.witnessed => "promoted with a grant, nothing lost",
         (true, Loss::None) => "promoted after fencing, nothing lost",
         (true, Loss::AtMost(_)) => "promoted after fencing, loss bounded",
         (true, Loss::Unknown) => "promoted after fencing, loss unknown",
@@ -257,19 +325,7 @@ async fn approve(edge: &Edge, terms: &Terms) -> Result<Decision, Refusal> {
 /// Records a decided promotion for the checks. If it is retried, they use the data loss that was
 /// reported first.
 fn record(shared: &Shared, terms: &Terms, decision: &Decision) {
-    let signed = terms.accepted_loss;
-    shared.note(&format!(
-        "epoch {} from {}: signed loss {signed}, reported {}: {}; fencing: {:?}",
-        terms.epoch, terms.boundary, decision.loss, decision.loss_reason, decision.fencing
-    ));
-    let claim = Claim {
-        loss: match signed.covers(decision.loss) {
-            true => decision.loss,
-            false => signed,
-        },
-        acknowledged: decision.fencing == Fencing::Acknowledged,
-        moment: shared.record().history.moment(),
-    };
+    let claim = Claim::from_decision(shared, decision);
     let promotions = &mut shared.operators().promotions;
     let fenced = decision.fenced.iter().map(|node| (*node, terms.epoch));
     promotions.stopped.extend(fenced);
@@ -280,7 +336,9 @@ fn record(shared: &Shared, terms: &Terms, decision: &Decision) {
     {
         attempt.claim = Some(claim);
         promotions.claims.insert(terms.line(), claim);
-        if claim.acknowledged || claim.is_zero() {
+        // With a witness, the secondary may still unfreeze by itself. `checks::witness` then adds
+        // the epoch once the new line has begun.
+        if claim.acknowledged || claim.is_zero() && shared.witness_plan().is_none() {
             promotions.stopped_epochs.insert(terms.epoch - 1);
         }
     }

@@ -57,6 +57,8 @@ pub(super) async fn reinstate(node: &Node, shared: &Shared, state: &State) -> Ac
     let reason = "chance".to_owned();
     let change = Box::new(change);
     let command = domain::Command::Centre(Command::ChangeNodes { change, reason });
+    let epoch = state.header().epoch;
+    shared.operators().witness.reinstated.insert(epoch);
     propose_as_both(node, &command).await?;
     Ok(Some("brought an old primary back"))
 }

@@ -96,7 +96,7 @@ pub(crate) fn registration() -> Option<domain::Command> {
 pub(crate) async fn run(node: Node, shared: Arc<Shared>) {
     loop {
         tokio::time::sleep(Duration::from_millis(dice::between(PAUSE_MS.0, PAUSE_MS.1))).await;
-        if shared.quiet() {
+        if shared.quiet_at(node.id().slot().0) {
             continue;
         }
         let branch = node.branch().filter(|branch| {

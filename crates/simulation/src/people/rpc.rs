@@ -8,6 +8,7 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Response, Status};
 use tonic_types::StatusExt as _;
 
+use crate::edge::BACK;
 use crate::world::net;
 use crate::world::{Shared, host};
 
@@ -74,7 +75,8 @@ where
     for _ in 0..TRIES_MAX {
         let endpoint = Endpoint::from_shared(format!("http://{}:{port}", host(node)));
         let Ok(endpoint) = endpoint else { break };
-        if shared.quiet() {
+        // A back end only reads.
+        if shared.quiet() || port != BACK && shared.quiet_at(node) {
             break;
         }
         // Open a new connection for each attempt, because an old one is useless once its node has

@@ -1,4 +1,5 @@
-//! The simulated environment: six hosts in two centres, with their network, disks and clocks.
+//! The simulated environment: six hosts in two centres and sometimes a witness, with their network,
+//! disks and clocks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -22,10 +23,12 @@ pub(crate) mod net;
 mod scenario;
 mod shared;
 pub(crate) mod trace;
+pub(crate) mod witness;
 
-pub(crate) use scenario::Scenario;
+pub(crate) use scenario::{Scenario, WitnessPlan};
 pub(crate) use shared::Shared;
 use shared::lock;
+pub(crate) use witness::WITNESS;
 
 /// The Unix time at which every simulation starts.
 pub(crate) const EPOCH_MS: u64 = 1_800_000_000_000;
@@ -39,6 +42,7 @@ const INSIDE_MS_MAX: u64 = 4;
 const BETWEEN_MS_MAX: u64 = 15;
 /// The possible tick lengths. Most runs use 5 ms, because hosts are idle in most 1 ms ticks.
 const TICKS_MS: [u64; 8] = [1, 5, 5, 5, 5, 5, 5, 5];
+const WITNESS_TICK_MS: u64 = 5;
 /// The maximum number of TCP segments in flight per connection.
 const TCP_CAPACITY: usize = 65_536;
 
@@ -47,7 +51,10 @@ pub(crate) fn all() -> impl Iterator<Item = u64> {
 }
 
 pub(crate) fn host(id: u64) -> String {
-    format!("node{id}")
+    match id {
+        WITNESS => "witness".to_owned(),
+        _ => format!("node{id}"),
+    }
 }
 
 pub(crate) fn data(id: u64) -> PathBuf {
@@ -89,7 +96,11 @@ impl World {
     /// Creates and starts the hosts.
     pub(crate) fn new(seed: u64, trace: Trace) -> Option<Self> {
         dice::seed(seed);
-        let tick_ms = one_of(&TICKS_MS)?;
+        let scenario = Scenario::from_seed(seed);
+        let tick_ms = match scenario.and_then(Scenario::witness_plan) {
+            Some(_) => WITNESS_TICK_MS,
+            None => one_of(&TICKS_MS)?,
+        };
         let mut builder = turmoil::Builder::new();
         builder
             .rng_seed(seed)
@@ -107,7 +118,6 @@ impl World {
             1 => Theme::Drills,
             _ => Theme::Everything,
         };
-        let scenario = Scenario::from_seed(seed);
         let founding = founding(&edge::FIRST, scenario)?;
         let shared = Arc::new(Shared::new(founding, theme, scenario, trace));
         let mut world = Self {
@@ -134,7 +144,36 @@ impl World {
             .sim
             .host(people::HOST, move || people::run(Arc::clone(&shared)));
         world.set_inter_centre_latency(BETWEEN_MS_MAX);
+        if world.shared.witness_plan().is_some() {
+            world.add_witness();
+        }
         Some(world)
+    }
+
+    fn add_witness(&mut self) {
+        let shared = Arc::clone(&self.shared);
+        self.sim
+            .host(host(WITNESS), move || witness::serve(Arc::clone(&shared)));
+        for id in all() {
+            let most = Duration::from_millis(BETWEEN_MS_MAX);
+            self.sim
+                .set_link_max_message_latency(host(id), host(WITNESS), most);
+        }
+    }
+
+    /// Returns the nodes' machine numbers, and the witness's if there is one.
+    fn machines(&self) -> Vec<u64> {
+        let witness = self.shared.witness_plan().map(|_| WITNESS);
+        all().chain(witness).collect()
+    }
+
+    /// Destroys the witness's disk. It has a new identity when it starts again.
+    pub(crate) fn lose_witness(&mut self) {
+        self.crash(WITNESS, true);
+        files::replace_disk(&data(WITNESS));
+        self.shared.note("the disk of the witness is lost");
+        let disks_lost = &self.shared.witness_disks_lost;
+        disks_lost.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Advances the simulation by one tick.
@@ -163,7 +202,7 @@ impl World {
         let nodes = self.shared.nodes();
         // An isolated old primary may also replace a node, so count only replacements in the latest
         // epoch. Remember that epoch, because all of its nodes may be down for a while.
-        let epochs = nodes.values().map(|node| node.main().reference().epoch);
+        let epochs = nodes.values().map(|node| self.shared.epoch_of(node));
         self.epoch = epochs.fold(self.epoch, u64::max);
         for (slot, id) in lost {
             if self.is_replaced(id) {
@@ -175,9 +214,9 @@ impl World {
         // current main line. Wipe its disk once operators have replaced the node.
         if !self.shared.operators().promotions.is_under_way() {
             for (slot, node) in nodes {
-                if operator::stopped_for_abandoned_promotion(&node, self.epoch)
-                    && self.is_replaced(node.id())
-                {
+                let is_stranded = operator::stopped_for_abandoned_promotion(&node, self.epoch)
+                    || operator::follows_dead_order(&self.shared, &node);
+                if is_stranded && self.is_replaced(node.id()) {
                     self.lose(slot);
                 }
             }
@@ -220,7 +259,7 @@ impl World {
         self.shared.operators().leave(id);
         files::turn_off(&data(id));
         if power {
-            for other in all().filter(|other| *other != id) {
+            for other in self.machines().into_iter().filter(|other| *other != id) {
                 self.sim.partition(host(id), host(other));
             }
         }
@@ -285,7 +324,7 @@ impl World {
         self.set_fault(id, None);
         self.failed_disks.remove(&id);
         files::turn_on(&data(id));
-        for other in all().filter(|other| *other != id) {
+        for other in self.machines().into_iter().filter(|other| *other != id) {
             self.sim.release(host(id), host(other));
         }
         self.sim.bounce(host(id));
@@ -366,11 +405,12 @@ impl World {
         }
     }
 
-    /// Repairs all links between running nodes.
+    /// Repairs all links between running machines.
     pub(crate) fn repair_links(&self) {
         self.shared.note("all links are repaired");
         self.set_inter_centre_latency(BETWEEN_MS_MAX);
-        let up = self.up();
+        let mut up = self.machines();
+        up.retain(|id| !self.down.contains(id));
         for (one, other) in pairs(&up, &up) {
             if one < other {
                 self.sim.release(host(one), host(other));

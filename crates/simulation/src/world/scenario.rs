@@ -1,8 +1,12 @@
 //! Scenarios are runs that repeat one kind of drill or failover. Their timetable allows logins at
 //! all hours.
 
+use domain::topology::witness::WitnessMode;
+
 /// The first seed that runs a scenario. Lower seeds mix all operations at random.
 const FIRST_SEED: u64 = 100_000;
+/// The first seed whose cluster has a witness.
+const FIRST_WITNESS_SEED: u64 = 200_000;
 
 /// The operation that a run repeats.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -19,12 +23,43 @@ pub(crate) enum Scenario {
     Resume,
     /// Promotions with and without data loss, while people hold tokens.
     Promotion,
+    /// A cluster with a witness loses centres, links and the witness.
+    Witness(WitnessPlan),
+}
+
+/// The choices that a witness seed makes by its number.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct WitnessPlan {
+    /// The initial mode.
+    pub(crate) mode: WitnessMode,
+    /// Whether replication starts as `strict`, and not as `sync`.
+    pub(crate) is_strict: bool,
+    /// Whether faults of every kind occur at random, and not in scripted episodes.
+    pub(crate) is_mixed: bool,
+}
+
+impl WitnessPlan {
+    /// The three periods share no factor, so every combination occurs.
+    fn numbered(number: u64) -> Self {
+        Self {
+            mode: match number % 4 {
+                1 => WitnessMode::Manual,
+                3 => WitnessMode::Observe,
+                _ => WitnessMode::Automatic,
+            },
+            is_strict: number % 7 == 6,
+            is_mixed: number % 5 == 4,
+        }
+    }
 }
 
 impl Scenario {
-    /// Returns the seed's scenario, if any. Consecutive seeds cycle through the scenarios, and
-    /// `scripts/sim` relies on there being five.
+    /// Returns the seed's scenario, if any. Below the witness seeds, consecutive seeds cycle
+    /// through the scenarios, and `scripts/sim` relies on there being five.
     pub(crate) fn from_seed(seed: u64) -> Option<Self> {
+        if let Some(number) = seed.checked_sub(FIRST_WITNESS_SEED) {
+            return Some(Self::Witness(WitnessPlan::numbered(number)));
+        }
         Some(match seed.checked_sub(FIRST_SEED)? % 5 {
             0 => Self::Shadow,
             1 => Self::Missed,
@@ -38,7 +73,14 @@ impl Scenario {
     pub(crate) fn has_scheduled_drills(self) -> bool {
         match self {
             Self::Missed | Self::Rollover | Self::Resume => true,
-            Self::Shadow | Self::Promotion => false,
+            Self::Shadow | Self::Promotion | Self::Witness(_) => false,
+        }
+    }
+
+    pub(crate) fn witness_plan(self) -> Option<WitnessPlan> {
+        match self {
+            Self::Witness(plan) => Some(plan),
+            Self::Shadow | Self::Missed | Self::Rollover | Self::Resume | Self::Promotion => None,
         }
     }
 }

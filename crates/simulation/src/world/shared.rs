@@ -1,14 +1,16 @@
 //! State that survives crashes of the simulated hosts: time, running nodes and recorded responses.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use consensus::Node;
+use consensus::cluster::node::FIRST_EPOCH;
 use domain::topology::cluster::Founding;
+use domain::topology::witness::WitnessMode;
 use domain::{State, UnixMs};
 
-use super::{EPOCH_MS, Scenario, Theme, all};
+use super::{EPOCH_MS, Scenario, Theme, WitnessPlan, all};
 use crate::client::ClientRecord;
 use crate::operator::OperatorState;
 use crate::people;
@@ -36,6 +38,12 @@ pub(crate) struct Shared {
     trace: Mutex<Trace>,
     summary: Mutex<Summary>,
     pub(super) quiet: AtomicBool,
+    /// The nodes at which clients send no writes.
+    read_only: Mutex<Vec<u64>>,
+    pub(super) witness_disks_lost: AtomicU8,
+    /// In a witness seed, the latest epoch that has begun. A node can be in a later one that never
+    /// will, because the others have given the claim back. Other seeds have no limit.
+    epoch_max: AtomicU64,
     /// Tells every node to snapshot the main line and purge its log.
     pub(crate) compacts: tokio::sync::Notify,
 }
@@ -51,6 +59,11 @@ impl Shared {
         scenario: Option<Scenario>,
         trace: Trace,
     ) -> Self {
+        let plan = scenario.and_then(Scenario::witness_plan);
+        let mut operators = OperatorState::default();
+        if plan.is_some_and(|plan| plan.mode != WitnessMode::Automatic) {
+            operators.witness.without_standing_order.insert(FIRST_EPOCH);
+        }
         Self {
             founding: Mutex::new(founding),
             theme,
@@ -62,11 +75,14 @@ impl Shared {
             ended: Mutex::default(),
             pending_restarts: Mutex::default(),
             record: Mutex::default(),
-            operators: Mutex::default(),
+            operators: Mutex::new(operators),
             people: Mutex::default(),
             trace: Mutex::new(trace),
             summary: Mutex::default(),
             quiet: AtomicBool::new(true),
+            read_only: Mutex::default(),
+            witness_disks_lost: AtomicU8::default(),
+            epoch_max: AtomicU64::new(plan.map_or(u64::MAX, |_| FIRST_EPOCH)),
             compacts: tokio::sync::Notify::new(),
         }
     }
@@ -115,6 +131,25 @@ impl Shared {
 
     pub(crate) fn scenario(&self) -> Option<Scenario> {
         self.scenario
+    }
+
+    pub(crate) fn witness_plan(&self) -> Option<WitnessPlan> {
+        self.scenario.and_then(Scenario::witness_plan)
+    }
+
+    pub(crate) fn witness_disks_lost(&self) -> u8 {
+        self.witness_disks_lost.load(Ordering::Relaxed)
+    }
+
+    /// Records that the main line of `epoch` has applied its first entry.
+    pub(crate) fn begin_epoch(&self, epoch: u64) {
+        self.epoch_max.fetch_max(epoch, Ordering::Relaxed);
+    }
+
+    /// Returns the epoch of the node's main line, but none after `epoch_max`.
+    pub(crate) fn epoch_of(&self, node: &Node) -> u64 {
+        let epoch = node.main().reference().epoch;
+        epoch.min(self.epoch_max.load(Ordering::Relaxed))
     }
 
     /// Whether every node's clock shows the true simulated time.
@@ -173,6 +208,17 @@ impl Shared {
         self.quiet.load(Ordering::Relaxed)
     }
 
+    /// Whether clients have stopped sending writes to this node.
+    pub(crate) fn quiet_at(&self, id: u64) -> bool {
+        self.quiet() || lock(&self.read_only).contains(&id)
+    }
+
+    /// Stops the clients' writes at these nodes, and resumes them at the others.
+    pub(crate) fn only_read_at(&self, nodes: &[u64]) {
+        self.note(&format!("clients only read at {nodes:?}"));
+        *lock(&self.read_only) = nodes.to_vec();
+    }
+
     /// Returns the running nodes, by machine number (1 to 6).
     pub(crate) fn nodes(&self) -> BTreeMap<u64, Node> {
         lock(&self.running).clone()
@@ -182,6 +228,8 @@ impl Shared {
     pub(crate) fn latest(&self) -> Option<Arc<State>> {
         let nodes = self.nodes();
         let known = nodes.values().map(|node| node.main());
+        let epoch_max = self.epoch_max.load(Ordering::Relaxed);
+        let known = known.filter(|main| main.reference().epoch <= epoch_max);
         let known = known.max_by_key(|main| (main.reference().epoch, *main.applied().borrow()));
         known.map(|main| main.state())
     }

@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use consensus::cluster::node::FIRST_EPOCH;
+use domain::apply::planted::{self, Fault};
 
 use crate::client::registers::{History, KEYS, Operation, RegisterOp};
 use crate::operator::Claim;
@@ -73,10 +74,14 @@ pub(crate) fn linear(history: &History, claims: &BTreeMap<u64, Claim>) -> Result
 fn must_be_linearized(operation: &Operation, claims: &BTreeMap<u64, Claim>) -> bool {
     let next = claims.get(&(operation.epoch + 1));
     let is_late = |claim: &Claim| operation.ended.is_some_and(|ended| ended > claim.moment);
+    // With a broken clock assumption, the run goes on to show that no write is lost.
+    let is_fenced = |claim: &Claim| {
+        claim.acknowledged || claim.witnessed && !planted::is(Fault::SlowLeaseClock)
+    };
     match (operation.kind, operation.ended) {
         (RegisterOp::Read(_), None) => false,
         (RegisterOp::Read(_), Some(_)) => {
-            next.is_none_or(|claim| claim.acknowledged || !is_late(claim))
+            next.is_none_or(|claim| is_fenced(claim) || !is_late(claim))
         }
         (RegisterOp::Wrote(_), _) => true,
     }

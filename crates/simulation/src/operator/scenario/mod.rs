@@ -6,7 +6,7 @@ use domain::auth::totp;
 use domain::{SessionId, State, UnixMs};
 use server::edge::Edge;
 
-use super::{ActionResult, OperatorMode, accounts, repair};
+use super::{ActionResult, OperatorMode, accounts, repair, witness};
 use crate::world::{Scenario, Shared};
 
 mod scheduled;
@@ -57,8 +57,13 @@ pub(super) async fn turn(
     if state.accounts_count() == 0 {
         return accounts::import_people(node).await;
     }
-    if mode == OperatorMode::Busy && !scenario.has_scheduled_drills() {
+    // In a witness seed with episodes, the fault injector skips time between them.
+    let has_episodes = scenario.witness_plan().is_some_and(|plan| !plan.is_mixed);
+    if mode == OperatorMode::Busy && !scenario.has_scheduled_drills() && !has_episodes {
         renew_codes(shared);
+    }
+    if let Scenario::Witness(plan) = scenario {
+        return Box::pin(witness::turn(edge, shared, state, (plan, mode))).await;
     }
     if let Some(result) = repair(node, shared, state).await {
         return result;
@@ -70,7 +75,7 @@ pub(super) async fn turn(
         }
         // Nothing to do here: the fault injector reports the primary as lost, and `promotion::turn`
         // then promotes the secondary.
-        Scenario::Promotion => Ok(None),
+        Scenario::Promotion | Scenario::Witness(_) => Ok(None),
     }
 }
 

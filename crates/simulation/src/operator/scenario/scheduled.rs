@@ -141,7 +141,9 @@ fn plan_next(shared: &Shared, state: &State, scenario: Scenario) {
     steps.extend(match scenario {
         Scenario::Missed => unopened(&session, operators.scenario.drills_planned == 1),
         Scenario::Resume => forced(),
-        Scenario::Rollover | Scenario::Shadow | Scenario::Promotion => opened(),
+        Scenario::Rollover | Scenario::Shadow | Scenario::Promotion | Scenario::Witness(_) => {
+            opened()
+        }
     });
     steps.extend([Step::Finish, Step::AwaitService]);
     operators.scenario.drill = Some(ScheduledDrill {

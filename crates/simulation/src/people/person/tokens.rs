@@ -281,7 +281,13 @@ impl Person {
         let is_suspended = suspensions
             .iter()
             .any(|line| line.governs(&token.on) || on.as_ref() == Some(line));
-        if token.has_ended || is_suspended {
+        // After an override of the witness, a promotion can keep tokens although it loses writes.
+        let may_be_lost = self
+            .shared
+            .operators()
+            .witness
+            .is_overridden_since(token.on.epoch);
+        if (token.has_ended || is_suspended) && !may_be_lost {
             let why = if is_suspended { "account" } else { "token" };
             self.report_violation(&format!(
                 "node {node} accepts a token of {:?} although the {why} had ended",
