@@ -113,7 +113,7 @@ impl Witness {
         let mut next = stored.clone();
         let uptime_ms = u64::try_from(self.0.started.elapsed().as_millis()).unwrap_or(u64::MAX);
         if planted::is(Fault::WitnessClearsDegrade) {
-            clear_unasked(&mut next.arbiter, &request);
+            clear_unasked(&mut next.arbiter, &request, uptime_ms);
         }
         let result = next.arbiter.handle(&centre, &request, uptime_ms);
         if !dry_run {
@@ -165,14 +165,16 @@ fn log_change(record: Result<&Record, Refusal>) {
 }
 
 /// The planted fault `WitnessClearsDegrade`.
-fn clear_unasked(arbiter: &mut Arbiter, request: &Request) {
-    if let (Operation::Read, Ok(record)) = (request.operation, arbiter.record()) {
+fn clear_unasked(arbiter: &mut Arbiter, request: &Request, uptime_ms: u64) {
+    if let (Operation::Read, Ok(record)) = (request.operation, arbiter.record())
+        && record.grant == Some(Grant::Degrade)
+    {
         let clear = Request {
             seen: record.sequence,
             operation: Operation::Clear,
             ..request.clone()
         };
-        let _refused = arbiter.handle(&request.tenure.primary, &clear, 0);
+        let _refused = arbiter.handle(&request.tenure.primary, &clear, uptime_ms);
     }
 }
 
