@@ -395,7 +395,7 @@ async fn node_rejects_a_request_to_freeze_that_names_a_different_main_line() {
         epoch: 2,
         seal: vec![1; 16].into(),
         beginning: vec![2; 32].into(),
-        claim: None,
+        claim: Default::default(),
     };
     let refused = cluster.peer(4, 5).seal(request).await.unwrap_err();
     assert!(
