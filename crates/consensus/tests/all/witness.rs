@@ -248,7 +248,7 @@ async fn lost_primary_is_replaced_without_loss_by_one_coordinator() {
     }
     let grant = wait_for_automatic_claim(&cluster).await;
     let second = claim(&cluster, 5, true).await.unwrap_err();
-    assert!(second.contains("already claimed"), "{second}");
+    assert!(second.contains("has claimed it"), "{second}");
     let reports = freeze_under(&cluster, &grant).await;
     assert!(reports.values().all(|report| report.witness.is_some()));
     let mut order = signed_order(&cluster, 4, &reports);

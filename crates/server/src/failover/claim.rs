@@ -39,6 +39,11 @@ impl Coordinator<'_> {
             let why = "the witness supports only a majority of the secondary's nodes";
             return Some(Err(why.to_owned()));
         }
+        if best.may_miss_override {
+            let why = "these nodes have restarted since they last followed the primary, which may \
+                       have fenced them and overridden the witness";
+            return Some(Err(why.to_owned()));
+        }
         let options = ClaimOptions {
             automatic: false,
             dry_run,
@@ -137,7 +142,8 @@ impl Coordinator<'_> {
         let reports = FreezeReports::collect(self.node, self.entropy, members, Some(grant)).await;
         let (mut evidence, best) = self.summarise(&reports)?;
         evidence.claimed = best.witness.as_deref().is_some_and(|witness| {
-            witness.settings.key == grant.witness
+            !best.may_miss_override
+                && witness.settings.key == grant.witness
                 && grant.record.tenure.as_ref() == Some(&witness.tenure)
         });
         let (loss, why) = evidence.claim();

@@ -419,7 +419,12 @@ impl Coordinator<'_> {
             contested: rival_order(self.node).is_some(),
             claimed: false,
         };
-        Ok((loss_evidence, best.clone()))
+        // A fence stops every node, so one that has kept running rules it out.
+        let best = FreezeReport {
+            may_miss_override: reports.frozen().iter().all(|one| one.may_miss_override),
+            ..best.clone()
+        };
+        Ok((loss_evidence, best))
     }
 
     /// Adds the caller's approval to those collected for the same promotion, and drops expired

@@ -229,10 +229,13 @@ impl Node {
             "mail",
             post::run(lines, outbox, environment.mail_pace, serving.stopping()),
         );
-        let promoter = edge.clone();
+        let (promoter, mut stopping) = (edge.clone(), serving.stopping());
         tasks.spawn("automatic promotion", async move {
             let coordinator = rpc::operator::centre::promote::coordinator(&promoter);
-            Box::pin(crate::failover::automatic::run(coordinator, |_| ())).await;
+            tokio::select! {
+                () = Box::pin(crate::failover::automatic::run(coordinator, |_| ())) => {}
+                _ = stopping.wait_for(|stopping| *stopping) => {}
+            }
         });
         tasks.spawn("logouts", logouts.run(edge.clone()));
         tasks.spawn("keys", key_watcher::run(edge.clone(), config.keys.clone()));

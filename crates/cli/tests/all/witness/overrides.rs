@@ -22,6 +22,13 @@ fn lone_primary(configure: fn(&Cluster)) -> Cluster {
     cluster
 }
 
+fn configure_hook(cluster: &Cluster) {
+    write_hook(&cluster.path("hook"));
+    let file = cluster.path("nodes/1/node.toml");
+    let text = fs::read_to_string(&file).unwrap();
+    fs::write(&file, format!("fence_hook = \"../../hook\"\n{text}")).unwrap();
+}
+
 fn assert_stopped(cluster: &Cluster, firm: &str, timeout: &str) {
     let (code, text) = cluster.operator(&with(&create(firm), &["--timeout", timeout]));
     assert!([UNKNOWN, PRE_CHECK].contains(&code), "{code}: {text}");
@@ -62,12 +69,7 @@ fn lone_primary_stops_until_two_operators_accept_a_split_brain() {
 
 #[test]
 fn lone_primary_resumes_only_after_two_approvals_and_a_successful_fence_hook() {
-    let mut cluster = lone_primary(|cluster| {
-        write_hook(&cluster.path("hook"));
-        let file = cluster.path("nodes/1/node.toml");
-        let text = fs::read_to_string(&file).unwrap();
-        fs::write(&file, format!("fence_hook = \"../../hook\"\n{text}")).unwrap();
-    });
+    let mut cluster = lone_primary(configure_hook);
     let fence = with(&OVERRIDE, &["--fence"]);
     set_hook_exit_code(&cluster, "1");
     succeed(&cluster, &fence);
@@ -81,4 +83,26 @@ fn lone_primary_resumes_only_after_two_approvals_and_a_successful_fence_hook() {
     succeed(&cluster, &as_bob(&fence));
     assert_eq!(hook_calls(&cluster), "1 west\n1 west\n");
     assert_resumed_until_both_return(&mut cluster);
+}
+
+#[test]
+fn secondary_that_was_fenced_for_an_override_cannot_prove_that_nothing_was_lost_i12() {
+    let mut cluster = lone_primary(configure_hook);
+    let fence = with(&OVERRIDE, &["--fence"]);
+    set_hook_exit_code(&cluster, "0");
+    succeed(&cluster, &fence);
+    succeed(&cluster, &as_bob(&fence));
+    cluster.expect(&create("C00081"), LOSS, &[]);
+    cluster.kill(&[EAST]);
+
+    let _witness = Witness::start(&cluster.path("witness"));
+    cluster.spawn(&[WEST]);
+    wait_for(&cluster, WEST, "the witness believes in sync", |it| {
+        it["grant"] == "none" && it["problem"].is_null()
+    });
+    let promote = ["centre", "promote", "--to", "west", "--confirm", "west"];
+    let (code, text) = cluster.operator(&with(&promote, &["--reason", "east is lost"]));
+    assert_ne!(code, DONE, "{text}");
+    assert!(text.contains("may have fenced them"), "{text}");
+    wait_for_epoch(&cluster, WEST, 1);
 }

@@ -42,6 +42,10 @@ pub struct EpochStanding {
     /// The witness's latest record, and this node's promises about it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub witness: Option<Arc<WitnessMemory>>,
+    /// Whether a node of this witnessed cluster has reported a fence hook. After a restart, this
+    /// node must then assume that it was fenced so that operators could override the witness.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub can_be_fenced: bool,
 }
 
 /// A node's memory of the witness.

@@ -42,7 +42,8 @@ impl Failover {
     ) -> Result<FreezeReport, Error> {
         let (this, is_claimed) = (self.clone(), claim.is_some());
         let frozen = async move { this.freeze_inner(epoch, id, line, claim).await };
-        let report = run_to_completion(frozen).await?;
+        let mut report = run_to_completion(frozen).await?;
+        report.may_miss_override = self.standing().can_be_fenced && !self.local.has_followed();
         if is_claimed {
             // If the line restarts meanwhile, the report's freeze id is void.
             self.local.main().inner.contact.outlast_lease().await;
@@ -192,6 +193,18 @@ impl Failover {
             };
             spent.map_err(|error| this.refused_claim(error))?;
             this.store_claim(standing, was_frozen).await
+        })
+        .await
+    }
+
+    /// Sets `EpochStanding::can_be_fenced`.
+    pub(crate) async fn note_fence_hook(&self) -> Result<(), Error> {
+        let this = self.clone();
+        run_to_completion(async move {
+            let _one_at_a_time = this.change().await?;
+            let mut standing = this.standing();
+            standing.can_be_fenced = true;
+            this.promise(standing).await
         })
         .await
     }

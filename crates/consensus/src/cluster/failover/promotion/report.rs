@@ -53,6 +53,9 @@ pub struct FreezeReport {
     /// log holds, given that it is the best of a majority.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub witness: Option<Box<WitnessReport>>,
+    /// Whether the node may have been fenced for an override, and has not caught up since.
+    #[serde(default)]
+    pub may_miss_override: bool,
 }
 
 /// The witness according to a frozen node's whole log.
@@ -143,6 +146,7 @@ impl FreezeReport {
             uncommitted: tail.uncommitted_changes(),
             uncommitted_count: tail.rows.len() as u64,
             witness: WitnessReport::from_log(tail).map(Box::new),
+            may_miss_override: false,
         }
     }
 }
@@ -197,6 +201,7 @@ mod tests {
             uncommitted: Vec::new(),
             uncommitted_count: 0,
             witness: None,
+            may_miss_override: false,
         }
     }
 

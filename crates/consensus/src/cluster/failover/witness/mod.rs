@@ -27,6 +27,7 @@ pub(crate) async fn poll(node: Node) {
     loop {
         clock.tick().await;
         contact(&node).await;
+        remember_fence_hook(&node).await;
         let Some(claim) = secondary::unused_claim(&node) else {
             continue;
         };
@@ -39,6 +40,18 @@ pub(crate) async fn poll(node: Node) {
             }
             Some(_) | None => idle = Some((claim.record.sequence, Instant::now())),
         }
+    }
+}
+
+async fn remember_fence_hook(node: &Node) {
+    if node.main().state().witness().is_none() || node.failover().standing().can_be_fenced {
+        return;
+    }
+    let mut reports = node.monitor().reports().into_iter();
+    if reports.any(|report| report.facts.is_some_and(|facts| facts.fence_hook))
+        && let Err(error) = node.failover().note_fence_hook().await
+    {
+        tracing::warn!(%error, "cannot store that a peer has a fence hook");
     }
 }
 
