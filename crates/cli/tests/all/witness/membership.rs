@@ -97,3 +97,15 @@ fn witness_that_lost_its_data_is_refused_and_its_replacement_grants_a_promotion(
     wait_for_epoch(&cluster, WEST, 2);
     wait_for_firm(&cluster, WEST, "C00081");
 }
+
+#[test]
+fn switchovers_stop_no_node_and_the_witness_follows_the_primary() {
+    let (cluster, _witness) = start("automatic", |_| ());
+    // The old leader's reads race with its handover, so switch several times.
+    for (to, secondary) in [("west", EAST), ("east", WEST)].repeat(4) {
+        let switch = ["centre", "switchover", "--to", to, "--confirm", to];
+        succeed(&cluster, &with(&switch, &["--reason", "maintenance"]));
+        wait_until_ready(&cluster, secondary);
+    }
+    cluster.expect(&create("C00081"), DONE, &[]);
+}

@@ -131,7 +131,9 @@ async fn probe_secondary(line: &Line, term: u64) -> Option<()> {
         let state = line.state();
         let former = state.centres().and_then(|centres| centres.former.as_ref());
         let former = former.into_iter().flat_map(|former| &former.nodes);
-        state.secondary_nodes().chain(former.copied()).collect()
+        // Just after a switchover, the leader is in the secondary. openraft panics on its own append.
+        let all = state.secondary_nodes().chain(former.copied());
+        all.filter(|node| *node != line.inner.peers.me()).collect()
     };
     let mut probes: FuturesUnordered<_> = targets
         .into_iter()

@@ -59,7 +59,7 @@ impl Change {
             ];
         }
         let (name, value) = match self.fencing() {
-            None => ("split brain", "not accepted"),
+            None => ("override", "no"),
             Some(Fencing::SplitBrainAccepted) => ("split brain", "accepted"),
             Some(Fencing::Hook) => ("secondary", "stopped by the fence hook"),
         };

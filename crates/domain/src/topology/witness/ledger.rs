@@ -89,7 +89,8 @@ pub(super) fn record(
             witness.settled_at = context.at.index;
             witness.is_overridden = false;
             let recovered = protection.recover(context.now);
-            recovered.unwrap_or_else(|| noted("the primary gives up its grant to degrade"))
+            recovered
+                .unwrap_or_else(|| noted("the primary may degrade, but will not use this grant"))
         }
     };
     state.header.witness = Some(Arc::new(witness));

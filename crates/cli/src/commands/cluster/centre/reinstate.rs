@@ -63,8 +63,8 @@ pub(super) async fn run(flags: &Reinstate, output: Output) -> Result<(), Failure
     }
     if status.witness.is_some() && (found.record_count > 0 || !lost.is_empty()) {
         output.note(
-            "if the witness granted the promotion, none of these writes was acknowledged, unless \
-             operators overrode it at the old primary",
+            "look for WitnessChanged in this list: after an override, writes were acknowledged, and \
+             are lost. Without one, a promotion that the witness granted lost no acknowledged write",
         );
     }
     let rejoining: Vec<u64> = change.add.iter().map(|node| node.node_id).collect();

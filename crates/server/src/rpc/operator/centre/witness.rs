@@ -128,6 +128,14 @@ impl WitnessChange<'_> {
         let read = self.edge.router().read_latest(self.call).await;
         let (_, state) = read.map_err(|refusal| self.explain_stopped(refusal))?;
         let current = state.witness().map(|current| current.settings());
+        if let (Change::Set(new), Some(old)) = (&self.change, current)
+            && new == old
+            && let Some(Err(why)) = self.edge.node().witness().contact()
+            && why == witness::Refusal::WentBack.to_string()
+        {
+            let next = "create a witness with a new key: tidemark witness init";
+            return Err(check_failed(why, next));
+        }
         if !self.is_retry()?
             && let Change::Set(new) = &self.change
             && current.is_none_or(|old| old.key != new.key || old.address != new.address)
@@ -166,6 +174,12 @@ impl WitnessChange<'_> {
     async fn force(&self, fencing: Fencing) -> Result<(u32, u32), Refusal> {
         let edge = self.edge;
         let secondary = self.secondary()?;
+        if self.line.state().policy().protection == Mode::Strict {
+            return Err(check_failed(
+                "under strict, the primary never continues without the secondary",
+                &format!("bring back a majority of the nodes of {secondary}"),
+            ));
+        }
         let instead = "two operators run the command with --accept-split-brain in place of --fence";
         if !self.is_retry()? {
             self.check_needed(&secondary).await?;
