@@ -266,11 +266,13 @@ pub(crate) async fn on_main(id: u64, node: Node, shared: Arc<Shared>) {
         if shared.record().burst_at.take_if(|at| *at == id).is_some() {
             burst(id, &line, &shared).await;
         }
-        let state = line.state();
         if dice::once_in(RESEND_ONCE_IN) {
             requests::resend(id, &line, &shared).await;
             overload::repeat(&line, &shared).await;
         }
+        // A promotion may have replaced the line meanwhile. A real call looks its line up again.
+        let line = node.main();
+        let state = line.state();
         let mark = {
             let mut record = shared.record();
             let known = dice::once_in(5).then(|| record.last_to_suspend(&state));
