@@ -45,7 +45,7 @@ pub(super) enum Step {
     LoseWitnessDisk,
     Boot(Vec<u64>),
     Cut(Vec<u64>, Vec<u64>),
-    Mend,
+    RepairLinks,
     /// Reports the primary as lost, unless the secondary has already been promoted.
     Alarm,
     Hurry,
@@ -157,7 +157,7 @@ impl EpisodeSetting {
             Episode::LinkFlapping => {
                 let flap = || {
                     let (down, up) = (wait((100, 3_500)), wait((50, 900)));
-                    vec![self.cut_link(), down, Step::Mend, up]
+                    vec![self.cut_link(), down, Step::RepairLinks, up]
                 };
                 vec![vec![Step::ExpectNoPromotion], flap(), flap(), flap()]
             }

@@ -123,7 +123,7 @@ impl EpisodeRunner {
             Step::LoseWitnessDisk => world.lose_witness(),
             Step::Boot(machines) => machines.iter().for_each(|id| world.boot(*id)),
             Step::Cut(some, others) => world.partition(some, others, true),
-            Step::Mend => world.repair_links(),
+            Step::RepairLinks => world.repair_links(),
             Step::Alarm => {
                 let mut operators = world.shared.operators();
                 let is_promoted = operators.witness.begun.contains_key(&(self.epoch + 1));
@@ -209,8 +209,8 @@ impl Chaos {
     }
 
     fn inject_mixed(&mut self, world: &mut World) {
-        let mended = world.shared.now_ms() + dice::between(MIXED_CUT_MS.0, MIXED_CUT_MS.1);
-        self.links.insert(mended, Vec::new());
+        let repaired_at = world.shared.now_ms() + dice::between(MIXED_CUT_MS.0, MIXED_CUT_MS.1);
+        self.links.insert(repaired_at, Vec::new());
         let (near, far) = if dice::once_in(3) {
             (WEST, EAST)
         } else {
