@@ -23,7 +23,8 @@ pub(crate) fn approved(output: Output, what: &str, have: u32, need: u32) -> Resu
         } else {
             format!(
                 "{what}: {have} of {need} operators have approved; nothing is changed until \
-                 another operator runs the same command within 25 minutes (--as OPERATOR)"
+                 another operator runs the same command within 25 minutes (--as OPERATOR). \
+                 Approvals with other arguments do not count"
             )
         }
     })

@@ -61,7 +61,8 @@ pub(super) fn absent() -> ErrorSpec {
     ErrorSpec::new(
         Code::NotFound,
         "NO_SUCH_CALLER",
-        "no such caller is registered; list the callers with `tidemark caller list`",
+        "no such caller is registered; a new one first needs two operators' approvals. List the \
+         callers with `tidemark caller list`",
     )
 }
 

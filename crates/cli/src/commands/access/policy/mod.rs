@@ -101,7 +101,8 @@ async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
     if answer.approval_count < answer.needed_count && !flags.change.dry_run {
         output.note(&format!(
             "{} of {} operators have approved; nothing is changed until another operator runs \
-             the same command within 25 minutes (--as OPERATOR)",
+             the same command within 25 minutes (--as OPERATOR). This approval has replaced any \
+             pending one for a different policy",
             answer.approval_count, answer.needed_count
         ));
     }
