@@ -7,7 +7,7 @@
 
 use domain::access::keys::SecretLocation;
 use domain::auth::factor::Method;
-use domain::primitives::id::{AccountId, LoginId, ProcedureId};
+use domain::primitives::id::{AccountId, ClusterId, LoginId, NodeId, ProcedureId};
 
 use crate::statement::Statement;
 
@@ -103,6 +103,14 @@ impl AssociatedData {
     #[must_use]
     pub fn card_proof() -> Self {
         Self(Statement::new("tidemark card proof v1").finish())
+    }
+
+    /// Returns the associated data for a node's own signing key, so that a copy of the data folder
+    /// is of no use to another node.
+    #[must_use]
+    pub fn node_key(cluster: ClusterId, node: NodeId) -> Self {
+        let statement = Statement::new("tidemark stored node key v1");
+        Self(statement.bytes(&cluster.0).number(node.0).finish())
     }
 
     fn row(kind: &str, account: &AccountId, which: &[u8]) -> Self {

@@ -1,5 +1,5 @@
 //! Signs the results of a drill's checks, and exported bundles of evidence. It uses the same key as
-//! the audit trail's checkpoints.
+//! the audit trail's checkpoints. A node also signs its results with its own key.
 
 use data_encoding::HEXLOWER;
 use domain::Digest;
@@ -7,13 +7,18 @@ use serde::{Deserialize, Serialize};
 
 use crate::keys::checkpoint::PublicKey;
 use crate::keys::keyring::Keyring;
+use crate::keys::node_key::NodeSigner;
 use crate::statement::Statement;
 
 const PURPOSE: &str = "tidemark node attestation v1";
 const BUNDLE_PURPOSE: &str = "tidemark evidence bundle v1";
+const NODE_PURPOSE: &str = "tidemark node signature v1";
+/// The start of the JSON member that holds a node's own signature.
+const NODE_MEMBER: &str = r#","node_signature":""#;
 
-/// A text that a node wrote and signed. All nodes share the signing key, so the signature
-/// identifies only the cluster.
+/// A text that a node wrote and signed. All nodes share the key of `signature`, so it identifies
+/// only the cluster. The node's own signature is the last member of the JSON object in `text`,
+/// because released drill runners refuse an unknown field here.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Attestation {
@@ -37,6 +42,39 @@ impl Attestation {
         let signature = HEXLOWER.decode(self.signature.as_bytes());
         signature.is_ok_and(|signature| key.verifies(&signed_bytes(&self.text), &signature))
     }
+
+    /// Like `sign`, but first adds the node's own signature to `text`, which must be a JSON object
+    /// with at least one member.
+    #[must_use]
+    pub fn sign_as_node(keyring: &Keyring, node: &NodeSigner, mut text: String) -> Option<Self> {
+        let signature = HEXLOWER.encode(&node.sign_labelled(&node_bytes(&text)));
+        text.pop().filter(|last| *last == '}')?;
+        Self::sign(keyring, format!("{text}{NODE_MEMBER}{signature}\"}}"))
+    }
+
+    /// Whether the text carries a node's own signature, valid or not.
+    #[must_use]
+    pub fn has_node_signature(&self) -> bool {
+        self.split_node_signature().is_some()
+    }
+
+    /// Whether the node that holds `key` signed the text.
+    #[must_use]
+    pub fn signed_by_node(&self, key: &PublicKey) -> bool {
+        self.split_node_signature().is_some_and(|(start, hex)| {
+            let signed = node_bytes(&format!("{start}}}"));
+            let signature = HEXLOWER.decode(hex.as_bytes());
+            signature.is_ok_and(|signature| key.verifies(&signed, &signature))
+        })
+    }
+
+    fn split_node_signature(&self) -> Option<(&str, &str)> {
+        self.text.strip_suffix("\"}")?.rsplit_once(NODE_MEMBER)
+    }
+}
+
+fn node_bytes(text: &str) -> Vec<u8> {
+    Statement::new(NODE_PURPOSE).text(text).finish()
 }
 
 /// Signs the content hash of an evidence bundle. Returns `None` if the active key is not loaded.

@@ -90,7 +90,7 @@ pub enum Command {
     Script(script::Command),
     /// Another command, together with an operator's signed approval.
     Signed(Box<approval::Signed>),
-    /// Key rotation.
+    /// Key rotation, and nodes' signing keys.
     Keys(keys::Command),
     /// The leader degrades or restores synchronous replication.
     Protection(protection::Command),

@@ -33,7 +33,8 @@ pub const V4: u32 = 4;
 /// Adds structured data in audit records, drills that leave the primary serving, and script grants
 /// that name no session. The primary can resume before a secondary session ends. When logins move
 /// between lines, only TOTP codes that may have been used are refused. Adds applications, roles,
-/// OpenID Connect, several authenticators, passkeys, recovery codes and the witness.
+/// OpenID Connect, several authenticators, passkeys, recovery codes, the witness and nodes' own
+/// signing keys.
 pub const V5: u32 = 5;
 
 impl Command {
@@ -46,6 +47,7 @@ impl Command {
             Self::Signed(signed) => signed.command.rules_needed(),
             Self::Sso(_)
             | Self::Witness(_)
+            | Self::Keys(keys::Command::RegisterNode { .. })
             | Self::Protection(protection::Command::Confirm(_))
             | Self::Login(login::Command::Begin {
                 option: LandingOption::SingleSignOn { .. },

@@ -255,6 +255,8 @@ pub enum Kind {
     RecoveryCodesCreated,
     /// A person presented a recovery code, to replace a lost authenticator.
     RecoveryCodeUsed,
+    /// A node registered its own signing key, or renewed the key's endorsement.
+    NodeKeyRegistered,
 }
 
 impl fmt::Display for Kind {
@@ -376,6 +378,7 @@ impl Kind {
             | Self::KeyUsed
             | Self::ValuesResealed
             | Self::KeyRetired
+            | Self::NodeKeyRegistered
             | Self::BackupTaken
             | Self::Restored
             | Self::ApplicationRegistered

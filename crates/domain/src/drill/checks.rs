@@ -167,6 +167,7 @@ const NOT_CHANGES: &[Kind] = &[
     Kind::KeyUsed,
     Kind::ValuesResealed,
     Kind::KeyRetired,
+    Kind::NodeKeyRegistered,
     Kind::BackupTaken,
     Kind::Restored,
     Kind::ApplicationRegistered,

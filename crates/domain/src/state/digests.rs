@@ -22,7 +22,7 @@ pub struct Digests {
 #[derive(Debug, Clone)]
 pub struct DigestInputs {
     account: [SetHash; 4],
-    rest: [SetHash; 23],
+    rest: [SetHash; 24],
     header: Header,
     founding: Digest,
     centres: Digest,
@@ -71,6 +71,7 @@ impl DigestInputs {
             grants,
             revocations,
             keys,
+            node_keys,
             plans,
             approvals,
             holds,
@@ -105,6 +106,7 @@ impl DigestInputs {
             reviews.hash(),
             plans.hash(),
             keys.hash(),
+            node_keys.hash(),
             approvals.hash(),
             proposals.hash(),
             pending.hash(),

@@ -17,6 +17,7 @@ pub use rows::{Damaged, Row};
 
 use crate::access::approval::PendingApproval;
 use crate::access::keys::Key;
+use crate::access::keys::node::NodeKeyHistory;
 use crate::access::policy::Policy;
 use crate::access::registration::{CallerId, Registration};
 use crate::access::script::Grant;
@@ -206,6 +207,7 @@ pub struct State {
     pub(crate) grants: Expiring<Grant>,
     pub(crate) revocations: Table<revocation::StoredList>,
     pub(crate) keys: Table<Key>,
+    pub(crate) node_keys: Table<NodeKeyHistory>,
     pub(crate) plans: Table<Plan>,
     pub(crate) approvals: Table<Approvals>,
     pub(crate) holds: Table<Hold>,
@@ -277,6 +279,7 @@ impl State {
             grants: Expiring::default(),
             revocations: Table::default(),
             keys: Table::default(),
+            node_keys: Table::default(),
             plans: Table::default(),
             approvals: Table::default(),
             holds: Table::default(),

@@ -2,6 +2,7 @@
 //! participants, and erases the accounts of deleted participants.
 
 use super::{DigestInputs, Digests, State};
+use crate::access::keys::node::NodeKey;
 use crate::access::keys::{Key, Purpose, SecretLocation, Stage, encrypted_values};
 use crate::auth::authenticator::passkey;
 use crate::auth::factor::Channel;
@@ -53,6 +54,18 @@ impl State {
     #[must_use]
     pub fn key(&self, id: u32) -> Option<&Key> {
         self.keys.get(&id)
+    }
+
+    /// Iterates over the latest signing keys of all nodes, including replaced ones. They are
+    /// ordered by node id, and each node's current key comes last.
+    pub fn node_keys(&self) -> impl Iterator<Item = &NodeKey> {
+        self.node_keys.iter().flat_map(|history| &history.keys)
+    }
+
+    /// Returns the node's current signing key, if it has registered one.
+    #[must_use]
+    pub fn node_key(&self, node: NodeId) -> Option<&NodeKey> {
+        self.node_keys.get(&node)?.keys.last()
     }
 
     /// Returns the active key for this purpose; `None` if bootstrap recorded no keys.

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::{Digested, Header, RULES_VERSION, ShortLived, State};
 use crate::access::approval::PendingApproval;
 use crate::access::keys::Key;
+use crate::access::keys::node::NodeKeyHistory;
 use crate::access::policy::Policy;
 use crate::access::registration::Registration;
 use crate::access::script::Grant;
@@ -107,6 +108,8 @@ pub enum Row {
     Sso(Box<crate::sso::Row>),
     /// A passkey challenge that has been used.
     Challenge(UsedChallenge),
+    /// A node's signing keys.
+    NodeKeys(NodeKeyHistory),
 }
 
 /// The reason why rows do not form a usable state.
@@ -154,6 +157,7 @@ impl State {
             grants,
             revocations,
             keys,
+            node_keys,
             plans,
             approvals,
             holds,
@@ -215,6 +219,7 @@ impl State {
             .chain(boxed(reviews.iter(), Row::Review))
             .chain(sso.rows().map(Box::new).map(Row::Sso))
             .chain(challenges.iter().copied().map(Row::Challenge))
+            .chain(node_keys.iter().cloned().map(Row::NodeKeys))
     }
 
     /// Rebuilds a state from its rows, in any order. The caller must verify the state's digests.
@@ -263,6 +268,7 @@ impl State {
                 Row::Drill(drill) => drop(state.drills.set(*drill)),
                 Row::Grant(grant) => state.grants.set(*grant),
                 Row::Challenge(used) => state.short_lived.challenges.set(used),
+                Row::NodeKeys(keys) => drop(state.node_keys.set(keys)),
                 Row::Sso(row) => state.sso.restore(*row),
                 Row::Review(review) => state.reviews.set(*review),
             }

@@ -190,8 +190,8 @@ fn proof(founding: &Founding, id: u32) -> Option<&KeyProof> {
 }
 
 /// Applies a restored cluster's first entry, which ends all tokens and single-use codes. It also
-/// clears the old cluster's registered callers, its approvals, its record of which nodes hold each
-/// key, and any session at its secondary.
+/// clears the old cluster's registered callers, its approvals, its nodes' signing keys, its record
+/// of which nodes hold each key, and any session at its secondary.
 pub(crate) fn begin(
     state: &mut State,
     context: &Context<'_>,
@@ -230,6 +230,7 @@ pub(crate) fn begin(
     state.pending = Expiring::default();
     state.proposals = Expiring::default();
     state.approvals = Table::default();
+    state.node_keys = Table::default();
     state.grants = Expiring::default();
     registration::retain_only_deleted(state);
     registration::register_initial_callers(state, founding, context.now);

@@ -90,7 +90,8 @@ pub(crate) fn encrypted_values_in(command: &Command) -> Vec<&Sealed> {
             super::Command::Announce { .. }
             | super::Command::Prove { .. }
             | super::Command::Use { .. }
-            | super::Command::Retire { .. },
+            | super::Command::Retire { .. }
+            | super::Command::RegisterNode { .. },
         )
         | Command::Cluster(
             cluster::Command::Found(_)

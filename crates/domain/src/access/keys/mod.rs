@@ -10,6 +10,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 mod incoming;
+pub mod node;
 mod sealed;
 
 pub(crate) use sealed::encrypted_values;
@@ -177,6 +178,13 @@ pub enum Command {
         /// The key's id.
         key: u32,
     },
+    /// The calling node registers its own signing key, or renews the key's endorsement.
+    RegisterNode {
+        /// The public key.
+        public: CheckpointKey,
+        /// The signature by the node's TLS key.
+        endorsement: Option<node::Endorsement>,
+    },
 }
 
 impl Command {
@@ -189,6 +197,7 @@ impl Command {
             Self::Use { .. } => "UseKey",
             Self::Reseal { .. } => "Reseal",
             Self::Retire { .. } => "RetireKey",
+            Self::RegisterNode { .. } => "RegisterNodeKey",
         }
     }
 
@@ -199,6 +208,7 @@ impl Command {
             Self::Use { .. } => Kind::KeyUsed,
             Self::Reseal { .. } => Kind::ValuesResealed,
             Self::Retire { .. } => Kind::KeyRetired,
+            Self::RegisterNode { .. } => Kind::NodeKeyRegistered,
         }
     }
 }
@@ -272,6 +282,10 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
         Command::Use { key, checked } => use_key(state, context, *key, checked),
         Command::Reseal { key, values } => return reseal(state, context, *key, values),
         Command::Retire { key } => retire(state, context, *key),
+        Command::RegisterNode {
+            public,
+            endorsement,
+        } => node::register(state, context, *public, endorsement.as_ref()),
     };
     let event = Event::new(command.kind()).detail(detail(command));
     match result {
@@ -287,6 +301,13 @@ fn detail(command: &Command) -> String {
             format!("key {key}")
         }
         Command::Reseal { key, values } => format!("{} values with key {key}", values.len()),
+        Command::RegisterNode {
+            public,
+            endorsement,
+        } => match endorsement {
+            Some(_) => format!("{}, with an endorsement", Digest(public.0)),
+            None => format!("{}, without an endorsement", Digest(public.0)),
+        },
     }
 }
 
