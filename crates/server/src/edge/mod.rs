@@ -4,13 +4,14 @@
 //! `ReadLog` audits reads.
 
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use consensus::replication::line;
 use consensus::{Line, Node, Proposal};
 use credential::Entropy;
 use credential::backup::Deployment;
 use credential::keys::keyring::Keyring;
+use credential::keys::node_key::NodeSigner;
 use credential::password::breached::BreachedPasswords;
 use credential::pki::card::Anchors;
 use domain::access::policy::SupportText;
@@ -105,6 +106,7 @@ struct Inner {
     uncovered_cards: UncoveredCards,
     tally: Mutex<Option<Tally>>,
     pending_promotion: PendingPromotion,
+    node_signer: OnceLock<Arc<NodeSigner>>,
 }
 
 /// The components that one node's handlers share. Clones share them.
@@ -146,6 +148,7 @@ impl Edge {
                 uncovered_cards: UncoveredCards::default(),
                 tally: Mutex::default(),
                 pending_promotion: PendingPromotion::default(),
+                node_signer: OnceLock::new(),
                 parts,
             }),
         }
@@ -167,6 +170,11 @@ impl Edge {
     #[must_use]
     pub fn keyring(&self) -> &Keyring {
         &self.inner.parts.keyring
+    }
+
+    /// This node's own signing key, which is set once it is stored in the data folder.
+    pub(crate) fn node_signer(&self) -> &OnceLock<Arc<NodeSigner>> {
+        &self.inner.node_signer
     }
 
     /// The proposed promotion that operators have signed at this node, while it needs more

@@ -108,6 +108,16 @@ fn to_message(edge: &Edge, state: &State, key: &Key) -> operator::Key {
     }
 }
 
+fn node_key_message(state: &State, node: NodeId) -> operator::NodeKey {
+    let key = state.node_key(node);
+    operator::NodeKey {
+        node_id: node.0,
+        public_key: key.map_or_else(String::new, |key| PublicKey(key.public.0).to_string()),
+        register_time: key.map(|key| convert::time(key.registered_at)),
+        endorsed: key.is_some_and(|key| key.endorsement.is_some()),
+    }
+}
+
 async fn list(
     edge: &Edge,
     call: RpcCall<operator::ListKeysRequest>,
@@ -119,7 +129,9 @@ async fn list(
         let waiting = state
             .key_in_use(Purpose::Seal)
             .map_or(0, |key| state.to_reseal(key.id).count());
+        let nodes = state.key_holders().into_iter();
         operator::ListKeysResponse {
+            node_keys: nodes.map(|node| node_key_message(&state, node)).collect(),
             keys: state
                 .keys()
                 .map(|key| to_message(&edge, &state, key))

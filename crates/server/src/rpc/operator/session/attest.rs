@@ -66,7 +66,10 @@ pub(super) async fn attest(
         finding,
     };
     let text = serde_json::to_string(&statement).map_err(Refusal::internal)?;
-    let signed = Attestation::sign(edge.keyring(), text);
+    let signed = match edge.node_signer().get() {
+        Some(signer) => Attestation::sign_as_node(edge.keyring(), signer, text),
+        None => Attestation::sign(edge.keyring(), text),
+    };
     let signed = signed.ok_or_else(|| Refusal::Internal("the signing key is missing".into()))?;
     Ok(operator::AttestDrillResponse {
         statement: serde_json::to_vec(&signed).map_err(Refusal::internal)?,
