@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use consensus::runtime::clock::{Clock as _, OffsetClock, WallClock};
 use credential::password::phc::Params;
+use domain::apply::rules;
 use domain::schedule::calendar::{Calendar, Timetable, parse_holidays};
 use domain::{CentreName, NodeId, UnixMs};
 use server::mail::post::RetryPace;
@@ -15,7 +16,7 @@ use server::node::{Environment, Node};
 use tidemark::bootstrap::{self, Plan, PlannedNode};
 use tidemark::profile::Profile;
 
-use super::{BEGINS, EAST, SERVER_NAME, WEST, until_ok};
+use super::{BEGINS, EAST, SERVER_NAME, WEST, until, until_ok};
 
 const HOLIDAYS: &str = include_str!("../../../deploy/demo/holidays.txt");
 
@@ -135,11 +136,27 @@ pub(super) async fn start_node(
     .await
 }
 
-/// Starts the six nodes of a cluster folder.
+/// Starts the six nodes of a cluster folder, and waits until they have registered their keys.
 pub async fn start_all(folder: &Path, params: Params) -> Vec<Node> {
     let mut nodes = Vec::new();
     for id in 1..=6 {
         nodes.push(start_node(folder, id, params, None).await.unwrap());
     }
+    wait_for_node_keys(nodes.iter().collect()).await;
     nodes
+}
+
+/// Waits until each of these nodes has the initial state and all their signing keys, so that no
+/// registration is logged in the middle of a test.
+pub(super) async fn wait_for_node_keys(nodes: Vec<&Node>) {
+    let ids: Vec<NodeId> = nodes.iter().map(|node| node.lines().id()).collect();
+    until("every node has registered its signing key", async || {
+        let mut states = nodes.iter().map(|node| node.lines().main().state());
+        let is_done = states.all(|state| {
+            let has_keys = ids.iter().all(|id| state.node_key(*id).is_some());
+            state.founding().is_some() && (has_keys || !state.has_rules(rules::V5))
+        });
+        is_done.then_some(())
+    })
+    .await;
 }

@@ -94,13 +94,6 @@ impl Cluster {
         cluster.clock.now().await.unwrap();
         let (participants, accounts) = cast::rows(params);
         cluster.imports(participants, accounts).await;
-        // Writes need only a quorum, and a promotion leaves out a node that has received nothing.
-        until("every node has the initial state", async || {
-            let mut nodes = cluster.nodes.iter().flatten();
-            let has_state = |node: &Node| node.lines().main().state().founding().is_some();
-            nodes.all(has_state).then_some(())
-        })
-        .await;
         cluster
     }
 
@@ -132,14 +125,7 @@ impl Cluster {
     ) -> Self {
         let profile = Profile::read(&folder.path().join("profile.toml")).unwrap();
         let nodes = start_all(folder.path(), cheap()).await;
-        let cluster = Self::from_parts(nodes, (folder, profile), authenticators, cheap());
-        until("the restored cluster is founded", async || {
-            let states = cluster.nodes.iter().flatten();
-            let mut states = states.map(|node| node.lines().main().state());
-            states.all(|state| state.founding().is_some()).then_some(())
-        })
-        .await;
-        cluster
+        Self::from_parts(nodes, (folder, profile), authenticators, cheap())
     }
 
     /// Attaches to the processes that `scripts/cluster` started, and imports the test accounts.
@@ -319,6 +305,11 @@ impl Cluster {
         })
         .await;
         self.clock = clock;
+    }
+
+    /// Waits until every running node has registered its signing key.
+    pub async fn wait_for_node_keys(&self) {
+        bootstrap::wait_for_node_keys(self.nodes.iter().flatten().collect()).await;
     }
 
     /// Waits for the main line to have a leader, and returns its id.

@@ -89,6 +89,7 @@ impl Cluster {
             self.start_node(id).await.unwrap();
         }
         self.wait_bootstrapped().await;
+        self.wait_for_node_keys().await;
     }
 
     /// Waits until every running node reports its status.

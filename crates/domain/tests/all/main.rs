@@ -36,6 +36,7 @@ mod keys;
 mod login;
 mod migration;
 mod must_repeat;
+mod node_keys;
 mod node_move;
 mod notice;
 mod outdated;

@@ -152,6 +152,28 @@ impl Cluster {
         panic!("no cluster came up on any ports");
     }
 
+    /// Waits until these nodes have registered their signing keys, so that no registration is logged
+    /// in the middle of a test. Under older rules, or without a leader, there is nothing to wait for.
+    fn wait_for_node_keys(&self, nodes: &[u64]) {
+        let Some(first) = nodes.first() else { return };
+        let (profile, node) = (self.profile(), first.to_string());
+        let json = |command: &[&str]| -> serde_json::Value {
+            let flags = ["--profile", &profile, "--node", &node, "--output", "json"];
+            let arguments = [command, &flags[..], &["--timeout", "2s"][..]].concat();
+            serde_json::from_slice(&run(&self.binary, &arguments).stdout).unwrap_or_default()
+        };
+        let is_missing = |key: &serde_json::Value| {
+            let slot = key["node"].as_u64().unwrap() % domain::primitives::id::NODE_SLOTS;
+            nodes.contains(&slot) && key["public_key"].is_null()
+        };
+        until("every node has registered its signing key", || {
+            let listed = json(&["key", "list"]);
+            let mut keys = listed["node_keys"].as_array().into_iter().flatten();
+            let needed = Some(u64::from(domain::apply::rules::V5));
+            !keys.any(is_missing) || json(&["status"])["rules_version"].as_u64() < needed
+        });
+    }
+
     /// Resolves a path relative to the cluster's folder.
     pub fn path(&self, path: &str) -> PathBuf {
         self.folder.path().join("cluster").join(path)
@@ -207,7 +229,7 @@ impl Cluster {
     /// has yet to open. Returns false if a node exited because its address is in use.
     pub fn ready(&mut self) -> bool {
         let nodes: Vec<u64> = self.running.keys().copied().collect();
-        nodes.into_iter().all(|node| {
+        let is_ready = nodes.iter().copied().all(|node| {
             wait::until_blocking(&format!("node {node} is ready"), DEADLINE, || {
                 let status = self.status(node, &[]);
                 let unopened = "is due, but nobody has opened it\n";
@@ -222,7 +244,11 @@ impl Cluster {
                 assert!(log.contains("in use"), "node {node} ended, {ended}: {log}");
                 Ok(false)
             })
-        })
+        });
+        if is_ready {
+            self.wait_for_node_keys(&nodes);
+        }
+        is_ready
     }
 
     /// Runs `tidemark status` against one node.
