@@ -35,6 +35,7 @@ mod metrics;
 mod migration;
 mod moves;
 mod must_repeat;
+mod node_keys;
 mod node_rules;
 mod notices;
 mod one_client;

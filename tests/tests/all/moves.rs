@@ -210,6 +210,10 @@ async fn reinstate_and_restart(cluster: &mut Cluster, out: &Path) {
     };
     tokio::join!(run_command(&second), nodes);
     wait_until_east_is_in_sync(cluster).await;
+    // Each replaced node registers a new signing key, and its former key stays listed.
+    cluster.wait_for_node_keys().await;
+    let state = cluster.node(1).lines().main().state();
+    assert_eq!(state.node_keys().count(), 9);
 }
 
 async fn wait_until_east_is_in_sync(cluster: &Cluster) {

@@ -54,6 +54,7 @@ fn cli_rotates_a_key_and_a_node_without_that_key_stops() {
         &["are encrypted with the active key"],
     );
     cluster.expect(&["key", "list"], 0, &["old", "in use", "6 of 6"]);
+    cluster.expect(&["key", "list"], 0, &["NODE'S OWN SIGNING KEY", "yes"]);
     cluster.expect(&["key", "retire", "3", "--confirm", "3"], REFUSED, &[]);
     cluster.expect(&["key", "retire", "1"], USAGE, &["--confirm 1"]);
     cluster.expect(&["key", "retire", "1", "--dry-run"], 0, &["dry run"]);

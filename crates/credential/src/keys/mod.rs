@@ -7,3 +7,4 @@ pub mod encryption;
 pub mod key_file;
 pub(crate) mod key_pairs;
 pub mod keyring;
+pub mod node_key;

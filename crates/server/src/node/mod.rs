@@ -37,6 +37,7 @@ use crate::tasks::checkpoints;
 use crate::tasks::key_watcher;
 use crate::tasks::logouts::LogoutSender;
 use crate::tasks::node_facts;
+use crate::tasks::node_key::NodeKeyTask;
 use crate::tasks::refused_attempts;
 use crate::tasks::revocation_lists::ListFetcher;
 use crate::transport::caller_certificates::CallerCertificates;
@@ -219,6 +220,8 @@ impl Node {
         let tasks = TaskSet::default();
         tasks.spawn("checkpoints", checkpoints::run(edge.clone()));
         tasks.spawn("attempt counts", refused_attempts::run(edge.clone()));
+        let node_key = NodeKeyTask::load(edge.clone(), certificates.credentials.clone());
+        tasks.spawn("node key", node_key.run());
         let expiries = certificates.expiries.clone();
         tasks.spawn(
             "facts",

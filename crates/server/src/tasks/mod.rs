@@ -4,6 +4,7 @@ pub mod checkpoints;
 pub(crate) mod key_watcher;
 pub(crate) mod logouts;
 pub(crate) mod node_facts;
+pub(crate) mod node_key;
 pub(crate) mod refused_attempts;
 pub(crate) mod revocation_lists;
 mod trust;

@@ -29,6 +29,7 @@ use crate::identity::Listener;
 pub(crate) struct Credentials {
     /// The node's certificate, and the intermediates that it sends.
     chain: Bundle,
+    key_pem: Zeroizing<String>,
     front: ListenerTls,
     back: ListenerTls,
     operator: ListenerTls,
@@ -100,6 +101,7 @@ impl Credentials {
                 .identity(Identity::from_pem(chain.to_pem(), key_pem.as_bytes()))
                 .ca_certificate(Certificate::from_pem(peer_anchors.to_pem())),
             chain,
+            key_pem,
             front,
             back,
             operator,
@@ -204,6 +206,11 @@ impl Credentials {
             .verifier
             .verify_client_cert(leaf, intermediates, UnixTime::now())
             .map(drop)
+    }
+
+    /// The node's certificate chain and its PEM private key.
+    pub(crate) fn identity(&self) -> (&[CertificateDer<'static>], &str) {
+        (self.chain.certificates(), self.key_pem.as_str())
     }
 
     /// The TLS server configuration of a listener.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use proto::operator::v1::{
     AnnounceKeyRequest, Key as KeyInfo, KeyPurpose, KeyStage, ListKeysRequest, ListKeysResponse,
-    RetireKeyRequest, UseKeyRequest,
+    NodeKey, RetireKeyRequest, UseKeyRequest,
 };
 
 use self::args::{Key, KeyChange, List, Reseal, Retire};
@@ -95,6 +95,28 @@ fn document(key: &KeyInfo) -> serde_json::Value {
     })
 }
 
+fn node_key_document(key: &NodeKey) -> serde_json::Value {
+    serde_json::json!({
+        "node": key.node_id,
+        "public_key": (!key.public_key.is_empty()).then_some(&key.public_key),
+        "registered": key.register_time.as_ref().map(|at| wire::local(Some(at))),
+        "endorsed": key.endorsed,
+    })
+}
+
+fn node_key_table(keys: &[NodeKey]) -> Table {
+    let mut table = Table::new(&["NODE", "REGISTERED", "ENDORSED", "NODE'S OWN SIGNING KEY"]);
+    for key in keys {
+        table.row([
+            key.node_id.to_string(),
+            wire::local(key.register_time.as_ref()),
+            if key.endorsed { "yes" } else { "no" }.to_owned(),
+            or_dash(&key.public_key).to_owned(),
+        ]);
+    }
+    table
+}
+
 /// CSV keeps the released column name, which scripts may select by.
 fn public_key_heading(output: Output) -> &'static str {
     if output.csv() {
@@ -147,8 +169,14 @@ async fn list(flags: &List, output: Output) -> Result<(), Failure> {
         "node": answer.node_id,
         "file_problem": (!answer.file_problem.is_empty()).then_some(&answer.file_problem),
         "waiting_values": answer.waiting_count,
+        "node_keys": answer.node_keys.iter().map(node_key_document).collect::<Vec<_>>(),
     });
-    output.list(&document, || table(&answer.keys, output))
+    output.list(&document, || table(&answer.keys, output))?;
+    // Scripts may parse stdout as one table, so the second one goes to stderr.
+    if !output.json() && !output.csv() && !answer.node_keys.is_empty() {
+        output.note(&format!("\n{}", node_key_table(&answer.node_keys).text()));
+    }
+    Ok(())
 }
 
 fn print_key(output: Output, dry_run: bool, id: u32, key: Option<&KeyInfo>) -> Result<(), Failure> {
