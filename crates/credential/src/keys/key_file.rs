@@ -29,6 +29,24 @@ pub enum Malformed {
     /// The file has the wrong structure. The faulty line is not quoted, since it may hold a key.
     #[error("the key file must consist of [[key]] tables with id, created_ms, purpose and secret")]
     Form,
+    /// The file is wrapped, and was read as a plain one.
+    #[error("the key file is wrapped, and cannot be read without a key source")]
+    Wrapped,
+    /// A wrapped file has the wrong structure.
+    #[error(
+        "a wrapped key file must consist of 1 to 8 [[wrap]] tables with name, kind and value, and \
+         [[key]] tables with id, created_ms, purpose and wrapped_secret; it cannot hold a plain secret"
+    )]
+    WrappedForm,
+    /// A wrapped key fails authentication.
+    #[error(
+        "key {id} does not decrypt: the key file was altered, or combines tables of different \
+         files; use another copy"
+    )]
+    Altered {
+        /// The key's id.
+        id: u32,
+    },
     /// A key is not 32 bytes of base64.
     #[error("the secret of key {id} is not {KEY_BYTES} bytes of base64")]
     Secret {
@@ -81,14 +99,27 @@ pub fn add(
     let mut secret = Zeroizing::new([0; KEY_BYTES]);
     entropy.fill(secret.as_mut());
     let secret = Zeroizing::new(BASE64.encode(secret.as_ref()));
+    append(text, id, created.0, purpose, &secret);
+}
+
+pub(crate) fn append(text: &mut String, id: u32, created_ms: u64, purpose: Purpose, secret: &str) {
     // Writing to a string cannot fail.
     let _infallible = write!(
         text,
-        "\n[[key]]\nid = {id}\ncreated_ms = {}\npurpose = \"{}\"\nsecret = \"{}\"\n",
-        created.0,
-        purpose.name(),
-        *secret,
+        "\n[[key]]\nid = {id}\ncreated_ms = {created_ms}\npurpose = \"{purpose}\"\nsecret = \"{secret}\"\n",
     );
+}
+
+/// Decodes a key from base64.
+pub(crate) fn decode(text: &str) -> Option<Zeroizing<[u8; KEY_BYTES]>> {
+    // Check the length first: `decode_mut` needs a buffer of exactly `decode_len` bytes.
+    let mut bytes = Zeroizing::new([0; KEY_BYTES + 1]);
+    if BASE64.decode_len(text.len()) != Ok(bytes.len()) {
+        return None;
+    }
+    let length = BASE64.decode_mut(text.as_bytes(), bytes.as_mut()).ok()?;
+    let (key, _) = bytes.split_first_chunk::<KEY_BYTES>()?;
+    (length == KEY_BYTES).then(|| Zeroizing::new(*key))
 }
 
 /// Parses a key file's rows, and rejects duplicate ids.
@@ -128,18 +159,7 @@ pub(crate) struct Row {
 impl Row {
     /// Decodes the key from base64.
     pub(crate) fn secret(&self) -> Result<Zeroizing<[u8; KEY_BYTES]>, Malformed> {
-        let malformed = Malformed::Secret { id: self.id };
-        let text = self.secret.as_bytes();
-        // Check the length first: `decode_mut` needs a buffer of exactly `decode_len` bytes.
-        let mut bytes = Zeroizing::new([0; KEY_BYTES + 1]);
-        if BASE64.decode_len(text.len()) != Ok(bytes.len()) {
-            return Err(malformed);
-        }
-        let length = BASE64.decode_mut(text, bytes.as_mut()).ok();
-        match bytes.split_first_chunk() {
-            Some((key, _)) if length == Some(KEY_BYTES) => Ok(Zeroizing::new(*key)),
-            _ => Err(malformed),
-        }
+        decode(&self.secret).ok_or(Malformed::Secret { id: self.id })
     }
 }
 

@@ -92,11 +92,14 @@ pub struct KeyedDigest {
 }
 
 impl Keyring {
-    /// Parses a key file.
+    /// Parses a plain key file.
     ///
     /// # Errors
-    /// [`Malformed`] if the text is invalid, or lacks an encryption key or a digest key.
+    /// [`Malformed`] if the text is invalid or wrapped, or lacks an encryption key or a digest key.
     pub fn parse(text: &str) -> Result<Self, Malformed> {
+        if crate::keys::wrapped::is_wrapped(text) {
+            return Err(Malformed::Wrapped);
+        }
         let mut keys = BTreeMap::new();
         for row in key_file::parse(text)? {
             keys.insert(row.id, Arc::new(Key::derive(&row)?));
