@@ -14,6 +14,9 @@ use tidemark::render::{Format, Output, stdout};
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
+    if let Some(code) = custody::run_if_child() {
+        return code;
+    }
     let exit = match Tidemark::from_process() {
         Ok(flags) => run(flags)
             .unwrap_or_else(|error| report(&Failure::internal(format!("cannot start: {error}")))),

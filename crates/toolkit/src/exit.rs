@@ -31,6 +31,8 @@ pub enum Exit {
     Mismatch = 7,
     /// The state is already as requested; nothing was changed.
     Already = 8,
+    /// A token rejected its PIN; nothing was changed. A retry could lock the token.
+    PinRejected = 9,
 }
 
 impl Exit {
@@ -147,10 +149,11 @@ mod tests {
             Exit::Loss,
             Exit::Mismatch,
             Exit::Already,
+            Exit::PinRejected,
         ]
         .into_iter()
         .map(Exit::code)
         .collect();
-        assert_eq!(codes, [0, 1, 2, 3, 4, 5, 6, 7, 8]);
+        assert_eq!(codes, [0, 1, 2, 3, 4, 5, 6, 7, 8, 9]);
     }
 }

@@ -11,6 +11,7 @@ use credential::keys::keyring::Keyring;
 use credential::pki::authority::Validity;
 use credential::pki::certificate::Holder;
 use credential::pki::subject::Subject;
+use custody::KeySource;
 use domain::access::policy::Policy;
 use domain::access::registration;
 use domain::auth::authenticator::passkey::PasskeySettings;
@@ -96,7 +97,6 @@ impl Plan {
 }
 
 /// The backup that a restored cluster starts from.
-#[derive(Debug)]
 pub struct Base<'b> {
     /// The backup.
     pub backup: &'b Backup,
@@ -104,6 +104,10 @@ pub struct Base<'b> {
     pub state: &'b State,
     /// The text of the key file that encrypts its secrets.
     pub keys: &'b str,
+    /// The keys in that file, which may be wrapped.
+    pub keyring: &'b Keyring,
+    /// The key source for the nodes' configuration.
+    pub unwrap_with: Option<&'b KeySource>,
     /// The trust anchors for smartcards (PEM), if existing cards stay valid.
     pub cards: Option<&'b str>,
     /// The operator who restores.
@@ -171,9 +175,12 @@ pub fn found_on(plan: &Plan, base: Option<&Base<'_>>, folder: &Path) -> Result<C
         Some(base) => Zeroizing::new(base.keys.to_owned()),
         None => key_file::generate(plan.now, &SystemEntropy::new()),
     };
-    let keyring = Keyring::parse(&keys)
-        .map_err(|error| Failure::internal(format!("cannot load the keys: {error}")))?;
-    founding.keys = keyring.proofs(cluster);
+    founding.keys = match base {
+        Some(base) => base.keyring.proofs(cluster),
+        None => Keyring::parse(&keys)
+            .map_err(|error| Failure::internal(format!("cannot load the keys: {error}")))?
+            .proofs(cluster),
+    };
     match base {
         Some(base) => apply_backup(&mut founding, base, plan.now)?,
         None => validate_record(&founding)?,
@@ -183,6 +190,7 @@ pub fn found_on(plan: &Plan, base: Option<&Base<'_>>, folder: &Path) -> Result<C
         folder,
         plan,
         cards,
+        unwrap_with: base.and_then(|base| base.unwrap_with),
     };
     authorities.write(folder)?;
     for node in &plan.nodes {
@@ -340,6 +348,7 @@ struct Writer<'p> {
     plan: &'p Plan,
     /// The trust anchors for smartcards, if they replace the new card CA.
     cards: Option<&'p str>,
+    unwrap_with: Option<&'p KeySource>,
 }
 
 impl Writer<'_> {
@@ -386,7 +395,8 @@ impl Writer<'_> {
             let cards = self.cards.filter(|_| name == "cards");
             self.file(path, cards.unwrap_or(authority.certificate_pem()))?;
         }
-        self.file(format!("{folder}/node.toml"), &configuration(node))
+        let config = configuration(node, self.unwrap_with.map(ToString::to_string));
+        self.file(format!("{folder}/node.toml"), &config)
     }
 
     /// Writes the main line's first state into each node's folder.
@@ -476,7 +486,10 @@ impl Writer<'_> {
 }
 
 /// A node's configuration; its relative paths begin at its own folder.
-pub(crate) fn configuration(node: &PlannedNode) -> String {
+pub(crate) fn configuration(node: &PlannedNode, unwrap_with: Option<String>) -> String {
+    let unwrap_with = unwrap_with.map_or_else(String::new, |source| {
+        format!("unwrap_with = {}\n", toml::Value::String(source))
+    });
     let [front, back, operator, peer] = &node.listen;
     let health = node.health.as_ref().map_or_else(String::new, |address| {
         format!("# Plain HTTP, for load balancers only: GET /serving.\nhealth = \"{address}\"\n")
@@ -490,6 +503,7 @@ pub(crate) fn configuration(node: &PlannedNode) -> String {
          data = \"data\"\n\
          founding = \"founding.json\"\n\
          keys = \"keys.toml\"\n\
+         {unwrap_with}\
          certificate = \"node.pem\"\n\
          private_key = \"node.key\"\n\n\
          [listen]\n\

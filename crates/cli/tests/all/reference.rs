@@ -27,6 +27,7 @@ The examples assume that `TIDEMARK_PROFILE` is set.
 | 6 | Done, but with data loss, degraded replication or a partial result. |
 | 7 | Digests or records that must be equal differ. Escalate. |
 | 8 | The state is already as requested. Nothing was changed. |
+| 9 | A PKCS#11 token rejected its PIN. Nothing was changed. Correct the PIN before you retry. |
 
 ## Files and values
 

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 
 use crate::args::{Change, Connection};
+use crate::commands::cluster::key::args::UnwrapWith;
 
 /// Backup commands.
 #[derive(Debug, Clone, Subcommand)]
@@ -49,6 +50,8 @@ pub struct Verify {
     /// The cluster's key file, to decrypt the backup. Without it, only the checksum is verified.
     #[arg(long, value_name = "FILE")]
     pub keys: Option<PathBuf>,
+    #[command(flatten)]
+    pub key_source: UnwrapWith,
 }
 
 /// Flags of `backup show`.
@@ -66,6 +69,8 @@ pub struct Restore {
     /// The old cluster's key file. The new cluster uses the same keys.
     #[arg(long, value_name = "FILE")]
     pub keys: PathBuf,
+    #[command(flatten)]
+    pub key_source: UnwrapWith,
     /// The directory to create, laid out as by `tidemark init`. It must not exist.
     #[arg(long, value_name = "DIR")]
     pub init: PathBuf,

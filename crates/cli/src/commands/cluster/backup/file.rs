@@ -71,10 +71,13 @@ pub(super) fn verify_checksum(path: &Path) -> Result<Backup, Failure> {
 
 /// Decrypts a backup, and checks its contents against its header.
 pub(super) fn open(path: &Path, keys: &KeyFile) -> Result<VerifiedBackup, Failure> {
-    let mut opener = checked(path, BackupReader::open(&keys.ring, reader(path)?))?;
+    let mut opener = checked(
+        path,
+        BackupReader::open(&keys.opened.keyring, reader(path)?),
+    )?;
     let backup = opener.backup().clone();
     let deployment = opener.deployment().cloned();
-    let held: Vec<u32> = keys.ring.keys().map(|(id, _, _)| id).collect();
+    let held: Vec<u32> = keys.opened.keyring.keys().map(|(id, _, _)| id).collect();
     if let Some(lacking) = backup.keys.iter().find(|id| !held.contains(id)) {
         checked(path, opener.check_rest())?;
         let what = format!("the backup needs key {lacking}, which is not in the key file");
@@ -99,7 +102,8 @@ pub(super) fn open(path: &Path, keys: &KeyFile) -> Result<VerifiedBackup, Failur
         .filter(|key| key.needed())
         .map(Key::reference)
         .collect();
-    keys.ring
+    keys.opened
+        .keyring
         .check(backup.cluster, &proofs)
         .map_err(|error| Failure::pre_check(error.to_string()))?;
     let sealed = decrypt_all(path, &state, keys)?;
@@ -175,7 +179,8 @@ fn decrypt_all(path: &Path, state: &State, keys: &KeyFile) -> Result<u64, Failur
     // No key has this id, so every encrypted value is returned.
     for (place, sealed) in state.to_reseal(u32::MAX) {
         let opened = keys
-            .ring
+            .opened
+            .keyring
             .decrypt(sealed, &AssociatedData::for_place(&place));
         opened.map_err(|error| Failure::mismatch(format!("{}: {error}", path.display())))?;
         count += 1;

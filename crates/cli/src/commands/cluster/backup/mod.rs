@@ -261,7 +261,7 @@ fn verify(flags: &Verify, output: Output) -> Result<(), Failure> {
             )
         });
     };
-    let keys = KeyFile::read(keys)?;
+    let keys = KeyFile::read(keys, &flags.key_source)?;
     output.note("decrypting the backup and recomputing its digests");
     let opened = file::open(&flags.file, &keys)?;
     let mut document = document(&opened.backup);

@@ -34,12 +34,29 @@ pub(super) fn run(flags: &Restore, output: Output) -> Result<(), Failure> {
         );
         return Err(Failure::pre_check(what).next("choose a new directory with --init"));
     }
-    let keys = KeyFile::read(&flags.keys)?;
+    let keys = KeyFile::read(&flags.keys, &flags.key_source)?;
     output.note("decrypting the backup");
     let opened = file::open(&flags.file, &keys)?;
     let mut settings = NodeSettings::choose(flags, opened.deployment.as_ref());
     let shared_keys = flags.sources.shared_keys_warning(&flags.init);
     settings.warnings.extend(shared_keys);
+    // A recovery key belongs in offline storage, never in a node's configuration.
+    let unwrap_with = keys.source.as_ref().filter(|it| !it.is_recovery_key());
+    if keys.source.is_some() {
+        let advice = match unwrap_with {
+            Some(_) => {
+                "each node.toml gets this command's key source as unwrap_with; change it \
+                        where a centre uses another"
+            }
+            None => {
+                "set unwrap_with in each node.toml to its centre's key source before you \
+                     start the node"
+            }
+        };
+        settings
+            .warnings
+            .push(format!("the key file is wrapped: {advice}"));
+    }
     let plan = plan(flags, &settings, &opened)?;
     let by: OperatorId = flags
         .by
@@ -67,6 +84,8 @@ pub(super) fn run(flags: &Restore, output: Output) -> Result<(), Failure> {
         backup: &opened.backup,
         state: &opened.state,
         keys: &keys.text,
+        keyring: &keys.opened.keyring,
+        unwrap_with,
         cards: cards.as_deref(),
         by,
         reason: flags.reason.clone(),

@@ -29,6 +29,52 @@ pub enum Key {
     /// Permanently retire a key that is no longer used. Step 5.
     #[command(after_help = "Example:\n  tidemark key retire 1 --reason rotation")]
     Retire(Retire),
+    /// Encrypt a key file under a PKCS#11 key, through a hook, or under a recovery key (offline).
+    #[command(after_help = "Examples:\n  \
+        tidemark key wrap --file keys.toml --name recovery --with file:recovery.key\n  \
+        tidemark key wrap --file keys.toml --name east --with hook:/etc/tidemark/vault-transit \
+        --unwrap-with file:recovery.key")]
+    Wrap(Wrap),
+}
+
+// Sources are parsed later, because clap would quote an invalid one, and it may hold a PIN.
+#[derive(Debug, Clone, Args)]
+pub struct UnwrapWith {
+    /// The key source that opens a wrapped key file: a `pkcs11:` URI, `hook:PROGRAM` or
+    /// `file:RECOVERY_KEY`.
+    #[arg(
+        long,
+        value_name = "SOURCE",
+        env = "TIDEMARK_UNWRAP_WITH",
+        hide_env_values = true
+    )]
+    pub unwrap_with: Option<String>,
+}
+
+/// Flags of `key wrap`.
+#[derive(Debug, Clone, Args)]
+pub struct Wrap {
+    /// The key file, `keys.toml`. It is replaced.
+    #[arg(long, value_name = "FILE")]
+    pub file: PathBuf,
+    /// The new wrap's name: the centre that will use it, or `recovery`.
+    #[arg(long, value_name = "NAME")]
+    pub name: String,
+    /// The key source of the new wrap: a `pkcs11:` URI, `hook:PROGRAM` or `file:RECOVERY_KEY`. A
+    /// recovery key is created if its file does not exist.
+    #[arg(long, value_name = "SOURCE")]
+    pub with: String,
+    #[command(flatten)]
+    pub source: UnwrapWith,
+    /// Replace the wrap of this name.
+    #[arg(long)]
+    pub replace: bool,
+    /// Encrypt under a new file key, and drop all other wraps, including the recovery wrap.
+    #[arg(long, conflicts_with = "replace")]
+    pub start_over: bool,
+    /// Test the key sources, and change nothing.
+    #[arg(long)]
+    pub dry_run: bool,
 }
 
 /// Flags of `key list`.
@@ -37,6 +83,8 @@ pub struct List {
     /// List this key file instead of contacting the cluster.
     #[arg(long, value_name = "FILE")]
     pub file: Option<PathBuf>,
+    #[command(flatten)]
+    pub source: UnwrapWith,
     #[command(flatten)]
     pub connection: MaybeConnection,
 }
@@ -61,6 +109,8 @@ pub struct Add {
     /// The new key's id. Default: the highest id in the file plus one.
     #[arg(long, value_name = "ID")]
     pub id: Option<u32>,
+    #[command(flatten)]
+    pub source: UnwrapWith,
     /// Validate, and change nothing.
     #[arg(long)]
     pub dry_run: bool,

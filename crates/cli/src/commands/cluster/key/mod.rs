@@ -1,4 +1,4 @@
-//! `key`: lists and rotates the cluster's keys.
+//! `key`: lists, rotates and wraps the cluster's keys.
 
 use std::time::Duration;
 
@@ -18,6 +18,7 @@ use crate::render::{Output, Table, or_dash, wire};
 
 pub mod args;
 pub(super) mod file;
+mod wrap;
 
 /// How often `key reseal` polls the progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -34,6 +35,7 @@ pub async fn run(flags: &Key, output: Output) -> Result<(), Failure> {
         Key::Use(flags) => already(&flags.change, use_key(flags, output).await, output),
         Key::Reseal(flags) => reseal(flags, output).await,
         Key::Retire(flags) => already(&flags.change, retire(flags, output).await, output),
+        Key::Wrap(flags) => wrap::run(flags, output),
     }
 }
 
@@ -134,7 +136,7 @@ async fn fetch_keys(connection: &Connection) -> Result<ListKeysResponse, Failure
 
 async fn list(flags: &List, output: Output) -> Result<(), Failure> {
     if let Some(path) = &flags.file {
-        return file::list(path, output);
+        return file::list(path, &flags.source, output);
     }
     let connection = flags.connection.get("a key file with --file FILE")?;
     let answer = fetch_keys(&connection).await?;

@@ -4,6 +4,7 @@
 use std::fs;
 use std::path::Path;
 
+use credential::keys::wrapped::is_wrapped;
 use domain::NodeId;
 use domain::primitives::id::NODE_SLOTS;
 use server::config::address::{Host, HostPort};
@@ -18,15 +19,14 @@ use crate::commands::setup::init::now;
 use crate::exit::{Failure, file_failure};
 use crate::render::Output;
 
-/// Files that all nodes share, and whether each is secret.
-const SAME: [(&str, bool); 7] = [
-    ("founding.json", false),
-    ("keys.toml", true),
-    ("anchors/front.pem", false),
-    ("anchors/back.pem", false),
-    ("anchors/operator.pem", false),
-    ("anchors/peer.pem", false),
-    ("anchors/cards.pem", false),
+/// Files that all nodes share, apart from the key file.
+const SAME: [&str; 6] = [
+    "founding.json",
+    "anchors/front.pem",
+    "anchors/back.pem",
+    "anchors/operator.pem",
+    "anchors/peer.pem",
+    "anchors/cards.pem",
 ];
 
 fn read(path: &Path) -> Result<zeroize::Zeroizing<String>, Failure> {
@@ -99,12 +99,36 @@ pub(super) fn run(flags: &Prepare, output: Output) -> Result<(), Failure> {
     let server_name = &profile.file().server_name;
     let issued = authority.issue_node(profile.cluster(), &node, server_name, validity);
     let issued = issued.map_err(not_made)?;
-    let written = fill(&folder, &like, &node, &issued);
+    let file_of = |id: u64, name: &str| flags.dir.join(format!("nodes/{id}/{name}"));
+    // If any node's key file is wrapped, a plain one is a leftover, and must not be copied.
+    let others = profile.nodes().iter();
+    let mut copies = others.filter_map(|other| read(&file_of(other.id, "keys.toml")).ok());
+    let keys = copies.find(|text| is_wrapped(text));
+    let keys = keys.map_or_else(|| read(&like.join("keys.toml")), Ok)?;
+    let neighbours = profile.nodes().iter().filter(|it| it.centre == node.centre);
+    let mut configs = neighbours.map(|other| file_of(other.id, "node.toml"));
+    let unwrap_with = configs.find_map(|path| key_source(&path));
+    let advice = match (is_wrapped(&keys), &unwrap_with) {
+        (true, Some(_)) => Some(
+            "unwrap_with is copied from another node of the centre; install the files that it \
+             names on the new machine",
+        ),
+        (true, None) => Some(
+            "warning: the key file is wrapped; set unwrap_with in the new node.toml before you \
+             start the node",
+        ),
+        (false, _) => None,
+    };
+    let config = configuration(&node, unwrap_with);
+    let written = fill(&folder, &like, &keys, &config, &issued);
     if written.is_err() {
         // A partial directory contains a private key, and would block the next attempt.
         let _gone = fs::remove_dir_all(&folder);
     }
     written?;
+    if let Some(advice) = advice {
+        output.note(advice);
+    }
     let document = serde_json::json!({
         "node": flags.node, "folder": folder, "peer_address": node.listen[3].to_string(),
     });
@@ -131,10 +155,16 @@ pub(super) fn run(flags: &Prepare, output: Output) -> Result<(), Failure> {
 }
 
 /// Writes the node's own files, and copies the shared ones from another node.
-fn fill(folder: &Path, like: &Path, node: &PlannedNode, issued: &Issued) -> Result<(), Failure> {
-    for (name, is_secret) in SAME {
-        let mode = if is_secret { 0o600 } else { 0o644 };
-        create(&folder.join(name), &read(&like.join(name))?, mode)?;
+fn fill(
+    folder: &Path,
+    like: &Path,
+    keys: &str,
+    config: &str,
+    issued: &Issued,
+) -> Result<(), Failure> {
+    create(&folder.join("keys.toml"), keys, 0o600)?;
+    for name in SAME {
+        create(&folder.join(name), &read(&like.join(name))?, 0o644)?;
     }
     // A restored cluster's nodes also need its first state.
     let base = like.join(consensus::storage::base::FILE);
@@ -144,9 +174,15 @@ fn fill(folder: &Path, like: &Path, node: &PlannedNode, issued: &Issued) -> Resu
     }
     issued.create(&folder.join("node.pem"))?;
     let other = InputFile::NodeConfig.read_text(&like.join("node.toml"));
-    let config = shared_settings(&other.unwrap_or_default()) + &configuration(node);
+    let config = shared_settings(&other.unwrap_or_default()) + config;
     create(&folder.join("node.toml"), &config, 0o644)?;
     Ok(())
+}
+
+/// The `unwrap_with` of a node's configuration, as written.
+fn key_source(config: &Path) -> Option<String> {
+    let settings: toml::Table = InputFile::NodeConfig.read_text(config).ok()?.parse().ok()?;
+    settings.get("unwrap_with")?.as_str().map(str::to_owned)
 }
 
 /// The lines of another node's configuration that must be equal on all nodes.
