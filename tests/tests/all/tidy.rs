@@ -14,7 +14,7 @@ const HEAVY_DEPENDENCIES: [(&str, &[&str]); 12] = [
     ("openraft", &["consensus"]),
     ("sled", &["consensus"]),
     ("argon2", &["credential"]),
-    ("ring", &["credential", "portal"]),
+    ("ring", &["credential", "custody", "portal"]),
     ("totp-rs", &["credential"]),
     ("rcgen", &["credential", "cli"]),
     ("lettre", &["server"]),
@@ -26,9 +26,10 @@ const HEAVY_DEPENDENCIES: [(&str, &[&str]); 12] = [
 ];
 
 /// The workspace crates on which each crate may depend.
-const LAYERS: [(&str, &[&str]); 16] = [
+const LAYERS: [(&str, &[&str]); 17] = [
     ("domain", &["witness"]),
     ("credential", &["domain"]),
+    ("custody", &["credential"]),
     ("proto", &[]),
     ("paxos", &[]),
     ("witness", &[]),
@@ -44,6 +45,7 @@ const LAYERS: [(&str, &[&str]); 16] = [
         &[
             "domain",
             "credential",
+            "custody",
             "evidence",
             "listen",
             "proto",
@@ -55,6 +57,7 @@ const LAYERS: [(&str, &[&str]); 16] = [
         &[
             "domain",
             "credential",
+            "custody",
             "evidence",
             "proto",
             "client",
@@ -79,6 +82,7 @@ const LAYERS: [(&str, &[&str]); 16] = [
         &[
             "domain",
             "credential",
+            "custody",
             "proto",
             "client",
             "portal",

@@ -8,3 +8,4 @@ pub mod key_file;
 pub(crate) mod key_pairs;
 pub mod keyring;
 pub mod node_key;
+pub mod wrapped;
