@@ -25,6 +25,8 @@ use toolkit::render::refusal::malformed;
 const STRAGGLER_WAIT: Duration = Duration::from_secs(15);
 /// How long a node may take for a check that reads no disk. A frozen node never responds.
 const QUICK_CHECK: Duration = Duration::from_secs(7);
+/// How long a node may take to list a branch's files, because it also waits for its key source.
+const UNWRAP_CHECK: Duration = Duration::from_secs(15);
 /// The longest pause between two rounds of requests.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
@@ -64,7 +66,7 @@ impl Attestors {
     pub fn new(connection: &Connection, session: &str, settle: Duration) -> Result<Self, Failure> {
         let connection = Connection {
             node: None,
-            timeout: settle.max(QUICK_CHECK),
+            timeout: settle.max(UNWRAP_CHECK),
             ..connection.clone()
         };
         let profile = Profile::read(&connection.profile)?;
@@ -124,8 +126,9 @@ impl Attestors {
         Err(timed_out(&format!("{centre} to check its readiness"), last))
     }
 
-    /// Proves that the finished branch's files are gone. Nodes delete them shortly after the
-    /// rollover, so files that are left count only once the time is up.
+    /// Proves that the finished branch's files are gone, and that wrapped key files unwrap. Nodes
+    /// delete the files shortly after the rollover, so any that are left count only once the time
+    /// is up.
     pub(crate) async fn branch_files(&self) -> Result<Attested, Failure> {
         let (mut poller, began, mut last) = (self.poller(), Instant::now(), None);
         while poller.tick().await {
@@ -134,7 +137,8 @@ impl Attestors {
                 continue;
             }
             let attested = Attested::from(statements);
-            if attested.proofs.iter().all(Proof::holds) {
+            let mut proofs = attested.proofs.iter();
+            if proofs.all(|proof| proof.holds() || proof.id == "readiness-unwrap") {
                 return Ok(attested);
             }
             last = Some(attested);
@@ -191,12 +195,10 @@ impl Attestors {
                 index,
             }),
         };
-        let is_quick = matches!(
-            check,
-            DrillCheck::Boundary | DrillCheck::Digests | DrillCheck::BranchFiles
-        );
-        let limit = if is_quick {
+        let limit = if matches!(check, DrillCheck::Boundary | DrillCheck::Digests) {
             QUICK_CHECK
+        } else if check == DrillCheck::BranchFiles {
+            UNWRAP_CHECK
         } else {
             node.timeout()
         };

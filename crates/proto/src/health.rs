@@ -187,6 +187,26 @@ pub fn key_file(node: &NodeStatus) -> Option<Fault> {
     })
 }
 
+/// Reports a node that cannot unwrap its key file, or unwraps it with a recovery key.
+#[must_use]
+pub fn key_wrapping(node: &NodeStatus) -> Option<Fault> {
+    let wrapping = node.key_wrapping.as_ref().filter(|_| node.reachable)?;
+    let (id, centre, problem) = (node.node_id, &node.centre, &wrapping.problem);
+    if !problem.is_empty() {
+        let found = format!(
+            "KEY_UNWRAP_FAILING: node {id} of {centre} cannot unwrap its key file ({problem}); \
+             logins continue, but this node cannot restart or take a new key"
+        );
+        let next = "keep it running, and see docs/runbooks/alerts.md#keys-cannot-be-unwrapped";
+        return Some(fault(Impact::Redundancy, found, next));
+    }
+    wrapping.uses_recovery_key.then(|| {
+        let found = format!("RECOVERY_KEY_IN_USE: node {id} of {centre} runs on a recovery key");
+        let next = "return it to its centre's key source; see docs/runbooks/lost-hsm.md";
+        fault(Impact::Attention, found, next)
+    })
+}
+
 /// One fault for each reason why reachable nodes cannot use the witness.
 #[must_use]
 pub fn witness_faults<'a>(nodes: impl IntoIterator<Item = &'a NodeStatus>) -> Vec<Fault> {

@@ -136,6 +136,10 @@ pub struct BranchFiles {
     pub left: Vec<String>,
     /// Whether the node has the branch's audit trail; none if it did not run the branch.
     pub has_audit_trail: Option<bool>,
+    /// The node's key file, which must unwrap now. Omitted if it is plain. It is here and not in
+    /// [`Readiness`], because the nodes of both centres make this statement.
+    #[serde(default, skip_serializing_if = "Tally::is_empty")]
+    pub unwrap: Tally,
 }
 
 /// Compares the initiations in the main line's audit trail with its state. Initiations that were

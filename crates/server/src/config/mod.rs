@@ -22,6 +22,7 @@ use std::path::{Path, PathBuf};
 
 use consensus::replication::transport::peers::Peer;
 use credential::pki::card::CardIdentity;
+use custody::KeySource;
 use domain::primitives::id::NODE_SLOTS;
 use domain::{CentreName, NodeId};
 use serde::Deserialize;
@@ -100,6 +101,8 @@ pub struct Config {
     pub founding: PathBuf,
     /// The key file.
     pub keys: PathBuf,
+    /// The key source that unwraps the key file. A plain key file does not use it.
+    pub unwrap_with: Option<KeySource>,
     /// The node's certificate and its intermediates (PEM).
     pub certificate: PathBuf,
     /// The key of the certificate (PEM).
@@ -270,6 +273,7 @@ struct File {
     data: PathBuf,
     founding: PathBuf,
     keys: PathBuf,
+    unwrap_with: Option<KeySource>,
     certificate: PathBuf,
     private_key: PathBuf,
     #[serde(default)]
@@ -389,6 +393,7 @@ impl Config {
             data,
             founding: base.join(file.founding),
             keys: base.join(file.keys),
+            unwrap_with: file.unwrap_with.map(|source| source.relative_to(base)),
             certificate: base.join(file.certificate),
             private_key: base.join(file.private_key),
             listen: file.listen,

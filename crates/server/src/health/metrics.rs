@@ -151,6 +151,10 @@ fn faults(metrics: &mut Registry, edge: &Edge) {
     let is_frozen = node.failover().standing().releasable().is_some();
     let help = "1 while this node is frozen for a promotion";
     gauge(metrics, "frozen", help, i64::from(is_frozen));
+    let wrapping = edge.keys().wrapping();
+    let is_failing = wrapping.is_some_and(|wrapping| !wrapping.problem.is_empty());
+    let help = "1 while this node cannot unwrap its key file";
+    gauge(metrics, "key_unwrap_failing", help, i64::from(is_failing));
     let held = node.clock_step_held_ms().unwrap_or(0).div_ceil(1_000);
     let help = "A forward step of the machine's clock that this node ignores for now";
     gauge(metrics, "clock_step_held_seconds", help, signed(held));

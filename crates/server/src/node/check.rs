@@ -19,12 +19,13 @@ use crate::tasks::node_facts;
 use crate::tasks::revocation_lists::ListFetcher;
 
 /// Reads and validates every file that the node needs to start, except the lines' stored data.
-/// Warnings go to the log.
+/// Warnings go to the log. Returns whether the keys were checked: those of a wrapped key file are
+/// not if `may_unwrap` is false, or if the key source fails.
 ///
 /// # Errors
 /// The first problem that would prevent the node from starting, or make its peers reject it.
 #[consensus::boxed]
-pub async fn check(config: &Config) -> Result<(), Error> {
+pub async fn check(config: &Config, may_unwrap: bool) -> Result<bool, Error> {
     let founding = read_founding(&config.founding)?;
     let problems = founding.problems();
     if !problems.is_empty() {
@@ -32,7 +33,22 @@ pub async fn check(config: &Config) -> Result<(), Error> {
     }
     read_base(&config.founding, &founding).await?;
     check_data(config)?;
-    check_keys(config, &founding, &read_keys(&config.keys)?)?;
+    let source = config.unwrap_with.clone().filter(|_| may_unwrap);
+    let has_keys = match read_keys(config, &founding, source).await {
+        Ok((keyring, _)) => check_keys(config, &founding, &keyring).map(|()| true)?,
+        Err(Error::Unwrap { path, source })
+            if config.unwrap_with.is_some()
+                && !source.is_pin_rejected()
+                && !matches!(*source, custody::Error::Malformed(_)) =>
+        {
+            if may_unwrap {
+                let path = path.display();
+                tracing::warn!("cannot unwrap {path}, so the node could not start now: {source}");
+            }
+            false
+        }
+        Err(error) => return Err(error),
+    };
     let credentials = CertificateFiles::read(config)?.credentials;
     credentials.check_replacement(None, config, founding.cluster)?;
     if let Some(path) = &config.breached_passwords {
@@ -50,7 +66,8 @@ pub async fn check(config: &Config) -> Result<(), Error> {
     if let FenceHook::Problem(problem) = node_facts::fence_hook(config.fence_hook.as_deref()) {
         tracing::warn!("{problem}");
     }
-    check_listeners(config).await
+    check_listeners(config).await?;
+    Ok(has_keys)
 }
 
 fn invalid(key: &str, problem: String) -> Error {

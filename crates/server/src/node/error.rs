@@ -45,7 +45,15 @@ pub enum Error {
         /// The file's path.
         path: PathBuf,
         /// The cause.
-        source: credential::keys::key_file::Malformed,
+        source: Box<custody::Error>,
+    },
+    /// The key file is wrapped, and `unwrap_with` is not set or does not open it.
+    #[error("cannot unwrap {path} (see unwrap_with in node.toml): {source}")]
+    Unwrap {
+        /// The file's path.
+        path: PathBuf,
+        /// The cause.
+        source: Box<custody::Error>,
     },
     /// The bootstrap file differs from the one that the cluster was initialised with.
     #[error(
@@ -115,6 +123,12 @@ impl Error {
     pub(super) fn read(path: impl AsRef<Path>, source: std::io::Error) -> Self {
         let path = path.as_ref().to_owned();
         Self::Read { path, source }
+    }
+
+    /// Whether a token rejected the PIN. Starting again with the same PIN could lock the token.
+    #[must_use]
+    pub fn is_pin_rejected(&self) -> bool {
+        matches!(self, Self::Unwrap { source, .. } if source.is_pin_rejected())
     }
 
     /// Whether another node, possibly one that is still stopping, holds the data folder.

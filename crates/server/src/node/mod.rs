@@ -14,6 +14,7 @@ use credential::keys::keyring::Keyring;
 use credential::password::breached::BreachedPasswords;
 use credential::password::phc::Params;
 use credential::{Entropy, SystemEntropy};
+use custody::KeySource;
 use domain::schedule::session::Plan;
 use domain::topology::cluster::Founding;
 use domain::{LineId, NodeId};
@@ -34,6 +35,7 @@ use crate::mail::{Outbox, post};
 use crate::rpc;
 use crate::rpc::operator::export;
 use crate::tasks::checkpoints;
+use crate::tasks::key_loader::KeyLoader;
 use crate::tasks::key_watcher;
 use crate::tasks::logouts::LogoutSender;
 use crate::tasks::node_facts;
@@ -126,7 +128,8 @@ impl Node {
     pub async fn start_in(config: Config, environment: Environment) -> Result<Self, Error> {
         DescriptorBudget::raise_limit();
         let founding = read_founding(&config.founding)?;
-        let keyring = read_keys(&config.keys)?;
+        let source = config.unwrap_with.clone();
+        let (keyring, key_loader) = read_keys(&config, &founding, source).await?;
         // Check this first: with the wrong key file, every password hash would look damaged.
         check_keys(&config, &founding, &keyring)?;
         let files = CertificateFiles::read(&config)?;
@@ -238,7 +241,8 @@ impl Node {
             }
         });
         tasks.spawn("logouts", logouts.run(edge.clone()));
-        tasks.spawn("keys", key_watcher::run(edge.clone(), config.keys.clone()));
+        tasks.spawn("keys", key_watcher::run(edge.clone()));
+        tasks.spawn("key file", key_loader.run(edge.clone()));
         tasks.spawn(
             "progress",
             crate::edge::monitor::progress::track(edge.clone()),
@@ -459,11 +463,27 @@ async fn read_base(path: &Path, founding: &Founding) -> Result<domain::State, Er
     })
 }
 
-fn read_keys(path: &Path) -> Result<Keyring, Error> {
-    Keyring::parse(&read(InputFile::Keys, path)?).map_err(|source| Error::KeyFile {
-        path: path.to_owned(),
-        source,
-    })
+/// Opens the key file off the runtime, because a key source may be slow.
+async fn read_keys(
+    config: &Config,
+    founding: &Founding,
+    source: Option<KeySource>,
+) -> Result<(Keyring, Box<KeyLoader>), Error> {
+    let (path, id) = (config.keys.clone(), NodeId(config.node));
+    let mut centres = std::iter::once(&founding.primary).chain(&founding.secondary);
+    let centre = centres.find(|centre| centre.nodes.iter().any(|node| node.id == id));
+    let centre = centre.map(|centre| centre.name.to_string());
+    let task = tokio::task::spawn_blocking(move || {
+        let text = read(InputFile::Keys, &path)?;
+        let mut loader = Box::new(KeyLoader::new(path.clone(), source, centre));
+        match loader.open(&text).map_err(Box::new) {
+            Ok(keyring) => Ok((keyring, loader)),
+            Err(source) if custody::wraps(&text).is_empty() => Err(Error::KeyFile { path, source }),
+            Err(source) => Err(Error::Unwrap { path, source }),
+        }
+    });
+    let opened = task.await;
+    opened.map_err(|error| Error::read(&config.keys, std::io::Error::other(error)))?
 }
 
 /// Whether the main line was initialised from a different bootstrap record.

@@ -1,5 +1,5 @@
-//! Carries out key rotation on this node: reloads the key file, reports to the cluster that the
-//! node holds each new key, re-encrypts secrets, and publishes the keys that sign ID tokens.
+//! Carries out key rotation on this node: reports to the cluster that the node holds each new key,
+//! re-encrypts secrets, and publishes the keys that sign ID tokens. `key_loader` reloads the file.
 //!
 //! Only the main line's leader re-encrypts. It need not record its progress, because any value
 //! still under an older key is work left to do. Branches are skipped, because rollover discards
@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, Write as _};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use consensus::replication::line;
@@ -21,14 +21,12 @@ use domain::access::keys::{self, Key, Purpose, Resealed, SecretLocation, Stage};
 use domain::apply::outcome::Result as Outcome;
 use domain::sso::{self, signing_key};
 use domain::{Actor, Answer, Command, Digest, Rejection, State, UnixMs};
-use zeroize::Zeroizing;
 
-use crate::config::input_file::InputFile;
 use crate::convert::status::Refusal;
 use crate::edge::Edge;
 
 /// How often the key file and the state are polled.
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The pause after each batch of re-encrypted values, so that re-encryption does not crowd out
 /// logins.
 const BATCH_PAUSE: Duration = Duration::from_millis(200);
@@ -42,7 +40,7 @@ const PUBLISH_RETRY_PAUSE: Duration = Duration::from_secs(10);
 const KEY_PROOFS: &str = "keys.json";
 
 /// Returns the fingerprints of the keys that every node must hold, according to `state`.
-fn needed(state: &State) -> Vec<Proof> {
+pub(super) fn needed(state: &State) -> Vec<Proof> {
     let needed = state.keys().filter(|key| key.needed());
     needed.map(Key::reference).collect()
 }
@@ -121,11 +119,6 @@ fn activate_keys(keyring: &Keyring, state: &State, now: UnixMs) -> Result<(), Er
 /// The state that the watcher keeps between polls.
 #[derive(Default)]
 struct WatcherState {
-    /// The hash of the key file as last loaded, and the ids of the keys that the cluster needed
-    /// then. A change in either causes a reload.
-    loaded: Option<(Digest, Vec<u32>)>,
-    /// The current problem with the key file, if any.
-    file_problem: Option<String>,
     /// The key fingerprints that were last saved for the next start.
     saved_proofs: Vec<Proof>,
     /// The digests of values that cannot be decrypted. They are left unchanged and reported.
@@ -137,10 +130,10 @@ struct WatcherState {
 }
 
 /// Watches the keys until the node stops.
-pub(crate) async fn run(edge: Edge, file: PathBuf) {
+pub(crate) async fn run(edge: Edge) {
     let mut watcher = WatcherState::default();
     loop {
-        let pause = poll(&edge, &file, &mut watcher).await;
+        let pause = poll(&edge, &mut watcher).await;
         if edge.keys().fault().is_some() {
             return;
         }
@@ -151,14 +144,13 @@ pub(crate) async fn run(edge: Edge, file: PathBuf) {
     }
 }
 
-async fn poll(edge: &Edge, file: &Path, watcher: &mut WatcherState) -> Duration {
+async fn poll(edge: &Edge, watcher: &mut WatcherState) -> Duration {
     let main = edge.node().main();
     let state = main.state();
     if state.founding().is_none() {
         return POLL_INTERVAL;
     }
     let needed = needed(&state);
-    reload_key_file(edge, file, &needed, watcher).await;
     let keyring = edge.keyring();
     let cluster = edge.node().cluster();
     let used = keyring
@@ -175,7 +167,7 @@ async fn poll(edge: &Edge, file: &Path, watcher: &mut WatcherState) -> Duration 
             Err(error) => tracing::warn!(%error, "cannot write {KEY_PROOFS}; will try again"),
         }
     }
-    let mut problem = watcher.file_problem.clone();
+    let mut problem = None;
     for key in state.keys().filter(|key| key.stage == Stage::Announced) {
         match prove(edge, &main, key).await {
             Ok(None) => {}
@@ -205,34 +197,6 @@ async fn poll(edge: &Edge, file: &Path, watcher: &mut WatcherState) -> Duration 
     } else {
         POLL_INTERVAL
     }
-}
-
-/// Reloads the key file if its content or the set of needed keys has changed.
-async fn reload_key_file(edge: &Edge, file: &Path, needed: &[Proof], watcher: &mut WatcherState) {
-    let path = file.to_owned();
-    let read = tokio::task::spawn_blocking(move || InputFile::Keys.read_text(&path)).await;
-    let text = match read.map_err(io::Error::other).and_then(|read| read) {
-        Ok(text) => Zeroizing::new(text),
-        Err(error) => {
-            watcher.loaded = None;
-            watcher.file_problem = Some(format!("cannot read the key file: {error}"));
-            return;
-        }
-    };
-    let ids: Vec<u32> = needed.iter().map(|proof| proof.id).collect();
-    let version = (Digest::of("key file", &[text.as_bytes()]), ids);
-    if watcher.loaded.as_ref() == Some(&version) {
-        return;
-    }
-    let reloaded = Keyring::parse(&text)
-        .map_err(|error| error.to_string())
-        .and_then(|found| {
-            let (_, ids) = &version;
-            let reloaded = edge.keyring().reload(found, |id| ids.contains(&id));
-            reloaded.map_err(|error| error.to_string())
-        });
-    watcher.file_problem = reloaded.err();
-    watcher.loaded = Some(version);
 }
 
 /// Reports to the main line, once, that this node holds a new key that operators have announced.

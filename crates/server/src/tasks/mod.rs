@@ -1,6 +1,7 @@
 //! Background tasks of a node.
 
 pub mod checkpoints;
+pub(crate) mod key_loader;
 pub(crate) mod key_watcher;
 pub(crate) mod logouts;
 pub(crate) mod node_facts;

@@ -22,6 +22,7 @@ pub(crate) async fn run(
     caller_certificates: CallerCertificates,
 ) {
     let mut reloads = expiries.subscribe();
+    let mut unwraps = edge.keys().subscribe();
     loop {
         let data = edge.node().data().to_owned();
         let hook = edge.parts().fence_hook.clone();
@@ -35,11 +36,13 @@ pub(crate) async fn run(
             disk: disk_space,
             certificates,
             key_problem: edge.keys().problem(),
+            key_wrapping: edge.keys().wrapping(),
             fence_hook,
         });
         tokio::select! {
             () = tokio::time::sleep(POLL_INTERVAL) => {}
             _ = reloads.changed() => {}
+            _ = unwraps.changed() => {}
             () = edge.stopped() => return,
         }
     }

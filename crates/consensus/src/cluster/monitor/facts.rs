@@ -3,6 +3,7 @@
 //! warn.
 
 use domain::UnixMs;
+use proto::operator::v1::KeyWrapping;
 use proto::peer::v1 as peer;
 
 /// This binary's version, as reported to peers.
@@ -49,6 +50,8 @@ pub struct HostFacts {
     pub certificates: Vec<CertificateExpiry>,
     /// The problem with the node's key file, if any.
     pub key_problem: Option<String>,
+    /// The state of the node's key file, if it is wrapped.
+    pub key_wrapping: Option<KeyWrapping>,
     /// The state of the program that stops the other centre in a promotion.
     pub fence_hook: FenceHook,
 }
@@ -70,6 +73,7 @@ impl HostFacts {
                 })
                 .collect(),
             key_problem: Some(message.key_problem).filter(|problem| !problem.is_empty()),
+            key_wrapping: message.key_wrapping,
             fence_hook: match (message.fence_hook, message.fence_hook_problem) {
                 (false, _) => FenceHook::None,
                 (true, problem) if problem.is_empty() => FenceHook::Ok,
@@ -94,6 +98,7 @@ impl HostFacts {
                 })
                 .collect(),
             key_problem: self.key_problem.unwrap_or_default(),
+            key_wrapping: self.key_wrapping,
             fence_hook,
             fence_hook_problem,
         }
@@ -129,6 +134,7 @@ mod tests {
                 not_after: UnixMs(3),
             }],
             key_problem: Some("gone".to_owned()),
+            key_wrapping: Some(KeyWrapping::default()),
             fence_hook: FenceHook::Problem("gone too".to_owned()),
         };
         assert_eq!(HostFacts::read(facts.clone().message()), facts);

@@ -134,6 +134,7 @@ impl NodeView {
             disk_total_bytes: self.facts.disk.map(|room| room.total_bytes),
             certificates: self.facts.certificates.iter().map(certificate).collect(),
             key_problem: self.facts.key_problem.clone().unwrap_or_default(),
+            key_wrapping: self.facts.key_wrapping.clone(),
             clock_off: self.clock_is_off,
             refusal: self.refusal.clone().unwrap_or_default(),
             fence_hook,

@@ -1,4 +1,4 @@
-//! `ClusterService`: the cluster's status and digests.
+//! `ClusterService`: the cluster's status and digests, and the test of unwrapping.
 
 use std::pin::Pin;
 use std::time::Duration;
@@ -31,6 +31,7 @@ service! {
         Pin<Box<dyn Stream<Item = Result<operator::ExportLogResponse, Status>> + Send>>;
     fn get_status(operator::GetStatusRequest) -> operator::GetStatusResponse = status::status;
     fn get_digests(operator::GetDigestsRequest) -> operator::GetDigestsResponse = digests;
+    fn test_key_unwrap(operator::TestKeyUnwrapRequest) -> operator::TestKeyUnwrapResponse = test_unwrap;
     fn export_log(operator::ExportLogRequest) -> Self::ExportLogStream = super::export::log;
 }
 
@@ -49,6 +50,14 @@ pub(super) fn running_line(edge: &Edge, name: &str) -> Result<Line, Refusal> {
     branch.ok_or_else(|| Refusal::NotFound {
         what: format!("line {name:?} at this node: use main or a session id"),
     })
+}
+
+async fn test_unwrap(
+    edge: &Edge,
+    _call: RpcCall<operator::TestKeyUnwrapRequest>,
+) -> Result<operator::TestKeyUnwrapResponse, Refusal> {
+    let key_wrapping = edge.keys().test_unwrap().await;
+    Ok(operator::TestKeyUnwrapResponse { key_wrapping })
 }
 
 /// The longest time that `GetDigests` with `wait` waits for the entry to be applied on this node.

@@ -23,6 +23,7 @@ pub(super) fn reasons(own: NodeId, views: &[NodeView], machine_time: UnixMs) -> 
         let stalls = node.stalls.iter();
         reasons.extend(stalls.map(|lag| stalled(own, node, lag, &nodes)));
         reasons.extend(health::key_file(&node.message()).map(reason));
+        reasons.extend(health::key_wrapping(&node.message()).map(reason));
         reasons.extend(expired_certificates(node, machine_time));
     }
     reasons

@@ -1,4 +1,4 @@
-//! A drill's checks on this node: whether it could serve logins, and which files it still has of a
+//! A drill's checks on this node: whether it could serve logins and restart, and its files of a
 //! finished branch.
 
 use std::io;
@@ -105,7 +105,7 @@ fn require(holds: bool, problem: impl FnOnce() -> String) -> Result<(), String> 
     holds.then_some(()).ok_or_else(problem)
 }
 
-/// Lists what this node still has of a finished branch.
+/// Lists the files that this node still has of a finished branch, and tests that its keys unwrap.
 pub(super) async fn branch_files(edge: &Edge, session: &SessionId) -> Result<BranchFiles, Refusal> {
     let node = edge.node();
     let state = node.main().state();
@@ -115,6 +115,10 @@ pub(super) async fn branch_files(edge: &Edge, session: &SessionId) -> Result<Bra
     let plan = plan.ok_or_else(|| Refusal::AuditUnavailable {
         why: format!("this node has not applied the end of {session}"),
     })?;
+    let mut unwrap = Tally::default();
+    if let Some(found) = edge.keys().test_unwrap().await {
+        unwrap.add(require(found.problem.is_empty(), || found.problem.clone()));
+    }
     let (data, id) = (node.data().to_owned(), session.clone());
     let left = off_runtime(move || files_of(&data, &id)).await?;
     let mut has_audit_trail = None;
@@ -129,6 +133,7 @@ pub(super) async fn branch_files(edge: &Edge, session: &SessionId) -> Result<Bra
         nodes: registered_nodes(edge),
         left: left.map_err(Refusal::internal)?,
         has_audit_trail,
+        unwrap,
     })
 }
 
