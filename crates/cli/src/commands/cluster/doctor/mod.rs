@@ -30,6 +30,7 @@ mod mail;
 mod nodes;
 mod queries;
 mod revocations;
+mod unwrapping;
 mod witness;
 
 /// The timeout for one node's response.
@@ -154,8 +155,13 @@ pub async fn run(flags: &Doctor, output: Output) -> Result<(), Failure> {
     let began = Instant::now();
     let connection = &flags.connection;
     let profile = Profile::read(&connection.profile)?;
-    let found = probe_nodes(connection, &profile).await?;
+    let mut found = probe_nodes(connection, &profile).await?;
+    let (wraps, is_outdated) = Box::pin(unwrapping::check(&found)).await;
+    if is_outdated {
+        found = probe_nodes(connection, &profile).await?;
+    }
     let mut checks = nodes::reached(&found);
+    checks.extend(wraps);
     checks.extend(certificates::of_profile(&profile));
     let answers = || {
         let answers = found.iter();
