@@ -335,6 +335,22 @@ tests:
               summary: No drill has passed recently.
               runbook: docs/runbooks/alerts.md#no-drill-has-passed
 
+  - name: one node cannot unwrap its key file for ten minutes, and another for one
+    interval: 1m
+    input_series:
+      - {series: 'tidemark_key_unwrap_failing{job="tidemark",instance="a"}', values: '0x4 1x9 0x9'}
+      - {series: 'tidemark_key_unwrap_failing{job="tidemark",instance="b"}', values: '0x6 1 0x16'}
+    alert_rule_test:
+      - {alertname: TidemarkKeyUnwrapFailing, eval_time: 6m}
+      - alertname: TidemarkKeyUnwrapFailing
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: {job: tidemark, instance: a, severity: warning}
+            exp_annotations:
+              summary: a cannot unwrap its key file. Do not restart it.
+              runbook: docs/runbooks/alerts.md#keys-cannot-be-unwrapped
+      - {alertname: TidemarkKeyUnwrapFailing, eval_time: 16m}
+
   - name: one node reports each fault of the witness, and later both find automatic promotion off
     interval: 1m
     input_series:

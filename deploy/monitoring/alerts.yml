@@ -53,6 +53,14 @@ groups:
           summary: "Nodes that cannot use the witness: {{ $value }}."
           runbook: docs/runbooks/witness.md#the-witness-is-unreachable
 
+      - alert: TidemarkKeyUnwrapFailing
+        expr: tidemark_key_unwrap_failing == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot unwrap its key file. Do not restart it."
+          runbook: docs/runbooks/alerts.md#keys-cannot-be-unwrapped
+
       - alert: TidemarkWitnessOverridden
         expr: max by (job) (tidemark_witness_overridden) == 1
         for: 5m
