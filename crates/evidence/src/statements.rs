@@ -74,6 +74,7 @@ pub fn proofs(statements: &[Statement]) -> Vec<Proof> {
         }
     }
     proofs.extend(branch_files(statements));
+    proofs.extend(key_unwrapping(statements));
     proofs
 }
 
@@ -175,6 +176,7 @@ fn branch_files(statements: &[Statement]) -> Option<Proof> {
             nodes,
             left,
             has_audit_trail,
+            unwrap: _,
         }) = finding
         else {
             continue;
@@ -197,6 +199,21 @@ fn branch_files(statements: &[Statement]) -> Option<Proof> {
         exception(&registered, &responded)
     );
     (!responded.is_empty()).then(|| Proof::from_values("branch-files", &claim, values))
+}
+
+/// Derives the proof that the nodes of both centres can unwrap their key files, if any is wrapped.
+fn key_unwrapping(statements: &[Statement]) -> Option<Proof> {
+    let (mut registered, mut tallies) = (BTreeSet::<u64>::new(), Vec::new());
+    for Statement { node, finding, .. } in statements {
+        if let Finding::BranchFiles(found) = finding {
+            registered.extend(&found.nodes);
+            tallies.extend((!found.unwrap.is_empty()).then_some((*node, &found.unwrap)));
+        }
+    }
+    let tested: BTreeSet<u64> = tallies.iter().map(|(node, _)| *node).collect();
+    let exception = exception(&registered, &tested);
+    let claim = format!("the nodes of both centres can unwrap their key files{exception}");
+    (!tested.is_empty()).then(|| no_failures("readiness-unwrap", &claim, &tallies))
 }
 
 /// Derives the proof that the branch starts at the boundary (I1).

@@ -180,6 +180,7 @@ fn message(rpc: &Rpc, fixture: &ReadFixture<'_>) -> ReadCase {
         | "operator.v1.ClockService/GetClock"
         | "operator.v1.ClockService/RepairClock"
         | "operator.v1.ClusterService/GetStatus"
+        | "operator.v1.ClusterService/TestKeyUnwrap"
         | "operator.v1.KeyService/ListKeys"
         | "operator.v1.PolicyService/GetPolicy"
         | "operator.v1.NodeService/ListNodes"

@@ -54,5 +54,6 @@ mod streams;
 mod time_zone;
 mod true_status;
 mod unix;
+mod unwrapping;
 mod witness;
 mod witness_process;

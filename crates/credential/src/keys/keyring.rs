@@ -78,6 +78,19 @@ pub struct Keyring {
     schedule: RwLock<Vec<(UnixMs, u32)>>,
 }
 
+/// A copy shares the keys, but later changes to either keyring do not affect the other.
+impl Clone for Keyring {
+    fn clone(&self) -> Self {
+        let schedule = self.schedule.read().unwrap_or_else(PoisonError::into_inner);
+        Self {
+            keys: RwLock::new(self.loaded().into_iter().collect()),
+            encryption_key: AtomicU32::new(self.encryption_key_id()),
+            digest_key: AtomicU32::new(self.digest_key_id()),
+            schedule: RwLock::new(schedule.clone()),
+        }
+    }
+}
+
 /// A key's fingerprint: a MAC that identifies the key without revealing it. The cluster stores one
 /// for each key, so that a starting node can check that it has the right key file.
 pub use domain::topology::cluster::KeyProof as Proof;

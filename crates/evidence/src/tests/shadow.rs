@@ -129,6 +129,7 @@ fn a_shadow_drill_passes_without_an_outage_and_the_primary_stays_primary() {
     assert!(html.contains("keys (not checked: node 3)"), "{html}");
     assert!(!html.contains("main line paused"), "{html}");
     assert!(!html.contains("readiness-witness"), "{html}");
+    assert!(!html.contains("readiness-unwrap"), "{html}");
 }
 
 #[test]
@@ -137,7 +138,7 @@ fn each_claim_of_a_shadow_drill_fails_on_its_fault() {
     fn readiness(parts: &mut Parts) -> &mut Readiness {
         parts.readiness.as_mut().unwrap()
     }
-    let cases: [(&str, Fault); 14] = [
+    let cases: [(&str, Fault); 15] = [
         ("primary-undisturbed", |parts| {
             parts.main[0].facts = Some(Box::new(Facts::Disruption(disruption(10, 4, None))));
         }),
@@ -164,6 +165,9 @@ fn each_claim_of_a_shadow_drill_fails_on_its_fault() {
         }),
         ("branch-files", |parts| {
             parts.files.as_mut().unwrap().has_audit_trail = Some(false)
+        }),
+        ("readiness-unwrap", |parts| {
+            parts.files.as_mut().unwrap().unwrap = tally(Err("no token"))
         }),
         ("statements", |parts| parts.readiness = None),
         ("statements", |parts| parts.files = None),

@@ -11,7 +11,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::Instant;
 
 use super::notify::{ServiceState, notify};
-use crate::exit::Failure;
+use crate::exit::{Exit, Failure};
 use crate::logging;
 use crate::render::Output;
 
@@ -30,6 +30,9 @@ pub struct Serve {
     /// Validate the configuration and its files, then exit. Safe while the node is running.
     #[arg(long)]
     pub check: bool,
+    /// With `--check`, do not unwrap a wrapped key file. Its keys are then not checked.
+    #[arg(long, requires = "check")]
+    pub no_unwrap: bool,
 }
 
 /// Runs a node.
@@ -38,7 +41,7 @@ pub struct Serve {
 /// If it cannot start: the file or address that is at fault.
 pub async fn run(flags: &Serve, output: Output) -> Result<(), Failure> {
     if flags.check {
-        return check(&flags.config, output).await;
+        return check(&flags.config, !flags.no_unwrap, output).await;
     }
     logging::enter_daemon_mode();
     // Before the start, which can take long: by default SIGHUP ends the process.
@@ -62,13 +65,15 @@ pub async fn run(flags: &Serve, output: Output) -> Result<(), Failure> {
     }
 }
 
-async fn check(path: &Path, output: Output) -> Result<(), Failure> {
+async fn check(path: &Path, may_unwrap: bool, output: Output) -> Result<(), Failure> {
     let config = read(path)?;
-    let checked = server::node::check(&config).await;
-    checked.map_err(|error| Failure::pre_check(error.to_string()))?;
-    let document = serde_json::json!({ "valid": true, "node": config.node });
-    output.data(&document, || {
-        format!("{} is valid for node {}", path.display(), config.node)
+    let checked = server::node::check(&config, may_unwrap).await;
+    let has_keys = checked.map_err(|error| node_failure(&error, error.to_string()))?;
+    let (path, node) = (path.display(), config.node);
+    let document = serde_json::json!({ "valid": true, "node": node, "keys_checked": has_keys });
+    output.data(&document, || match has_keys {
+        true => format!("{path} is valid for node {node}"),
+        false => format!("{path} is valid for node {node}, but its keys were not checked"),
     })
 }
 
@@ -189,7 +194,15 @@ fn read(path: &Path) -> Result<Config, Failure> {
 }
 
 fn not_started(error: server::node::Error) -> Failure {
-    Failure::pre_check(format!("cannot start the node: {error}"))
+    node_failure(&error, format!("cannot start the node: {error}"))
+}
+
+/// A rejected PIN has its own exit code, so that a supervisor does not retry until the token locks.
+fn node_failure(error: &server::node::Error, what: String) -> Failure {
+    match error.is_pin_rejected() {
+        true => Failure::new(Exit::PinRejected, what),
+        false => Failure::pre_check(what),
+    }
 }
 
 pub(super) fn listen_for(kind: SignalKind) -> Result<Signal, Failure> {

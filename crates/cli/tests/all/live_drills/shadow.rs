@@ -15,6 +15,7 @@ use crate::drills::register_script;
 use crate::exit::{ALREADY, DONE, MISMATCH, REFUSED, USAGE};
 use crate::grpc_clients::GrpcClients;
 use crate::portal::http::Server;
+use crate::unwrapping::{node_file, with_wraps};
 
 /// The exit code of a drill whose evidence is written, but which did not complete a step.
 pub(super) const INCOMPLETE: i32 = 1;
@@ -30,6 +31,10 @@ fn cluster_with(fault: &str) -> (Cluster, GrpcClients) {
         cluster.spawn_in(&[1, 2], &[("TIDEMARK_PLANTED_FAULT", Path::new(fault))]);
         assert!(cluster.ready());
     }
+    prepare(cluster)
+}
+
+fn prepare(cluster: Cluster) -> (Cluster, GrpcClients) {
     let grpc = GrpcClients::connect(&cluster);
     cluster.wait_until_protected();
     register_script(&cluster);
@@ -113,6 +118,36 @@ fn a_shadow_drill_passes_and_logs_nobody_out() {
     assert_eq!(code, ALREADY, "{output}");
     let listed = cluster.expect(&["drill", "list"], DONE, &[id]);
     assert_eq!(listed.matches("PASS").count(), 1, "{listed}");
+}
+
+#[test]
+fn a_broken_key_source_at_either_centre_fails_the_shadow_drill() {
+    let started = Cluster::start_nodes(&[1, 2], || with_wraps(&["east", "west"]));
+    let (cluster, _grpc) = prepare(started);
+    grant(&cluster);
+    for (node, folder) in [(1, "east-down"), (2, "west-down")] {
+        let down = node_file(&cluster, node, "hook.down");
+        fs::write(&down, "").unwrap();
+        let (code, output) = begin(&cluster, &["--dir", folder]).end();
+        assert_ne!(code, DONE, "{output}");
+        let report = report(&cluster.path(folder));
+        assert!(
+            claims(&report, "FAIL").contains(&"readiness-unwrap"),
+            "{output}"
+        );
+        assert!(
+            claims(&report, "PASS").contains(&"branch-files"),
+            "{output}"
+        );
+        fs::remove_file(down).unwrap();
+    }
+    let (code, output) = begin(&cluster, &["--dir", "working"]).end();
+    assert_eq!(code, DONE, "{output}");
+    let report = report(&cluster.path("working"));
+    assert!(
+        claims(&report, "PASS").contains(&"readiness-unwrap"),
+        "{output}"
+    );
 }
 
 #[test]
