@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use domain::access::keys::node::NodeKey;
 use domain::access::script::Grant;
 use domain::schedule::session::Plan;
 use domain::sso::logout::LogoutTally;
@@ -60,6 +61,9 @@ pub struct ClusterFacts {
     /// The back-channel logouts of the branch's logins at the time of signing, by client.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub logouts: Vec<LogoutTally>,
+    /// The nodes' registered signing keys. Without any, only the cluster key signs statements.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub node_keys: Vec<NodeKey>,
 }
 
 impl ClusterFacts {

@@ -5,6 +5,7 @@
 //! signature has its own purpose label, so it cannot be reused for another kind of statement.
 
 mod facts;
+mod timestamp;
 
 use std::io::{self, Read, Seek};
 
@@ -14,6 +15,8 @@ use domain::primitives::digest::Hasher;
 use domain::primitives::encoding;
 
 pub use facts::{BundleSubject, ClusterFacts, ServiceFacts};
+pub(crate) use timestamp::Imprint;
+pub use timestamp::TimestampRecord;
 
 use credential::keys::attestation::{is_bundle_signature, sign_bundle};
 use credential::keys::checkpoint::PublicKey;
@@ -25,6 +28,7 @@ pub const BEGINNING: &[u8] = b"tidemark evidence 1\n";
 pub const RECORD_BYTES_MAX: u64 = 256 * 1024 * 1024;
 
 const FACTS: u8 = b'f';
+const TIMESTAMP: u8 = b't';
 const SIGNATURE: u8 = b's';
 
 /// The audit extract that a row belongs to. The value is its record type.
@@ -66,6 +70,9 @@ pub enum BundleError {
     /// The run record differs from the one whose hash was signed.
     #[error("the run record was altered after it was signed")]
     RunRecord,
+    /// A record stands between the timestamp and the signature.
+    #[error("a record was added after the timestamp")]
+    AfterTimestamp,
     /// This version cannot decode one of the signed records.
     #[error("a signed record cannot be read; verify with the tidemark version that wrote it")]
     Unreadable,
@@ -79,10 +86,18 @@ pub fn run_digest(run: &[u8]) -> Digest {
     hasher.digest()
 }
 
+/// A record's type and length.
+fn header(letter: u8, content: &[u8]) -> [u8; 5] {
+    let length = u32::try_from(content.len()).unwrap_or(u32::MAX);
+    let [a, b, c, d] = length.to_be_bytes();
+    [letter, a, b, c, d]
+}
+
 /// Encodes the node's part of a bundle. The caller appends its run record to the result.
 #[derive(Debug, Default)]
 pub struct BundleWriter {
     hasher: Hasher,
+    imprint: Imprint,
     pending: Vec<u8>,
 }
 
@@ -98,20 +113,31 @@ impl BundleWriter {
 
     fn append(&mut self, bytes: &[u8]) {
         self.hasher.add(bytes);
+        self.imprint.add(bytes);
         self.pending.extend_from_slice(bytes);
     }
 
     fn record(&mut self, letter: u8, content: &[u8]) {
-        let [a, b, c, d] = u32::try_from(content.len())
-            .unwrap_or(u32::MAX)
-            .to_be_bytes();
-        self.append(&[letter, a, b, c, d]);
+        self.append(&header(letter, content));
         self.append(content);
     }
 
     /// Adds an audit record.
     pub fn row(&mut self, extract: Extract, row: &Row) {
         self.record(extract as u8, &encoding::encode(row));
+    }
+
+    /// The SHA-256 hash of all bytes so far, for a request to a timestamp authority.
+    #[must_use]
+    pub fn sha256(&self) -> [u8; 32] {
+        self.imprint.sha256()
+    }
+
+    /// Adds the token for [`Self::sha256`], or the reason why there is none. Only the signature may
+    /// follow it.
+    pub fn timestamp(&mut self, result: Result<Vec<u8>, String>) {
+        let record = result.map_or_else(TimestampRecord::Failed, TimestampRecord::Token);
+        self.record(TIMESTAMP, &record.encode());
     }
 
     /// Returns the bytes that were encoded since the last call.
@@ -141,6 +167,10 @@ pub struct Bundle<R> {
     pub key: PublicKey,
     /// The BLAKE3 hash of the whole file.
     pub digest: Digest,
+    /// Absent unless the node has a timestamp authority.
+    pub timestamp: Option<TimestampRecord>,
+    /// The bytes before the timestamp record.
+    pub(crate) imprint: Imprint,
 }
 
 impl<R: Read + Seek> Bundle<R> {
@@ -149,8 +179,18 @@ impl<R: Read + Seek> Bundle<R> {
     /// # Errors
     /// If the file cannot be read, or is not exactly what one of the keys signed.
     pub fn open(mut source: R, keys: &[PublicKey]) -> Result<Self, BundleError> {
-        let mut facts = None;
+        let (mut facts, mut timestamp, mut is_covered) = (None, None::<Vec<u8>>, true);
+        let mut imprint = Imprint::default();
+        imprint.add(BEGINNING);
         let mut end = scan(&mut source, |letter, content| {
+            // A timestamp would not cover a record that follows it.
+            is_covered &= timestamp.is_none();
+            if letter == TIMESTAMP {
+                timestamp = Some(content.to_vec());
+                return Ok(());
+            }
+            imprint.add(&header(letter, content));
+            imprint.add(content);
             if letter == FACTS {
                 facts = Some(content.to_vec());
             }
@@ -162,6 +202,11 @@ impl<R: Read + Seek> Bundle<R> {
         let key = *key.ok_or(BundleError::Signature)?;
         let facts = facts.and_then(|bytes| encoding::decode::<ClusterFacts>(&bytes).ok());
         let facts = facts.ok_or(BundleError::Unreadable)?;
+        if !is_covered {
+            return Err(BundleError::AfterTimestamp);
+        }
+        let decode = |bytes: Vec<u8>| TimestampRecord::decode(&bytes).ok_or(BundleError::Unreadable);
+        let timestamp = timestamp.map(decode).transpose()?;
         let mut run = Vec::new();
         let mut rest = source.by_ref().take(RECORD_BYTES_MAX + 1);
         rest.read_to_end(&mut run)?;
@@ -176,6 +221,8 @@ impl<R: Read + Seek> Bundle<R> {
             run,
             key,
             digest: end.file.digest(),
+            timestamp,
+            imprint,
         })
     }
 
@@ -185,7 +232,7 @@ impl<R: Read + Seek> Bundle<R> {
     /// If a record cannot be read, or the file has changed since it was opened.
     pub fn read_rows(&mut self, mut visit: impl FnMut(Extract, Row)) -> Result<(), BundleError> {
         let end = scan(&mut self.source, |letter, content| {
-            if letter != FACTS {
+            if letter != FACTS && letter != TIMESTAMP {
                 let row = Extract::from_type(letter).zip(encoding::decode(content).ok());
                 let (extract, row) = row.ok_or(BundleError::Unreadable)?;
                 visit(extract, row);
