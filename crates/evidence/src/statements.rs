@@ -78,7 +78,7 @@ pub fn proofs(statements: &[Statement]) -> Vec<Proof> {
 }
 
 /// Returns the words that a claim gets if some registered nodes made no statement.
-fn exception(registered: &BTreeSet<u64>, responded: &BTreeSet<u64>) -> String {
+pub(crate) fn exception(registered: &BTreeSet<u64>, responded: &BTreeSet<u64>) -> String {
     let absent = registered.difference(responded).map(u64::to_string);
     match absent.collect::<Vec<String>>().as_slice() {
         [] => String::new(),

@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use drill::report::{Subject, publish};
+use drill::statements::Attestors;
 use evidence::run::RunRecord;
 use serde_json::Value;
 use tidemark::args::Connection;
 
 use crate::audit::{at_drill_time, drill};
-use crate::cluster::{Cluster, code_and_text, tidemark, with};
-use crate::exit::{MISMATCH, USAGE};
+use crate::cluster::{ALL, Cluster, code_and_text, tidemark, until_ok, with};
+use crate::exit::{DONE, MISMATCH, USAGE};
 
 /// Runs `centre report`, and returns its `report.json`. The bundle must verify with the same result.
 pub(crate) fn centre_report(cluster: &Cluster, more: &[&str], code: i32) -> Value {
@@ -38,9 +39,68 @@ pub(crate) fn centre_report(cluster: &Cluster, more: &[&str], code: i32) -> Valu
     report
 }
 
+const SESSION: &str = "S2-2023-06-10";
+
+/// Publishes the session's bundle with the nodes' statements, and verifies it against their CA.
+fn assert_six_endorsed_signers(cluster: &Cluster, connection: &Connection) {
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let (subject, dir) = (Subject::Session(SESSION.to_owned()), cluster.path("signed"));
+    let collect = async || {
+        let nodes = Attestors::new(connection, SESSION, connection.timeout).unwrap();
+        let all = [
+            Box::pin(nodes.boundary("west")).await,
+            Box::pin(nodes.discards("west")).await,
+            Box::pin(nodes.initiations()).await,
+            Box::pin(nodes.agreement()).await,
+        ];
+        let statements = all.into_iter().flat_map(|one| one.unwrap().statements);
+        let run = RunRecord {
+            statements: statements.collect(),
+            ..RunRecord::default()
+        };
+        let published = Box::pin(publish(connection, &subject, &run, &dir)).await;
+        published.unwrap()
+    };
+    let mut key = String::new();
+    // Nodes register their keys in the background.
+    until_ok("six nodes to sign with their own keys", || {
+        let assessment = runtime.block_on(collect());
+        key.clone_from(&assessment.key);
+        let lines = &assessment.signers.lines;
+        let is_partial = lines.iter().any(|(label, _)| *label == "Shared key only");
+        let is_whole = assessment.signers.signers.len() == 6 && !is_partial;
+        is_whole.then_some(()).ok_or(format!("{lines:?}"))
+    });
+
+    let bundle = dir.join("evidence.tmk");
+    let verify = ["drill", "verify", bundle.to_str().unwrap(), "--key", &key];
+    let (code, text) = code_and_text(&tidemark(&verify));
+    assert_eq!(
+        (code, text.matches("signer: node ").count()),
+        (DONE, 6),
+        "{text}"
+    );
+    assert!(text.contains("rests on the cluster key"), "{text}");
+    for (flag, file, expected, words) in [
+        ("--node-ca", "ca/peer.pem", DONE, "each key is endorsed"),
+        ("--node-ca", "ca/card.pem", MISMATCH, "key is not endorsed"),
+        (
+            "--timestamp-ca",
+            "ca/peer.pem",
+            MISMATCH,
+            "has no timestamp",
+        ),
+    ] {
+        let file = cluster.path(file);
+        let command = with(&verify, &[flag, file.to_str().unwrap()]);
+        let (code, text) = code_and_text(&tidemark(&command));
+        assert!(code == expected && text.contains(words), "{text}");
+    }
+}
+
 #[test]
 fn session_bundle_signature_is_valid_until_the_file_is_altered() {
-    let cluster = Cluster::start_nodes(&[1, 2], || at_drill_time("1"));
+    let cluster = Cluster::start_nodes(&ALL, || at_drill_time("3"));
     drill(&cluster);
     let connection = Connection {
         profile: cluster.profile().into(),
@@ -48,8 +108,9 @@ fn session_bundle_signature_is_valid_until_the_file_is_altered() {
         node: None,
         timeout: Duration::from_secs(30),
     };
+    assert_six_endorsed_signers(&cluster, &connection);
     let (subject, dir) = (
-        Subject::Session("S2-2023-06-10".to_owned()),
+        Subject::Session(SESSION.to_owned()),
         cluster.path("evidence"),
     );
     let runtime = tokio::runtime::Runtime::new().unwrap();

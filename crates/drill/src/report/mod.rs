@@ -47,10 +47,9 @@ fn text(assessment: &Assessment) -> String {
     });
     let effects = assessment.impact.iter().flat_map(|impact| impact.lines());
     let witness = assessment.witness.iter().flat_map(|one| one.lines());
-    let effects: String = witness
-        .chain(effects)
-        .map(|(label, value)| label.to_lowercase() + ": " + &value + "\n")
-        .collect();
+    let line = |(label, value): (&str, String)| label.to_lowercase() + ": " + &value + "\n";
+    let effects: String = witness.chain(effects).map(line).collect();
+    let provenance: String = assessment.provenance().into_iter().map(line).collect();
     let logouts = logouts_text(&assessment.contents.logouts);
     let owner = match assessment.institution.as_str() {
         "" => String::new(),
@@ -62,7 +61,7 @@ fn text(assessment: &Assessment) -> String {
     );
     format!(
         "{}  {}: {}\ncluster: {cluster}\n{failures}\n{}{logouts}\n\nRTO: {rto}\nRPO: {rpo}\n{effects}\
-         signature: valid, key {}\nsubmitted by {}, signed {}",
+         signature: valid, key {}\n{provenance}submitted by {}, signed {}",
         assessment.result.word(),
         assessment.title,
         assessment.verdict().1.to_lowercase(),

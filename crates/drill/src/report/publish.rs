@@ -11,7 +11,7 @@ use proto::audit::v1::{ExportEvidenceRequest, export_evidence_request as request
 use tempfile::NamedTempFile;
 
 use evidence::run::RunRecord;
-use evidence::{Assessment, view};
+use evidence::{Anchors, Assessment, view};
 use toolkit::args::Connection;
 use toolkit::exit::{Failure, file_failure};
 use toolkit::operator::queries::settled_logouts;
@@ -86,7 +86,7 @@ pub async fn publish(
     let path = folder.join(BUNDLE_FILE);
     file.write_all(&record)
         .map_err(|error| file_failure("write", &path, &error))?;
-    let assessment = assess(file.as_file(), &path, &keys)?;
+    let assessment = assess(file.as_file(), &path, &keys, &Anchors::default())?;
     persist(file, &path)?;
     write_reports(&assessment, folder)?;
     Ok(assessment)
@@ -134,8 +134,13 @@ async fn fetch(
 }
 
 /// Verifies an open bundle. `path` names it in errors.
-pub(super) fn assess(file: &File, path: &Path, keys: &[PublicKey]) -> Result<Assessment, Failure> {
-    Assessment::from_bundle(BufReader::new(file), keys).map_err(|error| {
+pub(super) fn assess(
+    file: &File,
+    path: &Path,
+    keys: &[PublicKey],
+    anchors: &Anchors,
+) -> Result<Assessment, Failure> {
+    Assessment::with_anchors(BufReader::new(file), keys, anchors).map_err(|error| {
         if let BundleError::Io(error) = &error {
             return file_failure("read", path, error);
         }

@@ -6,9 +6,12 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use credential::keys::checkpoint::PublicKey;
+use credential::pki::certificate;
 use domain::ClusterId;
 use evidence::bundle::BEGINNING;
-use evidence::{Assessment, Verdict, counted, summary};
+use evidence::{Anchors, Assessment, Verdict, counted, summary};
+use rustls::pki_types::CertificateDer;
+use server::config::input_file::InputFile;
 
 use super::{BUNDLE_FILE, finish, publish, read_summary};
 use toolkit::exit::{Exit, Failure, file_failure};
@@ -32,6 +35,13 @@ pub struct Verify {
     /// id.
     #[arg(long, value_name = "ID", value_parser = parse_cluster)]
     pub cluster: Option<ClusterId>,
+    /// Fail unless a node certificate from this CA (PEM; the cluster's ca/peer.pem) endorses the key
+    /// of every statement.
+    #[arg(long, value_name = "FILE", requires = "keys")]
+    pub node_ca: Option<PathBuf>,
+    /// Fail unless the bundle has a timestamp from an authority under this CA (PEM).
+    #[arg(long, value_name = "FILE", requires = "keys")]
+    pub timestamp_ca: Option<PathBuf>,
     /// Write report.html, report.json and junit.xml from the verified bundle to this directory.
     #[arg(long, value_name = "DIR", requires = "keys")]
     pub dir: Option<PathBuf>,
@@ -52,6 +62,26 @@ fn check_cluster(found: &str, pinned: Option<ClusterId>) -> Result<(), Failure> 
     }
 }
 
+/// Reads the CA certificates that a flag names, if it is given.
+fn read_anchors(
+    flag: &str,
+    path: Option<&Path>,
+) -> Result<Option<Vec<CertificateDer<'static>>>, Failure> {
+    let Some(path) = path else { return Ok(None) };
+    let text = InputFile::Pem
+        .read_text(path)
+        .map_err(|error| file_failure("read", path, &error))?;
+    let unusable = |error: certificate::Error| {
+        Failure::pre_check(format!("cannot use {flag} {}: {error}", path.display()))
+            .next("give a file with the CA's certificate in PEM")
+    };
+    let anchors = certificate::from_pem(&text).map_err(unusable)?;
+    for anchor in &anchors {
+        certificate::spki_fingerprint(anchor).map_err(unusable)?;
+    }
+    Ok(Some(anchors))
+}
+
 /// Verifies the file.
 ///
 /// # Errors
@@ -64,8 +94,12 @@ pub fn verify(flags: &Verify, output: Output) -> Result<(), Failure> {
     if flags.keys.is_empty() {
         return verify_report(path, flags.cluster, output);
     }
+    let anchors = Anchors {
+        nodes: read_anchors("--node-ca", flags.node_ca.as_deref())?,
+        timestamp: read_anchors("--timestamp-ca", flags.timestamp_ca.as_deref())?,
+    };
     let file = open_bundle(path)?;
-    let assessment = publish::assess(&file, path, &flags.keys)?;
+    let assessment = publish::assess(&file, path, &flags.keys, &anchors)?;
     check_cluster(&assessment.cluster, flags.cluster)?;
     if let Some(folder) = &flags.dir {
         publish::write_reports(&assessment, folder)?;
@@ -216,6 +250,28 @@ mod tests {
         file.rewind().unwrap();
         file.read_to_end(&mut found).unwrap();
         assert_eq!(found, bytes);
+    }
+
+    #[test]
+    fn unusable_ca_file_is_refused_with_its_name_and_the_cause() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("ca.pem");
+        let refusal = || read_anchors("--node-ca", Some(&path)).unwrap_err();
+        assert!(refusal().what.starts_with("cannot read"), "{}", refusal());
+        let block = |kind| format!("-----BEGIN {kind}-----\nAAAA\n-----END {kind}-----\n");
+        for (text, cause) in [
+            (String::new(), "the file is empty"),
+            ("text".to_owned(), "not PEM"),
+            (block("PUBLIC KEY"), "holds a public key"),
+            (block("CERTIFICATE"), "not X.509"),
+        ] {
+            fs::write(&path, text).unwrap();
+            let failure = refusal();
+            assert_eq!(failure.exit, Exit::PreCheck);
+            for part in ["--node-ca", "ca.pem", cause] {
+                assert!(failure.what.contains(part), "{failure}");
+            }
+        }
     }
 
     #[test]

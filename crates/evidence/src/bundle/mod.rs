@@ -205,7 +205,8 @@ impl<R: Read + Seek> Bundle<R> {
         if !is_covered {
             return Err(BundleError::AfterTimestamp);
         }
-        let decode = |bytes: Vec<u8>| TimestampRecord::decode(&bytes).ok_or(BundleError::Unreadable);
+        let decode =
+            |bytes: Vec<u8>| TimestampRecord::decode(&bytes).ok_or(BundleError::Unreadable);
         let timestamp = timestamp.map(decode).transpose()?;
         let mut run = Vec::new();
         let mut rest = source.by_ref().take(RECORD_BYTES_MAX + 1);

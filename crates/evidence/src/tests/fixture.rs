@@ -14,6 +14,7 @@ use credential::pki::authority::{Authority, Validity};
 use credential::pki::certificate::{Holder, Identity};
 use data_encoding::BASE64;
 use domain::access::approval::{Act, ApprovalMap};
+use domain::access::keys::node::NodeKey;
 use domain::access::script::Grant;
 use domain::audit::{Head, Kind, RepeatReason, Row, Verdict};
 use domain::auth::factor::Method;
@@ -24,8 +25,8 @@ use domain::schedule::session::{self, Boundary, BranchRecord, Evidence, Phase, P
 use domain::sso::logout::LogoutTally;
 use domain::{ClusterId, Digest, LogId, NodeId, UnixMs};
 
-use crate::Assessment;
 use crate::run::{Probe, ProbeWrite, RunRecord, Sample, Targets};
+use crate::{Anchors, Assessment};
 
 pub(super) const CLUSTER: ClusterId = ClusterId([7; 16]);
 pub(super) const START: UnixMs = UnixMs(1_686_405_600_000);
@@ -179,6 +180,8 @@ pub(super) struct Drill {
     /// Absent as in release 0.2.0.
     pub(super) service: Option<ServiceFacts>,
     pub(super) logouts: Vec<LogoutTally>,
+    pub(super) node_keys: Vec<NodeKey>,
+    pub(super) timestamp: Option<Result<Vec<u8>, String>>,
 }
 
 impl Drill {
@@ -294,6 +297,8 @@ impl Drill {
             subject: None,
             service: None,
             logouts: Vec::new(),
+            node_keys: Vec::new(),
+            timestamp: None,
         }
     }
 
@@ -303,6 +308,15 @@ impl Drill {
 
     /// Signs whatever the drill holds, true or not.
     pub(super) fn bundle(&self) -> Vec<u8> {
+        let (mut writer, run) = self.writer();
+        if let Some(result) = &self.timestamp {
+            writer.timestamp(result.clone());
+        }
+        [writer.sign(&keyring(1)).unwrap(), run].concat()
+    }
+
+    /// A writer that has the facts and the rows, and the run record.
+    pub(super) fn writer(&self) -> (BundleWriter, Vec<u8>) {
         let run = serde_json::to_vec(&self.run).unwrap();
         let participants = [("C00001", HOSTILE), ("C00002", "Absent Ltd")];
         let session = BundleSubject::Session(Box::new(self.plan.clone()));
@@ -329,6 +343,7 @@ impl Drill {
             drill_callers: ["front-end/drills".to_owned()].into(),
             service: self.service.clone(),
             logouts: self.logouts.clone(),
+            node_keys: self.node_keys.clone(),
         });
         for (extract, rows) in [
             (Extract::Main, &self.main),
@@ -339,7 +354,11 @@ impl Drill {
                 writer.row(extract, row);
             }
         }
-        [writer.sign(&keyring(1)).unwrap(), run].concat()
+        (writer, run)
+    }
+
+    pub(super) fn assess_with(&self, anchors: &Anchors) -> Assessment {
+        Assessment::with_anchors(Cursor::new(self.bundle()), &keys(1), anchors).unwrap()
     }
 
     pub(super) fn assess(&self) -> Assessment {

@@ -4,6 +4,8 @@ mod fixture;
 mod logouts;
 mod outage;
 mod shadow;
+mod signers;
+mod timestamp;
 mod witnessed;
 
 use std::io::Cursor;
@@ -15,7 +17,7 @@ use crate::bundle::ServiceFacts;
 use crate::run::{ProbeWrite, RunStep};
 use crate::verify::contents::Participation;
 use crate::verify::recovery::Objective;
-use crate::{Assessment, Basis, Proof, Severity, Verdict, view};
+use crate::{Assessment, Basis, Claim, Proof, Severity, Verdict, view};
 
 fn failed(drill: &Drill) -> Vec<(String, Severity)> {
     let assessment = drill.assess();
@@ -25,9 +27,13 @@ fn failed(drill: &Drill) -> Vec<(String, Severity)> {
         .collect()
 }
 
-fn result_of(assessment: &Assessment, id: &str) -> Verdict {
+fn claim_of<'a>(assessment: &'a Assessment, id: &str) -> &'a Claim {
     let claim = assessment.claims.iter().find(|claim| claim.id == id);
-    claim.unwrap_or_else(|| panic!("no claim {id}")).result
+    claim.unwrap_or_else(|| panic!("no claim {id}"))
+}
+
+fn result_of(assessment: &Assessment, id: &str) -> Verdict {
+    claim_of(assessment, id).result
 }
 
 #[test]
@@ -76,7 +82,9 @@ fn the_checks_of_an_idle_drill_are_not_tested_but_a_released_bundle_keeps_its_pa
 
 #[test]
 fn every_altered_removed_or_added_byte_is_detected() {
-    let (bundle, keys) = (Drill::with_accounts(1).bundle(), keys(1));
+    let mut drill = Drill::with_accounts(1);
+    drill.timestamp = Some(Err("timed out".to_owned()));
+    let (bundle, keys) = (drill.bundle(), keys(1));
     let verifies = |bytes: &[u8]| Assessment::from_bundle(Cursor::new(bytes), &keys).is_ok();
     assert!(verifies(&bundle));
     for at in 0..bundle.len() {

@@ -7,6 +7,7 @@ use domain::access::approval::Approval;
 use domain::audit::{Kind, Row};
 use domain::auth::factor::Method;
 use domain::directory::account::Class;
+use domain::primitives::text::is_misleading;
 use domain::schedule::session::{AccessTarget, Ending, Phase, Plan, Reply};
 use domain::{Digest, UnixMs};
 use jiff::tz::TimeZone;
@@ -18,6 +19,18 @@ use crate::counted;
 use crate::detail::new_primary;
 use crate::rows::{Answered, Cell, Change, ClientLogouts, describe_removal};
 use crate::run::RunRecord;
+
+/// The most characters of an outsider's text that a report shows.
+const LINE_CHARS_MAX: usize = 400;
+
+/// Shortens an outsider's text, and escapes the characters with which it could pose as another line.
+pub(super) fn one_line(text: &str) -> String {
+    let escape = |letter: char| match is_misleading(letter) {
+        true => letter.escape_default().to_string(),
+        false => letter.to_string(),
+    };
+    text.chars().take(LINE_CHARS_MAX).map(escape).collect()
+}
 
 /// Formats times in the zone of the cluster that signed, wherever the bundle is verified.
 #[derive(Debug)]

@@ -7,7 +7,9 @@ pub(crate) mod contents;
 mod extracts;
 pub(crate) mod impact;
 pub(crate) mod recovery;
+pub(crate) mod signers;
 pub(crate) mod timeline;
+pub(crate) mod timestamp;
 pub(crate) mod witness;
 
 use std::io::{Read, Seek};
@@ -18,6 +20,7 @@ use data_encoding::BASE64;
 use domain::audit::{Kind, Row};
 use domain::drill::statement::Finding;
 use domain::schedule::session::{Ending, Plan};
+use rustls_pki_types::CertificateDer;
 use serde::Serialize;
 
 use self::claims::{Basis, Claim, LossList, found};
@@ -25,7 +28,9 @@ use self::contents::{Contents, LocalTime};
 use self::extracts::AuditSummary;
 use self::impact::Impact;
 use self::recovery::Objective;
+use self::signers::{Signed, Signers};
 use self::timeline::Timeline;
+use self::timestamp::Timestamp;
 use self::witness::WitnessedPromotion;
 use crate::proof::{Severity, Verdict};
 use crate::rows::ClientLogouts;
@@ -46,6 +51,15 @@ const SHADOW_PROOFS: &[&str] = &[
     "branch-files",
 ];
 const SWITCHOVER_PROOFS: &[&str] = &["nodes, full", "nodes, account"];
+
+/// The CAs that a verifier trusts besides the cluster's key. Each one adds a requirement.
+#[derive(Debug, Default)]
+pub struct Anchors {
+    /// The CAs of the nodes' certificates, which must vouch for the key of every signer.
+    pub nodes: Option<Vec<CertificateDer<'static>>>,
+    /// The CAs of timestamp authorities, one of which must have timestamped the bundle.
+    pub timestamp: Option<Vec<CertificateDer<'static>>>,
+}
 
 /// A verified bundle, with everything that follows from it.
 #[derive(Debug, Serialize)]
@@ -70,6 +84,11 @@ pub struct Assessment {
     pub submitted_by: String,
     /// When the bundle was signed, local.
     pub signed_at: String,
+    /// The nodes that signed statements with their own keys.
+    #[serde(flatten)]
+    pub signers: Signers,
+    /// Absent if the signing node has no timestamp authority.
+    pub timestamp: Option<Timestamp>,
     /// The claims, each with its result and basis.
     pub claims: Vec<Claim>,
     /// The outage against its target.
@@ -103,6 +122,18 @@ impl Assessment {
     /// # Errors
     /// If the bundle cannot be read, or is not exactly what one of the keys signed.
     pub fn from_bundle(source: impl Read + Seek, keys: &[PublicKey]) -> Result<Self, BundleError> {
+        Self::with_anchors(source, keys, &Anchors::default())
+    }
+
+    /// Like [`Self::from_bundle`], and also checks the bundle against these CAs.
+    ///
+    /// # Errors
+    /// As [`Self::from_bundle`].
+    pub fn with_anchors(
+        source: impl Read + Seek,
+        keys: &[PublicKey],
+        anchors: &Anchors,
+    ) -> Result<Self, BundleError> {
         let mut bundle = Bundle::open(source, keys)?;
         let mut audit = AuditSummary::new(&bundle.facts);
         bundle.read_rows(|extract, row| audit.add(extract, row))?;
@@ -118,6 +149,7 @@ impl Assessment {
         let mut rto = Objective::drill_outage(&run.samples, impact.as_ref(), is_shadow);
         let mut rpo = Objective::drill_loss(&run.writes, is_shadow);
         let (mut loss_list, mut witness) = (None, None);
+        let (mut signed, mut began) = (Vec::new(), None);
         match (&facts.subject, &audit.after_fork) {
             (
                 BundleSubject::RoleChange {
@@ -144,12 +176,14 @@ impl Assessment {
                     SESSION_PROOFS
                 };
                 let drill = (plan.session.id.as_str(), required, rollover);
-                add_run_claims(&mut claims, &run, (&facts, keys), drill);
+                signed = add_run_claims(&mut claims, &run, (&facts, keys), drill);
+                began = Some(plan.opened_at);
             }
             (BundleSubject::Period, _) => {
                 let back = audit.on_main(Kind::SwitchDone).next_back();
                 let drill = ("", SWITCHOVER_PROOFS, back.map_or(0, |row| row.log.index));
-                add_run_claims(&mut claims, &run, (&facts, keys), drill);
+                signed = add_run_claims(&mut claims, &run, (&facts, keys), drill);
+                began = audit.on_main(Kind::SwitchDone).next().map(|row| row.at);
             }
         }
         // A drill's runner can tighten the policy's targets, but not loosen them.
@@ -168,6 +202,15 @@ impl Assessment {
             }
         }
 
+        // The runner's start time alone could be backdated, to excuse missing signatures.
+        let began = run.started.max(began.unwrap_or_default());
+        let (node_ca, timestamp_ca) = (anchors.nodes.as_deref(), anchors.timestamp.as_deref());
+        let signers = Signers::check(&mut claims, &facts, (signed.as_slice(), began), node_ca);
+        let record = bundle.timestamp.as_ref();
+        let imprint = &bundle.imprint;
+        let timestamp = record.map(|it| Timestamp::check(it, imprint, &facts, timestamp_ca));
+        claims.extend(timestamp_ca.map(|_| Timestamp::claim(timestamp.as_ref())));
+
         let mut contents = Contents::new(&facts, &audit, &run, &time);
         for (label, value) in witness.iter().flat_map(WitnessedPromotion::lines) {
             contents.describe(label, value);
@@ -184,6 +227,8 @@ impl Assessment {
             key: bundle.key.to_string(),
             submitted_by: facts.caller.clone(),
             signed_at: time.full(facts.at),
+            signers,
+            timestamp,
             claims,
             rto,
             rpo,
@@ -195,6 +240,20 @@ impl Assessment {
             facts,
             run,
         })
+    }
+
+    /// The signers and the timestamp, as labelled values for people.
+    #[must_use]
+    pub fn provenance(&self) -> Vec<(&'static str, String)> {
+        let none = || {
+            (
+                "Timestamp",
+                "none; times are by the nodes' clocks".to_owned(),
+            )
+        };
+        let mut lines = self.signers.lines.clone();
+        lines.push(self.timestamp.as_ref().map_or_else(none, Timestamp::line));
+        lines
     }
 
     /// Whether no claim failed.
@@ -291,23 +350,28 @@ fn title(facts: &ClusterFacts, run: &RunRecord, change: Option<&Row>) -> String 
     }
 }
 
-/// Adds the proofs of the nodes' statements, and the runner's own checks and steps.
+/// Adds the proofs of the nodes' statements, and the runner's own checks and steps. Returns the
+/// statements, unless one of them is invalid.
 fn add_run_claims(
     claims: &mut Vec<Claim>,
     run: &RunRecord,
     (facts, keys): (&ClusterFacts, &[PublicKey]),
     (session, required, last_entry): (&str, &[&str], u64),
-) {
+) -> Vec<Signed> {
     let statements = run
         .statements
         .iter()
         .map(|text| BASE64.decode(text.as_bytes()));
     let statements: Result<Vec<Vec<u8>>, _> = statements.collect();
+    let mut valid = Vec::new();
     let proofs = statements
         .map_err(|_| "a statement is not Base64".to_owned())
         .and_then(|statements| {
             require_fresh(&statements, last_entry)?;
-            statements::proofs_from_statements(&statements, keys, facts.cluster, session)
+            let proofs =
+                statements::proofs_from_statements(&statements, keys, facts.cluster, session)?;
+            valid.extend(statements.iter().flat_map(|bytes| statements::parse(bytes)));
+            Ok(proofs)
         });
     let signed = proofs.iter().flatten();
     claims.extend(signed.map(|proof| Claim::from_proof(proof, Basis::Nodes)));
@@ -344,6 +408,7 @@ fn add_run_claims(
             .with_severity(if_missing)
         }
     });
+    valid
 }
 
 /// Rejects digests from before the drill's last operation, which cannot show its result.
