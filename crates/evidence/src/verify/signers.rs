@@ -246,7 +246,7 @@ fn name_omitted_nodes(claims: &mut [Claim], facts: &ClusterFacts, statements: &[
         let (check, due) = match claim.id.as_str() {
             "I1" => ("boundary", &secondary),
             "nodes, full" | "nodes, account" | "I4" => ("digests", &all),
-            "branch-files" => ("branch-files", &all),
+            "branch-files" | "readiness-unwrap" => ("branch-files", &all),
             id if id.starts_with("readiness-") => ("readiness", &secondary),
             _ => continue,
         };

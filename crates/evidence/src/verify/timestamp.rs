@@ -2,6 +2,7 @@
 
 use credential::timestamp::{inspect, verify};
 use data_encoding::{BASE64, HEXLOWER};
+use domain::UnixMs;
 use rustls_pki_types::CertificateDer;
 use serde::Serialize;
 
@@ -76,12 +77,11 @@ impl Timestamp {
         };
         match checked {
             Ok(stamp) => {
-                let difference = stamp.at.0.abs_diff(facts.at.0);
-                let is_notable = difference > CLOCK_DIFFERENCE_MS_MAX && !facts.simulated_clock;
                 this.status = status;
                 this.at = Some(LocalTime::new(&facts.zone).full(stamp.at));
                 this.authority = Some(one_line(&stamp.authority));
-                this.clock_difference_ms = is_notable.then_some(difference);
+                this.clock_difference_ms =
+                    clock_difference(stamp.at, facts.at, facts.simulated_clock);
             }
             Err(error) => {
                 this.status = TimestampStatus::Failed;
@@ -119,5 +119,33 @@ impl Timestamp {
             value.push_str(&format!("; the node's clock differs by {difference}"));
         }
         (label, value)
+    }
+}
+
+fn clock_difference(authority: UnixMs, node: UnixMs, is_simulated: bool) -> Option<u64> {
+    let difference = authority.0.abs_diff(node.0);
+    (difference > CLOCK_DIFFERENCE_MS_MAX && !is_simulated).then_some(difference)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_real_clock_that_differs_by_over_five_minutes_is_mentioned() {
+        for (node, is_simulated, is_mentioned) in [
+            (900_000, false, false),
+            (960_000, false, true),
+            (240_000, false, true),
+            (960_000, true, false),
+        ] {
+            let timestamp = Timestamp {
+                status: TimestampStatus::Verified,
+                clock_difference_ms: clock_difference(UnixMs(600_000), UnixMs(node), is_simulated),
+                ..Timestamp::default()
+            };
+            let (_, value) = timestamp.line();
+            assert_eq!(value.ends_with("differs by 6 min"), is_mentioned, "{value}");
+        }
     }
 }
