@@ -1,5 +1,5 @@
 //! Streams this node's part of an evidence bundle, the signed file that documents a drill or a
-//! change of primary: the session's record, audit extracts and one signature.
+//! change of primary: the session's record, audit extracts, a timestamp and one signature.
 //!
 //! The node signs only data that it read itself. The caller's own report of the drill is included
 //! only as a hash, next to the caller's name. A script therefore cannot get the cluster to sign its
@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
+use std::time::Duration;
 
 use consensus::cluster::audit::TrailCatalog;
 use domain::access::script::{Grant, ScriptOperation};
@@ -16,6 +17,7 @@ use domain::sso::logout::{self, LogoutTally};
 use domain::{ParticipantId, Rejection, SessionId, State, UnixMs};
 use evidence::bundle::{BundleSubject, BundleWriter, ClusterFacts, Extract};
 use evidence::ended_epoch;
+use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
 use proto::audit::v1::export_evidence_request::Subject;
 use proto::audit::v1::{self as wire, AuditGapKind};
@@ -36,6 +38,9 @@ use crate::rpc::fields::read_optional_time;
 const CHUNK_BYTES: usize = 256 * 1024;
 /// How much of the main line's audit trail to include before and after a promotion or switchover.
 const MARGIN_MS: u64 = 60_000;
+/// The time between empty chunks while the timestamp authority is slow. Callers limit their wait
+/// for each chunk, and that limit may be shorter than the authority's.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A range of one trail to copy into the bundle.
 struct RowRange {
@@ -366,6 +371,7 @@ pub(super) async fn export(
         institution: state.policy().institution().name.clone(),
         drill_callers: drill_callers(&state),
         service: Some(service),
+        node_keys: state.node_keys().cloned().collect(),
     };
     let about = format!("run_digest={run_digest}");
     let export = BundleExport {
@@ -374,6 +380,7 @@ pub(super) async fn export(
         writer: Some(BundleWriter::new(&facts)),
         ranges,
         watch: edge.reads().record_watch(&call, &state, about)?,
+        timestamp: None,
     };
     let keyring = edge.keyring();
     let keys = keyring.checkpoint_keys().map(|(_, key)| key.to_string());
@@ -388,6 +395,7 @@ pub(super) async fn export(
         };
         let writer = export.writer.take()?;
         let messages = match export.next(writer).await {
+            Ok(bytes) if bytes.is_empty() => vec![Ok(message(&bytes))],
             Ok(bytes) => bytes.chunks(CHUNK_BYTES).map(message).map(Ok).collect(),
             Err(refusal) => vec![Err(export.edge.status(refusal))],
         };
@@ -403,15 +411,35 @@ struct BundleExport {
     writer: Option<BundleWriter>,
     ranges: VecDeque<RowRange>,
     watch: WatchRecord,
+    /// The request to the timestamp authority, once all rows are written.
+    timestamp: Option<BoxFuture<'static, Result<Vec<u8>, String>>>,
 }
 
 impl BundleExport {
-    /// Encodes the next page of rows. When no rows are left, returns the bundle's signature.
+    /// Returns the bundle's timestamp and signature, or no bytes while the timestamp is pending.
+    async fn finish(&mut self, mut writer: BundleWriter) -> Result<Vec<u8>, Refusal> {
+        if let Some(client) = &self.edge.parts().timestamps {
+            let request = self.timestamp.get_or_insert_with(|| {
+                let mut nonce = [0; 8];
+                self.edge.entropy().fill(&mut nonce);
+                let nonce = u64::from_be_bytes(nonce);
+                Box::pin(client.clone().request(writer.sha256(), nonce))
+            });
+            let Ok(result) = tokio::time::timeout(KEEPALIVE_INTERVAL, request).await else {
+                self.writer = Some(writer);
+                return Ok(Vec::new());
+            };
+            writer.timestamp(result);
+        }
+        writer.sign(self.edge.keyring()).ok_or_else(|| {
+            Refusal::Internal("the key file has no signing key; run tidemark key list".into())
+        })
+    }
+
+    /// Encodes the next page of rows. When no rows are left, finishes the bundle.
     async fn next(&mut self, mut writer: BundleWriter) -> Result<Vec<u8>, Refusal> {
         let Some(mut range) = self.ranges.pop_front() else {
-            return writer.sign(self.edge.keyring()).ok_or_else(|| {
-                Refusal::Internal("the key file has no signing key; run tidemark key list".into())
-            });
+            return self.finish(writer).await;
         };
         let page = range
             .source
