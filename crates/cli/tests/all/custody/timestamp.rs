@@ -136,7 +136,7 @@ fn verify(cluster: &Cluster, ca: Option<&Path>, code: i32, expected: &str) {
 }
 
 #[test]
-#[ignore = "needs openssl"]
+#[ignore = "needs openssl: scripts/custody test"]
 fn timestamp_from_a_slow_authority_verifies_only_with_its_ca() {
     let (folder, runtime) = (tempfile::tempdir().unwrap(), Runtime::new().unwrap());
     let (cluster, _) = run_drill(start_authority(&runtime, folder.path()));
