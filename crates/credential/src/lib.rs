@@ -21,3 +21,4 @@ mod digest;
 mod statement;
 
 pub use entropy::{Entropy, SeededEntropy, SystemEntropy};
+pub use pki::timestamp;

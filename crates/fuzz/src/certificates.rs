@@ -1,10 +1,10 @@
-//! Fuzzes the parsers of X.509 certificates and revocation lists. A card proof with an invalid
-//! signature must never verify.
+//! Fuzzes the parsers of X.509 certificates, revocation lists and timestamps. A card proof with an
+//! invalid signature must never verify.
 
 use std::sync::LazyLock;
 
 use credential::pki::card::{self, Anchors, Challenge};
-use credential::pki::{certificate, revocation};
+use credential::pki::{certificate, revocation, timestamp};
 use domain::auth::portal::Portal;
 use domain::{ClusterId, LineId, LineRef, UnixMs};
 
@@ -35,5 +35,7 @@ pub fn challenge() -> Challenge {
 pub(crate) fn read(bytes: &[u8]) -> bool {
     let proved = card::verify(&ANCHORS, &[bytes.to_vec()], &challenge(), &[0; 64], NOW);
     assert!(proved.is_err(), "a signature of nobody was believed");
-    certificate::peer(bytes).is_ok() | revocation::read(bytes, AUTHORITY).is_ok()
+    certificate::peer(bytes).is_ok()
+        | revocation::read(bytes, AUTHORITY).is_ok()
+        | timestamp::token_from_response(bytes, &[7; 32], 0x8000_0000_0000_0001).is_ok()
 }

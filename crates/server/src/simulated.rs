@@ -86,6 +86,7 @@ pub fn edge(parts: SimulatedEdgeParts) -> Result<Edge, Error> {
         breached: None,
         authenticator_issuer: crate::config::authenticator::AuthenticatorIssuer::default(),
         outbox: Outbox::with_sink(parts.mail_sink)?,
+        timestamps: None,
         anchors: Reloadable::new(no_cards),
         table: table()?,
         fence_hook: None,

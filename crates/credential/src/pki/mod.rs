@@ -10,5 +10,6 @@ mod key_tests;
 pub mod revocation;
 pub mod software_card;
 pub mod subject;
+pub mod timestamp;
 pub mod witness;
 pub(crate) mod x509;

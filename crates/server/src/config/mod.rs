@@ -13,6 +13,7 @@ pub(crate) mod outbound_http;
 pub mod outbound_tls;
 pub mod reloadable;
 pub mod revocation_lists;
+pub mod timestamp;
 pub mod web;
 pub mod witness;
 
@@ -91,6 +92,8 @@ pub struct Config {
     pub revocation_lists: RevocationLists,
     /// The settings for back-channel logouts.
     pub backchannel_logout: BackchannelLogout,
+    /// The authority that timestamps evidence bundles, if there is one.
+    pub timestamp: Option<timestamp::TimestampConfig>,
     /// The data folder. Only one process can use it at a time.
     pub data: PathBuf,
     /// A program that stops the other centre for good, and exits with 0 on success. A promotion
@@ -294,6 +297,7 @@ struct File {
     revocation_lists: RevocationLists,
     #[serde(default)]
     backchannel_logout: BackchannelLogout,
+    timestamp: Option<timestamp::TimestampTable>,
     listen: Listen,
     anchors: Anchors,
     #[serde(default)]
@@ -419,6 +423,7 @@ impl Config {
             backchannel_logout: BackchannelLogout {
                 anchors: file.backchannel_logout.anchors.map(|path| base.join(path)),
             },
+            timestamp: timestamp::resolve(file.timestamp, base).map_err(|what| wrong(&what))?,
             added_peers: file
                 .peer
                 .into_iter()

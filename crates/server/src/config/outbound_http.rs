@@ -4,6 +4,7 @@
 
 use std::io;
 
+use axum::body::Body;
 use http::header::{CONNECTION, HOST, USER_AGENT};
 use http::uri::Scheme;
 use http::{Method, Request, Response, Uri};
@@ -47,9 +48,10 @@ pub(crate) fn request(method: Method, url: &Uri) -> http::request::Builder {
 /// Sends the request, and keeps the connection open until `read` has finished with the response.
 pub(crate) async fn exchange<F: Future>(
     connection: impl AsyncRead + AsyncWrite + Unpin,
-    request: Request<String>,
+    request: Request<impl Into<Body>>,
     read: impl FnOnce(Response<Incoming>) -> F,
 ) -> Result<F::Output, hyper::Error> {
+    let request: Request<Body> = request.map(Into::into);
     let (mut sender, connection) = hyper::client::conn::http1::Builder::new()
         .max_buf_size(HEAD_BYTES_MAX)
         .handshake(TokioIo::new(connection))

@@ -75,6 +75,8 @@ pub struct EdgeParts {
     pub authenticator_issuer: AuthenticatorIssuer,
     /// The queue of outgoing mail.
     pub outbox: Outbox,
+    /// The client of the authority that timestamps evidence bundles, if there is one.
+    pub timestamps: Option<crate::config::timestamp::TimestampClient>,
     /// The trust anchors of smartcards.
     pub anchors: Reloadable<Anchors>,
     /// The part of a card's certificate that identifies the card.

@@ -56,6 +56,7 @@ pub async fn check(config: &Config, may_unwrap: bool) -> Result<bool, Error> {
     }
     ListFetcher::from_config(&config.revocation_lists)?;
     LogoutSender::from_config(&config.backchannel_logout)?;
+    crate::tasks::trust::timestamp_client(config.timestamp.as_ref())?;
     let mut mail = config.mail.clone();
     if let MailTransport::Folder(folder) = &mut mail.transport {
         // `Outbox::open` would create a missing mail folder, and this check must not write. So give

@@ -141,6 +141,7 @@ impl Node {
         let table = MethodTable::read()?;
         let fetcher = ListFetcher::from_config(&config.revocation_lists)?;
         let logouts = LogoutSender::from_config(&config.backchannel_logout)?;
+        let timestamps = crate::tasks::trust::timestamp_client(config.timestamp.as_ref())?;
         let bound = listen::bind(&config.listen).await?;
         let card = match config.card_login.as_ref().zip(files.card_tls) {
             Some((settings, tls)) => Some(BoundCardListener::bind(settings, tls)?),
@@ -204,6 +205,7 @@ impl Node {
             breached,
             authenticator_issuer: config.authenticator_issuer.clone(),
             outbox,
+            timestamps,
             anchors: Reloadable::new(files.card_anchors),
             table,
             reads,

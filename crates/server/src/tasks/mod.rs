@@ -8,4 +8,4 @@ pub(crate) mod node_facts;
 pub(crate) mod node_key;
 pub(crate) mod refused_attempts;
 pub(crate) mod revocation_lists;
-mod trust;
+pub(crate) mod trust;

@@ -1,4 +1,4 @@
-//! Builds the TLS client of a background task from its `anchors` setting.
+//! Builds the TLS client for a server outside the cluster from its `anchors` setting.
 
 use std::path::Path;
 
@@ -6,7 +6,19 @@ use rustls::RootCertStore;
 use tokio_rustls::TlsConnector;
 
 use crate::config::outbound_tls::tls_connector;
+use crate::config::timestamp::{TimestampClient, TimestampConfig};
 use crate::transport::listener::{self, read_certificates, unusable};
+
+/// Builds the client of the timestamp authority, if one is configured.
+pub(crate) fn timestamp_client(
+    config: Option<&TimestampConfig>,
+) -> Result<Option<TimestampClient>, listener::Error> {
+    let Some(config) = config else {
+        return Ok(None);
+    };
+    let tls = connector("timestamp.anchors", config.anchors.as_deref())?;
+    Ok(Some(TimestampClient::new(config, tls)))
+}
 
 /// Trusts the certificates in `anchors`, or else the public authorities. `key` names the setting.
 pub(super) fn connector(

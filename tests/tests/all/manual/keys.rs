@@ -7,12 +7,13 @@ use super::{prose, read};
 const CONFIGURATION: &str = "docs/configuration.md";
 
 /// Structs whose keys must be documented with their table, because several tables share key names.
-const TABLES: [(&str, &str); 11] = [
+const TABLES: [(&str, &str); 12] = [
     ("RevocationLists", "revocation_lists."),
     ("Listen", "listen."),
     ("Anchors", "anchors."),
     ("OtherNode", "peer."),
     ("BackchannelLogout", "backchannel_logout."),
+    ("TimestampTable", "timestamp."),
     ("Hashing", "hashing."),
     ("MailTable", "mail."),
     ("Smtp", "mail.smtp."),
@@ -142,7 +143,7 @@ fn assert_documented(keys: &BTreeSet<String>, at_least: usize, text: &str) {
 }
 
 fn node_code() -> String {
-    let files = ["mod", "card_login", "revocation_lists"];
+    let files = ["mod", "card_login", "revocation_lists", "timestamp"];
     let files = files.map(|file| code(&format!("server/src/config/{file}.rs")));
     files.join("\n")
 }

@@ -14,7 +14,7 @@ use domain::primitives::text::is_misleading;
 use super::der::{self, DerElement};
 use super::signature::{PublicKey, SignatureError, SignedData};
 
-const fn oid(text: &str) -> ObjectIdentifier {
+pub(crate) const fn oid(text: &str) -> ObjectIdentifier {
     ObjectIdentifier::new_unwrap(text)
 }
 
@@ -40,6 +40,7 @@ pub(crate) const UPN: ObjectIdentifier = oid("1.3.6.1.4.1.311.20.2.3");
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum KeyUsage {
     DigitalSignature = 0x80,
+    NonRepudiation = 0x40,
     CertificateSigning = 0x04,
     ListSigning = 0x02,
 }

@@ -7,8 +7,8 @@ use x509_parser::asn1_rs::{Any, FromDer};
 
 pub(crate) const INTEGER: u8 = 0x02;
 pub(crate) const BIT_STRING: u8 = 0x03;
-const OCTET_STRING: u8 = 0x04;
-const OBJECT_IDENTIFIER: u8 = 0x06;
+pub(crate) const OCTET_STRING: u8 = 0x04;
+pub(crate) const OBJECT_IDENTIFIER: u8 = 0x06;
 pub(crate) const SEQUENCE: u8 = 0x30;
 /// The constructed context-specific tag `[0]`.
 pub(crate) const CONTEXT_0: u8 = 0xa0;

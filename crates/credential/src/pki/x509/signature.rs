@@ -45,7 +45,7 @@ pub(crate) enum Scheme {
 }
 
 impl Scheme {
-    fn from_der(algorithm: &[u8]) -> Option<Self> {
+    pub(crate) fn from_der(algorithm: &[u8]) -> Option<Self> {
         use HashFunction::{Sha256, Sha384, Sha512};
         let (_, algorithm) = AlgorithmIdentifier::from_der(algorithm).ok()?;
         Some(match algorithm.algorithm.to_id_string().as_str() {
@@ -207,7 +207,7 @@ impl PublicKey {
 }
 
 impl HashFunction {
-    fn digest(self, message: &[u8]) -> ring::digest::Digest {
+    pub(crate) fn digest(self, message: &[u8]) -> ring::digest::Digest {
         let algorithm = match self {
             Self::Sha256 => &ring::digest::SHA256,
             Self::Sha384 => &ring::digest::SHA384,
