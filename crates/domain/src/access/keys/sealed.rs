@@ -120,7 +120,8 @@ pub(crate) fn encrypted_values<'a>(
         registrations: _, // Public data.
         grants: _,        // Signed terms, which name secrets only by digest.
         revocations: _,   // Public data.
-        keys: _,          // Key proofs, but no ciphertext.
+        keys: _,
+        node_keys: _,          // Key proofs, but no ciphertext.
         plans: _,         // Timetable and evidence.
         approvals: _,     // Signed terms, which name secrets only by digest.
         holds: _,         // Descriptions of past operations.
