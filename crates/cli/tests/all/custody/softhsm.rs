@@ -1,0 +1,107 @@
+//! A private SoftHSM installation in a temporary folder.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use tempfile::TempDir;
+
+/// Where Debian installs the module.
+pub(super) const MODULE: &str = "/usr/lib/softhsm/libsofthsm2.so";
+/// The user PIN of every token.
+pub(super) const PIN: &str = "pin-4711-east";
+
+pub(super) struct SoftHsm {
+    folder: TempDir,
+}
+
+impl SoftHsm {
+    pub(super) fn new() -> Self {
+        assert!(Path::new(MODULE).exists(), "install softhsm2 and opensc");
+        let folder = tempfile::tempdir().unwrap();
+        let hsm = Self { folder };
+        for name in ["tokens", "unplugged"] {
+            fs::create_dir(hsm.path(name)).unwrap();
+        }
+        let conf = format!("directories.tokendir = {}\n", hsm.path("tokens").display());
+        fs::write(hsm.conf(), conf).unwrap();
+        hsm
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
+    }
+
+    /// The value for `SOFTHSM2_CONF`.
+    pub(super) fn conf(&self) -> PathBuf {
+        self.path("softhsm2.conf")
+    }
+
+    /// The file with the PIN, which all tokens share.
+    pub(super) fn pin_file(&self) -> PathBuf {
+        self.path("pin")
+    }
+
+    fn run(&self, program: &str, arguments: &[&str]) {
+        let mut command = Command::new(program);
+        command.args(arguments).env("SOFTHSM2_CONF", self.conf());
+        let output = command.stdin(Stdio::null()).output().expect(program);
+        assert!(output.status.success(), "{command:?}: {output:?}");
+    }
+
+    pub(super) fn add_token(&self, label: &str) {
+        let init = ["--init-token", "--free", "--label", label];
+        let pins = ["--pin", PIN, "--so-pin", "officer-0815"];
+        self.run("softhsm2-util", &[init, pins].concat());
+        fs::write(self.pin_file(), format!("{PIN}\n")).unwrap();
+        fs::set_permissions(self.pin_file(), fs::Permissions::from_mode(0o600)).unwrap();
+    }
+
+    /// Runs `pkcs11-tool`, logged in to a token.
+    pub(super) fn tool(&self, token: &str, arguments: &[&str]) {
+        let login = [
+            "--module",
+            MODULE,
+            "--token-label",
+            token,
+            "--login",
+            "--pin",
+            PIN,
+        ];
+        self.run("pkcs11-tool", &[&login[..], arguments].concat());
+    }
+
+    pub(super) fn add_aes_key(&self, token: &str, object: &str) {
+        let key = [
+            "--keygen",
+            "--key-type",
+            "AES:32",
+            "--sensitive",
+            "--private",
+        ];
+        self.tool(token, &[&key[..], &["--label", object]].concat());
+    }
+
+    pub(super) fn uri(&self, token: &str, object: &str) -> String {
+        let pin = self.pin_file();
+        let query = format!("module-path={MODULE}&pin-source={}", pin.display());
+        format!("pkcs11:token={token};object={object}?{query}")
+    }
+
+    /// Makes every token disappear.
+    pub(super) fn unplug(&self) {
+        self.move_tokens("tokens", "unplugged");
+    }
+
+    pub(super) fn plug_in(&self) {
+        self.move_tokens("unplugged", "tokens");
+    }
+
+    fn move_tokens(&self, from: &str, to: &str) {
+        for token in fs::read_dir(self.path(from)).unwrap() {
+            let token = token.unwrap();
+            fs::rename(token.path(), self.path(to).join(token.file_name())).unwrap();
+        }
+    }
+}

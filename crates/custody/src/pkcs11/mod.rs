@@ -1,0 +1,13 @@
+//! Keys on a PKCS#11 token: an AES key that wraps, or a private key that signs.
+
+mod error;
+mod key_pair;
+mod pin;
+mod signing;
+mod token;
+mod uri;
+
+pub use error::Error;
+pub use signing::TokenKey;
+pub use token::Token;
+pub use uri::Uri;
