@@ -59,12 +59,18 @@ impl Tls {
                 cause: std::error::Error::source(&error)
                     .map_or_else(|| error.to_string(), ToString::to_string),
             })?;
-        Ok(builder
+        Ok(Self::with_timeouts(builder))
+    }
+
+    /// Sets the usual timeouts and keep-alives, for callers that do their own TLS.
+    #[must_use]
+    pub fn with_timeouts(builder: transport::Endpoint) -> transport::Endpoint {
+        builder
             .connect_timeout(CONNECT_TIMEOUT)
             .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
             .keep_alive_timeout(KEEPALIVE_TIMEOUT)
             .keep_alive_while_idle(true)
-            .tcp_nodelay(true))
+            .tcp_nodelay(true)
     }
 
     /// Returns a channel to `host:port` that connects on first use. Needs a Tokio runtime.

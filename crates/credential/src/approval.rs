@@ -4,7 +4,6 @@
 //! cannot be reused for another operation or after a promotion. `domain` decides who must approve
 //! what.
 
-use rcgen::SigningKey as _;
 use rustls_pki_types::CertificateDer;
 use webpki::EndEntityCert;
 
@@ -47,6 +46,9 @@ pub enum Error {
     /// Signing failed.
     #[error("cannot sign the approval")]
     Sign,
+    /// The key's token failed.
+    #[error("{0}")]
+    Token(String),
     /// The certificate cannot be read.
     #[error(transparent)]
     Certificate(#[from] certificate::Error),
@@ -73,9 +75,26 @@ pub enum Error {
 /// [`Error`] if either cannot be read.
 pub fn sign(key_pem: &str, certificate_pem: &str, statement: Statement) -> Result<Approval, Error> {
     let key = PrivateKey::from_pem(key_pem).map_err(|_| Error::Key)?;
+    sign_with(&key, certificate_pem, statement)
+}
+
+/// Like [`sign`], with a key that may be on a token.
+///
+/// # Errors
+/// [`Error`] if the certificate cannot be read, or the key cannot sign.
+pub fn sign_with(
+    key: &PrivateKey,
+    certificate_pem: &str,
+    statement: Statement,
+) -> Result<Approval, Error> {
     key.public().key_type().ok_or(Error::Key)?;
     let certificate = certificate::first_from_pem(certificate_pem)?;
-    let signature = key.sign(&to_bytes(&statement)).map_err(|_| Error::Sign)?;
+    let signature = key.sign_message(&to_bytes(&statement)).map_err(|error| {
+        if let rustls::Error::General(cause) = error {
+            return Error::Token(cause);
+        }
+        Error::Sign
+    })?;
     Ok(Approval {
         key: certificate::spki_fingerprint(&certificate)?,
         statement,

@@ -12,7 +12,8 @@ use std::time::{Duration, Instant};
 use tracing_subscriber::EnvFilter;
 
 /// The filter unless `TIDEMARK_LOG` sets one. openraft warns about every brief loss of a peer.
-const DEFAULT_FILTER: &str = "warn,openraft=error";
+/// cryptoki logs an error for each mechanism of a token that it does not know.
+const DEFAULT_FILTER: &str = "warn,openraft=error,cryptoki=off";
 /// A node also logs elections, session phases, rollovers and failovers.
 const NODE_FILTER: &str = "warn,openraft=error,consensus=info,server::card_listener=info";
 const QUEUED_MESSAGES_MAX: usize = 4_096;

@@ -86,7 +86,7 @@ impl File {
 pub struct Identity {
     /// The certificate.
     pub cert: PathBuf,
-    /// Its private key.
+    /// Its private key. An operator or script may give a `pkcs11:` URI, here or in that file.
     pub key: PathBuf,
 }
 
@@ -249,6 +249,12 @@ impl Profile {
     /// # Errors
     /// If it cannot be read.
     pub fn text(&self, path: &Path) -> Result<String, Failure> {
+        if custody::pkcs11::Uri::has_scheme(&path.to_string_lossy()) {
+            return Err(Failure::pre_check(format!(
+                "{}: only the key of an operator or script can be a pkcs11: URI",
+                self.path.display()
+            )));
+        }
         read_input(InputFile::Pem, &self.path(path))
     }
 }

@@ -4,7 +4,7 @@
 
 use rcgen::{KeyPair, PublicKeyData, SignatureAlgorithm, SubjectPublicKeyInfo};
 use rustls::SignatureScheme;
-use rustls::sign::Signer;
+use rustls::sign::{Signer, SigningKey};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateSigningRequestDer, PrivateKeyDer};
 use x509_parser::certification_request::X509CertificationRequest;
@@ -146,6 +146,12 @@ impl PublicKey {
                 .is_ok_and(|exponent| exponent >= RSA_EXPONENT_MIN)
     }
 
+    /// The key as a DER `SubjectPublicKeyInfo`.
+    #[must_use]
+    pub fn to_der(&self) -> Vec<u8> {
+        self.0.subject_public_key_info()
+    }
+
     pub(crate) fn info(&self) -> &SubjectPublicKeyInfo {
         &self.0
     }
@@ -167,7 +173,7 @@ pub fn der_from_pem(pem: &str) -> Result<PrivateKeyDer<'static>, Error> {
     })
 }
 
-/// A private key, with the PEM text that it was read from.
+/// A private key, with its PEM text unless it is on a token.
 pub struct PrivateKey {
     signer: Box<dyn Signer>,
     public: PublicKey,
@@ -192,15 +198,31 @@ impl PrivateKey {
         let der = Zeroizing::new(der_from_pem(pem)?);
         let key = rustls::crypto::ring::sign::any_supported_type(&der);
         let key = key.map_err(|_| Error::Unsupported)?;
+        Ok(Self {
+            pem: Zeroizing::new(pem.to_owned()),
+            ..Self::from_signing_key(&*key)?
+        })
+    }
+
+    /// Uses a key that cannot be exported, such as one on a token.
+    ///
+    /// # Errors
+    /// If its type is unsupported.
+    pub fn from_signing_key(key: &dyn SigningKey) -> Result<Self, Error> {
         let spki = key.public_key().ok_or(Error::Unsupported)?;
         Ok(Self {
             signer: key.choose_scheme(&SCHEMES).ok_or(Error::Unsupported)?,
             public: PublicKey::from_spki(&spki)?,
-            pem: Zeroizing::new(pem.to_owned()),
+            pem: Zeroizing::default(),
         })
     }
 
-    /// The private key as PEM. It is secret.
+    /// Signs like [`rcgen::SigningKey::sign`], but keeps the cause of a failure.
+    pub(crate) fn sign_message(&self, message: &[u8]) -> Result<Vec<u8>, rustls::Error> {
+        self.signer.sign(message)
+    }
+
+    /// The private key as PEM. It is secret, and empty for a key on a token.
     #[must_use]
     pub fn pem(&self) -> &str {
         &self.pem

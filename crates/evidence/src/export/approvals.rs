@@ -123,6 +123,7 @@ impl ApprovalVerifier {
             approval::Error::Signature
             | approval::Error::Key
             | approval::Error::Sign
+            | approval::Error::Token(_)
             | approval::Error::Expired
             | approval::Error::TooLong => "its approval's signature is invalid",
         })?;

@@ -2,6 +2,9 @@
 //!
 //! `domain` defines the statement, so the CLI and the nodes agree on it.
 
+use credential::approval;
+use credential::pki::key::PrivateKey;
+use custody::pkcs11::TokenKey;
 use domain::access::approval::Act;
 use domain::schedule::session::Fencing;
 use domain::topology::witness::{self, WitnessMode};
@@ -10,6 +13,7 @@ use proto::approval::v1::Approval;
 use proto::operator::v1::GetStatusResponse;
 use zeroize::Zeroizing;
 
+use super::token;
 use crate::exit::Failure;
 use crate::profile::{Identity, Profile};
 use crate::render::{Output, local_time, wire};
@@ -60,7 +64,13 @@ impl LinePosition {
 #[derive(Clone)]
 pub struct Signer {
     certificate_pem: String,
-    key_pem: Zeroizing<String>,
+    key: Key,
+}
+
+#[derive(Clone)]
+enum Key {
+    Pem(Zeroizing<String>),
+    Token(TokenKey),
 }
 
 impl std::fmt::Debug for Signer {
@@ -73,12 +83,17 @@ impl Signer {
     /// The key and certificate of an identity of the profile.
     ///
     /// # Errors
-    /// If a file cannot be read.
+    /// If a file cannot be read, or the key's token cannot be used.
     pub fn read(profile: &Profile, identity: &Identity) -> Result<Self, Failure> {
-        Ok(Self::new(
-            profile.text(&identity.cert)?,
-            Zeroizing::new(profile.text(&identity.key)?),
-        ))
+        let certificate_pem = profile.text(&identity.cert)?;
+        let key = match token::key(profile, identity)? {
+            Some(key) => Key::Token(key),
+            None => Key::Pem(Zeroizing::new(profile.text(&identity.key)?)),
+        };
+        Ok(Self {
+            certificate_pem,
+            key,
+        })
     }
 
     /// Takes a certificate and its key, both in PEM.
@@ -86,7 +101,7 @@ impl Signer {
     pub fn new(certificate_pem: String, key_pem: Zeroizing<String>) -> Self {
         Self {
             certificate_pem,
-            key_pem,
+            key: Key::Pem(key_pem),
         }
     }
 
@@ -109,8 +124,14 @@ impl Signer {
         expires_at: UnixMs,
     ) -> Result<Approval, Failure> {
         let statement = act.statement((seen.cluster, seen.epoch), seen.index, expires_at);
-        let signed = credential::approval::sign(&self.key_pem, &self.certificate_pem, statement)
-            .map_err(|error| Failure::pre_check(format!("nothing was signed: {error}")))?;
+        let signed = match &self.key {
+            Key::Pem(key) => approval::sign(key, &self.certificate_pem, statement),
+            Key::Token(key) => PrivateKey::from_signing_key(key)
+                .map_err(|_| approval::Error::Key)
+                .and_then(|key| approval::sign_with(&key, &self.certificate_pem, statement)),
+        };
+        let signed =
+            signed.map_err(|error| Failure::pre_check(format!("nothing was signed: {error}")))?;
         Ok(Approval {
             certificate: signed.certificate,
             signature: signed.signature,

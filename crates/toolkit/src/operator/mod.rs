@@ -5,6 +5,7 @@ pub mod approval;
 pub mod mailbox;
 pub mod queries;
 pub mod tls;
+pub mod token;
 
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -37,8 +38,11 @@ const MESSAGE_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Returns a channel to `address` that connects on first use.
 ///
 /// # Errors
-/// If a PEM file cannot be read, or the address is invalid.
+/// If a PEM file or the key's token cannot be used, or the address is invalid.
 pub fn dial(profile: &Profile, identity: &Identity, address: &str) -> Result<Channel, Failure> {
+    if let Some(key) = token::key(profile, identity)? {
+        return token::channel(profile, identity, key, address);
+    }
     let file = profile.file();
     let tls = Tls::from_pem(
         &profile.text(&file.ca)?,

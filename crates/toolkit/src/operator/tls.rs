@@ -5,6 +5,7 @@ use std::path::Path;
 
 use credential::pki::certificate;
 use credential::pki::key::PrivateKey;
+use rustls::pki_types::CertificateDer;
 use zeroize::Zeroizing;
 
 use crate::exit::Failure;
@@ -15,7 +16,9 @@ use crate::profile::{Identity, Profile};
 #[must_use]
 pub fn next_step(message: &str) -> Option<&'static str> {
     let has = |part: &str| message.contains(part);
-    if has("invalid peer certificate: UnknownIssuer") || has("certificate: BadSignature") {
+    if has("PKCS#11") {
+        Some("check your token, and run the command again")
+    } else if has("invalid peer certificate: UnknownIssuer") || has("certificate: BadSignature") {
         Some(
             "copy the cluster's current ca/peer.pem to the file that `ca` names in the profile. If \
              it is current, append the intermediate certificates to the node's node.pem, and send \
@@ -47,17 +50,23 @@ pub fn next_step(message: &str) -> Option<&'static str> {
     }
 }
 
+pub(super) fn unusable(profile: &Profile, file: &Path, problem: &dyn Display) -> Failure {
+    let path = profile.path(file);
+    Failure::pre_check(format!("cannot use {}: {problem}", path.display()))
+}
+
+pub(super) fn read_certificates(
+    profile: &Profile,
+    file: &Path,
+) -> Result<Vec<CertificateDer<'static>>, Failure> {
+    certificate::from_pem(&profile.text(file)?).map_err(|error| unusable(profile, file, &error))
+}
+
 /// Finds the file that makes an identity unusable. The TLS library's error names none.
 pub(super) fn check_files(profile: &Profile, identity: &Identity) -> Result<(), Failure> {
-    let unusable = |file: &Path, problem: &dyn Display| {
-        let path = profile.path(file);
-        Failure::pre_check(format!("cannot use {}: {problem}", path.display()))
-    };
-    let read = |file: &Path| {
-        certificate::from_pem(&profile.text(file)?).map_err(|error| unusable(file, &error))
-    };
-    read(&profile.file().ca)?;
-    let chain = read(&identity.cert)?;
+    let unusable = |file: &Path, problem: &dyn Display| unusable(profile, file, problem);
+    read_certificates(profile, &profile.file().ca)?;
+    let chain = read_certificates(profile, &identity.cert)?;
     let leaf = chain.first().map_or(&[][..], |der| der.as_ref());
     let pin = certificate::spki_fingerprint(leaf);
     let pin = pin.map_err(|error| unusable(&identity.cert, &error))?;

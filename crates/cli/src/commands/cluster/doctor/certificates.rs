@@ -212,7 +212,13 @@ pub(super) fn of_profile(profile: &Profile) -> Vec<Check> {
 /// rehearsals, where one person plays every operator.
 pub(super) fn shared_profile(profile: &Profile, status: &GetStatusResponse) -> Option<Check> {
     let operators = profile.file().operators.iter();
-    let with_key = operators.filter(|(_, identity)| profile.path(&identity.key).exists());
+    let with_key = operators.filter(|(_, identity)| {
+        match crate::operator::token::locate(profile, identity) {
+            // A PIN that must be typed stays with its owner.
+            Ok(Some(uri)) => matches!(uri.pin_path(), Ok(Some(pin)) if pin.exists()),
+            Ok(None) | Err(_) => profile.path(&identity.key).exists(),
+        }
+    });
     let ids: Vec<&str> = with_key.map(|(id, _)| id.as_str()).collect();
     (ids.len() > 1 && !status.simulated_clock).then(|| {
         Check::problem(

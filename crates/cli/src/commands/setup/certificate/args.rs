@@ -66,6 +66,9 @@ pub struct Request {
     /// Any profile of the cluster. The request then names the cluster, which your own CA needs.
     #[arg(long, value_name = "FILE")]
     pub profile: Option<PathBuf>,
+    /// Use the key that this `pkcs11:` URI names on a token. For operators and scripts.
+    #[arg(long, value_name = "URI")]
+    pub key: Option<String>,
 }
 
 /// Flags of `certificate renew`.

@@ -13,6 +13,7 @@ use domain::UnixMs;
 
 use crate::bootstrap::certificates::{read_bundle, read_pem, unusable};
 use crate::exit::{Failure, file_failure};
+use crate::operator::token;
 
 /// Parses `ROLE/ID`. The error is the reason why the text is invalid.
 pub(super) fn parse_holder(text: &str) -> Result<Holder, String> {
@@ -42,8 +43,15 @@ pub(super) fn parse_caller(text: &str) -> Result<Holder, Failure> {
     }
 }
 
-pub(super) fn read_key(path: &Path) -> Result<PrivateKey, Failure> {
-    PrivateKey::from_pem(&read_pem(path)?).map_err(|error| unusable(path, error))
+/// Reads a PEM key, or opens the token whose URI the file holds. With `public`, the token needs no
+/// copy of the public key.
+pub(super) fn read_key(path: &Path, public: Option<&PublicKey>) -> Result<PrivateKey, Failure> {
+    let text = read_pem(path)?;
+    let key = match token::uri_in(&text, path)? {
+        Some(uri) => PrivateKey::from_signing_key(&token::open(&uri, public)?),
+        None => PrivateKey::from_pem(&text),
+    };
+    key.map_err(|error| unusable(path, error))
 }
 
 /// A node's or caller's existing certificate. It may have expired.

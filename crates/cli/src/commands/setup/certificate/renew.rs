@@ -159,7 +159,7 @@ fn write_requests(
                 "have {holder} run `tidemark certificate renew CERTIFICATE --csr` where the key is"
             )));
         }
-        let key = read_key(&key_path)?;
+        let key = read_key(&key_path, Some(&old.key))?;
         if *key.public() != old.key {
             let problem = format!("it is not the key of {}", old.path.display());
             return Err(unusable(&key_path, problem));
