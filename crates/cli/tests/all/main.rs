@@ -18,6 +18,7 @@ mod centres;
 mod certificates;
 mod cluster;
 mod compat;
+mod custody;
 mod demo;
 mod drills;
 mod dry_runs;
