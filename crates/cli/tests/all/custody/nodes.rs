@@ -40,7 +40,7 @@ fn doctor(cluster: &Cluster) -> String {
 }
 
 #[test]
-#[ignore = "needs SoftHSM"]
+#[ignore = "needs SoftHSM: scripts/custody test"]
 fn wrong_pin_missing_token_and_wrong_key_each_stop_the_start_and_lose_nothing() {
     let (hsm, mut cluster) = wrapped();
     let keys = node_file(&cluster, 1, "keys.toml");
@@ -65,7 +65,7 @@ fn wrong_pin_missing_token_and_wrong_key_each_stop_the_start_and_lose_nothing() 
 }
 
 #[test]
-#[ignore = "needs SoftHSM"]
+#[ignore = "needs SoftHSM: scripts/custody test"]
 fn token_that_disappears_raises_a_warning_until_it_returns() {
     let (hsm, mut cluster) = wrapped();
     start(&hsm, &mut cluster);
@@ -78,7 +78,7 @@ fn token_that_disappears_raises_a_warning_until_it_returns() {
 }
 
 #[test]
-#[ignore = "needs SoftHSM"]
+#[ignore = "needs SoftHSM: scripts/custody test"]
 fn running_node_does_not_retry_a_rejected_pin_until_its_file_changes() {
     let (hsm, mut cluster) = wrapped();
     start(&hsm, &mut cluster);
@@ -101,7 +101,7 @@ fn running_node_does_not_retry_a_rejected_pin_until_its_file_changes() {
 }
 
 #[test]
-#[ignore = "needs SoftHSM"]
+#[ignore = "needs SoftHSM: scripts/custody test"]
 fn node_reads_its_pin_from_a_systemd_credential() {
     let (hsm, mut cluster) = wrapped();
     let credentials = tempfile::tempdir().unwrap();

@@ -121,16 +121,16 @@ pub(crate) fn encrypted_values<'a>(
         grants: _,        // Signed terms, which name secrets only by digest.
         revocations: _,   // Public data.
         keys: _,
-        node_keys: _,          // Key proofs, but no ciphertext.
-        plans: _,         // Timetable and evidence.
-        approvals: _,     // Signed terms, which name secrets only by digest.
-        holds: _,         // Descriptions of past operations.
-        drills: _,        // Descriptions of past operations.
-        unknown: _,       // Failure counters.
-        used_steps: _,    // Times.
-        requests: _,      // Outcomes, which hold no secrets.
-        outbox: _,        // Notices, which hold no codes.
-        sso: _,           // Hashes, and signing keys that go with their digest key.
+        node_keys: _,  // Key proofs, but no ciphertext.
+        plans: _,      // Timetable and evidence.
+        approvals: _,  // Signed terms, which name secrets only by digest.
+        holds: _,      // Descriptions of past operations.
+        drills: _,     // Descriptions of past operations.
+        unknown: _,    // Failure counters.
+        used_steps: _, // Times.
+        requests: _,   // Outcomes, which hold no secrets.
+        outbox: _,     // Notices, which hold no codes.
+        sso: _,        // Hashes, and signing keys that go with their digest key.
         short_lived,
     } = state;
     let ShortLived {
