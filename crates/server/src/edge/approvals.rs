@@ -156,7 +156,9 @@ pub fn verify_approval<B>(
             Error::Expired => Rejection::ApprovalExpired,
             Error::TooLong => Rejection::ApprovalTooLong,
             Error::OtherKey | Error::Certificate(_) => Rejection::ApprovalOtherKey,
-            Error::Signature | Error::Key | Error::Sign => Rejection::ApprovalDiffers,
+            Error::Signature | Error::Key | Error::Sign | Error::Token(_) => {
+                Rejection::ApprovalDiffers
+            }
         })
     })?;
     let rules = approval::rules_needed(&approval.certificate)
