@@ -139,7 +139,7 @@ impl Profile {
                 "check --profile or TIDEMARK_PROFILE; `tidemark init` writes DIR/profile.toml",
             )
         })?;
-        let file: File = toml::from_str(&text).map_err(|error| {
+        let file: File = server::config::input_file::parse_toml(&text).map_err(|error| {
             Failure::pre_check(format!(
                 "{} is not a valid profile: {error}",
                 path.display()

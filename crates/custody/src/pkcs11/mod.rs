@@ -10,4 +10,4 @@ mod uri;
 pub use error::Error;
 pub use signing::TokenKey;
 pub use token::Token;
-pub use uri::Uri;
+pub use uri::{Uri, may_hold_pin};

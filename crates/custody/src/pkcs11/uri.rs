@@ -161,6 +161,12 @@ impl fmt::Display for Uri {
     }
 }
 
+/// Whether a file's text may have a PIN in a URI. A parser's error must then not quote its lines.
+#[must_use]
+pub fn may_hold_pin(text: &str) -> bool {
+    text.to_ascii_lowercase().contains("pin-value")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

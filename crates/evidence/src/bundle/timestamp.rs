@@ -1,8 +1,6 @@
 //! The bundle's timestamp record, and the SHA-256 hash that a timestamp covers.
 
-use std::fmt;
-
-use ring::digest::{Context, SHA256};
+use sha2::{Digest as _, Sha256};
 
 /// The first byte of a record that holds a token.
 const TOKEN: u8 = 0;
@@ -36,9 +34,9 @@ impl TimestampRecord {
 }
 
 /// The length and hash of a bundle's first bytes. Timestamp authorities do not accept BLAKE3.
-#[derive(Clone)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Imprint {
-    context: Context,
+    context: Sha256,
     pub(crate) length: u64,
 }
 
@@ -49,22 +47,6 @@ impl Imprint {
     }
 
     pub(crate) fn sha256(&self) -> [u8; 32] {
-        let hash = self.context.clone().finish();
-        hash.as_ref().try_into().unwrap_or_default()
-    }
-}
-
-impl Default for Imprint {
-    fn default() -> Self {
-        Self {
-            context: Context::new(&SHA256),
-            length: 0,
-        }
-    }
-}
-
-impl fmt::Debug for Imprint {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Imprint of {} bytes", self.length)
+        self.context.clone().finalize().into()
     }
 }

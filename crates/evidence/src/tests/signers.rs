@@ -116,14 +116,14 @@ fn assert_claim(assessment: &Assessment, result: Verdict, words: &str) {
 fn reports_list_each_signer_and_state_what_the_list_rests_on() {
     let (drill, ca) = honest();
     let assessment = drill.assess();
-    assert_claim(&assessment, Verdict::Pass, "2 signers");
+    assert_claim(&assessment, Verdict::Pass, "2 nodes");
     let key = signer(2).public().to_string();
     let json = serde_json::to_value(&assessment).unwrap();
     let expected = serde_json::json!({
-        "node": 2, "centre": "west", "key": key, "checks": ["boundary", "digests", "discards"],
+        "node": 2, "slot": 2, "centre": "west", "key": key, "checks": ["boundary", "digests", "discards"],
     });
     assert_eq!(json["signers"][1], expected);
-    assert_eq!(json["signers_endorsed"], false);
+    assert!(json["signers_endorsed"].is_null());
     let html = view::html(&assessment).unwrap();
     for part in [key.as_str(), "rests on the cluster key"] {
         assert!(html.contains(part), "{part} is not in {html}");
@@ -131,10 +131,34 @@ fn reports_list_each_signer_and_state_what_the_list_rests_on() {
     assert!(!html.contains("not checked: node"), "{html}");
 
     let endorsed = with_ca(&drill, &ca);
-    assert_claim(&endorsed, Verdict::Pass, "2 signers");
-    assert!(endorsed.signers.signers_endorsed);
+    assert_claim(&endorsed, Verdict::Pass, "2 nodes");
+    assert_eq!(endorsed.signers.signers_endorsed, Some(true));
     let namesake = Authority::create("peer", VALID).unwrap();
-    assert_claim(&with_ca(&drill, &namesake), Verdict::Fail, "not endorsed");
+    let refused = with_ca(&drill, &namesake);
+    assert_claim(&refused, Verdict::Fail, "not endorsed");
+    assert_eq!(refused.verdict().1, "Signers not verified");
+    assert_eq!(refused.signers.signers_endorsed, Some(false));
+}
+
+#[test]
+fn a_node_with_several_endorsed_keys_counts_once() {
+    let (mut drill, ca) = honest();
+    drill.node_keys.push(key(&ca, 1, 7, 1));
+    let (_, again) = digests(&drill, 1);
+    drill.run.statements.push(sign(&again, Some(7)));
+    let assessment = with_ca(&drill, &ca);
+    assert_eq!(assessment.signers.signers.len(), 3);
+    assert_claim(&assessment, Verdict::Pass, "2 nodes");
+}
+
+#[test]
+fn genuine_digests_from_an_earlier_drill_fail() {
+    let (mut drill, ca) = honest();
+    let (position, mut old) = digests(&drill, 2);
+    old.at = START.minus(24 * 60 * 60_000);
+    drill.run.statements[position] = sign(&old, Some(2));
+    let cause = "node 2 signed its digests before this drill";
+    assert_claim(&with_ca(&drill, &ca), Verdict::Fail, cause);
 }
 
 #[test]
@@ -175,7 +199,7 @@ fn a_false_list_of_keys_is_caught_only_with_the_nodes_ca() {
     let (mut drill, ca) = honest();
     drill.node_keys[1] = key(&ca, 2, 4, 1);
     sign_all(&mut drill, |node| Some(node * node));
-    assert_claim(&drill.assess(), Verdict::Pass, "2 signers");
+    assert_claim(&drill.assess(), Verdict::Pass, "2 nodes");
     let cause = "node 2's key is not endorsed";
     assert_claim(&with_ca(&drill, &ca), Verdict::Fail, cause);
     drill.node_keys[1].endorsement = None;
@@ -219,7 +243,7 @@ fn a_bundle_without_statements_fails_with_the_ca() {
         loss_listed: false,
     });
     assert!(drill.assess().claims.iter().all(|claim| claim.id != CLAIM));
-    assert_claim(&with_ca(&drill, &ca), Verdict::Fail, "no valid statement");
+    assert_claim(&with_ca(&drill, &ca), Verdict::Fail, "omit --node-ca");
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::io::Cursor;
 
 use data_encoding::{BASE64, HEXLOWER};
-use ring::digest::{SHA256, digest};
+use sha2::{Digest as _, Sha256};
 
 use super::claim_of;
 use super::fixture::{Drill, HOSTILE, keyring, keys};
@@ -22,12 +22,12 @@ fn a_missing_or_damaged_token_fails_only_if_a_timestamp_is_required() {
         (
             Some(Err("timed out".to_owned())),
             Some("unavailable"),
-            "no timestamp: timed out",
+            "the node got none: timed out",
         ),
         (
             Some(Ok(vec![0x30, 0])),
             Some("failed"),
-            "invalid timestamp: ",
+            "not an RFC 3161 timestamp",
         ),
     ] {
         let mut drill = Drill::with_accounts(1);
@@ -53,7 +53,7 @@ fn the_report_has_the_token_and_the_hash_of_the_bytes_before_it() {
     let (bundle, timestamp) = (drill.bundle(), drill.assess().timestamp.unwrap());
     let (covered, rest) = bundle.split_at(usize::try_from(timestamp.bytes).unwrap());
     assert_eq!(
-        HEXLOWER.encode(digest(&SHA256, covered).as_ref()),
+        HEXLOWER.encode(Sha256::digest(covered).as_slice()),
         requested
     );
     assert_eq!((timestamp.sha256, rest[0]), (requested, b't'));

@@ -289,6 +289,16 @@ impl Assessment {
             .logouts
             .iter()
             .all(ClientLogouts::is_confirmed);
+        // A wrong CA file fails these two claims, and does not show that the event went wrong.
+        let mismatches = self.failed().filter(|it| it.severity == Severity::Mismatch);
+        match Vec::from_iter(mismatches.map(|claim| claim.id.as_str())).as_slice() {
+            ["node-signatures"] => return ("fail", "Signers not verified"),
+            ["timestamp"] => return ("fail", "Timestamp not verified"),
+            ["node-signatures", "timestamp"] => {
+                return ("fail", "Signers and timestamp not verified");
+            }
+            _ => {}
+        }
         match (is_drill, self.loss_list) {
             (true, _) if self.result == Verdict::NotTested => {
                 ("warn", "Completed without any login")

@@ -20,6 +20,9 @@ use crate::bundle::{BundleSubject, ClusterFacts};
 use crate::counted;
 use crate::statements::exception;
 
+/// How long before a drill's start its final digests may be dated, to allow for clock errors.
+const EARLY_MS_MAX: u64 = 15 * 60_000;
+
 /// A statement that the cluster key signed for this drill.
 pub(super) type Signed = (Attestation, Statement);
 
@@ -28,6 +31,8 @@ pub(super) type Signed = (Attestation, Statement);
 pub struct Signer {
     /// The node's id.
     pub node: u64,
+    /// Its slot. One certificate can endorse keys for all of a slot's ids, so count slots.
+    pub slot: u64,
     /// The centre that the node names in its statements.
     pub centre: String,
     /// Its public key, in hexadecimal.
@@ -41,8 +46,9 @@ pub struct Signer {
 pub struct Signers {
     /// The nodes that signed with a key that is registered for them.
     pub signers: Vec<Signer>,
-    /// Whether every statement has such a signer, whose key the nodes' CA vouches for.
-    pub signers_endorsed: bool,
+    /// Whether every statement has such a signer, whose key the nodes' CA vouches for. `None` if no
+    /// CA was given.
+    pub signers_endorsed: Option<bool>,
     /// The same as labelled values for people.
     #[serde(skip)]
     pub lines: Vec<(&'static str, String)>,
@@ -61,6 +67,7 @@ impl Signers {
         let (mut signers, mut unsigned) = (BTreeMap::new(), BTreeSet::new());
         let mut problems = BTreeSet::from_iter(shared_key(keys));
         problems.extend(repeated_check(statements));
+        problems.extend(replayed(statements, began));
         for (signed, statement) in statements {
             match signing_key(keys, signed, statement.node, began) {
                 Ok(Some(key)) => {
@@ -73,6 +80,7 @@ impl Signers {
                         }
                         Signer {
                             node: statement.node,
+                            slot: key.node.slot().0,
                             centre: one_line(&statement.centre),
                             key: PublicKey(key.public.0).to_string(),
                             checks: BTreeSet::new(),
@@ -88,7 +96,11 @@ impl Signers {
                 }
             }
         }
-        let gap = if keys.is_empty() {
+        let is_drill = !matches!(facts.subject, BundleSubject::RoleChange { .. });
+        let gap = if !is_drill {
+            let why = "only the cluster key signs a promotion or a switchover; omit --node-ca";
+            Some(why.to_owned())
+        } else if keys.is_empty() {
             Some("the bundle has no node keys".to_owned())
         } else if statements.is_empty() {
             Some("the bundle has no valid statement of a node".to_owned())
@@ -98,7 +110,7 @@ impl Signers {
         };
         problems.extend(gap.clone().filter(|_| anchors.is_some()));
         let signers = Vec::from_iter(signers.into_values());
-        let signers_endorsed = anchors.is_some() && problems.is_empty();
+        let signers_endorsed = anchors.map(|_| problems.is_empty());
         let mut lines = signer_lines(&signers, signers_endorsed);
         if !signers.is_empty() {
             let present = slots(statements.iter().map(|(_, statement)| statement));
@@ -112,13 +124,12 @@ impl Signers {
             }
         }
 
-        let is_drill = !matches!(facts.subject, BundleSubject::RoleChange { .. });
         if anchors.is_some() || (is_drill && !keys.is_empty()) {
             name_omitted_nodes(claims, facts, statements);
             let found = match (problems.is_empty(), &gap) {
                 (false, _) => Err(Vec::from_iter(problems).join("; ")),
                 (true, Some(gap)) => Ok(gap.clone()),
-                (true, None) => Ok(counted(signers.len(), "signer")),
+                (true, None) => Ok(count(&signers)),
             };
             let what = "Each statement is signed with the own key of the node that it names";
             let claim = Claim::new("node-signatures", what, Basis::Recomputed, found);
@@ -132,28 +143,35 @@ impl Signers {
     }
 }
 
-fn signer_lines(signers: &[Signer], are_endorsed: bool) -> Vec<(&'static str, String)> {
+/// Counts slots, because one node can sign under several ids and keys.
+fn count(signers: &[Signer]) -> String {
+    let slots = BTreeSet::from_iter(signers.iter().map(|signer| signer.slot));
+    counted(slots.len(), "node")
+}
+
+fn signer_lines(signers: &[Signer], are_endorsed: Option<bool>) -> Vec<(&'static str, String)> {
     let line = |signer: &Signer| {
-        let (node, centre, key) = (signer.node, &signer.centre, &signer.key);
+        let (slot, centre, key) = (signer.slot, &signer.centre, &signer.key);
         let checks = Vec::from_iter(signer.checks.iter().copied()).join(", ");
-        (
-            "Signer",
-            format!("node {node} ({centre}), key {key}: {checks}"),
-        )
+        let id = match signer.node == slot {
+            true => String::new(),
+            false => format!(", with id {}", signer.node),
+        };
+        let value = format!("node {slot} ({centre}{id}), key {key}: {checks}");
+        ("Signer", value)
     };
-    let trust = if signers.is_empty() {
-        "no node's own key; only the cluster key, which all nodes share"
-    } else if are_endorsed {
-        "each key is endorsed with that node's certificate from the given CA"
-    } else {
-        "this list rests on the cluster key, which every node holds; --node-ca FILE checks it"
+    let trust = match are_endorsed {
+        Some(true) => "each key is endorsed with that node's certificate from the given CA",
+        Some(false) => "not verified with the given CA",
+        None => {
+            "this list rests on the cluster key, which every node holds; --node-ca FILE checks it"
+        }
     };
-    Vec::from_iter(
-        signers
-            .iter()
-            .map(line)
-            .chain([("Signers", trust.to_owned())]),
-    )
+    let total = match signers {
+        [] => "no node's own key; only the cluster key, which all nodes share".to_owned(),
+        _ => format!("{}; {trust}", count(signers)),
+    };
+    Vec::from_iter(signers.iter().map(line).chain([("Signers", total)]))
 }
 
 fn named(nodes: &BTreeSet<u64>) -> String {
@@ -209,6 +227,19 @@ fn shared_key(keys: &[NodeKey]) -> Option<String> {
         let owner = *owners.entry(key.public.0).or_insert(key.node);
         (owner != key.node).then(|| format!("nodes {owner} and {} have the same key", key.node))
     })
+}
+
+/// Finds final digests that a node signed before the drill. They could be copied from an earlier
+/// bundle, whose statements are all genuine.
+fn replayed(statements: &[Signed], began: UnixMs) -> Option<String> {
+    let mut all = statements.iter().map(|(_, statement)| statement);
+    let old = all.find(|one| {
+        matches!(one.finding, Finding::Digests { .. }) && began.since(one.at) > EARLY_MS_MAX
+    })?;
+    Some(format!(
+        "node {} signed its digests before this drill",
+        old.node
+    ))
 }
 
 /// Finds a second, different statement on a check whose findings are compared with each other. It

@@ -96,7 +96,10 @@ impl Timestamp {
         let found = match timestamp.map(|it| (it.status, it.line())) {
             None => Err("the bundle has no timestamp: its node requested none".to_owned()),
             Some((TimestampStatus::Verified, (_, value))) => Ok(value),
-            Some((_, (label, value))) => Err(format!("{}: {value}", label.to_lowercase())),
+            Some((TimestampStatus::Unavailable, (_, why))) => {
+                Err(format!("the node got none: {why}"))
+            }
+            Some((_, (_, why))) => Err(why),
         };
         let what = "A trusted authority timestamped this bundle";
         Claim::new("timestamp", what, Basis::Recomputed, found)

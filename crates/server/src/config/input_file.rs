@@ -176,6 +176,19 @@ fn wrong_encoding(problem: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, message)
 }
 
+/// Parses a TOML file that may name a key on a token.
+///
+/// # Errors
+/// The parser's error. It quotes the faulty line, unless the text may hold a PIN.
+pub fn parse_toml<T: serde::de::DeserializeOwned>(text: &str) -> Result<T, toml::de::Error> {
+    toml::from_str(text).map_err(|mut error| {
+        if custody::pkcs11::may_hold_pin(text) {
+            error.set_input(None);
+        }
+        error
+    })
+}
+
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "a test may fail loudly")]
 mod tests {
@@ -185,6 +198,17 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, bytes).unwrap();
         kind.read_text(file.path())
+    }
+
+    #[test]
+    fn parse_error_quotes_its_line_unless_that_may_show_a_pin() {
+        type Settings = std::collections::BTreeMap<String, custody::KeySource>;
+        let refusal = |text: &str| parse_toml::<Settings>(text).unwrap_err().to_string();
+        let line = "unwrap_with = 'pkcs11:token=a?module-path=/m.so&pin-value=0471";
+        for text in [line.to_owned(), format!("{line}'")] {
+            assert!(!refusal(&text).contains("0471"), "{}", refusal(&text));
+        }
+        assert!(refusal("unwrap_with = 'vault'").contains("= 'vault'"));
     }
 
     #[test]

@@ -342,7 +342,7 @@ impl Config {
     /// # Errors
     /// [`Error`], which says what to change.
     pub fn parse(text: &str, path: &Path) -> Result<Self, Error> {
-        let file: File = toml::from_str(text).map_err(|source| Error::Form {
+        let file: File = input_file::parse_toml(text).map_err(|source| Error::Form {
             path: path.to_owned(),
             source: Box::new(source),
         })?;

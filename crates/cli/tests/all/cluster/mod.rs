@@ -353,6 +353,13 @@ impl Cluster {
             let process = self.process(*node).to_string();
             let sent = Command::new("kill").args(["-STOP", &process]).status();
             assert!(sent.unwrap().success(), "node {node}");
+            // On a busy machine, other threads run on until one of them handles the signal.
+            until("every thread of the node has stopped", || {
+                let threads = std::fs::read_dir(format!("/proc/{process}/task")).unwrap();
+                let stats = threads.flatten().map(|thread| thread.path().join("stat"));
+                let mut stats = stats.filter_map(|path| std::fs::read_to_string(path).ok());
+                stats.all(|stat| stat.contains(") T "))
+            });
         }
     }
 

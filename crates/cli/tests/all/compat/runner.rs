@@ -33,6 +33,8 @@ pub(super) struct Runner {
     /// The stdin of the next command.
     input: String,
     last_output: Option<Output>,
+    /// Whether the last command, other than `status`, moved the primary to node 2.
+    has_switched_over: bool,
 }
 
 impl Runner {
@@ -48,6 +50,7 @@ impl Runner {
             digests: Vec::new(),
             input: String::new(),
             last_output: None,
+            has_switched_over: false,
         }
     }
 
@@ -103,9 +106,12 @@ impl Runner {
     }
 
     fn command(&mut self, expected: &str, arguments: &[&str]) -> Result<Facts, String> {
-        // Releases recorded the keys of an approval among a new cluster's first three records. The
-        // registrations of its two nodes' signing keys now precede that approval.
         let output = match arguments {
+            // Only the leader knows `protection.unconfirmed`. Release 0.2.0 recorded it just after
+            // a switchover, in the moment before node 1 hands leadership to node 2.
+            ["status"] if self.has_switched_over => self.execute(&["status", "--node", "2"]),
+            // Releases recorded the keys of an approval among a new cluster's first three records.
+            // The registrations of its two nodes' signing keys now precede that approval.
             ["audit", "watch", "--from-start", "--count", "3"] => {
                 self.execute(&["audit", "watch", "--from-start", "--count", "5"])
             }
@@ -123,6 +129,10 @@ impl Runner {
         } else {
             facts::keys(&output)
         };
+        if arguments != ["status"] {
+            self.has_switched_over =
+                arguments.starts_with(&["centre", "switchover", "--to", "west", "--confirm"]);
+        }
         self.last_output = Some(output);
         Ok(found)
     }

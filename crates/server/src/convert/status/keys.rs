@@ -30,14 +30,15 @@ pub(super) fn not_proved(key: u32, nodes: &[NodeId]) -> ErrorSpec {
     let names = names.join(", ");
     ErrorSpec::precondition(
         "KEY_NOT_PROVED",
-        format!("key {key} cannot be used yet: node {names} has not proved that it holds the key"),
+        format!("key {key} cannot be used yet: no proof of holding it from node {names}"),
     )
     .about("key")
     .with("key", key)
     .with("nodes", names)
     .with(
         "next",
-        "copy the key file to those nodes, check that they are running, then run tidemark key list",
+        "copy the key file to those nodes, check with tidemark status that they run and can open \
+         it, then run tidemark key list",
     )
 }
 

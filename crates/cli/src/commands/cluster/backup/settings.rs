@@ -70,7 +70,7 @@ impl NodeSettings {
         format!(
             "server name {}, health listener {}, metrics listener {}\n\
              not in a backup, so set them again in each node.toml: [mail], [hashing], \
-             [revocation_lists], [card_login], [timestamp], fence_hook, \
+             [revocation_lists], [card_login], [timestamp], unwrap_with, fence_hook, \
              breached_passwords, web_origins, card_identity, authenticator_issuer",
             self.server_name,
             state(self.health),

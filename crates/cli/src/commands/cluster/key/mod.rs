@@ -201,7 +201,10 @@ async fn announce(flags: &KeyChange, output: Output) -> Result<(), Failure> {
     };
     let answer = send!(node.keys().announce_key(message), &flags.change)?;
     if !flags.change.dry_run {
-        output.note("next: when tidemark key list shows that every node has the key, run tidemark key use ID");
+        output.note(&format!(
+"next: when tidemark key list shows that every node has the key, run tidemark key use {}",
+flags.key
+));
     }
     print_key(output, flags.change.dry_run, flags.key, answer.key.as_ref())
 }

@@ -215,9 +215,15 @@ fn keys(targets: &[&NodeView]) -> Check {
         let problem = node.facts.key_problem.as_ref()?;
         Some(format!("node {}: {problem}", node.id))
     });
-    match problem {
-        None => check("KEYS", Verdict::Ok, "the target nodes hold all active keys"),
-        Some(problem) => check("KEYS", Verdict::Error, problem),
+    let cannot_restart = targets.iter().find_map(|node| {
+        let problem = &node.facts.key_wrapping.as_ref()?.problem;
+        let id = node.id;
+        (!problem.is_empty()).then(|| format!("node {id} can serve, but not restart: {problem}"))
+    });
+    match (problem, cannot_restart) {
+        (Some(problem), _) => check("KEYS", Verdict::Error, problem),
+        (None, Some(problem)) => check("KEYS", Verdict::Warning, problem),
+        (None, None) => check("KEYS", Verdict::Ok, "the target nodes hold all active keys"),
     }
 }
 

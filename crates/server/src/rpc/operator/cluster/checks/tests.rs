@@ -74,6 +74,15 @@ fn switchover_checks_report_certificate_disk_key_and_version_problems() {
     let (good, bad) = (node(4, HostFacts::default(), "1"), node(5, missing, "2"));
     assert_eq!(verdict(&keys(&[&good])), Verdict::Ok);
     assert_eq!(verdict(&keys(&[&good, &bad])), Verdict::Error);
+    let unplugged = HostFacts {
+        key_wrapping: Some(proto::operator::v1::KeyWrapping {
+            problem: "no token".to_owned(),
+            ..Default::default()
+        }),
+        ..HostFacts::default()
+    };
+    let unplugged = node(6, unplugged, "1");
+    assert_eq!(verdict(&keys(&[&good, &unplugged])), Verdict::Warning);
     assert_eq!(verdict(&versions(&[good, bad])), Verdict::Warning);
 }
 
