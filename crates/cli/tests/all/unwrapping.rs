@@ -176,4 +176,15 @@ fn check_only_warns_of_a_failing_hook_and_a_reload_does_not_call_it() {
     let text = fs::read_to_string(&config).unwrap();
     fs::write(&config, text.split_once('\n').unwrap().1).unwrap();
     serve(&["--check", "--no-unwrap"], PRE_CHECK, "unwrap_with");
+
+    let exposed = node_file(&cluster, 2, "recovery.key");
+    fs::write(&exposed, "").unwrap();
+    fs::set_permissions(&exposed, fs::Permissions::from_mode(0o644)).unwrap();
+    let rest = fs::read_to_string(&config).unwrap();
+    fs::write(
+        &config,
+        format!("unwrap_with = 'file:recovery.key'\n{rest}"),
+    )
+    .unwrap();
+    serve(&["--check"], DONE, "recovery.key (mode 644)");
 }

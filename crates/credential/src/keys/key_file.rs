@@ -32,12 +32,9 @@ pub enum Malformed {
     /// The file is wrapped, and was read as a plain one.
     #[error("the key file is wrapped, and cannot be read without a key source")]
     Wrapped,
-    /// A wrapped file has the wrong structure.
-    #[error(
-        "a wrapped key file must consist of 1 to 8 [[wrap]] tables with name, kind and value, and \
-         [[key]] tables with id, created_ms, purpose and wrapped_secret; it cannot hold a plain secret"
-    )]
-    WrappedForm,
+    /// A wrapped file has the wrong structure. The cause never quotes the file.
+    #[error("the wrapped key file is invalid: {0}; use another copy")]
+    WrappedForm(String),
     /// A wrapped key fails authentication.
     #[error(
         "key {id} does not decrypt: the key file was altered, or combines tables of different \

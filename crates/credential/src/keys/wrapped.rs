@@ -114,7 +114,7 @@ pub fn is_wrap_value(value: &str) -> bool {
 /// Whether the text is meant as a wrapped key file, even if it is damaged.
 #[must_use]
 pub fn is_wrapped(text: &str) -> bool {
-    let mut lines = text.lines().map(str::trim_start);
+    let mut lines = text.split(['\n', '\r']).map(str::trim_start);
     lines.any(|line| line.starts_with("[[wrap]]") || line.starts_with("wrapped_secret"))
 }
 
@@ -151,10 +151,22 @@ impl WrappedFile {
         if text.len() > FILE_BYTES_MAX {
             return Err(Malformed::TooLarge);
         }
-        let file: Self = toml::from_str(text).map_err(|_| Malformed::WrappedForm)?;
-        let is_valid = |wrap: &Wrap| is_wrap_name(&wrap.name) && is_wrap_value(&wrap.value);
-        let fits = (1..=WRAPS_MAX).contains(&file.wraps.len()) && file.wraps.iter().all(is_valid);
-        fits.then_some(file).ok_or(Malformed::WrappedForm)
+        let file: Self = toml::from_str(text).map_err(|error| {
+            let before = error.span().and_then(|span| text.get(..span.start));
+            Malformed::WrappedForm(format!(
+                "an unknown, missing or damaged field at line {}. It must consist of [[wrap]] \
+                 tables with name, kind and value, and [[key]] tables with id, created_ms, purpose \
+                 and wrapped_secret",
+                before.unwrap_or_default().split('\n').count()
+            ))
+        })?;
+        let is_invalid = |wrap: &Wrap| !is_wrap_name(&wrap.name) || !is_wrap_value(&wrap.value);
+        let cause = match (file.wraps.len(), file.wraps.iter().position(is_invalid)) {
+            (1..=WRAPS_MAX, None) => return Ok(file),
+            (_, Some(index)) => format!("wrap {} has an invalid name or value", index + 1),
+            (count, None) => format!("it has {count} wraps, and needs 1 to {WRAPS_MAX}"),
+        };
+        Err(Malformed::WrappedForm(cause))
     }
 
     /// Returns the text of the equivalent plain key file, which must stay in memory.
@@ -195,7 +207,8 @@ pub fn encrypt(
             wrapped_secret: secret.ok_or(Malformed::Secret { id: row.id })?,
         });
     }
-    let body = toml::to_string(&WrappedFile { wraps, key }).map_err(|_| Malformed::WrappedForm)?;
+    let body = toml::to_string(&WrappedFile { wraps, key });
+    let body = body.map_err(|error| Malformed::WrappedForm(error.to_string()))?;
     let text = format!("{HEADER}{body}");
     WrappedFile::parse(&text)?;
     Ok(text)
@@ -265,14 +278,16 @@ mod tests {
     #[test]
     fn mixed_or_truncated_file_and_unsafe_wrap_name_are_refused() {
         let (plain, key, text) = files();
-        for bad in [
-            format!("{text}{}", plain.as_str()),
-            text[..text.len() - 10].to_owned(),
-            text.replace("\"east\"", "\"--east\""),
-            text.replace("\"east\"", "\"../east\""),
+        for (bad, cause) in [
+            (format!("{text}{}", plain.as_str()), "field at line"),
+            (text[..text.len() - 10].to_owned(), "field at line"),
+            (text.replace("\"hook\"", "\"HOOK\""), "field at line 6."),
+            (text.replace("\"east\"", "\"--east\""), "wrap 1 has"),
+            (text.replace("\"east\"", "\"../east\""), "wrap 1 has"),
         ] {
             assert!(is_wrapped(&bad));
-            assert_eq!(refusal(&bad, &key), Some(Malformed::WrappedForm));
+            let refusal = refusal(&bad, &key).unwrap().to_string();
+            assert!(refusal.contains(cause), "{refusal}");
         }
     }
 
@@ -290,7 +305,8 @@ mod tests {
         };
         let full = with(WRAPS_MAX, &"v".repeat(VALUE_BYTES_MAX)).unwrap();
         assert_eq!(refusal(&full, &key), None);
-        assert_eq!(with(WRAPS_MAX + 1, "v"), Err(Malformed::WrappedForm));
+        let too_many = with(WRAPS_MAX + 1, "v").unwrap_err().to_string();
+        assert!(too_many.contains("it has 9 wraps"), "{too_many}");
         // No TOML string can hold this value without escapes.
         let escaped = format!("'''{}", "\\".repeat(VALUE_BYTES_MAX - 3));
         assert_eq!(with(WRAPS_MAX, &escaped), Err(Malformed::TooLarge));

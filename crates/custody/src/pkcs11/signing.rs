@@ -94,7 +94,10 @@ impl TokenKey {
                 ""
             };
             let typed = prompt(&format!("PIN of token \"{}\"{warning}: ", info.label()));
-            let missing = "type it at a terminal, or add &pin-source=FILE to the URI";
+            let missing = match typed {
+                Some(_) => "nothing was typed",
+                None => "type it at a terminal, or add &pin-source=FILE to the URI",
+            };
             let typed = typed.filter(|pin| !pin.is_empty());
             pin = Some(typed.ok_or_else(|| Error::NoPin(missing.to_owned()))?);
         }

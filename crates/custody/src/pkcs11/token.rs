@@ -111,7 +111,7 @@ impl Device {
                 RvError::PinIncorrect | RvError::PinInvalid | RvError::PinLenRange,
                 _,
             )) => Err(self
-                .rejected("wrong PIN; correct it first, because repeated attempts lock the token")),
+                .rejected("wrong PIN (spaces count); correct it first, because repeated attempts lock the token")),
             Err(Returned(RvError::PinLocked, _)) => Err(self.rejected(LOCKED)),
             Err(Returned(RvError::PinExpired, _)) => {
                 Err(self.rejected("the PIN has expired; change it"))

@@ -8,7 +8,7 @@ use crate::statements::{Attested, Attestors};
 
 const BOUNDARY: &str = "Prove that the branch starts at the boundary";
 pub(super) const READINESS: &str = "Prove that the secondary is ready for a real failover";
-const BRANCH_FILES: &str = "Prove that the branch's files are gone";
+const BRANCH_FILES: &str = "Prove that the branch's files are gone, and any wrapped keys open";
 const DISCARDS: &str = "Prove that the discard list is exact";
 const INITIATIONS: &str = "Prove that every initiation is carried forward";
 const AGREEMENT: &str = "Prove that the nodes agree with each other and with a replay";

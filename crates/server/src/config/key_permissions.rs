@@ -6,6 +6,8 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
+use custody::KeySource;
+
 const REPORTED_MAX: usize = 1024;
 
 /// The files already warned about. Key files are read often, and each should get only one warning.
@@ -25,6 +27,19 @@ pub(super) fn warn_if_exposed(path: &Path, file: &Metadata, holds_key: impl FnOn
         tracing::warn!(
             "other users can read the key file {path} (mode {mode:03o}); run: chmod {class}-rwx {path}"
         );
+    }
+}
+
+/// Logs the same warning for a key source's PIN file or recovery key, without reading it.
+pub(crate) fn warn_if_source_exposed(source: &KeySource) {
+    let path = match source {
+        KeySource::File(path) => Some(path.clone()),
+        KeySource::Pkcs11(_) | KeySource::Hook(_) => source.pin_path(),
+    };
+    if let Some(path) = path
+        && let Ok(file) = path.metadata()
+    {
+        warn_if_exposed(&path, &file, || true);
     }
 }
 

@@ -8,7 +8,7 @@ pub mod authenticator;
 pub mod card_login;
 pub mod deployment;
 pub mod input_file;
-mod key_permissions;
+pub(crate) mod key_permissions;
 pub(crate) mod outbound_http;
 pub mod outbound_tls;
 pub mod reloadable;

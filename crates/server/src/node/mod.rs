@@ -480,6 +480,9 @@ async fn read_keys(
     let centre = centre.map(|centre| centre.name.to_string());
     let task = tokio::task::spawn_blocking(move || {
         let text = read(InputFile::Keys, &path)?;
+        if let Some(source) = &source {
+            crate::config::key_permissions::warn_if_source_exposed(source);
+        }
         let mut loader = Box::new(KeyLoader::new(path.clone(), source, centre));
         match loader.open(&text).map_err(Box::new) {
             Ok(keyring) => Ok((keyring, loader)),

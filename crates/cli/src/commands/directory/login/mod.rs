@@ -123,7 +123,7 @@ impl<'a> FrontEnd<'a> {
     /// Opens the outbox for this person's mail. A mail names only its address, which a front end
     /// cannot read, so the profile's operator looks it up.
     async fn open_outbox(&mut self, profile: &Profile, connection: &Connection) {
-        match Operator::connect(connection).await {
+        match Operator::serving(connection).await {
             Ok(node) => match shown::find(&node, &self.flags.user).await {
                 Ok(account) => self.email = Some(account.email),
                 Err(error) => {

@@ -164,7 +164,7 @@ impl Failover {
     /// the promotion has happened.
     pub(crate) async fn observe_record(&self, signed: SignedRecord) -> Result<(), Error> {
         let this = self.clone();
-        run_to_completion(async move {
+        run_to_completion(Box::pin(async move {
             let _one_at_a_time = this.change().await?;
             let mut standing = this.standing();
             let (was_frozen, before) = (standing.is_frozen_under_claim(), standing.witness.clone());
@@ -175,14 +175,14 @@ impl Failover {
             let epoch = signed.record.tenure.map(|tenure| tenure.epoch);
             let is_over = was_frozen && epoch == Some(this.local.main().reference().epoch);
             this.store_claim(standing, is_over).await
-        })
+        }))
         .await
     }
 
     /// Promises to accept no order that uses the claim, and ends a freeze under it.
     pub(crate) async fn spend(&self, claim: SignedRecord) -> Result<(), Error> {
         let this = self.clone();
-        run_to_completion(async move {
+        run_to_completion(Box::pin(async move {
             let _one_at_a_time = this.change().await?;
             let mut standing = this.standing();
             let was_frozen = standing.is_frozen_under_claim();
@@ -193,7 +193,7 @@ impl Failover {
             };
             spent.map_err(|error| this.refused_claim(error))?;
             this.store_claim(standing, was_frozen).await
-        })
+        }))
         .await
     }
 
