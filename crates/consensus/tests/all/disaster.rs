@@ -211,9 +211,9 @@ async fn node_deletes_a_branch_that_the_old_primary_opened_after_the_promotion()
     for node in 1..=4 {
         drill.cluster.start(node).await;
     }
-    until("all nodes pass the clock check", async || {
-        let mut running = drill.cluster.running.values();
-        running.all(|running| running.node.clock_verdict().is_good())
+    // A line learns its node's clock verdict a moment later.
+    until("all main lines accept proposals", async || {
+        (1..=4).all(|node| drill.cluster.main(node).clock_is_ok())
     })
     .await;
     drill.approve_and_open().await;
