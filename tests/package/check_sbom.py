@@ -1,4 +1,4 @@
-"""Checks the SBOM and the licence texts of an unpacked package. `scripts/package test` runs it.
+"""Checks the SBOM and the licence texts of an unpacked package. `scripts/package --test` runs it.
 
     python3 tests/package/check_sbom.py ROOT
 """
