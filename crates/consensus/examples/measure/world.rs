@@ -42,6 +42,10 @@ const ROWS_PER_ENTRY: u32 = 400;
 /// The most rows that one approved import contains.
 const ROWS_PER_IMPORT: u32 = 500_000;
 
+fn s1() -> SessionId {
+    SessionId::parse("S1").unwrap()
+}
+
 fn s2() -> SessionId {
     SessionId::parse("S2").unwrap()
 }
@@ -136,11 +140,11 @@ impl World {
         self.submit("op1", domain::Command::Session(command)).await
     }
 
-    async fn phase(&self, phase: Phase) {
-        until(&format!("{phase:?}"), async || {
+    async fn phase(&self, session: SessionId, phase: Phase) {
+        until(&format!("{session} is {phase:?}"), async || {
             self.cluster.running.values().all(|running| {
                 let state = running.node.main().state();
-                state.plan(&s2()).map(|plan| plan.phase) == Some(phase)
+                state.plan(&session).map(|plan| plan.phase) == Some(phase)
             })
         })
         .await;
@@ -149,13 +153,11 @@ impl World {
     /// Opens the session. Returns the time until the boundary entry is committed, and until the
     /// branch runs on all of the secondary's nodes.
     pub(crate) async fn open(&self) -> (Duration, Duration) {
+        // Approvals expire by the line's clock, which advances only with an entry. The close of the
+        // primary's session is that entry, so the session must have opened first.
+        self.phase(s1(), Phase::Open).await;
         self.set_clocks(TWENTY);
-        // Approvals expire by the line's clock, so wait until that clock has advanced.
-        until("the line's clock is there", async || {
-            let line = self.cluster.main(1);
-            line.state().header().clock >= TWENTY
-        })
-        .await;
+        self.phase(s1(), Phase::Closed).await;
         let state = self.cluster.main(1).state();
         let primary = CentreName::parse("east").unwrap();
         let planned = state.calendar().session(&s2(), &primary).unwrap();
@@ -179,7 +181,7 @@ impl World {
         })
         .await;
         let runs = began.elapsed();
-        self.phase(Phase::Open).await;
+        self.phase(s2(), Phase::Open).await;
         (entry, runs)
     }
 
@@ -187,7 +189,7 @@ impl World {
     /// the branch.
     pub(crate) async fn roll_over(&self) -> (Duration, Duration) {
         self.set_clocks(TWENTY.plus(3 * HOUR_MS));
-        self.phase(Phase::Closed).await;
+        self.phase(s2(), Phase::Closed).await;
         let mut gathered = None;
         until("the evidence is in both centres", async || {
             gathered = self.cluster.node(1).evidence().gather(&s2()).await.ok();
