@@ -36,6 +36,9 @@ pub const V4: u32 = 4;
 /// OpenID Connect, several authenticators, passkeys, recovery codes, the witness and nodes' own
 /// signing keys.
 pub const V5: u32 = 5;
+/// Records exactly what each command removes, and keeps it removed across a rollover, a promotion
+/// and a restore (I13).
+pub const V6: u32 = 6;
 
 impl Command {
     /// The lowest rules version that a line needs before it accepts this command.
