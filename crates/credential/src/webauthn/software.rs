@@ -58,7 +58,16 @@ impl SoftwarePasskey {
         let (algorithm, random) = (&ECDSA_P256_SHA256_ASN1_SIGNING, SystemRandom::new());
         let pkcs8 =
             EcdsaKeyPair::generate_pkcs8(algorithm, &random).map_err(|_| Error::Software)?;
-        let key = EcdsaKeyPair::from_pkcs8(algorithm, pkcs8.as_ref(), &random);
+        Self::from_pkcs8(rp_id, user_handle, pkcs8.as_ref())
+    }
+
+    /// Like [`Self::new`], with a given P-256 key.
+    ///
+    /// # Errors
+    /// [`Error::Software`].
+    pub fn from_pkcs8(rp_id: &str, user_handle: &[u8], pkcs8: &[u8]) -> Result<Self, Error> {
+        let random = SystemRandom::new();
+        let key = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, pkcs8, &random);
         let mut credential_id = vec![0; CREDENTIAL_ID_BYTES];
         random
             .fill(&mut credential_id)

@@ -100,7 +100,7 @@ pub(super) fn metrics(page: &str) -> Facts {
     facts
 }
 
-/// An HTTP response's status code, redirect target, media type and `X-Tidemark-*` headers.
+/// An HTTP response's status code, redirect target, media type, `X-Tidemark-*` headers and JSON keys.
 pub(super) fn http(response: &str) -> Facts {
     let mut facts = Facts::from([format!("status {}", status_code(response))]);
     let head = response.lines().take_while(|line| !line.is_empty());
@@ -110,6 +110,10 @@ pub(super) fn http(response: &str) -> Facts {
         } else if name == "location" || name.starts_with("x-tidemark-") {
             facts.insert(format!("{name}: {value}"));
         }
+    }
+    let (_, body) = response.split_once("\r\n\r\n").unwrap_or_default();
+    if let Ok(document) = serde_json::from_str::<Value>(body) {
+        add_keys("", &document, &mut facts);
     }
     facts
 }

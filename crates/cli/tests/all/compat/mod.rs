@@ -7,6 +7,8 @@ mod commands;
 mod config;
 mod facts;
 mod flags;
+mod openid;
+mod passkeys;
 mod people;
 mod portal;
 mod record;
@@ -21,9 +23,15 @@ use std::path::{Path, PathBuf};
 
 use crate::cluster::repository;
 
+/// The folder of the scenarios and releases. `TIDEMARK_COMPAT_DIR` names another, for trials.
+fn fixtures() -> PathBuf {
+    std::env::var_os("TIDEMARK_COMPAT_DIR")
+        .map_or_else(|| repository("tests/compat"), PathBuf::from)
+}
+
 /// The folder of each recorded release.
 fn releases() -> Vec<PathBuf> {
-    let mut releases = entries(&repository("tests/compat"));
+    let mut releases = entries(&fixtures());
     releases.retain(|path| file_name(path).starts_with(|first: char| first.is_ascii_digit()));
     assert!(!releases.is_empty(), "tests/compat holds no release");
     releases

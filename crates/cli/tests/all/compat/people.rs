@@ -20,10 +20,11 @@ use tokio::runtime::Runtime;
 use tonic::Status;
 
 use super::stored::LineDigests;
+use super::{openid, passkeys};
 
 const DAY_MS: u64 = 86_400_000;
 
-type Variables = BTreeMap<String, String>;
+pub(super) type Variables = BTreeMap<String, String>;
 
 /// The clients of a scenario. Authenticator seeds and the last token are kept in its variables, so
 /// that a later scenario can use what a release issued.
@@ -129,16 +130,29 @@ async fn run_directive(
             }
         }
         ["@login", id, factor, password] => {
-            let token = log_in(clients, id, factor, password).await.unwrap();
+            let token = log_in(clients, id, factor, password, variables)
+                .await
+                .unwrap();
             assert!(clients.is_valid(&token, token.scope()).await, "{words:?}");
             variables.insert("TOKEN_SCOPE".to_owned(), token.scope().to_owned());
             variables.insert("TOKEN_OWNER".to_owned(), id.to_owned());
             variables.insert("TOKEN".to_owned(), token.text);
         }
         ["@login", id, factor, password, "refused", reason] => {
-            let result = log_in(clients, id, factor, password).await;
+            let result = log_in(clients, id, factor, password, variables).await;
             assert_eq!(refused(result), reason, "{words:?}");
         }
+        ["@add-passkey"] => {
+            let token = token(variables);
+            Box::pin(passkeys::add(clients, &token, variables)).await;
+        }
+        ["@recovery-code", name] => {
+            let token = token(variables);
+            let code = Box::pin(passkeys::create_recovery_code(clients, &token)).await;
+            variables.insert(name.to_owned(), code);
+        }
+        ["@recover", id, code] => passkeys::begin_recovery(clients, person(id), code).await,
+        ["@authorize" | "@refresh", ..] => openid::run_directive(clients, words, variables).await,
         ["@token-is-active"] => {
             let token = token(variables);
             assert!(clients.is_valid(&token, token.scope()).await, "{words:?}");
@@ -179,12 +193,14 @@ async fn log_in(
     id: &str,
     factor: &str,
     password: &str,
+    variables: &mut Variables,
 ) -> Result<Token, Status> {
     let person = person(id);
     let (option, by) = match factor {
         "card" => (person.card_option(), By::Card),
         "app" => (person.otp_option(), By::App(APP)),
         "email" => (person.otp_option(), By::Mail),
+        "passkey" => return Box::pin(passkeys::log_in(clients, person, password, variables)).await,
         _ => panic!("unknown factor: {factor}"),
     };
     settled(|| clients.log_in(person, option, password, by.clone())).await

@@ -41,6 +41,11 @@ impl PortalVisit {
                 self.browser.send("GET", path, headers, "");
                 return facts::http(&self.browser.page);
             }
+            ["@post", path, body] => {
+                let form = "content-type: application/x-www-form-urlencoded";
+                self.browser.send("POST", path, &[form], body);
+                return facts::http(&self.browser.page);
+            }
             ["@submit", ref fields @ ..] => {
                 let fields = fields.chunks(2).map(|pair| (pair[0], pair[1]));
                 self.browser.submit(&fields.collect::<Vec<_>>());

@@ -8,37 +8,30 @@ use consensus::runtime::clock::{Clock as _, WallClock};
 
 use super::runner::Runner;
 use super::stored::{Manifest, NODES};
-use super::{config, copy_files, flags, source};
-use crate::cluster::repository;
+use super::{config, copy_files, fixtures, flags, source};
 
 #[test]
 #[ignore = "needs a released binary: scripts/record-release"]
-fn record_release() {
-    let [binary, tree, out] = ["BIN", "SOURCE", "OUT"].map(|name| {
-        let variable = format!("TIDEMARK_RECORD_{name}");
-        PathBuf::from(std::env::var(&variable).expect(&variable))
-    });
-    let scenarios = repository("tests/compat/scenarios");
+fn portal_routes() {
+    record(&mut new_runner(), "portal.txt");
+}
+
+#[test]
+#[ignore = "needs a released binary: scripts/record-release"]
+fn commands_and_history() {
+    let out = setting("OUT");
     let inputs = out.join("inputs");
-    copy_files(&scenarios.join("inputs"), &inputs);
-    let record = |runner: &mut Runner, name: &str| {
-        let recorded = runner.run(&scenarios.join(name));
-        fs::write(out.join(name), recorded.to_string()).unwrap();
-    };
-
-    record(&mut Runner::new(&binary, &inputs), "portal.txt");
-    record_killed(&binary, &scenarios, &out);
-
-    let mut commands = Runner::new(&binary, &inputs);
+    copy_files(&scenario("inputs"), &inputs);
+    let mut commands = new_runner();
     record(&mut commands, "commands.txt");
 
-    let mut history = Runner::new(&binary, &inputs);
-    let drill = tree
+    let mut history = new_runner();
+    let drill = setting("SOURCE")
         .join("deploy/drills/annex-1.toml")
         .display()
         .to_string();
     history.variables.insert("DRILL".to_owned(), drill);
-    history.run(&scenarios.join("history.txt"));
+    history.run(&scenario("history.txt"));
     history.variables.remove("DRILL");
     history.digests = history.people.digests();
     for node in NODES.into_iter().rev() {
@@ -55,11 +48,28 @@ fn record_release() {
     fs::remove_dir_all(folder.join("cluster")).unwrap();
     record(&mut history, "files.txt");
     record(&mut history, "restore.txt");
-    // Only copy these: running them needs a resumable clock, which only the current code has.
-    for name in ["reopen.txt", "recover.txt"] {
-        fs::copy(scenarios.join(name), out.join(name)).unwrap();
-    }
+    copy("reopen.txt");
+}
 
+#[test]
+#[ignore = "needs a released binary: scripts/record-release"]
+fn killed_cluster() {
+    record(&mut record_cluster("killed"), "evidence.txt");
+    copy("recover.txt");
+}
+
+#[test]
+#[ignore = "needs a released binary: scripts/record-release"]
+fn cluster_with_a_stolen_account() {
+    record(&mut record_cluster("stolen"), "stolen-files.txt");
+    copy("stolen-reopen.txt");
+    copy("stolen-restore.txt");
+}
+
+#[test]
+#[ignore = "needs a released binary: scripts/record-release"]
+fn names() {
+    let [binary, tree, out] = ["BIN", "SOURCE", "OUT"].map(setting);
     for (name, entries) in [
         ("flags.txt", flags::record(&binary, &[])),
         ("config-keys.txt", config::record(&binary)),
@@ -70,15 +80,37 @@ fn record_release() {
     }
 }
 
-/// Records the cluster that was killed after a canary drill.
-fn record_killed(binary: &Path, scenarios: &Path, out: &Path) {
-    let mut killed = Runner::new(binary, &out.join("inputs"));
-    killed.run(&scenarios.join("killed.txt"));
-    write_manifest(&mut killed, &out.join("killed.json"));
-    pack(killed.folder(), &["cluster", "files"], "killed", out);
-    let evidence = killed.run(&scenarios.join("evidence.txt"));
-    fs::write(out.join("evidence.txt"), evidence.to_string()).unwrap();
-    killed.run(&scenarios.join("without-journal.txt"));
+fn setting(name: &str) -> PathBuf {
+    let variable = format!("TIDEMARK_RECORD_{name}");
+    PathBuf::from(std::env::var(&variable).expect(&variable))
+}
+
+fn scenario(name: &str) -> PathBuf {
+    fixtures().join("scenarios").join(name)
+}
+
+fn new_runner() -> Runner {
+    Runner::new(&setting("BIN"), &scenario("inputs"))
+}
+
+/// Runs a scenario, and saves it with its facts.
+fn record(runner: &mut Runner, name: &str) {
+    let recorded = runner.run(&scenario(name));
+    fs::write(setting("OUT").join(name), recorded.to_string()).unwrap();
+}
+
+/// Saves a scenario that only later builds run, such as one that needs a resumable clock.
+fn copy(name: &str) {
+    fs::copy(scenario(name), setting("OUT").join(name)).unwrap();
+}
+
+/// Runs a scenario that ends by killing its nodes, and packs its cluster and files.
+fn record_cluster(name: &str) -> Runner {
+    let (mut runner, out) = (new_runner(), setting("OUT"));
+    runner.run(&scenario(&format!("{name}.txt")));
+    write_manifest(&mut runner, &out.join(format!("{name}.json")));
+    pack(runner.folder(), &["cluster", "files"], name, &out);
+    runner
 }
 
 /// Writes the manifest. The nodes must have stopped.
@@ -92,13 +124,17 @@ fn write_manifest(runner: &mut Runner, path: &Path) {
     fs::write(path, text + "\n").unwrap();
 }
 
-/// Packs folders of `parent` without the nodes' stderr, which may name local paths.
+/// Packs folders of `parent` without the processes' stderr, which may name local paths.
 fn pack(parent: &Path, folders: &[&str], name: &str, out: &Path) {
     let packed = Command::new("tar")
         .env("XZ_OPT", "-9e")
         .arg("-cJf")
         .arg(out.join(format!("{name}.tar.xz")))
-        .args(["--exclude=node-*.log", "--sort=name"])
+        .args([
+            "--exclude=node-*.log",
+            "--exclude=server.log",
+            "--sort=name",
+        ])
         .args(["--owner=0", "--group=0", "--numeric-owner", "-C"])
         .arg(parent)
         .args(folders)

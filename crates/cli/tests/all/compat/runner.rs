@@ -15,6 +15,7 @@ use super::scenario::{Scenario, Step};
 use super::stored::LineDigests;
 use super::{copy_files, files_below, read};
 use crate::cluster::{Cluster, code_and_text, free_ports};
+use crate::portal::http::Server;
 
 /// The time limit for retrying a step marked `~`.
 const RETRY_DEADLINE: Duration = Duration::from_secs(30);
@@ -26,6 +27,7 @@ const FILL_ROUNDS_MAX: usize = 200;
 pub(super) struct Runner {
     pub(super) people: People,
     portal: Option<PortalVisit>,
+    witnesses: Vec<Server>,
     pub(super) cluster: Cluster,
     pub(super) variables: BTreeMap<String, String>,
     /// The result of the last `@digests`.
@@ -45,6 +47,7 @@ impl Runner {
         Self {
             people: People::new(),
             portal: None,
+            witnesses: Vec::new(),
             cluster,
             variables: BTreeMap::new(),
             digests: Vec::new(),
@@ -119,7 +122,7 @@ impl Runner {
         };
         let (code, text) = code_and_text(&output);
         let expected_code = expected.trim_start_matches(['~', '=', '-']);
-        if code.to_string() != expected_code {
+        if !expected_code.split('|').any(|one| one.parse() == Ok(code)) {
             return Err(format!("exit code {code}, not {expected_code}\n{text}"));
         }
         let found = if expected.contains('=') {
@@ -170,6 +173,26 @@ impl Runner {
             }
             ["@start", ref nodes @ ..] => self.cluster.spawn(&numbers(nodes)),
             ["@kill", ref nodes @ ..] => self.cluster.kill(&numbers(nodes)),
+            ["@address"] => {
+                let address = testkit::ports::free_address().to_string();
+                self.variables.insert("ADDRESS".to_owned(), address);
+            }
+            ["@witness", path] => {
+                let serve = ["witness", "serve", "--config", "witness.toml"];
+                let witness = Server::start_with(self.cluster.binary(), &folder.join(path), &serve);
+                self.witnesses.push(witness);
+            }
+            ["@kill-witnesses"] => self.witnesses.clear(),
+            ["@prepend", file, line] => {
+                let path = folder.join(file);
+                fs::write(&path, format!("{line}\n{}", read(&path))).unwrap();
+            }
+            [directive @ ("@prints" | "@omits"), ref parts @ ..] => {
+                let (_, text) = code_and_text(self.last_output.as_ref().unwrap());
+                let has_all = |line: &str| parts.iter().all(|part| line.contains(*part));
+                let is_printed = text.lines().any(has_all);
+                assert_eq!(is_printed, directive == "@prints", "{words:?}:\n{text}");
+            }
             ["@digests"] => self.digests = self.people.digests(),
             ["@stdin", ref lines @ ..] => self.input = lines.join("\n") + "\n",
             ["@remove", ref paths @ ..] => {
@@ -181,7 +204,7 @@ impl Runner {
             ["@portal", config] => {
                 self.portal = Some(PortalVisit::start(self.cluster.binary(), &folder, config));
             }
-            ["@get" | "@submit" | "@mailed", ..] => {
+            ["@get" | "@post" | "@submit" | "@mailed", ..] => {
                 let portal = self.portal.as_mut().expect("@portal comes first");
                 return portal.run_directive(words, &self.people.runtime, &mut self.variables);
             }

@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
+use std::time::Duration;
 
 use consensus::runtime::clock::OffsetClock;
 use domain::access::policy::Policy;
@@ -21,7 +23,7 @@ use crate::cluster::{TIDEMARK, free_ports};
 /// The nodes of the recorded cluster: one in each centre.
 pub(super) const NODES: [u64; 2] = [1, 2];
 
-/// The state reported just before a release's nodes stopped (`manifest.json`, `killed.json`).
+/// The state reported just before a release's nodes stopped (`manifest.json` and the like).
 #[derive(Serialize, Deserialize)]
 pub(super) struct Manifest {
     /// The wall-clock time at which the nodes had stopped.
@@ -62,7 +64,7 @@ fn released_data_folders_replay_to_the_same_digests_and_serve_logins() {
     }
 }
 
-/// In this fixture, only the journal holds the last write (proved by `without-journal.txt`).
+/// In the fixture of release 0.2.0, only the journal holds the last write.
 #[test]
 fn released_data_folders_of_killed_nodes_keep_every_acknowledged_write_i11() {
     for release in releases_with("killed.tar.xz") {
@@ -72,6 +74,33 @@ fn released_data_folders_of_killed_nodes_keep_every_acknowledged_write_i11() {
         for node in nodes.into_values() {
             runner.people.runtime.block_on(node.stop());
         }
+    }
+}
+
+#[test]
+fn released_passkeys_clients_witness_and_wrapped_keys_keep_working() {
+    // The state holds the witness's address. Concurrent runs take turns, by binding the port below.
+    let _turn = testkit::wait::until_blocking(
+        "the witness's address is free",
+        Duration::from_secs(180),
+        || TcpListener::bind("127.3.0.1:21899").map_err(|error| error.to_string()),
+    );
+    for release in releases_with("stolen.tar.xz") {
+        let (mut runner, manifest) = unpack(&release, "stolen");
+        let nodes = reopen(&runner, &manifest);
+        runner.run(&release.join("stolen-reopen.txt"));
+        for node in nodes.into_values() {
+            runner.people.runtime.block_on(node.stop());
+        }
+    }
+}
+
+#[test]
+fn released_backups_with_wrapped_keys_restore_passkeys_and_clients() {
+    for release in releases_with("stolen.tar.xz") {
+        let (mut runner, _) = unpack(&release, "stolen");
+        runner.run(&release.join("stolen-files.txt"));
+        runner.run(&release.join("stolen-restore.txt"));
     }
 }
 
@@ -146,6 +175,7 @@ fn unpack(release: &Path, archive: &str) -> (Runner, Manifest) {
     assert!(unpacked.unwrap().success(), "tar or xz failed");
     let manifest = match archive {
         "killed" => "killed.json",
+        "stolen" => "stolen.json",
         _ => "manifest.json",
     };
     let manifest: Manifest = serde_json::from_str(&read(&release.join(manifest))).unwrap();

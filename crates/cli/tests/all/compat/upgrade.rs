@@ -51,6 +51,12 @@ fn rolling_upgrade_from_previous_release_loses_nothing_i11() {
         await_progress(&grpc, &clients);
         operators.use_every_node();
     }
+    until("the rules version is raised", || {
+        let status = cluster.status(1, &["--output", "json"]).stdout;
+        let status: serde_json::Value = serde_json::from_slice(&status).unwrap_or_default();
+        status["rules_version"] == domain::state::RULES_VERSION
+    });
+    await_progress(&grpc, &clients);
     let ended = Instant::now();
     let record = grpc.runtime.block_on(clients.end());
 
