@@ -9,6 +9,7 @@ import { connect } from "node:net";
 import { text } from "node:stream/consumers";
 import { after, before, describe, test } from "node:test";
 import { APPLICATION, CARD_LISTENERS, ELSEWHERE, HOST, PORTAL, PORTAL_DIRECT } from "./support/deployment.js";
+import { assertNoHeaderCanBeClaimed } from "./support/headers.js";
 import { chan, wong } from "./support/people.js";
 import { DEADLINE_MS, until } from "./support/process.js";
 import { isInstalled, PROXIES } from "./support/proxies.js";
@@ -181,8 +182,8 @@ suite("proxies", MONDAY, ({ deployment, visit }) => {
     });
 
     test("the application gets the identity, host, scheme and address, whatever the client claims", async () => {
-      const names = ["X-Tidemark-User", "X_Tidemark_User", "X.Tidemark.User", "X-Tidemark_Scopes", "X~Tidemark~Method", "X-Tidemark-Cookie"];
-      names.push("X-Tidemark-Logout", "X-Forwarded-For", "X_Forwarded_For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-IP", "Forwarded");
+      const names = ["X-Tidemark-User", "X_Tidemark_User", "X.Tidemark.User", "X-Tidemark_Scopes", "X~Tidemark~Method"];
+      names.push("X-Forwarded-For", "X_Forwarded_For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-IP", "Forwarded");
       names.push("X-Forwarded-Port", "X-Original-URL", "X_Tidemark_Roles");
       const claims = Object.fromEntries(names.map((name) => [name, "claimed"]));
       const { headers } = await received({ ...claims, cookie: await loginCookie(), connection: "close, X-Tidemark-Carry-Forward" });
@@ -201,6 +202,8 @@ suite("proxies", MONDAY, ({ deployment, visit }) => {
       };
       for (const [name, value] of Object.entries(expected)) assert.equal(headers[name], value, name);
     });
+
+    test("a browser can send no X-Tidemark- header to the application", () => assertNoHeaderCanBeClaimed(user.tab));
 
     test("a request's body and the application's own errors pass through", async () => {
       const cookie = await loginCookie();

@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { APPLICATION } from "./support/deployment.js";
+import { assertNoHeaderCanBeClaimed } from "./support/headers.js";
 import { cheung, wong } from "./support/people.js";
 import { openSessionTwo, rollOver, SESSION_ONE } from "./support/saturday.js";
 import { MONDAY, suite } from "./support/suite.js";
@@ -40,4 +41,6 @@ suite("the portal in short", SESSION_ONE, ({ deployment, visit }) => {
     await user.tab.submit({ code: await user.enterPassword() });
     assert.equal(JSON.parse(await user.tab.text("pre")).headers["x-tidemark-user"], wong.id);
   });
+
+  test("a browser can send no X-Tidemark- header to the application", () => assertNoHeaderCanBeClaimed(user.tab));
 });

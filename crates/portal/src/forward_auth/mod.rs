@@ -37,13 +37,8 @@ async fn check(
     let Some(application) = config.applications.iter().find(|known| known.id == id) else {
         return (StatusCode::NOT_FOUND, "no such [[application]]\n").into_response();
     };
-    if request::has_identity_alias(&headers) {
-        let text = "the request has another spelling of an X-Tidemark- header\n";
-        return (StatusCode::FORBIDDEN, text).into_response();
-    }
-    // A proxy that was set up for an earlier release does not overwrite this header.
-    if headers.contains_key("x-tidemark-roles") {
-        let text = "the request must not bring its own X-Tidemark-Roles header\n";
+    if request::has_reserved_header(&headers) {
+        let text = "the request must not bring its own X-Tidemark- header, in any spelling\n";
         return (StatusCode::FORBIDDEN, text).into_response();
     }
     let deadline = Deadline::for_page();

@@ -3,6 +3,16 @@
 use axum::http::{HeaderMap, Method};
 use url::Url;
 
+/// The headers that the proxy files of every release replace. Never add one: installed files would
+/// not list it.
+const ALWAYS_REPLACED: [&str; 5] = [
+    "x-tidemark-user",
+    "x-tidemark-participant",
+    "x-tidemark-scopes",
+    "x-tidemark-method",
+    "x-tidemark-carry-forward",
+];
+
 fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name)?.to_str().ok()
 }
@@ -32,14 +42,15 @@ pub(super) fn is_navigation(method: &Method, headers: &HeaderMap) -> bool {
     !is_script && matches!(method, "GET" | "HEAD") && accepts_html
 }
 
-/// Whether a header is another spelling of an identity header, such as `X_Tidemark_User`. A proxy
-/// does not overwrite it, but a CGI-style server gives both spellings one variable.
-pub(super) fn has_identity_alias(headers: &HeaderMap) -> bool {
+/// Whether the client sent an `X-Tidemark-` header that a proxy may pass on to the application.
+/// nginx replaces only the names that its file lists. Other spellings count, because a CGI-style
+/// server gives `X_Tidemark_User` and `X-Tidemark-User` one variable.
+pub(super) fn has_reserved_header(headers: &HeaderMap) -> bool {
     headers.keys().any(|name| {
         let dashed = name
             .as_str()
             .replace(|c: char| !c.is_ascii_alphanumeric(), "-");
-        dashed.starts_with("x-tidemark-") && dashed != name.as_str()
+        dashed.starts_with("x-tidemark-") && !ALWAYS_REPLACED.contains(&name.as_str())
     })
 }
 
@@ -73,17 +84,19 @@ mod tests {
     }
 
     #[test]
-    fn other_spellings_of_identity_headers_are_found() {
-        for (name, is_alias) in [
+    fn headers_that_a_proxy_may_pass_on_are_reserved() {
+        for (name, is_reserved) in [
             ("x_tidemark_user", true),
             ("x.tidemark.user", true),
             ("x-tidemark_roles", true),
             ("x-tidemark-carry_forward", true),
+            ("x-tidemark-roles", true),
+            ("x-tidemark-logout", true),
             ("x-tidemark-user", false),
             ("api_key", false),
         ] {
-            let found = has_identity_alias(&headers(&[(name, "1")]));
-            assert_eq!(found, is_alias, "{name}");
+            let found = has_reserved_header(&headers(&[(name, "1")]));
+            assert_eq!(found, is_reserved, "{name}");
         }
     }
 }
