@@ -5,35 +5,48 @@
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use zeroize::Zeroizing;
 
-use domain::Digest;
-use domain::sso::authorization::AuthorizationId;
+use domain::sso::authorization::{Authorization, AuthorizationId};
+use domain::{Digest, UnixMs};
 
 use crate::digest::copy_prefix;
 use crate::entropy::Entropy;
 
 const SECRET_BYTES: usize = 32;
 const TOKEN_BYTES: usize = 16 + SECRET_BYTES;
+const SUCCESSOR_BYTES: usize = TOKEN_BYTES + SECRET_BYTES;
 
-/// A code, access token or refresh token: its authorization's id, then a secret.
-pub struct OpaqueToken(Zeroizing<[u8; TOKEN_BYTES]>);
+/// A code, access token or refresh token: its authorization's id, then a secret. A rotated refresh
+/// token is the first token of its family, then a secret of its own.
+pub struct OpaqueToken(Zeroizing<Vec<u8>>);
 
 impl OpaqueToken {
     /// Generates a token for the authorization.
     #[must_use]
     pub fn generate(id: AuthorizationId, entropy: &dyn Entropy) -> Self {
-        let mut bytes = Zeroizing::new([0; TOKEN_BYTES]);
-        entropy.fill(bytes.as_mut());
-        copy_prefix(bytes.as_mut(), &id.0);
+        Self::extend(&id.0, entropy)
+    }
+
+    /// Generates the refresh token that replaces this one. It needs rules version 6.
+    #[must_use]
+    pub fn successor(&self, entropy: &dyn Entropy) -> Self {
+        Self::extend(self.first(), entropy)
+    }
+
+    fn extend(prefix: &[u8], entropy: &dyn Entropy) -> Self {
+        let mut bytes = Zeroizing::new(vec![0; prefix.len() + SECRET_BYTES]);
+        entropy.fill(bytes.as_mut_slice());
+        copy_prefix(bytes.as_mut_slice(), prefix);
         Self(bytes)
     }
 
     /// Parses the text that `reveal` returned.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
-        let mut bytes = Zeroizing::new([0; TOKEN_BYTES]);
-        (text.len() == BASE64URL_NOPAD.encode_len(TOKEN_BYTES)).then_some(())?;
+        let mut lengths = [TOKEN_BYTES, SUCCESSOR_BYTES].into_iter();
+        let length = lengths.find(|length| text.len() == BASE64URL_NOPAD.encode_len(*length))?;
+        let mut bytes = Zeroizing::new(vec![0; length]);
         BASE64URL_NOPAD
-            .decode_mut(text.as_bytes(), bytes.as_mut())
+            .decode_mut(text.as_bytes(), bytes.as_mut_slice())
             .ok()?;
         Some(Self(bytes))
     }
@@ -47,13 +60,30 @@ impl OpaqueToken {
     /// Returns the hash that the state stores.
     #[must_use]
     pub fn digest(&self) -> Digest {
-        Digest::of("tidemark client token", &[self.0.as_ref()])
+        Digest::of("tidemark client token", &[self.0.as_slice()])
+    }
+
+    /// Returns the hash under which the authorization knows this refresh token. One that it has
+    /// forgotten counts as the replaced token that it starts with, so its reuse is still detected.
+    /// Only a holder of one of the family's tokens knows that start.
+    #[must_use]
+    pub fn refresh_digest(&self, authorization: &Authorization) -> Digest {
+        let own = self.digest();
+        let first = Self(Zeroizing::new(self.first().to_vec())).digest();
+        match [own, first].map(|hash| authorization.refresh_expiry(hash)) {
+            [None, Some(expiry)] if expiry != UnixMs::NEVER => first,
+            _ => own,
+        }
+    }
+
+    fn first(&self) -> &[u8] {
+        self.0.get(..TOKEN_BYTES).unwrap_or_default()
     }
 
     /// Returns the text to send to the client.
     #[must_use]
     pub fn reveal(&self) -> String {
-        BASE64URL_NOPAD.encode(self.0.as_ref())
+        BASE64URL_NOPAD.encode(&self.0)
     }
 }
 

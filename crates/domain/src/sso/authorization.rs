@@ -11,7 +11,7 @@ use super::client_login::{CLIENT_LOGINS_MAX, ClientLogin, Sid};
 use super::subject::SubjectId;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::planted::{self, Fault};
-use crate::apply::{Context, Effect};
+use crate::apply::{Context, Effect, rules};
 use crate::audit::{Event, Kind};
 use crate::auth::login::front_end;
 use crate::auth::token::{self, ACTIVITY_MS_MIN, Token, TokenId};
@@ -35,7 +35,8 @@ pub const NONCE_BYTES_MAX: usize = 512;
 /// Maximum number of unredeemed codes, and of redeemed ones, of one login at one client. One more
 /// ends the oldest of its kind.
 pub const PER_CLIENT_LOGIN_MAX: usize = 16;
-/// Maximum number of access tokens, and of refresh tokens, that one authorization remembers.
+/// How many of its latest access tokens, and refresh tokens, one authorization remembers. From rules
+/// version 6, it also keeps as many of its oldest refresh tokens.
 pub const TOKENS_KEPT: usize = 16;
 
 /// The random id of an authorization.
@@ -412,7 +413,15 @@ pub(super) fn refresh(
                 *ends = (*ends).min(now.plus(ROTATION_GRACE_MS));
             }
         }
-        keep(&mut found.refresh, next, UnixMs::NEVER);
+        // Every later token starts with one of the oldest, by which its reuse is detected. That is
+        // the first, or any token that was stored before the upgrade.
+        let oldest = match state.has_rules(rules::V6) {
+            true => found.refresh.len().min(TOKENS_KEPT),
+            false => 0,
+        };
+        let mut latest = found.refresh.split_off(oldest);
+        keep(&mut latest, next, UnixMs::NEVER);
+        found.refresh.append(&mut latest);
     }
     found.access.retain(|(_, ends)| now < *ends);
     keep(&mut found.access, access, now.plus(ACCESS_LIFE_MS));

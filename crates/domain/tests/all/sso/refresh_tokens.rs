@@ -1,6 +1,7 @@
 //! Refresh tokens: rotation, reuse and revocation.
 
 use super::*;
+use domain::apply::rules::{V5, V6};
 use domain::sso::authorization::{ACCESS_LIFE_MS, Authorization, ROTATION_GRACE_MS, TOKENS_KEPT};
 
 fn connected(authentication: Authentication) -> (World, Redemption) {
@@ -77,16 +78,31 @@ fn refresh_that_is_proposed_again_after_the_grace_period_is_no_reuse() {
 }
 
 #[test]
-fn authorization_remembers_a_limited_number_of_tokens() {
-    let (mut world, tokens) = connected(Authentication::None);
-    let mut latest = tokens.refresh;
-    for _ in 0..2 * TOKENS_KEPT {
-        let (result, next) = refresh(&mut world, &tokens, latest);
-        assert_eq!(result, DONE);
-        latest = next;
+fn authorization_remembers_a_limited_number_of_tokens_and_from_version_6_its_oldest() {
+    for (version, count, reuse) in [
+        (V5, TOKENS_KEPT, INVALID_GRANT),
+        (V6, 2 * TOKENS_KEPT, REUSED),
+    ] {
+        let mut world = World::in_session_1_under(version);
+        let client = with_client("spa", |client| client.authentication = Authentication::None);
+        register(&mut world, &client);
+        let login = world.card_token("AU1");
+        let tokens = connect(&mut world, login, "spa");
+        let mut latest = tokens.refresh;
+        for _ in 0..10 * TOKENS_KEPT {
+            let (result, next) = refresh(&mut world, &tokens, latest);
+            assert_eq!(result, DONE);
+            latest = next;
+        }
+        let kept = stored(&world, &tokens);
+        assert_eq!(
+            [kept.access.len(), kept.refresh.len()],
+            [TOKENS_KEPT, count]
+        );
+        world.now = world.now.plus(ROTATION_GRACE_MS);
+        assert_eq!(refresh(&mut world, &tokens, tokens.refresh).0, reuse);
+        assert_eq!(is_active(&world, &tokens), version == V5);
     }
-    let kept = stored(&world, &tokens);
-    assert_eq!([kept.access.len(), kept.refresh.len()], [TOKENS_KEPT; 2]);
 }
 
 #[test]

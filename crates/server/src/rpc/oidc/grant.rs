@@ -5,6 +5,7 @@
 
 use credential::jose;
 use credential::jose::opaque::OpaqueToken;
+use domain::apply::rules;
 use domain::sso::authorization::{ACCESS_LIFE_MS, Active, Redemption};
 use domain::sso::signing_key::{self, SigningKey};
 use domain::{ApplicationId, sso};
@@ -118,7 +119,8 @@ async fn refresh<'a>(
     let active = provider.active(&presented);
     let active = active.filter(|active| active.client_login.client == *client);
     let active = active.ok_or_else(unknown)?;
-    let (found, hash) = (active.authorization, presented.digest());
+    let found = active.authorization;
+    let hash = presented.refresh_digest(found);
     let expiry = found.refresh_expiry(hash).ok_or_else(unknown)?;
     let granted = found.request.scopes;
     let is_wider = (wanted.profile && !granted.profile) || (wanted.email && !granted.email);
@@ -128,6 +130,7 @@ async fn refresh<'a>(
     }
     let access = OpaqueToken::generate(found.id, provider.edge.entropy());
     let next = match active.client.is_public() {
+        true if provider.state.has_rules(rules::V6) => presented.successor(provider.edge.entropy()),
         true => OpaqueToken::generate(found.id, provider.edge.entropy()),
         false => presented,
     };

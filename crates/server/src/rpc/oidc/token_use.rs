@@ -97,7 +97,8 @@ pub(super) async fn revoke(
     // The main line's veto does not apply: it may be lifted, and the token must stay revoked.
     let found = read_token(parameters)?.and_then(|presented| {
         let active = authorization::active(&provider.state, &presented.id(), provider.now)?;
-        let (found, hash) = (active.authorization, presented.digest());
+        let found = active.authorization;
+        let hash = presented.refresh_digest(found);
         let expiry = found.access_expiry(hash).or(found.refresh_expiry(hash));
         expiry.map(|_| (found, hash))
     });

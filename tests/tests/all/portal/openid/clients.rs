@@ -1,6 +1,7 @@
 //! Client authentication, admission, introspection and revocation, and the secrecy of tokens.
 
 use client::Pool;
+use domain::sso::authorization::TOKENS_KEPT;
 use proto::account::v1::Portal;
 use proto::admin::v1::change_act::Act;
 use serde_json::json;
@@ -25,6 +26,7 @@ async fn clients_authenticate_and_get_only_their_own_tokens_and_claims() {
             code_is_bound_to_its_client_and_redirect_uri,
             client_assertion_works_once,
             public_client_needs_pkce_and_its_refresh_token_rotates,
+            forgotten_refresh_token_ends_its_family_and_a_guess_does_not,
             introspection_reports_only_the_clients_own_tokens,
             revocation_ends_an_access_token_or_the_whole_grant,
             users_login_opens_neither_an_administrators_client_nor_one_that_needs_a_role,
@@ -136,6 +138,33 @@ async fn public_client_needs_pkce_and_its_refresh_token_rotates(p: &Provider) {
     body(&client.userinfo(&second.access).await, 200);
     assert_error(&client.refresh(&first.refresh).await, 400, "invalid_grant");
     client.assert_invalid(&second).await;
+}
+
+async fn forgotten_refresh_token_ends_its_family_and_a_guess_does_not(p: &Provider) {
+    let client = p.register("mobile", |_, client| client.public_client = true);
+    let client = client.await;
+    for is_revocation in [false, true] {
+        let mut latest = client.flow(&p.browser, &[]).await;
+        let mut replaced = Vec::new();
+        for _ in 0..2 * TOKENS_KEPT + 2 {
+            replaced.push(latest.refresh.clone());
+            latest = client.accept(&client.refresh(&latest.refresh).await).await;
+        }
+        p.skip_seconds(31).await;
+        // An access token reveals the authorization's id, which must not be enough.
+        let guess = format!("{:A<1$}", latest.access, latest.refresh.len());
+        assert_error(&client.refresh(&guess).await, 400, "invalid_grant");
+        client.call(REVOKE, &[("token", guess.as_str())]).await;
+        body(&client.userinfo(&latest.access).await, 200);
+
+        let forgotten = replaced[TOKENS_KEPT].as_str();
+        if is_revocation {
+            client.call(REVOKE, &[("token", forgotten)]).await;
+        } else {
+            assert_error(&client.refresh(forgotten).await, 400, "invalid_grant");
+        }
+        client.assert_invalid(&latest).await;
+    }
 }
 
 async fn introspection_reports_only_the_clients_own_tokens(p: &Provider) {
