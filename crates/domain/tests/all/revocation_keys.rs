@@ -219,3 +219,40 @@ fn list_of_an_earlier_release_reaches_other_keys_once_it_is_set_again() {
     assert_eq!(revoked(&world), [4]);
     assert_eq!(refusal(&mut world, &new), Rejection::AlreadySo);
 }
+
+/// A list of a root that has the name of the cards' trust anchor, and no link to it.
+fn namesake_list(now: UnixMs, revoked: &[u8]) -> List {
+    let mut list = list(NEW, 1, now, revoked);
+    list.anchor = list.issuer.id;
+    let signer = list.signer.as_mut().unwrap();
+    signer.anchors = vec![list.anchor];
+    signer.chain.clear();
+    list
+}
+
+#[test]
+fn unlinked_root_of_the_same_name_revokes_from_rules_version_6() {
+    for (version, is_accepted) in [(rules::V5, true), (rules::V6, false)] {
+        let mut world = World::in_session_1_under(version);
+        let namesake = namesake_list(world.now, &[4]);
+        set(&mut world, &namesake);
+        assert!(logs_in(&mut world, 6));
+        assert_eq!(logs_in(&mut world, 4), is_accepted);
+    }
+}
+
+#[test]
+fn unlinked_root_of_the_same_name_covers_no_card_and_releases_no_hold() {
+    let mut world = strict();
+    let due = world.now.plus(HOUR);
+    let own = List {
+        next_update: due,
+        holds: serials(&[5]),
+        ..list(OLD, 1, world.now, &[5])
+    };
+    set(&mut world, &own);
+    world.at(due);
+    set(&mut world, &namesake_list(due, &[4]));
+    assert_eq!(revoked(&world), [4, 5]);
+    assert!(!logs_in(&mut world, 6), "its own list is overdue");
+}

@@ -97,7 +97,7 @@ pub(crate) fn check_presented(
 ) -> Result<CardProof, CardRejection> {
     let (identity, anchors) = (edge.parts().card_identity, edge.parts().anchors.get());
     let verified = card::verify_chain(identity, &anchors, chain, now);
-    unless_revoked(edge, state, to_proof(edge, verified, now)?)
+    unless_revoked(edge, state, to_proof(edge, state, verified, now)?)
 }
 
 /// Returns the issuers of presented cards that no revocation list covers.
@@ -129,23 +129,34 @@ fn prove(
                 &signed.signature,
                 now,
             );
-            to_proof(edge, verified, now)
+            to_proof(edge, state, verified, now)
         }
         CardEvidence::Handshake(proof) => cipher(edge).verify_proof(proof, challenge, now),
     };
     unless_revoked(edge, state, proof?)
 }
 
-/// Converts the result of a card's verification, and records a card that no list covers.
+/// Converts the result of a card's verification, and records a card that no list covers. Checks
+/// the lists that need the issuers' names, which the proof lacks.
 fn to_proof(
     edge: &Edge,
+    state: &State,
     result: Result<card::VerifiedCard, card::Error>,
     now: UnixMs,
 ) -> Result<CardProof, CardRejection> {
     let verified = result.map_err(|error| error.reason())?;
     let main = edge.node().main().state();
     edge.uncovered_cards().observe(&verified, &main, now);
-    let card::VerifiedCard { number, chain, .. } = verified;
+    let card::VerifiedCard {
+        number,
+        chain,
+        issuers,
+        ..
+    } = verified;
+    let anchors = edge.parts().anchors.get();
+    for line in [state, &*main] {
+        revocation::check_legacy_lists(line, &chain, &issuers, anchors.issuers())?;
+    }
     Ok(CardProof { number, chain })
 }
 

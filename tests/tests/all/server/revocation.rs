@@ -145,11 +145,7 @@ async fn crl_warns_that_it_misses_an_unlinked_anchor_with_the_same_name() {
     };
     let set = lists.set_revocation_list(message).await.unwrap();
     let warnings = set.into_inner().revocation_list.unwrap().warnings;
-    assert!(
-        warnings[0]
-            .problem
-            .contains("revokes no card of CN=card CA")
-    );
+    assert!(warnings[0].problem.contains("covers no card of CN=card CA"));
     let stored = lists.get_revocation_list(GetRevocationListRequest {}).await;
     let stored = stored.unwrap().into_inner();
     assert_eq!(stored.revocation_lists[0].warnings, warnings);
@@ -196,5 +192,49 @@ async fn intermediates_crl_from_an_earlier_release_has_a_warning_until_it_is_set
         stored.unwrap().into_inner().revocation_lists[0].warnings,
         []
     );
+    cluster.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn crl_revokes_under_a_root_of_the_same_name_even_if_an_earlier_release_stored_it() {
+    let mut cluster = Cluster::prepared(Shape::OneNode);
+    let roots = ["root", "root", "other"].map(|name| Authority::create_root(name, VALID).unwrap());
+    let anchors: String = roots.iter().map(Authority::certificate_pem).collect();
+    cluster.write_node_files("anchors/cards.pem", &anchors);
+    cluster.start_prepared().await;
+    let (user, number) = PEOPLE[1];
+    import_accounts(&cluster, vec![row(PEOPLE[1])])
+        .await
+        .unwrap();
+    advance(&cluster, at(18, 1)).await;
+    let issuing = roots[0].create_intermediate("issuing", VALID).unwrap();
+    let number = CardNumber::parse(number).unwrap();
+    let main = cluster.node(1).lines().main();
+    for is_legacy in [false, true] {
+        for (root, name, revokes) in [
+            (0, "issuing", true),
+            (0, "staff", false),
+            (1, "issuing", true),
+            (2, "issuing", false),
+        ] {
+            let card = SoftwareCard::issue(&issuing, &number, user, VALID).unwrap();
+            let signer = roots[root].create_intermediate(name, VALID).unwrap();
+            let file = signer.revoke(1, &serials(&card, &roots[0])[..1], VALID);
+            let file = file.unwrap() + signer.chain_pem();
+            let mut list = credential::pki::revocation::read(file.as_bytes(), &anchors).unwrap();
+            list.signer.take_if(|_| is_legacy);
+            let command = domain::Command::SetRevocationList(Box::new(list));
+            let proposal = consensus::Proposal {
+                actor: domain::Actor::Node(domain::NodeId(1)),
+                request: None,
+                command,
+                address: None,
+            };
+            main.propose(proposal).await.unwrap();
+            let login = log_in_with(&cluster, user, PASSWORD, &card).await;
+            assert_eq!(login.is_err(), revokes, "{is_legacy} {root} {name}");
+        }
+    }
+    drop(main);
     cluster.end().await;
 }

@@ -33,6 +33,10 @@ impl<'a> ListSet<'a> {
         Self::new(state.revocations())
     }
 
+    pub(super) fn iter(&self) -> impl Iterator<Item = &'a List> {
+        self.lists.iter().copied()
+    }
+
     /// Whether the certificate is revoked.
     #[must_use]
     pub fn revokes(&self, certificate: &Certificate) -> bool {
@@ -150,7 +154,7 @@ impl<'a> ListSet<'a> {
         })
     }
 
-    fn is_removed_by_delta(&self, base: &List, certificate: &Certificate) -> bool {
+    pub(super) fn is_removed_by_delta(&self, base: &List, certificate: &Certificate) -> bool {
         let delta = self.delta_for(base).and_then(|list| list.delta.as_ref());
         delta.is_some_and(|delta| delta.removed.binary_search(&certificate.serial).is_ok())
     }

@@ -7,6 +7,7 @@
 //! removed from the trust anchors, so that its cards stay revoked if the authority is added again.
 
 mod list_set;
+mod namesake;
 mod partition;
 mod signer;
 mod update;
@@ -16,6 +17,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 pub use list_set::ListSet;
+pub use namesake::check_legacy_lists;
 pub use partition::{
     CertificateScope, Coverage, DistributionPoint, POINT_NAMES_MAX, Partition, ReasonSet,
 };
@@ -182,8 +184,8 @@ pub struct List {
     /// The certificates that the list covers; `None` for all of its issuer's certificates.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partition: Option<Partition>,
-    /// The signer's path to the trust anchors. `None` below rules version 5, where a list applies
-    /// only to the certificates that its own key issued.
+    /// The signer's path to the trust anchors. `None` below rules version 5, where a list covers
+    /// only the certificates that its own key issued. See [`check_legacy_lists`] for its entries.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signer: Option<Signer>,
     /// Present if this is a delta list. `serials` then holds the entries that it adds.
@@ -480,10 +482,21 @@ pub fn admit(state: &State, issuer: &IssuerId, now: UnixMs) -> Result<(), Reject
 /// # Errors
 /// `Revoked` or `AuthorityRevoked`.
 pub fn check_chain(state: &State, chain: &[Certificate]) -> Result<(), CardRejection> {
-    let sets = [ListSet::stored(state), ListSet::new(lists_on_hold(state))];
-    let revoked = chain
-        .iter()
-        .position(|certificate| sets.iter().any(|lists| lists.revokes(certificate)));
+    let sets = lists_in_force(state);
+    verdict(chain.iter().position(|certificate| {
+        sets.iter().any(|lists| {
+            lists.revokes(certificate)
+                || (state.has_rules(rules::V6) && namesake::revokes(lists, certificate, chain))
+        })
+    }))
+}
+
+fn lists_in_force(state: &State) -> [ListSet<'_>; 2] {
+    [ListSet::stored(state), ListSet::new(lists_on_hold(state))]
+}
+
+/// Converts the position of a chain's first revoked certificate.
+fn verdict(revoked: Option<usize>) -> Result<(), CardRejection> {
     match revoked {
         None => Ok(()),
         Some(0) => Err(CardRejection::Revoked),

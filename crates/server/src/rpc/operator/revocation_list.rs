@@ -100,12 +100,16 @@ impl<'a> ListReport<'a> {
             warnings.push(operator::RevocationListWarning { problem, next });
         };
         let missed = self.missed_keys(list, occasion).join(", ");
-        let own_key_only = "it revokes only the cards that its own key issued";
+        let own_key_only = "it covers only the cards that its own key issued";
         if list.signer.is_some() && !missed.is_empty() {
+            let effect = match self.state.has_rules(rules::V6) {
+                true => "its entries apply to them only if both anchors have the same name",
+                false => "it revokes none of them",
+            };
             warn(
                 format!(
-                    "it revokes no card of {missed}, which has the same name under another trust \
-                     anchor"
+                    "it covers no card of {missed}, which has the same name under another trust \
+                     anchor; {effect}"
                 ),
                 "if both are one authority, add the certificate in which one root key certifies \
                  the other to revocation_lists.intermediates, and set the list again",
@@ -160,7 +164,7 @@ impl<'a> ListReport<'a> {
         self.lists.delta_for(list).is_none() && !self.has_later_namesake(list)
     }
 
-    /// Returns the other keys with the list's issuer name, to whose cards the list does not apply.
+    /// Returns the other keys with the list's issuer name, whose cards the list does not cover.
     fn missed_keys(&self, list: &List, occasion: Occasion) -> Vec<String> {
         let anchor_name = |id: IssuerId| self.keys.get(&(id, id)).map(|anchor| &anchor.name);
         let applies_under = |anchor: &IssuerId| {
