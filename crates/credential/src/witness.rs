@@ -1,9 +1,11 @@
 //! Signs and verifies a witness's records.
 
 use domain::ClusterId;
+use domain::topology::cluster::KeyPin;
 use domain::topology::witness::{Grant, Record, SignedRecord, WitnessKey};
 
 use crate::keys::checkpoint::{PublicKey, Signer};
+use crate::pki::certificate;
 use crate::statement::Statement;
 
 /// Encodes a record for signing: `tidemark witness record v1`, a zero byte, then each field
@@ -22,6 +24,12 @@ fn to_bytes(cluster: ClusterId, record: &Record) -> Vec<u8> {
             Some(Grant::Promote) => "promote",
         })
         .finish()
+}
+
+/// Returns the fingerprint by which the witness knows the key of a node's DER certificate.
+#[must_use]
+pub fn node_key_pin(der: &[u8]) -> Option<KeyPin> {
+    certificate::peer(der).ok().map(|peer| peer.key)
 }
 
 /// A witness's private key.

@@ -84,6 +84,7 @@ async fn run_node(id: u64, shared: &Arc<Shared>) -> Result<String, String> {
         // Simulated operators do not sign their approvals, so skip the verification.
         order_verifier: Arc::new(|_, _| Ok(())),
         record_verifier: credential::witness::verify,
+        key_reader: credential::witness::node_key_pin,
     };
     let node = Node::open(config)
         .await

@@ -44,6 +44,12 @@ pub enum Refusal {
     /// An automatic claim, while the primary's leader is in contact.
     #[error("the witness still hears from the primary's leader")]
     LeaderAlive,
+    /// The sender is no current node. The caller of [`Witness::handle`] checks this.
+    #[error(
+        "the witness does not know this node's certificate as a member's; if it knows no running \
+         node's, replace it"
+    )]
+    NotMember,
 }
 
 impl<C> Default for Witness<C> {

@@ -8,6 +8,7 @@ use std::sync::{Arc, RwLock};
 use domain::NodeId;
 use domain::state::State;
 use domain::topology::cluster::Founding;
+use domain::topology::witness::KeyReader;
 use tokio::sync::{Semaphore, watch};
 
 use super::startup::{open_disk, open_main};
@@ -62,6 +63,8 @@ pub struct Config {
     pub order_verifier: OrderVerifier,
     /// Verifies the witness's signatures.
     pub record_verifier: RecordVerifier,
+    /// Reads nodes' certificates, for the witness's roster.
+    pub key_reader: KeyReader,
     /// Whether this node e-mails notices to users, and calls `mark_mailed` once a branch has sent
     /// all of its own. If false, an ended branch is deleted without waiting for its e-mails.
     pub mails_notices: bool,
@@ -214,7 +217,12 @@ impl Node {
         let client = Arc::new(FailoverClient::new(&local, &monitor, &failover));
         let inner = Arc::new(Components {
             mail: BranchMail::new(&local, &monitor, config.mails_notices),
-            witness: WitnessClient::new(&local, &failover, config.record_verifier),
+            witness: WitnessClient::new(
+                &local,
+                &failover,
+                config.record_verifier,
+                config.key_reader,
+            ),
             dropped: DroppedTails::new(&local, &failover, &client, &audit),
             membership: Membership::new(&local, &monitor, &failover, seen),
             unplanned: UnplannedOpen::new(&local, &monitor, &orders, &branches, &failover),

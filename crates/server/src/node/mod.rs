@@ -179,6 +179,7 @@ impl Node {
             base_clock: environment.clock,
             order_verifier: Arc::new(crate::failover::verify::verify_signatures),
             record_verifier: credential::witness::verify,
+            key_reader: credential::witness::node_key_pin,
             mails_notices: true,
             versions: consensus::replication::transport::versions::Versions::default(),
         })

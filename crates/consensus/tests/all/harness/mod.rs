@@ -230,6 +230,7 @@ impl Cluster {
             // Test approvals have no signatures, so accept them all.
             order_verifier: Arc::new(|_, _| Ok(())),
             record_verifier: |_, _| true,
+            key_reader: |_| None,
         }
     }
 

@@ -5,6 +5,7 @@
 
 mod change;
 mod ledger;
+mod roster;
 
 use std::fmt;
 use std::sync::Arc;
@@ -17,6 +18,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::change::{Change, check_change};
 pub use self::ledger::RecordUse;
+pub use self::roster::{KeyReader, NodeCertificate, Roster};
 use crate::access::approval::{self, Act, ApprovalMap};
 use crate::apply::outcome::Rejection;
 use crate::apply::{Context, Effect};

@@ -8,6 +8,7 @@ use credential::pki::bundle::Bundle;
 use credential::pki::certificate::{self, Holder};
 use credential::pki::witness::WitnessIdentity;
 use domain::ClusterId;
+use domain::topology::witness::NodeCertificate;
 use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig};
 use tonic::{Request, Status};
@@ -50,8 +51,8 @@ pub(super) fn read_tls(
 }
 
 /// Admits only the cluster's nodes. TLS has verified the chain, but an institution's CA may also
-/// sign for other roles and other clusters.
-pub(super) fn admit(cluster: ClusterId, request: Request<()>) -> Result<Request<()>, Status> {
+/// sign for other roles and other clusters. The service then checks that the node is still a member.
+pub(super) fn admit(cluster: ClusterId, mut request: Request<()>) -> Result<Request<()>, Status> {
     let chain = request.peer_certs().unwrap_or_default();
     let leaf = chain.first();
     let leaf = leaf.ok_or_else(|| Status::unauthenticated("the witness needs a certificate"))?;
@@ -60,7 +61,11 @@ pub(super) fn admit(cluster: ClusterId, request: Request<()>) -> Result<Request<
     let (holder, found) = (caller.identity.holder, caller.identity.cluster);
     let problem = if found != cluster {
         format!("this witness belongs to cluster {cluster}, not to {found}; check its address")
-    } else if matches!(holder, Holder::Node(_)) {
+    } else if let Holder::Node(slot) = holder {
+        let key = caller.key;
+        request
+            .extensions_mut()
+            .insert(NodeCertificate { slot, key });
         return Ok(request);
     } else {
         format!("only nodes can call the witness, and {holder} is not one")

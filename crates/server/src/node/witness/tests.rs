@@ -120,7 +120,7 @@ impl Caller {
             cluster: CLUSTER.0.to_vec().into(),
             centre: "east".to_owned(),
             request: encoding::encode(&request).into(),
-            dry_run: false,
+            ..DecideRequest::default()
         });
         let response = tokio::time::timeout(Duration::from_secs(30), call).await;
         response.unwrap().map(tonic::Response::into_inner)

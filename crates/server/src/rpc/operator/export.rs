@@ -145,6 +145,7 @@ mod tests {
             base_clock: Arc::new(WallClock),
             order_verifier: Arc::new(|_, _| Ok(())),
             record_verifier: |_, _| true,
+            key_reader: |_| None,
             mails_notices: false,
             versions: consensus::replication::transport::versions::Versions::default(),
         })

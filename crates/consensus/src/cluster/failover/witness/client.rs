@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use domain::primitives::encoding;
 use domain::topology::witness::{
-    self, Operation, Refusal, Request, Settings, SignedRecord, Tenure, WitnessKey,
+    self, Grant, KeyReader, Operation, Refusal, Request, Roster, Settings, SignedRecord, Tenure,
+    WitnessKey,
 };
 use domain::{CentreName, ClusterId};
 use proto::peer::v1 as peer;
@@ -30,6 +31,7 @@ pub struct WitnessClient {
     local: Arc<LocalNode>,
     failover: Failover,
     verifier: RecordVerifier,
+    key_reader: KeyReader,
     /// Dropped after a failure, so that the next call uses the current certificates.
     channel: Mutex<Option<(Settings, Channel)>>,
     /// The result of the last call to this witness.
@@ -41,11 +43,13 @@ impl WitnessClient {
         local: &Arc<LocalNode>,
         failover: &Failover,
         verifier: RecordVerifier,
+        key_reader: KeyReader,
     ) -> Self {
         Self {
             local: Arc::clone(local),
             failover: failover.clone(),
             verifier,
+            key_reader,
             channel: Mutex::default(),
             contact: Mutex::default(),
         }
@@ -162,11 +166,14 @@ impl WitnessClient {
         dry_run: bool,
     ) -> Result<Reply, String> {
         let cluster = self.local.cluster();
+        let roster = Roster::from_state(&self.local.main().state(), self.key_reader);
+        let roster = roster.map(|roster| encoding::encode(&roster));
         let message = peer::DecideRequest {
             cluster: cluster.0.to_vec().into(),
             centre: centre.to_string(),
             request: encoding::encode(request).into(),
             dry_run,
+            roster: roster.unwrap_or_default().into(),
         };
         let mut client = WitnessServiceClient::new(channel);
         let response = tokio::time::timeout(CALL_TIMEOUT, client.decide(message)).await;
@@ -184,6 +191,13 @@ impl WitnessClient {
             encoding::decode(&response.record).map_err(|error| error.to_string())?;
         if signed.witness != settings.key || !(self.verifier)(cluster, &signed) {
             return Err(OTHER_KEY.to_owned());
+        }
+        // A promotion removes the old primary's nodes, which must still learn of it.
+        let epoch = signed.record.tenure.as_ref().map(|tenure| tenure.epoch);
+        let shows_promotion =
+            signed.record.grant == Some(Grant::Promote) || epoch > Some(request.tenure.epoch);
+        if refusal == Some(Refusal::NotMember) && !shows_promotion {
+            return Err(Refusal::NotMember.to_string());
         }
         Ok((signed, refusal))
     }

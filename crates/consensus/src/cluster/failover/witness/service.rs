@@ -1,14 +1,18 @@
-//! The witness's gRPC service and its one file. The caller adds TLS and authenticates the nodes.
+//! The witness's gRPC service and its one file. The caller adds TLS, authenticates the nodes, and
+//! attaches a `NodeCertificate` to each request.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use domain::apply::planted::{self, Fault};
 use domain::primitives::encoding;
+use domain::topology::cluster::KeyPin;
 use domain::topology::witness::{
-    Arbiter, Grant, Operation, Record, Refusal, Request, SignedRecord, WitnessKey,
+    Arbiter, Grant, NodeCertificate, Operation, Record, Refusal, Request, Roster, SignedRecord,
+    WitnessKey,
 };
-use domain::{CentreName, ClusterId};
+use domain::{CentreName, ClusterId, NodeId};
 use proto::peer::v1 as peer;
 use proto::peer::v1::witness_service_server::{WitnessService, WitnessServiceServer};
 use serde::{Deserialize, Serialize};
@@ -33,6 +37,39 @@ struct Stored {
     cluster: ClusterId,
     key: WitnessKey,
     arbiter: Arbiter,
+    /// The latest roster that a member has reported. Until the first, every node is a member.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    roster: Option<Roster>,
+}
+
+impl Stored {
+    /// Checks that the sender is a member, and adopts its roster if that is later.
+    fn admit(&mut self, sender: Sender) -> Result<(), Refusal> {
+        self.arbiter.record()?;
+        let mut both = self.roster.iter().zip(&sender.certificate);
+        if both.any(|(roster, certificate)| !roster.admits(certificate)) {
+            return Err(Refusal::NotMember);
+        }
+        let version = |roster: &Option<Roster>| roster.as_ref().map(|roster| roster.version);
+        if version(&sender.roster) > version(&self.roster) {
+            self.roster = sender.roster;
+        }
+        Ok(())
+    }
+
+    /// The roster without its version, which rises with every login and is not worth an fsync.
+    fn members(&self) -> Option<(&BTreeSet<NodeId>, &BTreeSet<KeyPin>)> {
+        self.roster
+            .as_ref()
+            .map(|roster| (&roster.slots, &roster.retired_keys))
+    }
+}
+
+/// The node that sent a request.
+struct Sender {
+    /// `None` on a listener without TLS, as in the simulation.
+    certificate: Option<NodeCertificate>,
+    roster: Option<Roster>,
 }
 
 /// A running witness. Clones are handles to the same one.
@@ -66,6 +103,7 @@ impl Witness {
                 cluster,
                 key,
                 arbiter: Arbiter::default(),
+                roster: None,
             });
             if (stored.cluster, stored.key) != (cluster, key) {
                 return Err(Error::Promotion(format!(
@@ -105,6 +143,7 @@ impl Witness {
 
     async fn handle(
         self,
+        sender: Sender,
         centre: CentreName,
         request: Request,
         dry_run: bool,
@@ -115,12 +154,21 @@ impl Witness {
         if planted::is(Fault::WitnessClearsDegrade) {
             clear_unasked(&mut next.arbiter, &request, uptime_ms);
         }
-        let result = next.arbiter.handle(&centre, &request, uptime_ms);
+        let admitted = next.admit(sender);
+        let result = admitted.and_then(|()| next.arbiter.handle(&centre, &request, uptime_ms));
         if !dry_run {
             let record = next.arbiter.record();
-            if record != stored.arbiter.record() {
+            let is_new_record = record != stored.arbiter.record();
+            let new_members = next.members().filter(|new| Some(*new) != stored.members());
+            if is_new_record || new_members.is_some() {
                 let (file, written) = (self.0.file.clone(), next.clone());
                 blocking(move || Ok(identity::write_record(&file, CONTEXT, &written)?)).await?;
+            }
+            if let Some((slots, keys)) = new_members {
+                let (nodes, retired_keys) = (slots.len(), keys.len());
+                tracing::info!(nodes, retired_keys, "stored the cluster's members");
+            }
+            if is_new_record {
                 log_change(record);
             }
             *stored = next;
@@ -184,6 +232,7 @@ impl WitnessService for Witness {
         &self,
         request: tonic::Request<peer::DecideRequest>,
     ) -> Result<Response<peer::DecideResponse>, Status> {
+        let certificate = request.extensions().get::<NodeCertificate>().copied();
         let message = request.into_inner();
         if wire::read_cluster(&message.cluster)? != self.0.cluster {
             let why = format!("this witness belongs to cluster {}", self.0.cluster);
@@ -192,8 +241,18 @@ impl WitnessService for Witness {
         let malformed = |error: &dyn ToString| Status::invalid_argument(error.to_string());
         let centre = CentreName::parse(&message.centre).map_err(|error| malformed(&error))?;
         let request = encoding::decode(&message.request).map_err(|error| malformed(&error))?;
+        let roster = (!message.roster.is_empty()).then(|| encoding::decode(&message.roster));
+        let roster = roster.transpose().map_err(|error| malformed(&error))?;
+        let sender = Sender {
+            certificate,
+            roster,
+        };
         // A cancelled call must not leave the disk ahead of the memory.
-        let handled = run_to_completion(self.clone().handle(centre, request, message.dry_run));
+        let handled =
+            run_to_completion(
+                self.clone()
+                    .handle(sender, centre, request, message.dry_run),
+            );
         handled.await.map(Response::new).map_err(|error| {
             tracing::error!(%error, "cannot store the witness's record");
             Status::unavailable(format!("the witness cannot store its record: {error}"))

@@ -1,0 +1,149 @@
+//! The witness refuses the certificates of removed and replaced nodes.
+
+use std::collections::BTreeSet;
+use std::fs;
+
+use consensus::replication::transport::peers::{Dialer, Peers};
+use consensus::replication::transport::versions::Versions;
+use domain::NodeId;
+use domain::primitives::encoding::{decode, encode};
+use domain::topology::cluster::Founding;
+use domain::topology::witness::{
+    Operation, Record, Refusal, Request, Roster, SignedRecord, Tenure,
+};
+use proto::peer::v1::DecideRequest;
+use proto::peer::v1::witness_service_client::WitnessServiceClient;
+use tonic::transport::{ClientTlsConfig, Identity};
+
+use super::harness::{
+    EAST, WEST, Witness, as_bob, start, succeed, wait_for_epoch, wait_until_ready,
+};
+use crate::cluster::{Cluster, code_and_text, tidemark, until, with};
+use crate::exit::DONE;
+
+/// A copy of a node's certificate and key.
+struct NodeCopy {
+    slot: NodeId,
+    identity: Identity,
+    founding: Founding,
+}
+
+impl NodeCopy {
+    fn new(cluster: &Cluster, node: u64) -> Self {
+        let read = |name: &str| fs::read(cluster.path(&format!("nodes/{node}/{name}"))).unwrap();
+        Self {
+            slot: NodeId(node),
+            identity: Identity::from_pem(read("node.pem"), read("node.key")),
+            founding: serde_json::from_slice(&read("founding.json")).unwrap(),
+        }
+    }
+
+    /// Calls as the primary of a later epoch, and reports itself as the only member at `version`.
+    fn call(
+        &self,
+        operation: Operation,
+        seen: u64,
+        version: u64,
+    ) -> Option<(Record, Option<Refusal>)> {
+        let tenure = Tenure {
+            epoch: 9,
+            generation: 0,
+            primary: "east".parse().unwrap(),
+        };
+        let roster = Roster {
+            version: (version, 0),
+            slots: BTreeSet::from([self.slot]),
+            retired_keys: BTreeSet::new(),
+        };
+        let cluster = self.founding.cluster;
+        let message = DecideRequest {
+            cluster: cluster.0.to_vec().into(),
+            centre: "east".to_owned(),
+            request: encode(&Request {
+                tenure,
+                seen,
+                operation,
+            })
+            .into(),
+            dry_run: false,
+            roster: encode(&roster).into(),
+        };
+        let response = tokio::runtime::Runtime::new().unwrap().block_on(async {
+            let tls = ClientTlsConfig::new().identity(self.identity.clone());
+            let dialer = Dialer::tls(tls, server::peer_name);
+            let peers = Peers::new(cluster, self.slot, dialer, &Versions::default(), []).unwrap();
+            let channel = peers.witness_channel(&self.founding.witness.as_ref().unwrap().settings);
+            WitnessServiceClient::new(channel.unwrap())
+                .decide(message)
+                .await
+                .ok()
+        });
+        let response = response?.into_inner();
+        let signed: SignedRecord = decode(&response.record).unwrap();
+        Some((signed.record, decode(&response.refusal).ok()))
+    }
+
+    /// Waits until a read, with an outdated roster, has this result.
+    fn wait_for(&self, expected: Option<Refusal>) {
+        until("the witness knows the members", || {
+            self.call(Operation::Read, 0, 0)
+                .is_some_and(|(_, refusal)| refusal == expected)
+        });
+    }
+
+    /// Restarts the witness, and asserts that this copy can neither take a grant nor disable it.
+    fn assert_refused_after_restart(&self, cluster: &Cluster, witness: Witness) {
+        drop(witness);
+        let _restarted = Witness::start(&cluster.path("witness"));
+        self.wait_for(Some(Refusal::NotMember));
+        let before = self.call(Operation::Read, 0, 0).unwrap();
+        for seen in [before.0.sequence, u64::MAX] {
+            assert_eq!(self.call(Operation::Degrade, seen, 9).unwrap(), before);
+        }
+    }
+}
+
+#[test]
+fn node_that_a_promotion_removed_cannot_change_or_disable_the_witness() {
+    let (mut cluster, witness) = start("automatic", |_| ());
+    let copy = NodeCopy::new(&cluster, EAST);
+    copy.wait_for(None);
+    cluster.kill(&[EAST]);
+    wait_for_epoch(&cluster, WEST, 2);
+    copy.wait_for(Some(Refusal::NotMember));
+    cluster.kill(&[WEST]);
+    copy.assert_refused_after_restart(&cluster, witness);
+}
+
+#[test]
+fn replaced_nodes_key_works_at_the_witness_only_while_its_successor_uses_it() {
+    let (mut cluster, witness) = start("manual", |_| ());
+    let copy = NodeCopy::new(&cluster, WEST);
+    until("the node has registered its key", || {
+        cluster
+            .log(WEST)
+            .contains("registered this node's signing key")
+    });
+    cluster.kill(&[WEST]);
+    let replace = ["node", "replace", "2", "--confirm", "2"];
+    let replace = with(&replace, &["--reason", "disk stolen"]);
+    succeed(&cluster, &replace);
+    succeed(&cluster, &as_bob(&replace));
+    copy.wait_for(Some(Refusal::NotMember));
+
+    fs::remove_dir_all(cluster.path("nodes/2/data")).unwrap();
+    cluster.spawn(&[WEST]);
+    copy.wait_for(None);
+    wait_until_ready(&cluster, WEST);
+
+    cluster.kill(&[WEST]);
+    let folder = cluster.path("");
+    let renew = ["certificate", "renew", "node/2", "--new-key", "--dir"];
+    let (code, text) = code_and_text(&tidemark(&with(&renew, &[folder.to_str().unwrap()])));
+    assert_eq!(code, DONE, "{text}");
+    cluster.spawn(&[WEST]);
+    copy.wait_for(Some(Refusal::NotMember));
+    wait_until_ready(&cluster, WEST);
+    cluster.kill(&[EAST, WEST]);
+    copy.assert_refused_after_restart(&cluster, witness);
+}
