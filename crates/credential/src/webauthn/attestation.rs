@@ -124,13 +124,12 @@ fn check_certificate(leaf: &ParsedCertificate, model: [u8; 16]) -> Result<(), &'
     }
 }
 
-/// Whether the chain's first certificate is one of the anchors, or has a valid path to one.
-pub(super) fn is_trusted(chain: &[ParsedCertificate], anchors: &[String], now: UnixMs) -> bool {
+/// Whether the chain's first certificate is the anchor, or has a valid path to it.
+pub(super) fn is_trusted(chain: &[ParsedCertificate], anchor: &str, now: UnixMs) -> bool {
     let Some((leaf, intermediates)) = chain.split_first() else {
         return false;
     };
-    let anchors = anchors.iter().filter_map(|pem| read_anchor(pem).ok());
-    let anchors: Vec<ParsedCertificate> = anchors.flatten().collect();
+    let anchors = read_anchor(anchor).unwrap_or_default();
     let builder = PathBuilder {
         anchors: &anchors,
         intermediates,

@@ -292,3 +292,12 @@ fn anchor_that_is_no_certificate_or_holds_a_private_key_is_refused() {
         assert!(error.contains(cause), "{error}");
     }
 }
+
+#[test]
+fn passkey_records_only_the_certificate_of_a_bundle_that_attested_it() {
+    let [root, other] = ["root", "other"].map(|name| Certified::authority(name, None));
+    let object = packed(&[&root.leaf(leaf_params())]);
+    let attesters = |pem: &str| create(&object, &[pem]).unwrap().attested_by;
+    assert_eq!(attesters(&root.pem).len(), 1);
+    assert_eq!(attesters(&(other.pem + &root.pem)), attesters(&root.pem));
+}

@@ -20,6 +20,7 @@ mod vector_tests;
 
 use domain::UnixMs;
 use domain::auth::authenticator::AuthenticatorId;
+use domain::auth::authenticator::allow_list::{self, ATTESTERS_MAX};
 use domain::auth::authenticator::passkey::{Assertion, Passkey, PasskeySettings};
 
 pub use self::attestation::check_anchor;
@@ -50,12 +51,14 @@ pub fn verify_creation(
     data.check(&settings.rp_id)?;
     let credential = data.credential.ok_or(Error::MalformedAuthenticatorData)?;
     let key = CoseKey::parse_new(credential.public_key)?;
-    let is_attested = match object.packed.as_ref().map(PackedStatement::parse) {
+    let attested_by = match object.packed.as_ref().map(PackedStatement::parse) {
         Some(statement) => {
             let chain = statement?.verify(&message, &key, credential.model)?;
-            attestation::is_trusted(&chain, &settings.attestation_anchors, now)
+            let anchors = allow_list::anchors(settings);
+            let trusted = anchors.filter(|(_, pem)| attestation::is_trusted(&chain, pem, now));
+            trusted.map(|(id, _)| id).take(ATTESTERS_MAX).collect()
         }
-        None => false,
+        None => Vec::new(),
     };
     Ok(Passkey {
         credential_id: credential.id.to_vec(),
@@ -66,7 +69,8 @@ pub fn verify_creation(
         verifies_user: data.has(USER_VERIFIED),
         is_syncable: data.has(BACKUP_ELIGIBLE),
         model: credential.model,
-        is_attested,
+        is_attested: !attested_by.is_empty(),
+        attested_by,
     })
 }
 

@@ -165,6 +165,7 @@ fn passkey_of_each_algorithm_enrols_and_only_its_own_signature_verifies() {
             is_syncable: false,
             model: MODEL,
             is_attested: false,
+            attested_by: Vec::new(),
         };
         assert_eq!(passkey, expected);
         let assertion = device.log_in(&passkey).unwrap();

@@ -63,6 +63,7 @@ fn unverified_passkey(text: &str) -> Passkey {
         is_syncable: false,
         model: credential.model,
         is_attested: false,
+        attested_by: Vec::new(),
     }
 }
 

@@ -14,7 +14,7 @@ use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::rules;
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Facts, Kind};
-use crate::auth::authenticator::passkey;
+use crate::auth::authenticator::{allow_list, passkey};
 use crate::auth::institution;
 use crate::auth::portal::Portal;
 use crate::line::LineId;
@@ -410,6 +410,7 @@ pub(crate) fn set_policy(
     if counted.have >= counted.need {
         protection::policy_changes(state, context, policy);
         institution::end_changed_logins(state, policy);
+        allow_list::end_refused_logins(state, policy);
         if policy.phishing_resistant_administrators {
             let tokens = &mut state.short_lived.tokens;
             tokens.end_where(|token| passkey::is_too_weak(policy, token.class, token.factor()));

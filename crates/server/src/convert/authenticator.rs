@@ -85,6 +85,7 @@ pub(crate) mod tests {
                 is_syncable: false,
                 model: [0; 16],
                 is_attested: false,
+                attested_by: Vec::new(),
             })),
         };
         let otp = Otp {

@@ -4,6 +4,8 @@
 //! same and takes as long, so it does not reveal whether an account has a passkey (S23).
 
 use credential::webauthn::{self, Ceremony, ClientData};
+use domain::apply::rules;
+use domain::auth::authenticator::allow_list;
 use domain::auth::authenticator::passkey::{self, Assertion, Passkey, PasskeySettings};
 use domain::directory::account::Account;
 use domain::primitives::encoding::encode;
@@ -66,8 +68,9 @@ pub(crate) fn offer_to(
     challenge: Digest,
 ) -> Option<auth::PasskeyChallenge> {
     let settings = state.policy().passkeys.as_deref()?;
-    let mut passkeys = account.otp.as_deref()?.passkeys();
+    let passkeys = account.otp.as_deref()?.passkeys();
     passkeys
+        .filter(|(_, passkey)| !allow_list::refuses(state.policy(), passkey))
         .any(|(_, passkey)| settings.rp_ids().any(|rp_id| rp_id == passkey.rp_id))
         .then(|| offer(settings, &challenge.0))
 }
@@ -141,10 +144,16 @@ pub(crate) fn verify_creation(
         return Err(Refusal::PasskeyInvalid { why });
     }
     let (object, handle) = (&created.attestation_object, user_handle(procedure));
-    webauthn::verify_creation(&client, object, settings, handle, now).map_err(|error| {
+    let verified = webauthn::verify_creation(&client, object, settings, handle, now);
+    let mut passkey = verified.map_err(|error| {
         let why = error.to_string();
         Refusal::PasskeyInvalid { why }
-    })
+    })?;
+    // Nodes of release 0.3.0 would drop the field, and get another digest.
+    if !state.has_rules(rules::V6) {
+        passkey.attested_by.clear();
+    }
+    Ok(passkey)
 }
 
 /// A passkey's response from a permitted origin. Its signature is not verified yet.
@@ -181,9 +190,26 @@ impl<'a> PasskeyResponse<'a> {
         self.state.account_of_passkey(&self.message.credential_id)
     }
 
+    /// As `verify_signature`, if the policy permits the passkey's hardware.
+    pub(crate) fn verify(&self, account: Option<&Account>, challenge: &[u8]) -> Option<Assertion> {
+        let assertion = self.verify_signature(account, challenge)?;
+        let (account, id) = (account?, assertion.authenticator);
+        let (_, passkey) = account.otp.as_deref()?.passkeys().find(|one| one.0 == id)?;
+        if allow_list::refuses(self.state.policy(), passkey) {
+            let (account, why) = (account.id.as_str(), "its hardware is not on the allow-list");
+            tracing::warn!(account, authenticator = id.0, why, "a passkey was refused");
+            return None;
+        }
+        Some(assertion)
+    }
+
     /// Returns the assertion if one of the account's passkeys has signed `challenge`. `apply`
     /// enforces the rule for the signature counter.
-    pub(crate) fn verify(&self, account: Option<&Account>, challenge: &[u8]) -> Option<Assertion> {
+    pub(crate) fn verify_signature(
+        &self,
+        account: Option<&Account>,
+        challenge: &[u8],
+    ) -> Option<Assertion> {
         let response = webauthn::Response {
             authenticator_data: &self.message.authenticator_data,
             signature: &self.message.signature,

@@ -3,6 +3,7 @@
 //! The first one is stored in `Otp::channel`, as before rules version 5, so that older accounts
 //! keep their digests. Use `Otp::authenticators` to see all of them.
 
+pub mod allow_list;
 pub mod passkey;
 pub mod recovery;
 

@@ -5,6 +5,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::AuthenticatorId;
+use super::allow_list::AllowList;
 use crate::access::policy::Policy;
 use crate::apply::outcome::Rejection;
 use crate::auth::factor::Factor;
@@ -44,6 +45,9 @@ pub struct Passkey {
     pub model: [u8; 16],
     /// Whether its attestation chained to one of the policy's anchors.
     pub is_attested: bool,
+    /// The ids of those anchors. Empty below rules version 6.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub attested_by: Vec<Digest>,
 }
 
 /// Returns the key of the index of passkeys.
@@ -111,6 +115,9 @@ pub struct PasskeySettings {
     /// The AAGUIDs of the permitted models. If empty, every model under the anchors is permitted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub models: Vec<String>,
+    /// Whether enrolled passkeys are refused too, unless the anchors and models permit them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub enforce_allow_list: bool,
 }
 
 /// Whether the text is a DNS name in lower case. Browsers accept no IP address as an RP ID.
@@ -149,7 +156,7 @@ fn is_within(host: &str, domain: &str) -> bool {
 }
 
 /// Parses an AAGUID, written as a UUID.
-fn parse_model(text: &str) -> Option<[u8; 16]> {
+pub(super) fn parse_model(text: &str) -> Option<[u8; 16]> {
     let is_uuid = text.split('-').map(str::len).eq([8, 4, 4, 4, 12]) && !text.contains('+');
     let number = u128::from_str_radix(&text.replace('-', ""), 16).ok();
     number.filter(|_| is_uuid).map(u128::to_be_bytes)
@@ -208,6 +215,10 @@ impl PasskeySettings {
             (
                 self.models.is_empty() || !anchors.is_empty(),
                 "passkeys.models needs attestation_anchors: any device can claim any model",
+            ),
+            (
+                !self.enforce_allow_list || !anchors.is_empty(),
+                "passkeys.enforce_allow_list needs attestation_anchors",
             ),
         ];
         let failed = checks.into_iter().filter(|(holds, _)| !holds);
@@ -293,9 +304,7 @@ pub(super) fn check_new(state: &State, passkey: &Passkey) -> Result<(), Rejectio
     if state.account_of_passkey(&passkey.credential_id).is_some() {
         return Err(Rejection::AuthenticatorExists);
     }
-    let mut models = settings.models.iter().map(|model| parse_model(model));
-    let is_listed = settings.models.is_empty() || models.any(|one| one == Some(passkey.model));
-    match settings.attestation_anchors.is_empty() || (passkey.is_attested && is_listed) {
+    match AllowList::from_policy(&state.policy).is_none_or(|list| list.admits(passkey)) {
         true => Ok(()),
         false => Err(Rejection::PasskeyNotAllowed),
     }

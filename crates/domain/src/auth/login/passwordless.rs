@@ -10,7 +10,7 @@ use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
 use crate::auth::authenticator::passkey::{Assertion, UsedChallenge};
-use crate::auth::authenticator::with_facts;
+use crate::auth::authenticator::{allow_list, with_facts};
 use crate::auth::factor::{ChannelKind, Factor, Method};
 use crate::auth::portal::LandingOption;
 use crate::auth::token::{TOKENS_MAX, TokenId};
@@ -74,6 +74,10 @@ pub(super) fn log_in(state: &mut State, context: &Context<'_>, login: &PasskeyLo
     let Some(passkey) = otp.check_passkey(assertion) else {
         return failed(event, "passkey removed, or its counter did not advance");
     };
+    if allow_list::refuses(&state.policy, passkey) {
+        let refusal = Answer::Refused(Box::new(Rejection::PasskeyNotAllowed));
+        return Effect::failed(refusal, event.detail("refused: PasskeyNotAllowed"));
+    }
     if !assertion.suffices(passkey) {
         let refusal = Answer::Refused(Box::new(Rejection::PasswordRequired));
         return Effect::failed(refusal, event.detail("refused: PasswordRequired"));

@@ -9,7 +9,7 @@ use crate::apply::planted::{self, Fault};
 use crate::apply::rules;
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
-use crate::auth::authenticator::{self, passkey};
+use crate::auth::authenticator::{self, allow_list, passkey};
 use crate::auth::card;
 use crate::auth::factor::{ChannelKind, CodeProof, Factor, Method};
 use crate::auth::migration;
@@ -255,7 +255,8 @@ fn use_factor(
         }
         (Method::Otp, Proof::Passkey(Some(assertion))) => {
             let otp = used.otp.as_mut()?;
-            otp.check_passkey(*assertion)?;
+            otp.check_passkey(*assertion)
+                .filter(|passkey| !allow_list::refuses(&state.policy, passkey))?;
             otp.use_passkey(*assertion, true, now);
             Some(ChannelKind::Passkey)
         }

@@ -1,6 +1,7 @@
 //! Several authenticators, passkeys and recovery codes: the fixtures, which submit the same commands
 //! as the server.
 
+mod allow_list;
 mod passkeys;
 mod phishing;
 mod recovery;
@@ -179,6 +180,7 @@ fn new_passkey(world: &mut World) -> Passkey {
         is_syncable: false,
         model: [1; 16],
         is_attested: false,
+        attested_by: Vec::new(),
     }
 }
 

@@ -122,7 +122,8 @@ pub(super) async fn log_in(
     let challenge = ChallengeCodec::new(edge, &call, &line, &state).read(response.challenge());
     let mut proof = challenge.and_then(|_| {
         let owner = response.owner();
-        let assertion = response.verify(owner, response.challenge())?;
+        // `apply` checks the allow-list, so that the person gets the reason.
+        let assertion = response.verify_signature(owner, response.challenge())?;
         Some((owner?.id.clone(), assertion))
     });
     let command = |state: &State, proof, token: &Token| {

@@ -2,6 +2,8 @@
 
 use credential::webauthn;
 use domain::access::policy::Policy;
+use domain::auth::authenticator::allow_list::AllowList;
+use domain::{ClusterId, State};
 use proto::operator::v1 as operator;
 use proto::operator::v1::policy_service_server::PolicyService;
 
@@ -11,6 +13,9 @@ use crate::edge::Edge;
 use crate::edge::approvals::{self, approval_request};
 use crate::edge::request::{RpcCall, check_display_text};
 use crate::rpc::service;
+
+/// Maximum number of passkeys that a dry run lists.
+const UNLISTED_MAX: usize = 10_000;
 
 service! {
     impl PolicyService;
@@ -62,6 +67,37 @@ fn anchor_problems(policy: &Policy) -> Vec<String> {
     anchors.zip(1..).filter_map(problem).collect()
 }
 
+/// Reports the enrolled passkeys that the policy's allow-list does not permit. Scans all accounts.
+fn unlisted(state: &State, policy: &Policy, list: &AllowList) -> operator::SetPolicyResponse {
+    let (mut report, mut others) = (operator::SetPolicyResponse::default(), Vec::new());
+    for account in state.accounts() {
+        let passkeys = account.otp.iter().flat_map(|otp| otp.passkeys());
+        let mut passkeys = passkeys.filter(|(_, one)| !list.admits(one)).peekable();
+        let locked_out = passkeys.peek().is_some() && list.locks_out(policy, account);
+        report.locked_out_count += u32::from(locked_out);
+        let rows = match locked_out {
+            true => &mut report.unlisted_passkeys,
+            false => &mut others,
+        };
+        for (id, passkey) in passkeys {
+            report.unlisted_passkey_count += 1;
+            if rows.len() < UNLISTED_MAX {
+                rows.push(operator::UnlistedPasskey {
+                    user_id: account.id.to_string(),
+                    authenticator_id: id.to_string(),
+                    // Both are written as UUIDs.
+                    model: ClusterId(passkey.model).to_string(),
+                    attested: passkey.is_attested,
+                    locked_out,
+                });
+            }
+        }
+    }
+    report.unlisted_passkeys.append(&mut others);
+    report.unlisted_passkeys.truncate(UNLISTED_MAX);
+    report
+}
+
 async fn get(
     edge: &Edge,
     call: RpcCall<operator::GetPolicyRequest>,
@@ -105,6 +141,16 @@ async fn set(
     check_display_text("support_contact", &policy.support_contact)?;
     check_display_text("support_contact_zh_hant", &policy.support_contact_zh_hant)?;
     let policy_toml = text(&policy)?;
+    let mut report = operator::SetPolicyResponse::default();
+    if let Some(list) = AllowList::from_policy(&policy).filter(|_| body.dry_run) {
+        let (_, state) = edge.router().read_latest(&call).await?;
+        let (scanned, policy) = (state.clone(), policy.clone());
+        let scan = tokio::task::spawn_blocking(move || unlisted(&scanned, &policy, &list));
+        report = scan.await.map_err(Refusal::internal)?;
+        let count = report.unlisted_passkeys.len();
+        edge.reads()
+            .record(&call, &state, "unlisted passkeys", count)?;
+    }
     // Leave the etag check to the state machine, which first recognises a retry. Checked here, the
     // retry of a committed request would fail on its outdated etag.
     let command = domain::Command::SetPolicy { policy, seen };
@@ -113,6 +159,7 @@ async fn set(
         policy_toml,
         approval_count: have,
         needed_count: need,
+        ..report
     })
 }
 

@@ -5,10 +5,11 @@ mod passkeys;
 
 use domain::Digest;
 use domain::access::approval::Act;
+use domain::auth::authenticator::allow_list::AllowList;
 use proto::operator::v1::{GetPolicyRequest, SetPolicyRequest};
 use server::config::input_file::InputFile;
 
-use crate::args::{Connection, read_input};
+use crate::args::{Change, Connection, read_input};
 use crate::commands::access::policy::args::{Policy, Set};
 use crate::commands::already;
 use crate::exit::Failure;
@@ -70,6 +71,24 @@ async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
         for warning in passkeys::warnings(&old, &new) {
             output.note(&format!("warning: {warning}"));
         }
+        // Show the effect on enrolled passkeys before the operator signs.
+        if old != new && !flags.change.dry_run && AllowList::from_policy(&new).is_some() {
+            let preview = Change {
+                dry_run: true,
+                request_id: None,
+                ..flags.change.clone()
+            };
+            let message = SetPolicyRequest {
+                policy_toml: text.clone(),
+                dry_run: true,
+                ..Default::default()
+            };
+            // The signed request reports any refusal, and may be a retry that succeeds.
+            match send!(node.policy().set_policy(message), &preview) {
+                Ok(report) => passkeys::warn_of_unlisted(&report, output),
+                Err(_) => output.note("warning: enrolled passkeys were not checked"),
+            }
+        }
     }
     let before = passkeys::comparable(&before);
     // An invalid file is sent unsigned, so that the node reports all of its problems at once.
@@ -91,12 +110,14 @@ async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
     let answer = send!(node.policy().set_policy(message), &flags.change)?;
     let changed = differences(&before, &passkeys::comparable(&answer.policy_toml));
     if flags.change.dry_run {
+        passkeys::warn_of_unlisted(&answer, output);
         output.note("dry run: nothing was changed");
     }
     let document = serde_json::json!({
         "dry_run": flags.change.dry_run, "changes": changed, "policy": answer.policy_toml,
         "approvals": answer.approval_count, "needed": answer.needed_count,
         "done": answer.approval_count >= answer.needed_count,
+        "unlisted_passkeys": flags.change.dry_run.then(|| passkeys::unlisted_document(&answer)),
     });
     if answer.approval_count < answer.needed_count && !flags.change.dry_run {
         output.note(&format!(
@@ -107,11 +128,12 @@ async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
         ));
     }
     output.data(&document, || {
-        if changed.is_empty() {
-            "no setting differs".to_owned()
-        } else {
-            changed.join("\n")
-        }
+        let changes = match changed.is_empty() {
+            true => "no setting differs".to_owned(),
+            false => changed.join("\n"),
+        };
+        let unlisted = answer.unlisted_passkeys.iter().map(passkeys::unlisted_line);
+        Vec::from_iter([changes].into_iter().chain(unlisted)).join("\n")
     })
 }
 

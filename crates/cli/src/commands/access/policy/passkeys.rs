@@ -1,6 +1,11 @@
 //! Explains the policy's settings for passkeys and recovery codes to operators.
 
 use domain::access::policy::Policy;
+use domain::auth::authenticator::allow_list;
+use proto::operator::v1::{SetPolicyResponse, UnlistedPasskey};
+use serde_json::{Value, json};
+
+use crate::render::Output;
 
 /// Keys that the node omits while they have their default, each with its comment.
 const OMITTED_KEYS: [(&str, &str); 2] = [
@@ -77,6 +82,55 @@ pub(super) fn warnings(old: &Policy, new: &Policy) -> Vec<String> {
         }
     }
     warnings
+}
+
+/// Warns of the enrolled passkeys that a dry run found outside the allow-list.
+pub(super) fn warn_of_unlisted(report: &SetPolicyResponse, output: Output) {
+    if report.unlisted_passkey_count == 0 {
+        return;
+    }
+    let policy = toml::from_str::<Policy>(&report.policy_toml);
+    let effect = match policy.is_ok_and(|policy| allow_list::is_enforced(&policy)) {
+        true => "This policy refuses them",
+        false => "They keep working until you set passkeys.enforce_allow_list = true",
+    };
+    output.note(&format!(
+        "warning: enrolled passkeys outside the allow-list: {} (--dry-run lists {}). {effect}. \
+         Accounts that then need a card, a recovery code or account reset-channel: {}",
+        report.unlisted_passkey_count,
+        report.unlisted_passkeys.len(),
+        report.locked_out_count
+    ));
+}
+
+pub(super) fn unlisted_line(passkey: &UnlistedPasskey) -> String {
+    let proof = if passkey.attested {
+        ""
+    } else {
+        ", not attested"
+    };
+    let spare = if passkey.locked_out {
+        ", no other authenticator"
+    } else {
+        ""
+    };
+    format!(
+        "unlisted passkey: {} {} (model {}{proof}{spare})",
+        passkey.user_id, passkey.authenticator_id, passkey.model
+    )
+}
+
+pub(super) fn unlisted_document(report: &SetPolicyResponse) -> Value {
+    let passkeys = report.unlisted_passkeys.iter().map(|one| {
+        json!({
+            "user_id": one.user_id, "authenticator": one.authenticator_id, "model": one.model,
+            "attested": one.attested, "locked_out": one.locked_out,
+        })
+    });
+    json!({
+        "count": report.unlisted_passkey_count, "locked_out_accounts": report.locked_out_count,
+        "passkeys": Vec::from_iter(passkeys),
+    })
 }
 
 #[cfg(test)]
