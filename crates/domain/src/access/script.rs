@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use crate::access::registration::{CallerId, validate_reason};
+use crate::access::registration::{CallerId, check_line_retires, validate_reason};
 use crate::access::{approval, canary};
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
@@ -402,13 +402,11 @@ fn check_plan(state: &State, terms: &Terms) -> Result<(), Rejection> {
     matches.then_some(()).ok_or(Rejection::PlanDiffers)
 }
 
-/// Withdraws a grant. A paused main line accepts this too, because it only removes access.
+/// Withdraws a grant. A paused main line and a branch accept this too: it only removes access.
 fn withdraw(state: &mut State, context: &Context<'_>, id: &Digest, reason: &str) -> Effect {
     let event = Event::new(Kind::ScriptGrantWithdrawn).detail(format!("grant {id}: {reason}"));
     let validated = session::operator(context).and_then(|operator| {
-        if state.header.line != LineId::Main {
-            return Err(Rejection::MainLineOnly);
-        }
+        check_line_retires(state)?;
         validate_reason(reason)?;
         let about = format!("grant {id}");
         let waiting = state.pending.get(&about, context.now).is_some();

@@ -11,14 +11,13 @@ use super::client::{Authentication, Client};
 use super::role::DECLARED_MAX;
 use super::{access, client_login, subject};
 use crate::access::approval::{self, Act};
-use crate::access::registration::{Retired, validate_reason};
+use crate::access::registration::{Retired, check_line_retires, validate_reason};
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
 use crate::auth::factor::Method;
 use crate::auth::portal::Portal;
 use crate::directory::account::{Account, By, TITLE_BYTES_MAX, review};
-use crate::line::LineId;
 use crate::primitives::digest::Digest;
 use crate::primitives::id::{ApplicationId, OperatorId, ParticipantId, RoleName};
 use crate::primitives::table::Record;
@@ -306,7 +305,7 @@ fn remove_undeclared_roles(
     ids
 }
 
-/// Retires a client, and destroys its secret. A paused main line accepts this command too.
+/// Retires a client, and destroys its secret. A paused main line and a branch accept this too.
 pub(super) fn retire(
     state: &mut State,
     context: &Context<'_>,
@@ -314,9 +313,7 @@ pub(super) fn retire(
     reason: &str,
 ) -> Result<Effect, Rejection> {
     let by = session::operator(context)?.clone();
-    if state.header.line != LineId::Main {
-        return Err(Rejection::MainLineOnly);
-    }
+    check_line_retires(state)?;
     validate_reason(reason)?;
     let known = state.sso.application(id);
     let known = known.filter(|known| known.settings.client.is_some());

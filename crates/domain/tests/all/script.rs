@@ -3,10 +3,15 @@
 
 use std::collections::BTreeSet;
 
-use crate::approval::{granted, open, script_actor, scripted, terms, used};
+use crate::approval::{
+    granted, open, registered, retire, script_actor, script_holder, scripted, terms, used,
+};
+use crate::sso;
 use crate::unplanned::{adopt, order_by, serving};
 use crate::world::*;
+use domain::access::registration::is_retired_on_branch;
 use domain::access::script::{self, ScriptOperation, Terms};
+use domain::apply::rules::{V5, V6};
 use domain::schedule::session::unplanned::BoundaryOutcome;
 use domain::topology::centre::Command as Centre;
 use domain::{CentreName, Command, Rejection};
@@ -203,4 +208,52 @@ fn switched_back(world: &mut World) {
     world.done(&operator("ann"), switch("east"));
     let to = CentreName::parse("east").unwrap();
     world.done(&node(), Command::Centre(Centre::SwitchDone { to }));
+}
+
+#[test]
+fn branch_retires_callers_and_clients_and_withdraws_grants_from_version_6() {
+    for version in [V5, V6] {
+        let mut main = World::in_session_1_under(version);
+        sso::register(&mut main, &sso::settings(sso::WIKI));
+        registered(&mut main, script_holder(), 50, &[]);
+        let terms = terms(&main);
+        granted(&mut main, &terms);
+        let mut branch = sso::open_branch(&mut main);
+        let wiki = sso::settings(sso::WIKI).id;
+        let client = Command::Sso(domain::sso::Command::Retire {
+            application: wiki.clone(),
+            reason: "leaked".to_owned(),
+        });
+        for command in [withdraw(&terms), retire(script_holder()), client] {
+            if version == V6 {
+                branch.done(&operator("ann"), command);
+            } else {
+                assert_eq!(
+                    branch.rejected(&operator("ann"), command),
+                    Rejection::MainLineOnly
+                );
+            }
+        }
+        let state = &branch.state;
+        let removed = [
+            state.grants().all(|grant| grant.withdrawn.is_some()),
+            is_retired_on_branch(&main.state, state, &script_holder()),
+            state.sso().application(&wiki).unwrap().secret.is_none(),
+        ];
+        assert_eq!(removed, [version == V6; 3]);
+    }
+}
+
+#[test]
+fn retirement_that_a_branch_inherited_does_not_stop_a_caller_who_was_registered_again() {
+    let mut main = scripted();
+    main.done(&operator("ann"), retire(script_holder()));
+    let branch = main.fork_at(main.now).state;
+    main.at(main.now.plus(MINUTE));
+    registered(&mut main, script_holder(), 51, &[]);
+    assert!(!is_retired_on_branch(
+        &main.state,
+        &branch,
+        &script_holder()
+    ));
 }

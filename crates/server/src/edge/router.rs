@@ -10,6 +10,7 @@ use std::time::Duration;
 use consensus::replication::line;
 use consensus::{Line, Node};
 use domain::apply::planted::{self, Fault};
+use domain::apply::rules;
 use domain::schedule::session::{Phase, Plan, shadow};
 use domain::{CentreName, LineId, NodeId, Rejection, SessionId, State, UnixMs};
 use futures::FutureExt;
@@ -114,7 +115,11 @@ impl LineRouter {
     /// `BRANCH_OPEN`, `CENTRE_CHANGING`, and `SESSION_CLOSED` for front ends.
     pub fn line<B>(&self, call: &RpcCall<B>) -> Result<Line, Refusal> {
         match call.rpc.line {
-            Target::Main | Target::None => Ok(self.node.main()),
+            Target::Main => Ok(self
+                .fallback_branch(call)
+                .unwrap_or_else(|| self.node.main())),
+            Target::None => Ok(self.node.main()),
+            Target::Serving if call.rpc.is_line_chosen => self.chosen_branch(),
             Target::Serving if call.is_shadow => self.shadow_line(call),
             Target::Serving => {
                 let line = self.serving_line();
@@ -122,6 +127,46 @@ impl LineRouter {
                 Ok(line)
             }
         }
+    }
+
+    /// The open branch, if it must stand in for a main line that has no leader.
+    fn fallback_branch<B>(&self, call: &RpcCall<B>) -> Option<Line> {
+        let may_fall_back = matches!(call.caller, Caller::Operator(_))
+            && call.rpc.falls_back_to_branch()
+            && !call.rpc.is_line_chosen;
+        if !may_fall_back || self.has_leader(&self.node.main()) {
+            return None;
+        }
+        let branch = self.chosen_branch().ok();
+        let branch = branch.filter(|branch| branch.state().has_rules(rules::V6))?;
+        if !call.rpc.writes {
+            let _first_read_counts = call.read_consistency.set(ReadConsistency::Local);
+        }
+        Some(branch)
+    }
+
+    /// The branch of the session at the secondary, also before the session's opening time. An
+    /// operator takes `BRANCH_ONLY` to mean that the main line is enough, so only the secondary
+    /// returns it, and not while a branch is starting.
+    fn chosen_branch(&self) -> Result<Line, Refusal> {
+        let line = self.serving_line();
+        if line.reference().line != LineId::Main {
+            return Ok(line);
+        }
+        let main = line.state();
+        let secondary = main.centres().and_then(|all| all.secondary.as_ref());
+        if let Some(secondary) = secondary.filter(|centre| !self.is_here(&centre.name)) {
+            let serving = secondary.name.clone();
+            return Err(self.rejected(Rejection::CentreNotServing { serving }, &main));
+        }
+        let starting = main.header().fence.clone().filter(|session| {
+            let is_open = |plan: &Plan| matches!(plan.phase, Phase::Opening | Phase::Open);
+            main.plan(session).is_some_and(is_open) && !self.has_ended(session)
+        });
+        Err(match starting {
+            Some(session) => Refusal::CentreChanging { session },
+            None => self.rejected(Rejection::BranchOnly, &main),
+        })
     }
 
     /// The call's line and a linearizable read of its state.

@@ -9,6 +9,8 @@ use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 use std::time::Instant;
 
+use consensus::Node;
+use domain::access::registration::{self, CallerId};
 use domain::schedule::session::shadow;
 use domain::topology::cluster::Founding;
 use domain::topology::protection::Mode;
@@ -40,10 +42,13 @@ pub const PROTECTION: &str = "tidemark-protection";
 /// The header's value when this node answered from its own copy of the main line, because no leader
 /// could confirm that the copy is current and protected.
 pub const UNCONFIRMED: &str = "unconfirmed";
-/// The request header with which a script directs a `CanaryService` call to a shadow drill, which
-/// runs on a branch beside production.
+/// The request header that directs a call to a line.
 pub const LINE: &str = "tidemark-line";
-/// The only value of [`LINE`].
+/// The value of [`LINE`] with which an operator removes access on the main line, even a paused one.
+pub const MAIN: &str = "main";
+/// The value of [`LINE`] with which an operator removes access on the open session's branch.
+pub const BRANCH: &str = "branch";
+/// The value of [`LINE`] with which a script directs a `CanaryService` call to a shadow drill.
 pub const SHADOW: &str = "shadow";
 /// The response header that lists the supported compression algorithms. It is set if a call used an
 /// unsupported one.
@@ -186,7 +191,9 @@ impl Gate {
             let clock = state.header().clock;
             return Err(refused(Refusal::Rejected { rejection, clock }));
         }
-        let is_shadow = match &rpc {
+        let rpc = rpc.map(|rpc| with_chosen_line(&caller, rpc, request.headers()));
+        let rpc = rpc.transpose().map_err(refused)?;
+        let is_shadow = match rpc.as_ref().filter(|rpc| !rpc.is_line_chosen) {
             Some(rpc) => is_for_shadow(&state, &caller, rpc, request.headers()).map_err(refused)?,
             None => false,
         };
@@ -197,6 +204,52 @@ impl Gate {
             read_consistency: Arc::default(),
         })
     }
+}
+
+/// Returns the caller's id if this node's branch has retired it. A closed branch counts too, until
+/// the rollover deletes it.
+fn retired_on_branch(node: &Node, main: &State, caller: &Caller) -> Option<CallerId> {
+    let branch = node.branch()?;
+    CallerId::from_actor(&caller.actor())
+        .filter(|holder| registration::is_retired_on_branch(main, &branch.state(), holder))
+}
+
+/// Checks that neither line has retired the caller. A stream passes the gate only once, so it must
+/// repeat this check.
+pub(crate) fn check_still_registered(node: &Node, caller: &Caller) -> Result<(), Refusal> {
+    let main = node.main().state();
+    let holder = CallerId::from_actor(&caller.actor());
+    let is_registered = holder.is_none_or(|holder| main.registered(&holder).is_some());
+    match is_registered && retired_on_branch(node, &main, caller).is_none() {
+        true => Ok(()),
+        false => Err(Refusal::rejected(
+            Rejection::CallerRetired,
+            main.header().clock,
+        )),
+    }
+}
+
+/// Routes the method to the line that an operator chose with the [`LINE`] header, if any.
+fn with_chosen_line(
+    caller: &Caller,
+    rpc: Arc<Rpc>,
+    headers: &HeaderMap,
+) -> Result<Arc<Rpc>, Refusal> {
+    let chosen = headers.get(LINE).and_then(|value| value.to_str().ok());
+    let line = match chosen.filter(|_| rpc.line != Target::None) {
+        Some(MAIN) => Target::Main,
+        Some(BRANCH) => Target::Serving,
+        Some(_) | None => return Ok(rpc),
+    };
+    if !(matches!(caller, Caller::Operator(_)) && rpc.allows_either_line()) {
+        let why = format!("only an operator's removal of access may choose its line with {LINE}");
+        return Err(Refusal::NotAllowed { why });
+    }
+    Ok(Arc::new(Rpc {
+        line,
+        is_line_chosen: true,
+        ..Rpc::clone(&rpc)
+    }))
 }
 
 /// Whether the call is for a shadow drill, which runs on a branch beside production. It is if the
@@ -217,7 +270,7 @@ fn is_for_shadow(
         return Ok(false);
     };
     if line.as_bytes() != SHADOW.as_bytes() {
-        let should_be = format!("absent or `{SHADOW}`, in the header {LINE}");
+        let should_be = format!("absent, `{MAIN}`, `{BRANCH}` or `{SHADOW}`, in the header {LINE}");
         return Err(Refusal::malformed(Field::Other("line"), &should_be));
     }
     // Refuse the header on any other call. If it were ignored, a call that was meant for a drill
@@ -306,7 +359,7 @@ fn protection_header(
     let is_main_line = match (rpc.line, read_consistency) {
         (_, Some(ReadConsistency::Local)) => return Some(UNCONFIRMED),
         (Target::Main, _) | (Target::None, Some(ReadConsistency::Confirmed)) => true,
-        (Target::Serving, _) => header.fence.is_none(),
+        (Target::Serving, _) => header.fence.is_none() && !rpc.is_line_chosen,
         (Target::None, None) => false,
     };
     let mode = state.policy().protection;

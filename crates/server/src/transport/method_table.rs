@@ -39,6 +39,8 @@ pub struct Rpc {
     pub line: Target,
     /// Whether a call can change the line's state.
     pub writes: bool,
+    /// Whether an operator chose `line` for this call. `Serving` then means the branch only.
+    pub(crate) is_line_chosen: bool,
 }
 
 impl Rpc {
@@ -64,6 +66,40 @@ impl Rpc {
                     | "CanaryService/ChangeCanaryPassword"
             )
         )
+    }
+
+    /// Whether an operator's call goes to the open branch while the main line has no leader. These
+    /// are the retirements, and the reads that find their targets.
+    pub(crate) fn falls_back_to_branch(&self) -> bool {
+        matches!(
+            self.label.as_str(),
+            "operator.v1.RegistrationService/RetireCaller"
+                | "operator.v1.RegistrationService/GetRegistration"
+                | "operator.v1.ApplicationService/RetireClient"
+                | "operator.v1.ScriptService/WithdrawGrant"
+                | "operator.v1.ScriptService/ListGrants"
+        )
+    }
+
+    /// Whether an operator may choose this method's line. Never list one that can grant access.
+    pub(crate) fn allows_either_line(&self) -> bool {
+        self.falls_back_to_branch()
+            || matches!(
+                self.label.as_str(),
+                "admin.v1.AccountService/GetAccount"
+                    | "admin.v1.AccountService/ListAccounts"
+                    | "admin.v1.AccountService/SuspendAccount"
+                    | "admin.v1.AccountService/ReportAccountStolen"
+                    | "admin.v1.AccountService/RevokeCard"
+                    | "admin.v1.AccountService/RevokeAuthenticator"
+                    | "admin.v1.AccountService/RemoveRole"
+                    | "admin.v1.AccountService/DisableMethod"
+                    | "admin.v1.AccountService/EndAccountTokens"
+                    | "admin.v1.ParticipantService/SuspendParticipant"
+                    | "operator.v1.CanaryService/DisableCanaries"
+                    | "operator.v1.EmergencyService/RevokeFactorOnMainLine"
+                    | "operator.v1.RevocationListService/SetRevocationList"
+            )
     }
 
     /// Whether callers that are registered for drills may call this method. They may only log
@@ -136,6 +172,7 @@ impl MethodTable {
                     line: target(&method, &line).ok_or_else(|| Error::NoLine(path.clone()))?,
                     writes: method.options().get_extension(&writes).as_bool() == Some(true),
                     path: path.clone(),
+                    is_line_chosen: false,
                 };
                 rpcs.insert(path, Arc::new(rpc));
             }

@@ -8,8 +8,11 @@
 use std::fmt;
 use std::str::FromStr;
 
+mod branch;
 mod deletion;
 
+pub(crate) use branch::check_line_retires;
+pub use branch::{check_operators_remain, is_retired_on_branch};
 pub use deletion::{Deleted, pending_key as deletion_of};
 
 use serde::{Deserialize, Serialize};
@@ -21,7 +24,6 @@ use crate::apply::{Context, Effect};
 use crate::audit::{Event, Facts, Kind};
 use crate::auth::portal::Portal;
 use crate::directory::account::{By, review};
-use crate::line::LineId;
 use crate::primitives::id::{BackEndId, FrontEndId, OperatorId, ScriptId};
 use crate::primitives::table::Record;
 use crate::primitives::time::UnixMs;
@@ -504,7 +506,7 @@ fn validate_registration(state: &State, registering: &RegistrationTerms) -> Resu
     }
 }
 
-/// Removes a caller's access on every line. A paused main line accepts this command too.
+/// Removes a caller's access. A paused main line and a branch accept this command too.
 fn retire(state: &mut State, context: &Context<'_>, holder: &CallerId, reason: &str) -> Effect {
     let event = Event::new(Kind::CallerRetired).detail(format!("{holder}: {reason}"));
     let by = match may_retire(state, context, holder, reason) {
@@ -534,9 +536,7 @@ fn may_retire(
     reason: &str,
 ) -> Result<OperatorId, Rejection> {
     let operator = session::operator(context)?;
-    if state.header.line != LineId::Main {
-        return Err(Rejection::MainLineOnly);
-    }
+    check_line_retires(state)?;
     validate_reason(reason)?;
     let known = state.registrations.get(holder);
     match known {

@@ -5,9 +5,8 @@
 use std::time::Duration;
 
 use consensus::cluster::audit::TrailCatalog;
-use domain::access::registration::CallerId;
 use domain::primitives::id::SessionId;
-use domain::{LineId, LineRef, Rejection, State};
+use domain::{LineId, LineRef, State};
 use futures::{StreamExt, stream};
 use proto::audit::v1::watch_audit_events_response::What;
 use proto::audit::v1::{self as wire, AuditGapKind};
@@ -20,7 +19,7 @@ use crate::edge::Edge;
 use crate::edge::read_log::WatchRecord;
 use crate::edge::request::RpcCall;
 use crate::identity::Caller;
-use crate::transport::gate::ReadConsistency;
+use crate::transport::gate::{self, ReadConsistency};
 
 /// The number of rows in one read of a trail.
 const ROWS_PER_READ: u32 = 256;
@@ -232,23 +231,13 @@ impl AuditWatch {
         }
     }
 
-    /// Checks that the caller is still authorised: its token is live, or it is still registered.
+    /// Checks that the caller is still authorised: it is registered, and any token is live.
     fn check_still_authorised(&self, state: &State) -> Result<(), Refusal> {
-        match &self.call.caller {
-            Caller::FrontEnd(..) => {
-                let now = self.edge.now(state);
-                self.call.live_token(state, now).map(drop)
-            }
-            Caller::Operator(_) | Caller::BackEnd(_) | Caller::Node(_) | Caller::Script(_) => {
-                let main = self.edge.node().main().state();
-                let holder = CallerId::from_actor(&self.call.caller.actor());
-                let is_registered = holder.is_none_or(|holder| main.registered(&holder).is_some());
-                is_registered.then_some(()).ok_or(Refusal::rejected(
-                    Rejection::CallerRetired,
-                    main.header().clock,
-                ))
-            }
+        gate::check_still_registered(self.edge.node(), &self.call.caller)?;
+        if matches!(self.call.caller, Caller::FrontEnd(..)) {
+            self.call.live_token(state, self.edge.now(state))?;
         }
+        Ok(())
     }
 
     fn message(&self, name: &str, what: What) -> wire::WatchAuditEventsResponse {

@@ -110,6 +110,7 @@ async fn retire(
     };
     Ok(operator::RetireClientResponse {
         ended_login_count: count,
+        carry_forward: convert::carry(line.reference().line.carry()).into(),
     })
 }
 

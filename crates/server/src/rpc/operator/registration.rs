@@ -3,7 +3,7 @@
 use domain::access::approval;
 use domain::access::approval::Act;
 use domain::access::registration::{
-    CallerId, Command, Registration, RegistrationTerms, deletion_of,
+    CallerId, Command, Registration, RegistrationTerms, check_operators_remain, deletion_of,
 };
 use domain::auth::portal::Portal;
 use domain::primitives::id::{BackEndId, FrontEndId, OperatorId, ScriptId};
@@ -155,6 +155,11 @@ async fn retire(
     let holder = read_holder(&body.caller)?;
     let reason = call.reason(&body.reason)?;
     let line = edge.router().line(&call)?;
+    if let Some(branch) = edge.router().pausing_branch() {
+        let main = edge.node().main().state();
+        check_operators_remain(&main, &branch.state(), &holder)
+            .map_err(|rejection| Refusal::rejected(rejection, edge.now(&main)))?;
+    }
     let command = domain::Command::Registration(Command::Retire { holder, reason });
     let request = (Some(key), WriteMode::from_flag(body.validate_only));
     let applied = edge
@@ -165,6 +170,7 @@ async fn retire(
     };
     Ok(operator::RetireCallerResponse {
         ended_token_count: count,
+        carry_forward: convert::carry(line.reference().line.carry()).into(),
     })
 }
 

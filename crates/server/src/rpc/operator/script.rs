@@ -107,7 +107,9 @@ async fn withdraw(
     let request = (Some(key), WriteMode::from_flag(body.validate_only));
     edge.propose_or_validate(&call, &line, request, command)
         .await?;
-    Ok(operator::WithdrawGrantResponse {})
+    Ok(operator::WithdrawGrantResponse {
+        carry_forward: convert::carry(line.reference().line.carry()).into(),
+    })
 }
 
 fn terms(terms: &Terms) -> operator::GrantTerms {

@@ -22,6 +22,7 @@ use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
 use crate::edge::read_log;
 use crate::edge::request::RpcCall;
+use crate::transport::gate;
 
 /// How often to poll when no log entry wakes the watch. A branch can start or end without one.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -198,6 +199,7 @@ impl RevocationWatch {
     /// Waits for the next revocations, or until a heartbeat is due.
     async fn next(&mut self) -> Result<Vec<WatchEvent>, Refusal> {
         loop {
+            gate::check_still_registered(self.edge.node(), &self.call.caller)?;
             let line = self.edge.router().serving_line();
             let mut applied = line.applied();
             applied.mark_unchanged();
