@@ -286,7 +286,10 @@ async fn canary_rpcs_are_rejected_until_two_operators_enable_them_and_authorise_
     // One operator can disable canaries, even on an open branch.
     cluster.session_2().await;
     Box::pin(write_on_branch(&cluster)).await;
-    let flags = command::Canary::Disable(switch(&cluster, "carol"));
+    let flags = command::Canary::Disable(command::Disable {
+        switch: switch(&cluster, "carol"),
+        lines: Default::default(),
+    });
     command::run(&flags, output()).await.unwrap();
     until("the secondary has the entry", async || {
         let message = proto::operator::v1::GetCanariesRequest {};

@@ -1,6 +1,7 @@
 //! The commands, one module each, and the output helpers that they share.
 
 pub mod access;
+pub mod both_lines;
 pub mod cluster;
 pub mod directory;
 pub(crate) mod interrupt;

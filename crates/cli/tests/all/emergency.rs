@@ -1,5 +1,7 @@
 //! Tests emergency commands: inspecting a leaked token, and removing access during a session on a
-//! branch. Each line needs its own command (accounts.md, "Administration").
+//! branch. Without `--both-lines`, each line needs its own command.
+
+mod both_lines;
 
 use std::io::Write as _;
 use std::process::{Command, Stdio};

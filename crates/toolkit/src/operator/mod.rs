@@ -126,6 +126,8 @@ pub struct Operator {
     timeout: Duration,
     /// Follows the cluster's clock, if that is simulated.
     ids: RequestIds,
+    /// The line that every request names, if any.
+    line: Option<&'static str>,
 }
 
 impl Operator {
@@ -268,6 +270,7 @@ impl Operator {
                     expected_id: flags.node.filter(|only| *only > node.id),
                     timeout: flags.timeout,
                     ids: RequestIds::default(),
+                    line: None,
                 })
             })
             .collect::<Result<Vec<Self>, Failure>>()?;
@@ -357,6 +360,14 @@ impl Operator {
         self.sign(act, seen, output).map(Some)
     }
 
+    /// Directs every request to [`gate::MAIN`] or [`gate::BRANCH`]. Nodes accept that only for
+    /// removals of access, and for the reads that find their targets.
+    #[must_use]
+    pub fn on_line(mut self, line: &'static str) -> Self {
+        self.line = Some(line);
+        self
+    }
+
     /// Returns `--timeout`.
     #[must_use]
     pub fn timeout(&self) -> Duration {
@@ -373,6 +384,10 @@ impl Operator {
     pub fn request<T>(&self, message: T, reason: Option<&str>) -> Request<T> {
         let mut request = Request::new(message);
         request.set_timeout(self.timeout);
+        if let Some(line) = self.line {
+            let line = tonic::metadata::MetadataValue::from_static(line);
+            request.metadata_mut().insert(gate::LINE, line);
+        }
         // Binary metadata, because the reason need not be ASCII.
         if let Some(reason) = reason {
             request.metadata_mut().insert_bin(

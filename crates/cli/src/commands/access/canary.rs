@@ -5,6 +5,7 @@ use domain::access::approval::Act;
 use proto::operator::v1::{DisableCanariesRequest, EnableCanariesRequest, GetCanariesRequest};
 
 use crate::args::{Change, Connection};
+use crate::commands::both_lines::{self, LineFlags};
 use crate::commands::{already, approved, would};
 use crate::exit::Failure;
 use crate::operator::{Operator, read_response, send};
@@ -21,7 +22,7 @@ pub enum Canary {
     Enable(Switch),
     /// Disable canary accounts immediately, and end their tokens.
     #[command(after_help = "Example:\n  tidemark canary disable --reason \"drills paused\"")]
-    Disable(Switch),
+    Disable(Disable),
 }
 
 /// Flags of `canary enable` and `canary disable`.
@@ -33,6 +34,15 @@ pub struct Switch {
     pub change: Change,
 }
 
+/// Flags of `canary disable`.
+#[derive(Debug, Clone, Args)]
+pub struct Disable {
+    #[command(flatten)]
+    pub switch: Switch,
+    #[command(flatten)]
+    pub lines: LineFlags,
+}
+
 /// Runs a `canary` command.
 ///
 /// # Errors
@@ -41,7 +51,9 @@ pub async fn run(flags: &Canary, output: Output) -> Result<(), Failure> {
     match flags {
         Canary::Status(flags) => status(flags, output).await,
         Canary::Enable(flags) => already(&flags.change, enable(flags, output).await, output),
-        Canary::Disable(flags) => already(&flags.change, disable(flags, output).await, output),
+        Canary::Disable(flags) => {
+            already(&flags.switch.change, disable(flags, output).await, output)
+        }
     }
 }
 
@@ -80,12 +92,21 @@ async fn enable(Switch { connection, change }: &Switch, output: Output) -> Resul
     approved(output, what, counts.approval_count, counts.needed_count)
 }
 
-async fn disable(Switch { connection, change }: &Switch, output: Output) -> Result<(), Failure> {
+async fn disable(flags: &Disable, output: Output) -> Result<(), Failure> {
+    let Switch { connection, change } = &flags.switch;
     let message = DisableCanariesRequest {
         reason: change.required_reason()?,
         validate_only: change.dry_run,
         ..Default::default()
     };
+    if flags.lines.both_lines {
+        let message = &message;
+        let remove = |node: Operator| async move {
+            send!(node.canary().disable_canaries(message.clone()), change).map(drop)
+        };
+        let act = "disable canary accounts";
+        return both_lines::run((connection, change), act, output, remove).await;
+    }
     let node = Operator::connect(connection).await?;
     send!(node.canary().disable_canaries(message), change)?;
     if change.dry_run {

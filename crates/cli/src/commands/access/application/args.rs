@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand, ValueEnum};
 
 use crate::args::{Change, Connection, duration};
+use crate::commands::both_lines::LineFlags;
 
 /// Commands for applications: their OpenID Connect clients, roles and access rules.
 #[derive(Debug, Clone, Subcommand)]
@@ -162,6 +163,8 @@ pub struct Retire {
     pub connection: Connection,
     #[command(flatten)]
     pub change: Change,
+    #[command(flatten)]
+    pub lines: LineFlags,
 }
 
 /// The people whom an application serves.

@@ -7,6 +7,7 @@ pub(crate) mod paste;
 mod register;
 mod registry;
 
+use proto::line::v1::CarryForward;
 use proto::operator::v1::RetireClientRequest;
 use serde_json::json;
 
@@ -14,7 +15,7 @@ use self::args::{Application, Retire, Show};
 use self::paste::ClientConfig;
 use self::registry::{Entry, Registry};
 use crate::args::Connection;
-use crate::commands::{already, would};
+use crate::commands::{already, both_lines, would};
 use crate::exit::Failure;
 use crate::operator::{Operator, send};
 use crate::render::{Output, Table, or_dash};
@@ -87,22 +88,37 @@ async fn show(flags: &Show, output: Output) -> Result<(), Failure> {
 async fn retire(flags: &Retire, output: Output) -> Result<(), Failure> {
     let (id, change) = (&flags.id, &flags.change);
     let reason = change.required_reason()?;
-    let node = Operator::connect(&flags.connection).await?;
     let message = RetireClientRequest {
         application: id.clone(),
         reason,
         validate_only: change.dry_run,
         ..Default::default()
     };
-    let count = send!(node.application().retire_client(message), change)?.ended_login_count;
+    if flags.lines.both_lines {
+        let message = &message;
+        let remove = |node: Operator| async move {
+            send!(node.application().retire_client(message.clone()), change).map(drop)
+        };
+        let act = format!("retire the client of {id}");
+        return both_lines::run((&flags.connection, &flags.change), &act, output, remove).await;
+    }
+    let node = Operator::serving(&flags.connection).await?;
+    let answer = send!(node.application().retire_client(message), change)?;
+    let (count, carry) = (answer.ended_login_count, answer.carry_forward());
+    let line = both_lines::note_line(carry, output);
     if change.dry_run {
         return would(
             output,
             &format!("retire the client of {id}, and end {count} logins"),
         );
     }
-    let document = json!({ "application": id, "retired": true, "ended_logins": count });
+    let document =
+        json!({ "application": id, "retired": true, "ended_logins": count, "line": line });
     output.data(&document, || {
-        format!("the client of {id} is retired; {count} logins ended on the main line, and any on a branch end within seconds")
+        let place = match carry == CarryForward::DiscardedAtRollover {
+            true => "the branch",
+            false => "the main line, and any on a branch end within seconds",
+        };
+        format!("the client of {id} is retired; {count} logins ended on {place}")
     })
 }

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 
 use crate::args::{Change, Confirm, Connection};
+use crate::commands::both_lines::LineFlags;
 
 /// Commands for callers: the clients that may use the API.
 #[derive(Debug, Clone, Subcommand)]
@@ -101,9 +102,9 @@ pub enum Portal {
     Dms,
 }
 
-/// Flags of `caller retire`.
+/// A change to one caller.
 #[derive(Debug, Clone, Args)]
-pub struct Retire {
+pub struct CallerChange {
     /// Role and id, as `caller list` shows them: `front-end/web-1`.
     #[arg(value_parser = crate::value::caller)]
     pub caller: String,
@@ -113,11 +114,20 @@ pub struct Retire {
     pub change: Change,
 }
 
+/// Flags of `caller retire`.
+#[derive(Debug, Clone, Args)]
+pub struct Retire {
+    #[command(flatten)]
+    pub of: CallerChange,
+    #[command(flatten)]
+    pub lines: LineFlags,
+}
+
 /// Flags of `caller delete`.
 #[derive(Debug, Clone, Args)]
 pub struct Delete {
     #[command(flatten)]
-    pub of: Retire,
+    pub of: CallerChange,
     #[command(flatten)]
     pub confirm: Confirm,
 }

@@ -20,7 +20,7 @@ use crate::args::read_input;
 use crate::commands::access::caller::args::{
     Caller, Delete, List, Portal as Named, Register, Retire, Role, Show,
 };
-use crate::commands::{already, approved, confirmed, would};
+use crate::commands::{already, approved, both_lines, confirmed, would};
 use crate::exit::Failure;
 use crate::operator::{Operator, read_response, send};
 use crate::profile::Profile;
@@ -37,7 +37,7 @@ pub async fn run(flags: &Caller, output: Output) -> Result<(), Failure> {
         Caller::Register(flags) => already(&flags.change, register(flags, output).await, output),
         Caller::Show(flags) => show(flags, output).await,
         Caller::Delete(flags) => already(&flags.of.change, delete(flags, output).await, output),
-        Caller::Retire(flags) => already(&flags.change, retire(flags, output).await, output),
+        Caller::Retire(flags) => already(&flags.of.change, retire(flags, output).await, output),
     }
 }
 
@@ -304,9 +304,27 @@ async fn register(flags: &Register, output: Output) -> Result<(), Failure> {
     approved(output, &registering.holder.to_string(), have, need)
 }
 
-async fn retire(flags: &Retire, output: Output) -> Result<(), Failure> {
+async fn retire(Retire { of: flags, lines }: &Retire, output: Output) -> Result<(), Failure> {
     let reason = flags.change.required_reason()?;
-    let node = Operator::connect(&flags.connection).await?;
+    let message = RetireCallerRequest {
+        caller: flags.caller.clone(),
+        reason,
+        validate_only: flags.change.dry_run,
+        ..Default::default()
+    };
+    if lines.both_lines {
+        let message = &message;
+        let remove = |node: Operator| async move {
+            send!(
+                node.registration().retire_caller(message.clone()),
+                &flags.change
+            )
+            .map(drop)
+        };
+        let act = format!("retire {}", flags.caller);
+        return both_lines::run((&flags.connection, &flags.change), &act, output, remove).await;
+    }
+    let node = Operator::serving(&flags.connection).await?;
     let found = get(&node, &flags.caller).await?;
     output.note(&format!(
         "{}, key {}, {}",
@@ -314,18 +332,14 @@ async fn retire(flags: &Retire, output: Output) -> Result<(), Failure> {
         found.key,
         state(&found)
     ));
-    let message = RetireCallerRequest {
-        caller: flags.caller.clone(),
-        reason,
-        validate_only: flags.change.dry_run,
-        ..Default::default()
-    };
     let answer = send!(node.registration().retire_caller(message), &flags.change)?;
+    let line = both_lines::note_line(answer.carry_forward(), output);
     if flags.change.dry_run {
         return would(output, &format!("retire {}", flags.caller));
     }
     let document = serde_json::json!({
         "caller": flags.caller, "retired": true, "ended_tokens": answer.ended_token_count,
+        "line": line,
     });
     output.data(&document, || {
         format!(

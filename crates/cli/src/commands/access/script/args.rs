@@ -3,6 +3,7 @@
 use clap::{Args, Subcommand};
 
 use crate::args::{Change, Connection};
+use crate::commands::both_lines::LineFlags;
 
 /// Commands for grants, which let a script run operations unattended.
 #[derive(Debug, Clone, Subcommand)]
@@ -26,7 +27,7 @@ pub enum Script {
     #[command(
         after_help = "Example:\n  tidemark script withdraw 9f3c51aa --reason \"drill cancelled\""
     )]
-    Withdraw(Named),
+    Withdraw(Withdraw),
 }
 
 /// Flags of `script list`.
@@ -98,7 +99,7 @@ pub enum Act {
     Shadow,
 }
 
-/// Flags of `script approve` and `script withdraw`.
+/// A change to one grant.
 #[derive(Debug, Clone, Args)]
 pub struct Named {
     /// The grant's id from `script list`, or a unique prefix of it.
@@ -107,4 +108,13 @@ pub struct Named {
     pub connection: Connection,
     #[command(flatten)]
     pub change: Change,
+}
+
+/// Flags of `script withdraw`.
+#[derive(Debug, Clone, Args)]
+pub struct Withdraw {
+    #[command(flatten)]
+    pub of: Named,
+    #[command(flatten)]
+    pub lines: LineFlags,
 }

@@ -12,10 +12,10 @@ use proto::operator::v1::{
 };
 
 use crate::args::Change;
-use crate::commands::access::script::args::{List, Named, Script};
+use crate::commands::access::script::args::{List, Named, Script, Withdraw};
 use crate::commands::directory::method::moment;
 use crate::commands::sessions::session::entry;
-use crate::commands::{already, approved, would};
+use crate::commands::{already, approved, both_lines, would};
 use crate::exit::Failure;
 pub(crate) use crate::operator::queries::grants as all;
 use crate::operator::{Operator, send};
@@ -30,7 +30,7 @@ pub async fn run(flags: &Script, output: Output) -> Result<(), Failure> {
         Script::List(flags) => list(flags, output).await,
         Script::Grant(flags) => already(&flags.change, grant(flags, output).await, output),
         Script::Approve(flags) => already(&flags.change, approve(flags, output).await, output),
-        Script::Withdraw(flags) => already(&flags.change, withdraw(flags, output).await, output),
+        Script::Withdraw(flags) => already(&flags.of.change, withdraw(flags, output).await, output),
     }
 }
 
@@ -293,8 +293,27 @@ async fn approve(flags: &Named, output: Output) -> Result<(), Failure> {
     submit_approval(&node, terms, &flags.change, output).await
 }
 
-async fn withdraw(flags: &Named, output: Output) -> Result<(), Failure> {
-    let node = Operator::connect(&flags.connection).await?;
+async fn withdraw(Withdraw { of: flags, lines }: &Withdraw, output: Output) -> Result<(), Failure> {
+    let message = |grant: &str| {
+        flags
+            .change
+            .required_reason()
+            .map(|reason| WithdrawGrantRequest {
+                grant: grant.to_owned(),
+                reason,
+                validate_only: flags.change.dry_run,
+                ..Default::default()
+            })
+    };
+    if lines.both_lines {
+        let remove = |node: Operator| async move {
+            let message = message(&find_grant(&node, &flags.grant).await?.grant)?;
+            send!(node.script().withdraw_grant(message), &flags.change).map(drop)
+        };
+        let act = format!("withdraw grant {}", flags.grant);
+        return both_lines::run((&flags.connection, &flags.change), &act, output, remove).await;
+    }
+    let node = Operator::serving(&flags.connection).await?;
     let grant = find_grant(&node, &flags.grant).await?;
     let terms = grant.terms.unwrap_or_default();
     output.note(&format!(
@@ -304,16 +323,12 @@ async fn withdraw(flags: &Named, output: Output) -> Result<(), Failure> {
         scope(&terms),
         local_time::format(wire::unix_ms(terms.end_time.as_ref())),
     ));
-    let message = WithdrawGrantRequest {
-        grant: grant.grant.clone(),
-        reason: flags.change.required_reason()?,
-        validate_only: flags.change.dry_run,
-        ..Default::default()
-    };
-    send!(node.script().withdraw_grant(message), &flags.change)?;
+    let message = message(&grant.grant)?;
+    let answer = send!(node.script().withdraw_grant(message), &flags.change)?;
+    let line = both_lines::note_line(answer.carry_forward(), output);
     if flags.change.dry_run {
         return would(output, &format!("withdraw grant {}", grant.grant));
     }
-    let document = serde_json::json!({ "grant": grant.grant, "withdrawn": true });
+    let document = serde_json::json!({ "grant": grant.grant, "withdrawn": true, "line": line });
     output.data(&document, || format!("grant {} is withdrawn", grant.grant))
 }

@@ -12,6 +12,7 @@ pub(super) mod person;
 pub mod person_args;
 mod readiness;
 mod remind;
+mod removal;
 mod review;
 pub(super) mod shown;
 

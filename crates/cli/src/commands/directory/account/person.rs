@@ -15,6 +15,7 @@ use proto::operator::v1::{
 use server::config::input_file::InputFile;
 
 use super::authenticators::Inventory;
+use super::removal::{self, AccountRemoval};
 use super::shown::{find, row, show_to};
 use crate::args::{Change, Connection, read_input};
 use crate::commands::directory::account::person_args::{
@@ -38,15 +39,40 @@ const NO_REASON: ChangeReason = ChangeReason::Unspecified;
 pub(super) async fn run(act: &AccountCommand, output: Output) -> Result<(), Failure> {
     let plain =
         |flags, requested| Box::pin(request_for_account(flags, (requested, NO_REASON), output));
+    let both = |flags, what| Box::pin(removal::on_both_lines(flags, what, output));
     let (change, done) = match act {
         AccountCommand::Show(flags) => return super::shown::show(flags, output).await,
         AccountCommand::Authenticators(flags) => {
             return Box::pin(super::shown::authenticators(flags, output)).await;
         }
         AccountCommand::List(flags) => return super::shown::list(flags, output).await,
+        AccountCommand::Suspend(flags) if flags.lines.both_lines => {
+            return both(&flags.on, AccountRemoval::Suspension).await;
+        }
+        AccountCommand::RevokeCard(flags) if flags.lines.both_lines => {
+            return both(&flags.on, AccountRemoval::Card).await;
+        }
+        AccountCommand::RevokeOtp(flags) if flags.lines.both_lines => {
+            return both(&flags.on, AccountRemoval::Otp).await;
+        }
+        AccountCommand::EndTokens(flags) if flags.lines.both_lines => {
+            return both(&flags.on, AccountRemoval::Tokens).await;
+        }
+        AccountCommand::RevokeAuthenticator(flags) if flags.lines.both_lines => {
+            return both(
+                &flags.on,
+                AccountRemoval::Authenticator(flags.authenticator),
+            )
+            .await;
+        }
+        AccountCommand::RemoveRole(flags) if flags.lines.both_lines => {
+            return both(&flags.on, AccountRemoval::Role(&flags.role)).await;
+        }
         AccountCommand::Suspend(flags) => (&flags.on.change, suspend(flags, output).await),
-        AccountCommand::RevokeCard(flags) => (&flags.change, revoke_card(flags, output).await),
-        AccountCommand::RevokeOtp(flags) => (&flags.change, revoke_otp(flags, output).await),
+        AccountCommand::RevokeCard(flags) => {
+            (&flags.on.change, revoke_card(&flags.on, output).await)
+        }
+        AccountCommand::RevokeOtp(flags) => (&flags.on.change, revoke_otp(&flags.on, output).await),
         AccountCommand::RevokeAuthenticator(flags) => (
             &flags.on.change,
             Box::pin(revoke_authenticator(flags, output)).await,
@@ -58,7 +84,7 @@ pub(super) async fn run(act: &AccountCommand, output: Output) -> Result<(), Fail
             &flags.on.of.change,
             plain(&flags.on, RequestedAct::GrantRole(flags.role.to_string())).await,
         ),
-        AccountCommand::EndTokens(flags) => (&flags.change, end_tokens(flags, output).await),
+        AccountCommand::EndTokens(flags) => (&flags.on.change, end_tokens(&flags.on, output).await),
         AccountCommand::IssueCode(flags) => (&flags.change, issue_code(flags, output).await),
         AccountCommand::Rename(flags) => (&flags.on.of.change, rename(flags, output).await),
         AccountCommand::Create(flags) => (&flags.change, create(flags, output).await),

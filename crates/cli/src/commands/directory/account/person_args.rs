@@ -6,6 +6,7 @@ use clap::{Args, Subcommand};
 use domain::sso::role::Role;
 
 use crate::args::{Change, Confirm, Connection};
+use crate::commands::both_lines::LineFlags;
 
 /// Commands for one account. Removing access is immediate. Granting access creates a change
 /// request, which a second person approves.
@@ -31,7 +32,7 @@ pub enum AccountCommand {
     #[command(
         after_help = "Example:\n  tidemark account revoke-card C00001U1 --reason \"card lost\""
     )]
-    RevokeCard(AccountChange),
+    RevokeCard(Removal),
     /// Remove one authenticator and end the account's tokens immediately. After the last one, the
     /// person needs a recovery code, or `account reset-channel`.
     #[command(
@@ -40,12 +41,13 @@ pub enum AccountCommand {
     )]
     RevokeAuthenticator(RevokeAuthenticator),
     /// Revoke an account's 2FA password, and every authenticator and recovery code, on the main line
-    /// immediately, even while a branch is serving. Takes the resource name.
+    /// immediately, even while a branch is serving. Without --both-lines, it takes the resource
+    /// name only.
     #[command(
         after_help = "Example:\n  tidemark account revoke-otp participants/C00001/users/C00001U1 \
          --reason \"phone stolen\""
     )]
-    RevokeOtp(AccountChange),
+    RevokeOtp(Removal),
     /// Remove a role immediately, and log the person out of that application's client.
     #[command(
         after_help = "Example:\n  tidemark account remove-role C00001U1 trading/dealer --reason \
@@ -57,7 +59,7 @@ pub enum AccountCommand {
         after_help = "Example:\n  tidemark account end-tokens C00001U1 --reason \"terminal left \
          open\""
     )]
-    EndTokens(AccountChange),
+    EndTokens(Removal),
     /// Issue the second half of an activation code, which a person without a smartcard needs to set
     /// up 2FA. Where a passkey is required, it also lets a person with only codes add one. Whoever
     /// entered or approved a new person's e-mail address cannot issue it.
@@ -228,6 +230,15 @@ pub struct AccountChange {
     pub change: Change,
 }
 
+/// A removal of one account's access.
+#[derive(Debug, Clone, Args)]
+pub struct Removal {
+    #[command(flatten)]
+    pub on: AccountChange,
+    #[command(flatten)]
+    pub lines: LineFlags,
+}
+
 /// A change that can be made conditional on the account's version.
 #[derive(Debug, Clone, Args)]
 pub struct ConditionalChange {
@@ -254,10 +265,12 @@ pub struct Replace {
 pub struct Suspend {
     /// Apply to the main line, so that the change survives rollover. Default: the line that is
     /// serving, which may be a branch.
-    #[arg(long)]
+    #[arg(long, conflicts_with = "both_lines")]
     pub main_line: bool,
     #[command(flatten)]
     pub on: AccountChange,
+    #[command(flatten)]
+    pub lines: LineFlags,
 }
 
 /// Flags of `account grant-role`.
@@ -274,12 +287,14 @@ pub struct GrantRole {
 pub struct RemoveRole {
     /// Apply to the main line, so that the change survives rollover. Default: the line that is
     /// serving, which may be a branch.
-    #[arg(long)]
+    #[arg(long, conflicts_with = "both_lines")]
     pub main_line: bool,
     #[command(flatten)]
     pub on: AccountChange,
     /// The role, as APPLICATION/ROLE.
     pub role: Role,
+    #[command(flatten)]
+    pub lines: LineFlags,
 }
 
 /// Flags of `account revoke-authenticator`.
@@ -287,12 +302,14 @@ pub struct RemoveRole {
 pub struct RevokeAuthenticator {
     /// Apply to the main line, so that the change survives rollover. Default: the line that is
     /// serving, which may be a branch.
-    #[arg(long)]
+    #[arg(long, conflicts_with = "both_lines")]
     pub main_line: bool,
     #[command(flatten)]
     pub on: AccountChange,
     /// The authenticator's id, from `account authenticators`.
     pub authenticator: u64,
+    #[command(flatten)]
+    pub lines: LineFlags,
 }
 
 /// Flags of `account rename`.

@@ -132,8 +132,9 @@ pub(in crate::commands) async fn find(node: &Operator, named: &str) -> Result<Ac
     };
     let found = page(node, "participants/-", filter, String::new()).await?;
     found.accounts.into_iter().next().ok_or_else(|| {
-        Failure::pre_check(format!("there is no account {named}"))
-            .next("list the accounts: tidemark account list")
+        let mut failure = Failure::pre_check(format!("there is no account {named}"));
+        failure.reason = Some("NO_SUCH_ACCOUNT".to_owned());
+        failure.next("list the accounts: tidemark account list")
     })
 }
 

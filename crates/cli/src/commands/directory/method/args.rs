@@ -3,6 +3,7 @@
 use clap::{Args, Subcommand, ValueEnum};
 
 use crate::args::{Change, Connection};
+use crate::commands::both_lines::LineFlags;
 
 /// Commands for login methods and go-live, the day from which smartcards are refused.
 #[derive(Debug, Clone, Subcommand)]
@@ -75,6 +76,8 @@ pub struct Set {
     pub connection: Connection,
     #[command(flatten)]
     pub change: Change,
+    #[command(flatten)]
+    pub lines: LineFlags,
 }
 
 /// Go-live commands.

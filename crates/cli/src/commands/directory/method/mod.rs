@@ -6,6 +6,7 @@ pub mod args;
 use domain::access::approval::Act;
 use domain::auth::migration::{self, Subject};
 use domain::schedule::calendar::Day;
+use futures::TryFutureExt as _;
 use proto::account::v1 as account;
 use proto::admin::v1::{
     ApproveGoLiveRequest, DisableMethodRequest, GetMigrationRequest, PostponeGoLiveRequest,
@@ -16,6 +17,7 @@ use proto::approval::v1::Approval;
 use super::account::person::allow_method;
 use super::account::shown::find;
 use crate::args::{Change, Connection};
+use crate::commands::both_lines;
 use crate::commands::directory::method::args::{
     Approve, GoLive, Method, OnDay, Set, State, Which, Withdraw,
 };
@@ -192,6 +194,11 @@ fn switched(
 
 async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
     let whose = &flags.whose;
+    if flags.lines.both_lines && (whose.account.is_none() || flags.state == State::On) {
+        return Err(Failure::usage(
+            "--both-lines only turns a method off for one --account",
+        ));
+    }
     let method = match flags.method {
         Which::Smartcard => account::Method::Smartcard,
         Which::Otp => account::Method::Otp,
@@ -251,20 +258,30 @@ async fn set_for_account(
              approved",
         )),
         (State::Off, effective_time) => {
+            let disable = |node: Operator| async move {
+                let account = match account.contains('/') {
+                    true => account.to_owned(),
+                    false => find(&node, account).await?.name,
+                };
+                let message = DisableMethodRequest {
+                    name: account.clone(),
+                    method: method.into(),
+                    effective_time: effective_time.map(LocalTime::resolve),
+                    reason: flags.change.reason.clone().unwrap_or_default(),
+                    validate_only: flags.change.dry_run,
+                    ..Default::default()
+                };
+                send!(node.account().disable_method(message), &flags.change)
+                    .map(|answer| (account, answer))
+            };
+            if flags.lines.both_lines {
+                let remove = |node| disable(node).map_ok(drop);
+                let act = format!("switch the method off for {account}");
+                return both_lines::run((&flags.connection, &flags.change), &act, output, remove)
+                    .await;
+            }
             let node = Operator::serving(&flags.connection).await?;
-            let account = match account.contains('/') {
-                true => account.to_owned(),
-                false => find(&node, account).await?.name,
-            };
-            let message = DisableMethodRequest {
-                name: account.clone(),
-                method: method.into(),
-                effective_time: effective_time.map(LocalTime::resolve),
-                reason: flags.change.reason.clone().unwrap_or_default(),
-                validate_only: flags.change.dry_run,
-                ..Default::default()
-            };
-            let answer = send!(node.account().disable_method(message), &flags.change)?;
+            let (account, answer) = disable(node).await?;
             let dry = flags.change.dry_run;
             let document = serde_json::json!({
                 "dry_run": dry, "account": account, "notice": answer.notice,

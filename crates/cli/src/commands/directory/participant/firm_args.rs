@@ -3,6 +3,7 @@
 use clap::{Args, Subcommand};
 
 use crate::args::{Change, Confirm, Connection};
+use crate::commands::both_lines::LineFlags;
 
 /// Commands for one participant.
 #[derive(Debug, Clone, Subcommand)]
@@ -50,10 +51,12 @@ pub struct Show {
 pub struct Suspend {
     /// Apply to the main line, so that the change survives rollover. Default: the line that is
     /// serving, which may be a branch.
-    #[arg(long)]
+    #[arg(long, conflicts_with = "both_lines")]
     pub main_line: bool,
     #[command(flatten)]
     pub of: ParticipantFlags,
+    #[command(flatten)]
+    pub lines: LineFlags,
 }
 
 /// A change to one participant.

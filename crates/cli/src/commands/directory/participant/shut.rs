@@ -11,7 +11,7 @@ use proto::operator::v1::SuspendParticipantOnMainLineRequest;
 use super::firm::{fetch, name};
 use super::state;
 use crate::commands::directory::participant::firm_args::{Delete, ParticipantFlags, Suspend};
-use crate::commands::{approved, confirmed};
+use crate::commands::{approved, both_lines, confirmed};
 use crate::exit::Failure;
 use crate::operator::{Operator, send};
 use crate::render::Output;
@@ -40,6 +40,24 @@ pub(super) async fn suspend(flags: &Suspend, output: Output) -> Result<(), Failu
     let reason = target.change.required_reason()?;
     let name = name(&target.participant);
     let dry_run = target.change.dry_run;
+    let message = SuspendParticipantRequest {
+        name: name.clone(),
+        reason: reason.clone(),
+        validate_only: dry_run,
+        ..Default::default()
+    };
+    if flags.lines.both_lines {
+        let message = &message;
+        let remove = |node: Operator| async move {
+            send!(
+                node.participant().suspend_participant(message.clone()),
+                &target.change
+            )
+            .map(drop)
+        };
+        let act = format!("suspend {name}");
+        return both_lines::run((&target.connection, &target.change), &act, output, remove).await;
+    }
     let notice = if flags.main_line {
         let node = Operator::connect(&target.connection).await?;
         let message = SuspendParticipantOnMainLineRequest {
@@ -55,12 +73,6 @@ pub(super) async fn suspend(flags: &Suspend, output: Output) -> Result<(), Failu
         .notice
     } else {
         let node = Operator::serving(&target.connection).await?;
-        let message = SuspendParticipantRequest {
-            name: name.clone(),
-            reason,
-            validate_only: dry_run,
-            ..Default::default()
-        };
         send!(
             node.participant().suspend_participant(message),
             &target.change

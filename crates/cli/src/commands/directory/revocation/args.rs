@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 
 use crate::args::{Change, Connection};
+use crate::commands::both_lines::LineFlags;
 
 /// Commands for certificate revocation lists (CRLs) of smartcards.
 #[derive(Debug, Clone, Subcommand)]
@@ -28,4 +29,6 @@ pub struct Set {
     pub connection: Connection,
     #[command(flatten)]
     pub change: Change,
+    #[command(flatten)]
+    pub lines: LineFlags,
 }

@@ -10,10 +10,10 @@ use proto::operator::v1::{
 use server::config::input_file::InputFile;
 
 use crate::args::Connection;
-use crate::commands::already;
 use crate::commands::directory::revocation::args::{Revocation, Set};
+use crate::commands::{already, both_lines};
 use crate::exit::{Exit, Failure, file_failure};
-use crate::operator::{Operator, read_response};
+use crate::operator::{Operator, read_response, send};
 use crate::render::wire;
 use crate::render::{Output, Table};
 
@@ -157,6 +157,23 @@ async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
     let list = InputFile::RevocationList
         .read_bytes(&flags.list)
         .map_err(|error| file_failure("read", &flags.list, &error))?;
+    if flags.lines.both_lines {
+        let list = &list;
+        let remove = |node: Operator| async move {
+            let message = SetRevocationListRequest {
+                list: list.clone(),
+                dry_run: flags.change.dry_run,
+                ..Default::default()
+            };
+            send!(
+                node.revocation_list().set_revocation_list(message),
+                &flags.change
+            )
+            .map(drop)
+        };
+        let act = format!("set the revocation list {}", flags.list.display());
+        return both_lines::run((&flags.connection, &flags.change), &act, output, remove).await;
+    }
     let node = Operator::connect(&flags.connection).await?;
     let id = node.request_id(&flags.change);
     let message = SetRevocationListRequest {

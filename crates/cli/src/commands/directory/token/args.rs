@@ -3,6 +3,7 @@
 use clap::{Args, Subcommand};
 
 use crate::args::{Change, Connection};
+use crate::commands::both_lines::LineFlags;
 
 /// Commands for access tokens. Tokens are identified by digest and never printed.
 #[derive(Debug, Clone, Subcommand)]
@@ -55,6 +56,8 @@ pub struct End {
     pub connection: Connection,
     #[command(flatten)]
     pub change: Change,
+    #[command(flatten)]
+    pub lines: LineFlags,
 }
 
 /// Flags of `token watch`.

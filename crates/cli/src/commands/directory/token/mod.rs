@@ -13,6 +13,7 @@ use proto::admin::v1::{
 use zeroize::Zeroizing;
 
 use super::account::shown::find;
+use crate::commands::both_lines;
 use crate::commands::directory::token::args::{End, Introspect, List, Token, Watch};
 use crate::exit::Failure;
 use crate::operator::{Operator, read_response, send};
@@ -136,9 +137,9 @@ async fn introspect(flags: &Introspect, output: Output) -> Result<(), Failure> {
     })
 }
 
-async fn end(flags: &End, output: Output) -> Result<(), Failure> {
-    let node = Operator::serving(&flags.connection).await?;
-    let account = find(&node, &flags.account).await?;
+/// Ends the tokens. Returns the account's resource name and their number.
+async fn end_at(node: &Operator, flags: &End) -> Result<(String, u32), Failure> {
+    let account = find(node, &flags.account).await?;
     let message = EndAccountTokensRequest {
         name: account.name.clone(),
         token_id: flags.token.clone().unwrap_or_default(),
@@ -146,11 +147,22 @@ async fn end(flags: &End, output: Output) -> Result<(), Failure> {
         ..EndAccountTokensRequest::default()
     };
     let answer = send!(node.account().end_account_tokens(message), &flags.change)?;
-    let (dry, count) = (flags.change.dry_run, answer.ended_count);
-    let document = serde_json::json!({ "dry_run": dry, "account": account.name, "ended": count });
+    Ok((account.name, answer.ended_count))
+}
+
+async fn end(flags: &End, output: Output) -> Result<(), Failure> {
+    if flags.lines.both_lines {
+        let remove = |node: Operator| async move { end_at(&node, flags).await.map(drop) };
+        let act = format!("end tokens of {}", flags.account);
+        return both_lines::run((&flags.connection, &flags.change), &act, output, remove).await;
+    }
+    let node = Operator::serving(&flags.connection).await?;
+    let (account, count) = end_at(&node, flags).await?;
+    let dry = flags.change.dry_run;
+    let document = serde_json::json!({ "dry_run": dry, "account": account, "ended": count });
     output.data(&document, || match dry {
-        true => format!("would end {count} tokens of {}", account.name),
-        false => format!("ended {count} tokens of {}", account.name),
+        true => format!("would end {count} tokens of {account}"),
+        false => format!("ended {count} tokens of {account}"),
     })
 }
 
