@@ -10,6 +10,8 @@ use client::{Endpoint, request, request_as};
 use credential::password::phc::Params;
 use futures::future::join_all;
 use proto::account::v1::{Channel as OtpChannel, Portal};
+use proto::admin::v1::Plain;
+use proto::admin::v1::change_act::Act;
 use proto::auth::v1::auth_service_client::AuthServiceClient;
 use proto::auth::v1::verify_factor_request::Factor;
 use proto::auth::v1::{
@@ -17,7 +19,8 @@ use proto::auth::v1::{
     RequestActivationRequest, ResendCodeRequest, VerifyFactorRequest,
 };
 use tests::Cluster;
-use tests::cast::{CARD, CCMS_CARD, CHAN, NG, OTP};
+use tests::administration::Admin;
+use tests::cast::{CARD, CCMS_CARD, CHAN, CHEUNG, NG, OTP, SIT};
 use tests::cluster::{TIMETABLE, refused};
 use tests::token::ADDRESS;
 use tidemark::render::refusal;
@@ -354,5 +357,28 @@ async fn login_in_progress_completes_even_if_its_ip_address_becomes_rate_limited
     let signed = cluster.sign(&CHAN, begun.card_challenge.as_ref());
     let ended = cluster.verify(&endpoint, &begun.login_id, Factor::Card(signed));
     ended.await.unwrap();
+    cluster.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn administrators_at_a_rate_limited_address_still_reset_and_suspend_an_account() {
+    let cluster = Box::pin(Cluster::start()).await;
+    cluster.serves_at("2023-06-10 18:00").await;
+    cluster.sets_up_app(&CHAN).await;
+    let maker = cluster.with_card(&CHEUNG).await;
+    let checker = cluster.with_card(&SIT).await;
+    flood_with_activations(&cluster, ADDRESS, TOO_MANY).await;
+    while flood_with_activations(&cluster, ADDRESS, 20).await > 0 {}
+
+    let (name, reset) = (CHAN.resource(), Act::ResetBoth(Plain {}));
+    let made = cluster
+        .make(Admin::Token(&maker), &name, reset)
+        .await
+        .unwrap();
+    cluster
+        .approve_change(Admin::Token(&checker), &made)
+        .await
+        .unwrap();
+    cluster.suspend(&maker, &CHAN).await.unwrap();
     cluster.end().await;
 }

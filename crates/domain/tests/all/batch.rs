@@ -1,5 +1,7 @@
 //! Change requests that are made and decided together, and duplicates.
 
+mod limits;
+
 use std::collections::BTreeSet;
 
 use crate::world::*;

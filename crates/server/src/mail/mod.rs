@@ -45,9 +45,9 @@ pub use reply::ReplySubject;
 use smtp::SmtpRelay;
 pub use stats::DeliveryStats;
 
-/// The maximum number of login and confirmation codes that wait to be mailed. Activation codes have
-/// a separate limit of the same size, because anyone can request them. Further codes are dropped
-/// and counted.
+/// The maximum number of login codes that wait to be mailed. Activation codes and confirmation codes
+/// each have a separate limit of the same size: anyone can request the first, and approving a reset
+/// may need the second. Further codes are dropped and counted.
 pub const PENDING_CODES_MAX: usize = 1_024;
 
 /// The delay before a code is sent, so that the response time does not reveal whether a code was
@@ -278,6 +278,7 @@ pub struct Outbox {
     transport: Arc<Transport>,
     stats: Arc<DeliveryStats>,
     pending_logins: Arc<Semaphore>,
+    pending_confirmations: Arc<Semaphore>,
     pending_others: Arc<Semaphore>,
 }
 
@@ -321,6 +322,7 @@ impl Outbox {
             transport: Arc::new(transport),
             stats: Arc::new(DeliveryStats::new(to_folder)),
             pending_logins: Arc::new(Semaphore::new(PENDING_CODES_MAX)),
+            pending_confirmations: Arc::new(Semaphore::new(PENDING_CODES_MAX)),
             pending_others: Arc::new(Semaphore::new(PENDING_CODES_MAX)),
         })
     }
@@ -362,9 +364,10 @@ impl Outbox {
     /// Mails a code in the background, and retries transient failures. The recipient's address is
     /// never logged.
     pub fn post(&self, to: &str, letter: Letter, context: MailContext) {
-        let pending = match letter.priority() {
-            Priority::Login => &self.pending_logins,
-            Priority::Activation | Priority::Notice => &self.pending_others,
+        let pending = match letter {
+            Letter::LoginCode(..) => &self.pending_logins,
+            Letter::ConfirmationCode(..) => &self.pending_confirmations,
+            Letter::ActivationCode(..) | Letter::Notice(..) => &self.pending_others,
         };
         let Ok(permit) = Arc::clone(pending).try_acquire_owned() else {
             let error = DeliveryStep::Queue.failed(FailureCause::QueueFull);
@@ -387,7 +390,11 @@ impl Outbox {
     /// memory, so no other node can mail these codes after this one stops.
     pub(crate) async fn flush_codes(&self, limit: Duration) {
         let all = u32::try_from(PENDING_CODES_MAX).unwrap_or(u32::MAX);
-        let queues = [&self.pending_logins, &self.pending_others];
+        let queues = [
+            &self.pending_logins,
+            &self.pending_confirmations,
+            &self.pending_others,
+        ];
         let empty = futures::future::join_all(queues.map(|queue| queue.acquire_many(all)));
         if tokio::time::timeout(limit, empty).await.is_err() {
             tracing::warn!("stopping with one-time codes that have not been mailed");

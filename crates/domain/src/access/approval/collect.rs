@@ -4,9 +4,9 @@
 use super::{
     Act, ApprovalMap, PENDING_MAX, PendingApproval, TTL_MS_MAX, current_approval, still_valid,
 };
-use crate::apply::Context;
 use crate::apply::outcome::Rejection;
-use crate::auth::migration::{Change, PROPOSALS_MAX, Proposal};
+use crate::apply::{Context, rules};
+use crate::auth::migration::{Change, PROPOSALS_MAX, Proposal, Switch};
 use crate::primitives::digest::Digest;
 use crate::primitives::time::UnixMs;
 use crate::schedule::session;
@@ -83,6 +83,26 @@ impl Target<'_> {
         })
     }
 
+    /// Whether the operation can remove access, so that a full table must not refuse it. Each is
+    /// stored under the name of something that exists, which bounds their number.
+    fn may_remove_access(&self, state: &State) -> bool {
+        match self {
+            Self::Migration(Change::Switch { switch, .. }) => *switch != Switch::On,
+            Self::Migration(_) => true,
+            Self::Named(_, Act::Register(terms)) => state.registered(&terms.holder).is_some(),
+            Self::Named(_, Act::Application(new, _)) => state.sso.application(&new.id).is_some(),
+            Self::Named(_, act) => matches!(
+                act,
+                Act::Participant(_)
+                    | Act::Policy(..)
+                    | Act::DeleteCaller(_)
+                    | Act::Nodes(_)
+                    | Act::Witness(_)
+            ),
+            Self::Session(..) => false,
+        }
+    }
+
     fn store(
         self,
         state: &mut State,
@@ -90,6 +110,7 @@ impl Target<'_> {
         by: ApprovalMap,
         is_enough: bool,
     ) -> Result<(), Rejection> {
+        let is_limited = !(state.has_rules(rules::V6) && self.may_remove_access(state));
         let ends_at = now.plus(TTL_MS_MAX);
         match self {
             Self::Session(act, plan) => {
@@ -102,7 +123,7 @@ impl Target<'_> {
             Self::Migration(change) => {
                 let (topic, change) = (change.topic(), change.clone());
                 let is_new = state.proposals.get(&topic, now).is_none();
-                if is_new && state.proposals.len() >= PROPOSALS_MAX {
+                if is_limited && is_new && state.proposals.len() >= PROPOSALS_MAX {
                     return Err(Rejection::TooMany);
                 }
                 state.proposals.set(Proposal {
@@ -113,7 +134,8 @@ impl Target<'_> {
                 });
             }
             Self::Named(about, act) => {
-                if state.pending.get(&about, now).is_none() && state.pending.len() >= PENDING_MAX {
+                let is_new = state.pending.get(&about, now).is_none();
+                if is_limited && is_new && state.pending.len() >= PENDING_MAX {
                     return Err(Rejection::TooMany);
                 }
                 if is_enough && !matches!(act, Act::Import(_)) {

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::decide::{self, NewRequest, Person};
-use super::{Act, ChangeRequest, Decision, REQUESTS_PER_PARTICIPANT_MAX, carry_out};
+use super::{Act, ChangeRequest, Decision, carry_out, limit};
 use crate::apply::outcome::{self, Answer, Rejection};
 use crate::apply::{Context, Effect};
 use crate::audit::Event;
@@ -120,7 +120,7 @@ fn drafts(
         firm.into_iter()
             .flat_map(|firm| state.change_requests.of_participant(firm, now))
     };
-    let mut room = REQUESTS_PER_PARTICIPANT_MAX.saturating_sub(of_firm().count());
+    let mut room = firm.map_or(0, |firm| limit::room(state, now, firm));
     let mut requested: BTreeSet<_> = of_firm()
         .filter(|it| decide::is_waiting(state, now, it))
         .map(|it| subject(&it.account, &it.act))
@@ -172,6 +172,9 @@ pub(super) fn make(
         Ok(requests) => requests,
         Err(rejection) => return Effect::rejected(rejection, event),
     };
+    if let Some(firm) = &person.firm {
+        limit::evict_finished(state, now, firm);
+    }
     let mut events = Vec::new();
     for request in requests {
         events.push(decide::describe_request(event.clone(), &request));

@@ -1,8 +1,7 @@
 //! Authorises and applies the creation, approval, rejection and withdrawal of change requests.
 
 use super::{
-    Act, ChangeRequest, Command, Decision, REASON_BYTES_MAX, REQUESTS_PER_PARTICIPANT_MAX, basis,
-    batch, carry_out,
+    Act, ChangeRequest, Command, Decision, REASON_BYTES_MAX, basis, batch, carry_out, limit,
 };
 use crate::access::approval;
 use crate::access::registration::CallerId;
@@ -234,6 +233,7 @@ fn make(
         .and_then(|()| check_not_duplicate(state, now, &request));
     match checked {
         Ok(()) => {
+            limit::evict_finished(state, now, &request.participant);
             state.change_requests.set(request);
             notify_checkers(state, person);
             let carry = state.header.line.carry();
@@ -298,12 +298,7 @@ fn check_preconditions(
     request: &ChangeRequest,
     seen: Option<Digest>,
 ) -> Result<(), Rejection> {
-    let of_firm = state
-        .change_requests
-        .of_participant(&request.participant, now);
-    if of_firm.count() >= REQUESTS_PER_PARTICIPANT_MAX {
-        return Err(Rejection::TooMany);
-    }
+    limit::check(state, now, request)?;
     if state.change_requests.get(&request.id, now).is_some() {
         return Err(Rejection::AlreadySo);
     }

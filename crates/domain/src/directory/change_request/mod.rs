@@ -14,6 +14,7 @@ mod basis;
 mod batch;
 mod carry_out;
 mod decide;
+mod limit;
 
 pub(crate) use basis::outdate_grants;
 pub use batch::{BATCH_MAX, NewAddress, NewChange, NewGrant, batch_refusals, batch_step_up};
@@ -34,7 +35,8 @@ use crate::primitives::table::{Expires, Expiring, Record};
 use crate::primitives::time::UnixMs;
 use crate::sso::role::Role;
 
-/// Maximum requests per participant, including decided ones.
+/// Maximum waiting requests per participant. As many finished ones are kept. Before rules version 6,
+/// it limits both together.
 pub const REQUESTS_PER_PARTICIPANT_MAX: usize = 2_000;
 /// How long a request is kept after it is decided or expires.
 pub const KEPT_MS: u64 = 30 * 24 * 3_600_000;
@@ -224,9 +226,15 @@ impl ChangeRequest {
     pub fn open(&self, now: UnixMs) -> bool {
         self.decided.is_none() && now < self.expires_at
     }
-}
 
-impl ChangeRequest {
+    /// Whether the request resets or deletes the account, or replaces a compromised address.
+    pub(crate) fn removes_access(&self) -> bool {
+        let is_compromised = self.change_reason == change::Reason::LostOrCompromised;
+        self.act.resets()
+            || self.act == Act::Delete
+            || (matches!(self.act, Act::SetEmail(_)) && is_compromised)
+    }
+
     /// Identifies the requests that one person made together.
     #[must_use]
     pub fn batch(&self) -> (UnixMs, &By) {

@@ -478,3 +478,18 @@ async fn invalid_settings_are_rejected_with_a_specific_error() {
         assert!(error.contains(expected), "{error}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn full_queue_of_login_codes_does_not_drop_the_code_of_a_step_up() {
+    let fixture = Fixture::start(Tls).await;
+    fixture.relay.fail("RCPT TO:<stuck@", Fault::Silence);
+    let outbox = fixture.outbox();
+    for _ in 0..=PENDING_CODES_MAX {
+        outbox.post("stuck@firm.example", login_code(), about());
+    }
+    let Letter::LoginCode(code, ..) = login_code() else {
+        panic!("not a login code");
+    };
+    outbox.post(IDA, Letter::ConfirmationCode(code, UnixMs(0)), about());
+    assert_eq!(outbox.stats().status().abandoned_count, 1);
+}
