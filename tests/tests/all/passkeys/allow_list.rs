@@ -1,14 +1,17 @@
 //! Tests listing and refusing the passkeys that were enrolled before a hardware allow-list.
 
 use client::rpc;
+use proto::auth::v1 as auth;
+use proto::auth::v1::auth_service_client::AuthServiceClient;
 use proto::operator::v1::SetPolicyRequest;
 use proto::operator::v1::policy_service_client::PolicyServiceClient;
 use tests::Cluster;
-use tests::calls::send;
+use tests::calls::{send, send_as};
 use tests::cast::WONG;
 use tests::cluster::refused;
+use tests::token::ADDRESS;
 
-use super::front_end::{enable, log_in_alone, set_up};
+use super::front_end::{enable, log_in_alone, set_up, sign};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn dry_run_lists_a_passkey_outside_the_allow_list_and_enforcement_refuses_it() {
@@ -42,8 +45,30 @@ async fn dry_run_lists_a_passkey_outside_the_allow_list_and_enforcement_refuses_
         .await
         .unwrap();
 
+    // A card's login outlasts the enforcement, and so does its open step-up.
+    let (front, token) = (cluster.front(), Box::pin(cluster.with_card(&WONG)).await);
+    let message = auth::BeginStepUpRequest {
+        request_id: cluster.id(),
+        act: auth::StepUpAct::ManageAuthenticators.into(),
+        client_address: ADDRESS.to_owned(),
+        ..Default::default()
+    };
+    let call = rpc!(AuthServiceClient::begin_step_up);
+    let begun = Box::pin(send_as(&front, &token.text, &message, call))
+        .await
+        .unwrap();
     Box::pin(cluster.apply_policy(&policy)).await;
     let login = Box::pin(log_in_alone(&cluster, &WONG, &mut passkey)).await;
     assert_eq!(refused(login), "PASSKEY_NOT_ALLOWED");
+    let assertion = sign(&mut passkey, &begun.passkey_challenge.unwrap().challenge);
+    let message = auth::VerifyStepUpRequest {
+        request_id: cluster.id(),
+        step_up_id: begun.step_up_id,
+        factor: Some(auth::verify_step_up_request::Factor::Passkey(assertion)),
+        client_address: ADDRESS.to_owned(),
+    };
+    let call = rpc!(AuthServiceClient::verify_step_up);
+    let step_up = Box::pin(send_as(&front, &token.text, &message, call)).await;
+    assert_eq!(refused(step_up), "CREDENTIALS_REJECTED");
     cluster.end().await;
 }
