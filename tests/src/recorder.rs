@@ -338,6 +338,7 @@ impl Client {
             new_password: new.clone(),
             reason: ChangeReason::Routine.into(),
             client_address: ADDRESS.to_owned(),
+            ..ChangePasswordRequest::default()
         };
         let operation = ClientOperation::Password(passwords.person.id, new.clone());
         let changed = self.change(operation, |channel| {

@@ -123,6 +123,7 @@ impl FrontEnd<'_> {
             new_password: OTP_S2.to_owned(),
             reason: ChangeReason::Routine.into(),
             client_address: CLIENT_ADDRESS.to_owned(),
+            ..ChangePasswordRequest::default()
         };
         let done = self
             .pool

@@ -177,6 +177,7 @@ impl Cluster {
             new_password: new.to_owned(),
             reason: ChangeReason::Routine.into(),
             client_address: ADDRESS.to_owned(),
+            ..ChangePasswordRequest::default()
         };
         call(&self.front(), |channel| {
             let message = message.clone();

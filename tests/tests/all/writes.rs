@@ -85,6 +85,7 @@ async fn every_kind_of_write_works_on_a_branch_and_none_survives_rollover_r46_i6
         "AuthenticatorRemoved",
         "Initiated",
         "AccountSuspended",
+        "AccountReportedStolen",
         "AccountCreated",
         "AccountRenamed",
         "CardRevoked",
@@ -128,7 +129,8 @@ fn serving_writes() -> Vec<String> {
         .filter(|rpc| rpc.writes && rpc.line == Target::Serving);
     let mut paths: Vec<String> = rpcs.map(|rpc| rpc.path.clone()).collect();
     assert!(paths.len() > 15, "{paths:?}");
-    paths.sort_by_key(|path| path.ends_with("/CloseSession"));
+    // The stolen account is of no use to later calls.
+    paths.sort_by_key(|path| (path.ends_with("/CloseSession"), path.ends_with("Stolen")));
     paths
 }
 
@@ -307,6 +309,9 @@ async fn call_in_session_2(cluster: &Cluster, path: &str, leftovers: &mut Branch
             let admin = cluster.with_card(&CHEUNG).await;
             cluster.suspend(&admin, &HO).await.unwrap();
             leftovers.tokens.push(admin);
+        }
+        "admin.v1.AccountService/ReportAccountStolen" => {
+            Box::pin(passkeys::report_stolen(cluster, &WONG)).await;
         }
         "admin.v1.AccountService/UpdateAccount" => {
             let admin = cluster.with_card(&CHEUNG).await;

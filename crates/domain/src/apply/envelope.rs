@@ -138,6 +138,7 @@ impl Command {
                 account::Command::Suspend { .. } => "Suspend",
                 account::Command::RevokeOtp { .. } => "RevokeOtp",
                 account::Command::RevokeAuthenticator { .. } => "RevokeAuthenticator",
+                account::Command::ReportStolen { .. } => "ReportAccountStolen",
                 account::Command::RevokeCard { .. } => "RevokeCard",
                 account::Command::DisableMethod { .. } => "DisableMethod",
                 account::Command::SetTitle { .. } => "SetTitle",

@@ -48,6 +48,13 @@ impl Command {
     pub fn rules_needed(&self) -> u32 {
         match self {
             Self::Signed(signed) => signed.command.rules_needed(),
+            Self::Account(account::Command::ReportStolen { .. })
+            | Self::Change(change::Command::Password { kept: Some(_), .. }) => V6,
+            Self::Initiation(initiation::Command::ConfirmWith { additions, .. })
+                if additions.is_confirmed =>
+            {
+                V6
+            }
             Self::Sso(_)
             | Self::Witness(_)
             | Self::Keys(keys::Command::RegisterNode { .. })

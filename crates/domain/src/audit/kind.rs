@@ -67,6 +67,8 @@ pub enum Kind {
     AccountsImported,
     /// An account was suspended.
     AccountSuspended,
+    /// An account was reported stolen, which suspended it and revoked all its credentials.
+    AccountReportedStolen,
     /// An account's password and OTP channel were revoked.
     OtpRevoked,
     /// An account was created.
@@ -275,6 +277,7 @@ impl Kind {
         match self {
             Self::AccountsImported
             | Self::AccountSuspended
+            | Self::AccountReportedStolen
             | Self::OtpRevoked
             | Self::AccountCreated
             | Self::AccountResumed

@@ -335,6 +335,15 @@ impl Tokens {
         u32::try_from(live).unwrap_or(u32::MAX)
     }
 
+    /// Ends the account's tokens that this login method obtained.
+    pub(crate) fn end_for_method(&mut self, account: &AccountId, method: Method) {
+        let own = self.for_account(account, UnixMs(0));
+        let own = own.filter(|token| token.method() == method);
+        for id in own.map(|token| token.id).collect::<Vec<_>>() {
+            self.end(&id);
+        }
+    }
+
     /// Ends all tokens that the front end obtained, and returns their number.
     pub(crate) fn end_for_front_end(&mut self, front_end: &FrontEndId) -> u32 {
         self.end_where(|token| token.front_end == *front_end)

@@ -157,6 +157,7 @@ fn change_password(token: TokenId, verdict: Verdict) -> Command {
         verdict,
         password: sealed("new"),
         reason: change::Reason::Routine,
+        kept: None,
     })
 }
 

@@ -184,6 +184,7 @@ fn rollover_of_a_shadow_drill_places_no_hold_and_sends_no_notice() {
         verdict: canary::verdict(&branch, "old"),
         password: sealed("new"),
         reason: Reason::LostOrCompromised,
+        kept: None,
     };
     branch.done(&script_actor(), Command::Change(change));
     finish(&mut main, &mut branch);

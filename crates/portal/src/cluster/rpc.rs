@@ -96,6 +96,7 @@ rpcs! {
     read Accounts.list_roles(admin::ListRolesRequest) -> admin::ListRolesResponse;
     write Accounts.remove_role(admin::RemoveRoleRequest) -> admin::RemoveRoleResponse;
     write Accounts.update_account(admin::UpdateAccountRequest) -> admin::UpdateAccountResponse;
+    write Accounts.report_account_stolen(admin::ReportAccountStolenRequest) -> admin::ReportAccountStolenResponse;
     write Accounts.revoke_card(admin::RevokeCardRequest) -> admin::RevokeCardResponse;
     write Accounts.revoke_authenticator(admin::RevokeAuthenticatorRequest) -> admin::RevokeAuthenticatorResponse;
     once Accounts.issue_activation_code(admin::IssueActivationCodeRequest) -> admin::IssueActivationCodeResponse;

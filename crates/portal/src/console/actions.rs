@@ -6,8 +6,8 @@ use proto::account::v1::{Account, Method};
 use proto::admin::v1::change_act::Act;
 use proto::admin::v1::{
     ChangeAct, CreateChangeRequestRequest, DisableMethodRequest, EndAccountTokensRequest,
-    GetAccountRequest, NewAccount, Plain, RemoveRoleRequest, RevokeAuthenticatorRequest,
-    RevokeCardRequest, SuspendAccountRequest, UpdateAccountRequest,
+    GetAccountRequest, NewAccount, Plain, RemoveRoleRequest, ReportAccountStolenRequest,
+    RevokeAuthenticatorRequest, RevokeCardRequest, SuspendAccountRequest, UpdateAccountRequest,
 };
 
 use super::accounts::{account_name, user_url};
@@ -19,6 +19,7 @@ use crate::web::{Failure, Login, Notice, Reply, Tone, Visit, Width, format};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Action {
+    ReportStolen,
     Rename,
     IssueCode,
     EndLogins,
@@ -39,7 +40,8 @@ pub(super) enum Action {
 }
 
 /// Every action with the last segment of its URL, in the order of the menus.
-pub(super) const ACTIONS: [(&str, Action); 17] = [
+pub(super) const ACTIONS: [(&str, Action); 18] = [
+    ("stolen", Action::ReportStolen),
     ("rename", Action::Rename),
     ("issue-code", Action::IssueCode),
     ("end-logins", Action::EndLogins),
@@ -68,10 +70,11 @@ impl Action {
     /// Returns the title and the explanation, which may be empty.
     pub(super) fn texts(self, t: &ConsoleTexts) -> (&'static str, &'static str) {
         match self {
+            Self::ReportStolen => (t.stolen, t.stolen_text),
             Self::Rename => (t.rename, ""),
             Self::IssueCode => (t.issue_code, t.issue_code_text),
-            Self::EndLogins => (t.end_logins, ""),
-            Self::DisableMethod => (t.disable_method, ""),
+            Self::EndLogins => (t.end_logins, t.end_logins_text),
+            Self::DisableMethod => (t.disable_method, t.disable_method_text),
             Self::RevokeAuthenticator => (t.revoke_authenticator, t.revoke_authenticator_text),
             Self::RevokeCard => (t.revoke_card, t.revoke_card_text),
             Self::Suspend => (t.suspend, t.suspend_text),
@@ -101,7 +104,14 @@ impl Action {
                 | Self::RevokeAuthenticator
                 | Self::RevokeCard
                 | Self::Suspend
+                | Self::ReportStolen
         )
+    }
+
+    /// Whether an administrator might choose it against a thief, who would keep something.
+    fn may_leave_thief(self) -> bool {
+        let removes = self.takes_access() || self.asks_if_compromised() || self == Self::ResetBoth;
+        removes && !matches!(self, Self::ReportStolen | Self::RemoveRole)
     }
 
     fn asks_for_reason(self) -> bool {
@@ -154,6 +164,8 @@ pub(super) async fn show(v: Visit, Path((id, action)): Path<(String, String)>) -
             return Ok(v.failed(&user_url(&id), &failure, None));
         }
         warnings.extend((choices.len() == 1).then_some(t.last_authenticator));
+    }
+    if matches!(action, Action::RevokeAuthenticator | Action::ReportStolen) {
         warnings.extend(login.on_branch.then_some(t.revoke_on_branch));
     }
     let page = ActionPage {
@@ -177,6 +189,7 @@ pub(super) async fn submit(v: Visit, Path((id, action)): Path<(String, String)>)
     let reason = action.asks_for_reason().then(|| v.required("reason"));
     let reason = reason.transpose()?.unwrap_or_default();
     let act = match action {
+        Action::ReportStolen => return report_stolen(&v, &login, &id, reason).await,
         Action::Resume => Some(Act::Resume(Plain {})),
         Action::Unlock => Some(Act::Unlock(chosen_method(&v)?)),
         Action::SetEmail => Some(Act::SetEmail(v.required("email")?.trim().to_owned())),
@@ -257,6 +270,21 @@ pub(super) async fn submit(v: Visit, Path((id, action)): Path<(String, String)>)
         ..Default::default()
     };
     create_request(&v, &login, request).await
+}
+
+/// Leads to the user's page, which then shows the owner's way back.
+async fn report_stolen(v: &Visit, login: &Login, id: &str, reason: String) -> Reply {
+    let t = ConsoleTexts::get(v.language());
+    let request = ReportAccountStolenRequest {
+        name: account_name(login, id),
+        reason,
+        ..Default::default()
+    };
+    match v.call_as(&login.token, request).await {
+        Ok(_) => Ok(v.done(&user_url(id), t.stolen_done)),
+        Err(failure) if failure.needs_upgrade() => Err(Failure::Invalid(t.stolen_needs_upgrade)),
+        Err(failure) => Err(failure),
+    }
 }
 
 async fn revoke_authenticator(v: &Visit, login: &Login, id: &str, reason: String) -> Reply {

@@ -98,6 +98,13 @@ impl Offers {
         !self.account.has_card && (!self.is_set_up() || self.account.reset() == Reset::Password)
     }
 
+    /// Whether the user is suspended and has no credential, as after a theft was reported.
+    pub(super) fn needs_way_back(&self) -> bool {
+        self.account.status() == AccountStatus::Suspended
+            && !self.account.has_card
+            && !self.is_set_up()
+    }
+
     /// The roles to which the action could apply.
     pub(super) fn roles(&self, action: Action) -> Vec<String> {
         if action == Action::RemoveRole {
@@ -158,7 +165,7 @@ impl Offers {
                 !self.methods(action).is_empty()
             }
             Action::GrantRole | Action::RemoveRole => !self.roles(action).is_empty(),
-            Action::Rename | Action::SetEmail | Action::Delete => true,
+            Action::ReportStolen | Action::Rename | Action::SetEmail | Action::Delete => true,
         }
     }
 

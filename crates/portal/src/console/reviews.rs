@@ -41,6 +41,7 @@ pub(super) async fn list(v: Visit) -> Reply {
     let rows = found.act_reviews.iter().map(|review| ReviewRow {
         review,
         title: match review.kind.as_str() {
+            "AccountReportedStolen" => t.stolen,
             "AccountSuspended" => t.suspend,
             "AuthenticatorRemoved" => t.revoke_authenticator,
             "CardRevoked" => t.revoke_card,

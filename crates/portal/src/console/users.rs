@@ -39,6 +39,7 @@ struct UserPage<'a> {
     /// Each with the URL segment and title of its remedy.
     notes: Vec<(String, Option<(&'static str, &'static str)>)>,
     pending: Vec<RequestView<'a>>,
+    needs_way_back: bool,
     t: &'a ConsoleTexts,
     user: UserRow<'a>,
     facts: Vec<(&'a str, String)>,
@@ -94,6 +95,7 @@ pub(super) async fn show(v: Visit, Path(id): Path<String>) -> Reply {
         t,
         user: UserRow::new(&v, t, account),
         facts,
+        needs_way_back: offers.needs_way_back(),
         authenticators: authenticators::rows(&v, account),
         notes: notes.collect(),
         pending: pending.map(|it| RequestView::new(&v, t, it)).collect(),

@@ -93,6 +93,11 @@ crate::texts! {
         recover_half: "A passkey needs a valid second code from your administrator or support. Your recovery code has not been used.", "通行密鑰須使用由管理員或支援人員發出的有效第二組啟動碼。你的復原碼尚未被使用。";
         keep: "Which of these do you still have?", "你仍持有以下哪些驗證器？";
         keep_hint: "Those that you do not tick will be removed.", "沒有剔選的驗證器將被移除。";
+        confirm_own: "Which of these authenticators are yours?", "以下哪些驗證器屬於你？";
+        confirm_own_hint: "Somebody with your password may have added one, under any name. Check the dates. Those that you do not tick will be removed, and your recovery codes too.", "得知你密碼的人可能曾以任何名稱新增驗證器，請核對日期。沒有剔選的驗證器及你的復原碼將被移除。";
+        confirm_one: "Tick at least one that you can log in with. If none is yours, ask your administrator or support to report the account as stolen.", "請剔選最少一個可用作登入的驗證器。如全部均不屬於你，請要求管理員或支援人員報告帳戶被盜用。";
+        confirmed: "Your password has been changed. Only the authenticators that you ticked still work, and no earlier recovery code does.", "密碼已更改。只有你剔選的驗證器仍然有效，原有的復原碼已失效。";
+        not_confirmed: "Your password has been changed, but no authenticator was removed. Remove any that are not yours, and create new recovery codes.", "密碼已更改，但未有移除任何驗證器。請移除不屬於你的驗證器，並建立新的復原碼。";
         recovered: "Your new authenticator is ready. Now log in.", "新的驗證器已可使用，請登入。";
         recovered_app: "Your new authenticator is ready. Now log in, with the next code that your app shows.", "新的驗證器已可使用，請以應用程式顯示的下一個驗證碼登入。";
     }

@@ -78,8 +78,22 @@ crate::texts! {
         register_card: "Register smartcard", "登記聰明卡";
         revoke_otp: "Revoke password, all authenticators and recovery codes", "撤銷密碼、所有驗證器及復原碼";
         end_logins: "End all logins", "結束所有登入";
+        end_logins_text: "The user can log in again straight away.", "用戶可隨即再次登入。";
+        disable_method_text: "The logins that used this method end.", "以此方式進行的登入將會結束。";
         issue_code: "Issue activation code", "發出啟動碼";
         issue_code_text: "For a user without a smartcard. You confirm your identity, then pass the code on by voice.", "適用於沒有聰明卡的用戶。你須先核實身份，再以口頭方式轉達啟動碼。";
+
+        stolen: "This account was stolen", "此帳戶被盜用";
+        stolen_text: "The account is suspended. Its logins, passwords, authenticators, smartcard, recovery codes, activation codes and waiting requests all end. You then see how the owner gets it back.", "帳戶將被暫停，其所有登入、密碼、驗證器、聰明卡、復原碼、啟動碼及待處理的申請均會失效。其後會顯示帳戶持有人取回帳戶的步驟。";
+        stolen_instead: "If somebody else has used the account, this is not enough. Choose instead:", "如帳戶曾被他人使用，此操作並不足夠。請改為選擇：";
+        stolen_done: "The account is suspended, and none of its logins or credentials works.", "帳戶已暫停，其所有登入及憑證均已失效。";
+        stolen_needs_upgrade: "Nothing was changed, because the service is being upgraded. Suspend the account now, revoke its smartcard, and request a reset of the password and all authenticators.", "系統正在升級，因此沒有作出任何更改。請立即暫停帳戶、撤銷聰明卡，並申請重設密碼及所有驗證器。";
+        way_back: "How the owner gets this account back", "帳戶持有人如何取回帳戶";
+        way_back_email: "Speak to the owner. Check that the e-mail address below is theirs, and that nobody else can read it. If not, set a new one.", "與帳戶持有人通話，核實下方的電郵地址屬其本人，且他人無法讀取；否則請設定新地址。";
+        way_back_audit: "Check the user's roles and audit records for changes that the owner does not know.", "查看此用戶的角色及審計紀錄，留意持有人不知情的更改。";
+        way_back_resume: "Choose “Resume”. A second administrator approves it.", "選擇「恢復帳戶」，並由另一位管理員批准。";
+        way_back_code: "Choose “Issue activation code”, and read the code out to the owner. Never send it by e-mail.", "選擇「發出啟動碼」，並以口頭方式告知持有人，切勿以電郵傳送。";
+        way_back_set_up: "The owner sets up two-factor authentication on the login page. For a new smartcard, contact support.", "持有人在登入頁面設定雙重身份驗證。如需新聰明卡，請聯絡支援人員。";
 
         authenticators: "Authenticators", "驗證器";
         passkey: "Passkey", "通行密鑰";
@@ -91,7 +105,7 @@ crate::texts! {
         recovery_unused: "COUNT unused, created TIME", "尚有 COUNT 個未使用，於 TIME 建立";
         recovery_voided: "No longer valid after a recovery of the service. The user can create new ones.", "系統復原後已失效，用戶可重新建立。";
         revoke_authenticator: "Revoke an authenticator", "撤銷驗證器";
-        revoke_authenticator_text: "The user is logged out. Other authenticators and the recovery codes keep working. If somebody else has used the account, also request a reset.", "用戶將被登出，其他驗證器及復原碼仍然有效。如帳戶曾被他人使用，請同時申請重設。";
+        revoke_authenticator_text: "The user is logged out. Other authenticators and the recovery codes keep working.", "用戶將被登出，其他驗證器及復原碼仍然有效。";
         last_authenticator: "This is the user's last authenticator. To set up another, the user will need a recovery code, or a reset by two administrators.", "這是用戶的最後一個驗證器。撤銷後，用戶須使用復原碼，或經兩位管理員重設，才可設定新的驗證器。";
         revoke_on_branch: "Changes at the secondary data centre are discarded after this session, so this revocation must be repeated. It is listed for the operators. Check this user again on the next business day.", "在後備數據中心所作的更改會於本時段後捨棄，因此須再次執行此撤銷。系統會將其列入操作員的待辦清單；請於下一個營業日再次核對此用戶。";
         authenticator_gone: "The authenticator has already been removed.", "該驗證器已被移除。";

@@ -99,6 +99,7 @@ pub(crate) const EVENT_PHRASES: &[EventPhrase] = &[
     phrase("CardRegistered", Some(Credentials), "registered a smartcard for {user}", "register a smartcard for {user}", "為 {user} 登記聰明卡"),
     phrase("CardRevoked", Some(Credentials), "revoked the smartcard of {user}", "revoke the smartcard of {user}", "撤銷 {user} 的聰明卡"),
     phrase("AccountCreated", Some(Accounts), "created the account {user}", "create the account {user}", "新增帳戶 {user}"),
+    phrase("AccountReportedStolen", Some(Accounts), "reported {user} as stolen", "report {user} as stolen", "報告 {user} 的帳戶被盜用"),
     phrase("AccountSuspended", Some(Accounts), "suspended {user}", "suspend {user}", "暫停 {user} 的帳戶"),
     phrase("AccountResumed", Some(Accounts), "lifted the suspension of {user}", "lift the suspension of {user}", "恢復 {user} 的帳戶"),
     phrase("AccountUnlocked", Some(Accounts), "unlocked {user}", "unlock {user}", "為 {user} 解鎖"),

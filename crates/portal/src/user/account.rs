@@ -9,8 +9,9 @@ use proto::auth::v1::{
 
 use super::REJECTED;
 use super::applications::{self, ApplicationRow, UnconfirmedEmail};
-use super::authenticators;
-use super::flow::{Flow, Operation};
+use super::authenticators::keep::{KeepChoice, kept_ids, read_ticks};
+use super::authenticators::{self, recovery};
+use super::flow::{ExistingAuthenticator, Flow, Operation};
 use crate::i18n::{AuthenticatorTexts, SsoTexts, UserTexts};
 use crate::web::{
     Failure, FormCheck, LOGIN_SCOPE, Login, Notice, Reply, Tone, Visit, Width, format,
@@ -39,6 +40,8 @@ struct PasswordPage<'a> {
     t: &'a UserTexts,
     login: &'a Login,
     rules: &'a str,
+    p: &'a AuthenticatorTexts,
+    existing: Vec<KeepChoice<'a>>,
 }
 
 #[derive(Template)]
@@ -101,14 +104,31 @@ pub(super) async fn confirm_email(v: Visit) -> Reply {
     super::step_up::begin(&v, &login, Operation::ConfirmEmail, origin).await
 }
 
+async fn own_authenticators(
+    v: &Visit,
+    login: &Login,
+) -> Result<Vec<ExistingAuthenticator>, Failure> {
+    match authenticators::list(v, login).await {
+        Ok(own) => Ok(own.authenticators.iter().map(recovery::summarise).collect()),
+        Err(failure) if failure.needs_upgrade() => Ok(Vec::new()),
+        Err(failure) => Err(failure),
+    }
+}
+
 pub(super) async fn show_password(v: Visit) -> Reply {
     let t = UserTexts::get(v.language());
     let (login, rules) = (v.login().await?, password_rules(&v).await);
+    let existing = own_authenticators(&v, &login).await?;
     let page = PasswordPage {
         v: &v,
         t,
         login: &login,
         rules: &rules,
+        p: AuthenticatorTexts::get(v.language()),
+        existing: existing
+            .iter()
+            .map(|one| KeepChoice::new(&v, one))
+            .collect(),
     };
     v.page(t.change_password, Width::Narrow, &page).await
 }
@@ -119,15 +139,32 @@ pub(super) async fn change_password(v: Visit) -> Reply {
     let current_password = form.required("current_password");
     let new_password = new_password(&v, &mut form);
     form.finish()?;
+    let (p, reason) = (AuthenticatorTexts::get(v.language()), change_reason(&v)?);
+    let mut existing = match reason == ChangeReason::LostOrCompromised {
+        true => own_authenticators(&v, &login).await?,
+        false => Vec::new(),
+    };
+    read_ticks(&v, &mut existing);
     let request = ChangePasswordRequest {
         current_password,
         new_password,
-        reason: change_reason(&v)?.into(),
+        reason: reason.into(),
+        kept_authenticator_ids: kept_ids(&existing),
+        authenticators_confirmed: !v.field("confirms").is_empty(),
         ..Default::default()
     };
-    let changed = v.call_as(&login.token, request).await;
-    changed.map_err(|failure| failure.beside(REJECTED, "current_password", t.password_wrong))?;
-    Ok(v.done(&format!("{}/account", v.base()), t.password_changed))
+    let changed = v.call_as(&login.token, request).await.map_err(|failure| {
+        let failure = failure.beside(REJECTED, "current_password", t.password_wrong);
+        failure.beside("LAST_AUTHENTICATOR", "kept", p.confirm_one)
+    })?;
+    if existing.is_empty() {
+        return Ok(v.done(&format!("{}/account", v.base()), t.password_changed));
+    }
+    let notice = match changed.authenticators_confirmed {
+        true => Notice::new(Tone::Good, p.confirmed),
+        false => Notice::new(Tone::Warning, p.not_confirmed),
+    };
+    Ok(v.redirect_with(&authenticators::list_url(&v), notice))
 }
 
 pub(super) async fn show_logins(v: Visit) -> Reply {

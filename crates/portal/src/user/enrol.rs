@@ -4,17 +4,16 @@
 use std::fmt::Write as _;
 
 use askama::Template;
-use proto::account::v1::{Channel, Method};
 use proto::auth::v1::{
     ConfirmAddAuthenticatorRequest, ConfirmInitiationRequest, ConfirmReplaceChannelRequest,
 };
 use qrcode::{Color, QrCode};
 
 use super::account::{new_password, password_rules};
+use super::authenticators::keep::{KeepChoice, kept_ids, read_ticks};
 use super::authenticators::{Features, beside_name, chosen_name, passkey};
 use super::flow::{
-    AuthenticatorKey, EnrolmentKind, ExistingAuthenticator, Flow, FlowStage, NewCodes,
-    PendingEnrolment, SetupGoal,
+    AuthenticatorKey, EnrolmentKind, Flow, FlowStage, NewCodes, PendingEnrolment, SetupGoal,
 };
 use super::login::url_after_setup;
 use crate::i18n::{AuthenticatorTexts, UserTexts};
@@ -45,38 +44,6 @@ struct EnrolPage<'a> {
     refused: String,
     asks_name: bool,
     existing: Vec<KeepChoice<'a>>,
-}
-
-/// The checkbox for an authenticator that a recovering person may still have.
-struct KeepChoice<'a> {
-    field: String,
-    name: &'a str,
-    kind: &'a str,
-    added: String,
-    is_kept: bool,
-}
-
-impl<'a> KeepChoice<'a> {
-    fn new(v: &Visit, one: &'a ExistingAuthenticator) -> Self {
-        let channel = Channel::try_from(one.channel).unwrap_or(Channel::Unspecified);
-        let kind = format::method(v.common(), Method::Otp, channel);
-        let seconds = one.added;
-        Self {
-            field: keep_field(one),
-            name: if one.name.is_empty() {
-                kind
-            } else {
-                one.name.as_str()
-            },
-            kind,
-            added: v.time(Some(prost_types::Timestamp { seconds, nanos: 0 })),
-            is_kept: one.is_kept,
-        }
-    }
-}
-
-fn keep_field(one: &ExistingAuthenticator) -> String {
-    format!("keep-{}", one.id)
 }
 
 /// Drawn here because the cluster's own SVG is too large for a cookie, and a reload must show it.
@@ -135,7 +102,8 @@ pub(super) async fn show(v: &Visit, flow: &Flow, pending: &PendingEnrolment) -> 
         true => (options, None, passkey::take_refused(v)),
         false => (None, options, String::new()),
     };
-    let existing = pending.existing.iter().map(|one| KeepChoice::new(v, one));
+    let existing = pending.existing.iter().filter(|_| pending.asks_to_keep());
+    let existing = existing.map(|one| KeepChoice::new(v, one));
     let page = EnrolPage {
         v,
         t,
@@ -178,19 +146,16 @@ pub(super) async fn choose_password(v: &Visit, flow: &Flow, pending: &PendingEnr
         ..Default::default()
     };
     v.call(request).await?;
-    let pending = PendingEnrolment {
-        password: Some(password),
-        ..pending.clone()
-    };
+    let mut pending = pending.clone();
+    pending.password = Some(password);
+    read_ticks(v, &mut pending.existing);
     flow.advance(v, FlowStage::Enrol(pending))
 }
 
 pub(super) async fn confirm(v: &Visit, flow: &Flow, pending: &PendingEnrolment) -> Reply {
     let mut pending = pending.clone();
-    for one in &mut pending.existing {
-        one.is_kept = !v.field(&keep_field(one)).is_empty();
-    }
-    if !pending.existing.is_empty() {
+    if pending.asks_to_keep() {
+        read_ticks(v, &mut pending.existing);
         // After a mistyped code the ticks must still be there, or the retry would remove too much.
         flow.advance(v, FlowStage::Enrol(pending.clone()))?;
     }
@@ -238,19 +203,22 @@ async fn confirm_addition(v: &Visit, flow: &Flow, pending: &PendingEnrolment) ->
 }
 
 async fn confirm_setup(v: &Visit, flow: &Flow, pending: &PendingEnrolment) -> Reply {
-    // After a password reset or a recovery, the person still has their codes.
-    let lacks_codes = matches!(
-        pending.kind,
-        EnrolmentKind::Setup(SetupGoal::Both | SetupGoal::Channel)
-    );
+    let was_compromised =
+        pending.kind == EnrolmentKind::Setup(SetupGoal::Password) && !pending.existing.is_empty();
+    // After a routine password reset or a recovery, the person still has their codes.
+    let lacks_codes = was_compromised
+        || matches!(
+            pending.kind,
+            EnrolmentKind::Setup(SetupGoal::Both | SetupGoal::Channel)
+        );
     let with_recovery_codes = lacks_codes && Features::read(v).await.recovery_codes;
-    let kept = pending.existing.iter().filter(|one| one.is_kept);
     let mut request = ConfirmInitiationRequest {
         initiation_id: pending.id.clone(),
         new_password: pending.password.clone().unwrap_or_default(),
         title: chosen_name(v)?,
         with_recovery_codes,
-        kept_authenticator_ids: kept.map(|one| one.id.clone()).collect(),
+        kept_authenticator_ids: kept_ids(&pending.existing),
+        authenticators_confirmed: was_compromised,
         ..Default::default()
     };
     if pending.creates_passkey() {

@@ -111,12 +111,12 @@ pub(super) struct PendingEnrolment {
     pub(super) password: Option<String>,
     /// The browser's options for the new passkey or, if only the password is set, for an existing one.
     pub(super) passkey: Option<Value>,
-    /// In a recovery, the authenticators that the person may still have.
+    /// In a recovery, or a compromised password's reset, the authenticators that may be kept.
     #[serde(default)]
     pub(super) existing: Vec<ExistingAuthenticator>,
 }
 
-/// An authenticator that a recovery removes unless it is kept. Short keys let ten fit in the cookie.
+/// An authenticator that is removed unless it is kept. Short keys let ten fit in the cookie.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct ExistingAuthenticator {
     #[serde(rename = "i")]
@@ -133,6 +133,13 @@ pub(super) struct ExistingAuthenticator {
 }
 
 impl PendingEnrolment {
+    /// Whether the current step shows `existing`. A reset does so beside the new password, because
+    /// its last step has two forms.
+    pub(super) fn asks_to_keep(&self) -> bool {
+        let is_recovery = matches!(self.kind, EnrolmentKind::Recovery { .. });
+        !self.existing.is_empty() && (is_recovery || self.needs_password())
+    }
+
     pub(super) fn creates_passkey(&self) -> bool {
         self.passkey.is_some() && self.kind != EnrolmentKind::Setup(SetupGoal::Password)
     }

@@ -10,7 +10,7 @@ use proto::auth::v1::begin_initiation_request::Proof;
 use proto::auth::v1::{BeginInitiationRequest, RequestActivationRequest, SecondProof, SetUp};
 
 use super::REJECTED;
-use super::authenticators::{Features, passkey};
+use super::authenticators::{Features, passkey, recovery};
 use super::flow::{
     AcceptedCode, EnrolmentKind, Flow, FlowStage, PendingActivation, PendingEnrolment, ProofKind,
     SetupGoal, card_url,
@@ -285,7 +285,11 @@ async fn begin(
         deadline: begun.expire_time.map(|at| at.seconds),
         password: None,
         passkey,
-        existing: Vec::new(),
+        existing: begun
+            .unconfirmed_authenticators
+            .iter()
+            .map(recovery::summarise)
+            .collect(),
     };
     flow.advance(v, FlowStage::Enrol(pending))
 }

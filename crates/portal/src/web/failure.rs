@@ -60,6 +60,12 @@ impl Failure {
         matches!(self, Self::Cluster(error) if error.is(reason))
     }
 
+    /// Whether the call needs a later release than some node runs.
+    pub(crate) fn needs_upgrade(&self) -> bool {
+        self.is("UPGRADE_INCOMPLETE")
+            || matches!(self, Self::Cluster(error) if error.code() == tonic::Code::Unimplemented)
+    }
+
     /// Whether a multi-step flow cannot continue.
     pub(crate) fn ends_flow(&self) -> bool {
         matches!(self, Self::Cluster(error) if is_flow_over(error))

@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 use url::Url;
 
 const LIFETIME_SECONDS: i64 = 3600;
-/// The fields that are refilled after an error. No password or one-time password is among them.
+/// The fields that are refilled after an error, besides the ticks of authenticators to keep. No
+/// password or one-time password is among them.
 const KEPT_FIELDS: [&str; 9] = [
     "user_id",
     "second_half",
@@ -38,9 +39,11 @@ impl Fields {
     /// Returns the fields to refill the form with.
     pub(super) fn kept(&self) -> Self {
         let mut room = KEPT_BYTES_MAX;
-        let kept = KEPT_FIELDS.into_iter().filter_map(|name| {
+        let names = self.0.keys().map(String::as_str);
+        let names = names.filter(|name| KEPT_FIELDS.contains(name) || name.starts_with("keep-"));
+        let kept = names.filter_map(|name| {
             let value = self.get(name)?;
-            room = room.checked_sub(serde_json::to_string(value).ok()?.len())?;
+            room = room.checked_sub(serde_json::to_string(&(name, value)).ok()?.len())?;
             Some((name.to_owned(), value.to_owned()))
         });
         Self(kept.collect())

@@ -38,9 +38,12 @@ impl Notice {
         &self.message_id
     }
 
-    /// Whether it reports the removal of an authenticator, which rollover repeats.
+    /// Whether it reports a removal that rollover repeats.
     pub(super) fn is_removal(&self) -> bool {
-        matches!(self.notice.kind, Kind::AuthenticatorRemoved(_))
+        matches!(
+            self.notice.kind,
+            Kind::AuthenticatorRemoved(_) | Kind::ReportedStolen
+        )
     }
 
     pub(super) fn subject(&self) -> (&'static str, &'static str) {
@@ -53,6 +56,7 @@ impl Notice {
             Kind::NotCarriedForward { .. } => {
                 ("A change was not carried forward", "變更不獲保留通知")
             }
+            Kind::ReportedStolen => ("Your account was reported stolen", "帳戶被盜用通知"),
             Kind::RequestsWaiting => ("Requests are waiting for you", "有申請待你審批"),
             Kind::Reminder => ("Set up two-factor authentication", "請設定雙重身份驗證"),
             Kind::Welcome => ("Welcome: set up your account", "歡迎：請設定你的帳戶"),
@@ -146,8 +150,12 @@ fn describe(kind: &Kind, zone: &Zone) -> Bilingual {
              請開啟登入頁面並選擇「設定雙重身份驗證」。你會收到載有啟動碼的電郵，當中會說明所需的其他證明。",
         ),
         Kind::PasswordChanged(Method::Otp) => (
-            "The password of your account was changed.",
-            "你的帳戶密碼已更改。",
+            "The password of your account was changed.\n\
+             If the old one was compromised, check your authenticators and create new recovery \
+             codes under \"My account\". If you did not change it, ask your administrator or \
+             support to report your account as stolen.",
+            "你的帳戶密碼已更改。\n\
+             如原有密碼已外洩，請於「我的帳戶」檢查你的驗證器並建立新的復原碼。如非你本人更改，請要求管理員或支援人員報告帳戶被盜用。",
         ),
         Kind::PasswordChanged(Method::Smartcard) => (
             "The password of your smartcard login was changed.",
@@ -179,6 +187,15 @@ fn describe(kind: &Kind, zone: &Zone) -> Bilingual {
             "Your password, your recovery codes and all your authenticators, including passkeys, \
              were revoked. Request an activation code on the login page to set them up again.",
             "你的帳戶密碼、復原碼及所有驗證器（包括通行密鑰）已被撤銷。請於登入頁面索取啟動碼，以重新設定。",
+        ),
+        Kind::ReportedStolen => (
+            "Your account was reported stolen, and is suspended. Its logins, passwords, \
+             authenticators, recovery codes and smartcard no longer work.\n\
+             To get it back, speak to your administrator or support. They check your e-mail \
+             address, resume the account and read out a second code. You then set up two-factor \
+             authentication again on the login page.",
+            "你的帳戶已被報告遭盜用，現已暫停使用。所有登入、密碼、驗證器、復原碼及聰明卡均已失效。\n\
+             如要取回帳戶，請聯絡管理員或支援人員。他們會核對你的電郵地址、恢復帳戶，並以口頭方式告知第二組啟動碼。其後請於登入頁面重新設定雙重身份驗證。",
         ),
         Kind::Suspended => ("Your account was suspended.", "你的帳戶已被暫停使用。"),
         Kind::Resumed => (
@@ -223,12 +240,12 @@ fn describe(kind: &Kind, zone: &Zone) -> Bilingual {
             return (
                 format!(
                     "An authenticator was added to your account: {name}.\n\
-                     If it was not you, someone else can log in as you. Remove it under \"My \
-                     account\" and change your password, or ask your administrator to revoke it."
+                     If it was not you, someone else can log in as you. Ask your \
+                     administrator or support to report your account as stolen."
                 ),
                 format!(
                     "你的帳戶已新增驗證器：{name_chinese}。\n\
-                     如非你本人所為，他人可能以你的身份登入。請於「我的帳戶」將其移除並更改密碼，或請管理員將其撤銷。"
+                     如非你本人所為，他人可能以你的身份登入。請要求管理員或支援人員報告帳戶被盜用。"
                 ),
             );
         }
@@ -239,12 +256,12 @@ fn describe(kind: &Kind, zone: &Zone) -> Bilingual {
                     "An authenticator was removed from your account: {name}. If it was your last, \
                      use a recovery code on the login page, or ask your administrator for a \
                      reset.\n\
-                     If neither you nor your administrator removed it, change your password and \
-                     check your authenticators under \"My account\"."
+                     If neither you nor your administrator removed it, ask your \
+                     administrator or support to report your account as stolen."
                 ),
                 format!(
                     "你的帳戶已移除驗證器：{name_chinese}。如這是你最後一個驗證器，請於登入頁面使用復原碼，或請管理員重設。\n\
-                     如非你本人或管理員所為，請更改密碼，並於「我的帳戶」檢查你的驗證器。"
+                     如非你本人或管理員所為，請要求管理員或支援人員報告帳戶被盜用。"
                 ),
             );
         }
@@ -253,21 +270,20 @@ fn describe(kind: &Kind, zone: &Zone) -> Bilingual {
             return (
                 format!(
                     "One of your authenticators was renamed: {name}.\n\
-                     If it was not you, change your password and check your authenticators under \
-                     \"My account\"."
+                     If it was not you, ask your \
+                     administrator or support to report your account as stolen."
                 ),
                 format!(
                     "你的一個驗證器已重新命名：{name_chinese}。\n\
-                     如非你本人所為，請更改密碼，並於「我的帳戶」檢查你的驗證器。"
+                     如非你本人所為，請要求管理員或支援人員報告帳戶被盜用。"
                 ),
             );
         }
         Kind::RecoveryCodesCreated => (
             "New recovery codes were created for your account. Any earlier ones no longer work.\n\
-             If it was not you, change your password, then create new codes and check your \
-             authenticators under \"My account\".",
+             If it was not you, ask your administrator or support to report your account as stolen.",
             "你的帳戶已建立新的復原碼，原有的復原碼已失效。\n\
-             如非你本人所為，請更改密碼，然後於「我的帳戶」建立新的復原碼並檢查你的驗證器。",
+             如非你本人所為，請要求管理員或支援人員報告帳戶被盜用。",
         ),
         Kind::RecoveryCodeUsed(left) => {
             return (
@@ -276,11 +292,11 @@ fn describe(kind: &Kind, zone: &Zone) -> Bilingual {
                      authenticator. Codes left: {left}. You can create new ones under \"My \
                      account\".\n\
                      If it was not you, someone has your password and your recovery codes. Ask \
-                     your administrator to suspend your account and reset it."
+                     your administrator or support to report your account as stolen."
                 ),
                 format!(
                     "你的密碼及一個復原碼已被用於更換遺失的驗證器。剩餘復原碼：{left} 個。你可於「我的帳戶」建立新的復原碼。\n\
-                     如非你本人所為，即表示他人已取得你的密碼及復原碼，請要求管理員暫停並重設你的帳戶。"
+                     如非你本人所為，即表示他人已取得你的密碼及復原碼，請要求管理員或支援人員報告帳戶被盜用。"
                 ),
             );
         }
@@ -290,11 +306,11 @@ fn describe(kind: &Kind, zone: &Zone) -> Bilingual {
                     "Your firm's account {person} used a recovery code to start replacing a lost \
                      authenticator.\n\
                      Check with the person, by telephone or face to face. If it was not them, \
-                     suspend the account, or ask support to do so."
+                     choose \"This account was stolen\" on their page, or ask support to do so."
                 ),
                 format!(
                     "貴公司的帳戶 {person} 已使用復原碼，以更換遺失的驗證器。\n\
-                     請致電或當面向該人員核實。如非其本人所為，請暫停該帳戶，或請支援人員代為暫停。"
+                     請致電或當面向該人員核實。如非其本人所為，請在該用戶的頁面選擇「此帳戶被盜用」，或請支援人員代為處理。"
                 ),
             );
         }
@@ -435,6 +451,7 @@ fn describe_change(kind: audit::Kind) -> (&'static str, &'static str) {
         Audited::PasswordReset => ("password reset", "重設密碼"),
         Audited::ChannelReset => ("authenticators reset", "重設驗證器"),
         Audited::AccountSuspended => ("account suspended", "暫停帳戶"),
+        Audited::AccountReportedStolen => ("account reported stolen", "報告帳戶被盜用"),
         Audited::AccountResumed => ("account resumed", "恢復帳戶"),
         Audited::AccountUnlocked => ("account unlocked", "解鎖帳戶"),
         Audited::AccountRenamed => ("name changed", "更改名稱"),

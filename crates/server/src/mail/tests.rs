@@ -230,6 +230,7 @@ fn kinds() -> Vec<Kind> {
         Kind::Deleted,
         Kind::CardRegistered,
         Kind::CardRevoked,
+        Kind::ReportedStolen,
         Kind::Unlocked(Method::Otp),
         Kind::Unlocked(Method::Smartcard),
         Kind::MethodsChanged,
@@ -334,10 +335,10 @@ fn authenticator_notices_name_their_subject_and_the_next_step() {
     let colleague = Kind::ColleagueRecovered("C00001U2".parse().unwrap());
     let added = Kind::AuthenticatorAdded(ChannelKind::Passkey);
     for (kind, fact, step, in_chinese) in [
-        (added, "a passkey", "Remove it under", "通行密鑰"),
-        (Kind::RecoveryCodeUsed(9), "left: 9", "suspend", "9 個"),
+        (added, "a passkey", "as stolen", "通行密鑰"),
+        (Kind::RecoveryCodeUsed(9), "left: 9", "as stolen", "9 個"),
         (Kind::ChannelReset, "password", "second code", "第二組"),
-        (colleague, "C00001U2", "suspend the account", "C00001U2"),
+        (colleague, "C00001U2", "was stolen", "C00001U2"),
         (discarded, "it works again", "remove it again", "再次生效"),
     ] {
         let (english, chinese) = main_notice(kind).text(&SupportText::fallback(), &Zone::default());

@@ -3,11 +3,11 @@
 use client::rpc;
 use credential::webauthn::software::SoftwarePasskey;
 use proto::account::v1::Channel;
-use proto::admin::v1::RevokeAuthenticatorRequest;
 use proto::admin::v1::account_service_client::AccountServiceClient;
+use proto::admin::v1::{ReportAccountStolenRequest, RevokeAuthenticatorRequest};
 use proto::line::v1::CarryForward;
 use tests::calls::send;
-use tests::cast::{OTP, SIT};
+use tests::cast::{OTP, Person, SIT};
 use tests::cluster::{WEST, refused};
 use tests::{Cluster, Token};
 
@@ -59,6 +59,21 @@ pub(crate) async fn write_on_branch(cluster: &Cluster, held: &mut Credentials) -
     Box::pin(send(&operator, &message, call)).await.unwrap();
     assert_eq!(titles(cluster, &SIT).await, ["Tablet"]);
     token
+}
+
+pub(crate) async fn report_stolen(cluster: &Cluster, person: &Person) {
+    let message = ReportAccountStolenRequest {
+        request_id: cluster.id(),
+        name: person.resource(),
+        reason: "phished".to_owned(),
+        ..ReportAccountStolenRequest::default()
+    };
+    let call = rpc!(AccountServiceClient::report_account_stolen);
+    let operator = cluster.operators_at(WEST);
+    let done = Box::pin(send(&operator, &message, call)).await.unwrap();
+    assert_eq!(done.carry_forward(), CarryForward::DiscardedAtRollover);
+    assert!(done.next_steps.concat().contains("resume the account"));
+    assert!(titles(cluster, person).await.is_empty());
 }
 
 /// Asserts that, after the revocation was waived, the account is as it was at the boundary.

@@ -72,6 +72,7 @@ async fn s18_breached_password_is_rejected_as_a_new_password() {
             new_password: new.to_owned(),
             reason: ChangeReason::Routine.into(),
             client_address: "192.0.2.1".to_owned(),
+            ..ChangePasswordRequest::default()
         };
         let mut request = tonic::Request::new(message);
         let bearer = format!("Bearer {token}").parse().unwrap();

@@ -163,6 +163,7 @@ fn in_account_command(command: &account::Command) -> Vec<&Sealed> {
         | account::Command::Suspend { .. }
         | account::Command::RevokeOtp { .. }
         | account::Command::RevokeAuthenticator { .. }
+        | account::Command::ReportStolen { .. }
         | account::Command::RevokeCard { .. }
         | account::Command::DisableMethod { .. }
         | account::Command::SetTitle { .. }

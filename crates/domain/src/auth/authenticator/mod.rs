@@ -71,6 +71,10 @@ pub struct Inventory {
     pub is_revoked: bool,
     /// The recovery codes. Use `recovery::usable_codes`.
     pub recovery: Option<RecoveryCodes>,
+    /// Whether the password was reset as compromised, so that the owner has yet to confirm the
+    /// authenticators. It needs rules version 6.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub needs_confirmation: bool,
 }
 
 impl Inventory {
@@ -99,6 +103,10 @@ pub struct Additions {
     pub recovery_codes: Vec<crate::primitives::digest::Digest>,
     /// In a recovery, the authenticators that the person still has. All others are removed.
     pub kept: Vec<AuthenticatorId>,
+    /// Whether `kept` is the owner's confirmation after a compromised password's reset. It needs
+    /// rules version 6.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_confirmed: bool,
 }
 
 impl Otp {

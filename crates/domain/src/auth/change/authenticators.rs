@@ -9,7 +9,7 @@ use crate::apply::{Context, Effect};
 use crate::audit::{self, Event};
 use crate::auth::authenticator::passkey::{self, SecondHalf};
 use crate::auth::authenticator::{self, AuthenticatorId, FactorProof, recovery};
-use crate::auth::factor::{Factor, Method, NewChannel, Verdict};
+use crate::auth::factor::{Factor, Method, NewChannel, Otp, Verdict};
 use crate::directory::account::Account;
 use crate::line::LineId;
 use crate::primitives::digest::Digest;
@@ -199,15 +199,7 @@ fn remove(
     {
         otp.edit(|all| all.retain(|one| one.label.created_at < since));
     }
-    let left = lasting.as_deref();
-    if !left.is_some_and(|otp| otp.has_authenticator()) {
-        return Err(reject(&person.event)(Rejection::LastAuthenticator));
-    }
-    // Codes are of no use while they are locked, or to an administrator who needs a passkey.
-    let are_codes_useless = left.is_some_and(|otp| otp.locked())
-        || passkey::is_too_weak(&state.policy, account.class, Factor::Code);
-    let has_passkey = left.is_some_and(|otp| otp.passkeys().next().is_some());
-    if !has_passkey && account.card.is_none() && are_codes_useless {
+    if !can_log_in(state, &account, lasting.as_deref()) {
         return Err(reject(&person.event)(Rejection::LastAuthenticator));
     }
     let (step_up, _) = authorise(state, context, &mut person, verdict)?;
@@ -216,6 +208,17 @@ fn remove(
     person.event.facts = event.facts;
     person.account = account;
     Ok(carry_out::commit_change(state, person, repeat))
+}
+
+/// Whether an authenticator is `left`, and the account's owner could still log in.
+pub(super) fn can_log_in(state: &State, account: &Account, left: Option<&Otp>) -> bool {
+    left.filter(|otp| otp.has_authenticator())
+        .is_some_and(|otp| {
+            // Codes are of no use while they are locked, or to an administrator who needs a passkey.
+            let are_codes_useless =
+                otp.locked() || passkey::is_too_weak(&state.policy, account.class, Factor::Code);
+            otp.passkeys().next().is_some() || account.card.is_some() || !are_codes_useless
+        })
 }
 
 /// Checks the token's step-up and, unless that is enough, the password. Returns the step-up's id and

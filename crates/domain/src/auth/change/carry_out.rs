@@ -1,12 +1,14 @@
 //! Applies the commands with which people change their own password or OTP channel, or step up.
 
-use super::{Act, Command, Kind, PROCEDURES_MAX, Procedure, Reason, StepUpProof, TRIES_MAX};
+use super::{
+    Act, Command, Kind, PROCEDURES_MAX, Procedure, Reason, StepUpProof, TRIES_MAX, compromise,
+};
 use crate::access::canary;
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, RepeatReason};
-use crate::auth::authenticator::{Authenticator, passkey};
+use crate::auth::authenticator::{Authenticator, AuthenticatorId, passkey};
 use crate::auth::card;
 use crate::auth::factor::{CodeProof, Factor, Method, NewChannel, Sealed, Verdict};
 use crate::auth::login;
@@ -65,8 +67,12 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
             verdict,
             password,
             reason,
+            kept,
             ..
-        } => set_password(state, context.now, person, *verdict, password, *reason),
+        } => {
+            let cause = (*reason, kept.as_deref());
+            set_password(state, context.now, person, *verdict, password, cause)
+        }
         Command::BeginStepUp {
             procedure,
             token,
@@ -178,11 +184,24 @@ fn set_password(
     mut person: Person,
     verdict: Verdict,
     password: &Sealed,
-    reason: Reason,
+    (reason, kept): (Reason, Option<&[AuthenticatorId]>),
 ) -> Effect {
     let method = person.token.method();
     if let Err(effect) = check_password(state, &mut person, method, verdict, now) {
         return *effect;
+    }
+    let mut removals = Vec::new();
+    if reason == Reason::LostOrCompromised {
+        compromise::mark(state, &mut person.account);
+        match compromise::confirm(
+            state,
+            &mut person.account,
+            kept,
+            method == Method::Smartcard,
+        ) {
+            Ok(events) => removals = events,
+            Err(rejection) => return Effect::rejected(rejection, person.event),
+        }
     }
     let fresh = person.account.next_password(password.clone(), now);
     match method {
@@ -199,7 +218,9 @@ fn set_password(
         }
     }
     let repeat = repeat(state, reason, RepeatReason::PasswordCompromised);
-    commit_change(state, person, repeat)
+    let mut effect = commit_change(state, person, repeat);
+    effect.events.extend(removals);
+    effect
 }
 
 /// Checks the method's current password. Counts a wrong password, but not a throttled attempt.

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 mod authenticators;
 mod carry_out;
+pub(crate) mod compromise;
 mod confirm_email;
 
 pub use authenticators::Operation;
@@ -12,6 +13,7 @@ pub(crate) use carry_out::{apply, count_failure, own_procedure, use_step_up};
 pub(crate) use confirm_email::mark_confirmed;
 
 use crate::audit::{self};
+use crate::auth::authenticator::AuthenticatorId;
 use crate::auth::authenticator::passkey::Assertion;
 use crate::auth::card::CardRejection;
 use crate::auth::factor::{CardProof, CodeProof, Factor, NewChannel, Sealed, Verdict};
@@ -151,6 +153,10 @@ pub enum Command {
         password: Sealed,
         /// The reason for the change.
         reason: Reason,
+        /// For a compromised password, the authenticators that the owner confirmed; `None` if the
+        /// front end did not ask. It needs rules version 6.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        kept: Option<Vec<AuthenticatorId>>,
     },
     /// Starts a step-up.
     BeginStepUp {

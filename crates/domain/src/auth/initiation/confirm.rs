@@ -5,9 +5,9 @@ use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
 use crate::auth::authenticator::{
-    self, Additions, Authenticator, FactorProof, Inventory, recovery,
+    self, Additions, Authenticator, AuthenticatorId, FactorProof, Inventory, recovery,
 };
-use crate::auth::change;
+use crate::auth::change::{self, compromise};
 use crate::auth::factor::{Channel, ChannelKind, Method, NewChannel, Otp, Sealed};
 use crate::auth::login;
 use crate::auth::used_steps;
@@ -23,8 +23,8 @@ pub(super) struct Confirmation<'a> {
     pub(super) additions: &'a Additions,
 }
 
-/// The new credentials and the kind of authenticator that was proved; `None` for a wrong proof.
-type Attempt = Result<Option<(Otp, ChannelKind)>, Rejection>;
+/// The new credentials and the authenticator that was proved; `None` for a wrong proof.
+type Attempt = Result<Option<(Otp, AuthenticatorId, ChannelKind)>, Rejection>;
 
 /// Verifies the authenticator, then stores the new factors atomically.
 pub(super) fn confirm(
@@ -81,7 +81,7 @@ pub(super) fn confirm(
             Err(Rejection::BadValues(vec![problem.to_owned()]))
         }
     };
-    let (mut otp, proved) = match attempt {
+    let (mut otp, proved_id, proved) = match attempt {
         Ok(Some(set)) => set,
         Ok(None) => {
             change::count_failure(state, procedure);
@@ -95,10 +95,16 @@ pub(super) fn confirm(
     {
         return Effect::rejected(rejection, event);
     }
-    state.short_lived.procedures.remove(id);
     otp.changed_at = now;
     account.attempts.remove(&Method::Otp);
     account.otp = Some(Box::new(otp));
+    let kept = [input.additions.kept.as_slice(), &[proved_id]].concat();
+    let kept = input.additions.is_confirmed.then_some(kept.as_slice());
+    let removals = match compromise::confirm(state, &mut account, kept, false) {
+        Ok(events) => events,
+        Err(rejection) => return Effect::rejected(rejection, event),
+    };
+    state.short_lived.procedures.remove(id);
     if is_recovery {
         // Whoever has the lost device may be logged in, or be recovering too.
         state.short_lived.tokens.end_for_account(&account.id);
@@ -116,6 +122,7 @@ pub(super) fn confirm(
         Answer::Changed { carry },
         event.detail(format!("{proved:?}")),
     );
+    effect.events.extend(removals);
     effect.holds_secret = !codes.is_empty();
     effect
 }
@@ -156,8 +163,8 @@ fn with_new_channel(
         (None, None) => return Err(Rejection::ProcedureEnded),
     };
     let is_kept = |one: &Authenticator| kept.contains(&one.label.id);
-    otp.add((state, now), (channel, &input.additions.name), is_kept)?;
-    Ok(Some((otp, new.kind())))
+    let id = otp.add((state, now), (channel, &input.additions.name), is_kept)?;
+    Ok(Some((otp, id, new.kind())))
 }
 
 /// Sets the password, if the person proves one of the existing authenticators (S26).
@@ -193,5 +200,5 @@ fn with_new_password(
     otp.password = account.next_password(password.clone(), now);
     otp.reset = None;
     let proved = otp.authenticator(id).map(|(_, channel)| channel.kind());
-    Ok(proved.map(|kind| (otp, kind)))
+    Ok(proved.map(|kind| (otp, id, kind)))
 }

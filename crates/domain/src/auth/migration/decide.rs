@@ -7,7 +7,7 @@ use super::{
 };
 use crate::access::approval;
 use crate::apply::outcome::{Answer, Rejection};
-use crate::apply::{Context, Effect};
+use crate::apply::{Context, Effect, rules};
 use crate::audit::{Event, Kind};
 use crate::auth::factor::Method;
 use crate::primitives::id::{ParticipantId, SessionId};
@@ -210,6 +210,9 @@ fn apply_change(state: &mut State, now: UnixMs, change: &Change) {
         Change::Withdraw => migration.go_live = None,
         Change::Switch { of, method, switch } => {
             let switch = switch.to_stored(now);
+            if state.has_rules(rules::V6) && switch.off(*method, now).is_some() {
+                end_logins(state, of, *method);
+            }
             match of {
                 Subject::Service => migration.otp = switch,
                 Subject::Participant(id) => {
@@ -221,6 +224,18 @@ fn apply_change(state: &mut State, now: UnixMs, change: &Change) {
         }
     }
     state.migration = Digested::new(migration);
+}
+
+/// Ends the logins of a method that has just been disabled.
+fn end_logins(state: &mut State, of: &Subject, method: Method) {
+    state.short_lived.tokens.end_where(|token| {
+        token.method() == method
+            && match of {
+                // The service's setting does not apply to canaries.
+                Subject::Service => !token.account.is_canary(),
+                Subject::Participant(id) => token.participant == *id,
+            }
+    });
 }
 
 fn terms(state: &State, participant: &ParticipantId) -> ParticipantTerms {

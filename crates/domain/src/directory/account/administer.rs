@@ -3,10 +3,10 @@
 //! A delegated administrator manages the participant's users. An operator manages delegated
 //! administrators, and can remove anyone's access.
 
-use super::{Account, By, Class, Command, Status, import, review, roles};
+use super::{Account, By, Class, Command, Status, import, review, roles, stolen};
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
-use crate::apply::{Context, Effect};
+use crate::apply::{Context, Effect, rules};
 use crate::audit::{Event, Kind, RepeatReason};
 use crate::auth::authenticator::{self, AuthenticatorId, passkey};
 use crate::auth::change;
@@ -60,6 +60,14 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
                 Err(rejection) => reject_for_account(rejection, event, account),
             }
         }
+        Command::ReportStolen {
+            account,
+            token,
+            reason,
+        } => match authorise_target(state, context, account, token.as_ref()) {
+            Ok(found) => stolen::report(state, context, found, reason),
+            Err(rejection) => reject_for_account(rejection, Event::new(command.kind()), account),
+        },
         Command::RevokeOtp { account, reason } => revoke_otp(state, context, account, reason),
         Command::RevokeAuthenticator {
             account,
@@ -358,7 +366,7 @@ fn revoke_card(
     Effect::done(Answer::Changed { carry }, event.repeat(repeat))
 }
 
-/// Disables a login method. This affects only new logins: existing tokens stay valid.
+/// Disables a login method. If that takes effect now, it also ends the logins of that method.
 fn disable_method(
     state: &mut State,
     context: &Context<'_>,
@@ -389,6 +397,9 @@ fn disable_method(
         return Effect::rejected(Rejection::AlreadySo, event);
     }
     account.methods.set(method, switch.to_stored(context.now));
+    if state.has_rules(rules::V6) && switch.off(method, context.now).is_some() {
+        state.short_lived.tokens.end_for_method(&account.id, method);
+    }
     account.taken_at = Some(context.now);
     state.put_account(account);
     let carry = state.header.line.carry();

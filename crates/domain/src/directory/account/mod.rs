@@ -10,6 +10,7 @@ mod administer;
 pub mod import;
 pub mod review;
 pub mod roles;
+pub(crate) mod stolen;
 
 pub(crate) use administer::apply;
 
@@ -466,6 +467,16 @@ pub enum Command {
         /// The reason, for the audit trail.
         reason: String,
     },
+    /// Suspends the account, and ends its logins, credentials and waiting requests. It needs rules
+    /// version 6.
+    ReportStolen {
+        /// The target account.
+        account: AccountId,
+        /// The administrator's token, or `None` for an operator.
+        token: Option<TokenId>,
+        /// The reason, for the audit trail.
+        reason: String,
+    },
     /// Removes the password and the OTP channel. The account must be initiated again.
     RevokeOtp {
         /// The target account.
@@ -565,6 +576,7 @@ impl Command {
             Self::Import { .. } | Self::ImportRoles { .. } => Kind::AccountsImported,
             Self::RemoveRole { .. } => Kind::RoleRemoved,
             Self::Suspend { .. } => Kind::AccountSuspended,
+            Self::ReportStolen { .. } => Kind::AccountReportedStolen,
             Self::RevokeOtp { .. } => Kind::OtpRevoked,
             Self::RevokeAuthenticator { .. } => Kind::AuthenticatorRemoved,
             Self::RevokeCard { .. } => Kind::CardRevoked,

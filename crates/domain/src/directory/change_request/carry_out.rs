@@ -5,7 +5,7 @@ use crate::apply::outcome::Rejection;
 use crate::apply::rules;
 use crate::audit::{Event, RepeatReason};
 use crate::auth::attempts::Attempts;
-use crate::auth::change::Reason;
+use crate::auth::change::{Reason, compromise};
 use crate::auth::factor::{Card, Method, Reset};
 use crate::auth::migration::Switch;
 use crate::directory::account::{Account, By, Email, Status, roles};
@@ -175,7 +175,12 @@ pub(super) fn carry_out(
                 password: account.next_password(password.clone(), now),
             }));
         }
-        Act::ResetPassword => reset(&mut account, Reset::Password),
+        Act::ResetPassword => {
+            reset(&mut account, Reset::Password);
+            if request.change_reason == Reason::LostOrCompromised {
+                compromise::mark(state, &mut account);
+            }
+        }
         Act::ResetChannel => reset(&mut account, Reset::Channel),
         Act::ResetBoth => account.revoke_otp(),
         Act::Delete => account.delete(now, checker.clone()),

@@ -124,6 +124,8 @@ pub enum Kind {
     RecoveryCodeUsed(usize),
     /// To the firm's administrators: this account used a recovery code.
     ColleagueRecovered(AccountId),
+    /// The account was reported stolen. Needs rules version 6.
+    ReportedStolen,
 }
 
 impl Kind {
@@ -161,6 +163,7 @@ impl Kind {
             Self::RecoveryCodesCreated => "recovery-codes-created",
             Self::RecoveryCodeUsed(_) => "recovery-code-used",
             Self::ColleagueRecovered(_) => "colleague-recovered",
+            Self::ReportedStolen => "reported-stolen",
         }
     }
 
@@ -371,6 +374,12 @@ impl Outbox {
                 kind,
             });
         }
+    }
+
+    /// Like `note`, but replaces the account's other notices from this log entry.
+    pub(crate) fn note_only(&mut self, account: &Account, kind: Kind) {
+        self.due.retain(|staged| staged.account != account.id);
+        self.note(account, kind);
     }
 
     /// Queues the notices that the log entry `entry` produced, subject to the rate limit and the

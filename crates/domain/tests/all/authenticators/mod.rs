@@ -9,6 +9,7 @@ mod revocation;
 mod self_service;
 mod settings;
 mod several;
+mod theft;
 
 use crate::sso::{open_branch, reloaded, restore};
 use crate::world::*;

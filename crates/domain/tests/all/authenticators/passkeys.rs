@@ -53,7 +53,7 @@ fn passkey_can_be_the_only_authenticator_from_the_first_set_up() {
     let additions = Additions {
         name: "laptop".to_owned(),
         recovery_codes: hashes(1),
-        kept: Vec::new(),
+        ..Additions::default()
     };
     let proof = proof_of(&mut world, PASSKEY);
     let confirm = confirm_set_up(procedure, proof, Some(PASSWORD), additions);

@@ -86,6 +86,7 @@ fn people_only_log_in_and_out_on_a_shadow_branch() {
         verdict: branch.verdict("AU1", Method::Otp, "first"),
         password: sealed("second"),
         reason: Reason::Routine,
+        kept: None,
     });
     assert_eq!(branch.submit(&drill_front(), change).result, NOT_ALLOWED);
     let activation = branch.request_activation_at(&drill_front(), "AU3");

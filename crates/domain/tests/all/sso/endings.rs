@@ -313,3 +313,15 @@ fn shadow_drill_has_its_own_issuer_and_logs_out_only_its_own_logins() {
     assert_eq!(issuers, [ISSUER, new.issuer.as_str()]);
     assert!(is_active(&main, &production) && !is_active(&main, &tokens));
 }
+
+#[test]
+fn reported_theft_logs_out() {
+    assert_logs_out(|world, _| {
+        let command = domain::directory::account::Command::ReportStolen {
+            account: id("AU1"),
+            token: None,
+            reason: "phished".to_owned(),
+        };
+        world.done(&operator("ann"), Command::Account(command));
+    });
+}

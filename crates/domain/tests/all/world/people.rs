@@ -251,6 +251,7 @@ impl World {
                 verdict,
                 password: sealed(new),
                 reason,
+                kept: None,
             }),
         )
     }

@@ -39,6 +39,7 @@ impl People<'_> {
             new_password: person.password(&args.new)?,
             reason: change_reason(args.why),
             client_address: ADDRESS.to_owned(),
+            ..ChangePasswordRequest::default()
         };
         let done = front
             .send(message, rpc!(AuthServiceClient::change_password))

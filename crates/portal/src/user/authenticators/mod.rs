@@ -1,6 +1,7 @@
 //! A person's own authenticators: the list, renaming, and the start of every other change.
 
 pub(super) mod change;
+pub(super) mod keep;
 pub(super) mod passkey;
 pub(super) mod recovery;
 
@@ -119,7 +120,10 @@ pub(super) fn list_url(v: &Visit) -> String {
     format!("{}/account/authenticators", v.base())
 }
 
-async fn list(v: &Visit, login: &Login) -> Result<ListOwnAuthenticatorsResponse, Failure> {
+pub(super) async fn list(
+    v: &Visit,
+    login: &Login,
+) -> Result<ListOwnAuthenticatorsResponse, Failure> {
     let request = ListOwnAuthenticatorsRequest::default();
     v.call_as(&login.token, request).await
 }

@@ -128,7 +128,7 @@ fn fit_in_cookie(pending: &mut PendingEnrolment) {
     }
 }
 
-fn summarise(one: &Authenticator) -> ExistingAuthenticator {
+pub(in crate::user) fn summarise(one: &Authenticator) -> ExistingAuthenticator {
     let mut name = one.title.clone();
     while json_bytes(&name) > NAME_BYTES_MAX + "\"\"".len() {
         name.pop();

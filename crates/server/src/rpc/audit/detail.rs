@@ -5,9 +5,10 @@ use domain::audit::{Kind, Row, Verdict};
 use domain::sso::role::Role;
 
 /// The kinds whose whole detail is the reason that a person gave.
-const REASON_ONLY: [Kind; 16] = [
+const REASON_ONLY: [Kind; 17] = [
     Kind::AccountCreated,
     Kind::AccountSuspended,
+    Kind::AccountReportedStolen,
     Kind::AccountResumed,
     Kind::AccountUnlocked,
     Kind::AccountDeleted,

@@ -3,7 +3,8 @@
 use credential::keys::associated::AssociatedData;
 use credential::otp::code::Code;
 use credential::pki::card::Challenge;
-use domain::auth::change::{Act, Command, Kind, Procedure, StepUpProof};
+use domain::apply::rules;
+use domain::auth::change::{Act, Command, Kind, Procedure, Reason, StepUpProof};
 use domain::auth::factor::{self as factors, ChannelKind, CodeProof, Method, NewChannel};
 use domain::auth::token::Token;
 use domain::directory::account::{Account, Class};
@@ -13,7 +14,7 @@ use proto::auth::v1 as auth;
 use proto::auth::v1::verify_step_up_request::Factor;
 
 use super::canary;
-use super::initiation::{procedure_expiry, read_procedure};
+use super::initiation::{procedure_expiry, read_kept, read_procedure};
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
@@ -49,6 +50,7 @@ pub(super) async fn password(
     let body = &call.body;
     let (key, address) = edge.begin_write(&call, &body.request_id, &body.client_address)?;
     let reason = convert::read_reason(body.reason, "reason")?;
+    let kept = read_kept(&body.kept_authenticator_ids)?;
     let current = factor::parse_password(&body.current_password, Field::Other("current_password"))?;
     let (line, state) = edge.router().read_latest(&call).await?;
     let now = edge.now(&state);
@@ -59,18 +61,30 @@ pub(super) async fn password(
     let verdict = factor::verify_password(edge, &lane, current, Some(account), method).await?;
     let new = &body.new_password;
     let password = factor::new_password(edge, &lane, new, Some(account), method).await?;
+    // An unfinished upgrade must not stop anybody from changing a compromised password.
+    let evicts_thief = reason == Reason::LostOrCompromised && state.has_rules(rules::V6);
+    let authenticators_confirmed = evicts_thief && body.authenticators_confirmed;
     let command = Command::Password {
         token: token.id,
         verdict,
         password,
         reason,
+        kept: authenticators_confirmed.then_some(kept),
     };
     let command = domain::Command::Change(command);
     let applied = edge.propose(&call, &line, Some(key), command).await?;
     let carry = carry_forward::carry(&applied)?;
+    let mut notice = edge.notice_text(carry);
+    if evicts_thief && account.otp.is_some() {
+        notice.push_str(
+            " Any recovery codes no longer work. Check that every authenticator of your account is yours. \
+             原有的復原碼已失效。請核對帳戶的每個驗證器均屬你本人。",
+        );
+    }
     Ok(auth::ChangePasswordResponse {
         carry_forward: convert::carry(carry).into(),
-        notice: edge.notice_text(carry),
+        notice,
+        authenticators_confirmed,
     })
 }
 

@@ -68,6 +68,7 @@ impl Person {
             new_password: new.password.clone(),
             reason: ChangeReason::Routine.into(),
             client_address: self.address.clone(),
+            ..ChangePasswordRequest::default()
         };
         let change = |channel: Channel, request: Request<ChangePasswordRequest>| async move {
             AuthServiceClient::new(channel)

@@ -224,6 +224,7 @@ fn account_subject(command: &account::Command) -> Option<String> {
         account::Command::Suspend { account, .. }
         | account::Command::RevokeOtp { account, .. }
         | account::Command::RevokeAuthenticator { account, .. }
+        | account::Command::ReportStolen { account, .. }
         | account::Command::RevokeCard { account, .. }
         | account::Command::RemoveRole { account, .. }
         | account::Command::DisableMethod { account, .. }

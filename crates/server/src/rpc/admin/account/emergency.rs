@@ -5,7 +5,7 @@ use domain::directory::account::Command;
 use proto::operator::v1 as operator;
 use proto::operator::v1::emergency_service_server::EmergencyService;
 
-use super::{find_account, roles};
+use super::{find_account, roles, stolen};
 use crate::convert;
 use crate::convert::status::Refusal;
 use crate::edge::Edge;
@@ -18,6 +18,8 @@ service! {
     impl EmergencyService;
     fn suspend_on_main_line(operator::SuspendOnMainLineRequest)
         -> operator::SuspendOnMainLineResponse = suspend_on_main;
+    fn report_account_stolen_on_main_line(operator::ReportAccountStolenOnMainLineRequest)
+        -> operator::ReportAccountStolenOnMainLineResponse = report_stolen_on_main;
     fn suspend_participant_on_main_line(operator::SuspendParticipantOnMainLineRequest)
         -> operator::SuspendParticipantOnMainLineResponse = suspend_participant_on_main;
     fn revoke_factor_on_main_line(operator::RevokeFactorOnMainLineRequest)
@@ -59,6 +61,29 @@ async fn suspend_on_main(
     Ok(operator::SuspendOnMainLineResponse {
         carry_forward: convert::carry(carry).into(),
         notice: main_line_notice(edge, "do the same"),
+    })
+}
+
+async fn report_stolen_on_main(
+    edge: &Edge,
+    call: RpcCall<operator::ReportAccountStolenOnMainLineRequest>,
+) -> Result<operator::ReportAccountStolenOnMainLineResponse, Refusal> {
+    let body = &call.body;
+    let key = call.key(&body.request_id, edge.keyring())?;
+    let (line, state) = edge.router().read_latest(&call).await?;
+    let account = find_account(&call, &state, &body.name, edge.now(&state))?;
+    let command = Command::ReportStolen {
+        account: account.id.clone(),
+        token: None,
+        reason: call.reason(&body.reason)?,
+    };
+    let request = (key, body.validate_only);
+    let command = domain::Command::Account(command);
+    let carry = carry_forward::propose(edge, &call, &line, request, command).await?;
+    Ok(operator::ReportAccountStolenOnMainLineResponse {
+        carry_forward: convert::carry(carry).into(),
+        notice: main_line_notice(edge, "do the same"),
+        next_steps: stolen::next_steps(&account),
     })
 }
 

@@ -26,6 +26,7 @@ mod authenticators;
 mod emergency;
 mod roles;
 mod search;
+mod stolen;
 mod tokens;
 
 service! {
@@ -36,6 +37,8 @@ service! {
     fn search_accounts(admin::SearchAccountsRequest)
         -> admin::SearchAccountsResponse = search::search;
     fn suspend_account(admin::SuspendAccountRequest) -> admin::SuspendAccountResponse = suspend;
+    fn report_account_stolen(admin::ReportAccountStolenRequest)
+        -> admin::ReportAccountStolenResponse = stolen::report;
     fn update_account(admin::UpdateAccountRequest) -> admin::UpdateAccountResponse = update;
     fn revoke_card(admin::RevokeCardRequest) -> admin::RevokeCardResponse = revoke_card;
     fn revoke_authenticator(admin::RevokeAuthenticatorRequest)

@@ -93,6 +93,7 @@ pub(in crate::rpc::auth) async fn confirm(
         name,
         recovery_codes,
         kept,
+        is_confirmed: body.authenticators_confirmed,
     };
     // Older rules store no name. It is optional, so it must not block a set-up during an upgrade.
     let is_plain = additions == Additions::default() || !state.has_rules(rules::V5);
@@ -200,7 +201,7 @@ pub(in crate::rpc::auth) fn read_title(title: &str) -> Result<String, Refusal> {
     Ok(title.to_owned())
 }
 
-fn read_kept(ids: &[String]) -> Result<Vec<AuthenticatorId>, Refusal> {
+pub(in crate::rpc::auth) fn read_kept(ids: &[String]) -> Result<Vec<AuthenticatorId>, Refusal> {
     let field = "kept_authenticator_ids";
     if ids.len() > AUTHENTICATORS_MAX {
         let should_be = format!("at most {AUTHENTICATORS_MAX} ids");

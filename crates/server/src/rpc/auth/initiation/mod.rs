@@ -16,7 +16,7 @@ mod confirm;
 pub(super) mod recovery;
 mod second;
 
-pub(super) use confirm::{confirm, new_factor_proof, read_title};
+pub(super) use confirm::{confirm, new_factor_proof, read_kept, read_title};
 use second::{CodeHolder, SubmittedProof};
 
 use super::canary;
@@ -260,6 +260,12 @@ impl PendingSetUp {
             }
             SetUpTarget::Channel(_) | SetUpTarget::Recovery(_) => (None, None),
         };
+        let otp = account.otp.as_ref();
+        let unconfirmed_authenticators =
+            match otp.is_some_and(|otp| otp.inventory.needs_confirmation) {
+                true => convert::authenticator::authenticators(account),
+                false => Vec::new(),
+            };
         let carry = reference.line.carry();
         Ok(auth::BeginInitiationResponse {
             initiation_id: procedure.to_string(),
@@ -270,6 +276,7 @@ impl PendingSetUp {
             notice: edge.notice_text(carry),
             passkey_creation,
             passkey_challenge,
+            unconfirmed_authenticators,
             ..Default::default()
         })
     }
