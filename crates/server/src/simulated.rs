@@ -31,7 +31,7 @@ use crate::node::Error;
 use crate::rpc;
 pub use crate::rpc::operator::centre::promote::coordinator;
 pub use crate::transport::gate::SimulatedChain;
-use crate::transport::gate::{CallContext, Gate, StateSource};
+use crate::transport::gate::{CallContext, Gate};
 use crate::transport::method_table::MethodTable;
 
 /// Length of the hashing queue.
@@ -109,9 +109,7 @@ pub async fn serve<C>(
 where
     C: AsyncRead + AsyncWrite + Connected<ConnectInfo = SimulatedChain> + Unpin + Send + 'static,
 {
-    let gate_edge = edge.clone();
-    let state_source: StateSource = Arc::new(move || gate_edge.node().main().state());
-    let gate = Gate::new(listener, edge.parts().table.clone(), state_source);
+    let gate = Gate::new(listener, edge.parts().table.clone(), edge.node().clone());
     let routes = rpc::routes(edge, listener)?;
     let mut server = Server::builder().layer(gate);
     server

@@ -43,7 +43,7 @@ use crate::tasks::node_key::NodeKeyTask;
 use crate::tasks::refused_attempts;
 use crate::tasks::revocation_lists::ListFetcher;
 use crate::transport::caller_certificates::CallerCertificates;
-use crate::transport::gate::{Gate, StateSource};
+use crate::transport::gate::Gate;
 use crate::transport::listener::{Addresses, DescriptorBudget, ListenerSet};
 use crate::transport::method_table::MethodTable;
 use crate::transport::plain_http::BoundHttpListener;
@@ -292,10 +292,8 @@ impl Node {
         ];
         let founding = Arc::new(founding);
         for (listener, bound) in all {
-            let edge = self.edge.clone();
-            let state_source: StateSource = Arc::new(move || edge.node().main().state());
             let table = self.edge.parts().table.clone();
-            let gate = Gate::new(listener, table, state_source)
+            let gate = Gate::new(listener, table, self.edge.node().clone())
                 .with_caller_certificates(caller_certificates.clone())
                 .with_metrics(rpc_metrics.clone());
             let gate = match listener {

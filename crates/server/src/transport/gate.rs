@@ -93,15 +93,12 @@ pub struct CallContext {
     pub(crate) read_consistency: Arc<OnceLock<ReadConsistency>>,
 }
 
-/// Returns the main line's current state, for caller registrations and the support contact.
-pub type StateSource = Arc<dyn Fn() -> Arc<State> + Send + Sync>;
-
 /// The layer that authenticates the callers of one listener.
 #[derive(Clone)]
 pub struct Gate {
     listener: Listener,
     table: MethodTable,
-    state_source: StateSource,
+    node: Node,
     founding: Option<Arc<Founding>>,
     certificates: CertificateCache,
     caller_certificates: CallerCertificates,
@@ -111,11 +108,11 @@ pub struct Gate {
 impl Gate {
     /// Creates a gate for `listener`.
     #[must_use]
-    pub fn new(listener: Listener, table: MethodTable, state_source: StateSource) -> Self {
+    pub fn new(listener: Listener, table: MethodTable, node: Node) -> Self {
         Self {
             listener,
             table,
-            state_source,
+            node,
             founding: None,
             certificates: CertificateCache::default(),
             caller_certificates: CallerCertificates::default(),
@@ -159,7 +156,7 @@ impl Gate {
             .extensions()
             .get::<SimulatedChain>()
             .map(|chain| Arc::clone(&chain.0));
-        let state = (self.state_source)();
+        let state = self.node.main().state();
         let refused = |refusal| status::from_refusal(refusal, &state.policy().support());
         let caller = identity::identify(
             &self.certificates,
@@ -167,6 +164,14 @@ impl Gate {
             self.listener,
             self.founding.as_deref().or(state.founding()),
             &state,
+        )
+        .and_then(
+            |caller| match retired_on_branch(&self.node, &state, &caller) {
+                Some(holder) => Err(identity::Error::NotRegistered {
+                    holder: holder.to_string(),
+                }),
+                None => Ok(caller),
+            },
         )
         .map_err(|error| {
             tracing::info!(listener = %self.listener, %error, "refused a caller");
@@ -388,7 +393,7 @@ where
         if this.gate.listener == Listener::Peer {
             return Poll::Ready(Ok(response));
         }
-        let state = (this.gate.state_source)();
+        let state = this.gate.node.main().state();
         if let Some(why) = transport_error(response.headers()) {
             let encodings = response.headers_mut().remove(ACCEPT_ENCODING);
             response =
