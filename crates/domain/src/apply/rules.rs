@@ -8,6 +8,7 @@
 use crate::access::script::{self, ScriptOperation};
 use crate::access::{keys, registration};
 use crate::apply::envelope::Command;
+use crate::auth::authenticator::allow_list;
 use crate::auth::change::{self, StepUpProof};
 use crate::auth::factor::{CardProof, CodeProof, NewChannel};
 use crate::auth::initiation::{self, SecondProof, SetUpTarget};
@@ -102,6 +103,7 @@ impl Command {
                     ..
                 },
             ) => V5,
+            Self::SetPolicy { policy, .. } if allow_list::is_enforced(policy) => V6,
             Self::SetPolicy { policy, .. } if policy.has_authenticator_settings() => V5,
             Self::SetCalendar(calendar) if calendar.roles_undecided => V5,
             Self::SetCalendar(calendar) if calendar.needs_rules_v3() => V3,

@@ -199,6 +199,11 @@ fn remove(
     {
         otp.edit(|all| all.retain(|one| one.label.created_at < since));
     }
+    // A passkey that the allow-list refuses is no spare.
+    if let Some(otp) = &mut lasting {
+        let is_refused = |one: &_| authenticator::allow_list::refuses(&state.policy, one);
+        otp.edit(|all| all.retain(|one| !one.channel.passkey().is_some_and(is_refused)));
+    }
     if !can_log_in(state, &account, lasting.as_deref()) {
         return Err(reject(&person.event)(Rejection::LastAuthenticator));
     }
