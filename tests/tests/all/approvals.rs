@@ -293,6 +293,7 @@ async fn script_rollover(cluster: &Cluster) -> Result<(), Failure> {
     let flags = session::Rollover {
         session: S2.to_owned(),
         repeat: Vec::new(),
+        hold_rest: false,
         waive: Vec::new(),
         accept_gap: None,
         connection: connection(cluster, SCRIPT_PROFILE, None),

@@ -256,6 +256,7 @@ async fn cli_rollover(cluster: &Cluster) -> Result<(), Failure> {
     let flags = args::Rollover {
         session: S2.to_owned(),
         repeat: Vec::new(),
+        hold_rest: false,
         waive: Vec::new(),
         accept_gap: None,
         connection: connection(cluster),

@@ -74,7 +74,7 @@ pub(crate) fn must_repeat_accounts(evidence: &Evidence) -> Vec<AccountId> {
         .map(|item| match &item.of {
             AccessTarget::Account(account) => account.clone(),
             AccessTarget::Participant(firm) => panic!("{firm} was not suspended"),
-            AccessTarget::Cards => panic!("no card was revoked"),
+            other => panic!("{other} lost no access"),
         })
         .collect()
 }

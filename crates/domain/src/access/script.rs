@@ -23,6 +23,7 @@ use crate::primitives::digest::Digest;
 use crate::primitives::id::{AccountId, OperatorId, ParticipantId, ScriptId, SessionId};
 use crate::primitives::table::{Expires, Record};
 use crate::primitives::time::UnixMs;
+use crate::removal::{Removal, hold};
 use crate::schedule::calendar;
 use crate::schedule::session::{self, Plan};
 use crate::state::State;
@@ -476,6 +477,11 @@ fn find_grant<'a>(
             && covers(&grant.terms)
             && grant.terms.deeds.contains(&deed)
             && grant.withdrawn.is_none()
+            && !hold::blocks(
+                state,
+                &session::AccessTarget::Grant(grant.key()),
+                &Removal::Grant,
+            )
     });
     for grant in own {
         match check_grant_valid(state, now, grant, deed) {

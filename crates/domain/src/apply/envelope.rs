@@ -102,6 +102,8 @@ pub enum Command {
     Sso(crate::sso::Command),
     /// The witness's settings and records.
     Witness(Box<witness::Command>),
+    /// The must-repeat items of dropped records.
+    Removal(crate::removal::Command),
 }
 
 impl Command {
@@ -169,6 +171,7 @@ impl Command {
             Self::Promote(_) => "Promote",
             Self::Sso(command) => command.method(),
             Self::Witness(command) => command.method(),
+            Self::Removal(command) => command.method(),
             Self::Token(command) => match command {
                 token::Command::End { .. } => "EndToken",
                 token::Command::Touch { .. } => "TouchToken",

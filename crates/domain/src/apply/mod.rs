@@ -24,6 +24,7 @@ use crate::directory::{account, change_request, notice};
 use crate::line::{LineId, LogId};
 use crate::primitives::digest::Digest;
 use crate::primitives::time::UnixMs;
+use crate::removal::{self, declare};
 use crate::schedule::calendar;
 use crate::schedule::session;
 use crate::sso::{self, client_login::EndingsCursor};
@@ -48,6 +49,8 @@ pub struct Applied {
 pub(crate) struct Context<'a> {
     /// The current time: the later of the line's clock and this entry's timestamp.
     pub(crate) now: UnixMs,
+    /// The line's clock before this entry.
+    pub(crate) previous: UnixMs,
     /// The id of the entry being applied.
     pub(crate) at: LogId,
     /// The sender of the command.
@@ -143,6 +146,7 @@ pub fn apply(state: &mut State, line: &LineId, at: LogId, envelope: &Envelope) -
     };
     let context = Context {
         now,
+        previous: clock,
         at,
         actor: &envelope.actor,
         caller: envelope.actor.to_string().into(),
@@ -161,7 +165,9 @@ pub fn apply(state: &mut State, line: &LineId, at: LogId, envelope: &Envelope) -
         let endings = EndingsCursor::new(state);
         remove_ended(state, now);
         let before = ServiceBefore::capture(state, command);
-        let mut effect = execute(state, line, &context, envelope, command);
+        let mut effect = declare::recording(state, command, |state| {
+            execute(state, line, &context, envelope, command)
+        });
         if let Some(before) = before {
             before.compare(state, &mut effect.events);
         }
@@ -271,6 +277,7 @@ fn may_jump(state: &State, envelope: &Envelope) -> bool {
             | Command::Script(_)
             | Command::Sso(_)
             | Command::Witness(_)
+            | Command::Removal(_)
             | Command::Signed(_) => false,
         }
 }
@@ -354,6 +361,7 @@ fn execute(
         Command::Centre(command) => centre::apply(state, context, command),
         Command::Sso(command) => sso::apply(state, context, command),
         Command::Witness(command) => witness::apply(state, context, command),
+        Command::Removal(command) => removal::apply(state, context, command),
         Command::Promote(begin) => promotion::begin(state, context, begin),
     }
 }
@@ -425,6 +433,7 @@ fn record(
             approved: event.approved.filter(|_| done).map(Box::new),
             facts: event.facts.filter(|_| has_facts).map(Box::new),
             address,
+            removed: event.removed.map(Box::new),
         };
         state.header.audit = row.head();
         rows.push(row);
@@ -515,6 +524,7 @@ fn kind_of(command: &Command) -> Kind {
         Command::Promote(_) => Kind::Promoted,
         Command::Sso(command) => command.kind(),
         Command::Witness(command) => command.kind(),
+        Command::Removal(command) => command.kind(),
     }
 }
 

@@ -49,6 +49,11 @@ impl Command {
     pub fn rules_needed(&self) -> u32 {
         match self {
             Self::Signed(signed) => signed.command.rules_needed(),
+            Self::Removal(_) => V6,
+            Self::Session(
+                session::Command::RollOver { replies, .. }
+                | session::Command::AnswerHolds { replies, .. },
+            ) if replies.values().any(|reply| *reply == session::Reply::Held) => V6,
             Self::Account(account::Command::ReportStolen { .. })
             | Self::Change(change::Command::Password { kept: Some(_), .. }) => V6,
             Self::Initiation(initiation::Command::ConfirmWith { additions, .. })

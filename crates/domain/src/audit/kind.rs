@@ -259,6 +259,14 @@ pub enum Kind {
     RecoveryCodeUsed,
     /// A node registered its own signing key, or renewed the key's endorsement.
     NodeKeyRegistered,
+    /// Must-repeat items were taken from records that a rollover, a promotion or a restore dropped.
+    DroppedRecordsRead,
+    /// A dropped removal became a must-repeat item, and is on hold. `by` made the removal.
+    RemovalListed,
+    /// An operator repeated a removal that has no kind of its own for one operator.
+    RemovalRepeated,
+    /// Two operators waived must-repeat items, or accepted a gap.
+    RemovalsWaived,
 }
 
 impl fmt::Display for Kind {
@@ -337,6 +345,10 @@ impl Kind {
             | Self::SessionAbandoned
             | Self::SessionAdopted
             | Self::HoldsAnswered
+            | Self::DroppedRecordsRead
+            | Self::RemovalListed
+            | Self::RemovalRepeated
+            | Self::RemovalsWaived
             | Self::ChangeApproved
             | Self::MigrationProposed
             | Self::GoLiveSet

@@ -23,6 +23,7 @@ use crate::primitives::digest::Digest;
 use crate::primitives::encoding;
 use crate::primitives::id::{AccountId, ParticipantId, SessionId};
 use crate::primitives::time::UnixMs;
+use crate::removal::RemovedAccess;
 use crate::sso::role::Role;
 
 /// The position and hash of the end of an audit chain.
@@ -54,7 +55,7 @@ pub enum Verdict {
     Rejected(String),
 }
 
-/// The reason why a change on a branch must be repeated on the main line, or waived.
+/// The reason why a change must be repeated or waived if its record is dropped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum RepeatReason {
     /// The account was suspended.
@@ -85,6 +86,28 @@ pub enum RepeatReason {
     RoleRemoval,
     /// One authenticator was removed. The record's facts name it.
     AuthenticatorRemoval,
+    /// The account was reported stolen.
+    Theft,
+    /// The card was registered again, which replaced it or its password.
+    CardReplacement,
+    /// New recovery codes replaced the earlier ones.
+    RecoveryCodesVoided,
+    /// The participant was deleted.
+    ParticipantDeletion,
+    /// A caller was retired.
+    CallerRetirement,
+    /// A caller was registered again, with another key or fewer rights.
+    CallerReplacement,
+    /// A script's grant was withdrawn.
+    GrantWithdrawal,
+    /// A client was retired.
+    ClientRetirement,
+    /// An application's settings were tightened, or its secret was replaced.
+    ApplicationRestriction,
+    /// The policy was tightened.
+    PolicyRestriction,
+    /// A record from before rules version 6 does not show whether its change removed access.
+    Unclassified,
 }
 
 /// An audit event that has not been appended to the hash chain yet.
@@ -101,6 +124,7 @@ pub(crate) struct Event {
     pub(crate) detail: Option<String>,
     pub(crate) approved: Option<Approved>,
     pub(crate) facts: Option<Facts>,
+    pub(crate) removed: Option<RemovedAccess>,
 }
 
 impl Event {
@@ -117,6 +141,7 @@ impl Event {
             detail: None,
             approved: None,
             facts: None,
+            removed: None,
         }
     }
 
@@ -140,8 +165,8 @@ impl Event {
         self
     }
 
-    pub(crate) fn repeat(mut self, repeat: Option<RepeatReason>) -> Self {
-        self.repeat = repeat;
+    pub(crate) fn repeat(mut self, repeat: impl Into<Option<RepeatReason>>) -> Self {
+        self.repeat = repeat.into();
         self
     }
 
@@ -212,7 +237,7 @@ pub struct Row {
     pub portal: Option<Portal>,
     /// The login method used.
     pub method: Option<Method>,
-    /// Set if the change is on the must-repeat list, with the reason.
+    /// Set if the change removed access. Before rules version 6, it is set only on a branch.
     pub repeat: Option<RepeatReason>,
     /// Further details, as human-readable text.
     pub detail: Option<String>,
@@ -229,6 +254,9 @@ pub struct Row {
     /// The person's IP address, as a front end reported it. Written from rules version 5 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address: Option<IpAddr>,
+    /// Exactly what the command removed. Written from rules version 6 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub removed: Option<Box<RemovedAccess>>,
 }
 
 impl Row {

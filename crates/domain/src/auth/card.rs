@@ -9,9 +9,11 @@ pub use crate::primitives::card_number::{CardNumber, MalformedCardNumber};
 use crate::apply::rules;
 use crate::audit::Event;
 use crate::auth::factor::CardProof;
+use crate::auth::factor::Method;
 use crate::auth::revocation;
 use crate::directory::account::Account;
 use crate::primitives::time::UnixMs;
+use crate::removal::hold::{self, Credential};
 use crate::state::State;
 
 /// The reason why a card was rejected. The messages go into audit records, so they must not change,
@@ -69,6 +71,8 @@ pub enum CardRejection {
     OtherAccount,
     #[error("the card is not registered to any account")]
     NotRegistered,
+    #[error("the card is on hold")]
+    OnHold,
 }
 
 /// Checks that the card is not revoked and belongs to the account. The server has already checked
@@ -104,6 +108,9 @@ pub fn check(
     now: UnixMs,
 ) -> Result<(), CardRejection> {
     check_holder(state, account, presented)?;
+    if hold::refusal(state, account, Credential::Password(Method::Smartcard)).is_some() {
+        return Err(CardRejection::OnHold);
+    }
     match revocation::overdue(state, presented, now) {
         Some(_) => Err(CardRejection::RevocationListOverdue),
         None => Ok(()),

@@ -15,11 +15,11 @@ use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind, RepeatReason};
 use crate::directory::account::{Account, By, Status, review};
-use crate::line::Carry;
 use crate::primitives::digest::Digest;
 use crate::primitives::encoding;
 use crate::primitives::id::ParticipantId;
 use crate::primitives::table::Record;
+use crate::removal::hold;
 use crate::schedule::session::{self, AccessTarget};
 use crate::state::State;
 use crate::topology::cluster;
@@ -185,7 +185,7 @@ impl Command {
 pub fn allows_login(state: &State, account: &Account) -> bool {
     let hold_key = AccessTarget::Participant(account.participant.clone());
     let firm = state.participants.get(&account.participant);
-    firm.is_none_or(Participant::active) && state.holds.get(&hold_key).is_none()
+    firm.is_none_or(Participant::active) && !hold::blocks_all(state, &hold_key)
 }
 
 /// Returns a rejection if the account's participant is blocked from logging in. Report it only
@@ -251,9 +251,10 @@ fn suspend(
     firm.endings = firm.endings.saturating_add(1);
     state.put_participant(firm);
     let carry = state.header.line.carry();
-    let repeat =
-        (carry == Carry::DiscardedAtRollover).then_some(RepeatReason::ParticipantSuspension);
-    let effect = Effect::done(Answer::Changed { carry }, event.repeat(repeat));
+    let effect = Effect::done(
+        Answer::Changed { carry },
+        event.repeat(RepeatReason::ParticipantSuspension),
+    );
     if id.is_canary() {
         // Only canaries lost access, so no second person needs to review the suspension.
         return effect;

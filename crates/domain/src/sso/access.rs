@@ -12,6 +12,7 @@ use crate::directory::account::Account;
 use crate::line::LineId;
 use crate::primitives::id::{ApplicationId, RoleName};
 use crate::primitives::time::UnixMs;
+use crate::removal::hold;
 use crate::state::State;
 
 /// The scope that every login has, whatever its option. It grants nothing.
@@ -32,13 +33,15 @@ pub enum Denial {
     LoginTooOld,
 }
 
-/// Iterates over the account's roles in one application.
+/// Iterates over the account's roles in one application, except those on hold.
 pub fn roles<'a>(
+    state: &'a State,
     account: &'a Account,
     application: &'a ApplicationId,
 ) -> impl Iterator<Item = &'a RoleName> {
     let own = account.roles.iter();
     own.filter(move |role| role.application == *application)
+        .filter(move |role| !hold::blocks_role(state, account, role))
         .map(|role| &role.name)
 }
 
@@ -55,11 +58,11 @@ impl Settings {
     ///
     /// # Errors
     /// The first reason for refusal. Those that a new login cannot remedy come first.
-    pub fn admit(&self, account: &Account, factor: Factor) -> Result<(), Denial> {
+    pub fn admit(&self, state: &State, account: &Account, factor: Factor) -> Result<(), Denial> {
         if !self.is_open_to(account) {
             return Err(Denial::Participant);
         }
-        if self.require_role && roles(account, &self.id).next().is_none() {
+        if self.require_role && roles(state, account, &self.id).next().is_none() {
             return Err(Denial::NoRole);
         }
         match self.method {
@@ -75,7 +78,7 @@ impl Settings {
     /// The first reason for refusal.
     pub fn admit_login(&self, state: &State, token: &Token, now: UnixMs) -> Result<(), Denial> {
         let account = state.account(&token.account).ok_or(Denial::Participant)?;
-        self.admit(account, token.factor())?;
+        self.admit(state, account, token.factor())?;
         match self.max_login_age_s {
             Some(age) if now.since(token.issued_at) > u64::from(age) * 1_000 => {
                 Err(Denial::LoginTooOld)
@@ -106,7 +109,12 @@ pub(super) fn still_admits(state: &State, login: &ClientLogin) -> bool {
     let (Some(application), Some(token)) = found else {
         return false;
     };
-    let admits = |account| application.settings.admit(account, token.factor()).is_ok();
+    let admits = |account| {
+        application
+            .settings
+            .admit(state, account, token.factor())
+            .is_ok()
+    };
     let serves = |client| serves_client(state, client);
     application.client().is_some_and(serves) && state.account(&login.account).is_some_and(admits)
 }
@@ -190,7 +198,7 @@ pub(crate) fn login_refusal(
 ) -> Option<Rejection> {
     let offer = state.policy.institution().offer(option.id())?;
     let settings = settings_of(state, offer.application).filter(|_| !account.id.is_canary())?;
-    Some(match settings.admit(account, factor).err()? {
+    Some(match settings.admit(state, account, factor).err()? {
         Denial::Phishable => Rejection::PhishingResistantRequired,
         Denial::Participant | Denial::NoRole | Denial::Method | Denial::LoginTooOld => {
             Rejection::ApplicationDenied

@@ -74,6 +74,9 @@ pub struct Application {
     pub approvers: Vec<OperatorId>,
     /// Set if the client is retired.
     pub retired: Option<Retired>,
+    /// Whether a must-repeat item holds the client or its secret.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_held: bool,
 }
 
 impl Record for Application {
@@ -85,11 +88,11 @@ impl Record for Application {
 }
 
 impl Application {
-    /// Returns the client, unless there is none or it is retired.
+    /// Returns the client, unless there is none, or it is retired or on hold.
     #[must_use]
     pub fn client(&self) -> Option<&Client> {
         let client = self.settings.client.as_ref();
-        client.filter(|_| self.retired.is_none())
+        client.filter(|_| self.retired.is_none() && !self.is_held)
     }
 }
 
@@ -263,16 +266,9 @@ pub(super) fn register(
         since: context.now,
         approvers: counted.by.keys().cloned().collect(),
         retired: None,
+        is_held: false,
     });
-    subject::pin_first_cluster(state);
-    let changed = remove_undeclared_roles(state, settings);
-    let issuer = settings.client.as_ref().map(|client| &client.issuer);
-    client_login::end_where(state, |state, login| {
-        let is_lost = changed.contains(&login.account)
-            || Some(&login.issuer) != issuer
-            || !access::still_admits(state, login);
-        login.client == settings.id && is_lost
-    });
+    enforce(state, settings);
     let arguments = settings.arguments().into_iter();
     let arguments = arguments.filter(|(_, value)| !value.is_empty() && value != "false");
     let mut detail: Vec<_> = arguments
@@ -282,6 +278,63 @@ pub(super) fn register(
     let event = Event::new(Kind::ApplicationRegistered).detail(detail.join("; "));
     effect.events.push(event.approved(counted.act));
     Ok(effect)
+}
+
+/// Ends the roles and the logins that newly stored settings no longer allow.
+fn enforce(state: &mut State, settings: &Settings) {
+    subject::pin_first_cluster(state);
+    let changed = remove_undeclared_roles(state, settings);
+    let issuer = settings.client.as_ref().map(|client| &client.issuer);
+    client_login::end_where(state, |state, login| {
+        let is_lost = changed.contains(&login.account)
+            || Some(&login.issuer) != issuer
+            || !access::still_admits(state, login);
+        login.client == settings.id && is_lost
+    });
+}
+
+/// Stores the settings that result from an application's holds.
+pub(crate) fn put_settings(state: &mut State, settings: Settings) {
+    let known = state.sso.application(&settings.id).cloned();
+    let known = known.unwrap_or_else(|| Application {
+        settings: settings.clone(),
+        secret: None,
+        since: state.header.clock,
+        approvers: Vec::new(),
+        retired: None,
+        is_held: false,
+    });
+    state.sso.applications.set(Application {
+        settings: settings.clone(),
+        ..known
+    });
+    enforce(state, &settings);
+}
+
+/// Changes the application, and ends its logins if the client no longer works. Returns their number.
+pub(crate) fn restrict(
+    state: &mut State,
+    id: &ApplicationId,
+    change: impl FnOnce(&mut Application),
+) -> u32 {
+    let Some(mut known) = state.sso.application(id).cloned() else {
+        return 0;
+    };
+    change(&mut known);
+    let is_stopped = known.client().is_none();
+    // Before the change, because only a working client is notified of logouts.
+    let count = client_login::end_where(state, |_, login| is_stopped && login.client == *id);
+    state.sso.applications.set(known);
+    count
+}
+
+/// Retires the client, and returns the number of logins that this ended.
+pub(crate) fn put_retired(state: &mut State, id: &ApplicationId, retired: Retired) -> u32 {
+    // An approval from before the retirement must not help to undo it.
+    state.pending.remove(&pending_key(id));
+    restrict(state, id, |known| {
+        (known.secret, known.retired) = (None, Some(retired))
+    })
 }
 
 /// Removes the roles that the application no longer declares, so that declaring one again gives
@@ -320,17 +373,12 @@ pub(super) fn retire(
     if known.ok_or(Rejection::NoSuchApplication)?.retired.is_some() {
         return Err(Rejection::AlreadySo);
     }
-    let count = client_login::end_where(state, |_, login| login.client == *id);
-    state.sso.applications.change(id, |known| {
-        known.secret = None;
-        known.retired = Some(Retired {
-            at: context.now,
-            by: by.clone(),
-            reason: reason.to_owned(),
-        });
-    });
-    // An approval from before the retirement must not help to undo it.
-    state.pending.remove(&pending_key(id));
+    let retired = Retired {
+        at: context.now,
+        by: by.clone(),
+        reason: reason.to_owned(),
+    };
+    let count = put_retired(state, id, retired);
     let event = Event::new(Kind::ClientRetired).detail(format!("{id}: {reason}"));
     let effect = Effect::done(Answer::TokensEnded { count }, event);
     Ok(review::add_for_review(

@@ -95,7 +95,7 @@ fn end_all(state: &mut State, logins: &[ClientLogin]) -> u32 {
 }
 
 /// Ends all client logins that match, and returns their number.
-pub(super) fn end_where(state: &mut State, matches: impl Fn(&State, &ClientLogin) -> bool) -> u32 {
+pub(crate) fn end_where(state: &mut State, matches: impl Fn(&State, &ClientLogin) -> bool) -> u32 {
     let logins = state.sso.logins.iter();
     let logins: Vec<_> = logins.filter(|one| matches(state, one)).cloned().collect();
     end_all(state, &logins)
@@ -198,9 +198,10 @@ pub fn refused_by_main(branch: &State, main: &State, now: UnixMs) -> Vec<(TokenI
         let front_end = main
             .registrations
             .get(&CallerId::FrontEnd(token.front_end.clone()))?;
-        let admitted = latest
-            .settings
-            .admit(branch.account(&login.account)?, token.factor());
+        let admitted =
+            latest
+                .settings
+                .admit(branch, branch.account(&login.account)?, token.factor());
         let is_admitted = admitted.is_ok() && latest.client().is_some_and(|one| one.allow_drills);
         let person = (&login.account, token.method());
         Some(

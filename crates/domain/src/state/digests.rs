@@ -22,7 +22,7 @@ pub struct Digests {
 #[derive(Debug, Clone)]
 pub struct DigestInputs {
     account: [SetHash; 4],
-    rest: [SetHash; 24],
+    rest: [SetHash; 26],
     header: Header,
     founding: Digest,
     centres: Digest,
@@ -75,6 +75,8 @@ impl DigestInputs {
             plans,
             approvals,
             holds,
+            dropped,
+            items,
             drills,
             unknown,
             used_steps,
@@ -113,6 +115,8 @@ impl DigestInputs {
             registrations.hash(),
             grants.hash(),
             holds.hash(),
+            dropped.hash(),
+            items.hash(),
             drills.hash(),
             unknown.hash(),
             used_steps.hash(),

@@ -45,6 +45,7 @@ use crate::primitives::encoding;
 use crate::primitives::id::{AccountId, CardNumber, ClusterId, ParticipantId, SessionId};
 use crate::primitives::table::{Expiring, Table};
 use crate::primitives::time::UnixMs;
+use crate::removal::{hold, ledger};
 use crate::schedule::calendar::{Calendar, Day};
 use crate::schedule::session::{Approvals, Hold, Plan};
 use crate::sso::SingleSignOn;
@@ -211,6 +212,8 @@ pub struct State {
     pub(crate) plans: Table<Plan>,
     pub(crate) approvals: Table<Approvals>,
     pub(crate) holds: Table<Hold>,
+    pub(crate) dropped: Table<ledger::DroppedHistory>,
+    pub(crate) items: Table<ledger::Item>,
     pub(crate) drills: Table<DrillRecord>,
     pub(crate) unknown: Expiring<Unknown>,
     pub(crate) used_steps: Expiring<UsedStep>,
@@ -283,6 +286,8 @@ impl State {
             plans: Table::default(),
             approvals: Table::default(),
             holds: Table::default(),
+            dropped: Table::default(),
+            items: Table::default(),
             drills: Table::default(),
             unknown: Expiring::default(),
             used_steps: Expiring::default(),
@@ -423,17 +428,18 @@ impl State {
         self.registrations.iter()
     }
 
-    /// Returns the caller's registration, unless there is none or it has been retired.
+    /// Returns the caller's registration, unless there is none, or it is retired or on hold.
     #[must_use]
     pub fn registered(&self, holder: &CallerId) -> Option<&Registration> {
         let known = self.registrations.get(holder)?;
-        known.retired.is_none().then_some(known)
+        (known.retired.is_none() && !hold::blocks_caller(self, holder)).then_some(known)
     }
 
     /// The operators that are registered now.
     pub fn operators(&self) -> impl Iterator<Item = &Registration> {
         let live = self.registrations().filter(|known| known.retired.is_none());
         live.filter(|known| matches!(known.holder, CallerId::Operator(_)))
+            .filter(|known| !hold::blocks_caller(self, &known.holder))
     }
 
     /// Iterates over the permissions granted to scripts, including recently expired or withdrawn
@@ -472,9 +478,12 @@ impl State {
         self.approvals.get(act)
     }
 
-    /// Iterates over the holds that an automatic rollover left for an operator to resolve.
+    /// Iterates over the holds that wait for an operator to answer an item.
     pub fn holds(&self) -> impl Iterator<Item = &Hold> {
-        self.holds.iter()
+        let is_open = |key| self.items.get(key).is_none_or(|item| item.reply.is_none());
+        self.holds
+            .iter()
+            .filter(move |hold| hold.items.iter().any(is_open))
     }
 
     /// The live tokens.

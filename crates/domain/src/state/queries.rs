@@ -14,6 +14,7 @@ use crate::directory::participant::Participant;
 use crate::line::LineId;
 use crate::primitives::id::{AccountId, ParticipantId};
 use crate::primitives::table::Expires as _;
+use crate::removal::hold;
 use crate::schedule::clock_repair::TOLERANCE_MS;
 use crate::schedule::session::AccessTarget;
 use crate::schedule::session::Plan;
@@ -227,7 +228,7 @@ impl State {
     pub fn is_held(&self, account: &Account) -> bool {
         let own = AccessTarget::Account(account.id.clone());
         let firm = AccessTarget::Participant(account.participant.clone());
-        self.holds.get(&own).is_some() || self.holds.get(&firm).is_some()
+        hold::blocks_all(self, &own) || hold::blocks_all(self, &firm)
     }
 
     /// Stores a new or changed participant. A change to its `endings` counter, as in a suspension,

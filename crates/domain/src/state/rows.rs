@@ -24,6 +24,7 @@ use crate::directory::change_request::ChangeRequest;
 use crate::directory::notice::{Counts, Notice, NoticeHistory};
 use crate::directory::participant::Participant;
 use crate::drill::DrillRecord;
+use crate::removal::ledger::{DroppedHistory, Item};
 use crate::schedule::calendar::Calendar;
 use crate::schedule::session::{Approvals, Hold, Plan};
 use crate::topology::centre::Centres;
@@ -110,6 +111,10 @@ pub enum Row {
     Challenge(UsedChallenge),
     /// A node's signing keys.
     NodeKeys(NodeKeyHistory),
+    /// The records that a rollover, a promotion or a restore dropped.
+    Dropped(Box<DroppedHistory>),
+    /// A must-repeat item.
+    Item(Box<Item>),
 }
 
 /// The reason why rows do not form a usable state.
@@ -161,6 +166,8 @@ impl State {
             plans,
             approvals,
             holds,
+            dropped,
+            items,
             drills,
             unknown,
             used_steps,
@@ -220,6 +227,8 @@ impl State {
             .chain(sso.rows().map(Box::new).map(Row::Sso))
             .chain(challenges.iter().copied().map(Row::Challenge))
             .chain(node_keys.iter().cloned().map(Row::NodeKeys))
+            .chain(boxed(dropped.iter(), Row::Dropped))
+            .chain(boxed(items.iter(), Row::Item))
     }
 
     /// Rebuilds a state from its rows, in any order. The caller must verify the state's digests.
@@ -269,6 +278,8 @@ impl State {
                 Row::Grant(grant) => state.grants.set(*grant),
                 Row::Challenge(used) => state.short_lived.challenges.set(used),
                 Row::NodeKeys(keys) => drop(state.node_keys.set(keys)),
+                Row::Dropped(history) => drop(state.dropped.set(*history)),
+                Row::Item(item) => drop(state.items.set(*item)),
                 Row::Sso(row) => state.sso.restore(*row),
                 Row::Review(review) => state.reviews.set(*review),
             }

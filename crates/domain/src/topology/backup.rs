@@ -235,6 +235,11 @@ pub(crate) fn begin(
     registration::retain_only_deleted(state);
     registration::register_initial_callers(state, founding, context.now);
     replace_key_proofs(state, founding);
+    if state.has_rules(crate::apply::rules::V6) {
+        effect
+            .events
+            .extend(crate::removal::ledger::begin_restore(state, backup));
+    }
     // The log restarts at 0, so queued notices need ids that cannot collide with new ones.
     state.outbox.rename(context.at);
     effect

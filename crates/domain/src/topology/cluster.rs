@@ -290,7 +290,7 @@ fn raise_rules(state: &mut State, context: &Context<'_>, to: u32) -> Effect {
     if to <= from {
         return Effect::rejected(Rejection::AlreadySo, event);
     }
-    state.header.rules_version = to;
+    set_rules(state, to);
     Effect::done(Answer::Nothing, event)
 }
 
@@ -311,7 +311,7 @@ fn initialise(state: &mut State, context: &Context<'_>, founding: &Founding) -> 
     }
     // A restored state keeps its backup's rules version if that is newer.
     let rules = founding.rules_version.unwrap_or(rules::V1);
-    state.header.rules_version = state.header.rules_version.max(rules);
+    set_rules(state, rules);
     state.header.clock_offset_ms = founding.clock_offset_ms;
     state.centres = Some(Digested::new(Centres::initial(founding)));
     state.founding = Some(Digested::new(founding.clone()));
@@ -409,13 +409,7 @@ pub(crate) fn set_policy(
     let mut effect = Effect::done(approved, Event::new(Kind::ActApproved).detail(detail));
     if counted.have >= counted.need {
         protection::policy_changes(state, context, policy);
-        institution::end_changed_logins(state, policy);
-        allow_list::end_refused_logins(state, policy);
-        if policy.phishing_resistant_administrators {
-            let tokens = &mut state.short_lived.tokens;
-            tokens.end_where(|token| passkey::is_too_weak(policy, token.class, token.factor()));
-        }
-        state.policy = Digested::new(policy.clone());
+        put_policy(state, policy);
         let approved = event.approved(counted.act);
         effect.events.push(approved);
     }
@@ -435,5 +429,25 @@ pub(crate) fn may_set(state: &State, context: &Context<'_>) -> Result<(), Reject
             session: session.clone(),
         }),
         None => Ok(()),
+    }
+}
+
+/// Stores the policy, and ends the logins that it no longer allows.
+pub(crate) fn put_policy(state: &mut State, policy: &Policy) {
+    institution::end_changed_logins(state, policy);
+    allow_list::end_refused_logins(state, policy);
+    if policy.phishing_resistant_administrators {
+        let tokens = &mut state.short_lived.tokens;
+        tokens.end_where(|token| passkey::is_too_weak(policy, token.class, token.factor()));
+    }
+    state.policy = Digested::new(policy.clone());
+}
+
+/// Raises the rules version, and converts the state where the new rules need that.
+fn set_rules(state: &mut State, to: u32) {
+    let had_ledger = state.has_rules(rules::V6);
+    state.header.rules_version = state.header.rules_version.max(to);
+    if !had_ledger && state.has_rules(rules::V6) {
+        crate::removal::legacy::upgrade(state);
     }
 }

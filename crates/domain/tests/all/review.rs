@@ -407,14 +407,7 @@ fn review_queue_items_added_on_a_branch_are_discarded_at_rollover_r44() {
             | RepeatReason::Deletion
             | RepeatReason::RevocationList,
         ) => true,
-        Some(
-            RepeatReason::PasswordCompromised
-            | RepeatReason::ChannelCompromised
-            | RepeatReason::PasswordReset
-            | RepeatReason::ChannelReset
-            | RepeatReason::EmailCompromised,
-        )
-        | None => false,
+        Some(_) | None => false,
     };
     let rows = branch.rows.iter().filter(|row| taken(row.repeat));
     let repeated: Vec<u64> = rows.map(|row| row.sequence).collect();

@@ -79,6 +79,7 @@ pub(super) fn row(second: u64, kind: Kind, account: Option<usize>) -> Row {
         portal: None,
         method: Some(Method::Otp),
         repeat: (kind == Kind::AccountSuspended).then_some(RepeatReason::Suspension),
+        removed: None,
         detail: None,
         approval: None,
         approved: None,
@@ -238,6 +239,7 @@ impl Drill {
             must_repeat: Vec::new(),
             revocations: Vec::new(),
             used_steps: None,
+            unlisted: 0,
             logouts: None,
         };
         evidence.count(branch.iter());

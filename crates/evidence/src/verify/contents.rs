@@ -284,7 +284,7 @@ impl Contents {
             let (answer, reason) = match sealed.replies.get(&item.sequence) {
                 Some(Reply::Repeated) => ("repeated", ""),
                 Some(Reply::Waived { reason }) => ("waived", reason.as_str()),
-                None => ("unanswered", ""),
+                None | Some(Reply::Held) => ("unanswered", ""),
             };
             self.must_repeat.push(Answered {
                 item: item.sequence.to_string(),

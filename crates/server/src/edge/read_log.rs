@@ -88,6 +88,7 @@ fn row(kind: Kind, actor: &str, detail: String) -> Row {
         portal: None,
         method: None,
         repeat: None,
+        removed: None,
         detail: Some(detail),
         approval: None,
         approved: None,

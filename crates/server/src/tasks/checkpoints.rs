@@ -283,6 +283,7 @@ mod tests {
             portal: None,
             method: None,
             repeat: None,
+            removed: None,
             detail: None,
             approval: None,
             approved: None,

@@ -144,6 +144,9 @@ impl Signer {
 /// Formats an argument for display. Times are signed as numbers.
 fn display_argument(act: &Act, name: &str, value: String) -> String {
     match (act, name) {
+        (Act::Waiver(waiver), "gap") => waiver
+            .gap
+            .map_or(value, |gap| gap.describe(&local_time::zone())),
         (Act::Grant(terms), "from") => local_time::format(terms.from),
         (Act::Grant(terms), "until") => local_time::format(terms.until),
         // This does not claim that nothing is dropped: the removed node's log was not read.

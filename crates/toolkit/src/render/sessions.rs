@@ -69,7 +69,7 @@ pub fn answered(evidence: &Evidence) -> Vec<Answered> {
                 answer: match row.answer() {
                     Answer::Repeat => "repeated",
                     Answer::Waive => "waived",
-                    Answer::Unspecified => "unanswered",
+                    Answer::Unspecified | Answer::Hold => "unanswered",
                 }
                 .to_owned(),
                 reason: row.reason.clone(),

@@ -332,6 +332,7 @@ impl AuditTrails {
             forgotten: BTreeMap::new(),
             accounts: 0,
             must_repeat: Vec::new(),
+            unlisted: 0,
             revocations: revocation::branch_lists(&state).cloned().collect(),
             used_steps: domain::auth::used_steps::to_carry(&state),
             logouts: domain::sso::logout::BranchLogouts::from_branch(&state),

@@ -27,6 +27,7 @@ use crate::primitives::digest::Digest;
 use crate::primitives::id::{ChangeRequestId, ClusterId, OperatorId};
 use crate::primitives::table::{Expires, Record};
 use crate::primitives::time::UnixMs;
+use crate::removal;
 use crate::schedule::session;
 use crate::sso;
 use crate::state::State;
@@ -117,6 +118,8 @@ pub enum Act {
     Application(Box<sso::application::Settings>, bool),
     /// Sets, removes or overrides the witness.
     Witness(witness::Change),
+    /// Waiving must-repeat items, or accepting a gap.
+    Waiver(Box<removal::Waiver>),
 }
 
 impl Act {
@@ -145,6 +148,7 @@ impl Act {
             Self::Nodes(_) => "centre.nodes",
             Self::Application(..) => "application.register",
             Self::Witness(change) => change.name(),
+            Self::Waiver(_) => "holds.waive",
         }
     }
 
@@ -184,6 +188,7 @@ impl Act {
             Self::Promotion(terms) => terms.arguments(),
             Self::Nodes(change) => change.arguments(),
             Self::Witness(change) => change.arguments(),
+            Self::Waiver(waiver) => waiver.arguments(),
             Self::Application(settings, new_secret) => {
                 let mut arguments = settings.arguments();
                 arguments.push(("new secret", new_secret.to_string()));
@@ -266,6 +271,9 @@ impl Act {
                 witness::Command::Change { change, .. } => Some(Self::Witness(change.clone())),
                 witness::Command::Record(..) | witness::Command::WouldHavePromoted { .. } => None,
             },
+            Command::Removal(removal::Command::Waive { waiver, .. }) => {
+                Some(Self::Waiver(waiver.clone()))
+            }
             Command::Signed(signed) => Self::from_command(state, &signed.command),
             Command::Cluster(_)
             | Command::Session(_)
@@ -286,6 +294,7 @@ impl Act {
             | Command::Promote(_)
             | Command::Registration(_)
             | Command::Sso(_)
+            | Command::Removal(_)
             | Command::Script(_) => None,
         }
     }
@@ -326,7 +335,8 @@ pub fn is_recorded_as(kind: Kind, act: &str) -> Option<bool> {
 
 /// For each kind of audit record that reports an executed operation, the names of the approvals
 /// that can authorise it (S34).
-const EXECUTED_AS: [(Kind, &[&str]); 17] = [
+const EXECUTED_AS: [(Kind, &[&str]); 18] = [
+    (Kind::RemovalsWaived, &["holds.waive"]),
     (Kind::ApplicationRegistered, &["application.register"]),
     (Kind::PolicySet, &["policy.set"]),
     (Kind::AccountsImported, &["account.import"]),

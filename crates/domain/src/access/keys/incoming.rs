@@ -72,6 +72,7 @@ pub(crate) fn encrypted_values_in(command: &Command) -> Vec<&Sealed> {
             | change_request::Command::DecideMany { .. },
         )
         | Command::Witness(_)
+        | Command::Removal(_)
         | Command::Protection(
             protection::Command::Degrade
             | protection::Command::Recover

@@ -125,6 +125,8 @@ pub(crate) fn encrypted_values<'a>(
         plans: _,      // Timetable and evidence.
         approvals: _,  // Signed terms, which name secrets only by digest.
         holds: _,      // Descriptions of past operations.
+        dropped: _,    // Descriptions of past operations.
+        items: _,      // Descriptions of past operations.
         drills: _,     // Descriptions of past operations.
         unknown: _,    // Failure counters.
         used_steps: _, // Times.

@@ -27,6 +27,7 @@ use crate::directory::account::{By, review};
 use crate::primitives::id::{BackEndId, FrontEndId, OperatorId, ScriptId};
 use crate::primitives::table::Record;
 use crate::primitives::time::UnixMs;
+use crate::removal::hold;
 use crate::schedule::session::{self, REASON_BYTES_MAX};
 use crate::state::State;
 use crate::topology::centre;
@@ -319,6 +320,9 @@ pub(crate) fn check_caller_allowed(
     let Some(holder) = CallerId::from_actor(actor) else {
         return Ok(());
     };
+    if hold::blocks_caller(state, &holder) {
+        return Err(Rejection::CallerRetired);
+    }
     let known = state.registrations.get(&holder);
     match actor {
         Actor::Script(script) => {
@@ -390,6 +394,7 @@ fn is_grantable(command: &AnyCommand) -> bool {
         | AnyCommand::Keys(_)
         | AnyCommand::Protection(_)
         | AnyCommand::Witness(_)
+        | AnyCommand::Removal(_)
         | AnyCommand::Promote(_)
         | AnyCommand::Registration(_)
         | AnyCommand::Sso(_)
@@ -544,7 +549,7 @@ fn may_retire(
         Some(known) if known.retired.is_some() => return Err(Rejection::AlreadySo),
         Some(_) => {}
     }
-    if matches!(holder, CallerId::Operator(_)) {
+    if matches!(holder, CallerId::Operator(_)) && !hold::blocks_caller(state, holder) {
         let need = state.policy.approvals.max(OPERATORS_MIN);
         let left = u32::try_from(state.operators().count()).unwrap_or(u32::MAX);
         if left <= need {

@@ -362,19 +362,14 @@ pub(crate) fn with_facts(event: Event, id: AuthenticatorId, kind: ChannelKind) -
     event.facts(Facts::Authenticator { id, kind })
 }
 
-/// Removes one authenticator from the account, and returns the audit event. On a branch, the event
-/// is a must-repeat item: rollover would bring the authenticator back.
-pub(crate) fn remove(
-    state: &State,
-    account: &mut Account,
-    id: AuthenticatorId,
-) -> Result<Event, Rejection> {
+/// Removes one authenticator from the account, and returns the audit event.
+pub(crate) fn remove(account: &mut Account, id: AuthenticatorId) -> Result<Event, Rejection> {
     let otp = account.otp.as_mut().ok_or(Rejection::NoSuchAuthenticator)?;
     let found = otp.authenticator(id).map(|(_, channel)| channel.kind());
     let kind = found.ok_or(Rejection::NoSuchAuthenticator)?;
     otp.edit(|all| all.retain(|one| one.label.id != id));
-    let is_branch = state.header.line != crate::line::LineId::Main;
+
     let event = Event::for_account(Kind::AuthenticatorRemoved, account)
-        .repeat(is_branch.then_some(crate::audit::RepeatReason::AuthenticatorRemoval));
+        .repeat(crate::audit::RepeatReason::AuthenticatorRemoval);
     Ok(with_facts(event, id, kind))
 }

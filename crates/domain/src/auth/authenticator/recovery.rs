@@ -23,6 +23,7 @@ use crate::line::LineId;
 use crate::primitives::digest::Digest;
 use crate::primitives::id::{FrontEndId, ProcedureId};
 use crate::primitives::time::UnixMs;
+use crate::removal::hold::{self, Credential};
 use crate::schedule::calendar::Session;
 use crate::state::State;
 
@@ -140,6 +141,9 @@ pub(crate) fn begin(state: &mut State, context: &Context<'_>, request: &Recovery
     };
     // The person is authenticated. These refusals leave the code unspent.
     let refusal = crate::auth::migration::refusal(state, &account, Method::Otp, &session, now);
+    let refusal = refusal
+        .or_else(|| hold::login_refusal(state, &account, Method::Otp))
+        .or_else(|| hold::refusal(state, &account, Credential::RecoveryCodes));
     if let Some(rejection) = refusal {
         return Effect::rejected(rejection, event);
     }

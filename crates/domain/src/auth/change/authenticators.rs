@@ -15,6 +15,7 @@ use crate::line::LineId;
 use crate::primitives::digest::Digest;
 use crate::primitives::id::ProcedureId;
 use crate::primitives::time::UnixMs;
+use crate::removal::hold::{self, Credential};
 use crate::state::State;
 
 /// An operation on one's own authenticators.
@@ -186,7 +187,7 @@ fn remove(
     verdict: Option<Verdict>,
 ) -> Step {
     let mut account = person.account.clone();
-    let event = authenticator::remove(state, &mut account, id).map_err(reject(&person.event))?;
+    let event = authenticator::remove(&mut account, id).map_err(reject(&person.event))?;
     // Rollover discards a branch's additions and repeats its removals, so an authenticator from the
     // main line must leave another one from there.
     let (on_branch, since) = (state.header.line != LineId::Main, state.header.line_since);
@@ -199,8 +200,10 @@ fn remove(
     {
         otp.edit(|all| all.retain(|one| one.label.created_at < since));
     }
-    // A passkey that the allow-list refuses is no spare.
+    // An authenticator on hold is no spare, and nor is a passkey that the allow-list refuses.
     if let Some(otp) = &mut lasting {
+        let held = |id| hold::refusal(state, &account, Credential::Authenticator(id));
+        otp.edit(|all| all.retain(|one| held(one.label.id).is_none()));
         let is_refused = |one: &_| authenticator::allow_list::refuses(&state.policy, one);
         otp.edit(|all| all.retain(|one| !one.channel.passkey().is_some_and(is_refused)));
     }

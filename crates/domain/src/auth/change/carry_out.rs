@@ -15,9 +15,9 @@ use crate::auth::login;
 use crate::auth::token::{self, Token, TokenId};
 use crate::auth::used_steps;
 use crate::directory::account::Account;
-use crate::line::Carry;
 use crate::primitives::id::{FrontEndId, ProcedureId};
 use crate::primitives::time::UnixMs;
+use crate::removal::hold::{self, Credential};
 use crate::state::State;
 
 /// Returns the 2FA set-up, step-up or channel replacement with this id, if it is in progress and
@@ -169,13 +169,9 @@ fn person(state: &State, context: &Context<'_>, command: &Command) -> Result<Per
     })
 }
 
-/// Returns `repeat` if the change belongs on the must-repeat list: it is made on a branch, and the
-/// old credential was lost or compromised.
-fn repeat(state: &State, reason: Reason, repeat: RepeatReason) -> Option<RepeatReason> {
-    match (state.header.line.carry(), reason) {
-        (Carry::DiscardedAtRollover, Reason::LostOrCompromised) => Some(repeat),
-        (Carry::DiscardedAtRollover | Carry::CarriedForward, _) => None,
-    }
+/// Returns `repeat` if the old credential was lost or compromised. A routine change is no removal.
+fn repeat(reason: Reason, repeat: RepeatReason) -> Option<RepeatReason> {
+    (reason == Reason::LostOrCompromised).then_some(repeat)
 }
 
 fn set_password(
@@ -217,7 +213,7 @@ fn set_password(
             }
         }
     }
-    let repeat = repeat(state, reason, RepeatReason::PasswordCompromised);
+    let repeat = repeat(reason, RepeatReason::PasswordCompromised);
     let mut effect = commit_change(state, person, repeat);
     effect.events.extend(removals);
     effect
@@ -233,6 +229,9 @@ pub(super) fn check_password(
 ) -> Result<(), Box<Effect>> {
     let (account, event) = (&mut person.account, &person.event);
     let address = person.token.address;
+    if let Some(rejection) = hold::refusal(state, account, Credential::Password(method)) {
+        return Err(Box::new(Effect::rejected(rejection, event.clone())));
+    }
     if let Some(until) = account.wait_until(method, address, now) {
         let rejection = Rejection::RateLimited { until };
         return Err(Box::new(Effect::rejected(rejection, event.clone())));
@@ -362,6 +361,19 @@ fn verify_step_up(
         }
     }
     let steps = used_steps::window_of(state, &person.account.id, context.now);
+    let presented = match proof {
+        StepUpProof::Code(proof) => person
+            .account
+            .otp
+            .as_ref()
+            .and_then(|otp| otp.check_code(*proof, steps, code.is_some())),
+        StepUpProof::Passkey(assertion) => assertion.map(|one| one.authenticator),
+        StepUpProof::Card(_) | StepUpProof::RejectedCard(_) => None,
+    };
+    let held = |id| hold::refusal(state, &person.account, Credential::Authenticator(id));
+    if let Some(rejection) = presented.and_then(held) {
+        return Effect::rejected(rejection, person.event);
+    }
     let account = &mut person.account;
     let card_rejection = match proof {
         StepUpProof::Card(shown) => card::check(state, account, shown.as_ref(), context.now).err(),
@@ -514,7 +526,7 @@ fn confirm_replacement(
         return Effect::rejected(rejection, person.event);
     }
     otp.changed_at = context.now;
-    let repeat = repeat(state, *reason, RepeatReason::ChannelCompromised);
+    let repeat = repeat(*reason, RepeatReason::ChannelCompromised);
     state.short_lived.procedures.remove(id);
     commit_change(state, person, repeat)
 }

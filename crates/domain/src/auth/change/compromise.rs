@@ -49,7 +49,7 @@ pub(crate) fn confirm(
     };
     let ids: Vec<_> = otp.authenticators().map(|(label, _)| label.id).collect();
     for id in ids.into_iter().filter(|id| !kept.contains(id)) {
-        events.push(authenticator::remove(state, account, id)?.by(&account.id));
+        events.push(authenticator::remove(account, id)?.by(&account.id));
     }
     match events.is_empty() || is_by_card || can_log_in(state, account, account.otp.as_deref()) {
         true => Ok(events),

@@ -14,6 +14,7 @@ use crate::auth::used_steps;
 use crate::directory::account::{Account, SetUp};
 use crate::primitives::id::{FrontEndId, ProcedureId};
 use crate::primitives::time::UnixMs;
+use crate::removal::hold::{self, Credential};
 use crate::state::State;
 
 /// The person's input to the last step.
@@ -197,6 +198,9 @@ fn with_new_password(
         }
         FactorProof::Passkey(_) | FactorProof::NewPasskey(_) => return Ok(None),
     };
+    if let Some(rejection) = hold::refusal(state, account, Credential::Authenticator(id)) {
+        return Err(rejection);
+    }
     otp.password = account.next_password(password.clone(), now);
     otp.reset = None;
     let proved = otp.authenticator(id).map(|(_, channel)| channel.kind());

@@ -10,6 +10,7 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 
 mod confirm;
+mod second_proof;
 
 use confirm::{Confirmation, confirm};
 
@@ -27,6 +28,7 @@ use crate::directory::account::{Account, SetUp};
 use crate::primitives::id::{AccountId, FrontEndId, ProcedureId};
 use crate::primitives::table::{Expires, Record};
 use crate::primitives::time::UnixMs;
+use crate::removal::hold::{self, Credential};
 use crate::schedule::calendar;
 use crate::state::State;
 
@@ -382,6 +384,7 @@ fn request(
         .filter(|account| login::may_set_up(state, account))
         .filter(|account| login::serves_class(state, front_end, account.class))
         .filter(|account| account.set_up().is_some())
+        .filter(|account| hold::refusal(state, account, Credential::Address).is_none())
         .filter(|account| {
             account
                 .email
@@ -469,7 +472,7 @@ fn begin(
     {
         return Effect::rejected(Rejection::RateLimited { until }, event);
     }
-    let second_right = second_right(state, &mut account, &activation, proofs, now);
+    let second_right = second_proof::second_right(state, &mut account, &activation, proofs, now);
     if !second_right {
         let reason = proofs.second.card_rejection(state, &account, now);
         let event = card::with_reason(state, event, reason);
@@ -532,68 +535,4 @@ fn sets_up_missing_factor(account: &Account, kind: &change::Kind) -> bool {
         | (Some(SetUp::Password), SetUpTarget::Password { .. }) => true,
         (Some(_) | None, _) => false,
     }
-}
-
-/// Whether the credential presented with the mailed code is valid. Counts a wrong password as a
-/// failure.
-fn second_right(
-    state: &State,
-    account: &mut Account,
-    activation: &Activation,
-    proofs: &ActivationProofs<'_>,
-    now: UnixMs,
-) -> bool {
-    let required = RequiredProof::for_account(account);
-    let channel_alone = required == RequiredProof::CurrentPassword;
-    match proofs.second {
-        SecondProof::CurrentPassword(verdict) if channel_alone => {
-            password_right(account, Method::Otp, *verdict, proofs.address, now)
-        }
-        SecondProof::PasswordAndHalf { verdict, matched } if channel_alone => {
-            password_right(account, Method::Otp, *verdict, proofs.address, now)
-                && *matched
-                && activation.issued(now).is_some()
-        }
-        // If only the channel was reset, accept nothing but the existing password for OTP logins.
-        SecondProof::CardPassword(_)
-        | SecondProof::CardSignature(_)
-        | SecondProof::IssuedHalf { .. }
-            if channel_alone =>
-        {
-            false
-        }
-        SecondProof::CurrentPassword(_)
-        | SecondProof::PasswordAndHalf { .. }
-        | SecondProof::RejectedCard(_) => false,
-        SecondProof::CardPassword(verdict) => {
-            password_right(account, Method::Smartcard, *verdict, proofs.address, now)
-        }
-        SecondProof::CardSignature(proof) => {
-            card::check(state, account, proof.as_ref(), now).is_ok()
-        }
-        SecondProof::IssuedHalf { matched } => {
-            *matched && activation.issued(now).is_some() && required == RequiredProof::IssuedHalf
-        }
-    }
-}
-
-/// Whether the method's password is right. Counts a wrong one as a failure.
-fn password_right(
-    account: &mut Account,
-    method: Method,
-    verdict: Verdict,
-    address: Option<IpAddr>,
-    now: UnixMs,
-) -> bool {
-    let Some(password) = account.password(method) else {
-        return false;
-    };
-    let right = verdict.matches(password);
-    if account.locked(method) {
-        return false;
-    }
-    if !right {
-        account.attempts_mut(method).fail(address, now);
-    }
-    right
 }

@@ -33,6 +33,8 @@ use crate::primitives::digest::Digest;
 use crate::primitives::id::{AccountId, FrontEndId, LoginId};
 use crate::primitives::table::{Expires, Record};
 use crate::primitives::time::UnixMs;
+use crate::removal::Removal;
+use crate::removal::hold::{self, Credential};
 use crate::schedule::session::AccessTarget;
 use crate::state::State;
 
@@ -344,9 +346,11 @@ fn serves(state: &State, front_end: &FrontEndId, portal: Portal) -> bool {
     if front_end.is_canary() {
         return true;
     }
+    let id = CallerId::FrontEnd(front_end.clone());
     state
-        .registered(&CallerId::FrontEnd(front_end.clone()))
+        .registered(&id)
         .is_some_and(|known| known.portals.contains(&portal))
+        && !hold::blocks(state, &AccessTarget::Caller(id), &Removal::Portal(portal))
 }
 
 /// Returns when the method's password may be tried again, or `None` if it may be tried now.
@@ -518,7 +522,11 @@ fn mails_codes(state: &State, login: &Login, now: UnixMs) -> bool {
             .email
             .as_ref()
             .is_some_and(|email| email.gets_codes(now));
-        method == Method::Otp && mailed && reached && may_log_in(state, account)
+        method == Method::Otp
+            && mailed
+            && reached
+            && may_authenticate(state, account)
+            && hold::refusal(state, account, Credential::Address).is_none()
     })
 }
 
@@ -527,7 +535,16 @@ fn mails_codes(state: &State, login: &Login, now: UnixMs) -> bool {
 #[must_use]
 pub fn may_log_in(state: &State, account: &Account) -> bool {
     let hold = AccessTarget::Account(account.id.clone());
-    account.active() && !state.is_deleted(account) && state.holds.get(&hold).is_none()
+    account.active() && !state.is_deleted(account) && !hold::blocks_all(state, &hold)
+}
+
+/// Whether the account's factors are checked. From rules version 6, they are for an account on hold
+/// too, so that the person can then be given the reason.
+fn may_authenticate(state: &State, account: &Account) -> bool {
+    match state.has_rules(apply::rules::V6) {
+        true => account.active() && !state.is_deleted(account),
+        false => may_log_in(state, account),
+    }
 }
 
 /// Whether the account may set up 2FA: it passes `may_log_in`, and its participant allows logins.

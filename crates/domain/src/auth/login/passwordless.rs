@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 
 use super::verify::{self, Authenticated};
-use super::{Subject, check_option, event_about, front_end, may_log_in};
+use super::{Subject, check_option, event_about, front_end, may_authenticate};
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
@@ -65,7 +65,7 @@ pub(super) fn log_in(state: &mut State, context: &Context<'_>, login: &PasskeyLo
     let mut account = account.clone();
     state.short_lived.challenges.set(login.challenge);
     let event = with_facts(event, assertion.authenticator, ChannelKind::Passkey);
-    let is_allowed = may_log_in(state, &account);
+    let is_allowed = may_authenticate(state, &account);
     // A reset of the password suspends 2FA logins until the person has set a new one.
     let otp = account.otp.as_mut();
     let Some(otp) = otp.filter(|otp| is_allowed && otp.reset.is_none()) else {
@@ -89,7 +89,7 @@ pub(super) fn log_in(state: &mut State, context: &Context<'_>, login: &PasskeyLo
         front_end,
         address: login.address,
         factor: Factor::PasskeyAlone,
-        channel: Some(ChannelKind::Passkey),
+        channel: Some((assertion.authenticator, ChannelKind::Passkey)),
         overdue: None,
     };
     verify::finish(state, context, person, (&session, &login.token), event)

@@ -2,13 +2,14 @@
 
 use std::net::IpAddr;
 
-use super::{Login, Proof, TRIES_MAX, event_about, front_end, may_log_in};
+use super::{Login, Proof, TRIES_MAX, event_about, front_end, may_authenticate};
 use crate::access::canary;
 use crate::apply::outcome::{Answer, BusinessFunctions, IssuedToken, Rejection};
 use crate::apply::planted::{self, Fault};
 use crate::apply::rules;
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
+use crate::auth::authenticator::AuthenticatorId;
 use crate::auth::authenticator::{self, allow_list, passkey};
 use crate::auth::card;
 use crate::auth::factor::{ChannelKind, CodeProof, Factor, Method};
@@ -22,6 +23,7 @@ use crate::directory::participant;
 use crate::line::LineId;
 use crate::primitives::id::{FrontEndId, LoginId};
 use crate::primitives::time::UnixMs;
+use crate::removal::hold::{self, Credential};
 use crate::schedule::calendar::{Purpose, Session};
 use crate::schedule::session::shadow;
 use crate::state::State;
@@ -68,7 +70,8 @@ pub(super) fn verify(
         use_factor(state, account, &login, proof, (context.now, current))
     });
     let is_right = right.is_some();
-    let Some((mut account, channel)) = right.filter(|(account, _)| may_log_in(state, account))
+    let Some((mut account, channel)) =
+        right.filter(|(account, _)| may_authenticate(state, account))
     else {
         let event = with_card_reason(state, event, &login, proof);
         // A passkey's signature cannot be guessed, so a failure does not count towards the lock.
@@ -154,7 +157,7 @@ pub(super) struct Authenticated<'a> {
     pub(super) front_end: &'a FrontEndId,
     pub(super) address: Option<IpAddr>,
     pub(super) factor: Factor,
-    pub(super) channel: Option<ChannelKind>,
+    pub(super) channel: Option<(AuthenticatorId, ChannelKind)>,
     /// The refusal of a card whose revocation lists are overdue.
     pub(super) overdue: Option<Rejection>,
 }
@@ -174,7 +177,10 @@ pub(super) fn finish(
         Some(Rejection::WrongPortal)
     } else {
         let is_weak = passkey::is_too_weak(&state.policy, account.class, person.factor);
+        let used = person.channel.map(|(id, _)| Credential::Authenticator(id));
         participant::refusal(state, account)
+            .or_else(|| hold::login_refusal(state, account, option.method()))
+            .or_else(|| hold::refusal(state, account, used?))
             .or_else(|| migration::refusal(state, account, option.method(), session, now))
             .or_else(|| person.overdue.take())
             .or_else(|| is_weak.then_some(Rejection::PhishingResistantRequired))
@@ -238,7 +244,7 @@ fn use_factor(
     login: &Login,
     proof: &Proof,
     (now, current): (UnixMs, bool),
-) -> Option<(Account, Option<ChannelKind>)> {
+) -> Option<(Account, Option<(AuthenticatorId, ChannelKind)>)> {
     let mut used = account.clone();
     let kind = match (login.option.method(), proof) {
         (Method::Smartcard, Proof::Card(card_proof)) => {
@@ -251,14 +257,14 @@ fn use_factor(
             let steps = used_steps::window_of(state, &account.id, now);
             let id = otp.check_code(*code, steps, mailed)?;
             otp.use_code(state, id, (*code, now));
-            Some(otp.authenticator(id)?.1.kind())
+            Some((id, otp.authenticator(id)?.1.kind()))
         }
         (Method::Otp, Proof::Passkey(Some(assertion))) => {
             let otp = used.otp.as_mut()?;
             otp.check_passkey(*assertion)
                 .filter(|passkey| !allow_list::refuses(&state.policy, passkey))?;
             otp.use_passkey(*assertion, true, now);
-            Some(ChannelKind::Passkey)
+            Some((assertion.authenticator, ChannelKind::Passkey))
         }
         (Method::Smartcard | Method::Otp, _) => return None,
     };
@@ -304,7 +310,7 @@ fn issue(
     event: Event,
 ) -> Effect {
     let (portal, method) = (login.option.portal(), login.option.method());
-    let (account, channel) = (&login.account, login.channel);
+    let (account, channel) = (&login.account, login.channel.map(|(_, kind)| kind));
     let ends_at = session.closes.min(now.plus(state.policy.token_life_ms));
     let functions = match (session.business_functions_open, portal) {
         (true, _) => BusinessFunctions::Open,

@@ -36,6 +36,7 @@ pub use crate::primitives::card_number::SERIAL_BYTES_MAX;
 use crate::primitives::digest::Digest;
 use crate::primitives::table::Record;
 use crate::primitives::time::UnixMs;
+use crate::removal::hold;
 use crate::schedule::session::{self, AccessTarget};
 use crate::state::State;
 
@@ -482,6 +483,10 @@ pub fn admit(state: &State, issuer: &IssuerId, now: UnixMs) -> Result<(), Reject
 /// # Errors
 /// `Revoked` or `AuthorityRevoked`.
 pub fn check_chain(state: &State, chain: &[Certificate]) -> Result<(), CardRejection> {
+    let mut truncated = hold::lists(state).filter(|(_, is_truncated)| *is_truncated);
+    if truncated.any(|(list, _)| chain.iter().any(|one| list.applies_to(one))) {
+        return Err(CardRejection::OnHold);
+    }
     let sets = lists_in_force(state);
     verdict(chain.iter().position(|certificate| {
         sets.iter().any(|lists| {
@@ -514,11 +519,16 @@ pub(crate) fn overdue(state: &State, card: Option<&CardProof>, now: UnixMs) -> O
 /// Returns the lists that were set on discarded branches and that no operator has repeated or
 /// waived yet. An automatic rollover keeps them in force.
 fn lists_on_hold(state: &State) -> impl Iterator<Item = &List> {
-    let hold = state.holds.get(&AccessTarget::Cards);
-    let sessions = hold.into_iter().flat_map(|hold| &hold.items);
+    // Before rules version 6, only the session's evidence has the lists.
+    let older = state
+        .holds
+        .get(&AccessTarget::Cards)
+        .filter(|_| !state.has_rules(rules::V6));
+    let sessions = older.into_iter().flat_map(|hold| &hold.items);
     sessions
         .filter_map(|(session, _)| state.plan(session)?.sealed.as_ref()?.evidence.as_ref())
         .flat_map(|evidence| &evidence.revocations)
+        .chain(hold::lists(state).map(|(list, _)| list))
 }
 
 /// Returns the lists that were set on this branch. Empty on the main line.

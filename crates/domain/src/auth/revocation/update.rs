@@ -10,7 +10,6 @@ use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::rules;
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind, RepeatReason};
-use crate::line::Carry;
 use crate::primitives::time::UnixMs;
 use crate::state::State;
 
@@ -42,8 +41,7 @@ pub(crate) fn set(state: &mut State, context: &Context<'_>, list: &List) -> Effe
     }
     let carry = state.header.line.carry();
     state.revocations.set(StoredList { list, carry });
-    let repeat = (carry == Carry::DiscardedAtRollover).then_some(RepeatReason::RevocationList);
-    Effect::done(Answer::Nothing, event.repeat(repeat))
+    Effect::done(Answer::Nothing, event.repeat(RepeatReason::RevocationList))
 }
 
 fn may_set(state: &State, context: &Context<'_>, list: &List) -> Result<(), Rejection> {

@@ -15,7 +15,7 @@ use crate::auth::initiation::Activation;
 use crate::auth::migration::Switch;
 use crate::auth::token::{self, TokenId};
 use crate::directory::participant::Participant;
-use crate::line::{Carry, LineId};
+use crate::line::LineId;
 use crate::primitives::digest::Digest;
 use crate::primitives::id::AccountId;
 use crate::state::State;
@@ -269,8 +269,10 @@ fn suspend(
     state.short_lived.tokens.end_for_account(&account.id);
     state.put_account(account);
     let carry = state.header.line.carry();
-    let repeat = (carry == Carry::DiscardedAtRollover).then_some(RepeatReason::Suspension);
-    Effect::done(Answer::Changed { carry }, event.repeat(repeat))
+    Effect::done(
+        Answer::Changed { carry },
+        event.repeat(RepeatReason::Suspension),
+    )
 }
 
 fn revoke_otp(
@@ -293,8 +295,10 @@ fn revoke_otp(
     state.short_lived.tokens.end_for_account(&account.id);
     state.put_account(account);
     let carry = state.header.line.carry();
-    let repeat = (carry == Carry::DiscardedAtRollover).then_some(RepeatReason::OtpRevocation);
-    let effect = Effect::done(Answer::Changed { carry }, event.repeat(repeat));
+    let effect = Effect::done(
+        Answer::Changed { carry },
+        event.repeat(RepeatReason::OtpRevocation),
+    );
     review::add_for_review(state, context, &by, effect)
 }
 
@@ -333,7 +337,7 @@ fn revoke_authenticator(
     id: AuthenticatorId,
     reason: &str,
 ) -> Result<Effect, Rejection> {
-    let event = authenticator::remove(state, &mut account, id)?;
+    let event = authenticator::remove(&mut account, id)?;
     account.taken_at = Some(context.now);
     account.invalidate_procedures();
     state.short_lived.tokens.end_for_account(&account.id);
@@ -362,8 +366,10 @@ fn revoke_card(
     state.short_lived.tokens.end_for_account(&account.id);
     state.put_account(account);
     let carry = state.header.line.carry();
-    let repeat = (carry == Carry::DiscardedAtRollover).then_some(RepeatReason::CardRevocation);
-    Effect::done(Answer::Changed { carry }, event.repeat(repeat))
+    Effect::done(
+        Answer::Changed { carry },
+        event.repeat(RepeatReason::CardRevocation),
+    )
 }
 
 /// Disables a login method. If that takes effect now, it also ends the logins of that method.
@@ -403,8 +409,10 @@ fn disable_method(
     account.taken_at = Some(context.now);
     state.put_account(account);
     let carry = state.header.line.carry();
-    let repeat = (carry == Carry::DiscardedAtRollover).then_some(RepeatReason::MethodDisabled);
-    Effect::done(Answer::Changed { carry }, event.repeat(repeat))
+    Effect::done(
+        Answer::Changed { carry },
+        event.repeat(RepeatReason::MethodDisabled),
+    )
 }
 
 fn set_title(state: &mut State, mut account: Account, by: &By, title: &str) -> Effect {

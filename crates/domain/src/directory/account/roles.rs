@@ -5,7 +5,6 @@ use crate::apply::Effect;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::audit::{Event, Facts, Kind, RepeatReason};
 use crate::directory::change_request;
-use crate::line::Carry;
 use crate::primitives::time::UnixMs;
 use crate::sso::client_login;
 use crate::sso::role::{HELD_MAX, Role};
@@ -80,6 +79,8 @@ pub(super) fn remove(
     client_login::end_for_account(state, &account.id, &role.application);
     state.put_account(account);
     let carry = state.header.line.carry();
-    let repeat = (carry == Carry::DiscardedAtRollover).then_some(RepeatReason::RoleRemoval);
-    Effect::done(Answer::Changed { carry }, event.repeat(repeat))
+    Effect::done(
+        Answer::Changed { carry },
+        event.repeat(RepeatReason::RoleRemoval),
+    )
 }

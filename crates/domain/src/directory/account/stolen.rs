@@ -11,7 +11,6 @@ use crate::audit::{Event, Facts, Kind, RepeatReason};
 use crate::auth::initiation::Activation;
 use crate::directory::change_request::{ChangeRequest, Decision};
 use crate::directory::notice;
-use crate::line::Carry;
 use crate::primitives::time::UnixMs;
 use crate::state::State;
 
@@ -43,7 +42,7 @@ pub(super) fn report(
     let event = Event::for_account(Kind::AccountReportedStolen, &account)
         .by(&by)
         .detail(reason)
-        .repeat((carry == Carry::DiscardedAtRollover).then_some(RepeatReason::Suspension));
+        .repeat(RepeatReason::Theft);
     let mut effect = Effect::done(Answer::Changed { carry }, event);
     effect
         .events

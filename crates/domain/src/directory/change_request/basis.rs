@@ -9,6 +9,7 @@ use crate::primitives::digest::Digest;
 use crate::primitives::encoding::encode;
 use crate::primitives::id::AccountId;
 use crate::primitives::time::UnixMs;
+use crate::removal::hold;
 use crate::sso::role::Role;
 use crate::state::State;
 
@@ -57,7 +58,9 @@ pub(super) fn outdated(state: &State, request: &ChangeRequest) -> bool {
     };
     // Older versions stored no hash of the fields (`basis`), so their requests skip the comparison.
     let current = current_digest(state, &request.account, &request.act);
-    taken || (request.basis.is_some() && request.basis != current)
+    taken
+        || hold::blocks_request(state, request)
+        || (request.basis.is_some() && request.basis != current)
 }
 
 /// Outdates the open requests for a role that is being removed. The account returns to the state

@@ -10,7 +10,6 @@ use crate::auth::factor::{Card, Method, Reset};
 use crate::auth::migration::Switch;
 use crate::directory::account::{Account, By, Email, Status, roles};
 use crate::directory::notice;
-use crate::line::Carry;
 use crate::primitives::id::CardNumber;
 use crate::primitives::time::UnixMs;
 use crate::state::State;
@@ -143,7 +142,7 @@ pub(super) fn carry_out(
     let Some(mut account) = account else {
         return event;
     };
-    let repeat = repeat(state, request, &account);
+    let repeat = repeat(request, &account);
     let mut event = Event::for_account(request.act.kind(), &account)
         .repeat(repeat)
         .detail(request.reason.clone());
@@ -202,12 +201,8 @@ pub(super) fn carry_out(
     event
 }
 
-/// Returns why the change belongs on the must-repeat list, if it does. That is so on a branch, if
-/// the change removes access or replaces something that may be compromised.
-fn repeat(state: &State, request: &ChangeRequest, account: &Account) -> Option<RepeatReason> {
-    if state.header.line.carry() == Carry::CarriedForward {
-        return None;
-    }
+/// Returns the reason, if the change removes access or replaces something that may be compromised.
+fn repeat(request: &ChangeRequest, account: &Account) -> Option<RepeatReason> {
     let was_lost = request.change_reason == Reason::LostOrCompromised;
     match &request.act {
         Act::Delete => Some(RepeatReason::Deletion),

@@ -19,6 +19,7 @@ use crate::directory::account::Account;
 use crate::directory::participant;
 use crate::primitives::id::{AccountId, SessionId};
 use crate::primitives::time::UnixMs;
+use crate::removal::{hold, ledger};
 use crate::schedule::session::{AccessTarget, Plan, Reply};
 use crate::state::State;
 
@@ -57,9 +58,21 @@ fn kept_changes(state: &State, session: &SessionId) -> KeptChanges {
     let Some(record) = state.plan(session).and_then(|plan| plan.sealed.as_ref()) else {
         return kept;
     };
-    for item in record.evidence.iter().flat_map(|all| &all.must_repeat) {
-        let is_kept = record.held.contains(&item.sequence)
-            || record.replies.get(&item.sequence) == Some(&Reply::Repeated);
+    let listed = record
+        .evidence
+        .iter()
+        .flat_map(|all| &all.must_repeat)
+        .map(|item| {
+            let is_repeated = record.replies.get(&item.sequence) == Some(&Reply::Repeated);
+            (item, is_repeated || record.held.contains(&item.sequence))
+        });
+    let stored = ledger::items(state, session, 0).map(|item| {
+        (
+            &item.change,
+            !matches!(item.reply, Some(Reply::Waived { .. })),
+        )
+    });
+    for (item, is_kept) in listed.chain(stored) {
         if let (true, AccessTarget::Account(id)) = (is_kept, &item.of) {
             let kinds = kept.entry(id.clone()).or_default();
             kinds.extend(change_of(item.kind));
@@ -83,7 +96,19 @@ fn change_of(reason: RepeatReason) -> Option<audit::Kind> {
         RepeatReason::EmailCompromised => audit::Kind::EmailSet,
         RepeatReason::RoleRemoval => audit::Kind::RoleRemoved,
         RepeatReason::AuthenticatorRemoval => audit::Kind::AuthenticatorRemoved,
-        RepeatReason::ParticipantSuspension | RepeatReason::RevocationList => return None,
+        RepeatReason::Theft => audit::Kind::AccountReportedStolen,
+        RepeatReason::ParticipantSuspension
+        | RepeatReason::RevocationList
+        | RepeatReason::CardReplacement
+        | RepeatReason::RecoveryCodesVoided
+        | RepeatReason::ParticipantDeletion
+        | RepeatReason::CallerRetirement
+        | RepeatReason::CallerReplacement
+        | RepeatReason::GrantWithdrawal
+        | RepeatReason::ClientRetirement
+        | RepeatReason::ApplicationRestriction
+        | RepeatReason::PolicyRestriction
+        | RepeatReason::Unclassified => return None,
     })
 }
 
@@ -102,7 +127,7 @@ fn notice(
         if !account.active() {
             changes.remove(&audit::Kind::AccountSuspended);
             restriction = Some(Restriction::Suspended);
-        } else if state.is_held(account) {
+        } else if state.is_held(account) || hold::on_account(state, account).next().is_some() {
             restriction = Some(Restriction::Held);
         } else if !participant::allows_login(state, account) {
             restriction = Some(Restriction::ParticipantSuspended);

@@ -1,4 +1,4 @@
-//! Limits the length of the must-repeat list.
+//! Limits the length of the must-repeat list of a branch from before rules version 6.
 //!
 //! The list and its answers travel in one log entry. An oversized entry would block the rollover.
 
@@ -9,8 +9,8 @@ use super::{AccessTarget, MustRepeat};
 use crate::audit::RepeatReason;
 use crate::primitives::id::ParticipantId;
 
-/// Maximum length of the must-repeat list. Beyond it, the participants with the most items get one
-/// combined item each, until the list fits. No change is omitted.
+/// Maximum length of the must-repeat list. Before rules version 6, the participants with the most
+/// items get one combined item each, until the list fits.
 pub const MUST_REPEAT_MAX: usize = 1_000;
 
 /// Builds the must-repeat list, combining items as needed to fit `MUST_REPEAT_MAX`. Each input item

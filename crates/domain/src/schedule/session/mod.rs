@@ -2,13 +2,14 @@
 //! tracks it is called the session's plan.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
 mod agreed;
 mod command;
+mod item;
 mod listed;
+mod older_holds;
 mod plan;
 mod reschedule;
 pub mod resume;
@@ -19,10 +20,11 @@ pub mod unplanned;
 pub(crate) use agreed::operator;
 pub use agreed::valid_approvals;
 pub use command::Command;
+pub use item::{AccessTarget, Hold, MustRepeat, Reply};
 pub use listed::MUST_REPEAT_MAX;
+pub use older_holds::is_repeated;
 pub(crate) use plan::{apply, planned};
 pub(crate) use reschedule::reschedule;
-pub use rollover::is_repeated;
 pub(crate) use rollover::{
     DROPPED, branch_may_have_served, close_and_abandon, end_without_evidence,
 };
@@ -31,19 +33,17 @@ pub use unplanned::may_open_unplanned;
 use crate::access::approval;
 use crate::apply::Context;
 use crate::audit;
-use crate::auth::authenticator::AuthenticatorId;
-use crate::auth::factor::{ChannelKind, Method};
 use crate::auth::revocation;
 use crate::auth::used_steps::UsedStep;
 use crate::directory::notice::forgotten;
 use crate::line::LogId;
 use crate::primitives::digest::Digest;
 use crate::primitives::encoding;
-use crate::primitives::id::{AccountId, ParticipantId, SessionId};
+use crate::primitives::id::SessionId;
 use crate::primitives::table::Record;
 use crate::primitives::time::UnixMs;
+use crate::removal::ItemCollector;
 use crate::schedule::calendar;
-use crate::sso::role::Role;
 use crate::state::State;
 
 /// Maximum plans (records of opened sessions) kept. The oldest finished one is evicted first.
@@ -279,101 +279,6 @@ impl Record for Approvals {
     }
 }
 
-/// The account, participant or smartcards from which a change on the branch removed access.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum AccessTarget {
-    /// One account.
-    Account(AccountId),
-    /// All accounts of a participant.
-    Participant(ParticipantId),
-    /// The smartcards that the certificate revocation lists name.
-    Cards,
-}
-
-impl AccessTarget {
-    /// Returns the account, participant or smartcards that an audited change affected, if any.
-    #[must_use]
-    pub fn of(row: &audit::Row) -> Option<Self> {
-        match (&row.account, &row.participant) {
-            (Some(account), _) => Some(Self::Account(account.clone())),
-            (None, Some(firm)) => Some(Self::Participant(firm.clone())),
-            (None, None) => {
-                let is_list = row.repeat == Some(audit::RepeatReason::RevocationList);
-                is_list.then_some(Self::Cards)
-            }
-        }
-    }
-}
-
-impl fmt::Display for AccessTarget {
-    /// Writes an account's user id, a participant's resource name, or `smartcards`.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Account(id) => write!(f, "{id}"),
-            Self::Participant(id) => write!(f, "participants/{id}"),
-            Self::Cards => write!(f, "smartcards"),
-        }
-    }
-}
-
-/// A block on an account, a participant or smartcards. An automatic rollover places it when their
-/// must-repeat items have no answer.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Hold {
-    /// The account, participant or smartcards that are blocked.
-    pub of: AccessTarget,
-    /// The unanswered must-repeat items, each identified by its session and sequence number.
-    pub items: BTreeSet<(SessionId, u64)>,
-}
-
-impl Record for Hold {
-    type Key = AccessTarget;
-    const TABLE: &'static str = "hold";
-    fn key(&self) -> AccessTarget {
-        self.of.clone()
-    }
-}
-
-/// A change on the branch that must be repeated on the main line, or waived.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MustRepeat {
-    /// The audit record's sequence number on the branch.
-    pub sequence: u64,
-    /// The account, participant or smartcards that the change affected.
-    pub of: AccessTarget,
-    /// The kind of change.
-    pub kind: audit::RepeatReason,
-    /// The login method, if the change concerned one.
-    pub method: Option<Method>,
-    /// The role, if the change removed one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub role: Option<Role>,
-    /// The authenticator, if the change removed one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub authenticator: Option<(AuthenticatorId, ChannelKind)>,
-    /// The time of the change.
-    pub at: UnixMs,
-    /// The person who made the change.
-    pub by: String,
-    /// If this item combines all of a participant's items (see `MUST_REPEAT_MAX`), the number of
-    /// items that it replaces. `at` and `by` then come from the latest of them.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub stands_for: Option<u64>,
-}
-
-/// An operator's answer to a must-repeat item.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Reply {
-    /// The change has been repeated on the main line. The rollover is rejected if the main line's
-    /// state shows otherwise.
-    Repeated,
-    /// The change will not be repeated.
-    Waived {
-        /// The operator's reason.
-        reason: String,
-    },
-}
-
 /// The summary of a closed branch that the main line records at rollover.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Evidence {
@@ -399,9 +304,11 @@ pub struct Evidence {
     pub forgotten: BTreeMap<audit::Kind, u64>,
     /// The number of accounts that the discarded changes affected.
     pub accounts: u64,
-    /// The must-repeat list. For each account or participant, it has only the latest change of each
-    /// kind. If it would exceed `MUST_REPEAT_MAX`, a participant's items are combined into one.
+    /// The must-repeat list, with at most `MUST_REPEAT_MAX` items.
     pub must_repeat: Vec<MustRepeat>,
+    /// The number of further items. They are put on hold before the rollover, in entries of their own.
+    #[serde(default, skip_serializing_if = "crate::access::policy::is_zero")]
+    pub unlisted: u64,
     /// The smartcard revocation lists that were loaded on the branch.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub revocations: Vec<revocation::List>,
@@ -421,29 +328,33 @@ impl Evidence {
     pub fn count<'a>(&mut self, rows: impl Iterator<Item = &'a audit::Row>) {
         let mut accounts = BTreeSet::new();
         let mut items = BTreeMap::new();
+        let mut typed = ItemCollector::for_branch();
         for row in rows.filter(|row| row.is_change()) {
             *self.forgotten.entry(row.kind).or_insert(0) += 1;
             accounts.extend(&row.account);
-            if let (Some(kind), Some(of)) = (row.repeat, AccessTarget::of(row)) {
-                // Several changes of one kind to the same account or participant give one item,
+            if row.removed.is_some() {
+                typed.add(row);
+            } else if let (Some(kind), Some(of)) = (row.repeat, AccessTarget::of(row)) {
+                // Before rules version 6, changes of one kind to the same target give one item,
                 // except that each role and each authenticator has its own.
-                let item = MustRepeat {
-                    sequence: row.sequence,
-                    of: of.clone(),
-                    kind,
-                    method: row.method,
-                    role: row.role().cloned(),
-                    authenticator: row.authenticator(),
-                    at: row.at,
-                    by: row.by.clone(),
-                    stands_for: None,
-                };
+                let item = MustRepeat::from_row(row, kind, of.clone());
                 let key = (of, kind, row.method, row.role(), row.authenticator());
                 items.insert(key, (row.participant.clone(), item));
             }
         }
         self.accounts = accounts.len() as u64;
         self.must_repeat = listed::listed(items.into_values().collect());
+        let mut typed = typed.finish();
+        // Only the evidence carries the revocation lists, so their item must be listed.
+        typed.sort_by_key(|item| {
+            (
+                item.of != AccessTarget::Cards,
+                matches!(item.of, AccessTarget::Account(_)),
+            )
+        });
+        self.unlisted = typed.len().saturating_sub(MUST_REPEAT_MAX) as u64;
+        self.must_repeat
+            .extend(typed.into_iter().take(MUST_REPEAT_MAX));
         self.must_repeat.sort_by_key(|item| item.sequence);
     }
 }

@@ -27,6 +27,7 @@ pub(crate) fn apply(
     command: &Command,
 ) -> Effect {
     let event = Event::new(command.kind());
+    let mut further = Vec::new();
     let result = check_line(line, command).and_then(|()| match command {
         Command::Approve { act, plan } => approve(state, context, act, *plan),
         Command::Open { session } => open(state, context, session),
@@ -54,13 +55,16 @@ pub(crate) fn apply(
             evidence,
             replies,
             gap_accepted.as_ref(),
+            &mut further,
         ),
         Command::Abandon {
             session,
             refused,
             reason,
         } => abandon(state, context, session, refused, reason),
-        Command::AnswerHolds { session, replies } => answer_holds(state, context, session, replies),
+        Command::AnswerHolds { session, replies } => {
+            answer_holds(state, context, session, replies, &mut further)
+        }
         Command::OpenShadow {
             session,
             duration_ms,
@@ -90,7 +94,11 @@ pub(crate) fn apply(
         );
     }
     match result {
-        Ok(answer) => Effect::done(answer, with_approvals(state, command, event)),
+        Ok(answer) => {
+            let mut effect = Effect::done(answer, with_approvals(state, command, event));
+            effect.events.extend(further);
+            effect
+        }
         Err(rejection) => Effect::rejected(rejection, event),
     }
 }

@@ -176,6 +176,7 @@ pub(super) fn force(
                 return Err(Rejection::OutsideSession { opens, closes });
             }
             approved(state, context, &act, &session)?;
+            rollover::open_gap(state, &session);
             end_unopened(state, context, session, reason, ending);
             line::raise_totp_floor(state, context.now);
         }

@@ -5,23 +5,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::agreed::{approved, authorise, operator};
 use super::plan::{TransitionResult, is_majority, plan_answer, plan_of, require_phase};
 use super::{
-    AccessTarget, Act, BranchRecord, Ending, Evidence, Hold, MustRepeat, Phase, Plan,
-    REASON_BYTES_MAX, Reply,
+    Act, BranchRecord, Ending, Evidence, MustRepeat, Phase, Plan, REASON_BYTES_MAX, Reply,
+    older_holds,
 };
 use crate::access::script::ScriptOperation;
 use crate::apply::Context;
-use crate::apply::envelope::Actor;
-use crate::apply::outcome::Rejection;
+use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::planted::{self, Fault};
 use crate::apply::rules;
-use crate::audit::RepeatReason;
-use crate::auth::factor::{Method, Otp, Password, Reset};
-use crate::auth::migration::Switch;
+use crate::audit::Event;
 use crate::auth::{totp, used_steps};
 use crate::directory::notice::forgotten::NotificationProgress;
 use crate::line;
 use crate::primitives::id::{NodeId, SessionId};
 use crate::primitives::time::UnixMs;
+use crate::removal::{branch, ledger};
 use crate::schedule::calendar::Session;
 use crate::state::State;
 
@@ -36,6 +34,21 @@ pub(super) fn roll_over(
     evidence: &Evidence,
     replies: &BTreeMap<u64, Reply>,
     gap_accepted: Option<&String>,
+    events: &mut Vec<Event>,
+) -> TransitionResult {
+    let answer = end_branch(state, context, id, evidence, replies, gap_accepted, events)?;
+    branch::update_record(state, id);
+    Ok(answer)
+}
+
+fn end_branch(
+    state: &mut State,
+    context: &Context<'_>,
+    id: &SessionId,
+    evidence: &Evidence,
+    replies: &BTreeMap<u64, Reply>,
+    gap_accepted: Option<&String>,
+    events: &mut Vec<Event>,
 ) -> TransitionResult {
     authorise(state, context, id, ScriptOperation::RollOver)?;
     let plan = plan_of(state, id)?.clone();
@@ -59,9 +72,14 @@ pub(super) fn roll_over(
         items = &[];
     }
     let source = (evidence, plan.opened_at);
-    let held = check_replies(state, context, source, items, replies)?;
+    let held = if state.has_rules(rules::V6) && plan.shadow.is_none() {
+        *events = branch::roll_over(state, context, evidence, replies)?;
+        BTreeSet::new()
+    } else {
+        older_holds::check_replies(state, context, source, items, replies)?
+    };
     for item in items.iter().filter(|item| held.contains(&item.sequence)) {
-        hold(state, id, &item.of, item.sequence);
+        older_holds::hold(state, id, &item.of, item.sequence);
     }
     crate::sso::logout::carry(state, id, evidence.logouts.as_ref());
     // Keep the reason for the abandonment.
@@ -214,143 +232,29 @@ fn check_evidence(
 /// Checks that each answer refers to a must-repeat item, and that each waiver has a reason of valid
 /// length. This runs before `check_replies`, so an operator learns of a malformed answer before
 /// repeating any change.
-fn check_answers(items: &[MustRepeat], replies: &BTreeMap<u64, Reply>) -> Result<(), Rejection> {
+pub(super) fn check_answers(
+    items: &[MustRepeat],
+    replies: &BTreeMap<u64, Reply>,
+) -> Result<(), Rejection> {
     let known: BTreeSet<u64> = items.iter().map(|item| item.sequence).collect();
     for (item, reply) in replies {
         if !known.contains(item) {
             let problem = format!("there is no item {item} to answer");
             return Err(Rejection::BadValues(vec![problem]));
         }
-        match reply {
-            Reply::Waived { reason } if reason.is_empty() || reason.len() > REASON_BYTES_MAX => {
-                let problem =
-                    format!("item {item} is waived for a reason of 1 to {REASON_BYTES_MAX} bytes");
-                return Err(Rejection::BadValues(vec![problem]));
-            }
-            Reply::Waived { .. } | Reply::Repeated => {}
-        }
+        check_reason((item, reply))?;
     }
     Ok(())
 }
 
-/// Returns the must-repeat items that have no answer. Only an automatic rollover may leave any;
-/// other callers are rejected. After that, checks that each item answered as repeated really was.
-fn check_replies(
-    state: &State,
-    context: &Context<'_>,
-    source: (&Evidence, UnixMs),
-    items: &[MustRepeat],
-    replies: &BTreeMap<u64, Reply>,
-) -> Result<BTreeSet<u64>, Rejection> {
-    let unanswered: BTreeSet<u64> = items
-        .iter()
-        .map(|item| item.sequence)
-        .filter(|item| !replies.contains_key(item))
-        .collect();
-    match context.actor {
-        Actor::Operator(_) | Actor::FrontEnd(_) | Actor::BackEnd(_) | Actor::Script(_)
-            if !unanswered.is_empty() =>
-        {
-            return Err(Rejection::Unanswered(unanswered.into_iter().collect()));
+fn check_reason((item, reply): (&u64, &Reply)) -> Result<(), Rejection> {
+    match reply {
+        Reply::Waived { reason } if reason.is_empty() || reason.len() > REASON_BYTES_MAX => {
+            let problem =
+                format!("item {item} is waived for a reason of 1 to {REASON_BYTES_MAX} bytes");
+            Err(Rejection::BadValues(vec![problem]))
         }
-        Actor::Operator(_)
-        | Actor::FrontEnd(_)
-        | Actor::BackEnd(_)
-        | Actor::Node(_)
-        | Actor::Script(_) => {}
-    }
-    let not_repeated = items.iter().find(|item| {
-        replies.get(&item.sequence) == Some(&Reply::Repeated) && !is_repeated(state, source, item)
-    });
-    match not_repeated {
-        Some(item) => Err(Rejection::NotRepeated {
-            item: item.sequence,
-        }),
-        None => Ok(unanswered),
-    }
-}
-
-/// Whether the must-repeat item has been repeated on this line: the same access is removed here, or
-/// the credential was replaced after the session opened (`since`).
-#[must_use]
-pub fn is_repeated(
-    state: &State,
-    (evidence, since): (&Evidence, UnixMs),
-    item: &MustRepeat,
-) -> bool {
-    let account = match &item.of {
-        AccessTarget::Account(id) => state.account(id),
-        AccessTarget::Participant(id) => {
-            return state.firm(id).is_none_or(|firm| !firm.active());
-        }
-        AccessTarget::Cards => {
-            return evidence.revocations.iter().all(|list| {
-                let own = list.counterpart(state);
-                own.is_some_and(|own| !list.is_newer_than(own))
-            });
-        }
-    };
-    // A suspension does not repeat the removal of a role: resuming the account would restore it.
-    if let Some(role) = &item.role {
-        return account.is_none_or(|one| state.is_deleted(one) || !one.roles.contains(role));
-    }
-    if let Some((id, _)) = item.authenticator {
-        let otp = account
-            .filter(|one| !state.is_deleted(one))
-            .and_then(|one| one.otp.as_ref());
-        return otp.is_none_or(|otp| otp.authenticator(id).is_none());
-    }
-    let Some(account) = account.filter(|account| account.active() && !state.is_deleted(account))
-    else {
-        return true;
-    };
-    let method = item.method.unwrap_or(Method::Otp);
-    let set_since = |password: &Password| password.set_at > since;
-    let initiated_since = |otp: &Otp| otp.initiated_at > since;
-    match item.kind {
-        // The account is active here. The other kinds were handled above.
-        RepeatReason::Suspension
-        | RepeatReason::Deletion
-        | RepeatReason::ParticipantSuspension
-        | RepeatReason::RoleRemoval
-        | RepeatReason::AuthenticatorRemoval
-        | RepeatReason::RevocationList => false,
-        RepeatReason::MethodDisabled => account.methods.get(method) != Switch::On,
-        RepeatReason::CardRevocation => account
-            .card
-            .as_ref()
-            .is_none_or(|card| card.password.set_at > since),
-        RepeatReason::OtpRevocation => account.otp.as_deref().is_none_or(initiated_since),
-        // A channel that has been reset cannot be used to log in.
-        RepeatReason::ChannelCompromised | RepeatReason::ChannelReset => account
-            .otp
-            .as_ref()
-            .is_none_or(|otp| initiated_since(otp) || otp.reset == Some(Reset::Channel)),
-        RepeatReason::PasswordCompromised | RepeatReason::PasswordReset => {
-            account.password(method).is_none_or(set_since)
-        }
-        RepeatReason::EmailCompromised => account
-            .email
-            .as_ref()
-            .is_none_or(|email| email.since > since),
-    }
-}
-
-fn hold(state: &mut State, session: &SessionId, of: &AccessTarget, item: u64) {
-    let mut hold = state.holds.get(of).cloned().unwrap_or_else(|| Hold {
-        of: of.clone(),
-        items: BTreeSet::new(),
-    });
-    hold.items.insert((session.clone(), item));
-    state.holds.set(hold);
-    // If the evidence arrived late, the main line has been serving, so end the affected tokens.
-    if state.has_rules(rules::V5) {
-        let tokens = &mut state.short_lived.tokens;
-        match of {
-            AccessTarget::Account(id) => tokens.end_for_account(id),
-            AccessTarget::Participant(id) => tokens.end_where(|token| token.participant == *id),
-            AccessTarget::Cards => tokens.end_where(|token| token.method() == Method::Smartcard),
-        };
+        Reply::Waived { .. } | Reply::Repeated | Reply::Held => Ok(()),
     }
 }
 
@@ -416,6 +320,7 @@ pub(super) fn end_abandoned(
     plan: Plan,
     record: BranchRecord,
 ) {
+    open_gap(state, &plan.session);
     end_plan(state, context, plan, Phase::Abandoned, record);
     line::raise_totp_floor(state, context.now);
 }
@@ -453,7 +358,25 @@ pub(super) fn abandon(
     let act = Act::Abandon(id.clone());
     approved(state, context, &act, &plan.session)?;
     close_and_abandon(state, context, plan, reason);
+    if state
+        .plan(id)
+        .is_some_and(|plan| !plan.awaits_evidence(state))
+    {
+        ledger::close_gap(state, id);
+    }
     plan_answer(id, Phase::Abandoned)
+}
+
+/// Records that the session's removals are unknown until its branch's evidence arrives.
+pub(super) fn open_gap(state: &mut State, session: &Session) {
+    let opened = state
+        .plan(&session.id)
+        .map_or(session.opens, |plan| plan.opened_at);
+    let gap = ledger::Gap {
+        from: opened.min(session.opens),
+        until: Some(session.closes),
+    };
+    ledger::open_branch(state, &session.id, Some(gap));
 }
 
 pub(super) fn answer_holds(
@@ -461,44 +384,13 @@ pub(super) fn answer_holds(
     context: &Context<'_>,
     id: &SessionId,
     replies: &BTreeMap<u64, Reply>,
+    events: &mut Vec<Event>,
 ) -> TransitionResult {
     operator(context)?;
-    let mut plan = plan_of(state, id)?.clone();
-    let since = plan.opened_at;
-    let Some(record) = plan.sealed.as_mut() else {
-        return Err(Rejection::WrongPhase { phase: plan.phase });
-    };
-    let Some(evidence) = &record.evidence else {
-        check_answers(&[], replies)?;
-        return Err(Rejection::AlreadySo);
-    };
-    check_answers(&evidence.must_repeat, replies)?;
-    let items: Vec<MustRepeat> = evidence
-        .must_repeat
-        .iter()
-        .filter(|item| record.held.contains(&item.sequence))
-        .filter(|item| replies.contains_key(&item.sequence))
-        .cloned()
-        .collect();
-    if items.is_empty() {
-        return Err(Rejection::AlreadySo);
+    if ledger::history(state, id).is_none() {
+        return older_holds::answer_holds(state, context, id, replies);
     }
-    check_replies(state, context, (evidence, since), &items, replies)?;
-    for item in &items {
-        record.held.remove(&item.sequence);
-        if let Some(reply) = replies.get(&item.sequence) {
-            record.replies.insert(item.sequence, reply.clone());
-        }
-        let mut has_items_left = false;
-        state.holds.change(&item.of, |hold| {
-            hold.items.remove(&(id.clone(), item.sequence));
-            has_items_left = !hold.items.is_empty();
-        });
-        if !has_items_left {
-            state.holds.remove(&item.of);
-        }
-    }
-    let phase = plan.phase;
-    state.plans.set(plan);
-    plan_answer(id, phase)
+    replies.iter().try_for_each(check_reason)?;
+    *events = branch::answer_holds(state, id, replies)?;
+    Ok(Answer::Nothing)
 }

@@ -26,6 +26,7 @@ use crate::line::{self, LineId};
 use crate::primitives::id::{AccountId, ParticipantId, SessionId};
 use crate::primitives::table::{Expiring, Table};
 use crate::primitives::time::UnixMs;
+use crate::removal::hold;
 use crate::schedule::calendar::Session;
 use crate::state::State;
 
@@ -94,6 +95,7 @@ pub fn main_line_allows(
     !is_locked
         && login::may_set_up(main, account)
         && is_unchanged(copy, account)
+        && hold::on_account(main, account).eq(hold::on_account(branch, copy))
         && migration::admit(main, method, now).is_ok()
         && migration::refusal(main, account, method, &plan.session, now).is_none()
 }

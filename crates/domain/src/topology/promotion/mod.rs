@@ -23,6 +23,7 @@ use crate::primitives::digest::Digest;
 use crate::primitives::encoding;
 use crate::primitives::id::{CentreName, NodeId};
 use crate::primitives::time::UnixMs;
+use crate::removal::ledger::{self, Cause, Gap};
 use crate::schedule::session::{self, Plan};
 use crate::state::{Digested, State};
 use crate::topology::centre::{self, Centres, RetiredNode};
@@ -452,6 +453,14 @@ fn apply_promotion(
     }
     if terms.accepted_loss != Loss::None {
         crate::auth::authenticator::recovery::void_all(state);
+    }
+    if state.has_rules(rules::V6) {
+        let gap = (terms.accepted_loss != Loss::None).then(|| Gap {
+            from: context.previous,
+            until: (!terms.accepts_split_brain).then_some(context.now),
+        });
+        let (epoch, head) = (state.header.epoch, state.header.audit);
+        ledger::open(state, Cause::Promotion { epoch }, Some(head), gap);
     }
     state.header.epoch = terms.epoch;
     let has_other = centres.secondary.is_some();

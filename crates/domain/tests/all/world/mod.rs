@@ -484,6 +484,7 @@ impl World {
             forgotten: BTreeMap::new(),
             accounts: 0,
             must_repeat: Vec::new(),
+            unlisted: 0,
             revocations: revocation::branch_lists(&self.state).cloned().collect(),
             used_steps: used_steps::to_carry(&self.state),
             logouts: domain::sso::logout::BranchLogouts::from_branch(&self.state),

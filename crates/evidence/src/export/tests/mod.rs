@@ -51,6 +51,7 @@ fn rows(from: Head, count: u64) -> Vec<Row> {
                 portal: None,
                 method: None,
                 repeat: None,
+                removed: None,
                 detail: None,
                 approval: None,
                 approved: None,

@@ -3,12 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use domain::audit::{Kind, RepeatReason, Row};
-use domain::auth::authenticator::AuthenticatorId;
-use domain::auth::factor::Method;
+use domain::audit::{Kind, Row};
 use domain::primitives::id::{AccountId, NodeId};
-use domain::schedule::session::AccessTarget;
-use domain::sso::role::Role;
+use domain::removal::ItemCollector;
 use domain::{LineId, LineRef};
 
 use crate::edge::Edge;
@@ -20,15 +17,6 @@ const PAGES_MAX: usize = 16;
 /// The timeout for fetching a page from a node of the branch, in addition to the round trips.
 const FETCH_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Changes with the same key make one must-repeat item.
-type ItemKey = (
-    AccessTarget,
-    RepeatReason,
-    Option<Method>,
-    Option<Role>,
-    Option<AuthenticatorId>,
-);
-
 /// The running count of a branch's changes, and the position reached in its audit trail.
 #[derive(Debug)]
 pub(crate) struct Tally {
@@ -37,7 +25,7 @@ pub(crate) struct Tally {
     branch_started: bool,
     changes: u64,
     accounts: BTreeSet<AccountId>,
-    repeats: BTreeSet<ItemKey>,
+    repeats: ItemCollector,
 }
 
 /// The numbers of changes, affected accounts and must-repeat items on a branch.
@@ -56,12 +44,11 @@ impl Tally {
             branch_started: false,
             changes: 0,
             accounts: BTreeSet::new(),
-            repeats: BTreeSet::new(),
+            repeats: ItemCollector::for_branch(),
         }
     }
 
-    /// Counts rows by the same rules as `domain::schedule::session::Evidence::count`, with one
-    /// difference: that function merges a participant's must-repeat items if there are too many.
+    /// Counts rows by the same rules as `domain::schedule::session::Evidence::count`.
     fn add(&mut self, rows: &[Row]) {
         for row in rows {
             self.next = row.sequence.saturating_add(1);
@@ -71,12 +58,7 @@ impl Tally {
             }
             self.changes = self.changes.saturating_add(1);
             self.accounts.extend(row.account.clone());
-            if let (Some(kind), Some(subject)) = (row.repeat, AccessTarget::of(row)) {
-                let authenticator = row.authenticator().map(|(id, _)| id);
-                let role = row.role().cloned();
-                self.repeats
-                    .insert((subject, kind, row.method, role, authenticator));
-            }
+            self.repeats.add(row);
         }
     }
 
@@ -84,7 +66,7 @@ impl Tally {
         Counts {
             changes: self.changes,
             accounts: self.accounts.len() as u64,
-            repeats: self.repeats.len() as u64,
+            repeats: self.repeats.count() as u64,
         }
     }
 }

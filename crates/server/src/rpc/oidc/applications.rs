@@ -66,12 +66,12 @@ fn describe(
 ) -> Option<wire::OwnApplication> {
     let (settings, latest) = (&own.settings, provider.latest(own));
     let admits = |one: &Application| {
-        let admitted = one.settings.admit(account, factor);
+        let admitted = one.settings.admit(&provider.state, account, factor);
         matches!(admitted, Ok(()) | Err(Denial::Method | Denial::Phishable))
     };
     let url = latest.client().and_then(|client| client.url.clone());
     let mut clients = own.client().into_iter().chain(latest.client());
-    let roles = access::roles(account, &settings.id);
+    let roles = access::roles(&provider.state, account, &settings.id);
     (admits(own) && admits(latest)).then(|| wire::OwnApplication {
         application: settings.id.to_string(),
         label: settings.label.clone(),

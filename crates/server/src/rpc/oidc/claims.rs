@@ -63,7 +63,7 @@ impl Claims {
         claims.set("carry_forward", is_kept);
         claims.set("business_functions_open", access::functions_open(state));
         if !settings.roles.is_empty() {
-            let roles = access::roles(account, &settings.id);
+            let roles = access::roles(state, account, &settings.id);
             claims.set("roles", Value::from_iter(roles.map(|role| role.as_str())));
         }
         if scopes.profile {

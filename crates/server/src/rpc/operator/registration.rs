@@ -282,6 +282,7 @@ fn waiting(edge: &Edge, state: &State, wanted: &RegistrationFilter) -> Vec<opera
             | Act::Grant(_)
             | Act::Promotion(_)
             | Act::Witness(_)
+            | Act::Waiver(_)
             | Act::Nodes(_) => None,
         })
         .take(paging::PAGE_MAX)

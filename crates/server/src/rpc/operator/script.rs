@@ -194,6 +194,7 @@ async fn list(
         | Act::DeleteCaller(_)
         | Act::Promotion(_)
         | Act::Witness(_)
+        | Act::Waiver(_)
         | Act::Nodes(_) => None,
     });
     let wanted = |grant: &operator::Grant| {

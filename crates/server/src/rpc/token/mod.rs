@@ -217,7 +217,7 @@ fn check_scope(
 /// Returns the person's roles in the scope's application, if that is registered.
 fn roles(state: &State, token: &Token, scope: &str) -> Option<Vec<String>> {
     let settings = access::settings_for_scope(state, scope)?;
-    let roles = access::roles(state.account(&token.account)?, &settings.id);
+    let roles = access::roles(state, state.account(&token.account)?, &settings.id);
     Some(roles.map(ToString::to_string).collect())
 }
 

@@ -107,6 +107,7 @@ impl People {
             Command::Login(command) => self.login_subject(command),
             Command::Initiation(command) => self.initiation_subject(command),
             Command::Witness(command) => witness_subject(command),
+            Command::Removal(_) => None,
             Command::ChangeRequest(command) => self.request_subject(command),
             Command::Change(
                 change::Command::Password { token, .. }

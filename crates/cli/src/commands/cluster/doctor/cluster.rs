@@ -16,6 +16,7 @@ pub(super) fn of_status(status: &GetStatusResponse) -> Vec<Check> {
     checks.push(mail(status));
     checks.extend(backup(status));
     checks.push(held(status));
+    checks.extend(status.removal_checks.iter().map(removal));
     checks.extend(rollover(status));
     checks.push(approvals(status));
     checks
@@ -147,9 +148,26 @@ fn held(status: &GetStatusResponse) -> Check {
         held => Check::problem(
             Level::Warning,
             "holds",
-            format!("{held} on hold for changes on a discarded branch"),
-            "repeat or waive each item: tidemark session answer-holds SESSION",
+            format!("{held} on hold for removals that a rollover, promotion or restore dropped"),
+            "repeat or waive each item; start with tidemark session answer-holds --list",
         ),
+    }
+}
+
+fn removal(check: &proto::operator::v1::RemovalCheck) -> Check {
+    let (name, next) = match check.check.as_str() {
+        "SKIPPED_RESETS" => (
+            "skipped-resets",
+            "make each change again, or run tidemark account stolen ACCOUNT",
+        ),
+        _ => (
+            "removal-gap",
+            "supply the records, or make that period's removals again and accept the gap",
+        ),
+    };
+    match check.verdict() == Verdict::Ok {
+        true => Check::ok(name, &check.text),
+        false => Check::problem(Level::Warning, name, &check.text, next),
     }
 }
 

@@ -50,23 +50,21 @@ pub(super) fn answers(
         ))
         .next(DECIDE_ITEMS));
     }
-    let one = |item: &String, answer: Answer, reason: String| MustRepeatAnswer {
-        item: item.clone(),
-        answer: answer.into(),
-        reason,
-    };
-    let why = flags.reason.unwrap_or_default().to_owned();
+    let why = flags.reason.unwrap_or_default();
     Ok(flags
         .repeat
         .iter()
-        .map(|item| one(item, Answer::Repeat, String::new()))
-        .chain(
-            flags
-                .waive
-                .iter()
-                .map(|item| one(item, Answer::Waive, why.clone())),
-        )
+        .map(|item| one(item, Answer::Repeat, ""))
+        .chain(flags.waive.iter().map(|item| one(item, Answer::Waive, why)))
         .collect())
+}
+
+pub(super) fn one(item: &str, answer: Answer, reason: &str) -> MustRepeatAnswer {
+    MustRepeatAnswer {
+        item: item.to_owned(),
+        answer: answer.into(),
+        reason: reason.to_owned(),
+    }
 }
 
 #[cfg(test)]

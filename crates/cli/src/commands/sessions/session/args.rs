@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 
 use crate::args::{Change, Confirm, Connection};
+use crate::render::local_time::LocalTime;
 
 /// Session commands.
 #[derive(Debug, Clone, Subcommand)]
@@ -31,8 +32,10 @@ pub enum Session {
         tidemark session abandon S2-2023-06-10 --fence --reason \"west is down\""
     )]
     Abandon(Abandon),
-    /// Repeat or waive the changes that an automatic rollover put on hold.
-    #[command(after_help = "Example:\n  tidemark session answer-holds S2-2023-06-10 --repeat 7")]
+    /// List, repeat or waive the removals that are on hold after a rollover, promotion or restore.
+    #[command(after_help = "Examples:\n  tidemark session answer-holds --list\n  \
+        tidemark session answer-holds S2-2023-06-10 --repeat 7\n  \
+        tidemark session answer-holds promotion-4711 --waive-all --actor DA1 --reason \"DA1 was stolen\"")]
     AnswerHolds(AnswerHolds),
     /// Show a session's evidence: its boundary, audit head and discarded changes.
     #[command(after_help = "Example:\n  tidemark session report S2-2023-06-10 --dir evidence")]
@@ -113,6 +116,9 @@ pub struct Rollover {
     /// Discard this must-repeat item; requires --reason. Repeatable.
     #[arg(long, value_name = "ITEM")]
     pub waive: Vec<String>,
+    /// Put the other items on hold, to be answered with `session answer-holds`.
+    #[arg(long)]
+    pub hold_rest: bool,
     /// Continue although the branch's audit records are not stored in both centres.
     #[arg(long, value_name = "REASON")]
     pub accept_gap: Option<String>,
@@ -127,15 +133,37 @@ pub struct Rollover {
 /// Flags of `session answer-holds`.
 #[derive(Debug, Clone, Args)]
 pub struct AnswerHolds {
-    /// The session id, as shown by `session list`.
-    pub session: String,
+    /// The session id, or the id of a promotion or a restore, as shown by --list.
+    #[arg(required_unless_present = "list")]
+    pub session: Option<String>,
+    /// Only list the held items. Without an id, list the rollovers, promotions and restores.
+    #[arg(long, conflicts_with_all = ["repeat", "waive", "repeat_all", "waive_all", "accept_gap"])]
+    pub list: bool,
     /// Apply this held item to the main line. Repeatable. Repeating a revocation of 2FA, or a lost password or
     /// channel, revokes the 2FA password and every authenticator and recovery code.
     #[arg(long, value_name = "ITEM")]
     pub repeat: Vec<String>,
-    /// Discard this held item; requires --reason. Repeatable.
+    /// Discard this held item; requires --reason. Repeatable. For a promotion or a restore, it takes two operators.
     #[arg(long, value_name = "ITEM")]
     pub waive: Vec<String>,
+    /// Repeat every item that --actor, --from and --until select.
+    #[arg(long, conflicts_with_all = ["repeat", "waive", "waive_all", "accept_gap"])]
+    pub repeat_all: bool,
+    /// Waive every item that --actor, --from and --until select. Two operators sign the list.
+    #[arg(long, conflicts_with_all = ["repeat", "waive"])]
+    pub waive_all: bool,
+    /// Select only the removals that this person made, as in the BY column.
+    #[arg(long, value_name = "NAME")]
+    pub actor: Option<String>,
+    /// Select only the removals from this time on.
+    #[arg(long, value_name = "TIME")]
+    pub from: Option<LocalTime>,
+    /// Select only the removals before this time.
+    #[arg(long, value_name = "TIME")]
+    pub until: Option<LocalTime>,
+    /// Accept that the removals of the period shown may be missing. It takes two operators.
+    #[arg(long)]
+    pub accept_gap: bool,
     #[command(flatten)]
     pub connection: Connection,
     #[command(flatten)]

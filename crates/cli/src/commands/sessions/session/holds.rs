@@ -1,90 +1,193 @@
-//! `session answer-holds`: decides the items whose accounts an automatic rollover put on hold.
+//! `session answer-holds`: lists, repeats and waives the must-repeat items that are on hold after a
+//! rollover, a promotion or a restore.
 
-use proto::operator::v1::{AnswerHoldsRequest, GetEvidenceRequest, MustRepeat};
+use std::collections::BTreeSet;
+
+use domain::access::approval::Act;
+use domain::removal::{BATCH_MAX, Selection, Waiver};
+use proto::operator::v1::{
+    Answer, AnswerHoldsRequest, ItemSelection, MustRepeat, WaiveHoldsRequest,
+};
+use serde_json::json;
 
 use super::answers::{DecisionFlags, answers};
 use super::args::AnswerHolds;
+use super::held::{self, HeldItems};
 use crate::exit::{Exit, Failure};
-use crate::operator::{Operator, read_response, send};
-use crate::render::Output;
-use crate::render::refusal::DECIDE_ITEMS;
-use crate::render::sessions::must_repeat_table;
+use crate::operator::{Operator, send};
+use crate::render::refusal::{DECIDE_ITEMS, malformed};
+use crate::render::{Output, wire};
 
 pub(super) async fn run(flags: &AnswerHolds, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(&flags.connection).await?;
-    let held = held(&node, &flags.session).await?;
-    if held.is_empty() {
-        let what = format!(
-            "{} has no items on hold; nothing was changed",
-            flags.session
-        );
+    let Some(id) = &flags.session else {
+        return held::show_histories(&node, output).await;
+    };
+    let is_filtered = flags.actor.is_some() || flags.from.is_some() || flags.until.is_some();
+    let matching = (is_filtered || flags.repeat_all || flags.waive_all).then(|| ItemSelection {
+        matching: true,
+        actor: flags.actor.clone().unwrap_or_default(),
+        from_time: flags.from.map(|at| at.resolve()),
+        until_time: flags.until.map(|at| at.resolve()),
+        items: Vec::new(),
+    });
+    let held = HeldItems::read(&node, id, matching.clone()).await?;
+    if flags.list {
+        return output.data(&held.document(id), || held.text());
+    }
+    let is_named = |item: &MustRepeat| flags.waive.contains(&item.item);
+    let lifts_block = held.changes(|one| one.repeated).iter().any(is_named);
+    let open = held.changes(|one| !one.repeated);
+    if open.is_empty() && !lifts_block && (held.gap().is_none() || !flags.accept_gap) {
+        output.note(&held.text());
+        let which = if is_filtered {
+            "matching items"
+        } else {
+            "items"
+        };
+        let what = format!("{id} has no {which} on hold; nothing was changed");
         return Err(Failure::new(Exit::Already, what));
     }
-    output.note(&format!(
-        "on hold since the rollover:\n{}",
-        must_repeat_table(&held)
-    ));
-    let given = DecisionFlags {
-        repeat: &flags.repeat,
-        waive: &flags.waive,
-        reason: flags.change.reason.as_deref(),
+    output.note(&held.text());
+    if flags.waive_all
+        || flags.accept_gap
+        || lifts_block
+        || (!flags.waive.is_empty() && !held.is_branch())
+    {
+        return Box::pin(waive(&node, (id, flags), &held, matching, output)).await;
+    }
+    let answers = if flags.repeat_all {
+        let repeatable = held.changes(|one| one.repeatable);
+        repeatable
+            .iter()
+            .map(|item| super::answers::one(&item.item, Answer::Repeat, ""))
+            .collect()
+    } else {
+        // Items can be decided a few at a time; the others stay on hold.
+        let mut decided = open.clone();
+        decided.retain(|item| flags.repeat.contains(&item.item) || is_named(item));
+        let reason = flags.change.reason.as_deref();
+        answers(
+            &decided,
+            DecisionFlags {
+                repeat: &flags.repeat,
+                waive: &flags.waive,
+                reason,
+            },
+        )?
     };
-    // Items can be decided a few at a time; the others stay on hold.
-    let decided: Vec<MustRepeat> = held
-        .iter()
-        .filter(|item| flags.repeat.contains(&item.item) || flags.waive.contains(&item.item))
-        .cloned()
-        .collect();
-    if decided.is_empty() && flags.repeat.is_empty() && flags.waive.is_empty() {
+    if answers.is_empty() {
         return Err(
             Failure::pre_check("no item was repeated or waived; nothing was changed")
                 .next(DECIDE_ITEMS),
         );
     }
-    let answers = answers(&decided, given)?;
-    let left = held.len().saturating_sub(decided.len());
-    let message = AnswerHoldsRequest {
-        session: flags.session.clone(),
-        answers,
-        validate_only: flags.change.dry_run,
-        ..Default::default()
-    };
-    send!(node.session().answer_holds(message), &flags.change)?;
-    if flags.change.dry_run {
-        let act = format!(
-            "decide {} items of {}, leaving {left} on hold",
-            decided.len(),
-            flags.session
-        );
-        return super::would(output, &act);
+    let mut change = flags.change.clone();
+    for batch in answers.chunks(BATCH_MAX) {
+        let message = AnswerHoldsRequest {
+            session: id.clone(),
+            answers: batch.to_vec(),
+            validate_only: flags.change.dry_run,
+            ..Default::default()
+        };
+        send!(node.session().answer_holds(message), &change)?;
+        // A request id that the operator gave is for one batch only.
+        change.request_id = None;
     }
-    let document = serde_json::json!({
-        "session": flags.session, "answered": decided.len(), "held": left,
-    });
+    let (count, left) = (
+        answers.len(),
+        held.unanswered().saturating_sub(answers.len()),
+    );
+    if flags.change.dry_run {
+        return super::would(
+            output,
+            &format!("decide {count} items of {id}, leaving {left} on hold"),
+        );
+    }
+    let document = json!({ "session": id, "answered": count, "held": left });
     output.data(&document, || {
-        format!("{} decided, {left} still on hold", decided.len())
+        format!("{count} decided, {left} still on hold")
     })
 }
 
-/// The undecided items of a session that was rolled over.
-async fn held(node: &Operator, session: &str) -> Result<Vec<MustRepeat>, Failure> {
-    let message = GetEvidenceRequest {
-        session: session.to_owned(),
-        ..GetEvidenceRequest::default()
-    };
-    let request = node.request(message, None);
-    let answer = read_response(node.session().get_evidence(request).await)?;
-    let evidence = answer.evidence.unwrap_or_default();
-    if evidence.rolled_over_time.is_none() {
-        let what = format!("{session} has not been rolled over, so nothing is on hold");
+/// Signs a waiver that takes two operators: of the listed items, the gap, or both.
+async fn waive(
+    node: &Operator,
+    (id, flags): (&str, &AnswerHolds),
+    held: &HeldItems,
+    matching: Option<ItemSelection>,
+    output: Output,
+) -> Result<(), Failure> {
+    if !flags.repeat.is_empty() {
+        let what = "this waiver takes two operators, so it cannot be combined with --repeat";
         return Err(
-            Failure::new(Exit::Refused, what).next(format!("tidemark session rollover {session}"))
+            Failure::usage(what).next("run the command once with --repeat, and once without")
         );
     }
-    Ok(evidence
-        .answered
-        .into_iter()
-        .filter(|item| item.answer() == proto::operator::v1::Answer::Unspecified)
-        .filter_map(|item| item.item)
-        .collect())
+    let reason = flags.change.required_reason()?;
+    let mut chosen = held.changes(|_| true);
+    chosen.retain(|item| flags.waive_all || flags.waive.contains(&item.item));
+    if !flags.waive_all {
+        answers(
+            &chosen,
+            DecisionFlags {
+                repeat: &[],
+                waive: &flags.waive,
+                reason: Some(&reason),
+            },
+        )?;
+    }
+    let signed = |item: MustRepeat| Some((item.item.parse().ok()?, item.change?.account));
+    let items: Option<Vec<_>> = chosen.into_iter().map(signed).collect();
+    let items = items.ok_or_else(|| malformed("item"))?;
+    let gap = held.gap().filter(|_| flags.accept_gap);
+    let history = id.parse().map_err(|_| malformed("session"))?;
+    let waiver = Waiver::new(history, Selection::Items(BTreeSet::new()), &items, gap);
+    let named = ItemSelection {
+        items: flags.waive.clone(),
+        ..Default::default()
+    };
+    let seen = node.seen().await?;
+    let message = WaiveHoldsRequest {
+        request_id: String::new(),
+        session: id.to_owned(),
+        selection: matching.filter(|_| flags.waive_all).or(Some(named)),
+        item_count: waiver.count,
+        list_digest: waiver.list.to_string(),
+        gap_start_time: gap.map(|gap| wire::timestamp(gap.from)),
+        gap_end_time: gap.and_then(|gap| gap.until).map(wire::timestamp),
+        reason,
+        approval: node.sign_unless_dry(
+            &flags.change,
+            &Act::Waiver(Box::new(waiver)),
+            &seen,
+            output,
+        )?,
+        validate_only: flags.change.dry_run,
+    };
+    let answer = send!(node.session().waive_holds(message), &flags.change)?;
+    let what = format!(
+        "{} items{} of {id}",
+        items.len(),
+        gap.map_or("", |_| " and the gap")
+    );
+    if flags.change.dry_run {
+        return super::would(output, &format!("approve waiving {what}"));
+    }
+    let (have, need) = (answer.approval_count, answer.needed_count);
+    let done = have >= need;
+    let document = json!({
+        "session": id,
+        "approvals": have,
+        "needed": need,
+        "done": done,
+        "answered": if done { items.len() } else { 0 },
+        "gap_accepted": done && gap.is_some(),
+    });
+    output.data(&document, || match done {
+        true => format!("waived {what}"),
+        false => format!(
+            "{have} of {need} approvals for waiving {what}; another operator runs the same command"
+        ),
+    })
 }

@@ -21,6 +21,7 @@ use crate::render::{Output, Table};
 mod abandon;
 mod answers;
 pub mod args;
+mod held;
 mod holds;
 mod report;
 mod rollover;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use proto::operator::v1::{
-    PlanStage, PreviewRolloverRequest, PreviewRolloverResponse, RollOverRequest,
+    Answer, PlanStage, PreviewRolloverRequest, PreviewRolloverResponse, RollOverRequest,
 };
 use serde_json::json;
 
@@ -44,7 +44,14 @@ pub(super) async fn run(flags: &Rollover, output: Output) -> Result<(), Failure>
     let request = node.request(message, None);
     let preview = read_response(node.session().preview_rollover(request).await)?;
     output.note(&preview_text(&preview));
-    let answers = answers(&preview.must_repeat, given(flags))?;
+    let (decided, rest): (Vec<_>, Vec<_>) = preview.must_repeat.iter().cloned().partition(|item| {
+        !flags.hold_rest || flags.repeat.contains(&item.item) || flags.waive.contains(&item.item)
+    });
+    let mut answers = answers(&decided, given(flags))?;
+    answers.extend(
+        rest.iter()
+            .map(|item| super::answers::one(&item.item, Answer::Hold, "")),
+    );
     if !flags.change.dry_run {
         let warning = "Rollover permanently discards the changes made in this session.";
         confirmed(&flags.confirm, &flags.session, warning, output)?;
@@ -77,6 +84,13 @@ pub(super) async fn run(flags: &Rollover, output: Output) -> Result<(), Failure>
         let session = &flags.session;
         output.note(&format!(
             "pending logouts are retried for an hour; follow them with tidemark session show {session}"
+        ));
+    }
+    let held = rest.len() as u64 + evidence.unlisted_count;
+    if held > 0 {
+        output.note(&format!(
+            "{held} items are on hold; answer them with tidemark session answer-holds {}",
+            flags.session
         ));
     }
     let document = json!({
@@ -129,8 +143,16 @@ fn preview_text(preview: &PreviewRolloverResponse) -> String {
         ));
     }
     if !preview.must_repeat.is_empty() {
-        text.push_str("\nEach of these needs --repeat ITEM or --waive ITEM:\n");
+        text.push_str(
+            "\nEach of these needs --repeat ITEM or --waive ITEM, unless you pass --hold-rest:\n",
+        );
         text.push_str(&must_repeat_table(&preview.must_repeat));
+    }
+    if preview.unlisted_count > 0 {
+        text.push_str(&format!(
+            "\n{} further items will be put on hold.",
+            preview.unlisted_count
+        ));
     }
     text
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use domain::apply::planted::{self, Fault};
+use domain::removal::{self, ItemCollector};
 use domain::schedule::session::{Evidence, Phase, Plan};
 use domain::{LineRef, NodeId, SessionId};
 use futures::future::join_all;
@@ -13,6 +14,7 @@ use tokio::time::Instant;
 
 use super::{main_line, plans};
 use crate::cluster::{AuditTrails, Branches, Error, LocalNode, Node, PeerMonitor};
+use crate::replication::Proposal;
 
 /// The timeout for a node to promise that it will never start a branch.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(3);
@@ -142,6 +144,40 @@ impl EvidenceCollector {
                 }
             });
         join_all(requests).await.into_iter().flatten().collect()
+    }
+
+    /// Puts on hold the must-repeat items that the evidence has no room for. The rollover is
+    /// rejected without them.
+    ///
+    /// # Errors
+    /// If the branch's audit records cannot be read, or the main line has no leader.
+    #[crate::boxed]
+    pub async fn hold_unlisted(&self, evidence: &Evidence) -> Result<(), Error> {
+        if evidence.unlisted == 0 {
+            return Ok(());
+        }
+        let branch = self
+            .branches
+            .branch_reference(&evidence.session, evidence.genesis);
+        let (mut collector, mut next) = (ItemCollector::for_branch(), evidence.audit_from);
+        while next < evidence.audit.sequence {
+            let rows = self.audit.closed_branch_rows(&branch, next).await?;
+            next += rows.len() as u64;
+            rows.iter().for_each(|row| collector.add(row));
+        }
+        let (mut items, listed) = (collector.finish(), &evidence.must_repeat);
+        items.retain(|item| {
+            listed
+                .binary_search_by_key(&item.sequence, |one| one.sequence)
+                .is_err()
+        });
+        for command in removal::record_commands(&evidence.session, items, None) {
+            self.local
+                .main()
+                .propose(Proposal::by_node(self.local.id(), command))
+                .await?;
+        }
+        Ok(())
     }
 
     async fn request_refusal(&self, session: &SessionId, voter: NodeId) -> Result<(), Error> {

@@ -260,6 +260,7 @@ pub(super) async fn roll_over(node: &Node, main: &Line, session: &SessionId) -> 
              branch's audit records"
         )));
     }
+    node.evidence().hold_unlisted(&gathered.evidence).await?;
     let command = Command::RollOver {
         session: session.clone(),
         evidence: Box::new(gathered.evidence),

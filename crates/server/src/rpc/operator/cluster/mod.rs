@@ -21,6 +21,7 @@ mod current;
 mod node_faults;
 mod outlook;
 mod reasons;
+mod removals;
 mod status;
 mod waiting;
 mod witness;

@@ -3,7 +3,6 @@
 use std::cmp::{Ordering, Reverse};
 
 use domain::primitives::id::NodeId;
-use domain::schedule::session::AccessTarget;
 use domain::topology::promotion::PromotionOrder;
 use domain::topology::protection::{Mode, quorum};
 use domain::{LineId, State, UnixMs};
@@ -19,15 +18,6 @@ use crate::edge::monitor::service::{OutageCause, Service};
 use crate::edge::monitor::views::{NodeView, current_branch_plan, listed};
 use crate::edge::monitor::witness::WitnessView;
 use crate::health::{probes, rules};
-
-/// Describes the subject of a hold: an account, a participant or a set of cards.
-fn describe_hold_subject(subject: &AccessTarget) -> String {
-    match subject {
-        AccessTarget::Account(id) => format!("account {id}"),
-        AccessTarget::Participant(id) => format!("participant {id}"),
-        AccessTarget::Cards => "the set of smartcards revoked on a branch".to_owned(),
-    }
-}
 
 pub(super) type Reason = (Verdict, String);
 
@@ -70,20 +60,7 @@ pub(super) fn all(
     reasons.extend(session::unplanned::reasons(edge, state));
     check_protection(state, &mut reasons);
     check_witness(edge, state, views, service, &mut reasons);
-    for hold in state.holds() {
-        let items: Vec<String> = hold
-            .items
-            .iter()
-            .map(|(session, item)| format!("{session} item {item}"))
-            .collect();
-        let text = format!(
-            "{} is on hold for a change on a discarded branch: repeat or waive {} with tidemark \
-             session answer-holds",
-            describe_hold_subject(&hold.of),
-            items.join(", ")
-        );
-        reasons.push((Verdict::Warning, text));
-    }
+    reasons.extend(super::removals::reasons(state));
     // Removals of access often await review, so this is no warning. `tidemark doctor` warns if they
     // wait too long.
     let reviews = waiting::reviews(state, now);

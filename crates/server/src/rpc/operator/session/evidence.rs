@@ -2,7 +2,7 @@
 
 use consensus::cluster::node;
 use consensus::cluster::session::reconcile::EvidenceGoal;
-use domain::audit::{RepeatReason, Row};
+use domain::audit::Row;
 use domain::primitives::id::SessionId;
 use domain::schedule::session::{AccessTarget, Ending, Evidence, MustRepeat, Phase, Reply};
 use domain::sso::logout::{LogoutTally, tallies};
@@ -114,6 +114,7 @@ pub(super) async fn evidence_of(
     message.forgotten = found.changes;
     message.next_page_token = found.next_page_token;
     message.forgotten_count = count(&evidence);
+    message.unlisted_count = evidence.unlisted;
     let replies = finalised.map(|sealed| &sealed.replies);
     message.answered = evidence
         .must_repeat
@@ -161,7 +162,7 @@ fn answered_item(
     reply: Option<&Reply>,
 ) -> operator::AnsweredItem {
     let (answer, reason) = match reply {
-        None => (operator::Answer::Unspecified, String::new()),
+        None | Some(Reply::Held) => (operator::Answer::Unspecified, String::new()),
         Some(Reply::Repeated) => (operator::Answer::Repeat, String::new()),
         Some(Reply::Waived { reason }) => (operator::Answer::Waive, reason.clone()),
     };
@@ -170,39 +171,6 @@ fn answered_item(
         answer: answer.into(),
         reason,
     }
-}
-
-/// Describes a must-repeat item. The text is also stored as the reason of the repeated change.
-pub(super) fn repeat_reason(must_repeat: &MustRepeat) -> String {
-    if let Some(changes) = must_repeat.stands_for {
-        return format!(
-            "access of its people was taken away, in {changes} changes: too many to list, the audit \
-             of the session has each"
-        );
-    }
-    let reason = match must_repeat.kind {
-        RepeatReason::Suspension => "the account was suspended",
-        RepeatReason::ParticipantSuspension => "the participant was suspended",
-        RepeatReason::OtpRevocation => "the password and all authenticators were revoked",
-        RepeatReason::MethodDisabled => "a login method was switched off",
-        RepeatReason::CardRevocation => "the card was taken away",
-        RepeatReason::PasswordCompromised => "the password was changed as lost or compromised",
-        RepeatReason::ChannelCompromised => "the channel was replaced as lost or compromised",
-        RepeatReason::Deletion => "the account was deleted",
-        RepeatReason::PasswordReset => "the password was reset as lost or compromised",
-        RepeatReason::ChannelReset => "the channel was reset as lost or compromised",
-        RepeatReason::EmailCompromised => "the e-mail address was changed as lost or compromised",
-        RepeatReason::RoleRemoval => {
-            let role = convert::text_or_empty(must_repeat.role.as_ref());
-            return format!("the role {role} was removed");
-        }
-        RepeatReason::AuthenticatorRemoval => {
-            let removed = must_repeat.authenticator;
-            return convert::text_or_empty(removed.map(::evidence::rows::describe_removal));
-        }
-        RepeatReason::RevocationList => "smartcards were revoked by newer revocation lists",
-    };
-    reason.to_owned()
 }
 
 /// If the main line still has the authenticator that the item removed, returns the command that
@@ -222,7 +190,10 @@ fn revoke_command(main: &State, must_repeat: &MustRepeat) -> Option<String> {
 }
 
 pub(super) fn item(main: &State, must_repeat: &MustRepeat) -> operator::MustRepeat {
-    let mut reason = repeat_reason(must_repeat);
+    let removed = must_repeat
+        .authenticator
+        .map(::evidence::rows::describe_removal);
+    let mut reason = removed.unwrap_or_else(|| must_repeat.describe());
     if let Some(command) = revoke_command(main, must_repeat) {
         reason.push_str(&format!("; the main line still has it: {command}"));
     }
@@ -325,6 +296,7 @@ pub(super) fn count(evidence: &Evidence) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use domain::audit::RepeatReason;
     use domain::auth::authenticator::AuthenticatorId;
     use domain::auth::factor::ChannelKind;
 
@@ -347,6 +319,7 @@ mod tests {
                 at: domain::UnixMs(0),
                 by: String::new(),
                 stands_for: None,
+                removals: Vec::new(),
             };
             item(&main, &removal).reason
         };

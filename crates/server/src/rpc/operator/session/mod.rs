@@ -32,6 +32,8 @@ mod advice;
 mod attest;
 mod drills;
 mod evidence;
+mod holds;
+mod older_repeats;
 mod readiness;
 mod rollover;
 pub(super) mod unplanned;
@@ -52,7 +54,9 @@ service! {
         -> operator::PreviewRolloverResponse = rollover::preview;
     fn roll_over(operator::RollOverRequest) -> operator::RollOverResponse = rollover::roll_over;
     fn answer_holds(operator::AnswerHoldsRequest)
-        -> operator::AnswerHoldsResponse = rollover::answer_holds;
+        -> operator::AnswerHoldsResponse = holds::answer;
+    fn list_holds(operator::ListHoldsRequest) -> operator::ListHoldsResponse = holds::list;
+    fn waive_holds(operator::WaiveHoldsRequest) -> operator::WaiveHoldsResponse = holds::waive;
     fn get_evidence(operator::GetEvidenceRequest)
         -> operator::GetEvidenceResponse = evidence::evidence;
     fn list_sessions(operator::ListSessionsRequest) -> operator::ListSessionsResponse = list;

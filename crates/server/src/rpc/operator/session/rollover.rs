@@ -7,22 +7,14 @@ use std::time::Duration;
 use consensus::Line;
 use consensus::cluster::session::reconcile::{EvidenceGoal, GatheredEvidence};
 use domain::apply::request::Key;
-use domain::audit::RepeatReason;
-use domain::auth::factor::Method;
-use domain::directory::account;
-use domain::directory::participant;
 use domain::primitives::id::{NodeId, SessionId};
-use domain::schedule::session::{
-    self, AccessTarget, Command, Evidence, MustRepeat, Phase, Plan, Reply,
-};
+use domain::schedule::session::{Command, Evidence, Phase, Plan, Reply};
 use domain::{Rejection, State};
 use proto::operator::v1 as operator;
 use tokio::time::Instant;
 
-use super::evidence::{
-    Page, count, discarded_changes, evidence_of, item, not_gathered, repeat_reason,
-};
-use super::{advice, read_session, session_message};
+use super::evidence::{Page, count, discarded_changes, evidence_of, item, not_gathered};
+use super::{advice, holds, read_session, session_message};
 use crate::convert::status::{Field, Refusal};
 use crate::convert::text_or_empty;
 use crate::edge::Edge;
@@ -58,6 +50,7 @@ pub(super) async fn preview(
         forgotten: found.changes,
         next_page_token: found.next_page_token,
         forgotten_count: count(&evidence),
+        unlisted_count: evidence.unlisted,
         must_repeat: must_repeat.unwrap_or_default(),
         next_business_day: text_or_empty(next),
         session: session_message(edge, &session),
@@ -107,7 +100,7 @@ async fn gather<B>(
     Err(advice::for_ending(edge, session, refusal).await)
 }
 
-fn read_answers(
+pub(super) fn read_answers(
     answers: &[operator::MustRepeatAnswer],
     default_reason: Option<&str>,
 ) -> Result<BTreeMap<u64, Reply>, Refusal> {
@@ -119,6 +112,7 @@ fn read_answers(
             .map_err(|_| Refusal::malformed(Field::Other("item"), "an item from the preview"))?;
         let reply = match operator::Answer::try_from(answer.answer) {
             Ok(operator::Answer::Repeat) => Reply::Repeated,
+            Ok(operator::Answer::Hold) => Reply::Held,
             Ok(operator::Answer::Waive) => {
                 let reason = match answer.reason.as_str() {
                     "" => default_reason.unwrap_or_default(),
@@ -149,7 +143,7 @@ fn read_answers(
 
 /// Validates the command before any must-repeat item is applied to the main line, so that a
 /// rejected command changes nothing.
-async fn validate_before_repeating<B>(
+pub(super) async fn validate_before_repeating<B>(
     edge: &Edge,
     call: &RpcCall<B>,
     line: &Line,
@@ -165,128 +159,6 @@ async fn validate_before_repeating<B>(
         }) => Ok(()),
         Err(refusal) => Err(refusal),
     }
-}
-
-/// Returns the commands that repeat one of the branch's must-repeat items on the main line.
-fn repeat_commands(item: &MustRepeat, evidence: &Evidence, reason: String) -> Vec<domain::Command> {
-    let account = match &item.of {
-        AccessTarget::Account(account) => account.clone(),
-        AccessTarget::Participant(participant) => {
-            let suspend = participant::Command::Suspend {
-                participant: participant.clone(),
-                reason,
-            };
-            return vec![domain::Command::Participant(suspend)];
-        }
-        AccessTarget::Cards => {
-            let lists = evidence.revocations.iter().cloned().map(Box::new);
-            return lists.map(domain::Command::SetRevocationList).collect();
-        }
-    };
-    let command = match (item.kind, item.method) {
-        // These changes are repeated as a suspension. A card's password or an e-mail address cannot
-        // be revoked by itself, and deleting an account or setting a new address needs two people.
-        // The account stays suspended until they decide.
-        (
-            RepeatReason::Suspension
-            | RepeatReason::ParticipantSuspension
-            | RepeatReason::RevocationList
-            | RepeatReason::Deletion
-            | RepeatReason::EmailCompromised,
-            _,
-        )
-        | (RepeatReason::PasswordCompromised, Some(Method::Smartcard)) => {
-            account::Command::Suspend {
-                account,
-                token: None,
-                reason,
-            }
-        }
-        (RepeatReason::MethodDisabled, method) => account::Command::DisableMethod {
-            account,
-            token: None,
-            method: method.unwrap_or(Method::Otp),
-            from: None,
-            reason,
-        },
-        (RepeatReason::RoleRemoval, _) => {
-            let Some(role) = item.role.clone() else {
-                return Vec::new();
-            };
-            account::Command::RemoveRole {
-                account,
-                token: None,
-                role,
-                reason,
-            }
-        }
-        (RepeatReason::AuthenticatorRemoval, _) => {
-            let Some((authenticator, _)) = item.authenticator else {
-                return Vec::new();
-            };
-            account::Command::RevokeAuthenticator {
-                account,
-                token: None,
-                authenticator,
-                reason,
-            }
-        }
-        (RepeatReason::CardRevocation, _) => account::Command::RevokeCard {
-            account,
-            token: None,
-            reason,
-        },
-        // Revoke the password, every authenticator and the recovery codes. One person may do that
-        // alone, whereas restoring them takes two.
-        (
-            RepeatReason::OtpRevocation
-            | RepeatReason::PasswordCompromised
-            | RepeatReason::PasswordReset
-            | RepeatReason::ChannelCompromised
-            | RepeatReason::ChannelReset,
-            _,
-        ) => account::Command::RevokeOtp { account, reason },
-    };
-    vec![domain::Command::Account(command)]
-}
-
-/// Applies to the main line each must-repeat item that the operator chose to repeat. Skips an item
-/// if the access is already removed there, or the credential has been replaced.
-async fn repeat<B>(
-    edge: &Edge,
-    call: &RpcCall<B>,
-    (evidence, items): (&Evidence, &[MustRepeat]),
-    replies: &BTreeMap<u64, Reply>,
-) -> Result<(), Refusal> {
-    let main = edge.node().main();
-    for item in items {
-        match replies.get(&item.sequence) {
-            Some(Reply::Repeated) => {}
-            Some(Reply::Waived { .. }) | None => continue,
-        }
-        let state = main.state();
-        let since = state.plan(&evidence.session).map(|plan| plan.opened_at);
-        if since.is_some_and(|since| session::is_repeated(&state, (evidence, since), item)) {
-            continue;
-        }
-        let reason = format!("repeated after the branch: {}", repeat_reason(item));
-        for command in repeat_commands(item, evidence, reason) {
-            match edge.propose(call, &main, None, command).await {
-                Ok(_)
-                | Err(Refusal::Rejected {
-                    rejection:
-                        Rejection::AlreadySo
-                        | Rejection::NoSuchAccount
-                        | Rejection::NoSuchAuthenticator
-                        | Rejection::OtherParticipant
-                        | Rejection::RevocationListOlder { .. },
-                    ..
-                }) => {}
-                Err(refusal) => return Err(refusal),
-            }
-        }
-    }
-    Ok(())
 }
 
 /// Returns the deadline for collecting the branch's records. It leaves time to respond before the
@@ -346,13 +218,20 @@ pub(super) async fn roll_over(
     let gathered = gather(edge, &call, &state, &session, wanted).await?;
     let gap = (!gathered.in_both_centres).then(|| body.accept_gap.clone());
     let evidence = gathered.evidence;
-    let command = domain::Command::Session(Command::RollOver {
-        session: session.clone(),
-        evidence: Box::new(evidence.clone()),
-        replies: replies.clone(),
-        gap_accepted: gap.clone().filter(|gap| !gap.is_empty()),
-    });
-    match validate_before_repeating(edge, &call, &line, key, command.clone()).await {
+    let command = |unlisted| {
+        domain::Command::Session(Command::RollOver {
+            session: session.clone(),
+            evidence: Box::new(Evidence {
+                unlisted,
+                ..evidence.clone()
+            }),
+            replies: replies.clone(),
+            gap_accepted: gap.clone().filter(|gap| !gap.is_empty()),
+        })
+    };
+    // The unlisted items are not on hold yet, so validate without them.
+    let (trial, command) = (command(0), command(evidence.unlisted));
+    match validate_before_repeating(edge, &call, &line, key, trial).await {
         Ok(()) => {}
         // Another operator's rollover, or the automatic one, came first.
         Err(refusal) if refusal.is(&Rejection::AlreadySo) => {
@@ -369,7 +248,9 @@ pub(super) async fn roll_over(
         edge.reads().record_dry_run(&call, &state)?;
         return Ok(operator::RollOverResponse::default());
     }
-    repeat(edge, &call, (&evidence, &evidence.must_repeat), &replies).await?;
+    let held = edge.node().evidence().hold_unlisted(&evidence).await;
+    held.map_err(|error| not_gathered(&error))?;
+    Box::pin(holds::repeat_for_rollover(edge, &call, &evidence, &replies)).await?;
     match edge.propose(&call, &line, Some(key), command).await {
         Ok(_) => rolled_over(edge, &session, false).await,
         Err(refusal) if refusal.is(&Rejection::AlreadySo) => {
@@ -390,40 +271,4 @@ async fn rolled_over(
         business_day: text_or_empty(state.header().business_day),
         already_done,
     })
-}
-
-pub(super) async fn answer_holds(
-    edge: &Edge,
-    call: RpcCall<operator::AnswerHoldsRequest>,
-) -> Result<operator::AnswerHoldsResponse, Refusal> {
-    let key = call.key(&call.body.request_id, edge.keyring())?;
-    let session = read_session(&call.body.session)?;
-    let replies = read_answers(&call.body.answers, call.reason.as_deref())?;
-    let (line, state) = edge.router().read_latest(&call).await?;
-    let held = state.plan(&session).and_then(held);
-    let command = domain::Command::Session(Command::AnswerHolds {
-        session,
-        replies: replies.clone(),
-    });
-    validate_before_repeating(edge, &call, &line, key, command.clone()).await?;
-    if call.body.validate_only {
-        edge.reads().record_dry_run(&call, &state)?;
-        return Ok(operator::AnswerHoldsResponse {});
-    }
-    if let Some((evidence, held)) = &held {
-        repeat(edge, &call, (evidence, held), &replies).await?;
-    }
-    edge.propose(&call, &line, Some(key), command).await?;
-    Ok(operator::AnswerHoldsResponse {})
-}
-
-/// Returns the session's evidence, and the must-repeat items that still have no answer. Answered
-/// items are left out, so that none is applied twice.
-fn held(plan: &Plan) -> Option<(Evidence, Vec<MustRepeat>)> {
-    let finalised = plan.sealed.as_ref()?;
-    let evidence = finalised.evidence.clone()?;
-    let items = evidence.must_repeat.iter();
-    let held = items.filter(|item| finalised.held.contains(&item.sequence));
-    let held = held.cloned().collect();
-    Some((evidence, held))
 }

@@ -1,0 +1,369 @@
+//! The commands that record, repeat and waive must-repeat items.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use super::ledger::{self, Coverage, Gap, ITEMS_MAX, Item};
+use super::{Removal, branch, repeat};
+use crate::access::approval::{self, Act};
+use crate::access::registration::{CallerId, OPERATORS_MIN, validate_reason};
+use crate::apply::envelope::Actor;
+use crate::apply::outcome::{Answer, Rejection};
+use crate::apply::{Context, Effect};
+use crate::audit::{Event, Kind};
+use crate::line::LineId;
+use crate::primitives::digest::Digest;
+use crate::primitives::encoding;
+use crate::primitives::id::SessionId;
+use crate::primitives::time::UnixMs;
+use crate::schedule::session::{self, AccessTarget, MustRepeat, Reply};
+use crate::state::State;
+
+/// Maximum number of items that one command lists.
+pub const BATCH_MAX: usize = 1_000;
+
+/// A command about the items of one dropped history.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Command {
+    /// Stores items from verified records, and places their holds. It never lifts one.
+    Record {
+        /// The dropped history.
+        history: SessionId,
+        /// The items. Those that are already stored are skipped.
+        items: Vec<MustRepeat>,
+        /// How much of the history is read once these are stored.
+        coverage: Option<Coverage>,
+    },
+    /// Removes on the main line what these items hold.
+    Repeat {
+        /// The dropped history.
+        history: SessionId,
+        /// The items' numbers. Those that have an answer are skipped.
+        items: BTreeSet<u64>,
+    },
+    /// Records one operator's approval of a waiver. The last one executes it.
+    Waive {
+        /// The terms that the operators sign.
+        waiver: Box<Waiver>,
+        /// The operator's reason.
+        reason: String,
+    },
+}
+
+impl Command {
+    pub(crate) fn kind(&self) -> Kind {
+        match self {
+            Self::Record { .. } => Kind::DroppedRecordsRead,
+            Self::Repeat { .. } => Kind::HoldsAnswered,
+            Self::Waive { .. } => Kind::ActApproved,
+        }
+    }
+
+    pub(crate) fn method(&self) -> &'static str {
+        match self {
+            Self::Record { .. } => "RecordRemovals",
+            Self::Repeat { .. } => "RepeatRemovals",
+            Self::Waive { .. } => "WaiveRemovals",
+        }
+    }
+}
+
+/// Chooses among a history's items.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Selection {
+    /// These items, if they are unanswered or still block something after their repeat.
+    Items(BTreeSet<u64>),
+    /// The unanswered items that meet every given condition.
+    Matching {
+        /// Who made the change.
+        actor: Option<String>,
+        /// The change was made at this time or later.
+        from: Option<UnixMs>,
+        /// The change was made before this time.
+        until: Option<UnixMs>,
+    },
+}
+
+impl Selection {
+    /// Whether the item is chosen.
+    #[must_use]
+    pub fn includes(&self, state: &State, item: &Item) -> bool {
+        let change = &item.change;
+        // Audit records write an operator with a slash or with a space.
+        let plain = |actor: &str| actor.replace(' ', "/").to_lowercase();
+        match self {
+            Self::Items(numbers) => {
+                numbers.contains(&change.sequence)
+                    && (item.reply.is_none() || item.blocked(state).next().is_some())
+            }
+            Self::Matching { actor, from, until } => {
+                item.reply.is_none()
+                    && actor
+                        .as_ref()
+                        .is_none_or(|actor| plain(actor) == plain(&change.by))
+                    && from.is_none_or(|from| from <= change.at)
+                    && until.is_none_or(|until| change.at < until)
+            }
+        }
+    }
+}
+
+/// The exact items, and the gap, that two operators give up.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Waiver {
+    /// The dropped history.
+    pub history: SessionId,
+    /// Finds the items. `count` and `list` must match the result.
+    pub selection: Selection,
+    /// The number of items.
+    pub count: u64,
+    /// The digest of their numbers and targets.
+    pub list: Digest,
+    /// The gap, if it is accepted.
+    pub gap: Option<Gap>,
+}
+
+impl Waiver {
+    /// Builds the terms for these items, given in order by their numbers and targets.
+    #[must_use]
+    pub fn new(
+        history: SessionId,
+        selection: Selection,
+        items: &[(u64, String)],
+        gap: Option<Gap>,
+    ) -> Self {
+        Self {
+            history,
+            selection,
+            count: items.len() as u64,
+            list: Digest::of("tidemark waived items", &[&encoding::encode(&items)]),
+            gap,
+        }
+    }
+
+    /// Builds the terms for the items that the selection finds now.
+    #[must_use]
+    pub fn from_state(
+        state: &State,
+        history: &SessionId,
+        selection: Selection,
+        accepts_gap: bool,
+    ) -> Self {
+        let items = ledger::items(state, history, 0).filter(|item| selection.includes(state, item));
+        let items: Vec<_> = items
+            .map(|item| (item.change.sequence, item.change.of.to_string()))
+            .collect();
+        let gap = ledger::history(state, history).and_then(|history| history.open_gap());
+        Self::new(
+            history.clone(),
+            selection,
+            &items,
+            gap.filter(|_| accepts_gap),
+        )
+    }
+
+    pub(crate) fn arguments(&self) -> Vec<(&'static str, String)> {
+        let gap = self.gap.map_or_else(String::new, |gap| match gap.until {
+            Some(until) => format!("{} to {}", gap.from.0, until.0),
+            None => format!("from {}", gap.from.0),
+        });
+        vec![
+            ("history", self.history.to_string()),
+            ("items", self.count.to_string()),
+            ("list", self.list.to_string()),
+            ("gap", gap),
+        ]
+    }
+}
+
+pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command) -> Effect {
+    let result = match command {
+        _ if state.header.line != LineId::Main => Err(Rejection::MainLineOnly),
+        Command::Record {
+            history,
+            items,
+            coverage,
+        } => record(state, context, history, items, *coverage),
+        Command::Repeat { history, items } => repeat_all(state, context, history, items),
+        Command::Waive { waiver, reason } => waive(state, context, waiver, reason),
+    };
+    result.unwrap_or_else(|rejection| Effect::rejected(rejection, Event::new(command.kind())))
+}
+
+fn record(
+    state: &mut State,
+    context: &Context<'_>,
+    id: &SessionId,
+    items: &[MustRepeat],
+    coverage: Option<Coverage>,
+) -> Result<Effect, Rejection> {
+    match (context.actor, coverage) {
+        (Actor::Node(_), _) | (Actor::Operator(_), None | Some(Coverage::Until(_))) => {}
+        _ => return Err(Rejection::NotAllowed),
+    }
+    if items.len() > BATCH_MAX || state.items.len() + items.len() > ITEMS_MAX {
+        return Err(Rejection::TooMany);
+    }
+    if state
+        .plan(id)
+        .is_some_and(|plan| plan.boundary.is_some() && plan.shadow.is_none())
+    {
+        ledger::open_branch(state, id, None);
+    }
+    let before = ledger::history(state, id)
+        .ok_or(Rejection::NoSuchSession)?
+        .unanswered;
+    let events = ledger::record(state, id, items);
+    let (mut count, mut gap) = (0, None);
+    state.dropped.change(id, |history| {
+        coverage.into_iter().for_each(|read| history.cover(read));
+        (count, gap) = (history.unanswered.saturating_sub(before), history.gap);
+    });
+    let gap = gap.map(|gap| format!("; gap {}", gap.describe(&state.calendar.zone)));
+    let detail = format!("{id}: {count} new items{}", gap.unwrap_or_default());
+    let mut effect = Effect::done(
+        Answer::Nothing,
+        Event::new(Kind::DroppedRecordsRead).detail(detail),
+    );
+    effect.events.extend(events);
+    Ok(effect)
+}
+
+/// Returns the reason why the item cannot be repeated, if there is one.
+#[must_use]
+pub fn repeat_refusal(state: &State, item: &Item) -> Option<Rejection> {
+    if item
+        .held
+        .iter()
+        .any(|one| matches!(one, Removal::Unknown(_)))
+    {
+        return Some(Rejection::BadValues(vec![format!(
+            "an earlier release did not record what item {} removed; make the change again if it \
+             is needed, and then waive the item",
+            item.change.sequence
+        )]));
+    }
+    let need = state.policy.approvals.max(OPERATORS_MIN);
+    let is_last = matches!(item.change.of, AccessTarget::Caller(CallerId::Operator(_)))
+        && item.blocked(state).next().is_some()
+        && state.operators().count() < need as usize;
+    is_last.then_some(Rejection::LastOperators { need })
+}
+
+/// Returns those of the numbered items that have no answer.
+pub(super) fn unanswered<'a>(
+    state: &State,
+    id: &SessionId,
+    numbers: impl Iterator<Item = &'a u64>,
+) -> Result<Vec<Item>, Rejection> {
+    let mut found = Vec::new();
+    for number in numbers {
+        let missing = || Rejection::BadValues(vec![format!("there is no item {number} to answer")]);
+        let item = ledger::item(state, id, *number).ok_or_else(missing)?;
+        found.extend(item.reply.is_none().then(|| item.clone()));
+    }
+    if found.is_empty() {
+        return Err(Rejection::AlreadySo);
+    }
+    Ok(found)
+}
+
+pub(super) fn numbers<'a>(items: impl IntoIterator<Item = &'a Item>) -> String {
+    let numbers: Vec<_> = items
+        .into_iter()
+        .map(|item| item.change.sequence.to_string())
+        .collect();
+    numbers.join(" ")
+}
+
+fn repeat_all(
+    state: &mut State,
+    context: &Context<'_>,
+    id: &SessionId,
+    chosen: &BTreeSet<u64>,
+) -> Result<Effect, Rejection> {
+    let by = session::operator(context)?;
+    if chosen.len() > BATCH_MAX {
+        return Err(Rejection::TooMany);
+    }
+    let items = unanswered(state, id, chosen.iter())?;
+    if let Some(rejection) = items.iter().find_map(|item| repeat_refusal(state, item)) {
+        return Err(rejection);
+    }
+    let detail = format!("{id}: repeated {}", numbers(&items));
+    let mut effect = Effect::done(
+        Answer::Nothing,
+        Event::new(Kind::HoldsAnswered).detail(detail),
+    );
+    for item in items {
+        effect.events.extend(repeat::repeat(state, by, item));
+    }
+    branch::update_record(state, id);
+    Ok(effect)
+}
+
+fn waive(
+    state: &mut State,
+    context: &Context<'_>,
+    waiver: &Waiver,
+    reason: &str,
+) -> Result<Effect, Rejection> {
+    session::operator(context)?;
+    validate_reason(reason)?;
+    let (id, selection) = (&waiver.history, &waiver.selection);
+    ledger::history(state, id).ok_or(Rejection::NoSuchSession)?;
+    if matches!(selection, Selection::Items(numbers) if numbers.len() > BATCH_MAX) {
+        return Err(Rejection::TooMany);
+    }
+    if *waiver != Waiver::from_state(state, id, selection.clone(), waiver.gap.is_some()) {
+        return Err(Rejection::ChangedSince);
+    }
+    if waiver.count == 0 && waiver.gap.is_none() {
+        return Err(Rejection::AlreadySo);
+    }
+    // The operators sign the list, so their approvals match however each of them selected it.
+    let signed = Waiver {
+        selection: Selection::Items(BTreeSet::new()),
+        ..waiver.clone()
+    };
+    let act = Act::Waiver(Box::new(signed));
+    let about = format!("waive {}", act.digest());
+    let counted = approval::Target::Named(about, act).record(state, context)?;
+    let gap = waiver
+        .gap
+        .map(|gap| format!(" and the gap {}", gap.describe(&state.calendar.zone)));
+    let (count, list) = (waiver.count, waiver.list);
+    let detail = format!(
+        "{id}: waive {count} items (list {list}){}: {reason}",
+        gap.unwrap_or_default()
+    );
+    let (have, need) = (counted.have, counted.need);
+    let event = Event::new(Kind::ActApproved).detail(&detail);
+    let mut effect = Effect::done(Answer::Approved { have, need }, event);
+    if have < need {
+        return Ok(effect);
+    }
+    effect.events.push(
+        Event::new(Kind::RemovalsWaived)
+            .detail(detail)
+            .approved(counted.act),
+    );
+    let items = ledger::items(state, id, 0).filter(|item| selection.includes(state, item));
+    let items: Vec<Item> = items.cloned().collect();
+    for batch in items.chunks(BATCH_MAX) {
+        let detail = format!("{id}: waived {}", numbers(batch));
+        effect
+            .events
+            .push(Event::new(Kind::HoldsAnswered).detail(detail));
+    }
+    for item in items {
+        let reason = reason.to_owned();
+        ledger::answer(state, item, Reply::Waived { reason }, Vec::new());
+    }
+    state.dropped.change(id, |history| {
+        history.is_gap_accepted |= waiver.gap.is_some()
+    });
+    branch::update_record(state, id);
+    Ok(effect)
+}

@@ -1,0 +1,195 @@
+//! Finds the ways in which an application's settings became stricter, and applies each to other
+//! settings.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use super::dropped;
+use crate::auth::factor::Method;
+use crate::auth::portal::Portal;
+use crate::primitives::id::{ApplicationId, ParticipantId};
+use crate::sso::application::Settings;
+use crate::sso::client::{Authentication, Client, PublicKey};
+use crate::state::State;
+
+/// One restriction that new settings added. Applying it never allows anything.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ApplicationRule {
+    /// People need a role.
+    RequireRole,
+    /// Only these participants may use it.
+    OnlyParticipants(BTreeSet<ParticipantId>),
+    /// Other logins at the portal no longer get its scopes.
+    NoSingleSignOn,
+    /// It accepts only this login method.
+    OnlyMethod(Method),
+    /// It accepts only passkeys and cards.
+    PhishingResistant,
+    /// It accepts no login that is older, in seconds.
+    LoginAge(u32),
+    /// This redirect URI was removed.
+    NoRedirect(String),
+    /// This post-logout URI was removed.
+    NoLogoutRedirect(String),
+    /// This key of the client was removed.
+    NoKey(PublicKey),
+    /// The client is no longer public.
+    RequireAuthentication,
+    /// The client must use PKCE.
+    RequirePkce,
+    /// The client no longer takes part in drills.
+    NoDrills,
+}
+
+/// Returns the settings in force. An institution's application admits everybody until it is
+/// registered.
+pub(super) fn settings(state: &State, id: &ApplicationId) -> Option<Settings> {
+    if let Some(known) = state.sso.application(id) {
+        return Some(known.settings.clone());
+    }
+    let mut listed = state.policy.institution().applications.iter();
+    listed.any(|one| one.id == id.as_str()).then(|| Settings {
+        id: id.clone(),
+        label: id.to_string(),
+        portal: Portal::Ccms,
+        roles: BTreeSet::new(),
+        require_role: false,
+        participants: BTreeSet::new(),
+        single_sign_on: false,
+        method: None,
+        phishing_resistant: false,
+        max_login_age_s: None,
+        client: None,
+    })
+}
+
+impl ApplicationRule {
+    /// Returns the restrictions that `after` adds to `before`.
+    pub(super) fn between(before: &Settings, after: &Settings) -> Vec<Self> {
+        // No `..` in these patterns: a new setting must have a rule, or be ignored with a reason.
+        let Settings {
+            id: _,     // Never changes.
+            portal: _, // Never changes.
+            label: _,  // Only text.
+            roles: _,  // Each is a `Removal::Role`.
+            require_role,
+            participants,
+            single_sign_on,
+            method,
+            phishing_resistant,
+            max_login_age_s,
+            client,
+        } = after;
+        let firms = (!participants.is_empty()).then(|| participants.clone());
+        let mut rules = Vec::from_iter(firms.map(Self::OnlyParticipants));
+        rules.extend(require_role.then_some(Self::RequireRole));
+        rules.extend((!single_sign_on).then_some(Self::NoSingleSignOn));
+        rules.extend(method.map(Self::OnlyMethod));
+        rules.extend(phishing_resistant.then_some(Self::PhishingResistant));
+        rules.extend(max_login_age_s.map(Self::LoginAge));
+        if let (Some(old), Some(new)) = (&before.client, client) {
+            let Client {
+                authentication,
+                redirect_uris,
+                post_logout_uris,
+                waive_pkce,
+                allow_drills,
+                // These decide nobody's access.
+                issuer: _,
+                backchannel_logout_uri: _,
+                url: _,
+                algorithm: _,
+            } = new;
+            rules.extend(dropped(&old.redirect_uris, redirect_uris).map(Self::NoRedirect));
+            rules.extend(
+                dropped(&old.post_logout_uris, post_logout_uris).map(Self::NoLogoutRedirect),
+            );
+            rules.extend(dropped(keys(&old.authentication), keys(authentication)).map(Self::NoKey));
+            rules.extend((!new.is_public()).then_some(Self::RequireAuthentication));
+            rules.extend((!waive_pkce).then_some(Self::RequirePkce));
+            rules.extend((!allow_drills).then_some(Self::NoDrills));
+        }
+        rules.retain(|rule| rule.would_change(before));
+        rules
+    }
+
+    pub(super) fn would_change(&self, settings: &Settings) -> bool {
+        let mut tightened = settings.clone();
+        self.apply(&mut tightened);
+        tightened != *settings
+    }
+
+    pub(super) fn apply(&self, settings: &mut Settings) {
+        // No application admits canaries, whereas an empty list would admit everybody.
+        let nobody = BTreeSet::from([ParticipantId::canary()]);
+        let mut client = |change: &dyn Fn(&mut Client)| settings.client.iter_mut().for_each(change);
+        match self {
+            Self::NoRedirect(uri) => client(&|own| own.redirect_uris.retain(|one| one != uri)),
+            Self::NoLogoutRedirect(uri) => {
+                client(&|own| own.post_logout_uris.retain(|one| one != uri))
+            }
+            Self::NoKey(key) => client(&|own| {
+                if let Authentication::Keys(keys) = &mut own.authentication {
+                    keys.retain(|one| one != key);
+                }
+            }),
+            // A public client has no secret, so it cannot authenticate until it is given one.
+            Self::RequireAuthentication => client(&|own| {
+                if own.is_public() {
+                    own.authentication = Authentication::Secret;
+                }
+            }),
+            Self::RequirePkce => client(&|own| own.waive_pkce = false),
+            Self::NoDrills => client(&|own| own.allow_drills = false),
+            Self::RequireRole => settings.require_role = true,
+            Self::OnlyParticipants(firms) if settings.participants.is_empty() => {
+                settings.participants.clone_from(firms);
+            }
+            Self::OnlyParticipants(firms) => {
+                let both = &settings.participants & firms;
+                settings.participants = if both.is_empty() { nobody } else { both };
+            }
+            Self::NoSingleSignOn => settings.single_sign_on = false,
+            Self::OnlyMethod(method) => {
+                if settings.method.get_or_insert(*method) != method {
+                    settings.participants = nobody;
+                }
+            }
+            Self::PhishingResistant => settings.phishing_resistant = true,
+            Self::LoginAge(most) => {
+                settings.max_login_age_s =
+                    Some(settings.max_login_age_s.unwrap_or(*most).min(*most));
+            }
+        }
+    }
+}
+
+fn keys(authentication: &Authentication) -> &[PublicKey] {
+    match authentication {
+        Authentication::Keys(keys) => keys,
+        Authentication::Secret | Authentication::None => &[],
+    }
+}
+
+impl fmt::Display for ApplicationRule {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::RequireRole => "logins without a role",
+            Self::OnlyParticipants(_) => "logins of unlisted participants",
+            Self::NoSingleSignOn => "single sign-on",
+            Self::OnlyMethod(Method::Otp) => "smartcard logins",
+            Self::OnlyMethod(Method::Smartcard) => "2FA logins",
+            Self::PhishingResistant => "logins by code",
+            Self::LoginAge(most) => return write!(f, "logins older than {most} s"),
+            Self::NoRedirect(uri) | Self::NoLogoutRedirect(uri) => {
+                return write!(f, "redirects to {uri}");
+            }
+            Self::NoKey(_) => "a key of the client",
+            Self::RequireAuthentication => "use as a public client",
+            Self::RequirePkce => "requests without PKCE",
+            Self::NoDrills => "logins in drills",
+        })
+    }
+}

@@ -1,0 +1,240 @@
+//! Finds the credentials and rights on this line that a dropped removal covers.
+//!
+//! A removal covers the credential that it names, and that credential's predecessors: a thief may
+//! have changed the stolen password before it was reset, and that change was dropped too.
+
+use super::{Removal, application_rule, legacy};
+use crate::audit::RepeatReason;
+use crate::auth::authenticator::recovery::RecoveryCodes;
+use crate::auth::factor::{ChannelKind, Method};
+use crate::auth::migration::Switch;
+use crate::directory::account::Account;
+use crate::primitives::digest::Digest;
+use crate::primitives::encoding;
+use crate::primitives::time::UnixMs;
+use crate::schedule::session::{AccessTarget, MustRepeat};
+use crate::sso::application::Application;
+use crate::state::State;
+
+/// Whether this line has nothing left of the access that the item removed.
+#[must_use]
+pub fn is_gone(state: &State, item: &MustRepeat) -> bool {
+    let bound = bind(state, item);
+    !bound.iter().any(|one| is_present(state, &item.of, one))
+}
+
+/// Restates the item's removals in terms of this line's own credentials.
+pub(super) fn bind(state: &State, item: &MustRepeat) -> Vec<Removal> {
+    let mut bound = Vec::new();
+    for removal in legacy::removals(item) {
+        for own in counterparts(state, item, removal).unwrap_or_default() {
+            // These stay bound although they have no effect now: a resume, or the waiver of another
+            // item, must not lift them.
+            let stays = own.is_rule() || own == Removal::Suspension;
+            if (stays || is_present(state, &item.of, &own)) && !bound.contains(&own) {
+                bound.push(own);
+            }
+        }
+    }
+    bound
+}
+
+fn counterparts(state: &State, item: &MustRepeat, removal: Removal) -> Option<Vec<Removal>> {
+    // A time ahead of the clock dates from before a clock repair.
+    let is_older = |own: UnixMs| own <= item.at || own > state.header.clock;
+    let covered = |own, named| (is_older(own) || Some(own) == named).then_some(own);
+    let account = account(state, &item.of);
+    let otp = account.and_then(|account| account.otp.as_deref());
+    let authenticators = |is_covered: &dyn Fn(_, _, bool) -> bool| {
+        let all = otp?.authenticators().filter_map(|(label, channel)| {
+            is_covered(label.id, channel.kind(), is_older(label.created_at))
+                .then_some(Removal::Authenticator(label.id, channel.kind()))
+        });
+        Some(all.collect())
+    };
+    let client = |id, named: Option<Digest>| {
+        let known = state.sso.application(id)?;
+        let own = client_digest(known);
+        (is_older(known.since) || named.is_none_or(|named| named == own)).then_some(Some(own))
+    };
+    Some(vec![match (removal, &item.of) {
+        (Removal::TwoFactor(at), _) => Removal::TwoFactor(Some(covered(otp?.initiated_at, at)?)),
+        (Removal::Password(method, at), _) => Removal::Password(
+            method,
+            Some(covered(account?.password(method)?.set_at, at)?),
+        ),
+        (Removal::Address(at), _) => {
+            Removal::Address(Some(covered(account?.email.as_ref()?.since, at)?))
+        }
+        (Removal::RecoveryCodes(at), _) => {
+            Removal::RecoveryCodes(covered(codes(state, account?)?.created_at, Some(at))?)
+        }
+        (Removal::AuthenticatorsExcept(kept), _) => {
+            return authenticators(&|id, _, is_older| is_older && !kept.contains(&id));
+        }
+        // The mailbox is the same under any id.
+        (Removal::Authenticator(named, ChannelKind::Email), _) => {
+            return authenticators(&|id, kind, is_older| {
+                id == named || (is_older && kind == ChannelKind::Email)
+            });
+        }
+        (Removal::Card(named), _) => {
+            let card = account?.card.as_ref()?;
+            let is_same = named.is_none_or(|number| number == card.number);
+            (is_same || is_older(card.password.set_at))
+                .then(|| Removal::Card(Some(card.number.clone())))?
+        }
+        (Removal::Caller(named), AccessTarget::Caller(id)) => {
+            let known = state.registrations.get(id)?;
+            // A restore registers the backup's callers again, with new keys and without approvals.
+            let is_retired = item.kind == RepeatReason::CallerRetirement
+                && (is_older(known.since) || known.approvals.is_empty());
+            (is_retired || named == Some(known.key)).then_some(Removal::Caller(Some(known.key)))?
+        }
+        (Removal::CallerExcept(kept), AccessTarget::Caller(id)) => {
+            let known = state.registrations.get(id)?;
+            (known.key != kept && is_older(known.since))
+                .then_some(Removal::Caller(Some(known.key)))?
+        }
+        (Removal::Client(named), AccessTarget::Application(id)) => {
+            Removal::Client(client(id, named)?)
+        }
+        (Removal::ClientSecret(named), AccessTarget::Application(id)) => {
+            Removal::ClientSecret(client(id, named)?)
+        }
+        (same, _) => same,
+    }])
+}
+
+/// Whether this line still has exactly this credential or right. `removal` comes from `bind`.
+pub(super) fn is_present(state: &State, of: &AccessTarget, removal: &Removal) -> bool {
+    find(state, of, removal).unwrap_or(false)
+}
+
+fn find(state: &State, of: &AccessTarget, removal: &Removal) -> Option<bool> {
+    let now = state.header.clock;
+    let account = account(state, of);
+    let otp = account.and_then(|account| account.otp.as_deref());
+    let caller = |id| {
+        state
+            .registrations
+            .get(id)
+            .filter(|known| known.retired.is_none())
+    };
+    let client = |id| {
+        state
+            .sso
+            .application(id)
+            .filter(|known| known.retired.is_none())
+    };
+    Some(match (removal, of) {
+        (Removal::Suspension, AccessTarget::Participant(id)) => state.firm(id)?.active(),
+        (Removal::Deletion, AccessTarget::Participant(id)) => state.firm(id).is_some(),
+        (Removal::Suspension, _) => account?.active(),
+        (Removal::Deletion, _) => account.is_some(),
+        (Removal::TwoFactor(at), _) => Some(otp?.initiated_at) == *at,
+        (Removal::Password(method, at), _) => Some(account?.password(*method)?.set_at) == *at,
+        (Removal::Authenticator(id, _), _) => otp?.authenticator(*id).is_some(),
+        (Removal::RecoveryCodes(at), _) => codes(state, account?)?.created_at == *at,
+        (Removal::Card(number), _) => Some(&account?.card.as_ref()?.number) == number.as_ref(),
+        (Removal::Address(at), _) => Some(account?.email.as_ref()?.since) == *at,
+        (Removal::WaitingRequests(at), _) => super::repeat::waiting(state, account?, *at)
+            .next()
+            .is_some(),
+        (Removal::Role(role), AccessTarget::Application(id)) => state
+            .sso
+            .application(id)?
+            .settings
+            .roles
+            .contains(&role.name),
+        (Removal::Role(role), _) => account?.roles.contains(role),
+        (Removal::Method(method, removed), _) => {
+            let own = switch(state, of, *method)?;
+            stricter(own, *removed, now) != own
+        }
+        (Removal::GoLive(removed), _) => {
+            let own = state.migration.go_live.as_ref();
+            own.is_none_or(|own| own.approval.is_none() || own.date > removed.date)
+        }
+        (Removal::Certificates { list, .. }, _) => list
+            .counterpart(state)
+            .is_none_or(|own| list.is_newer_than(own)),
+        (Removal::Caller(key), AccessTarget::Caller(id)) => Some(caller(id)?.key) == *key,
+        (Removal::Portal(portal), AccessTarget::Caller(id)) => caller(id)?.portals.contains(portal),
+        (Removal::Client(digest), AccessTarget::Application(id)) => {
+            client(id)?.settings.client.is_some() && Some(client_digest(client(id)?)) == *digest
+        }
+        (Removal::ClientSecret(digest), AccessTarget::Application(id)) => {
+            client(id)?.secret.is_some() && Some(client_digest(client(id)?)) == *digest
+        }
+        (Removal::Grant, AccessTarget::Grant(id)) => state.grants.get(id, now)?.withdrawn.is_none(),
+        (Removal::Policy(_), _)
+        | (Removal::Unknown(_), AccessTarget::Service | AccessTarget::Cards) => true,
+        (Removal::Application(_) | Removal::Unknown(_), AccessTarget::Application(id)) => {
+            application_rule::settings(state, id).is_some()
+        }
+        (Removal::Unknown(_), AccessTarget::Caller(id)) => caller(id).is_some(),
+        (Removal::Unknown(_), AccessTarget::Participant(id)) => state.firm(id).is_some(),
+        (Removal::Unknown(_), _) => account.is_some(),
+        // `bind` replaces the first two, and the others do not fit their target.
+        (
+            Removal::AuthenticatorsExcept(_)
+            | Removal::CallerExcept(_)
+            | Removal::Caller(_)
+            | Removal::Portal(_)
+            | Removal::Client(_)
+            | Removal::ClientSecret(_)
+            | Removal::Grant
+            | Removal::Application(_),
+            _,
+        ) => false,
+    })
+}
+
+/// Returns the target's account, unless it is deleted.
+pub(super) fn account<'a>(state: &'a State, of: &AccessTarget) -> Option<&'a Account> {
+    let AccessTarget::Account(id) = of else {
+        return None;
+    };
+    state.account(id).filter(|one| !state.is_deleted(one))
+}
+
+fn codes<'a>(state: &State, account: &'a Account) -> Option<&'a RecoveryCodes> {
+    let codes = account.otp.as_ref()?.inventory.recovery.as_ref();
+    codes.filter(|codes| !codes.is_void(state))
+}
+
+/// Identifies a client by its secret. Without one, the digest never changes.
+pub(super) fn client_digest(known: &Application) -> Digest {
+    Digest::of(
+        "tidemark removed client",
+        &[&encoding::encode(&known.secret)],
+    )
+}
+
+fn switch(state: &State, of: &AccessTarget, method: Method) -> Option<Switch> {
+    if let AccessTarget::Participant(id) = of {
+        state.firm(id)?;
+        return Some(
+            state
+                .terms(id)
+                .map_or(Switch::On, |terms| terms.methods.get(method)),
+        );
+    }
+    match *of == AccessTarget::Service {
+        true => Some(state.migration.otp),
+        false => Some(account(state, of)?.methods.get(method)),
+    }
+}
+
+/// Returns a switch that is off, from `now` on, whenever either of the two is.
+pub(super) fn stricter(own: Switch, removed: Switch, now: UnixMs) -> Switch {
+    let is_on = |switch: Switch| switch.already_equals(Switch::On, now);
+    match (own, removed) {
+        _ if is_on(removed) || own.already_equals(Switch::Off, now) => own,
+        _ if is_on(own) => removed,
+        (Switch::OffFrom(one), Switch::OffFrom(other)) => Switch::OffFrom(one.min(other)),
+        (Switch::OnFrom(one), Switch::OnFrom(other)) => Switch::OnFrom(one.max(other)),
+        _ => Switch::OffFrom(now),
+    }
+}

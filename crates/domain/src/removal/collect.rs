@@ -1,0 +1,113 @@
+//! Turns dropped audit records into must-repeat items.
+
+use std::collections::BTreeMap;
+
+use super::ledger::Coverage;
+use super::{BATCH_MAX, Command, legacy};
+use crate::audit::{Kind, RepeatReason, Row, Verdict};
+use crate::auth::factor::Method;
+use crate::primitives::encoding;
+use crate::primitives::id::SessionId;
+use crate::schedule::session::{AccessTarget, MustRepeat};
+
+/// A log entry takes no more items once they have this many bytes.
+const BATCH_BYTES: usize = 256 * 1024;
+
+/// Collects the must-repeat items of a branch, an old primary, or the trail after a backup.
+///
+/// Each removal has its own item, so that waiving one actor's items cannot lift another's. Only a
+/// person's repeated changes of their own password or channel share one, and a branch's lists.
+#[derive(Debug, Clone, Default)]
+pub struct ItemCollector {
+    is_branch: bool,
+    items: BTreeMap<u64, MustRepeat>,
+    shared: BTreeMap<(AccessTarget, RepeatReason, Option<Method>), u64>,
+}
+
+impl ItemCollector {
+    /// For the records of a branch whose evidence has its revocation lists. Otherwise use `default`.
+    #[must_use]
+    pub fn for_branch() -> Self {
+        Self {
+            is_branch: true,
+            ..Self::default()
+        }
+    }
+
+    /// Adds the next record.
+    pub fn add(&mut self, row: &Row) {
+        let found = match &row.removed {
+            _ if row.verdict != Verdict::Done => None,
+            Some(removed) => row.repeat.map(|reason| (reason, (**removed).clone())),
+            None if self.is_branch && row.repeat.is_none() => None,
+            None => legacy::classify(row),
+        };
+        // A promotion with loss and a restore void all recovery codes anyway.
+        let found = found.filter(|(kind, _)| *kind != RepeatReason::RecoveryCodesVoided);
+        let Some((kind, removed)) = found else { return };
+        let mut item = MustRepeat::from_row(row, kind, removed.of);
+        let is_list = self.is_branch && item.of == AccessTarget::Cards;
+        if !is_list {
+            item.removals = removed.removals;
+        }
+        let is_own = matches!(
+            kind,
+            RepeatReason::PasswordCompromised | RepeatReason::ChannelCompromised
+        );
+        if is_list || (is_own && matches!(row.kind, Kind::PasswordChanged | Kind::ChannelReplaced))
+        {
+            let key = (item.of.clone(), kind, item.method);
+            let earlier = self.shared.insert(key, item.sequence);
+            let earlier = earlier.and_then(|sequence| self.items.remove(&sequence));
+            // A later removal covers an earlier one of its own type.
+            let types: Vec<_> = item.removals.iter().map(std::mem::discriminant).collect();
+            let earlier = earlier.into_iter().flat_map(|earlier| earlier.removals);
+            item.removals
+                .extend(earlier.filter(|one| !types.contains(&std::mem::discriminant(one))));
+        }
+        self.items.insert(item.sequence, item);
+    }
+
+    /// The number of items so far.
+    #[must_use]
+    pub fn count(&self) -> usize {
+        self.items.len()
+    }
+
+    /// Returns the items, oldest first.
+    #[must_use]
+    pub fn finish(self) -> Vec<MustRepeat> {
+        self.items.into_values().collect()
+    }
+}
+
+/// Splits items into commands that each fit a log entry. Only the last one narrows the gap, so
+/// propose them in order. Proposing them again changes nothing.
+#[must_use]
+pub fn record_commands(
+    history: &SessionId,
+    items: Vec<MustRepeat>,
+    coverage: Option<Coverage>,
+) -> Vec<crate::Command> {
+    let command = |items, coverage| {
+        let history = history.clone();
+        crate::Command::Removal(Command::Record {
+            history,
+            items,
+            coverage,
+        })
+    };
+    let (mut commands, mut batch, mut bytes) = (Vec::new(), Vec::new(), 0);
+    for item in items {
+        if batch.len() == BATCH_MAX || bytes >= BATCH_BYTES {
+            commands.push(command(std::mem::take(&mut batch), None));
+            bytes = 0;
+        }
+        bytes += encoding::encode(&item).len();
+        batch.push(item);
+    }
+    if !batch.is_empty() || coverage.is_some() {
+        commands.push(command(batch, coverage));
+    }
+    commands
+}

@@ -1,0 +1,426 @@
+//! Declares whose access each command can remove, and records exactly what it did remove.
+
+use super::{
+    ApplicationRule, PolicyRule, Removal, RemovedAccess, application_rule, bind, ledger, legacy,
+};
+use crate::access::registration::{self, CallerId};
+use crate::access::{keys, script};
+use crate::apply::envelope::Command;
+use crate::apply::{Effect, outcome, rules};
+use crate::audit::{Event, Facts, Kind, RepeatReason};
+use crate::auth::factor::Method;
+use crate::auth::migration::{self, Change, Subject, Switch};
+use crate::auth::revocation::List;
+use crate::auth::{change, initiation, login, token};
+use crate::directory::account::{self, Account};
+use crate::directory::{change_request, notice, participant};
+use crate::line::LineId;
+use crate::primitives::digest::Digest;
+use crate::primitives::id::ApplicationId;
+use crate::schedule::session::{self, AccessTarget};
+use crate::sso::{self, role::Role};
+use crate::state::State;
+use crate::topology::{centre, cluster, protection};
+
+/// The part of the state from which a command can remove access.
+#[derive(Clone, Copy)]
+enum Scope<'a> {
+    /// The accounts that its events name. The handler gives the reason; without one, the change is
+    /// routine.
+    Accounts,
+    /// Like `Accounts`, but a recovery or new recovery codes remove the earlier ones without a reason.
+    Authenticators,
+    Participant,
+    Methods(&'a Change),
+    Cards(&'a List),
+    Caller(&'a CallerId),
+    Grant(Digest),
+    Application(&'a ApplicationId),
+    Policy,
+}
+
+/// The match has no wildcard arm, so a new command does not compile until it is declared here.
+fn scope(command: &Command) -> Option<Scope<'_>> {
+    use account::Command as A;
+    use change_request::Command as R;
+    Some(match command {
+        Command::Signed(signed) => return scope(&signed.command),
+        Command::Account(
+            A::Suspend { .. }
+            | A::RemoveRole { .. }
+            | A::ReportStolen { .. }
+            | A::RevokeOtp { .. }
+            | A::RevokeAuthenticator { .. }
+            | A::RevokeCard { .. }
+            | A::DisableMethod { .. },
+        )
+        | Command::ChangeRequest(R::Approve { .. } | R::DecideMany { .. })
+        | Command::Change(change::Command::ConfirmReplacement { .. }) => Scope::Accounts,
+        Command::Change(
+            change::Command::Password { .. } | change::Command::Authenticators { .. },
+        )
+        | Command::Initiation(
+            initiation::Command::Confirm { .. } | initiation::Command::ConfirmWith { .. },
+        ) => Scope::Authenticators,
+        Command::Participant(
+            participant::Command::Suspend { .. } | participant::Command::Say { .. },
+        ) => Scope::Participant,
+        Command::Migration(migration::Command::Say { change, .. }) => Scope::Methods(change),
+        Command::SetRevocationList(list) => Scope::Cards(list),
+        Command::Registration(registration::Command::Register { registering, .. }) => {
+            Scope::Caller(&registering.holder)
+        }
+        Command::Registration(registration::Command::Retire { holder, .. }) => {
+            Scope::Caller(holder)
+        }
+        Command::Script(script::Command::Withdraw { grant, .. }) => Scope::Grant(*grant),
+        Command::Sso(sso::Command::Register { settings, .. }) => Scope::Application(&settings.id),
+        Command::Sso(sso::Command::Retire { application, .. }) => Scope::Application(application),
+        Command::SetPolicy { .. } => Scope::Policy,
+        // These copy their removals from the must-repeat items.
+        Command::Removal(super::Command::Record { .. } | super::Command::Repeat { .. })
+        | Command::Session(session::Command::RollOver { .. }) => return None,
+        // These end only tokens and single-use codes, none of which survives dropped history.
+        Command::Account(A::EndTokens { .. } | A::IssueActivationCode { .. })
+        | Command::Token(token::Command::End { .. })
+        | Command::Initiation(initiation::Command::Recover(_))
+        | Command::Sso(
+            sso::Command::Revoke { .. } | sso::Command::EndRefused(_) | sso::Command::Sweep,
+        ) => return None,
+        // A canary has no access, and a caller must be retired before it is deleted.
+        Command::Script(script::Command::ResetCanary { .. })
+        | Command::Registration(registration::Command::Delete { .. }) => return None,
+        // These remove no credential or right.
+        Command::Account(
+            A::ApproveImport { .. }
+            | A::Import { .. }
+            | A::ImportRoles { .. }
+            | A::SetTitle { .. }
+            | A::SetParticipant { .. }
+            | A::Review { .. },
+        )
+        | Command::ChangeRequest(
+            R::Make { .. }
+            | R::MakeAddresses { .. }
+            | R::MakeGrants { .. }
+            | R::Reject { .. }
+            | R::Withdraw { .. },
+        )
+        | Command::Change(
+            change::Command::BeginStepUp { .. }
+            | change::Command::VerifyStepUp { .. }
+            | change::Command::BeginReplacement { .. },
+        )
+        | Command::Initiation(
+            initiation::Command::Request { .. } | initiation::Command::Begin { .. },
+        )
+        | Command::Login(
+            login::Command::Begin { .. }
+            | login::Command::Resend { .. }
+            | login::Command::Verify { .. }
+            | login::Command::Passkey(_)
+            | login::Command::Unheard { .. }
+            | login::Command::Rehash { .. },
+        )
+        | Command::Token(token::Command::Touch { .. })
+        | Command::Migration(migration::Command::Enrol { .. })
+        | Command::Script(
+            script::Command::Grant { .. }
+            | script::Command::Run { .. }
+            | script::Command::RecordDrill(_),
+        )
+        | Command::Sso(
+            sso::Command::AddKey(_)
+            | sso::Command::Authorize(_)
+            | sso::Command::Redeem(_)
+            | sso::Command::Refresh { .. }
+            | sso::Command::UseAssertion(_)
+            | sso::Command::Continue { .. }
+            | sso::Command::Report { .. },
+        )
+        | Command::Notice(
+            notice::Command::Remind { .. }
+            | notice::Command::TellForgotten(_)
+            | notice::Command::Sent { .. },
+        )
+        | Command::Removal(super::Command::Waive { .. })
+        | Command::Session(
+            session::Command::Approve { .. }
+            | session::Command::Open { .. }
+            | session::Command::ConfirmOpen { .. }
+            | session::Command::BranchStart { .. }
+            | session::Command::BeginUnplanned { .. }
+            | session::Command::Adopt { .. }
+            | session::Command::Start { .. }
+            | session::Command::Close { .. }
+            | session::Command::Abandon { .. }
+            | session::Command::AnswerHolds { .. }
+            | session::Command::OpenShadow { .. }
+            | session::Command::CancelShadow { .. }
+            | session::Command::DeferResume { .. }
+            | session::Command::Miss { .. }
+            | session::Command::Resume { .. },
+        )
+        | Command::Cluster(
+            cluster::Command::Found(_)
+            | cluster::Command::AdvanceClock { .. }
+            | cluster::Command::BackUp { .. }
+            | cluster::Command::RaiseRules { .. }
+            | cluster::Command::RepairClock(_),
+        )
+        | Command::Keys(
+            keys::Command::Announce { .. }
+            | keys::Command::Prove { .. }
+            | keys::Command::Use { .. }
+            | keys::Command::Reseal { .. }
+            | keys::Command::Retire { .. }
+            | keys::Command::RegisterNode { .. },
+        )
+        | Command::Protection(
+            protection::Command::Degrade
+            | protection::Command::Recover
+            | protection::Command::Confirm(_),
+        )
+        | Command::Centre(
+            centre::Command::SwitchStart { .. }
+            | centre::Command::SwitchDone { .. }
+            | centre::Command::SwitchGivenUp { .. }
+            | centre::Command::ChangeNodes { .. }
+            | centre::Command::NodesSettled { .. },
+        )
+        | Command::SetCalendar(_)
+        | Command::Promote(_)
+        | Command::Witness(_) => return None,
+    })
+}
+
+/// Runs a command's handler, and adds what it removed to its audit events.
+pub(crate) fn recording(
+    state: &mut State,
+    command: &Command,
+    handler: impl FnOnce(&mut State) -> Effect,
+) -> Effect {
+    let scope = scope(command).filter(|_| state.has_rules(rules::V6));
+    let before = scope.map(|scope| (scope, Box::new(state.clone())));
+    let mut effect = handler(state);
+    let is_done = matches!(effect.result, outcome::Result::Done(_));
+    for event in &mut effect.events {
+        if !state.has_rules(rules::V6) {
+            // Earlier rules give a reason only on a branch.
+            event.repeat.take_if(|_| state.header.line == LineId::Main);
+        } else if let Some((scope, before)) = before.as_ref().filter(|_| is_done)
+            && let Some((of, reason, removals)) = compare(*scope, event, before, state)
+        {
+            if matches!(event.kind, Kind::PolicySet | Kind::ApplicationRegistered) {
+                ledger::replace_settings(state, &of);
+            }
+            event.repeat = (!removals.is_empty()).then_some(reason);
+            // An empty list tells this record from an older one of the same kind.
+            if event.repeat.is_some() || legacy::reason(event.kind).is_some() {
+                event.removed = Some(RemovedAccess { of, removals });
+            }
+        }
+    }
+    effect
+}
+
+/// Returns who lost access in this event, why, and what.
+fn compare(
+    scope: Scope<'_>,
+    event: &Event,
+    before: &State,
+    after: &State,
+) -> Option<(AccessTarget, RepeatReason, Vec<Removal>)> {
+    use RepeatReason as Reason;
+    Some(match (scope, event.kind) {
+        (Scope::Accounts | Scope::Authenticators, kind) if kind != Kind::ActUnreviewed => {
+            let id = event.account.as_ref()?;
+            let accounts = (before.account(id)?, after.account(id)?);
+            let (reason, removals) = from_account(scope, event, accounts);
+            (AccessTarget::Account(id.clone()), reason, removals)
+        }
+        (Scope::Participant, Kind::ParticipantSuspended) => {
+            let of = AccessTarget::Participant(event.participant.clone()?);
+            (of, Reason::ParticipantSuspension, vec![Removal::Suspension])
+        }
+        (Scope::Participant, Kind::ParticipantDeleted) => {
+            let of = AccessTarget::Participant(event.participant.clone()?);
+            (of, Reason::ParticipantDeletion, vec![Removal::Deletion])
+        }
+        (Scope::Methods(Change::Switch { of, method, switch }), Kind::MethodsSet) => {
+            let of = match of {
+                Subject::Service => AccessTarget::Service,
+                Subject::Participant(id) => AccessTarget::Participant(id.clone()),
+            };
+            let removal = Removal::Method(*method, switch.to_stored(after.header.clock));
+            let removal = (*switch != Switch::On).then_some(removal);
+            (of, Reason::MethodDisabled, Vec::from_iter(removal))
+        }
+        (Scope::Methods(_), Kind::GoLiveSet) => {
+            let approved = after
+                .migration
+                .go_live
+                .clone()
+                .filter(|one| one.approval.is_some());
+            let removals = Vec::from_iter(approved.map(Removal::GoLive));
+            (AccessTarget::Service, Reason::MethodDisabled, removals)
+        }
+        (Scope::Cards(list), Kind::RevocationListSet) => {
+            let added = Removal::certificates(list, list.counterpart(before));
+            // A branch's list is always an item, so that its later expiry can be repeated too.
+            let is_renewal = after.header.line == LineId::Main
+                && matches!(&added, Removal::Certificates { list, .. } if list.serials.is_empty());
+            let removals = Vec::from_iter((!is_renewal).then(|| added.for_audit()));
+            (AccessTarget::Cards, Reason::RevocationList, removals)
+        }
+        (Scope::Caller(id), Kind::CallerRetired | Kind::CallerRegistered) => {
+            let new = after.registrations.get(id)?;
+            let old = before
+                .registrations
+                .get(id)
+                .filter(|old| old.retired.is_none());
+            let old = old.unwrap_or(new);
+            let is_ended = new.retired.is_some() || new.key != old.key || (new.drill && !old.drill);
+            let portals = super::dropped(&old.portals, &new.portals).map(Removal::Portal);
+            let key = is_ended.then_some(Removal::Caller(Some(old.key)));
+            let reason = match new.retired {
+                Some(_) => Reason::CallerRetirement,
+                None => Reason::CallerReplacement,
+            };
+            (
+                AccessTarget::Caller(id.clone()),
+                reason,
+                portals.chain(key).collect(),
+            )
+        }
+        (Scope::Grant(id), Kind::ScriptGrantWithdrawn) => (
+            AccessTarget::Grant(id),
+            Reason::GrantWithdrawal,
+            vec![Removal::Grant],
+        ),
+        (Scope::Application(id), Kind::ClientRetired) => {
+            let client = Removal::Client(before.sso.application(id).map(bind::client_digest));
+            (
+                AccessTarget::Application(id.clone()),
+                Reason::ClientRetirement,
+                vec![client],
+            )
+        }
+        (Scope::Application(id), Kind::ApplicationRegistered) => {
+            let removals = from_application(id, before, after).unwrap_or_default();
+            (
+                AccessTarget::Application(id.clone()),
+                Reason::ApplicationRestriction,
+                removals,
+            )
+        }
+        (Scope::Policy, Kind::PolicySet) => {
+            let rules = PolicyRule::between(&before.policy, &after.policy);
+            let removals = rules.into_iter().map(Removal::Policy).collect();
+            (AccessTarget::Service, Reason::PolicyRestriction, removals)
+        }
+        // The command's other events record approvals and reviews.
+        _ => return None,
+    })
+}
+
+fn from_application(id: &ApplicationId, before: &State, after: &State) -> Option<Vec<Removal>> {
+    let (old, new) = (
+        application_rule::settings(before, id)?,
+        after.sso.application(id)?,
+    );
+    let rules = ApplicationRule::between(&old, &new.settings);
+    let mut removals: Vec<_> = rules.into_iter().map(Removal::Application).collect();
+    removals.extend(old.roles.difference(&new.settings.roles).map(|name| {
+        Removal::Role(Role {
+            application: id.clone(),
+            name: name.clone(),
+        })
+    }));
+    let replaced = before.sso.application(id);
+    let replaced = replaced.filter(|old| old.secret.is_some() && old.secret != new.secret);
+    removals.extend(replaced.map(|old| Removal::ClientSecret(Some(bind::client_digest(old)))));
+    Some(removals)
+}
+
+fn from_account(
+    scope: Scope<'_>,
+    event: &Event,
+    (before, after): (&Account, &Account),
+) -> (RepeatReason, Vec<Removal>) {
+    use RepeatReason as Reason;
+    let authenticators = |account: &Account| -> Vec<_> {
+        let all = account.otp.iter().flat_map(|otp| otp.authenticators());
+        all.map(|(label, channel)| (label.id, channel.kind()))
+            .collect()
+    };
+    let codes = |account: &Account| account.otp.as_ref()?.inventory.recovery.clone();
+    let number = |account: &Account| account.card.as_ref().map(|card| card.number.clone());
+    let password =
+        |method| Removal::Password(method, before.password(method).map(|one| one.set_at));
+    let (had, kept) = (authenticators(before), authenticators(after));
+    let lost: Vec<_> = super::dropped(&had, &kept)
+        .map(|(id, kind)| Removal::Authenticator(id, kind))
+        .collect();
+    let voided = codes(before).filter(|old| Some(old) != codes(after).as_ref());
+    let voided = voided.map(|old| Removal::RecoveryCodes(old.created_at));
+    let is_own = matches!(scope, Scope::Authenticators);
+    let reason = match event.repeat {
+        Some(reason) => reason,
+        None if event.kind == Kind::CardRegistered && before.card.is_some() => {
+            Reason::CardReplacement
+        }
+        // A recovery replaces the lost authenticators.
+        None if is_own && event.kind == Kind::ChannelReplaced && !lost.is_empty() => {
+            Reason::AuthenticatorRemoval
+        }
+        None => {
+            return (
+                Reason::RecoveryCodesVoided,
+                Vec::from_iter(voided.filter(|_| is_own)),
+            );
+        }
+    };
+    let method = event.method.unwrap_or(Method::Otp);
+    let two_factor = Removal::TwoFactor(before.otp.as_ref().map(|otp| otp.initiated_at));
+    // A routine replacement in the same dropped history may have hidden a stolen authenticator.
+    let earlier = Removal::AuthenticatorsExcept(kept.iter().map(|(id, _)| *id).collect());
+    let removals = match (reason, &event.facts) {
+        (Reason::Suspension, _) => vec![Removal::Suspension],
+        (Reason::RoleRemoval, Some(Facts::Role(role))) => vec![Removal::Role(role.clone())],
+        (Reason::MethodDisabled, _) => vec![Removal::Method(method, after.methods.get(method))],
+        (Reason::Deletion, _) => vec![Removal::Deletion],
+        (Reason::OtpRevocation, _) => vec![two_factor],
+        (Reason::EmailCompromised, _) => {
+            let since = before.email.as_ref().map(|email| email.since);
+            vec![Removal::Address(since)]
+        }
+        (Reason::CardReplacement, _) if number(before) == number(after) => {
+            vec![password(Method::Smartcard)]
+        }
+        (Reason::CardRevocation | Reason::CardReplacement, _) => {
+            vec![Removal::Card(number(before))]
+        }
+        (Reason::PasswordCompromised | Reason::PasswordReset, _) => {
+            [password(method)].into_iter().chain(voided).collect()
+        }
+        (Reason::AuthenticatorRemoval, Some(Facts::Authenticator { id, kind })) => {
+            vec![Removal::Authenticator(*id, *kind)]
+        }
+        (Reason::AuthenticatorRemoval | Reason::ChannelCompromised | Reason::ChannelReset, _) => {
+            lost.into_iter().chain([earlier]).chain(voided).collect()
+        }
+        (Reason::Theft, _) => {
+            let card = number(before).map(|number| Removal::Card(Some(number)));
+            let requests = after.taken_at.map(Removal::WaitingRequests);
+            [Removal::Suspension, two_factor]
+                .into_iter()
+                .chain(card)
+                .chain(requests)
+                .collect()
+        }
+        _ => vec![Removal::Unknown(event.kind)],
+    };
+
+    (reason, removals)
+}

@@ -1,0 +1,521 @@
+//! Stores each dropped history with its gap and its must-repeat items, and places their holds.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Removal, RemovedAccess, application_rule, bind, hold, legacy};
+use crate::access::policy::Policy;
+use crate::access::registration::CallerId;
+use crate::apply::rules;
+use crate::audit::{Event, Head, Kind};
+use crate::auth::factor::Method;
+use crate::primitives::id::{ClusterId, SessionId};
+use crate::primitives::table::Record;
+use crate::primitives::time::UnixMs;
+use crate::schedule::calendar::Zone;
+use crate::schedule::session::{AccessTarget, Hold, MustRepeat, Reply};
+use crate::sso::application::{self, Settings};
+use crate::sso::client_login;
+use crate::state::State;
+use crate::topology::backup::Backup;
+use crate::topology::cluster;
+
+/// Maximum number of stored items.
+pub const ITEMS_MAX: usize = 2_000_000;
+/// A history with nothing left to answer or block is kept at least this long.
+pub const KEPT_MS: u64 = 400 * 24 * 3_600_000;
+/// Added to an item's number if a record of another fork of the same trail already has it.
+const FORK_OFFSET: u64 = 1_000_000_000_000;
+
+/// The reason why records were dropped.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Cause {
+    /// They were a branch's.
+    Branch,
+    /// A promotion left them at the old primary.
+    Promotion {
+        /// The epoch that it ended.
+        epoch: u64,
+    },
+    /// They were written after the backup that was restored.
+    Restore,
+}
+
+/// A period in which access may have been removed without this line having the record.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Gap {
+    /// The time of the last known record; zero if that is unknown.
+    pub from: UnixMs,
+    /// When the history was dropped; `None` if the other side may have gone on serving.
+    pub until: Option<UnixMs>,
+}
+
+impl Gap {
+    /// Describes the period in local time.
+    #[must_use]
+    pub fn describe(&self, zone: &Zone) -> String {
+        match (self.from, self.until) {
+            (UnixMs(0), _) => "from the last replicated change on".to_owned(),
+            (from, Some(until)) => format!("from {} to {}", zone.format(from), zone.format(until)),
+            (from, None) => format!("from {} on", zone.format(from)),
+        }
+    }
+}
+
+/// How much of a dropped history has been read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Coverage {
+    /// Every record up to this time.
+    Until(UnixMs),
+    /// Every record. Only a node can establish this, never a file.
+    Complete,
+}
+
+/// The records that one rollover, promotion or restore dropped.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DroppedHistory {
+    /// The branch's session, `promotion-N` or `restore-N`. N is the number of its audit record.
+    pub id: SessionId,
+    /// The reason why they were dropped.
+    pub cause: Cause,
+    /// The cluster that wrote them.
+    pub cluster: Option<ClusterId>,
+    /// The end of this line's audit chain at the promotion or in the backup, if it is known.
+    pub head: Option<Head>,
+    /// When they were dropped.
+    pub at: UnixMs,
+    /// The period whose records have not been read.
+    pub gap: Option<Gap>,
+    /// Whether two operators accepted the gap.
+    pub is_gap_accepted: bool,
+    /// How much has been read, if anything.
+    pub coverage: Option<Coverage>,
+    /// The number of items without an answer.
+    pub unanswered: u64,
+}
+
+impl Record for DroppedHistory {
+    type Key = SessionId;
+    const TABLE: &'static str = "dropped history";
+    fn key(&self) -> SessionId {
+        self.id.clone()
+    }
+}
+
+impl DroppedHistory {
+    /// Returns the gap, unless it was accepted.
+    #[must_use]
+    pub fn open_gap(&self) -> Option<Gap> {
+        self.gap.filter(|_| !self.is_gap_accepted)
+    }
+
+    pub(super) fn cover(&mut self, coverage: Coverage) {
+        match (coverage, &mut self.gap) {
+            (Coverage::Complete, gap) => *gap = None,
+            (Coverage::Until(at), Some(gap)) if at > gap.from => {
+                gap.from = at;
+                gap.until.take_if(|until| *until < at);
+            }
+            (Coverage::Until(_), _) => return,
+        }
+        self.coverage = Some(coverage);
+    }
+}
+
+/// A must-repeat item on the main line.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Item {
+    /// The dropped history that it comes from.
+    pub history: SessionId,
+    /// The dropped change.
+    pub change: MustRepeat,
+    /// This line's access that the change covers. After a repeat, the part that one operator
+    /// cannot remove.
+    pub(super) held: Vec<Removal>,
+    /// The operators' answer, if any.
+    pub reply: Option<Reply>,
+}
+
+impl Record for Item {
+    type Key = (SessionId, u64);
+    const TABLE: &'static str = "must-repeat item";
+    fn key(&self) -> Self::Key {
+        (self.history.clone(), self.change.sequence)
+    }
+}
+
+impl Item {
+    /// Iterates over the access that the item blocks now.
+    pub fn blocked<'a>(&'a self, state: &'a State) -> impl Iterator<Item = &'a Removal> {
+        let known = self
+            .held
+            .iter()
+            .filter(|one| !matches!(one, Removal::Unknown(_)));
+        known.filter(|one| bind::is_present(state, &self.change.of, one))
+    }
+
+    /// Builds an audit event about the item's target that names these removals.
+    pub(super) fn event(&self, state: &State, kind: Kind, removals: Vec<Removal>) -> Event {
+        let of = self.change.of.clone();
+        let account = bind::account(state, &of);
+        let mut event =
+            account.map_or_else(|| Event::new(kind), |one| Event::for_account(kind, one));
+        if let AccessTarget::Participant(id) = &of {
+            event.participant = Some(id.clone());
+        }
+        event.method = self.change.method;
+        let removals = removals.into_iter().map(Removal::for_audit).collect();
+        event.removed = Some(RemovedAccess { of, removals });
+        event.repeat(self.change.kind)
+    }
+}
+
+/// A policy or an application's settings as they would be without their holds.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Baseline {
+    /// The policy.
+    Policy(Box<Policy>),
+    /// An application's settings.
+    Application(Box<Settings>),
+}
+
+impl Baseline {
+    pub(super) fn tighten(&mut self, removal: &Removal) {
+        match (self, removal) {
+            (Self::Policy(policy), Removal::Policy(rule)) => rule.apply(policy),
+            (Self::Application(settings), Removal::Application(rule)) => rule.apply(settings),
+            _ => {}
+        }
+    }
+}
+
+/// Iterates over the dropped histories.
+pub fn histories(state: &State) -> impl Iterator<Item = &DroppedHistory> {
+    state.dropped.iter()
+}
+
+/// Returns one dropped history.
+#[must_use]
+pub fn history<'a>(state: &'a State, id: &SessionId) -> Option<&'a DroppedHistory> {
+    state.dropped.get(id)
+}
+
+/// Iterates over a history's items, starting at the number `from`.
+pub fn items<'a>(state: &'a State, id: &'a SessionId, from: u64) -> impl Iterator<Item = &'a Item> {
+    let all = state.items.iter_from(&(id.clone(), from));
+    all.take_while(move |item| item.history == *id)
+}
+
+/// Returns one item.
+#[must_use]
+pub fn item<'a>(state: &'a State, id: &SessionId, number: u64) -> Option<&'a Item> {
+    state.items.get(&(id.clone(), number))
+}
+
+fn new_history(state: &State, id: SessionId, cause: Cause, gap: Option<Gap>) -> DroppedHistory {
+    DroppedHistory {
+        id,
+        cause,
+        cluster: state.cluster(),
+        head: None,
+        at: state.header.clock,
+        gap,
+        is_gap_accepted: false,
+        coverage: None,
+        unanswered: 0,
+    }
+}
+
+/// Starts the history of a branch, unless it exists. A gap replaces the earlier one.
+pub(crate) fn open_branch(state: &mut State, id: &SessionId, gap: Option<Gap>) {
+    if !state.has_rules(rules::V6) {
+        return;
+    }
+    if state.dropped.get(id).is_none() {
+        evict(state);
+        let history = new_history(state, id.clone(), Cause::Branch, gap);
+        state.dropped.set(history);
+    } else if gap.is_some() {
+        state.dropped.change(id, |history| history.gap = gap);
+    }
+}
+
+/// Records that no removal of this history is missing.
+pub(crate) fn close_gap(state: &mut State, id: &SessionId) {
+    state
+        .dropped
+        .change(id, |history| history.cover(Coverage::Complete));
+}
+
+/// Starts the history of the promotion or the restore that is being applied, unless it exists.
+pub(crate) fn open(
+    state: &mut State,
+    cause: Cause,
+    head: Option<Head>,
+    gap: Option<Gap>,
+) -> Option<SessionId> {
+    let prefix = if cause == Cause::Restore {
+        "restore"
+    } else {
+        "promotion"
+    };
+    let id = SessionId::parse(&format!("{prefix}-{}", state.header.audit.sequence)).ok()?;
+    if state.dropped.get(&id).is_none() {
+        evict(state);
+        let history = new_history(state, id.clone(), cause, gap);
+        state.dropped.set(DroppedHistory { head, ..history });
+    }
+    Some(id)
+}
+
+fn open_restore(state: &mut State, backup: &Backup) -> Option<SessionId> {
+    let gap = Gap {
+        from: backup.clock,
+        until: None,
+    };
+    open(state, Cause::Restore, Some(backup.audit), Some(gap))
+}
+
+/// Adds the items of the trail after a backup to the state that a restored cluster starts from. Its
+/// first entry places their holds. `signed_until` is the time of the trail's last signed record.
+pub fn preload(base: &mut State, backup: &Backup, items: Vec<MustRepeat>, signed_until: UnixMs) {
+    let Some(id) = open_restore(base, backup) else {
+        return;
+    };
+    base.dropped
+        .change(&id, |history| history.cover(Coverage::Until(signed_until)));
+    for change in items {
+        if let Some(item) = numbered(base, &id, change) {
+            base.items.set(item);
+        }
+    }
+}
+
+/// Starts a restore's history, and places the holds of the items that `preload` added.
+pub(crate) fn begin_restore(state: &mut State, backup: &Backup) -> Option<Event> {
+    let (id, now) = (open_restore(state, backup)?, state.header.clock);
+    state.dropped.change(&id, |history| {
+        (history.cluster, history.at) = (Some(backup.cluster), now);
+        history.gap.iter_mut().for_each(|gap| gap.until = Some(now));
+    });
+    let changes: Vec<_> = items(state, &id, 0)
+        .map(|item| item.change.clone())
+        .collect();
+    for change in &changes {
+        state.items.remove(&(id.clone(), change.sequence));
+    }
+    // A first entry is never dropped, so it needs no audit record for each item.
+    record(state, &id, &changes);
+    let detail = format!("{id}: {} items", changes.len());
+    (!changes.is_empty()).then(|| Event::new(Kind::DroppedRecordsRead).detail(detail))
+}
+
+fn evict(state: &mut State) {
+    let is_settled = |history: &&DroppedHistory| {
+        state.header.clock.since(history.at) > KEPT_MS
+            && history.unanswered == 0
+            && history.open_gap().is_none()
+            && items(state, &history.id, 0).all(|item| item.blocked(state).next().is_none())
+    };
+    let settled: Vec<_> = histories(state)
+        .filter(is_settled)
+        .map(Record::key)
+        .collect();
+    for id in settled {
+        for item in items(state, &id, 0).cloned().collect::<Vec<_>>() {
+            release(state, &item);
+            state.items.remove(&item.key());
+        }
+        state.dropped.remove(&id);
+    }
+}
+
+/// Returns the change as a new item with a free number, or `None` if it is already stored.
+fn numbered(state: &State, id: &SessionId, mut change: MustRepeat) -> Option<Item> {
+    while let Some(known) = item(state, id, change.sequence).map(|item| &item.change) {
+        if (&known.of, known.kind, known.at) == (&change.of, change.kind, change.at) {
+            return None;
+        }
+        change.sequence = change.sequence.checked_add(FORK_OFFSET)?;
+    }
+    Some(Item {
+        history: id.clone(),
+        change,
+        held: Vec::new(),
+        reply: None,
+    })
+}
+
+/// Stores the new items among these, and places their holds. The audit events name each removal
+/// again, in case this entry is dropped in turn.
+pub(super) fn record(state: &mut State, id: &SessionId, changes: &[MustRepeat]) -> Vec<Event> {
+    let (mut events, mut targets, mut count) = (Vec::new(), BTreeSet::new(), 0);
+    for change in changes {
+        let Some(mut item) = numbered(state, id, change.clone()) else {
+            continue;
+        };
+        let (of, removals) = (&change.of, legacy::removals(change));
+        item.held = bind::bind(state, change);
+        let mut per_event = usize::MAX;
+        if *of == AccessTarget::Cards {
+            // Lists are large, so each has its own record and is stored once.
+            (per_event, item.change.removals) = (1, Vec::new());
+        }
+        for removals in removals.chunks(per_event) {
+            let event = item.event(state, Kind::RemovalListed, removals.to_vec());
+            let detail = format!("{id} item {}", item.change.sequence);
+            events.push(event.by(&change.by).detail(detail));
+        }
+        let empty = || Hold {
+            of: of.clone(),
+            items: BTreeSet::new(),
+            baseline: None,
+        };
+        let mut hold = state.holds.get(of).cloned().unwrap_or_else(empty);
+        hold.items.insert(item.key());
+        if hold.baseline.is_none() && item.held.iter().any(Removal::is_rule) {
+            hold.baseline = current_settings(state, of);
+        }
+        state.holds.set(hold);
+        if end_logins(state, &item) {
+            targets.insert(of.clone());
+        }
+        state.items.set(item);
+        refresh_settings(state, of);
+        count += 1;
+    }
+    state
+        .dropped
+        .change(id, |history| history.unanswered += count);
+    end_tokens(state, &targets);
+    events
+}
+
+/// Ends an account's logins that may rest on what the item blocks. Returns whether the target
+/// needs `end_tokens`, which scans whole tables and so runs once for many items.
+fn end_logins(state: &mut State, item: &Item) -> bool {
+    let mut needs_scan = false;
+    for removal in item.blocked(state).cloned().collect::<Vec<_>>() {
+        match (removal, &item.change.of) {
+            (Removal::Role(role), AccessTarget::Account(id)) => {
+                client_login::end_for_account(state, id, &role.application);
+            }
+            (Removal::Role(role), _) => {
+                client_login::end_where(state, |state, login| {
+                    let account = state.account(&login.account);
+                    login.client == role.application
+                        && account.is_some_and(|one| one.roles.contains(&role))
+                });
+            }
+            (Removal::Method(..), _) => needs_scan = true,
+            (_, AccessTarget::Account(id)) => {
+                state.short_lived.tokens.end_for_account(id);
+                state.short_lived.activations.remove(id);
+                needs_scan = true;
+            }
+            _ => needs_scan = true,
+        }
+    }
+    needs_scan
+}
+
+fn end_tokens(state: &mut State, targets: &BTreeSet<AccessTarget>) {
+    if targets.is_empty() {
+        return;
+    }
+    let tokens = state.tokens().live().iter().filter(|token| {
+        let caller = AccessTarget::Caller(CallerId::FrontEnd(token.front_end.clone()));
+        let is_refused = |one| hold::login_refusal(state, one, token.method()).is_some();
+        targets.contains(&caller)
+            || (token.method() == Method::Smartcard && targets.contains(&AccessTarget::Cards))
+            || state.account(&token.account).is_some_and(is_refused)
+    });
+    for id in tokens.map(|token| token.id).collect::<Vec<_>>() {
+        state.short_lived.tokens.end(&id);
+    }
+    // A set-up or a recovery has no token, and may have begun with a held credential.
+    let procedures = &mut state.short_lived.procedures;
+    let begun = procedures
+        .iter()
+        .filter(|one| targets.contains(&AccessTarget::Account(one.account.clone())));
+    for id in begun.map(|one| one.id).collect::<Vec<_>>() {
+        procedures.remove(&id);
+    }
+}
+
+/// Stores an answer, and lifts the item's hold except for `lasting`.
+pub(super) fn answer(state: &mut State, mut item: Item, reply: Reply, lasting: Vec<Removal>) {
+    if item.reply.replace(reply).is_none() {
+        let count = |history: &mut DroppedHistory| {
+            history.unanswered = history.unanswered.saturating_sub(1)
+        };
+        state.dropped.change(&item.history, count);
+    }
+    item.held = lasting;
+    state.items.set(item.clone());
+    refresh_settings(state, &item.change.of);
+    if item.held.is_empty() {
+        release(state, &item);
+    }
+}
+
+fn release(state: &mut State, item: &Item) {
+    if let Some(hold) = state.holds.remove(&item.change.of) {
+        let mut hold = Hold::clone(&hold);
+        hold.items.remove(&item.key());
+        if !hold.items.is_empty() {
+            state.holds.set(hold);
+        }
+    }
+}
+
+fn current_settings(state: &State, of: &AccessTarget) -> Option<Baseline> {
+    let AccessTarget::Application(id) = of else {
+        return Some(Baseline::Policy(Box::new(state.policy().clone())));
+    };
+    Some(Baseline::Application(Box::new(application_rule::settings(
+        state, id,
+    )?)))
+}
+
+/// Brings the policy or an application in line with its holds.
+fn refresh_settings(state: &mut State, of: &AccessTarget) {
+    let mut settings = state.holds.get(of).and_then(|hold| hold.baseline.clone());
+    if let Some(settings) = &mut settings {
+        hold::on(state, of).for_each(|(_, held)| settings.tighten(held));
+    }
+    if let AccessTarget::Application(id) = of {
+        let is_held = hold::on(state, of)
+            .any(|(_, held)| matches!(held, Removal::Client(_) | Removal::ClientSecret(_)));
+        application::restrict(state, id, |known| known.is_held = is_held);
+    }
+    match settings {
+        Some(Baseline::Policy(mut policy)) => {
+            // Operators must stay able to answer, so never require more of them than there are.
+            let operators = u32::try_from(state.operators().count()).unwrap_or(u32::MAX);
+            policy.approvals = policy.approvals.min(operators.max(state.policy.approvals));
+            cluster::put_policy(state, &policy);
+        }
+        Some(Baseline::Application(settings)) => application::put_settings(state, *settings),
+        None => {}
+    }
+}
+
+/// Ends the holds on a policy's or an application's rules, because two operators have just signed
+/// all of its settings.
+pub(super) fn replace_settings(state: &mut State, of: &AccessTarget) {
+    let Some(hold) = state.holds.get(of).cloned() else {
+        return;
+    };
+    for key in &hold.items {
+        state
+            .items
+            .change(key, |item| item.held.retain(|one| !one.is_rule()));
+    }
+    state.holds.set(Hold {
+        baseline: None,
+        ..hold
+    });
+    refresh_settings(state, of);
+}

@@ -1,0 +1,193 @@
+//! Reads removals from before rules version 6, whose audit records and items name only a kind.
+
+use super::ledger::{self, Cause, Gap};
+use super::{Removal, RemovedAccess, bind};
+use crate::audit::{Facts, Kind, RepeatReason, Row};
+use crate::auth::factor::Method;
+use crate::auth::migration::Switch;
+use crate::primitives::id::SessionId;
+use crate::primitives::table::Table;
+use crate::schedule::session::{AccessTarget, MustRepeat, Reply};
+use crate::state::State;
+use crate::topology::promotion::Loss;
+
+/// The kinds of older main-line records that may have removed access. They do not show whether a
+/// change was routine. A reset counts as a removal; the others are listed for operators to check.
+const KINDS: [(Kind, RepeatReason); 23] = [
+    (Kind::AccountSuspended, RepeatReason::Suspension),
+    (Kind::AccountDeleted, RepeatReason::Deletion),
+    (
+        Kind::ParticipantSuspended,
+        RepeatReason::ParticipantSuspension,
+    ),
+    (Kind::ParticipantDeleted, RepeatReason::ParticipantDeletion),
+    (Kind::OtpRevoked, RepeatReason::OtpRevocation),
+    (Kind::PasswordReset, RepeatReason::PasswordReset),
+    (Kind::ChannelReset, RepeatReason::ChannelReset),
+    (
+        Kind::AuthenticatorRemoved,
+        RepeatReason::AuthenticatorRemoval,
+    ),
+    (Kind::CardRevoked, RepeatReason::CardRevocation),
+    (Kind::CardRegistered, RepeatReason::CardReplacement),
+    (Kind::RoleRemoved, RepeatReason::RoleRemoval),
+    (Kind::MethodsSet, RepeatReason::MethodDisabled),
+    (Kind::CallerRetired, RepeatReason::CallerRetirement),
+    (Kind::CallerRegistered, RepeatReason::CallerReplacement),
+    (Kind::ClientRetired, RepeatReason::ClientRetirement),
+    (
+        Kind::ApplicationRegistered,
+        RepeatReason::ApplicationRestriction,
+    ),
+    (Kind::ScriptGrantWithdrawn, RepeatReason::GrantWithdrawal),
+    (Kind::PasswordChanged, RepeatReason::Unclassified),
+    (Kind::ChannelReplaced, RepeatReason::Unclassified),
+    (Kind::EmailSet, RepeatReason::Unclassified),
+    (Kind::RevocationListSet, RepeatReason::Unclassified),
+    (Kind::GoLiveSet, RepeatReason::Unclassified),
+    (Kind::PolicySet, RepeatReason::Unclassified),
+];
+
+pub(super) fn reason(kind: Kind) -> Option<RepeatReason> {
+    let found = KINDS.iter().find(|(known, _)| *known == kind);
+    found.map(|(_, reason)| *reason)
+}
+
+/// Classifies a record without typed removals. If the result lists none, `removals` derives them.
+pub(super) fn classify(row: &Row) -> Option<(RepeatReason, RemovedAccess)> {
+    use RepeatReason as Reason;
+    let reason = row.repeat.or_else(|| reason(row.kind))?;
+    // Enabling an account's method names no method.
+    let enables = row.kind == Kind::MethodsSet && row.method.is_none();
+    if row
+        .account
+        .as_ref()
+        .is_some_and(|id| enables || id.is_canary())
+    {
+        return None;
+    }
+    let detail = row.detail.as_deref().unwrap_or_default();
+    let name = |prefix| detail.strip_prefix(prefix)?.split([':', ';', ',']).next();
+    let application = |prefix| Some(AccessTarget::Application(name(prefix)?.parse().ok()?));
+    let caller = || Some(AccessTarget::Caller(name("")?.parse().ok()?));
+    let unknown = (Reason::Unclassified, vec![Removal::Unknown(row.kind)]);
+    let (of, (reason, removals)) = match (reason, row.facts.as_deref()) {
+        (Reason::CallerRetirement, _) => (caller(), (reason, vec![Removal::Caller(None)])),
+        (Reason::CallerReplacement, Some(Facts::Registration { key: Some(key), .. })) => {
+            (caller(), (reason, vec![Removal::CallerExcept(*key)]))
+        }
+        (Reason::CallerReplacement, _) => (caller(), unknown),
+        (Reason::ClientRetirement, _) => (application(""), (reason, vec![Removal::Client(None)])),
+        (Reason::ApplicationRestriction, _) if detail.ends_with("; new secret") => (
+            application("application "),
+            (reason, vec![Removal::ClientSecret(None)]),
+        ),
+        (Reason::ApplicationRestriction, _) => (application("application "), unknown),
+        (Reason::GrantWithdrawal, _) => {
+            let id = name("grant ").and_then(|id| id.parse().ok());
+            (id.map(AccessTarget::Grant), (reason, vec![Removal::Grant]))
+        }
+        _ if enables || reason == Reason::Unclassified => (AccessTarget::of(row), unknown),
+        _ => (AccessTarget::of(row), (reason, Vec::new())),
+    };
+    let of = of.unwrap_or(AccessTarget::Service);
+    Some((reason, RemovedAccess { of, removals }))
+}
+
+/// Returns what the item removed.
+#[must_use]
+pub fn removals(item: &MustRepeat) -> Vec<Removal> {
+    use RepeatReason as Reason;
+    if !item.removals.is_empty() {
+        return item.removals.clone();
+    }
+    let method = item.method.unwrap_or(Method::Otp);
+    vec![match (item.kind, &item.role, item.authenticator) {
+        (_, Some(role), _) => Removal::Role(role.clone()),
+        (_, _, Some((id, kind))) => Removal::Authenticator(id, kind),
+        (Reason::Deletion | Reason::ParticipantDeletion, ..) => Removal::Deletion,
+        (Reason::OtpRevocation, ..) => Removal::TwoFactor(None),
+        (Reason::CardRevocation | Reason::CardReplacement, ..) => Removal::Card(None),
+        (Reason::MethodDisabled, ..) => Removal::Method(method, Switch::OffFrom(item.at)),
+        (Reason::PasswordCompromised | Reason::PasswordReset, ..) => {
+            Removal::Password(method, None)
+        }
+        (Reason::ChannelCompromised | Reason::ChannelReset, ..) => {
+            Removal::AuthenticatorsExcept(Vec::new())
+        }
+        (Reason::EmailCompromised, ..) => Removal::Address(None),
+        (Reason::RevocationList, ..) => Removal::Unknown(Kind::RevocationListSet),
+        _ => Removal::Suspension,
+    }]
+}
+
+/// Iterates over the items that an earlier release recorded as repeated, although the account can
+/// still use what they removed, or could after a resume.
+pub fn skipped_repeats(state: &State) -> impl Iterator<Item = (&SessionId, &MustRepeat)> {
+    let records = state.plans().filter(|plan| plan.shadow.is_none());
+    let records = records.filter_map(|plan| Some((&plan.session.id, plan.sealed.as_ref()?)));
+    records.flat_map(move |(id, record)| {
+        let items = record.evidence.iter().flat_map(|all| &all.must_repeat);
+        let skipped = items.filter(move |item| {
+            // A suspension, a role or a method may have been granted again since.
+            let is_lasting = |one: &Removal| {
+                !matches!(
+                    one,
+                    Removal::Suspension | Removal::Role(_) | Removal::Method(..)
+                ) && !(matches!(one, Removal::Card(_)) && has_newer_card(state, item))
+            };
+            record.replies.get(&item.sequence) == Some(&Reply::Repeated)
+                && matches!(item.of, AccessTarget::Account(_))
+                && ledger::item(state, id, item.sequence).is_none()
+                && bind::bind(state, item).iter().any(is_lasting)
+        });
+        skipped.map(move |item| (id, item))
+    })
+}
+
+fn has_newer_card(state: &State, item: &MustRepeat) -> bool {
+    let card = bind::account(state, &item.of).and_then(|account| account.card.as_ref());
+    card.is_some_and(|card| card.password.set_at > item.at)
+}
+
+/// Moves the holds and gaps of earlier rules into the ledger, when a line reaches version 6.
+pub(crate) fn upgrade(state: &mut State) {
+    let now = state.header.clock;
+    let holds = std::mem::replace(&mut state.holds, Table::default());
+    for hold in holds.iter() {
+        for (id, sequence) in &hold.items {
+            let record = state.plan(id).and_then(|plan| plan.sealed.as_ref());
+            let evidence = record.and_then(|record| record.evidence.as_ref());
+            let item = evidence.and_then(|all| {
+                let item = all
+                    .must_repeat
+                    .iter()
+                    .find(|one| one.sequence == *sequence)?;
+                Some(super::branch::with_lists(state, item, all))
+            });
+            // The session's record was evicted, so the hold goes on blocking every login.
+            let item = item.unwrap_or_else(|| MustRepeat {
+                sequence: *sequence,
+                of: hold.of.clone(),
+                kind: RepeatReason::Suspension,
+                method: None,
+                role: None,
+                authenticator: None,
+                at: now,
+                by: String::new(),
+                stands_for: None,
+                removals: Vec::new(),
+            });
+            ledger::open_branch(state, id, None);
+            ledger::record(state, id, &[item]);
+        }
+    }
+    let order = state.promotion_order().map(|order| &order.terms);
+    let is_lossy = order.is_some_and(|terms| terms.accepted_loss != Loss::None);
+    if is_lossy && state.secondary_nodes().next().is_none() {
+        let cause = Cause::Promotion {
+            epoch: state.header.epoch.saturating_sub(1),
+        };
+        ledger::open(state, cause, None, Some(Gap::default()));
+    }
+}

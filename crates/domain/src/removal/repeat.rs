@@ -1,0 +1,239 @@
+//! Repeats a removal on the main line. A repeat only removes: it copies no secret or address.
+
+use super::ledger::{self, Baseline, Cause, Item};
+use super::{Removal, bind};
+use crate::access::registration::Retired;
+use crate::audit::{Event, Facts, Kind, RepeatReason};
+use crate::auth::factor::Method;
+use crate::auth::migration::{Migration, ParticipantTerms};
+use crate::directory::account::{Account, By, Status};
+use crate::directory::change_request::{self, ChangeRequest, Decision};
+use crate::primitives::id::OperatorId;
+use crate::primitives::time::UnixMs;
+use crate::schedule::session::{AccessTarget, Reply};
+use crate::sso::application;
+use crate::state::{Digested, State};
+
+/// Removes what the item blocks, and answers it. Returns one audit event for each removal.
+///
+/// The hold has already ended the logins. It stays on whatever takes two people, or a new
+/// revocation list, to remove.
+pub(super) fn repeat(state: &mut State, by: &OperatorId, item: Item) -> Vec<Event> {
+    let of = &item.change.of;
+    let source = match ledger::history(state, &item.history).map(|one| one.cause) {
+        Some(Cause::Promotion { .. }) => "promotion",
+        Some(Cause::Restore) => "restore",
+        Some(Cause::Branch) | None => "branch",
+    };
+    let reason = format!("repeated after the {source}: {}", item.change.describe());
+    let retired = Retired {
+        at: state.header.clock,
+        by: by.clone(),
+        reason,
+    };
+    let mut events = Vec::new();
+    for held in &item.held {
+        let removal = substitute(state, &item, held);
+        if !bind::is_present(state, of, held) || !bind::is_present(state, of, &removal) {
+            continue;
+        }
+        let kind = match bind::account(state, of).cloned() {
+            Some(account) => from_account(state, account, &removal, &retired),
+            None => from_other(state, of, &removal, &retired),
+        };
+        let Some(kind) = kind else { continue };
+        let mut event = item
+            .event(state, kind, vec![removal.clone()])
+            .detail(&retired.reason);
+        match (removal, of) {
+            (Removal::Role(role), _) => event.facts = Some(Facts::Role(role)),
+            (Removal::Authenticator(id, kind), _) => {
+                event.facts = Some(Facts::Authenticator { id, kind })
+            }
+            // Audit verification reads a retired caller's name from the start of the text.
+            (_, AccessTarget::Caller(id)) => {
+                event = event.detail(format!("{id}: {}", retired.reason))
+            }
+            _ => {}
+        }
+        events.push(event.by(By::Operator(by.clone())));
+    }
+    let lasting = item
+        .blocked(state)
+        .filter(|one| !one.is_rule())
+        .cloned()
+        .collect();
+    ledger::answer(state, item, Reply::Repeated, lasting);
+    events
+}
+
+/// Returns the removal that one operator makes in place of a change that took two people, or that
+/// set a new credential.
+fn substitute(state: &State, item: &Item, held: &Removal) -> Removal {
+    match (held, item.change.kind) {
+        (Removal::Deletion | Removal::Address(_) | Removal::Password(Method::Smartcard, _), _) => {
+            Removal::Suspension
+        }
+        (Removal::Password(Method::Otp, _), _)
+        | (
+            Removal::Authenticator(..),
+            RepeatReason::ChannelCompromised | RepeatReason::ChannelReset,
+        ) => {
+            let otp = bind::account(state, &item.change.of).and_then(|one| one.otp.as_ref());
+            Removal::TwoFactor(otp.map(|otp| otp.initiated_at))
+        }
+        _ => held.clone(),
+    }
+}
+
+/// Iterates over the open requests by or about the account that were made up to `at`.
+pub(super) fn waiting<'a>(
+    state: &'a State,
+    account: &'a Account,
+    at: UnixMs,
+) -> impl Iterator<Item = &'a ChangeRequest> {
+    let (now, maker) = (state.header.clock, By::Account(account.id.clone()));
+    let all = state
+        .change_requests
+        .of_participant(&account.participant, now);
+    all.filter(move |one| {
+        one.open(now) && one.made_at <= at && (one.account == account.id || one.maker == maker)
+    })
+}
+
+fn from_account(
+    state: &mut State,
+    mut account: Account,
+    removal: &Removal,
+    repeat: &Retired,
+) -> Option<Kind> {
+    let (at, by) = (repeat.at, By::Operator(repeat.by.clone()));
+    let kind = match (removal, &mut account.otp) {
+        (Removal::Suspension, _) => {
+            account.status = Status::Suspended { at, by };
+            Kind::AccountSuspended
+        }
+        (Removal::TwoFactor(_), _) => {
+            account.revoke_otp();
+            Kind::OtpRevoked
+        }
+        (Removal::Authenticator(id, _), Some(otp)) => {
+            otp.edit(|all| all.retain(|one| one.label.id != *id));
+            Kind::AuthenticatorRemoved
+        }
+        (Removal::RecoveryCodes(_), Some(otp)) => {
+            otp.inventory.recovery = None;
+            Kind::RemovalRepeated
+        }
+        (Removal::Card(_), _) => {
+            account.card = None;
+            account.attempts.remove(&Method::Smartcard);
+            Kind::CardRevoked
+        }
+        (Removal::Method(method, switch), _) => {
+            let stricter = bind::stricter(account.methods.get(*method), *switch, at);
+            account.methods.set(*method, stricter);
+            Kind::MethodsSet
+        }
+        (Removal::Role(role), _) => {
+            account.roles.remove(role);
+            change_request::outdate_grants(state, at, &account, role);
+            Kind::RoleRemoved
+        }
+        (Removal::WaitingRequests(until), _) => {
+            for mut request in waiting(state, &account, *until)
+                .cloned()
+                .collect::<Vec<_>>()
+            {
+                let reason = repeat.reason.clone();
+                request.decided = Some((Decision::Rejected { reason }, by.clone(), at));
+                state.change_requests.set(request);
+            }
+            Kind::RemovalRepeated
+        }
+        _ => return None,
+    };
+    if kind != Kind::RoleRemoved {
+        account.taken_at = Some(at);
+    }
+    // A substitute removes more than the hold blocked.
+    if matches!(kind, Kind::AccountSuspended | Kind::OtpRevoked) {
+        state.short_lived.tokens.end_for_account(&account.id);
+    }
+    state.put_account(account);
+    Some(kind)
+}
+
+fn from_other(
+    state: &mut State,
+    of: &AccessTarget,
+    removal: &Removal,
+    repeat: &Retired,
+) -> Option<Kind> {
+    let (at, mut migration) = (repeat.at, Migration::clone(&state.migration));
+    match (removal, of) {
+        (Removal::Suspension, AccessTarget::Participant(id)) => {
+            let mut firm = state.firm(id)?.clone();
+            let by = By::Operator(repeat.by.clone());
+            firm.status = Status::Suspended { at, by };
+            firm.endings = firm.endings.saturating_add(1);
+            state.put_participant(firm);
+            return Some(Kind::ParticipantSuspended);
+        }
+        (Removal::Method(method, switch), AccessTarget::Participant(id)) => {
+            let terms = state.terms(id).cloned();
+            let mut terms = terms.unwrap_or_else(|| ParticipantTerms::new(id.clone()));
+            let stricter = bind::stricter(terms.methods.get(*method), *switch, at);
+            terms.methods.set(*method, stricter);
+            state.terms.set(terms);
+        }
+        (Removal::Method(_, switch), AccessTarget::Service) => {
+            migration.otp = bind::stricter(migration.otp, *switch, at);
+        }
+        (Removal::GoLive(go_live), _) => migration.go_live = Some(go_live.clone()),
+        (Removal::Caller(_), AccessTarget::Caller(id)) => {
+            state
+                .registrations
+                .change(id, |known| known.retired = Some(repeat.clone()));
+            return Some(Kind::CallerRetired);
+        }
+        (Removal::Portal(portal), AccessTarget::Caller(id)) => {
+            state
+                .registrations
+                .change(id, |known| known.portals.retain(|one| one != portal));
+        }
+        (Removal::Grant, AccessTarget::Grant(id)) => {
+            state
+                .grants
+                .change(id, |grant| grant.withdrawn = Some((repeat.by.clone(), at)));
+            return Some(Kind::ScriptGrantWithdrawn);
+        }
+        (Removal::Client(_), AccessTarget::Application(id)) => {
+            application::put_retired(state, id, repeat.clone());
+            return Some(Kind::ClientRetired);
+        }
+        (Removal::ClientSecret(_), AccessTarget::Application(id)) => {
+            application::restrict(state, id, |known| known.secret = None);
+        }
+        (Removal::Role(role), AccessTarget::Application(id)) => {
+            let mut settings = state.sso.application(id)?.settings.clone();
+            settings.roles.remove(&role.name);
+            application::put_settings(state, settings);
+            state.holds.change(of, |hold| {
+                if let Some(Baseline::Application(settings)) = &mut hold.baseline {
+                    settings.roles.remove(&role.name);
+                }
+            });
+        }
+        (Removal::Policy(_) | Removal::Application(_), _) => {
+            state.holds.change(of, |hold| {
+                hold.baseline
+                    .iter_mut()
+                    .for_each(|all| all.tighten(removal))
+            });
+        }
+        _ => return None,
+    }
+    state.migration = Digested::new(migration);
+    Some(Kind::RemovalRepeated)
+}

@@ -1,0 +1,126 @@
+//! Reports holds, and removals that may be missing (I13), for `status` and `doctor`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use domain::State;
+use domain::access::registration::OPERATORS_MIN;
+use domain::removal::ledger::{self, Cause, DroppedHistory};
+use domain::removal::legacy;
+use domain::schedule::session::{AccessTarget, Hold};
+use proto::operator::v1::{RemovalCheck, Verdict};
+
+use super::reasons::Reason;
+
+/// With more holds than this, the status gives only their numbers.
+const HOLDS_MAX: usize = 10;
+/// Maximum number of accounts that one check names.
+const NAMED_MAX: usize = 1_000;
+
+pub(super) fn reasons(state: &State) -> Vec<Reason> {
+    let mut texts: Vec<String> = state
+        .holds()
+        .take(HOLDS_MAX + 1)
+        .map(describe_hold)
+        .collect();
+    if texts.len() > HOLDS_MAX {
+        let mut counts = BTreeMap::new();
+        for (id, _) in state.holds().flat_map(|hold| &hold.items) {
+            *counts.entry(id).or_insert(0_u64) += 1;
+        }
+        let text = |(id, count)| {
+            format!(
+                "{count} items of {id} are on hold: repeat or waive them with tidemark session answer-holds {id}"
+            )
+        };
+        texts = counts.into_iter().map(text).collect();
+    }
+    let (left, need) = (
+        state.operators().count(),
+        state.policy().approvals.max(OPERATORS_MIN),
+    );
+    if !texts.is_empty() && left < need as usize {
+        texts.push(format!(
+            "holds leave {left} of the {need} operators that approvals need: take a backup, and restore \
+             it with tidemark backup restore --operators (docs/removed-access.md)"
+        ));
+    }
+    let holds = texts.into_iter().map(|text| (Verdict::Warning, text));
+    holds
+        .chain(ledger::histories(state).filter_map(|one| gap(state, one)))
+        .collect()
+}
+
+fn describe_hold(hold: &Hold) -> String {
+    let subject = match &hold.of {
+        AccessTarget::Account(id) => format!("account {id}"),
+        AccessTarget::Participant(id) => format!("participant {id}"),
+        AccessTarget::Cards => "a set of revoked smartcards".to_owned(),
+        AccessTarget::Service => "a setting of the service".to_owned(),
+        other @ (AccessTarget::Caller(_)
+        | AccessTarget::Grant(_)
+        | AccessTarget::Application(_)) => other.to_string(),
+    };
+    let items = hold.items.iter().take(HOLDS_MAX);
+    let items: Vec<_> = items
+        .map(|(id, item)| format!("{id} item {item}"))
+        .collect();
+    format!(
+        "{subject} is on hold for a dropped removal of access: repeat or waive {} with tidemark session answer-holds",
+        items.join(", ")
+    )
+}
+
+fn gap(state: &State, history: &DroppedHistory) -> Option<Reason> {
+    let (id, period) = (
+        &history.id,
+        history.open_gap()?.describe(&state.calendar().zone),
+    );
+    let remedy = match history.cause {
+        Cause::Branch => {
+            format!("bring back the branch's nodes and run tidemark session rollover {id}")
+        }
+        Cause::Promotion { .. } => format!(
+            "start the old primary's nodes, or supply its records with tidemark session answer-holds {id} --audit FILE"
+        ),
+        Cause::Restore => format!(
+            "supply the old cluster's records with tidemark session answer-holds {id} --audit FILE"
+        ),
+    };
+    // No file proves that it is the end of a trail, so a restore always keeps a gap.
+    let is_supplied = history.cause == Cause::Restore && history.coverage.is_some();
+    let text = format!(
+        "access that was removed {period} may work again, because those records are missing: {remedy}; \
+         or two operators run tidemark session answer-holds {id} --accept-gap"
+    );
+    Some((
+        if is_supplied {
+            Verdict::Ok
+        } else {
+            Verdict::Warning
+        },
+        text,
+    ))
+}
+
+pub(super) fn checks(state: &State) -> Vec<RemovalCheck> {
+    let check = |name: &str, (verdict, text): Reason| RemovalCheck {
+        check: name.to_owned(),
+        verdict: verdict.into(),
+        text,
+    };
+    let gaps = ledger::histories(state).filter_map(|one| gap(state, one));
+    let mut checks: Vec<_> = gaps.map(|gap| check("GAP", gap)).collect();
+    let skipped = legacy::skipped_repeats(state)
+        .map(|(id, item)| format!("{} ({id}: {})", item.of, item.describe()));
+    let skipped: BTreeSet<_> = skipped.collect();
+    if !skipped.is_empty() {
+        let count = skipped.len();
+        let named: Vec<_> = skipped.into_iter().take(NAMED_MAX).collect();
+        let text = format!(
+            "an earlier release recorded {count} removals as repeated, but the accounts still have what was removed: {}",
+            named.join(", ")
+        );
+        checks.push(check("SKIPPED_RESETS", (Verdict::Warning, text)));
+    }
+    checks
+}

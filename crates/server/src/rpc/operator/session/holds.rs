@@ -1,0 +1,279 @@
+//! Lists, repeats and waives the must-repeat items of a rollover, a promotion or a restore.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use domain::apply::rules;
+use domain::removal::ledger::{self, Cause, DroppedHistory, Item};
+use domain::removal::{self, BATCH_MAX, Selection, Waiver};
+use domain::schedule::session::{AccessTarget, Command, Evidence, MustRepeat, Reply};
+use domain::{Rejection, SessionId, State};
+use proto::operator::v1 as operator;
+
+use super::{evidence, older_repeats, read_page_start, read_session, rollover};
+use crate::convert;
+use crate::convert::status::{Field, Refusal};
+use crate::edge::approvals::{self, approval_request};
+use crate::edge::request::{RpcCall, check_display_text};
+use crate::edge::{Edge, WriteMode};
+
+pub(super) async fn list(
+    edge: &Edge,
+    call: RpcCall<operator::ListHoldsRequest>,
+) -> Result<operator::ListHoldsResponse, Refusal> {
+    let body = &call.body;
+    let from = read_page_start(&body.page_token)?;
+    let size = convert::page_size(body.page_size, BATCH_MAX, BATCH_MAX)?;
+    let selection = body.selection.as_ref().map(read_selection).transpose()?;
+    let (_, state) = edge.router().read_latest(&call).await?;
+    let histories = ledger::histories(&state)
+        .filter(|one| body.session.is_empty() || one.id.as_str() == body.session);
+    let mut response = operator::ListHoldsResponse {
+        histories: histories.map(history_message).collect(),
+        ..Default::default()
+    };
+    if !body.session.is_empty() {
+        let id = read_session(&body.session)?;
+        let mut items = ledger::items(&state, &id, from).filter(|item| match &selection {
+            Some(selection) => selection.includes(&state, item),
+            None => item.reply.is_none() || item.blocked(&state).next().is_some(),
+        });
+        response.items = items
+            .by_ref()
+            .take(size)
+            .map(|item| item_message(&state, item))
+            .collect();
+        response.next_page_token =
+            convert::text_or_empty(items.next().map(|item| item.change.sequence));
+    }
+    edge.reads()
+        .record(&call, &state, &body.session, response.items.len())?;
+    Ok(response)
+}
+
+fn history_message(history: &DroppedHistory) -> operator::DroppedHistory {
+    let cause = match history.cause {
+        Cause::Branch => "branch",
+        Cause::Promotion { .. } => "promotion",
+        Cause::Restore => "restore",
+    };
+    operator::DroppedHistory {
+        session: history.id.to_string(),
+        cause: cause.to_owned(),
+        drop_time: Some(convert::time(history.at)),
+        unanswered_count: history.unanswered,
+        gap_start_time: history.gap.map(|gap| convert::time(gap.from)),
+        gap_end_time: history.gap.and_then(|gap| gap.until).map(convert::time),
+        gap_accepted: history.is_gap_accepted,
+    }
+}
+
+fn item_message(state: &State, item: &Item) -> operator::HeldItem {
+    let last_login = match &item.change.of {
+        AccessTarget::Account(id) => state.account(id).and_then(|account| account.last_login),
+        AccessTarget::Participant(_)
+        | AccessTarget::Cards
+        | AccessTarget::Caller(_)
+        | AccessTarget::Grant(_)
+        | AccessTarget::Application(_)
+        | AccessTarget::Service => None,
+    };
+    operator::HeldItem {
+        item: Some(evidence::item(state, &item.change)),
+        blocked: item
+            .blocked(state)
+            .take(16)
+            .map(ToString::to_string)
+            .collect(),
+        repeated: item.reply.is_some(),
+        repeatable: item.reply.is_none() && removal::repeat_refusal(state, item).is_none(),
+        later_login_time: last_login
+            .filter(|at| *at > item.change.at)
+            .map(convert::time),
+    }
+}
+
+fn read_selection(given: &operator::ItemSelection) -> Result<Selection, Refusal> {
+    if !given.matching {
+        let numbers: Result<_, _> = given.items.iter().map(|item| item.parse()).collect();
+        let malformed = |_| Refusal::malformed(Field::Other("item"), "an item from the list");
+        return numbers.map(Selection::Items).map_err(malformed);
+    }
+    check_display_text("actor", &given.actor)?;
+    let time = |given: Option<_>| {
+        let malformed = || Refusal::malformed(Field::Other("selection"), "times after 1970");
+        given
+            .map(|at| convert::read_time(&at).ok_or_else(malformed))
+            .transpose()
+    };
+    Ok(Selection::Matching {
+        actor: (!given.actor.is_empty()).then(|| given.actor.clone()),
+        from: time(given.from_time)?,
+        until: time(given.until_time)?,
+    })
+}
+
+pub(super) async fn waive(
+    edge: &Edge,
+    call: RpcCall<operator::WaiveHoldsRequest>,
+) -> Result<operator::WaiveHoldsResponse, Refusal> {
+    let body = &call.body;
+    let approval_request = approval_request!(edge, call)?;
+    check_display_text("reason", &body.reason)?;
+    let waiver = Box::new(Waiver {
+        history: read_session(&body.session)?,
+        selection: read_selection(&body.selection.clone().unwrap_or_default())?,
+        count: body.item_count,
+        list: convert::read_digest(&body.list_digest, "list_digest")?,
+        gap: body
+            .gap_start_time
+            .as_ref()
+            .and_then(convert::read_time)
+            .map(|from| ledger::Gap {
+                from,
+                until: body.gap_end_time.as_ref().and_then(convert::read_time),
+            }),
+    });
+    let reason = body.reason.clone();
+    let command = domain::Command::Removal(removal::Command::Waive { waiver, reason });
+    let (approval_count, needed_count) =
+        approvals::approve(edge, &call, approval_request, command).await?;
+    Ok(operator::WaiveHoldsResponse {
+        approval_count,
+        needed_count,
+    })
+}
+
+pub(super) async fn answer(
+    edge: &Edge,
+    call: RpcCall<operator::AnswerHoldsRequest>,
+) -> Result<operator::AnswerHoldsResponse, Refusal> {
+    let key = call.key(&call.body.request_id, edge.keyring())?;
+    let session = read_session(&call.body.session)?;
+    let replies = rollover::read_answers(&call.body.answers, call.reason.as_deref())?;
+    let (line, state) = edge.router().read_latest(&call).await?;
+    let record = state.plan(&session).and_then(|plan| plan.sealed.as_ref());
+    let is_stored = ledger::history(&state, &session).is_some();
+    // With a ledger, repeats have a command of their own.
+    let (repeats, others): (BTreeMap<_, _>, BTreeMap<_, _>) = replies
+        .clone()
+        .into_iter()
+        .partition(|(_, reply)| is_stored && *reply == Reply::Repeated);
+    let mut commands = Vec::new();
+    if !repeats.is_empty() {
+        commands.push(repeat_command(&session, repeats.into_keys().collect()));
+    }
+    if !others.is_empty() || commands.is_empty() {
+        commands.push(domain::Command::Session(Command::AnswerHolds {
+            session,
+            replies: others,
+        }));
+    }
+    // Items that already have an answer are skipped, unless all of them have one.
+    let (mut valid, mut already) = (Vec::new(), None);
+    for command in commands {
+        match rollover::validate_before_repeating(edge, &call, &line, key, command.clone()).await {
+            Ok(()) => valid.push(command),
+            Err(refusal) if refusal.is(&Rejection::AlreadySo) => already = Some(refusal),
+            Err(refusal) => return Err(refusal),
+        }
+    }
+    if let Some(refusal) = already.filter(|_| valid.is_empty()) {
+        return Err(refusal);
+    }
+    if WriteMode::from_flag(call.body.validate_only) == WriteMode::ValidateOnly {
+        edge.reads().record_dry_run(&call, &state)?;
+        return Ok(operator::AnswerHoldsResponse {});
+    }
+    if let Some((record, evidence)) =
+        record.and_then(|record| Some((record, record.evidence.as_ref()?)))
+    {
+        let mut held = chosen(evidence, &replies);
+        held.retain(|item| record.held.contains(&item.sequence));
+        repeat_by_commands(edge, &call, evidence, &held).await?;
+    }
+    let last = valid.len().saturating_sub(1);
+    for (index, command) in valid.into_iter().enumerate() {
+        edge.propose(&call, &line, (index == last).then_some(key), command)
+            .await?;
+    }
+    Ok(operator::AnswerHoldsResponse {})
+}
+
+fn repeat_command(history: &SessionId, items: BTreeSet<u64>) -> domain::Command {
+    let history = history.clone();
+    domain::Command::Removal(removal::Command::Repeat { history, items })
+}
+
+/// Returns the evidence's items that the operator chose to repeat.
+fn chosen(evidence: &Evidence, replies: &BTreeMap<u64, Reply>) -> Vec<MustRepeat> {
+    let is_chosen = |item: &&MustRepeat| replies.get(&item.sequence) == Some(&Reply::Repeated);
+    evidence
+        .must_repeat
+        .iter()
+        .filter(is_chosen)
+        .cloned()
+        .collect()
+}
+
+/// Repeats the chosen items before the rollover entry, which checks their effect.
+pub(super) async fn repeat_for_rollover<B>(
+    edge: &Edge,
+    call: &RpcCall<B>,
+    evidence: &Evidence,
+    replies: &BTreeMap<u64, Reply>,
+) -> Result<(), Refusal> {
+    let (main, mut items) = (edge.node().main(), chosen(evidence, replies));
+    repeat_by_commands(edge, call, evidence, &items).await?;
+    items.retain(|item| item.of != AccessTarget::Cards);
+    if items.is_empty() || !main.state().has_rules(rules::V6) {
+        return Ok(());
+    }
+    let numbers = items.iter().map(|item| item.sequence).collect();
+    let mut commands = removal::record_commands(&evidence.session, items, None);
+    commands.push(repeat_command(&evidence.session, numbers));
+    propose_unless_done(edge, call, commands).await
+}
+
+/// Repeats the items that ordinary commands repeat: a branch's revocation lists, and every item
+/// until the cluster runs rules version 6.
+async fn repeat_by_commands<B>(
+    edge: &Edge,
+    call: &RpcCall<B>,
+    evidence: &Evidence,
+    items: &[MustRepeat],
+) -> Result<(), Refusal> {
+    for item in items {
+        let state = edge.node().main().state();
+        let commands = if item.of == AccessTarget::Cards {
+            let lists = evidence.revocations.iter().cloned().map(Box::new);
+            lists.map(domain::Command::SetRevocationList).collect()
+        } else {
+            Vec::from_iter(older_repeats::command(&state, evidence, item))
+        };
+        propose_unless_done(edge, call, commands).await?;
+    }
+    Ok(())
+}
+
+async fn propose_unless_done<B>(
+    edge: &Edge,
+    call: &RpcCall<B>,
+    commands: Vec<domain::Command>,
+) -> Result<(), Refusal> {
+    for command in commands {
+        match edge.propose(call, &edge.node().main(), None, command).await {
+            Ok(_)
+            | Err(Refusal::Rejected {
+                rejection:
+                    Rejection::AlreadySo
+                    | Rejection::NoSuchAccount
+                    | Rejection::NoSuchAuthenticator
+                    | Rejection::OtherParticipant
+                    | Rejection::RevocationListOlder { .. },
+                ..
+            }) => {}
+            Err(refusal) => return Err(refusal),
+        }
+    }
+    Ok(())
+}
