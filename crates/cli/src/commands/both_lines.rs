@@ -98,48 +98,94 @@ pub(crate) async fn run<Fut: Future<Output = Result<(), Failure>>>(
     output: Output,
     remove: impl Fn(Operator) -> Fut,
 ) -> Result<(), Failure> {
-    let first = Box::pin(Operator::connect(connection)).await?;
-    let status = Box::pin(first.status()).await?;
-    // A node of release 0.3.0 would apply a retirement to the main line, whichever was chosen.
-    if status.rules_version < rules::V6 {
-        let what = "--both-lines needs every node to run release 0.4.0 or later";
-        let next = "run the command without it, and again with --main-line if it has that flag";
-        return Err(Failure::pre_check(what).next(next));
-    }
-    let (known, remove) = ((&first, &status), &remove);
-    let apply = |role: CentreRole, line: &'static str| {
-        Box::pin(async move {
-            match connect(connection, known, role).await {
-                Ok(Some(node)) => {
-                    LineOutcome::from_result(Box::pin(remove(node.on_line(line))).await)
-                }
-                Ok(None) => LineOutcome::NoBranch,
-                Err(failure) => LineOutcome::Failed(failure),
-            }
-        })
-    };
-    let (mut branch, main) = futures::future::join(
-        apply(CentreRole::Secondary, gate::BRANCH),
-        apply(CentreRole::Primary, gate::MAIN),
-    )
-    .await;
-    // A branch may have forked just before the main line took the change.
-    if matches!((&branch, &main), (LineOutcome::NoBranch, LineOutcome::Done)) {
-        branch = apply(CentreRole::Secondary, gate::BRANCH).await;
-    }
+    let outcomes = BothOutcomes::collect(connection, remove).await?;
     let dry_run = change.dry_run;
-    if dry_run {
-        output.note("dry run: nothing was changed");
-    }
-    let document = json!({
-        "act": act, "dry_run": dry_run,
-        "lines": { "branch": branch.document(), "main": main.document() },
-    });
-    output.data(&document, || {
-        let (branch, main) = (branch.text(dry_run), main.text(dry_run));
-        format!("{act}\n  branch:    {branch}\n  main line: {main}")
+    output.data(&outcomes.document(act, dry_run), || {
+        outcomes.text(act, dry_run)
     })?;
-    verdict(branch, main, dry_run)
+    outcomes.verdict(dry_run)
+}
+
+/// The results of one removal on both lines.
+pub(crate) struct BothOutcomes {
+    branch: LineOutcome,
+    main: LineOutcome,
+}
+
+impl BothOutcomes {
+    /// Applies the removal as [`run`] does, but prints nothing.
+    pub(crate) async fn collect<Fut: Future<Output = Result<(), Failure>>>(
+        connection: &Connection,
+        remove: impl Fn(Operator) -> Fut,
+    ) -> Result<Self, Failure> {
+        let first = Box::pin(Operator::connect(connection)).await?;
+        let status = Box::pin(first.status()).await?;
+        // A node of release 0.3.0 would apply a retirement to the main line, whichever was chosen.
+        if status.rules_version < rules::V6 {
+            let what = "--both-lines needs every node to run release 0.4.0 or later";
+            let next = "run the command without it, and again with --main-line if it has that flag";
+            return Err(Failure::pre_check(what).next(next));
+        }
+        let (known, remove) = ((&first, &status), &remove);
+        let apply = |role: CentreRole, line: &'static str| {
+            Box::pin(async move {
+                match connect(connection, known, role).await {
+                    Ok(Some(node)) => {
+                        LineOutcome::from_result(Box::pin(remove(node.on_line(line))).await)
+                    }
+                    Ok(None) => LineOutcome::NoBranch,
+                    Err(failure) => LineOutcome::Failed(failure),
+                }
+            })
+        };
+        let (mut branch, main) = futures::future::join(
+            apply(CentreRole::Secondary, gate::BRANCH),
+            apply(CentreRole::Primary, gate::MAIN),
+        )
+        .await;
+        // A branch may have forked just before the main line took the change.
+        if matches!((&branch, &main), (LineOutcome::NoBranch, LineOutcome::Done)) {
+            branch = apply(CentreRole::Secondary, gate::BRANCH).await;
+        }
+        Ok(Self { branch, main })
+    }
+
+    pub(crate) fn document(&self, act: &str, dry_run: bool) -> Value {
+        let lines = json!({ "branch": self.branch.document(), "main": self.main.document() });
+        json!({ "act": act, "dry_run": dry_run, "lines": lines })
+    }
+
+    pub(crate) fn text(&self, act: &str, dry_run: bool) -> String {
+        let (branch, main) = (self.branch.text(dry_run), self.main.text(dry_run));
+        format!("{act}\n  branch:    {branch}\n  main line: {main}")
+    }
+
+    /// Combines both results into the command's.
+    pub(crate) fn verdict(self, dry_run: bool) -> Result<(), Failure> {
+        use LineOutcome::{Absent, Already, Done, Failed, NoBranch};
+        let partial = |what: &str, next: &str| Err(Failure::new(Exit::Loss, what).next(next));
+        match (self.branch, self.main) {
+            (Failed(failure), _) | (_, Failed(failure))
+                if failure.exit == Exit::Unknown || dry_run =>
+            {
+                Err(failure)
+            }
+            (Done | Already(_), Failed(_)) => partial(
+                "done on the branch only",
+                "run the command again when the primary is back, or repeat its must-repeat item \
+                 at rollover",
+            ),
+            (Failed(_), Done | Already(_)) => partial(
+                "done on the main line only: the access may still work at the secondary",
+                "check the secondary with tidemark status, then run the command again",
+            ),
+            (_, Failed(failure)) | (Failed(failure), _) => Err(failure),
+            (Done, _) | (_, Done) => Ok(()),
+            (_, Already(failure)) | (Already(failure), _) => Err(failure),
+            (_, Absent(failure)) | (Absent(failure), _) => Err(failure),
+            (NoBranch, NoBranch) => Err(Failure::internal("the node reports no main line")),
+        }
+    }
 }
 
 /// Connects to the centre with this role, because the link between the centres may be down. Returns
@@ -171,30 +217,5 @@ async fn connect(
             ..failure
         }),
         connected => connected.map(Some),
-    }
-}
-
-/// Combines both results into the command's.
-fn verdict(branch: LineOutcome, main: LineOutcome, dry_run: bool) -> Result<(), Failure> {
-    use LineOutcome::{Absent, Already, Done, Failed, NoBranch};
-    let partial = |what: &str, next: &str| Err(Failure::new(Exit::Loss, what).next(next));
-    match (branch, main) {
-        (Failed(failure), _) | (_, Failed(failure)) if failure.exit == Exit::Unknown || dry_run => {
-            Err(failure)
-        }
-        (Done | Already(_), Failed(_)) => partial(
-            "done on the branch only",
-            "run the command again when the primary is back, or repeat its must-repeat item at \
-             rollover",
-        ),
-        (Failed(_), Done | Already(_)) => partial(
-            "done on the main line only: the access may still work at the secondary",
-            "check the secondary with tidemark status, then run the command again",
-        ),
-        (_, Failed(failure)) | (Failed(failure), _) => Err(failure),
-        (Done, _) | (_, Done) => Ok(()),
-        (_, Already(failure)) | (Already(failure), _) => Err(failure),
-        (_, Absent(failure)) | (Absent(failure), _) => Err(failure),
-        (NoBranch, NoBranch) => Err(Failure::internal("the node reports no main line")),
     }
 }

@@ -249,3 +249,42 @@ fn retirements_take_effect_on_the_branch_while_the_primary_is_off() {
         ["failed", "done"],
     );
 }
+
+#[test]
+fn stolen_account_loses_its_credentials_on_the_chosen_lines_and_shows_the_way_back() {
+    let cluster = Cluster::start();
+    let grpc = GrpcClients::connect(&cluster);
+    let people = &grpc.cluster;
+    grpc.runtime.block_on(people.serves_at("2023-06-10 18:00"));
+    grpc.runtime.block_on(people.session_2());
+    let token = grpc.runtime.block_on(people.with_card(&CHAN));
+    let cards = || {
+        [&CHAN, &WONG, &NG]
+            .map(|person| json(&cluster, &["account", "show", person.id], 0)["has_card"] == true)
+    };
+    let commands = [
+        format!("account stolen {} --both-lines", CHAN.id),
+        format!("account stolen {}", WONG.id),
+        format!("account stolen {} --main-line", NG.resource()),
+    ];
+    for command in &commands {
+        cluster.expect(&with(&words(command), &["--dry-run"]), 0, &["would"]);
+    }
+    assert_eq!(cards(), [true; 3]);
+    for command in &commands {
+        cluster.expect(
+            &words(command),
+            0,
+            &["way back for the owner", "activation code"],
+        );
+        assert!(json(&cluster, &words(command), 0)["next_steps"][0].is_string());
+    }
+    assert_eq!(cards(), [false, false, true]);
+    grpc.runtime.block_on(async {
+        assert!(!people.is_valid(&token, token.scope()).await);
+        people.at("2023-06-10 23:00").await;
+        people.closed().await;
+        people.rolled_over(Answer::Waive).await;
+    });
+    assert_eq!(cards(), [false, true, false]);
+}

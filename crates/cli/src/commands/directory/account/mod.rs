@@ -15,6 +15,7 @@ mod remind;
 mod removal;
 mod review;
 pub(super) mod shown;
+mod stolen;
 
 /// Runs an `account` command.
 ///

@@ -68,6 +68,10 @@ pub(super) async fn run(act: &AccountCommand, output: Output) -> Result<(), Fail
         AccountCommand::RemoveRole(flags) if flags.lines.both_lines => {
             return both(&flags.on, AccountRemoval::Role(&flags.role)).await;
         }
+        AccountCommand::Stolen(flags) => (
+            &flags.on.change,
+            Box::pin(super::stolen::run(flags, output)).await,
+        ),
         AccountCommand::Suspend(flags) => (&flags.on.change, suspend(flags, output).await),
         AccountCommand::RevokeCard(flags) => {
             (&flags.on.change, revoke_card(&flags.on, output).await)
@@ -136,7 +140,7 @@ fn done(
 }
 
 /// The account, shown on stderr before anything is done to it.
-async fn before(
+pub(super) async fn before(
     node: &Operator,
     flags: &AccountChange,
     output: Output,
@@ -170,7 +174,7 @@ async fn suspend(flags: &Suspend, output: Output) -> Result<(), Failure> {
 
 /// Names the account without reading it: the serving centre may be unreachable while the main
 /// line is not.
-fn main_line_account(flags: &AccountChange) -> Result<Account, Failure> {
+pub(super) fn main_line_account(flags: &AccountChange) -> Result<Account, Failure> {
     if !flags.account.starts_with("participants/") {
         return Err(Failure::usage(
             "a change to the main line needs the account's full resource name: \

@@ -28,6 +28,12 @@ pub enum AccountCommand {
         after_help = "Example:\n  tidemark account suspend C00001U1 --reason \"left the firm\""
     )]
     Suspend(Suspend),
+    /// Shut a thief out immediately: suspend the account, and end its logins, credentials, recovery
+    /// codes and waiting requests. Shows the way back for the owner.
+    #[command(
+        after_help = "Example:\n  tidemark account stolen C00001U1 --both-lines --reason phishing"
+    )]
+    Stolen(Suspend),
     /// Revoke an account's smartcard and end its tokens immediately.
     #[command(
         after_help = "Example:\n  tidemark account revoke-card C00001U1 --reason \"card lost\""
@@ -260,7 +266,7 @@ pub struct Replace {
     pub lost: bool,
 }
 
-/// Flags of `account suspend`.
+/// Flags of `account suspend` and `account stolen`.
 #[derive(Debug, Clone, Args)]
 pub struct Suspend {
     /// Apply to the main line, so that the change survives rollover. Default: the line that is
