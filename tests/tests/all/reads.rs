@@ -147,6 +147,7 @@ fn message(rpc: &Rpc, fixture: &ReadFixture<'_>) -> ReadCase {
             let line = "main".to_owned();
             Recorded(operator::ExportLogRequest { line }.encode_to_vec())
         }
+        "operator.v1.SessionService/ListHolds" => Recorded(Vec::new()),
         "operator.v1.SessionService/PreviewRollover" => {
             let session = S2.to_owned();
             let message = operator::PreviewRolloverRequest {

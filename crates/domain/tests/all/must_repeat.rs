@@ -1,10 +1,13 @@
 //! The must-repeat list: access that was removed on the branch, and credentials that were replaced
 //! there as compromised (accounts.md, "Administration").
 
+mod ledger;
+
 use std::collections::BTreeMap;
 
 use crate::world::*;
 use domain::apply::outcome::Result as ApplyResult;
+use domain::apply::rules;
 use domain::audit::RepeatReason;
 use domain::auth::change::Reason;
 use domain::auth::factor::Method;
@@ -74,13 +77,21 @@ fn must_repeat_item_can_be_marked_as_repeated_only_if_the_main_line_has_the_chan
             ApplyResult::Rejected(Rejection::NotRepeated { item }),
             "{act:?}"
         );
-        // One operator repeats the removal of access on the main line.
-        match kind {
-            RepeatReason::Deletion | RepeatReason::EmailCompromised => {
-                main.suspend(&operator("ann"), None, "AU1")
-            }
-            _ => main.revoke_otp("AU1"),
-        };
+        // A suspension satisfies no other item, because a resume would undo it.
+        main.suspend(&operator("ann"), None, "AU1");
+        assert_eq!(
+            main.roll_over(evidence.clone(), repeated(item)).result,
+            untrue
+        );
+        let history = session("S2");
+        for command in domain::removal::record_commands(&history, items.clone(), None) {
+            main.done(&operator("ann"), command);
+        }
+        let items = [item].into();
+        main.done(
+            &operator("ann"),
+            Command::Removal(domain::removal::Command::Repeat { history, items }),
+        );
         let done = main.roll_over(evidence, repeated(item)).result;
         assert!(matches!(done, ApplyResult::Done(_)), "{act:?}: {done:?}");
     }
@@ -101,10 +112,11 @@ fn routine_changes_are_not_on_the_must_repeat_list_except_full_resets_and_deleti
         roll_over_automatically(&mut main, evidence);
         assert_eq!(main.state.holds().count(), items, "{act:?}");
     }
-    // A main-line change is never marked as must-repeat.
+    // A main-line record names its removal too.
     let mut main = World::in_session_1();
     main.apply_change("AU1", Act::Delete);
-    assert!(main.rows.iter().all(|row| row.repeat.is_none()));
+    let removed = main.rows.last().unwrap().removed.as_ref().unwrap();
+    assert_eq!(removed.removals, [domain::removal::Removal::Deletion]);
 }
 
 #[test]
@@ -126,8 +138,8 @@ fn password_reported_stolen_on_the_branch_stays_unusable_after_rollover() {
 }
 
 /// A closed drill with must-repeat items for `of_a` accounts of firm A and three of firm B.
-fn closed_after_many(of_a: u64) -> (World, Evidence) {
-    let (mut main, mut branch) = drill();
+fn closed_after_many(of_a: u64, version: u32) -> (World, Evidence, Vec<domain::audit::Row>) {
+    let (mut main, mut branch) = drill_under(version);
     branch.apply_change_for("AU1", Act::ResetPassword, Reason::LostOrCompromised);
     close_both(&mut main, &mut branch);
     let one = branch.rows.iter().find(|row| row.repeat.is_some()).unwrap();
@@ -136,6 +148,9 @@ fn closed_after_many(of_a: u64) -> (World, Evidence) {
         row.account = Some(id(&format!("{firm}N{number}")));
         row.participant = Some(ParticipantId::parse(firm).unwrap());
         row.sequence = sequence;
+        if let Some(removed) = &mut row.removed {
+            removed.of = AccessTarget::Account(row.account.clone().unwrap());
+        }
         row
     };
     let rows = (0..of_a).map(|number| row_for("A", number, 10_000 + number));
@@ -143,18 +158,18 @@ fn closed_after_many(of_a: u64) -> (World, Evidence) {
     let rows: Vec<_> = rows.collect();
     let mut evidence = branch.evidence();
     evidence.count(rows.iter());
-    (main, evidence)
+    (main, evidence, rows)
 }
 
 #[test]
-fn overflowing_must_repeat_items_are_merged_into_one_item_that_blocks_the_whole_firm() {
+fn rules_5_merge_overflowing_items_into_one_that_blocks_the_whole_firm() {
     let max = MUST_REPEAT_MAX as u64;
-    let (_, evidence) = closed_after_many(max - 3);
+    let (_, evidence, _) = closed_after_many(max - 3, rules::V5);
     assert_eq!(evidence.must_repeat.len(), MUST_REPEAT_MAX);
     let each = |item: &MustRepeat| item.stands_for.is_none();
     assert!(evidence.must_repeat.iter().all(each));
 
-    let (mut main, evidence) = closed_after_many(max - 2);
+    let (mut main, evidence, _) = closed_after_many(max - 2, rules::V5);
     let [first, others @ ..] = &evidence.must_repeat[..] else {
         panic!("expected a must-repeat item");
     };
@@ -180,7 +195,7 @@ fn overflowing_must_repeat_items_are_merged_into_one_item_that_blocks_the_whole_
 /// A log entry is limited to 2 MiB, and must also fit a revocation list of up to 900 KiB.
 #[test]
 fn largest_must_repeat_list_with_operator_answers_fits_in_one_raft_log_entry() {
-    let (_, mut evidence) = closed_after_many(MUST_REPEAT_MAX as u64 - 3);
+    let (_, mut evidence, _) = closed_after_many(MUST_REPEAT_MAX as u64 - 3, rules::V6);
     for item in &mut evidence.must_repeat {
         item.by = "b".repeat(100);
         item.of = AccessTarget::Account(id(&"A".repeat(48)));

@@ -182,8 +182,8 @@ fn rollover_rejects_branch_evidence_that_names_a_different_boundary() {
 }
 
 #[test]
-fn suspending_the_account_satisfies_the_must_repeat_item_for_a_stolen_card_password() {
-    let (mut main, mut branch) = drill();
+fn rules_5_take_a_suspension_for_the_repeat_of_a_stolen_card_password() {
+    let (mut main, mut branch) = drill_under(domain::apply::rules::V5);
     let card = LandingOption::SmartcardOnlineAndReports;
     branch.login("AU2", card, "friday");
     let token = branch.tokens[0];

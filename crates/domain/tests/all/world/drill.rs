@@ -36,7 +36,12 @@ pub fn abandon(refused: Vec<NodeId>) -> Command {
 
 /// Returns the main line and the serving branch of session 2. `AU1` set up 2FA in session 1.
 pub fn drill() -> (World, World) {
-    let mut main = World::in_session_1();
+    drill_under(domain::state::RULES_VERSION)
+}
+
+/// Like `drill`, under this rules version.
+pub fn drill_under(version: u32) -> (World, World) {
+    let mut main = World::in_session_1_under(version);
     main.initiate("AU1", "first", false);
     main.close("S1", SATURDAY_2000);
     main.open_session_2(SATURDAY_2000);
