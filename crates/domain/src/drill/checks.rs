@@ -30,7 +30,11 @@ impl InitiationCheck {
         // already reset.
         let may_revoke = matches!(
             row.kind,
-            Kind::OtpRevoked | Kind::AccountDeleted | Kind::PasswordReset | Kind::ChannelReset
+            Kind::OtpRevoked
+                | Kind::AccountReportedStolen
+                | Kind::AccountDeleted
+                | Kind::PasswordReset
+                | Kind::ChannelReset
         );
         if row.kind == Kind::Initiated {
             self.initiated.insert(account.clone());

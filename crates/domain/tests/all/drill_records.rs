@@ -95,6 +95,14 @@ fn drill_check_reports_a_missing_initiation_as_lost_unless_the_audit_shows_a_rev
     world.initiate("AU1", "first", false);
     let before = world.rows.clone();
     assert_eq!(check(&before, &world.state), (1, 1, vec![]));
+    let mut stolen = world.clone();
+    let report = domain::directory::account::Command::ReportStolen {
+        account: id("AU1"),
+        token: None,
+        reason: "phishing".to_owned(),
+    };
+    stolen.done(&operator("ann"), Command::Account(report));
+    assert_eq!(check(&stolen.rows, &stolen.state), (0, 0, vec![]));
     world.revoke_otp("AU1");
     assert_eq!(check(&world.rows, &world.state), (0, 0, vec![]));
     assert_eq!(check(&before, &world.state), (1, 0, vec!["AU1".to_owned()]));
