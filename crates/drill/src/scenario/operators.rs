@@ -1,15 +1,18 @@
-//! The operators' steps: imports, the timetable, emergency suspensions and session control.
+//! The operators' steps: imports, the timetable, emergencies and session control.
 
 use std::time::Instant;
 
 use client::rpc;
 use domain::OperatorId;
 use proto::admin::v1::account_service_client::AccountServiceClient;
+use proto::admin::v1::change_request_service_client::ChangeRequestServiceClient;
 use proto::admin::v1::import_service_client::ImportServiceClient;
 use proto::admin::v1::readiness_service_client::ReadinessServiceClient;
 use proto::admin::v1::{
-    ApproveImportRequest, ImportAccountsRequest, ImportAccountsResponse,
-    ListUnreadyAccountsRequest, SuspendAccountRequest,
+    ApproveChangeRequestRequest, ApproveImportRequest, ChangeAct, CreateChangeRequestRequest,
+    GetChangeRequestRequest, ImportAccountsRequest, ImportAccountsResponse,
+    ListUnreadyAccountsRequest, Plain, ReportAccountStolenRequest, SuspendAccountRequest,
+    change_act,
 };
 use proto::operator::v1::calendar_service_client::CalendarServiceClient;
 use proto::operator::v1::emergency_service_client::EmergencyServiceClient;
@@ -23,7 +26,8 @@ use super::clock::Clock;
 use super::connections::{Connections, pool};
 use super::context::DrillContext;
 use super::file::action::{
-    Approve, EmergencySuspend, Import, Rollover, SessionArgs, SetTimetable, TargetLine, Unready,
+    AccountArgs, Approve, EmergencySuspend, Import, Rollover, SessionArgs, SetTimetable,
+    TargetLine, Unready,
 };
 use super::journal::Journal;
 use super::records::{self, PAGE_SIZE};
@@ -139,6 +143,82 @@ impl<'a> Operators<'a> {
             }
         };
         Ok(journal.record_change("AccountSuspended", person, notice, carry))
+    }
+
+    pub(super) async fn report_stolen(
+        &self,
+        args: &AccountArgs,
+        journal: &mut Journal,
+    ) -> StepResult {
+        let person = self.context.drill.person(&args.person)?;
+        let name = person.resource_name();
+        let message = ReportAccountStolenRequest {
+            request_id: self.context.clock.request_id(),
+            name: name.clone(),
+            reason: args.reason.clone(),
+            ..Default::default()
+        };
+        let nodes = self.context.operator()?.in_centre(journal.centre.as_str());
+        let response = nodes
+            .send(message, rpc!(AccountServiceClient::report_account_stolen))
+            .await?;
+        // The thief has this set-up, so I3 must not expect it to work after the rollover.
+        journal.carried.retain(|carried| carried.account != name);
+        let (notice, carry) = (response.notice, response.carry_forward);
+        Ok(journal.record_change("AccountReportedStolen", person, notice, carry))
+    }
+
+    pub(super) async fn resume(&self, args: &AccountArgs) -> StepResult {
+        let DrillContext {
+            drill,
+            connections,
+            clock,
+            ..
+        } = self.context;
+        let message = CreateChangeRequestRequest {
+            request_id: clock.request_id(),
+            account: drill.person(&args.person)?.resource_name(),
+            act: Some(ChangeAct {
+                act: Some(change_act::Act::Resume(Plain {})),
+            }),
+            reason: args.reason.clone(),
+            ..Default::default()
+        };
+        let maker = pool(connections.operator_number(1)?);
+        let made = maker
+            .send(
+                message,
+                rpc!(ChangeRequestServiceClient::create_change_request),
+            )
+            .await?;
+        let checker = pool(connections.operator_number(2)?);
+        let message = GetChangeRequestRequest {
+            name: made.name.clone(),
+        };
+        let shown = checker
+            .send(
+                message,
+                rpc!(ChangeRequestServiceClient::get_change_request),
+            )
+            .await?;
+        let content = shown.change_request.unwrap_or_default().content_digest;
+        let (Ok(id), Ok(content)) = (wire::last(&made.name).parse(), content.parse()) else {
+            return Err(Failure::mismatch("the node sent an invalid change request").into());
+        };
+        let act = domain::access::approval::Act::ChangeRequest(id, content, None);
+        let message = ApproveChangeRequestRequest {
+            approval: Some(connections.sign(2, &act).await?),
+            request_id: clock.request_id(),
+            name: made.name,
+            ..Default::default()
+        };
+        let response = checker
+            .send(
+                message,
+                rpc!(ChangeRequestServiceClient::approve_change_request),
+            )
+            .await?;
+        Ok(StepOutput::change(response.notice, response.carry_forward))
     }
 
     pub(super) async fn approve(&self, args: &Approve) -> StepResult {

@@ -142,6 +142,8 @@ impl<'a> DrillRunner<'a> {
             Action::SetTimetable(args) => operators.set_timetable(args).await,
             Action::Unready(args) => operators.find_unready(args).await,
             Action::EmergencySuspend(args) => operators.suspend(args, journal).await,
+            Action::ReportStolen(args) => operators.report_stolen(args, journal).await,
+            Action::Resume(args) => operators.resume(args).await,
             Action::Approve(args) => operators.approve(args).await,
             Action::Open(args) => operators.open(args, journal).await,
             Action::Close(args) => {

@@ -34,6 +34,10 @@ pub enum Action {
     Suspend(Suspend),
     /// An operator suspends an account in an emergency, on the main line or the serving line.
     EmergencySuspend(EmergencySuspend),
+    /// An operator reports an account as stolen, on the serving line.
+    ReportStolen(AccountArgs),
+    /// Two operators lift a delegated administrator's suspension.
+    Resume(AccountArgs),
     /// A back end checks a token at every node of the serving centre.
     Introspect(Introspect),
     /// An operator approves the opening of a session.
@@ -265,6 +269,16 @@ pub struct EmergencySuspend {
     pub reason: String,
     /// The operator. Default: the first one in the profile.
     pub operator: Option<OperatorId>,
+}
+
+/// The arguments of `report-stolen` and `resume`.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AccountArgs {
+    /// The `id` of the account's owner.
+    pub person: String,
+    /// The reason, for the audit trail.
+    pub reason: String,
 }
 
 /// The arguments of `introspect`.

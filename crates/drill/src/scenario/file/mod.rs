@@ -319,6 +319,9 @@ impl<'d> StepValidator<'d> {
                 self.require_token(at, &issue.token);
             }
             Action::EmergencySuspend(suspend) => self.require_person(at, &suspend.person),
+            Action::ReportStolen(args) | Action::Resume(args) => {
+                self.require_person(at, &args.person)
+            }
             Action::AskActivation(ask) => self.require_person(at, &ask.person),
             Action::Unready(unready) => self.require_person(at, &unready.person),
             Action::Rollover(rollover) => {
