@@ -434,7 +434,7 @@ async fn a_held_account_is_shown_and_mailed_as_held() {
         assert_eq!(cluster.account(person).await.unwrap().status(), status);
     }
     let mail = only_notice(&cluster, &LAU).await;
-    assert!(mail.contains("Your account is on hold"), "{mail}");
+    assert!(mail.contains("Some of your access is on hold"), "{mail}");
     assert!(!mail.contains("not carried forward"), "{mail}");
     cluster.end().await;
 }

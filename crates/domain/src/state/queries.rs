@@ -16,8 +16,8 @@ use crate::primitives::id::{AccountId, ParticipantId};
 use crate::primitives::table::Expires as _;
 use crate::removal::hold;
 use crate::schedule::clock_repair::TOLERANCE_MS;
-use crate::schedule::session::AccessTarget;
 use crate::schedule::session::Plan;
+use crate::schedule::session::{AccessTarget, Hold};
 use crate::topology::centre::Centres;
 use crate::topology::cluster::Centre;
 use crate::topology::promotion::PromotionOrder;
@@ -229,6 +229,12 @@ impl State {
         let own = AccessTarget::Account(account.id.clone());
         let firm = AccessTarget::Participant(account.participant.clone());
         hold::blocks_all(self, &own) || hold::blocks_all(self, &firm)
+    }
+
+    /// Returns the target's hold, even if it blocks nothing at the moment.
+    #[must_use]
+    pub fn hold(&self, of: &AccessTarget) -> Option<&Hold> {
+        self.holds.get(of)
     }
 
     /// Stores a new or changed participant. A change to its `endings` counter, as in a suspension,

@@ -118,6 +118,7 @@ rpcs! {
     read Readiness.get_readiness_report(admin::GetReadinessReportRequest) -> admin::GetReadinessReportResponse;
     write Readiness.send_reminders(admin::SendRemindersRequest) -> admin::SendRemindersResponse;
     read Audit.list_audit_events(audit::ListAuditEventsRequest) -> audit::ListAuditEventsResponse;
+    read Audit.list_dropped_changes(audit::ListDroppedChangesRequest) -> audit::ListDroppedChangesResponse;
     read Audit.list_secondary_sessions(audit::ListSecondarySessionsRequest) -> audit::ListSecondarySessionsResponse;
     read Audit.get_completion_matrix(audit::GetCompletionMatrixRequest) -> audit::GetCompletionMatrixResponse;
     read Tokens.introspect_token(token::IntrospectTokenRequest) -> token::IntrospectTokenResponse;

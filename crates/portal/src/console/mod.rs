@@ -53,6 +53,7 @@ pub(crate) fn routes() -> Router {
         .route("/dms/missing-email.csv", get(readiness::download_missing))
         .route("/dms/audit", get(audit::list))
         .route("/dms/audit.csv", get(audit::download))
+        .route(audit::dropped::PATH, get(audit::dropped::list))
         .route("/dms/audit/sessions", get(audit::sessions::list))
         .route("/dms/audit/sessions/{id}", get(audit::sessions::show))
         .route(

@@ -2,7 +2,9 @@
 //!
 //! This only spares administrators a refusal. The cluster decides what is allowed.
 
-use proto::account::v1::{Account, AccountStatus, Channel, Method, MethodState, Reset, Stage};
+use proto::account::v1::{
+    Account, AccountStatus, Channel, HeldAccess, Method, MethodState, Reset, Stage,
+};
 use proto::admin::v1::change_act::Act;
 use proto::admin::v1::{
     ChangeRequest, ChangeRequestState, GetAccountRequest, GetAccountResponse,
@@ -65,11 +67,22 @@ impl Offers {
         };
         let applies = |method: &Method| {
             let has_failures = self.details.unlockable_methods().any(|it| it == *method);
-            (action == Action::Unlock && has_failures)
-                || (action == Action::AllowMethod && is_off(*method))
+            let is_held = self.is_held(match method {
+                Method::Smartcard => HeldAccess::CardLogins,
+                Method::Otp | Method::Unspecified => HeldAccess::OtpLogins,
+            });
+            (action == Action::Unlock && has_failures && !is_held)
+                || (action == Action::AllowMethod && is_off(*method) && !is_held)
                 || (action == Action::DisableMethod && !is_off(*method))
         };
         METHODS.into_iter().filter(applies).collect()
+    }
+
+    /// Whether a hold blocks this access, or every login. No grant by an administrator lifts it.
+    fn is_held(&self, access: HeldAccess) -> bool {
+        let mut holds = self.account.holds.iter();
+        self.account.status() == AccountStatus::Held
+            || holds.any(|hold| [access, HeldAccess::AllLogins].contains(&hold.access()))
     }
 
     fn is_set_up(&self) -> bool {
@@ -149,7 +162,8 @@ impl Offers {
         match action {
             _ if account.status() == AccountStatus::Deleted || self.is_requested(action) => false,
             Action::Suspend | Action::EndLogins => !suspended,
-            Action::Resume => suspended,
+            Action::Resume => suspended && !self.is_held(HeldAccess::AllLogins),
+            Action::IssueCode if self.is_held(HeldAccess::MailedCodes) => false,
             Action::RevokeCard => account.has_card,
             Action::RevokeAuthenticator => !account.authenticators.is_empty(),
             Action::IssueCode => {
@@ -180,6 +194,10 @@ impl Offers {
                 remedy: remedy.filter(|action| self.has(*action)),
             });
         };
+        // Holds have no details until an upgrade is complete.
+        if self.account.status() == AccountStatus::Held && self.account.holds.is_empty() {
+            note(t.held_without_details, None);
+        }
         for method in details.locked_methods() {
             let text = match method {
                 Method::Smartcard => t.locked_card_password,

@@ -11,7 +11,8 @@ use super::authenticators::{self, AuthenticatorRow};
 use super::offers::Offers;
 use super::requests::RequestView;
 use crate::i18n::ConsoleTexts;
-use crate::web::{Reply, Visit, Width, format};
+use crate::user::HoldNote;
+use crate::web::{Reply, Tone, Visit, Width, format};
 
 pub(super) struct UserRow<'a> {
     pub(super) account: &'a Account,
@@ -26,7 +27,10 @@ impl<'a> UserRow<'a> {
         Self {
             account,
             url: user_url(&account.user_id),
-            status: Tag::status(t, account.status()),
+            status: match account.status() == AccountStatus::Active && !account.holds.is_empty() {
+                true => Tag::new(t.partly_held, Tone::Warning),
+                false => Tag::status(t, account.status()),
+            },
             stage: stage(t, account.stage()),
             last_login: v.time(account.last_login_time),
         }
@@ -40,6 +44,7 @@ struct UserPage<'a> {
     notes: Vec<(String, Option<(&'static str, &'static str)>)>,
     pending: Vec<RequestView<'a>>,
     needs_way_back: bool,
+    holds: Vec<HoldNote>,
     t: &'a ConsoleTexts,
     user: UserRow<'a>,
     facts: Vec<(&'a str, String)>,
@@ -95,6 +100,7 @@ pub(super) async fn show(v: Visit, Path(id): Path<String>) -> Reply {
         t,
         user: UserRow::new(&v, t, account),
         facts,
+        holds: HoldNote::list(&v, &account.holds, &account.authenticators),
         needs_way_back: offers.needs_way_back(),
         authenticators: authenticators::rows(&v, account),
         notes: notes.collect(),

@@ -29,6 +29,9 @@ crate::texts! {
         suspended: "Suspended", "已暫停";
         locked: "Locked", "已鎖定";
         held: "On hold", "待覆核";
+        partly_held: "Partly on hold", "部分待覆核";
+        held_without_details: "Every login is on hold, because access was removed in a session at the secondary data centre. Only the service's operators can confirm or undo that. Contact support.", "由於曾在後備數據中心時段內取消權限，所有登入均暫停使用。只有系統操作員可確認或撤回該更改，請聯絡支援人員。";
+        dropped_changes: "Missing a change or a request? See what was discarded, repeated or held", "找不到某項更改或申請？查看已捨棄、已再次執行及待覆核的項目";
         deleted: "Deleted", "已刪除";
         stage_no_email: "No e-mail address", "未有電郵地址";
         stage_ready: "Not set up yet", "尚未設定";

@@ -9,6 +9,7 @@ use proto::auth::v1::{
 
 use super::REJECTED;
 use super::applications::{self, ApplicationRow, UnconfirmedEmail};
+use super::authenticators::holds::HoldNote;
 use super::authenticators::keep::{KeepChoice, kept_ids, read_ticks};
 use super::authenticators::{self, recovery};
 use super::flow::{ExistingAuthenticator, Flow, Operation};
@@ -31,6 +32,7 @@ struct AccountPage<'a> {
     unconfirmed_email: Option<UnconfirmedEmail>,
     p: &'a AuthenticatorTexts,
     reminder: &'a str,
+    holds: Vec<HoldNote>,
 }
 
 #[derive(Template)]
@@ -75,7 +77,9 @@ pub(super) async fn show(v: Visit) -> Reply {
     let login = v.login().await?;
     let (t, common) = (UserTexts::get(v.language()), v.common());
     let (applications, unconfirmed_email) = applications::list(&v, &login).await;
-    let reminder = authenticators::reminder(&v, &login).await;
+    // The page can do without it.
+    let own = authenticators::list(&v, &login).await.unwrap_or_default();
+    let reminder = authenticators::reminder(&v, &login, &own).await;
     let page = AccountPage {
         v: &v,
         t,
@@ -94,6 +98,7 @@ pub(super) async fn show(v: Visit) -> Reply {
         unconfirmed_email,
         p: AuthenticatorTexts::get(v.language()),
         reminder,
+        holds: HoldNote::list(&v, &own.holds, &own.authenticators),
     };
     v.page(t.account, Width::Wide, &page).await
 }

@@ -287,6 +287,7 @@ fn is_final(failure: &Failure) -> bool {
         "WRONG_PORTAL",
         "NOT_ENROLLED",
         "METHOD_OFF",
+        "ACCESS_ON_HOLD",
         "PARTICIPANT_SUSPENDED",
         "SESSION_CLOSED",
     ]

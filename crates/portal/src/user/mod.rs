@@ -21,6 +21,7 @@ use axum::Router;
 use axum::routing::{get, post};
 
 pub(crate) use account::{change_reason, end_browser_login};
+pub(crate) use authenticators::holds::HoldNote;
 pub(crate) use client_request::ClientRequest;
 pub(crate) use flow::Operation;
 pub(crate) use landing::begin_for_client;

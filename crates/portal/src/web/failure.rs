@@ -9,7 +9,7 @@ use tonic::Code;
 use super::fields::FieldErrors;
 use super::layout::{Notice, Tone};
 use crate::cluster::is_closed;
-use crate::i18n::{AuthenticatorTexts, CommonTexts, Language};
+use crate::i18n::{AuthenticatorTexts, CommonTexts, HoldTexts, Language};
 
 /// The result of a page's handler.
 pub type Reply = Result<Response, Failure>;
@@ -115,6 +115,11 @@ impl Failure {
             Self::Cluster(error) => {
                 let wait = error.retry_delay().filter(|_| error.is("RATE_LIMITED"));
                 let text = wait.map(|wait| rate_limited(texts, wait));
+                let held = error
+                    .metadata("change_kind")
+                    .filter(|_| error.is("ACCESS_ON_HOLD"));
+                let held = held.map(|kind| HoldTexts::get(language).refusal(kind));
+                let text = text.or(held.map(|sentences| sentences.join(language.pick(" ", ""))));
                 let text = text
                     .as_deref()
                     .unwrap_or_else(|| explain(error, language, submitted));

@@ -1,5 +1,6 @@
 //! Conversions between domain values and protobuf messages.
 
+pub(crate) mod account_hold;
 pub mod application;
 pub mod authenticator;
 pub mod import;
@@ -462,6 +463,7 @@ pub fn account(state: &State, stored: &Account) -> account::Account {
         roles: stored.roles.iter().map(ToString::to_string).collect(),
         authenticators: authenticator::authenticators(stored),
         recovery_codes: Some(authenticator::recovery_codes(state, stored)),
+        holds: account_hold::holds(state, stored),
     }
 }
 

@@ -52,7 +52,7 @@ impl Notice {
             Kind::NotCarriedForward {
                 restriction: Some(Restriction::Held),
                 ..
-            } => ("Your account is on hold", "帳戶待覆核通知"),
+            } => ("Some of your access is on hold", "帳戶待覆核通知"),
             Kind::NotCarriedForward { .. } => {
                 ("A change was not carried forward", "變更不獲保留通知")
             }
@@ -394,9 +394,10 @@ fn not_carried_forward(
     }
     let outcome = match restriction {
         Some(Restriction::Held) => (
-            "Your account is on hold until a change from a session at the secondary data centre \
-             has been reviewed. You cannot log in until then.",
-            "你的帳戶須待後備數據中心時段內的變更完成覆核，期間不能登入。",
+            "Access that was removed in a session at the secondary data centre is on hold until the \
+             operators have reviewed it. If you can still log in, \"My account\" shows what is held. \
+             If you cannot log in, ask your administrator.",
+            "於後備數據中心時段內被取消的權限須待操作員覆核，期間暫停使用。如你仍能登入，可於「我的帳戶」查看詳情；如不能登入，請向管理員查詢。",
         ),
         Some(Restriction::Suspended) => (
             "Your account is suspended, so you cannot log in.",

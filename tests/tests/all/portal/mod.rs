@@ -3,6 +3,7 @@
 mod browser;
 mod console;
 mod drills;
+mod dropped;
 mod forward_auth;
 mod lists;
 mod new_user;

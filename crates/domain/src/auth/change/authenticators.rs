@@ -218,8 +218,13 @@ fn remove(
     Ok(carry_out::commit_change(state, person, repeat))
 }
 
-/// Whether an authenticator is `left`, and the account's owner could still log in.
+/// Whether an authenticator without a hold is `left`, and the account's owner could still log in.
 pub(super) fn can_log_in(state: &State, account: &Account, left: Option<&Otp>) -> bool {
+    let is_usable = |id| hold::refusal(state, account, Credential::Authenticator(id)).is_none();
+    let mut left = left.cloned();
+    if let Some(otp) = &mut left {
+        otp.edit(|all| all.retain(|one| is_usable(one.label.id)));
+    }
     left.filter(|otp| otp.has_authenticator())
         .is_some_and(|otp| {
             // Codes are of no use while they are locked, or to an administrator who needs a passkey.

@@ -265,3 +265,18 @@ fn disabling_a_method_for_a_firm_or_the_service_ends_its_logins() {
         assert_eq!(survivors(version, disable), expected);
     }
 }
+
+#[test]
+fn owner_cannot_be_left_with_only_a_held_authenticator() {
+    let (mut main, app, key) = robbed(6);
+    let mut branch = open_branch(&mut main);
+    revoke(&mut branch, "AU1", key);
+    close_both(&mut main, &mut branch);
+    main.done(&node(), roll_over(branch.evidence()));
+    main.start("S3", SATURDAY_2300);
+    tick(&mut main);
+    let change = password_change(&mut main, Reason::LostOrCompromised, Some(&[key]));
+    assert_refused(&mut main, change, Rejection::LastAuthenticator);
+    let remove_spare = removal(by_card(&mut main, "AU1"), app, Some(right(&main, "AU1")));
+    assert_refused(&mut main, remove_spare, Rejection::LastAuthenticator);
+}

@@ -1,5 +1,6 @@
 //! The firm's audit events, newest first, as a page and as a CSV download.
 
+pub(super) mod dropped;
 mod sentence;
 pub(super) mod sessions;
 

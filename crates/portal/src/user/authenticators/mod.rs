@@ -1,6 +1,7 @@
 //! A person's own authenticators: the list, renaming, and the start of every other change.
 
 pub(super) mod change;
+pub(super) mod holds;
 pub(super) mod keep;
 pub(super) mod passkey;
 pub(super) mod recovery;
@@ -67,6 +68,7 @@ struct ListPage<'a> {
     p: &'a AuthenticatorTexts,
     can: Features,
     rows: Vec<Row>,
+    holds: Vec<holds::HoldNote>,
     is_full: bool,
     has_email: bool,
     needs_half: bool,
@@ -134,14 +136,16 @@ fn has(own: &ListOwnAuthenticatorsResponse, channel: Channel) -> bool {
 }
 
 /// Returns the advice to create recovery codes; empty if there is none to give.
-pub(super) async fn reminder(v: &Visit, login: &Login) -> &'static str {
+pub(super) async fn reminder(
+    v: &Visit,
+    login: &Login,
+    own: &ListOwnAuthenticatorsResponse,
+) -> &'static str {
     let can = Features::for_login(v, login).await;
     if !can.recovery_codes || can.on_branch || login.needs_setup {
         return "";
     }
     let p = AuthenticatorTexts::get(v.language());
-    // The account page can do without it.
-    let own = list(v, login).await.unwrap_or_default();
     match own.recovery_codes.unwrap_or_default() {
         codes if codes.voided => p.codes_voided,
         codes if codes.unused_count == 0 && !own.authenticators.is_empty() => p.codes_none,
@@ -169,6 +173,7 @@ pub(super) async fn show(v: Visit) -> Reply {
         p,
         can,
         rows: rows.collect(),
+        holds: holds::HoldNote::list(&v, &own.holds, &own.authenticators),
         is_full: own.authenticators.len() >= AUTHENTICATORS_MAX,
         has_email,
         needs_half: own.phishing_resistant_required && !login.by_card && !has_passkey,

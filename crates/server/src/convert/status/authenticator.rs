@@ -1,12 +1,24 @@
 //! Builds the gRPC errors that concern authenticators, passkeys and recovery codes.
 
+use domain::audit::RepeatReason;
 use domain::auth::authenticator::AUTHENTICATORS_MAX;
 use tonic::Code;
 
 use super::spec::ErrorSpec;
+use crate::convert::account_hold::change_kind;
 
 /// The caller chooses the origin, and a status must fit in the response headers.
 const ORIGIN_CHARS_MAX: usize = 128;
+
+pub(super) fn on_hold(reason: RepeatReason) -> ErrorSpec {
+    ErrorSpec::precondition(
+        "ACCESS_ON_HOLD",
+        "this access was removed, and is on hold until the institution's operators decide; use \
+         another authenticator if you have one, or contact your administrator",
+    )
+    .about("account")
+    .with("change_kind", change_kind(reason))
+}
 
 pub(super) fn passkeys_off() -> ErrorSpec {
     ErrorSpec::precondition(

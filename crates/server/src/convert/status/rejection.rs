@@ -181,8 +181,7 @@ pub(super) fn from_rejection(rejection: Rejection, clock: UnixMs) -> ErrorSpec {
             "your participant is suspended, so none of its accounts can log in; contact support",
         )
         .about("participant"),
-        R::OnHold(_) => ErrorSpec::precondition("ACCESS_ON_HOLD", "this access was removed, and is on hold until the institution's operators decide; use \
-             another authenticator if you have one, or contact your administrator").about("account"),
+        R::OnHold(reason) => authenticator::on_hold(reason),
 R::ParticipantIdUsed => ErrorSpec::new(
             Code::AlreadyExists,
             "PARTICIPANT_ID_USED",

@@ -19,6 +19,7 @@ use crate::edge::request::RpcCall;
 
 mod coverage;
 mod detail;
+mod dropped;
 mod evidence;
 mod export;
 mod filter;
@@ -51,6 +52,8 @@ service! {
         -> wire::GetCompletionMatrixResponse = matrix::matrix;
     fn list_secondary_sessions(wire::ListSecondarySessionsRequest)
         -> wire::ListSecondarySessionsResponse = sessions::list;
+    fn list_dropped_changes(wire::ListDroppedChangesRequest)
+        -> wire::ListDroppedChangesResponse = dropped::list;
 }
 
 /// An audit trail to read from.

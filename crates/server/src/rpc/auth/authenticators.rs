@@ -90,6 +90,7 @@ async fn list(
         authenticators,
         recovery_codes: Some(convert::authenticator::recovery_codes(&state, account)),
         phishing_resistant_required: is_required(&state, account),
+        holds: convert::account_hold::holds(&state, account),
     })
 }
 
