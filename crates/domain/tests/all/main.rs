@@ -63,6 +63,7 @@ mod sso;
 mod standards;
 mod standing_grant;
 mod taken;
+mod thief;
 mod time_zone;
 mod timetable;
 mod unplanned;

@@ -1,0 +1,264 @@
+//! Property test of I13: a thief keeps everything that it ever saw, and tries it after every step.
+//!
+//! `step` generates histories, `changes` and `lines` play them, `attempt` is the thief, and `oracle`
+//! decides which access is removed.
+#![allow(
+    clippy::print_stdout,
+    clippy::disallowed_methods,
+    reason = "the seed and the number of histories come from the environment, and are printed"
+)]
+
+mod attempt;
+mod changes;
+mod lines;
+mod measure;
+mod oracle;
+mod step;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use crate::world::*;
+use attempt::{Attempt, Loot};
+use domain::apply::outcome::Result as ApplyResult;
+use domain::apply::rules::{V5, V6};
+use domain::auth::change::Reason::{LostOrCompromised as Lost, Routine};
+use domain::auth::factor::{ChannelKind, Method};
+use domain::auth::token::TokenId;
+use domain::directory::account::Account;
+use domain::{Actor, Command, Digest, Outcome, State};
+use oracle::{Access, Oracle};
+use step::{Change, Step};
+
+const VICTIM: &str = "AU1";
+const ROLES: [&str; 2] = ["wiki/dealer", "wiki/clerk"];
+
+/// How often each kind of event occurred.
+type Coverage = BTreeMap<String, u64>;
+
+/// One history in progress.
+#[derive(Clone)]
+struct Scene {
+    /// The line that serves.
+    world: World,
+    loot: Loot,
+    oracle: Oracle,
+    lines: lines::Lines,
+    admins: [TokenId; 2],
+}
+
+fn victim(world: &World) -> &Account {
+    world.state.account(&id(VICTIM)).unwrap()
+}
+
+fn done(outcome: &Outcome) -> Option<()> {
+    matches!(outcome.result, ApplyResult::Done(_)).then_some(())
+}
+
+fn send(world: &mut World, actor: &Actor, command: Command) -> Option<()> {
+    done(&world.submit(actor, command))
+}
+
+fn by_two(world: &mut World, command: Command) -> Option<()> {
+    send(world, &operator("ann"), command.clone())?;
+    send(world, &operator("ben"), command)
+}
+
+/// Runs `act` on a copy of the state, and keeps the copy only if it returns something.
+fn or_undo<T>(world: &mut World, act: impl FnOnce(&mut World) -> Option<T>) -> Option<T> {
+    let (state, rows, log) = (world.state.clone(), world.rows.len(), world.log.len());
+    let result = act(world);
+    if result.is_none() {
+        world.state = state;
+        world.rows.truncate(rows);
+        world.log.truncate(log);
+    }
+    result
+}
+
+fn variant(value: &impl Debug) -> String {
+    let mut name = format!("{value:?}");
+    name.truncate(name.find(['(', ' ']).unwrap_or(name.len()));
+    name
+}
+
+fn count(coverage: &mut Coverage, event: String) {
+    *coverage.entry(event).or_default() += 1;
+}
+
+impl Scene {
+    fn play(&mut self, step: Step, coverage: &mut Coverage) -> Result<(), String> {
+        self.world.at(self.world.now.plus(MINUTE / 2));
+        if self.take(step, coverage).is_some() {
+            let name = match step {
+                Step::Do(change) => variant(&change),
+                _ => variant(&step),
+            };
+            count(coverage, name);
+        }
+        // By then the apps show a code that is neither used nor paused.
+        self.world.now = self.world.now.plus(3 * MINUTE / 2);
+        self.loot.copy_from(&self.world);
+        self.oracle.end_tokens(&self.loot.tokens);
+        for attempt in self.loot.attempts(&self.world) {
+            let uses = attempt.uses(&self.world);
+            if let Some((access, is_dropped)) = self.oracle.first_removed(&uses) {
+                if self.works(&attempt) {
+                    return Err(format!("{access:?} is back: {attempt:?} works"));
+                }
+                count(coverage, format!("refused {}", variant(&attempt)));
+                if is_dropped {
+                    count(coverage, format!("dropped {}", variant(access)));
+                }
+            } else if self.oracle.must_work(&uses) && attempt.is_owners(&self.world) {
+                if !self.works(&attempt) {
+                    return Err(format!("Untouched access is blocked: {attempt:?}"));
+                }
+                if self.world.state.holds().next().is_some() {
+                    count(coverage, format!("spared {}", variant(&attempt)));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn works(&mut self, attempt: &Attempt) -> bool {
+        let mut works = false;
+        or_undo(&mut self.world, |world| {
+            works = attempt.make(world, &self.loot).is_some();
+            None::<()>
+        });
+        works
+    }
+
+    /// Plays the history from this start, and returns its first violation.
+    fn violation(&self, history: &[Step], coverage: &mut Coverage) -> Option<String> {
+        let mut scene = self.clone();
+        let play = || {
+            history
+                .iter()
+                .try_for_each(|step| scene.play(*step, coverage))
+        };
+        catch_unwind(AssertUnwindSafe(play)).map_or(Some("Panic".to_owned()), Result::err)
+    }
+
+    /// Leaves out every step that a failing history does not need.
+    fn shrink(&self, mut history: Vec<Step>) -> (Vec<Step>, String) {
+        let violation = |history: &[Step]| self.violation(history, &mut Coverage::new());
+        for index in (0..history.len()).rev() {
+            let step = history.remove(index);
+            if violation(&history).is_none() {
+                history.insert(index, step);
+            }
+        }
+        let found = violation(&history).unwrap();
+        (history, found)
+    }
+}
+
+fn setting(name: &str, default: u64) -> u64 {
+    let value = std::env::var(name).map_or(default, |text| text.parse().unwrap());
+    println!("{name}={value}");
+    value
+}
+
+/// The events that a run must have, apart from each kind of `Change`.
+fn required_events() -> impl Iterator<Item = String> {
+    let groups = [
+        ("", "Branch RollOver Promote Restore Repeat Waive nested"),
+        ("refused ", "Login Passwordless StepUp Recovery SetUp Token"),
+        ("spared ", "Login Passwordless Right"),
+        (
+            "dropped ",
+            "Account Existence Firm Method FirmMethod Password Authenticator Address",
+        ),
+        (
+            "dropped ",
+            "Card Serial Code Role Secret CallerKey Grant RecoveryCodes WithoutRole",
+        ),
+    ];
+    groups
+        .into_iter()
+        .flat_map(|(prefix, names)| names.split(' ').map(move |name| format!("{prefix}{name}")))
+}
+
+#[test]
+fn removed_access_never_comes_back_i13() {
+    let seed = setting("TIDEMARK_SEED", 0);
+    let histories = setting("TIDEMARK_HISTORIES", 100_000);
+    let (start, mut coverage) = (Scene::new(V6), Coverage::new());
+    let mut failures = Vec::new();
+    for number in 0..histories {
+        let history = step::history(seed, number);
+        if start.violation(&history, &mut coverage).is_some() {
+            let (history, violation) = start.shrink(history);
+            failures.push(format!("history {number}: {history:?}\n  {violation}"));
+        }
+        if failures.len() == 20 {
+            break;
+        }
+    }
+    println!("{coverage:?}");
+    assert!(failures.is_empty(), "seed {seed}:\n{}", failures.join("\n"));
+    let events = required_events().chain(step::CHANGES.iter().map(|(_, one)| variant(one)));
+    let is_rare = |event: &String| coverage.get(event).copied().unwrap_or(0) < histories / 1_000;
+    let rare: Vec<_> = events.filter(is_rare).collect();
+    assert!(rare.is_empty(), "too rare: {rare:?}");
+}
+
+#[test]
+fn thief_finds_the_reset_that_rules_version_5_skip_after_a_suspension() {
+    use Change::{ResetBoth, ResetChannel, ResetPassword, Resume, RevokeOtp, Suspend};
+    use Step::{Branch, Do, RollOver};
+    let (seed, start) = (setting("TIDEMARK_SEED", 0), Scene::new(V5));
+    // Those rules lose every removal in a promotion or a restore, which would hide this fault.
+    let is_lossy = |step: &Step| matches!(step, Step::Promote(_) | Step::Restore(..));
+    let found = (0..100_000)
+        .map(|number| step::history(seed, number))
+        .filter(|history| !history.iter().any(is_lossy))
+        .filter(|history| start.violation(history, &mut Coverage::new()).is_some())
+        .map(|history| start.shrink(history))
+        .find(|(history, _)| {
+            matches!(
+                history[..],
+                [
+                    Branch,
+                    Do(Suspend),
+                    Do(ResetBoth | RevokeOtp | ResetPassword(_) | ResetChannel(_)),
+                    RollOver(_),
+                    Do(Resume)
+                ]
+            )
+        });
+    let (mut history, violation) = found.expect("the fault was not found");
+    println!("{history:?}\n  {violation}");
+    assert!(violation.contains("is back"));
+    history[3] = RollOver(step::Answers::RepeatAll);
+    assert_eq!(
+        Scene::new(V6).violation(&history, &mut Coverage::new()),
+        None
+    );
+}
+
+/// Otherwise a refusal would prove nothing.
+#[test]
+fn every_attempt_of_the_thief_works_while_nothing_is_removed() {
+    let (start, mut failed, mut kinds) = (Scene::new(V6), Vec::new(), BTreeSet::new());
+    for reset in [
+        None,
+        Some(Change::ResetPassword(Routine)),
+        Some(Change::ResetChannel(Routine)),
+    ] {
+        let mut scene = start.clone();
+        let step = reset.map_or(Step::Mark, Step::Do);
+        scene.play(step, &mut Coverage::new()).unwrap();
+        let mut attempts = scene.loot.attempts(&scene.world);
+        attempts.retain(|one| reset.is_none() || matches!(one, Attempt::SetUp(..)));
+        assert!(!attempts.is_empty(), "{reset:?}");
+        kinds.extend(attempts.iter().map(variant));
+        failed.extend(attempts.into_iter().filter(|one| !scene.works(one)));
+    }
+    assert!(failed.is_empty(), "{failed:?}");
+    assert_eq!(kinds.len(), 7, "{kinds:?}");
+}

@@ -1,0 +1,204 @@
+//! The steps of a history, and their generator.
+
+use domain::auth::change::Reason;
+
+use super::*;
+
+/// A change of the victim's access. A `Toggle` removes the access if it is there, or else grants it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Change {
+    Suspend,
+    Resume,
+    Delete,
+    ReportStolen,
+    SuspendFirm,
+    ResumeFirm,
+    DeleteFirm,
+    RevokeOtp,
+    ResetBoth,
+    ResetPassword(Reason),
+    ResetChannel(Reason),
+    SetAddress(Reason),
+    SetPassword(Method, Reason),
+    ReplaceChannel(Reason),
+    Add(ChannelKind),
+    Revoke(ChannelKind),
+    RemoveOwn(ChannelKind),
+    NewCodes,
+    Recover,
+    SetUp,
+    LogIn,
+    RevokeCard,
+    NewCard,
+    RevokeSerial,
+    Disable(Method),
+    Allow(Method),
+    ToggleFirmOtp,
+    RemoveRole,
+    GrantRole,
+    ToggleDeclaredRole,
+    ToggleRequiredRole,
+    ToggleRecoveryCodes,
+    RetireClient,
+    NewSecret,
+    RetireCaller,
+    NewCallerKey,
+    WithdrawGrant,
+}
+
+/// The answers at a rollover.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Answers {
+    Automatic,
+    RepeatAll,
+    /// Each digit in base 3 repeats, waives or holds one change.
+    Mixed(usize),
+}
+
+/// When a restored cluster gets the audit trail.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Trail {
+    AtOnce,
+    Later,
+}
+
+/// A number chooses among the marks, latest first, or among the unanswered changes.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Step {
+    Do(Change),
+    /// A backup is taken, and the secondary may have nothing later.
+    Mark,
+    Branch,
+    RollOver(Answers),
+    Promote(usize),
+    Restore(usize, Trail),
+    Repeat(usize),
+    Waive(usize),
+}
+
+/// Each change, with its weight.
+pub(super) const CHANGES: &[(usize, Change)] = {
+    use Change::*;
+    use ChannelKind::{Authenticator as App, Email, Passkey};
+    use Method::{Otp, Smartcard};
+    &[
+        (8, Suspend),
+        (2, Resume),
+        (1, Delete),
+        (2, ReportStolen),
+        (1, SuspendFirm),
+        (2, ResumeFirm),
+        (1, DeleteFirm),
+        (2, RevokeOtp),
+        (2, ResetBoth),
+        (2, ResetPassword(Lost)),
+        (2, ResetPassword(Routine)),
+        (2, ResetChannel(Lost)),
+        (1, ResetChannel(Routine)),
+        (2, SetAddress(Lost)),
+        (1, SetAddress(Routine)),
+        (2, SetPassword(Otp, Lost)),
+        (2, SetPassword(Otp, Routine)),
+        (2, SetPassword(Smartcard, Lost)),
+        (1, SetPassword(Smartcard, Routine)),
+        (2, ReplaceChannel(Lost)),
+        (2, ReplaceChannel(Routine)),
+        (1, Add(App)),
+        (1, Add(Email)),
+        (1, Add(Passkey)),
+        (1, Revoke(App)),
+        (1, Revoke(Email)),
+        (1, Revoke(Passkey)),
+        (1, RemoveOwn(App)),
+        (1, RemoveOwn(Passkey)),
+        (2, NewCodes),
+        (2, Recover),
+        (4, SetUp),
+        (2, LogIn),
+        (2, RevokeCard),
+        (2, NewCard),
+        (3, RevokeSerial),
+        (1, Disable(Otp)),
+        (1, Disable(Smartcard)),
+        (2, Allow(Otp)),
+        (2, Allow(Smartcard)),
+        (1, ToggleFirmOtp),
+        (3, RemoveRole),
+        (3, GrantRole),
+        (2, ToggleDeclaredRole),
+        (2, ToggleRequiredRole),
+        (2, ToggleRecoveryCodes),
+        (2, RetireClient),
+        (2, NewSecret),
+        (2, RetireCaller),
+        (2, NewCallerKey),
+        (1, WithdrawGrant),
+    ]
+};
+
+struct Dice(Digest);
+
+impl Dice {
+    fn below(&mut self, limit: usize) -> usize {
+        self.0 = Digest::of("dice", &[&self.0.0]);
+        usize::from(u16::from_le_bytes([self.0.0[0], self.0.0[1]])) % limit
+    }
+
+    /// A change often follows up an earlier one: it grants the access again, or is the same.
+    fn change(&mut self, earlier: &[Step]) -> Step {
+        let chosen = earlier.get(self.below(earlier.len().max(1)));
+        if let Some(Step::Do(change)) = chosen.filter(|_| self.below(2) == 0) {
+            return Step::Do(match *change {
+                Change::Suspend | Change::ReportStolen | Change::Delete => Change::Resume,
+                Change::SuspendFirm | Change::DeleteFirm => Change::ResumeFirm,
+                Change::ResetBoth | Change::ResetPassword(_) | Change::ResetChannel(_) => {
+                    Change::SetUp
+                }
+                Change::Disable(method) => Change::Allow(method),
+                Change::RemoveRole => Change::GrantRole,
+                same => same,
+            });
+        }
+        let mut all = CHANGES
+            .iter()
+            .flat_map(|(weight, one)| std::iter::repeat_n(*one, *weight));
+        Step::Do(all.nth(self.below(all.clone().count())).unwrap())
+    }
+}
+
+/// One to three rounds, each of changes, their loss, and some answers and further changes.
+pub(super) fn history(seed: u64, number: u64) -> Vec<Step> {
+    let mut dice = Dice(Digest::of(
+        "thief",
+        &[&seed.to_le_bytes(), &number.to_le_bytes()],
+    ));
+    let mut steps = Vec::new();
+    if dice.below(3) == 0 {
+        steps.push(dice.change(&steps));
+    }
+    for round in 0..[1, 1, 1, 2, 2, 3][dice.below(6)] {
+        let mark = dice.below(1 + 2 * round);
+        let (first, last) = match dice.below(7) {
+            0 => (Step::Branch, Step::RollOver(Answers::Automatic)),
+            1 => (Step::Branch, Step::RollOver(Answers::RepeatAll)),
+            2 => (Step::Branch, Step::RollOver(Answers::Mixed(dice.below(27)))),
+            3 => (Step::Mark, Step::Restore(mark, Trail::AtOnce)),
+            4 => (Step::Mark, Step::Restore(mark, Trail::Later)),
+            _ => (Step::Mark, Step::Promote(mark)),
+        };
+        steps.push(first);
+        for _ in 0..dice.below(3) + usize::from(round == 0) {
+            steps.push(dice.change(&steps));
+        }
+        steps.push(last);
+        for _ in 0..dice.below(4) {
+            steps.push(match dice.below(7) {
+                0 | 1 => Step::Repeat(dice.below(6)),
+                2 => Step::Waive(dice.below(6)),
+                3 => Step::Do(Change::Resume),
+                _ => dice.change(&steps),
+            });
+        }
+    }
+    steps
+}
