@@ -49,9 +49,9 @@ pub struct Answered {
     pub change: Change,
     /// `repeated`, `waived` or `unanswered`.
     pub answer: String,
-    /// Why, if it was waived.
+    /// Why it was waived, or what a repeat failed to remove.
     pub reason: String,
-    /// Names the authenticator, if the change removed one.
+    /// Describes the removed access, such as an authenticator.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub detail: String,
 }

@@ -107,6 +107,8 @@ pub enum Fault {
     RefusedClaimUsed = 43,
     /// The secondary does not wait for the primary's read lease to end.
     SkipLeaseWait = 44,
+    /// A repeat for a suspended account answers its item, but removes nothing.
+    RepeatSkipsSuspended = 45,
 }
 
 /// Turns on a fault by name, for tests that run a node as a separate process. Without the
@@ -120,6 +122,7 @@ pub fn plant_named(name: impl FnOnce() -> Option<String>) {
             Fault::UnlistedPasswordChange,
             Fault::UnloggedRolloverChange,
             Fault::ShadowEndsTokens,
+            Fault::RepeatSkipsSuspended,
         ];
         plant(faults.into_iter().find(|one| format!("{one:?}") == name));
     }

@@ -1,6 +1,8 @@
 //! The main line's record of past drills, and the checks with which nodes verify a drill's outcome.
 
+mod access;
 pub mod checks;
+pub mod repeats;
 pub mod statement;
 
 use serde::{Deserialize, Serialize};

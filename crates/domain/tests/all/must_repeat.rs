@@ -1,6 +1,7 @@
 //! The must-repeat list: access that was removed on the branch, and credentials that were replaced
 //! there as compromised (accounts.md, "Administration").
 
+mod effect;
 mod ledger;
 
 use std::collections::BTreeMap;

@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 use domain::UnixMs;
 use domain::drill::DrillKind;
 use proto::operator::v1::{
-    Answer, BoundaryFinding, MustRepeat, PlanStage, PreviewRolloverRequest, Session,
+    Answer, BoundaryFinding, ListHoldsRequest, MustRepeat, PlanStage, PreviewRolloverRequest,
+    Session,
 };
 
 use super::operation::Operation;
@@ -298,26 +299,47 @@ async fn has_time_to_decide(runner: &mut Runner<'_>) -> Result<bool, Failure> {
     }))
 }
 
-/// Stops the drill while items of an automatic rollover are unanswered: its result depends on them.
+/// Stops the drill while must-repeat items are unanswered: its result depends on them.
 async fn require_no_holds(runner: &Runner<'_>) -> Result<(), Failure> {
     let (id, node) = (
         &runner.session,
         Operator::connect(&runner.flags.connection).await?,
     );
-    let items = fetch_evidence(&node, id).await?.answered.into_iter();
+    let evidence = fetch_evidence(&node, id).await?;
+    let items = evidence.answered.into_iter();
     let held = items.filter(|item| item.answer() == Answer::Unspecified);
     let held: Vec<MustRepeat> = held.filter_map(|item| item.item).collect();
     if held.is_empty() {
-        return Ok(());
+        return match evidence.unlisted_count {
+            0 => Ok(()),
+            _ => require_unlisted_answered(&node, id).await,
+        };
     }
     runner.output.note(&must_repeat_table(&held));
     let what = format!(
-        "{id} removed access and was rolled over automatically; the accounts above are on hold, \
-         and a person must decide each item"
+        "{id} removed access and was rolled over; the items above are on hold, and \
+         a person must decide each item"
     );
     Err(Failure::pre_check(what).next(format!(
         "an operator runs tidemark session answer-holds {id} with --repeat ITEM, or --waive ITEM \
          --reason TEXT; then run this command again"
+    )))
+}
+
+/// Covers the items beyond those that a session's evidence lists.
+async fn require_unlisted_answered(node: &Operator, id: &str) -> Result<(), Failure> {
+    let request = node.request(ListHoldsRequest::default(), None);
+    let histories = read_response(node.session().list_holds(request).await)?.histories;
+    let Some(history) = histories
+        .iter()
+        .find(|one| one.session == id && one.unanswered_count > 0)
+    else {
+        return Ok(());
+    };
+    let items = evidence::counted(history.unanswered_count, "must-repeat item");
+    Err(Failure::pre_check(format!("{id} has {items} on hold")).next(format!(
+        "an operator runs tidemark session answer-holds {id} --list, and answers them; then run \
+         this command again"
     )))
 }
 

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use domain::access::keys::node::NodeKey;
 use domain::access::script::Grant;
+use domain::drill::repeats::RepeatFindings;
 use domain::schedule::session::Plan;
 use domain::sso::logout::LogoutTally;
 use domain::topology::promotion::Terms;
@@ -64,6 +65,10 @@ pub struct ClusterFacts {
     /// The nodes' registered signing keys. Without any, only the cluster key signs statements.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub node_keys: Vec<NodeKey>,
+    /// The must-repeat items of the session or the promotion, checked against the state from which
+    /// the other facts come. Absent in bundles up to release 0.3.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub repeats: Option<RepeatFindings>,
 }
 
 impl ClusterFacts {

@@ -19,6 +19,7 @@ use domain::access::script::Grant;
 use domain::audit::{Head, Kind, RepeatReason, Row, Verdict};
 use domain::auth::factor::Method;
 use domain::directory::account::Class;
+use domain::drill::repeats::RepeatFindings;
 use domain::drill::statement::{Discards, Finding, Initiations, Statement};
 use domain::schedule::calendar::Session;
 use domain::schedule::session::{self, Boundary, BranchRecord, Evidence, Phase, Plan, Reply};
@@ -182,6 +183,7 @@ pub(super) struct Drill {
     pub(super) service: Option<ServiceFacts>,
     pub(super) logouts: Vec<LogoutTally>,
     pub(super) node_keys: Vec<NodeKey>,
+    pub(super) repeats: Option<RepeatFindings>,
     pub(super) timestamp: Option<Result<Vec<u8>, String>>,
 }
 
@@ -300,6 +302,7 @@ impl Drill {
             service: None,
             logouts: Vec::new(),
             node_keys: Vec::new(),
+            repeats: None,
             timestamp: None,
         }
     }
@@ -346,6 +349,7 @@ impl Drill {
             service: self.service.clone(),
             logouts: self.logouts.clone(),
             node_keys: self.node_keys.clone(),
+            repeats: self.repeats.clone(),
         });
         for (extract, rows) in [
             (Extract::Main, &self.main),

@@ -3,6 +3,7 @@
 mod fixture;
 mod logouts;
 mod outage;
+mod repeats;
 mod shadow;
 mod signers;
 mod timestamp;

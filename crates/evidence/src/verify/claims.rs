@@ -8,12 +8,13 @@ use credential::pki::certificate::{self, Holder};
 use domain::access::approval::{Act, Approval};
 use domain::access::script;
 use domain::audit::{Facts, Kind, Row};
-use domain::schedule::session::{self, BranchRecord, Ending, Evidence, Fencing, Phase, Plan};
+use domain::schedule::session::{self, Ending, Evidence, Fencing, Phase, Plan};
 use domain::topology::promotion::{Loss, Terms};
 use domain::{ClusterId, Digest};
 use serde::Serialize;
 
 use super::extracts::{AuditSummary, ChainCheck, LoginCount};
+use super::repeats;
 use crate::detail;
 use crate::detail::{is_step_of, new_primary};
 use crate::proof::{Proof, Severity, Verdict, all_equal};
@@ -150,6 +151,8 @@ pub(crate) fn from_cluster(facts: &ClusterFacts, audit: &AuditSummary) -> Vec<Cl
         }
         BundleSubject::RoleChange { terms, .. } => {
             claims.extend(role_change(facts.cluster, terms.as_deref(), audit));
+            let answers = Some(repeats::answers(facts));
+            claims.extend(answers.filter(|claim| claim.result != Verdict::NotTested));
         }
     }
     claims
@@ -279,7 +282,7 @@ fn session(facts: &ClusterFacts, plan: &Plan, audit: &AuditSummary, claims: &mut
     };
     claims.push(branch_origin(plan, evidence, audit));
     claims.push(discard_list(evidence, audit));
-    claims.push(must_repeat(sealed, evidence));
+    claims.push(repeats::answers(facts));
     // Without the primary, the main line is not paused until it returns.
     if plan.unplanned.is_none() && plan.shadow.is_none() && plan.phase == Phase::RolledOver {
         let (logins, changes) = (
@@ -395,16 +398,6 @@ fn discard_list(evidence: &Evidence, audit: &AuditSummary) -> Claim {
     let what = "The discard and must-repeat lists match the branch's audit trail";
     Claim::new("discard-list", what, Basis::Recomputed, found)
         .tested_if(!audit.discarded.is_empty())
-}
-
-fn must_repeat(sealed: &BranchRecord, evidence: &Evidence) -> Claim {
-    let items = evidence.must_repeat.iter();
-    let answered = items.filter(|item| sealed.replies.contains_key(&item.sequence));
-    let (answered, all) = (answered.count(), evidence.must_repeat.len());
-    let detail = found(answered == all, format!("{answered} of {all} items"));
-    let what = "An operator repeated or waived every must-repeat item";
-    let claim = Claim::new("must-repeat", what, Basis::Nodes, detail);
-    claim.with_severity(Severity::Loss).tested_if(all > 0)
 }
 
 fn there_and_back(audit: &AuditSummary) -> Claim {

@@ -15,6 +15,7 @@ use serde::Serialize;
 
 use super::claims::signer;
 use super::extracts::AuditSummary;
+use super::repeats;
 use crate::counted;
 use crate::detail::new_primary;
 use crate::rows::{Answered, Cell, Change, ClientLogouts, describe_removal};
@@ -151,6 +152,7 @@ impl Contents {
         };
         let unconfirmed = ClientLogouts::warning(&contents.logouts);
         contents.notes.extend(unconfirmed);
+        contents.notes.extend(repeats::notes(facts, time));
         if facts.simulated_clock {
             let note = "This is a test cluster with a simulated clock.";
             contents.notes.push(note.to_owned());
@@ -160,6 +162,7 @@ impl Contents {
             BundleSubject::Session(plan) => {
                 session = plan.session.id.as_str();
                 contents.add_plan(plan, time);
+                contents.mark_failed_repeats(facts);
                 contents.add_approvals(facts, plan.approved_by.values());
             }
             BundleSubject::Period => {
@@ -299,8 +302,21 @@ impl Contents {
                 },
                 answer: answer.to_owned(),
                 reason: reason.to_owned(),
-                detail: item.authenticator.map(describe_removal).unwrap_or_default(),
+                detail: match item.authenticator {
+                    Some(removed) => describe_removal(removed),
+                    None if item.removals.is_empty() => String::new(),
+                    None => one_line(&item.describe()),
+                },
             });
+        }
+    }
+
+    fn mark_failed_repeats(&mut self, facts: &ClusterFacts) {
+        for (item, left) in facts.repeats.iter().flat_map(|found| &found.left) {
+            let item = item.to_string();
+            if let Some(row) = self.must_repeat.iter_mut().find(|row| row.item == item) {
+                row.reason = format!("without effect: {}", one_line(left));
+            }
         }
     }
 

@@ -218,7 +218,8 @@ impl AuditSummary {
         if counts {
             self.count_login(&row);
         }
-        if row.verdict != Verdict::Done || is_for_shadow {
+        // Listing an item restates a change of the branch, and changes no account here.
+        if row.verdict != Verdict::Done || is_for_shadow || row.kind == Kind::RemovalListed {
             return;
         }
         if [Kind::RolledOver, Kind::SessionAbandoned].contains(&row.kind) {

@@ -7,6 +7,7 @@ pub(crate) mod contents;
 mod extracts;
 pub(crate) mod impact;
 pub(crate) mod recovery;
+mod repeats;
 pub(crate) mod signers;
 pub(crate) mod timeline;
 pub(crate) mod timestamp;
@@ -201,6 +202,7 @@ impl Assessment {
                 claim.result = Verdict::Pass;
             }
         }
+        claims.extend(repeats::effect(&facts));
 
         // The runner's start time alone could be backdated, to excuse missing signatures.
         let began = run.started.max(began.unwrap_or_default());
@@ -299,10 +301,14 @@ impl Assessment {
             }
             _ => {}
         }
+        let is_unchecked = self.not_tested().any(|claim| claim.id == repeats::EFFECT);
+        let has_failed = |id: &str| self.failed().any(|claim| claim.id == id);
         match (is_drill, self.loss_list) {
+            _ if has_failed(repeats::EFFECT) => ("fail", "Failed; a repeat had no effect"),
             (true, _) if self.result == Verdict::NotTested => {
                 ("warn", "Completed without any login")
             }
+            _ if severity.is_none() && is_unchecked => ("warn", "Completed; repeats not checked"),
             (true, _) if severity.is_none() && !is_logged_out => {
                 ("warn", "Passed, with unconfirmed logouts")
             }
@@ -324,6 +330,7 @@ impl Assessment {
             (false, Some(LossList::Final)) if !self.contents.lost.is_empty() => {
                 ("warn", "Completed with loss")
             }
+            (false, _) if has_failed(repeats::ANSWERS) => ("warn", "Completed; items on hold"),
             (false, _) => ("warn", "Completed; target missed"),
         }
     }

@@ -76,6 +76,7 @@ pub fn document(session: &str, evidence: &Evidence) -> serde_json::Value {
         "forgotten_count": evidence.forgotten_count,
         "partial": is_partial(evidence),
         "must_repeat": decided_items(evidence),
+        "unlisted_count": evidence.unlisted_count,
         "logouts": logouts(&evidence.logouts),
         "unplanned": evidence
             .session
@@ -124,7 +125,7 @@ pub fn text(session: &str, evidence: &Evidence) -> String {
         text.push_str(&format!("{label}: {}\n\n", evidence.gap_accepted));
     }
     if evidence.not_available.is_empty() {
-        text.push_str(&discarded_changes(evidence));
+        text.push_str(&discarded_changes(session, evidence));
     } else {
         let why = &evidence.not_available;
         text.push_str(&format!("The session's changes are not available: {why}"));
@@ -183,7 +184,7 @@ fn decided_items(evidence: &Evidence) -> Vec<DecidedItem> {
 }
 
 /// Lists the discarded changes and the must-repeat items.
-fn discarded_changes(evidence: &Evidence) -> String {
+fn discarded_changes(session: &str, evidence: &Evidence) -> String {
     let mut text = format!("## Discarded changes: {}\n\n", evidence.forgotten_count);
     if is_partial(evidence) {
         text.push_str(&format!(
@@ -193,7 +194,15 @@ fn discarded_changes(evidence: &Evidence) -> String {
     }
     text.push_str(&changes_table(&evidence.forgotten));
     let answered = decided_items(evidence);
-    text.push_str(&format!("\n\n## To repeat: {}\n\n", answered.len()));
+    let unlisted = evidence.unlisted_count;
+    let count = unlisted.saturating_add(answered.len() as u64);
+    text.push_str(&format!("\n\n## To repeat: {count}\n\n"));
+    if unlisted > 0 {
+        text.push_str(&format!(
+            "Not listed here: {unlisted}. The rollover put them on hold. For those without an \
+             answer, run tidemark session answer-holds {session} --list\n\n"
+        ));
+    }
     let mut table = Table::new(&["ITEM", "KIND", "ACCOUNT", "DETAIL", "DECISION", "REASON"]);
     for DecidedItem { row, detail } in answered {
         table.row([
@@ -214,6 +223,16 @@ mod tests {
     use proto::operator::v1::{AnsweredItem, MustRepeat};
 
     use super::*;
+
+    #[test]
+    fn the_report_counts_the_items_that_it_does_not_list() {
+        let evidence = Evidence {
+            unlisted_count: 7,
+            ..Evidence::default()
+        };
+        assert!(text("S2", &evidence).contains("To repeat: 7\n\nNot listed here: 7."));
+        assert_eq!(document("S2", &evidence)["unlisted_count"], 7);
+    }
 
     #[test]
     fn the_report_names_a_removed_role_and_a_removed_authenticator() {

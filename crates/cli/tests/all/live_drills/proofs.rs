@@ -9,7 +9,7 @@ use tests::cluster::{WEST, until};
 use super::{claims, report, start};
 use crate::cluster::{Cluster, RunningCommand, code_and_text, repository, tidemark};
 use crate::drills::{S2, grant_operations, register_script};
-use crate::exit::{ALREADY, DONE, LOSS, MISMATCH};
+use crate::exit::{ALREADY, DONE, LOSS, MISMATCH, PRE_CHECK};
 use crate::grpc_clients::GrpcClients;
 
 const PROOFS: [&str; 6] = ["I1", "I3", "nodes, full", "nodes, account", "I4", "I5"];
@@ -17,6 +17,15 @@ const PROOFS: [&str; 6] = ["I1", "I3", "nodes, full", "nodes, account", "I4", "I
 /// Runs a drill on one node per centre, with `fault` injected into the `faulty` nodes. One person
 /// sets up 2FA before the boundary, and another changes a password on the branch.
 fn drill(fault: &str, faulty: &[u64], flags: &[&str]) -> (Cluster, i32, String) {
+    drill_with(fault, faulty, flags, |_| {})
+}
+
+fn drill_with(
+    fault: &str,
+    faulty: &[u64],
+    flags: &[&str],
+    on_branch: fn(&Cluster),
+) -> (Cluster, i32, String) {
     let timetable = repository("deploy/demo/timetable.toml");
     let initialise = || Cluster::initialise_with(&timetable, &["--nodes", "1"]);
     let mut cluster = Cluster::start_nodes(&[1, 2], initialise);
@@ -44,8 +53,9 @@ fn drill(fault: &str, faulty: &[u64], flags: &[&str]) -> (Cluster, i32, String) 
             let token = people.with_card(&LAU).await;
             let changed = people.change_password(&token, CARD, CARD_S2).await;
             changed.unwrap();
-            people.at("2023-06-10 23:01").await;
         });
+        on_branch(&cluster);
+        grpc.runtime.block_on(people.at("2023-06-10 23:01"));
     }
     let (code, output) = run.end();
     (cluster, code, output)
@@ -130,6 +140,50 @@ fn the_same_unlogged_change_on_every_node_fails_i4() {
 #[test]
 fn an_unlisted_password_change_fails_i5() {
     assert_fails("UnlistedPasswordChange", &[1, 2], &["I5"]);
+}
+
+/// Suspends an account on the branch and revokes its 2FA. Repeats both items, and ends the drill.
+fn drill_with_repeats(fault: &str) -> (i32, String, Value) {
+    let (cluster, code, output) = drill_with(fault, &[1, 2], &[], |cluster| {
+        for action in ["suspend", "revoke-otp"] {
+            cluster.expect(
+                &["account", action, WONG.id, "--reason", "stolen"],
+                DONE,
+                &[],
+            );
+        }
+    });
+    assert_eq!(code, PRE_CHECK, "{output}");
+    let mut rollover = vec!["session", "rollover", S2, "--confirm", S2];
+    for row in output.lines().filter(|row| row.contains(WONG.id)) {
+        rollover.extend(["--repeat", row.split_whitespace().next().unwrap()]);
+    }
+    cluster.expect(&rollover, DONE, &[]);
+    let (code, output) = RunningCommand::start(start(&cluster, &[S2])).end();
+    (code, output, report(&cluster.path(S2)))
+}
+
+#[test]
+fn repeats_for_a_suspended_account_pass_i13_and_are_the_only_main_line_changes() {
+    let (code, output, report) = drill_with_repeats("");
+    assert_eq!(code, DONE, "{output}");
+    assert!(claims(&report, "PASS").contains(&"I13"), "{output}");
+    let changes = report["main_line_changes"].as_array().unwrap().iter();
+    let kinds: Vec<_> = changes.map(|one| one["kind"].as_str().unwrap()).collect();
+    assert_eq!(kinds, ["AccountSuspended", "OtpRevoked"]);
+}
+
+#[test]
+fn a_repeat_that_does_nothing_for_a_suspended_account_fails_i13() {
+    let (code, output, report) = drill_with_repeats("RepeatSkipsSuspended");
+    assert_eq!(code, MISMATCH, "{output}");
+    assert_eq!(claims(&report, "FAIL"), ["I13"], "{output}");
+    let left = format!("{} keeps the password and all authenticators", WONG.id);
+    assert!(output.contains(&left), "{output}");
+    assert_eq!(
+        report["must_repeat"][1]["reason"],
+        format!("without effect: {left}")
+    );
 }
 
 /// Uses in-process nodes, so that the test can trigger a log purge.

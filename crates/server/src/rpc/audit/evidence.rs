@@ -12,6 +12,8 @@ use std::time::Duration;
 use consensus::cluster::audit::TrailCatalog;
 use domain::access::script::{Grant, ScriptOperation};
 use domain::audit::{Kind, Row, Verdict};
+use domain::drill::repeats::{RepeatCheck, RepeatFindings};
+use domain::removal::ledger::{self, Cause};
 use domain::schedule::session::Plan;
 use domain::sso::logout::{self, LogoutTally};
 use domain::{ParticipantId, Rejection, SessionId, State, UnixMs};
@@ -208,6 +210,50 @@ impl Selection<'_> {
         })
     }
 
+    /// Checks the must-repeat items of a session or a promotion. It reads the same state as the rest
+    /// of the bundle, so no answer in the bundle can be later than its check.
+    async fn check_repeats(
+        &self,
+        subject: &BundleSubject,
+    ) -> Result<Option<RepeatFindings>, Refusal> {
+        let fork = match subject {
+            BundleSubject::Session(plan) => {
+                let evidence = plan.sealed.as_ref().and_then(|one| one.evidence.as_ref());
+                let from = match evidence {
+                    Some(evidence) => evidence.audit_from,
+                    None => self.first_at(plan.opened_at).await?,
+                };
+                Some((plan.session.id.clone(), from))
+            }
+            BundleSubject::RoleChange { sequence, .. } => {
+                let epoch = self.row(*sequence).await?.as_ref().and_then(ended_epoch);
+                let cause = epoch.map(|epoch| Cause::Promotion { epoch });
+                let history = ledger::histories(self.state)
+                    .find(|one| Some(one.cause) == cause && one.cluster == self.state.cluster());
+                history.map(|one| (one.id.clone(), *sequence))
+            }
+            BundleSubject::Period => None,
+        };
+        let Some((id, mut next)) = fork else {
+            return Ok(None);
+        };
+        let state = Box::new(self.state.clone());
+        let check = tokio::task::spawn_blocking(move || RepeatCheck::new(&state, &id));
+        let mut check = check.await.map_err(Refusal::internal)?;
+        while check.needs_trail() && next < self.head() {
+            let rows = self.main.page(self.edge, next, ROWS_PER_READ).await?;
+            let Some(last) = rows.last() else {
+                return Err(unavailable(
+                    "this node lacks the main line's latest audit records",
+                ));
+            };
+            next = last.sequence.saturating_add(1);
+            let rows = rows.iter().filter(|row| row.sequence < self.head());
+            rows.for_each(|row| check.add(row));
+        }
+        Ok(Some(check.finish()))
+    }
+
     /// Adds the audit rows that a promotion dropped from `epoch`, using the longest copy on this
     /// node. Returns false if there is no copy.
     async fn add_dropped(&mut self, epoch: u64) -> Result<bool, Refusal> {
@@ -328,6 +374,7 @@ pub(super) async fn export(
         Some(Subject::RoleChange(skip)) => selection.role_change(*skip).await?,
         None => selection.period(since, until).await?,
     };
+    let repeats = Box::pin(selection.check_repeats(&subject)).await?;
     let Selection {
         ranges, gaps, span, ..
     } = selection;
@@ -372,6 +419,7 @@ pub(super) async fn export(
         drill_callers: drill_callers(&state),
         service: Some(service),
         node_keys: state.node_keys().cloned().collect(),
+        repeats,
     };
     let about = format!("run_digest={run_digest}");
     let export = BundleExport {
