@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::ledger::{self, Coverage, Gap, ITEMS_MAX, Item};
+use super::ledger::{self, Coverage, Gap, HoldRelease, ITEMS_MAX, Item};
 use super::{Removal, branch, repeat};
 use crate::access::approval::{self, Act};
 use crate::access::registration::{CallerId, OPERATORS_MIN, validate_reason};
@@ -296,9 +296,11 @@ fn repeat_all(
         Answer::Nothing,
         Event::new(Kind::HoldsAnswered).detail(detail),
     );
+    let mut release = HoldRelease::default();
     for item in items {
-        effect.events.extend(repeat::repeat(state, by, item));
+        effect.events.extend(repeat::repeat(state, &mut release, by, item));
     }
+    release.finish(state);
     branch::update_record(state, id);
     Ok(effect)
 }
@@ -357,10 +359,12 @@ fn waive(
             .events
             .push(Event::new(Kind::HoldsAnswered).detail(detail));
     }
+    let mut release = HoldRelease::default();
     for item in items {
         let reason = reason.to_owned();
-        ledger::answer(state, item, Reply::Waived { reason }, Vec::new());
+        release.answer(state, item, Reply::Waived { reason }, Vec::new());
     }
+    release.finish(state);
     state.dropped.change(id, |history| {
         history.is_gap_accepted |= waiver.gap.is_some()
     });

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::ledger::{self, Cause, Item};
+use super::ledger::{self, Cause, HoldRelease, Item};
 use super::{Removal, answer, bind};
 use crate::access::registration::CallerId;
 use crate::apply::Context;
@@ -57,6 +57,7 @@ pub(crate) fn roll_over(
     }
     ledger::close_gap(state, id);
     let (mut held, mut events) = (Vec::new(), Vec::new());
+    let mut release = HoldRelease::default();
     for mut change in open {
         let Some(reply) = replies
             .get(&change.sequence)
@@ -77,8 +78,9 @@ pub(crate) fn roll_over(
                 // It was never counted as unanswered.
                 reply: Some(reply.clone()),
             });
-        events.extend(store_reply(state, item, reply));
+        events.extend(store_reply(state, &mut release, item, reply));
     }
+    release.finish(state);
     events.extend(ledger::record(state, id, &held));
     Ok(events)
 }
@@ -143,22 +145,24 @@ pub(crate) fn answer_holds(
             Reply::Repeated | Reply::Waived { .. } | Reply::Held => {}
         }
     }
+    let mut release = HoldRelease::default();
     let events = answered
         .into_iter()
-        .filter_map(|(reply, item)| store_reply(state, item, reply));
+        .filter_map(|(reply, item)| store_reply(state, &mut release, item, reply));
     let events = events.collect();
+    release.finish(state);
     update_record(state, id);
     Ok(events)
 }
 
 /// Returns an audit event for a waiver, which must outlive the session's record.
-fn store_reply(state: &mut State, item: Item, reply: &Reply) -> Option<Event> {
+fn store_reply(state: &mut State, release: &mut HoldRelease, item: Item, reply: &Reply) -> Option<Event> {
     let (id, number, of) = (&item.history, item.change.sequence, &item.change.of);
     let detail = match reply {
         Reply::Waived { reason } => Some(format!("{id}: waived {number} ({of}): {reason}")),
         Reply::Repeated | Reply::Held => None,
     };
-    ledger::answer(state, item, reply.clone(), Vec::new());
+    release.answer(state, item, reply.clone(), Vec::new());
     detail.map(|detail| Event::new(Kind::HoldsAnswered).detail(detail))
 }
 

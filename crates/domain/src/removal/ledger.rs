@@ -1,6 +1,6 @@
 //! Stores each dropped history with its gap and its must-repeat items, and places their holds.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -293,8 +293,10 @@ pub fn preload(base: &mut State, backup: &Backup, items: Vec<MustRepeat>, signed
 }
 
 /// Starts a restore's history, and places the holds of the items that `preload` added.
-pub(crate) fn begin_restore(state: &mut State, backup: &Backup) -> Option<Event> {
-    let (id, now) = (open_restore(state, backup)?, state.header.clock);
+pub(crate) fn begin_restore(state: &mut State, backup: &Backup) -> Vec<Event> {
+    let (Some(id), now) = (open_restore(state, backup), state.header.clock) else {
+        return Vec::new();
+    };
     state.dropped.change(&id, |history| {
         (history.cluster, history.at) = (Some(backup.cluster), now);
         history.gap.iter_mut().for_each(|gap| gap.until = Some(now));
@@ -305,10 +307,10 @@ pub(crate) fn begin_restore(state: &mut State, backup: &Backup) -> Option<Event>
     for change in &changes {
         state.items.remove(&(id.clone(), change.sequence));
     }
-    // A first entry is never dropped, so it needs no audit record for each item.
-    record(state, &id, &changes);
     let detail = format!("{id}: {} items", changes.len());
-    (!changes.is_empty()).then(|| Event::new(Kind::DroppedRecordsRead).detail(detail))
+    let read = (!changes.is_empty()).then(|| Event::new(Kind::DroppedRecordsRead).detail(detail));
+    // Restoring this backup again, or an older one, drops this entry too.
+    read.into_iter().chain(record(state, &id, &changes)).collect()
 }
 
 fn evict(state: &mut State) {
@@ -323,10 +325,12 @@ fn evict(state: &mut State) {
         .map(Record::key)
         .collect();
     for id in settled {
+        let mut release = HoldRelease::default();
         for item in items(state, &id, 0).cloned().collect::<Vec<_>>() {
-            release(state, &item);
             state.items.remove(&item.key());
+            release.keys(&item).push(item.key());
         }
+        release.finish(state);
         state.dropped.remove(&id);
     }
 }
@@ -351,6 +355,8 @@ fn numbered(state: &State, id: &SessionId, mut change: MustRepeat) -> Option<Ite
 /// again, in case this entry is dropped in turn.
 pub(super) fn record(state: &mut State, id: &SessionId, changes: &[MustRepeat]) -> Vec<Event> {
     let (mut events, mut targets, mut count) = (Vec::new(), BTreeSet::new(), 0);
+    // Storing a hold hashes all its keys, so each is stored once.
+    let mut holds = BTreeMap::new();
     for change in changes {
         let Some(mut item) = numbered(state, id, change.clone()) else {
             continue;
@@ -372,18 +378,21 @@ pub(super) fn record(state: &mut State, id: &SessionId, changes: &[MustRepeat]) 
             items: BTreeSet::new(),
             baseline: None,
         };
-        let mut hold = state.holds.get(of).cloned().unwrap_or_else(empty);
+        let stored = || state.holds.get(of).cloned().unwrap_or_else(empty);
+        let hold = holds.entry(of).or_insert_with(stored);
         hold.items.insert(item.key());
         if hold.baseline.is_none() && item.held.iter().any(Removal::is_rule) {
             hold.baseline = current_settings(state, of);
         }
-        state.holds.set(hold);
         if end_logins(state, &item) {
             targets.insert(of.clone());
         }
         state.items.set(item);
-        refresh_settings(state, of);
         count += 1;
+    }
+    for (of, hold) in holds {
+        state.holds.set(hold);
+        refresh_settings(state, of);
     }
     state
         .dropped
@@ -444,28 +453,43 @@ fn end_tokens(state: &mut State, targets: &BTreeSet<AccessTarget>) {
     }
 }
 
-/// Stores an answer, and lifts the item's hold except for `lasting`.
-pub(super) fn answer(state: &mut State, mut item: Item, reply: Reply, lasting: Vec<Removal>) {
-    if item.reply.replace(reply).is_none() {
-        let count = |history: &mut DroppedHistory| {
-            history.unanswered = history.unanswered.saturating_sub(1)
-        };
-        state.dropped.change(&item.history, count);
-    }
-    item.held = lasting;
-    state.items.set(item.clone());
-    refresh_settings(state, &item.change.of);
-    if item.held.is_empty() {
-        release(state, &item);
-    }
-}
+/// The keys that one command takes out of each target's hold. Storing a hold hashes all its keys, so
+/// doing that for each item would take quadratic time.
+#[derive(Default)]
+pub(super) struct HoldRelease(BTreeMap<AccessTarget, Vec<(SessionId, u64)>>);
 
-fn release(state: &mut State, item: &Item) {
-    if let Some(hold) = state.holds.remove(&item.change.of) {
-        let mut hold = Hold::clone(&hold);
-        hold.items.remove(&item.key());
-        if !hold.items.is_empty() {
-            state.holds.set(hold);
+impl HoldRelease {
+    fn keys(&mut self, item: &Item) -> &mut Vec<(SessionId, u64)> {
+        self.0.entry(item.change.of.clone()).or_default()
+    }
+
+    /// Stores an answer. The item goes on blocking only `lasting`. Call `finish` after the last one.
+    pub(super) fn answer(&mut self, state: &mut State, mut item: Item, reply: Reply, lasting: Vec<Removal>) {
+        if item.reply.replace(reply).is_none() {
+            let count = |history: &mut DroppedHistory| {
+                history.unanswered = history.unanswered.saturating_sub(1)
+            };
+            state.dropped.change(&item.history, count);
+        }
+        self.keys(&item).extend(lasting.is_empty().then(|| item.key()));
+        item.held = lasting;
+        state.items.set(item);
+    }
+
+    /// Updates the holds, and the settings that they tighten.
+    pub(super) fn finish(self, state: &mut State) {
+        for (of, keys) in self.0 {
+            refresh_settings(state, &of);
+            let Some(hold) = state.holds.remove(&of) else {
+                continue;
+            };
+            let mut hold = std::sync::Arc::unwrap_or_clone(hold);
+            for key in &keys {
+                hold.items.remove(key);
+            }
+            if !hold.items.is_empty() {
+                state.holds.set(hold);
+            }
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Repeats a removal on the main line. A repeat only removes: it copies no secret or address.
 
-use super::ledger::{self, Baseline, Cause, Item};
+use super::ledger::{self, Baseline, Cause, HoldRelease, Item};
 use super::{Removal, bind};
 use crate::access::registration::Retired;
 use crate::audit::{Event, Facts, Kind, RepeatReason};
@@ -18,7 +18,7 @@ use crate::state::{Digested, State};
 ///
 /// The hold has already ended the logins. It stays on whatever takes two people, or a new
 /// revocation list, to remove.
-pub(super) fn repeat(state: &mut State, by: &OperatorId, item: Item) -> Vec<Event> {
+pub(super) fn repeat(state: &mut State, release: &mut HoldRelease, by: &OperatorId, item: Item) -> Vec<Event> {
     let of = &item.change.of;
     let source = match ledger::history(state, &item.history).map(|one| one.cause) {
         Some(Cause::Promotion { .. }) => "promotion",
@@ -63,7 +63,7 @@ pub(super) fn repeat(state: &mut State, by: &OperatorId, item: Item) -> Vec<Even
         .filter(|one| !one.is_rule())
         .cloned()
         .collect();
-    ledger::answer(state, item, Reply::Repeated, lasting);
+    release.answer(state, item, Reply::Repeated, lasting);
     events
 }
 

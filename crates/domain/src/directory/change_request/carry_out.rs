@@ -12,6 +12,7 @@ use crate::directory::account::{Account, By, Email, Status, roles};
 use crate::directory::notice;
 use crate::primitives::id::CardNumber;
 use crate::primitives::time::UnixMs;
+use crate::removal::hold::{self, Credential};
 use crate::state::State;
 
 /// Checks that the change is possible and that `by` may request or approve it. This runs when the
@@ -175,8 +176,10 @@ pub(super) fn carry_out(
             }));
         }
         Act::ResetPassword => {
+            // A password on hold is compromised, and its hold on the authenticators ends here.
+            let is_held = hold::refusal(state, &account, Credential::Password(Method::Otp)).is_some();
             reset(&mut account, Reset::Password);
-            if request.change_reason == Reason::LostOrCompromised {
+            if is_held || request.change_reason == Reason::LostOrCompromised {
                 compromise::mark(state, &mut account);
             }
         }

@@ -137,7 +137,7 @@ fn intent(world: &World, loot: &Loot, change: Change) -> Intent {
         | (C::ResetPassword(Lost), A::Password(Method::Otp, _))
         | (C::ResetChannel(Lost), A::Authenticator(..))
         | (C::SetAddress(Lost), A::Address(_))
-        | (C::NewCodes, A::Code(_))
+        | (C::NewCodes | C::SetPassword(_, Lost) | C::ResetPassword(Lost) | C::ResetChannel(Lost), A::Code(_))
         | (C::Revoke(ChannelKind::Email), A::Authenticator(ChannelKind::Email, _))
         | (C::RetireClient, A::Secret(_))
         | (C::RetireCaller, A::CallerKey(_)) => true,
@@ -154,8 +154,7 @@ fn intent(world: &World, loot: &Loot, change: Change) -> Intent {
         (C::Revoke(kind) | C::RemoveOwn(kind), A::Authenticator(_, id)) => {
             first_of(world, kind) == Some(*id)
         }
-        (C::SetPassword(_, Lost) | C::ResetPassword(Lost) | C::ResetChannel(Lost), A::Code(_))
-        | (C::Recover, A::Code(_) | A::Authenticator(..))
+        (C::Recover, A::Code(_) | A::Authenticator(..))
         | (C::NewSecret, A::Secret(_))
         | (C::NewCallerKey, A::CallerKey(_)) => stored.contains(access),
         _ => false,

@@ -72,9 +72,19 @@ fn seconds(began: Instant) -> f64 {
 }
 
 #[test]
-#[ignore = "a measurement: scripts/bench-holds runs it"]
-fn answering_many_items() {
-    let (began, starts) = (Instant::now(), SIZES.map(|size| held(size, size)));
+#[ignore = "a measurement: scripts/bench-holds"]
+fn items_of_as_many_accounts() {
+    compare(&SIZES.map(|size| held(size, size)));
+}
+
+#[test]
+#[ignore = "a measurement: scripts/bench-holds"]
+fn items_of_one_account() {
+    compare(&SIZES.map(|size| held(size, 1)));
+}
+
+fn compare(starts: &[(World, SessionId); 2]) {
+    let began = Instant::now();
     let answers = [repeat_all, waive_all];
     for (name, answer) in ["repeat", "waiver"].into_iter().zip(answers) {
         let mut times = [Vec::new(), Vec::new()];

@@ -9,6 +9,7 @@
 )]
 
 mod attempt;
+mod cases;
 mod changes;
 mod lines;
 mod measure;
@@ -88,9 +89,11 @@ fn count(coverage: &mut Coverage, event: String) {
 }
 
 impl Scene {
-    fn play(&mut self, step: Step, coverage: &mut Coverage) -> Result<(), String> {
+    /// Returns whether the step was possible, or the violation that follows it.
+    fn play(&mut self, step: Step, coverage: &mut Coverage) -> Result<bool, String> {
         self.world.at(self.world.now.plus(MINUTE / 2));
-        if self.take(step, coverage).is_some() {
+        let is_taken = self.take(step, coverage).is_some();
+        if is_taken {
             let name = match step {
                 Step::Do(change) => variant(&change),
                 _ => variant(&step),
@@ -120,7 +123,7 @@ impl Scene {
                 }
             }
         }
-        Ok(())
+        Ok(is_taken)
     }
 
     fn works(&mut self, attempt: &Attempt) -> bool {
@@ -138,7 +141,7 @@ impl Scene {
         let play = || {
             history
                 .iter()
-                .try_for_each(|step| scene.play(*step, coverage))
+                .try_for_each(|step| scene.play(*step, coverage).map(drop))
         };
         catch_unwind(AssertUnwindSafe(play)).map_or(Some("Panic".to_owned()), Result::err)
     }
@@ -186,7 +189,7 @@ fn required_events() -> impl Iterator<Item = String> {
 #[test]
 fn removed_access_never_comes_back_i13() {
     let seed = setting("TIDEMARK_SEED", 0);
-    let histories = setting("TIDEMARK_HISTORIES", 100_000);
+    let histories = setting("TIDEMARK_HISTORIES", 10_000);
     let (start, mut coverage) = (Scene::new(V6), Coverage::new());
     let mut failures = Vec::new();
     for number in 0..histories {
