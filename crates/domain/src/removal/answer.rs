@@ -298,7 +298,9 @@ fn repeat_all(
     );
     let mut release = HoldRelease::default();
     for item in items {
-        effect.events.extend(repeat::repeat(state, &mut release, by, item));
+        effect
+            .events
+            .extend(repeat::repeat(state, &mut release, by, item));
     }
     release.finish(state);
     branch::update_record(state, id);

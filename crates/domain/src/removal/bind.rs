@@ -29,7 +29,12 @@ pub(super) fn bind(state: &State, item: &MustRepeat) -> Vec<Removal> {
     // From rules version 6, these changes void the recovery codes. The record names none if a
     // routine reset in the same dropped history had already deleted them.
     let voids_codes = !item.removals.is_empty()
-        && matches!(item.kind, RepeatReason::PasswordCompromised | RepeatReason::PasswordReset | RepeatReason::ChannelReset);
+        && matches!(
+            item.kind,
+            RepeatReason::PasswordCompromised
+                | RepeatReason::PasswordReset
+                | RepeatReason::ChannelReset
+        );
     let codes = voids_codes.then_some(Removal::RecoveryCodes(item.at));
     for removal in legacy::removals(item).into_iter().chain(codes) {
         for own in counterparts(state, item, removal).unwrap_or_default() {

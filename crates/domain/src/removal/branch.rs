@@ -156,7 +156,12 @@ pub(crate) fn answer_holds(
 }
 
 /// Returns an audit event for a waiver, which must outlive the session's record.
-fn store_reply(state: &mut State, release: &mut HoldRelease, item: Item, reply: &Reply) -> Option<Event> {
+fn store_reply(
+    state: &mut State,
+    release: &mut HoldRelease,
+    item: Item,
+    reply: &Reply,
+) -> Option<Event> {
     let (id, number, of) = (&item.history, item.change.sequence, &item.change.of);
     let detail = match reply {
         Reply::Waived { reason } => Some(format!("{id}: waived {number} ({of}): {reason}")),

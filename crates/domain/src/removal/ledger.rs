@@ -310,7 +310,9 @@ pub(crate) fn begin_restore(state: &mut State, backup: &Backup) -> Vec<Event> {
     let detail = format!("{id}: {} items", changes.len());
     let read = (!changes.is_empty()).then(|| Event::new(Kind::DroppedRecordsRead).detail(detail));
     // Restoring this backup again, or an older one, drops this entry too.
-    read.into_iter().chain(record(state, &id, &changes)).collect()
+    read.into_iter()
+        .chain(record(state, &id, &changes))
+        .collect()
 }
 
 fn evict(state: &mut State) {
@@ -464,14 +466,21 @@ impl HoldRelease {
     }
 
     /// Stores an answer. The item goes on blocking only `lasting`. Call `finish` after the last one.
-    pub(super) fn answer(&mut self, state: &mut State, mut item: Item, reply: Reply, lasting: Vec<Removal>) {
+    pub(super) fn answer(
+        &mut self,
+        state: &mut State,
+        mut item: Item,
+        reply: Reply,
+        lasting: Vec<Removal>,
+    ) {
         if item.reply.replace(reply).is_none() {
             let count = |history: &mut DroppedHistory| {
                 history.unanswered = history.unanswered.saturating_sub(1)
             };
             state.dropped.change(&item.history, count);
         }
-        self.keys(&item).extend(lasting.is_empty().then(|| item.key()));
+        self.keys(&item)
+            .extend(lasting.is_empty().then(|| item.key()));
         item.held = lasting;
         state.items.set(item);
     }

@@ -18,7 +18,12 @@ use crate::state::{Digested, State};
 ///
 /// The hold has already ended the logins. It stays on whatever takes two people, or a new
 /// revocation list, to remove.
-pub(super) fn repeat(state: &mut State, release: &mut HoldRelease, by: &OperatorId, item: Item) -> Vec<Event> {
+pub(super) fn repeat(
+    state: &mut State,
+    release: &mut HoldRelease,
+    by: &OperatorId,
+    item: Item,
+) -> Vec<Event> {
     let of = &item.change.of;
     let source = match ledger::history(state, &item.history).map(|one| one.cause) {
         Some(Cause::Promotion { .. }) => "promotion",

@@ -177,7 +177,8 @@ pub(super) fn carry_out(
         }
         Act::ResetPassword => {
             // A password on hold is compromised, and its hold on the authenticators ends here.
-            let is_held = hold::refusal(state, &account, Credential::Password(Method::Otp)).is_some();
+            let is_held =
+                hold::refusal(state, &account, Credential::Password(Method::Otp)).is_some();
             reset(&mut account, Reset::Password);
             if is_held || request.change_reason == Reason::LostOrCompromised {
                 compromise::mark(state, &mut account);

@@ -16,18 +16,34 @@ fn played(history: &[Step]) -> Scene {
 
 #[test]
 fn second_restore_of_a_backup_finds_the_removals_in_the_first_restores_trail() {
-    let scene = played(&[Do(Suspend), Restore(0, Trail::AtOnce), Restore(1, Trail::AtOnce)]);
+    let scene = played(&[
+        Do(Suspend),
+        Restore(0, Trail::AtOnce),
+        Restore(1, Trail::AtOnce),
+    ]);
     assert!(scene.world.state.is_held(victim(&scene.world)));
 }
 
 #[test]
 fn reset_holds_the_recovery_codes_that_a_routine_reset_had_hidden() {
-    played(&[Branch, Do(ResetChannel(Routine)), Do(SetUp), Do(ResetChannel(Lost)), RollOver(Answers::Automatic)]);
+    played(&[
+        Branch,
+        Do(ResetChannel(Routine)),
+        Do(SetUp),
+        Do(ResetChannel(Lost)),
+        RollOver(Answers::Automatic),
+    ]);
 }
 
 #[test]
 fn routine_reset_of_a_held_password_does_not_free_the_thiefs_passkey() {
-    let mut scene = played(&[Branch, Do(ResetPassword(Lost)), RollOver(Answers::Automatic), Do(ResetPassword(Routine)), Do(SetUp)]);
+    let mut scene = played(&[
+        Branch,
+        Do(ResetPassword(Lost)),
+        RollOver(Answers::Automatic),
+        Do(ResetPassword(Routine)),
+        Do(SetUp),
+    ]);
     let mut attempts = scene.loot.attempts(&scene.world).into_iter();
     let alone = attempts.find(|one| matches!(one, Attempt::Passwordless(_)));
     assert!(!scene.works(&alone.unwrap()));

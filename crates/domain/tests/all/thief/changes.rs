@@ -137,7 +137,10 @@ fn intent(world: &World, loot: &Loot, change: Change) -> Intent {
         | (C::ResetPassword(Lost), A::Password(Method::Otp, _))
         | (C::ResetChannel(Lost), A::Authenticator(..))
         | (C::SetAddress(Lost), A::Address(_))
-        | (C::NewCodes | C::SetPassword(_, Lost) | C::ResetPassword(Lost) | C::ResetChannel(Lost), A::Code(_))
+        | (
+            C::NewCodes | C::SetPassword(_, Lost) | C::ResetPassword(Lost) | C::ResetChannel(Lost),
+            A::Code(_),
+        )
         | (C::Revoke(ChannelKind::Email), A::Authenticator(ChannelKind::Email, _))
         | (C::RetireClient, A::Secret(_))
         | (C::RetireCaller, A::CallerKey(_)) => true,

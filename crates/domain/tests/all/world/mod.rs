@@ -10,7 +10,7 @@ mod people;
 mod seed;
 
 pub use cards::{card_proof, revocation_list};
-pub use drill::{AFTER_DRILL, abandon, always_open, close_both, drill, roll_over};
+pub use drill::{AFTER_DRILL, abandon, always_open, close_both, drill, drill_under, roll_over};
 pub use giving::{entry, terms};
 pub use seed::runner;
 
