@@ -15,6 +15,7 @@ use crate::auth::login;
 use crate::auth::token::{self, Token, TokenId};
 use crate::auth::used_steps;
 use crate::directory::account::Account;
+use crate::directory::change_request::approves_removal;
 use crate::primitives::id::{FrontEndId, ProcedureId};
 use crate::primitives::time::UnixMs;
 use crate::removal::hold::{self, Credential};
@@ -95,7 +96,10 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
                 let rejection = Rejection::EmailJustChanged { until };
                 return Effect::rejected(rejection, person.event);
             }
-            if code.is_some() && !login::may_mail_step_up(state, &person.account.id, context.now) {
+            let removes = approves_removal(state, &person.account, act);
+            if code.is_some()
+                && !login::may_mail_step_up(state, &person.account.id, context.now, removes)
+            {
                 return Effect::rejected(Rejection::TooMany, person.event);
             }
             open_procedure(state, &person, *procedure, kind, ends_at)
@@ -279,7 +283,9 @@ pub(super) fn open_procedure(
     ends_at: UnixMs,
 ) -> Effect {
     let event = person.event.clone();
-    if state.short_lived.procedures.len() >= PROCEDURES_MAX {
+    // The exemption is bounded, because each login has only one step-up at a time.
+    let is_exempt = || matches!(&kind, Kind::StepUp { act, .. } if approves_removal(state, &person.account, act));
+    if state.short_lived.procedures.len() >= PROCEDURES_MAX && !is_exempt() {
         return Effect::rejected(Rejection::TooMany, event);
     }
     let has_second_factor = person.account.otp.is_some()

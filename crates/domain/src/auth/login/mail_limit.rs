@@ -49,14 +49,30 @@ pub(crate) fn may_mail(state: &mut State, account: &AccountId, now: UnixMs) -> b
 }
 
 /// Like `may_mail`, for a step-up. It has its own limit, so that approving many requests cannot
-/// stop a person from logging in.
-pub(crate) fn may_mail_step_up(state: &mut State, account: &AccountId, now: UnixMs) -> bool {
+/// stop a person from logging in. Approving a removal of access may use as many codes again.
+pub(crate) fn may_mail_step_up(
+    state: &mut State,
+    account: &AccountId,
+    now: UnixMs,
+    is_for_removal: bool,
+) -> bool {
     if !state.has_rules(rules::V5) {
         return may_mail(state, account, now);
     }
-    count_mail(state, account, now, STEP_UP_MAILS_PER_HOUR_MAX, |it| {
+    let limit = STEP_UP_MAILS_PER_HOUR_MAX * if is_for_removal { 2 } else { 1 };
+    count_mail(state, account, now, limit, |it| {
         it.step_ups.get_or_insert(0)
     })
+}
+
+/// Gives back a code that an approved removal used beyond the ordinary limit, so that any number of
+/// removals can be approved.
+pub(crate) fn refund_step_up(state: &mut State, account: &AccountId) {
+    state.short_lived.mailed.change(account, |it| {
+        it.step_ups = it
+            .step_ups
+            .map(|count| count - u32::from(count > STEP_UP_MAILS_PER_HOUR_MAX));
+    });
 }
 
 fn count_mail(

@@ -10,7 +10,7 @@ mod rehash;
 mod verify;
 
 pub use mail_limit::{MAILS_PER_HOUR_MAX, MailCounter, STEP_UP_MAILS_PER_HOUR_MAX};
-pub(crate) use mail_limit::{may_mail, may_mail_step_up};
+pub(crate) use mail_limit::{may_mail, may_mail_step_up, refund_step_up};
 pub use passwordless::PasskeyLogin;
 use rehash::rehash;
 use verify::{own_login, verify};

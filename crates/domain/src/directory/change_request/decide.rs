@@ -9,8 +9,8 @@ use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect, rules};
 use crate::audit::Event;
-use crate::auth::change;
 use crate::auth::token::{self, TokenId};
+use crate::auth::{change, login};
 use crate::directory::account::{By, Class};
 use crate::directory::{notice, participant};
 use crate::primitives::digest::Digest;
@@ -426,6 +426,12 @@ pub(super) fn approve(
     let checked = may_approve(state, now, person, &request).and_then(|()| confirm(state, &request));
     if let Err(rejection) = checked {
         return Effect::rejected(rejection, event);
+    }
+    if let By::Account(checker) = &person.by
+        && request.removes_access()
+        && state.has_rules(rules::V6)
+    {
+        login::refund_step_up(state, checker);
     }
     let done = carry_out::carry_out(state, now, &request, &person.by);
     state.change_requests.set(ChangeRequest {

@@ -3,10 +3,12 @@
 //! From rules version 6, only waiting requests count. An account can have one waiting removal of
 //! each kind beyond the limit, and the oldest finished requests are evicted.
 
-use super::decide::is_waiting;
+use super::decide::{approval_refusal, is_waiting};
 use super::{ChangeRequest, REQUESTS_PER_PARTICIPANT_MAX};
 use crate::apply::outcome::Rejection;
 use crate::apply::rules;
+use crate::auth::change;
+use crate::directory::account::{Account, By, Class};
 use crate::primitives::id::ParticipantId;
 use crate::primitives::table::Expires as _;
 use crate::primitives::time::UnixMs;
@@ -51,4 +53,20 @@ pub(super) fn evict_finished(state: &mut State, now: UnixMs, firm: &ParticipantI
         requests.all.remove(id);
         requests.by_participant.remove(&(firm.clone(), *id));
     }
+}
+
+/// Whether `checker` needs this step-up to approve a removal of access. The limits on step-ups
+/// leave room for it.
+pub(crate) fn approves_removal(state: &State, checker: &Account, act: &change::Act) -> bool {
+    let change::Act::ApproveChange(id) = act else {
+        return false;
+    };
+    let (now, by) = (state.header.clock, By::Account(checker.id.clone()));
+    state.has_rules(rules::V6)
+        && checker.class == Class::DelegatedAdmin
+        && state.change_requests.get(id, now).is_some_and(|request| {
+            request.participant == checker.participant
+                && request.removes_access()
+                && approval_refusal(state, now, request, &by).is_none()
+        })
 }

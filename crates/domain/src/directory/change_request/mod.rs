@@ -20,6 +20,7 @@ pub(crate) use basis::outdate_grants;
 pub use batch::{BATCH_MAX, NewAddress, NewChange, NewGrant, batch_refusals, batch_step_up};
 pub(crate) use decide::apply;
 pub use decide::approval_refusal;
+pub(crate) use limit::approves_removal;
 
 use imbl::OrdSet;
 

@@ -194,3 +194,71 @@ fn full_logout_queue_does_not_block_a_suspension() {
     assert!(!world.is_live(logins[1]));
     assert_eq!(logout::queued_count(&world.state), logout::QUEUED_MAX);
 }
+
+/// A checker's token, and the ids of a waiting grant and of two waiting deletions.
+fn with_requests(version: u32) -> (World, Digest, [ChangeRequestId; 3]) {
+    let mut world = World::in_session_1_under(version);
+    let (maker, checker) = (world.card_token("AD1"), world.card_token("AD2"));
+    let grant = upload(&mut world, maker, &["AU3"])
+        .unwrap()
+        .pop_first()
+        .unwrap();
+    let [first, second] =
+        ["AU1", "AU2"].map(|who| world.make(&front(), Some(maker), who, Act::Delete).0);
+    (world, checker, [grant, first, second])
+}
+
+fn begins_mailed_step_up(world: &mut World, token: Digest, request: ChangeRequestId) -> bool {
+    let begin = Command::Change(change::Command::BeginStepUp {
+        procedure: domain::ProcedureId(world.next_id()),
+        token,
+        act: change::Act::ApproveChange(request),
+        code: Some(sealed("code")),
+        nonce: [2; 16],
+    });
+    fits(world.submit(&front(), begin))
+}
+
+#[test]
+fn mailed_step_ups_for_removals_have_a_reserve_that_approvals_refill() {
+    let limit = STEP_UP_MAILS_PER_HOUR_MAX as usize;
+    for (version, reserve, refill) in [(V5, 0, 0), (V6, limit, 1)] {
+        let (mut world, checker, [grant, first, second]) = with_requests(version);
+        let begun = |world: &mut World, request| {
+            (0..=limit)
+                .filter(|_| begins_mailed_step_up(world, checker, request))
+                .count()
+        };
+        assert_eq!(begun(&mut world, grant), limit);
+        assert_eq!(begun(&mut world, first), reserve);
+        assert!(fits(world.approve_change(&front(), Some(checker), first)));
+        assert_eq!(begun(&mut world, second), refill);
+    }
+}
+
+#[test]
+fn full_table_of_step_ups_lets_only_the_checker_of_a_removal_in() {
+    let (mut world, checker, [grant, removal, _]) = with_requests(V6);
+    assert!(begins_mailed_step_up(&mut world, checker, grant));
+    let held = world.state.tokens().get(&checker, world.now).unwrap();
+    let open = world
+        .state
+        .procedure(&held.procedure.unwrap(), world.now)
+        .unwrap()
+        .clone();
+    let copies = (0..change::PROCEDURES_MAX).map(|number| {
+        let id = domain::ProcedureId(unused_id(number));
+        Row::Procedure(Box::new(change::Procedure { id, ..open.clone() }))
+    });
+    add_rows(&mut world, copies);
+    assert!(!begins_mailed_step_up(&mut world, checker, grant));
+    for other in ["AU2", "AD1", "BD1"] {
+        let token = world.card_token(other);
+        assert!(
+            !begins_mailed_step_up(&mut world, token, removal),
+            "{other}"
+        );
+    }
+    assert!(fits(world.approve_change(&front(), Some(checker), removal)));
+    assert!(world.state.account(&id("AU1")).unwrap().deleted());
+}

@@ -118,7 +118,13 @@ async fn revoke_on_main(
     let carry = carry_forward::propose(edge, &call, &line, request, command).await?;
     Ok(operator::RevokeFactorOnMainLineResponse {
         carry_forward: convert::carry(carry).into(),
-        notice: main_line_notice(edge, "switch the account's OTP off and end its tokens"),
+        notice: match carry {
+            Carry::CarriedForward => {
+                main_line_notice(edge, "switch the account's OTP off and end its tokens")
+            }
+            // The operator chose the branch, with the `tidemark-line` header.
+            Carry::DiscardedAtRollover => edge.notice_text(carry),
+        },
     })
 }
 
