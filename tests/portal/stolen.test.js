@@ -122,6 +122,8 @@ suite("stolen accounts", SESSION_ONE, ({ deployment, visit }) => {
     await maker.tab.goto(`/dms/users/${chan.id}`);
     await maker.tab.shows(".heading .tag", "Partly on hold");
     await maker.tab.shows(".hold", SESSION_TWO_ID);
+    const { stdout } = await deployment.tidemark(["account", "show", chan.id]);
+    assert.match(stdout, /on hold: authenticator \d+ .*an operator repeats or waives item \d+/);
     await maker.tab.goto(`/dms/users/${ho.id}`);
     await maker.tab.shows(".hold", "Resuming the account does not lift it");
     assert.deepEqual([await offers("resume"), await offers("delete")], [false, true]);

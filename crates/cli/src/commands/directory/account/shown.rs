@@ -30,6 +30,7 @@ pub(super) struct Row {
     last_login: String,
     roles: Vec<String>,
     etag: String,
+    holds: Vec<String>,
     #[serde(flatten)]
     inventory: Inventory,
 }
@@ -75,6 +76,7 @@ pub(super) fn row(account: &Account) -> Row {
         last_login: wire::local(account.last_login_time.as_ref()),
         roles: account.roles.clone(),
         etag: account.etag.clone(),
+        holds: Vec::from_iter(account.holds.iter().map(|it| it.description.clone())),
         inventory: Inventory::new(account),
     }
 }
@@ -193,6 +195,9 @@ pub(super) async fn show(flags: &Show, output: Output) -> Result<(), Failure> {
         let mut text = table(std::slice::from_ref(&row)).text();
         if !row.roles.is_empty() {
             text.push_str(&format!("\nroles: {}", row.roles.join(" ")));
+        }
+        for hold in &row.holds {
+            text.push_str(&format!("\non hold: {hold}"));
         }
         format!("{text}\n\n{}", row.inventory.text())
     })
