@@ -3,6 +3,7 @@
 use super::ledger::{self, Baseline, Cause, HoldRelease, Item};
 use super::{Removal, bind};
 use crate::access::registration::Retired;
+use crate::apply::planted::{self, Fault};
 use crate::audit::{Event, Facts, Kind, RepeatReason};
 use crate::auth::factor::Method;
 use crate::auth::migration::{Migration, ParticipantTerms};
@@ -25,6 +26,12 @@ pub(super) fn repeat(
     item: Item,
 ) -> Vec<Event> {
     let of = &item.change.of;
+    if planted::is(Fault::RepeatSkipsSuspended)
+        && bind::account(state, of).is_some_and(|account| !account.active())
+    {
+        ledger::answer(state, item, Reply::Repeated, Vec::new());
+        return Vec::new();
+    }
     let source = match ledger::history(state, &item.history).map(|one| one.cause) {
         Some(Cause::Promotion { .. }) => "promotion",
         Some(Cause::Restore) => "restore",

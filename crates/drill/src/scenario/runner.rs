@@ -206,6 +206,10 @@ impl<'a> DrillRunner<'a> {
             match Box::pin(write_evidence(context, record, output)).await {
                 Ok(assessment) => {
                     add_failed_claim(&assessment, &mut proofs);
+                    let unchecked = assessment.not_tested().filter(|claim| claim.id == "I13");
+                    journal
+                        .anomalies
+                        .extend(unchecked.map(|claim| format!("I13: {}", claim.detail)));
                     logouts = assessment.contents.logouts;
                     journal.anomalies.extend(ClientLogouts::warning(&logouts));
                 }
@@ -271,11 +275,13 @@ async fn write_evidence(
     Ok(assessment)
 }
 
-/// Keeps the summary from passing if the bundle shows a mismatch that no proof step found.
+/// Keeps the summary from passing if the bundle shows a mismatch that no proof step found, or
+/// items on hold.
 fn add_failed_claim(assessment: &Assessment, proofs: &mut Vec<Proof>) {
     let mut failed = assessment.failed();
     if proofs.iter().all(Proof::holds)
-        && let Some(claim) = failed.find(|claim| claim.severity == Severity::Mismatch)
+        && let Some(claim) =
+            failed.find(|claim| claim.severity == Severity::Mismatch || claim.id == "must-repeat")
     {
         let what = format!("{}: {}", claim.what, claim.detail);
         proofs.push(Proof::from_check(&claim.id, &what, false));
