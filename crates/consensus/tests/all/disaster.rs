@@ -4,7 +4,7 @@
 use consensus::storage::layout;
 use domain::directory::account;
 use domain::schedule::session::unplanned::BoundaryOutcome;
-use domain::schedule::session::{AccessTarget, Evidence, Phase, Plan};
+use domain::schedule::session::{Evidence, Phase, Plan};
 use domain::{AccountId, NodeId, SessionId};
 
 use crate::harness::drill::{Drill, account_id, as_recorded, at, id};
@@ -71,11 +71,7 @@ pub(crate) async fn finalised(drill: &Drill) -> Evidence {
 pub(crate) fn must_repeat_accounts(evidence: &Evidence) -> Vec<AccountId> {
     let items = evidence.must_repeat.iter();
     items
-        .map(|item| match &item.of {
-            AccessTarget::Account(account) => account.clone(),
-            AccessTarget::Participant(firm) => panic!("{firm} was not suspended"),
-            other => panic!("{other} lost no access"),
-        })
+        .map(|item| item.of.to_string().parse().unwrap())
         .collect()
 }
 

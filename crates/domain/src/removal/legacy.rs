@@ -6,7 +6,6 @@ use crate::audit::{Facts, Kind, RepeatReason, Row};
 use crate::auth::factor::Method;
 use crate::auth::migration::Switch;
 use crate::primitives::id::SessionId;
-use crate::primitives::table::Table;
 use crate::schedule::session::{AccessTarget, MustRepeat, Reply};
 use crate::state::State;
 use crate::topology::promotion::Loss;
@@ -130,16 +129,16 @@ pub fn skipped_repeats(state: &State) -> impl Iterator<Item = (&SessionId, &Must
         let items = record.evidence.iter().flat_map(|all| &all.must_repeat);
         let skipped = items.filter(move |item| {
             // A suspension, a role or a method may have been granted again since.
-            let is_lasting = |one: &Removal| {
-                !matches!(
+            let may_be_granted = |one: &Removal| {
+                matches!(
                     one,
                     Removal::Suspension | Removal::Role(_) | Removal::Method(..)
-                ) && !(matches!(one, Removal::Card(_)) && has_newer_card(state, item))
+                ) || (matches!(one, Removal::Card(_)) && has_newer_card(state, item))
             };
             record.replies.get(&item.sequence) == Some(&Reply::Repeated)
                 && matches!(item.of, AccessTarget::Account(_))
                 && ledger::item(state, id, item.sequence).is_none()
-                && bind::bind(state, item).iter().any(is_lasting)
+                && !bind::bind(state, item).iter().all(may_be_granted)
         });
         skipped.map(move |item| (id, item))
     })
@@ -153,7 +152,7 @@ fn has_newer_card(state: &State, item: &MustRepeat) -> bool {
 /// Moves the holds and gaps of earlier rules into the ledger, when a line reaches version 6.
 pub(crate) fn upgrade(state: &mut State) {
     let now = state.header.clock;
-    let holds = std::mem::replace(&mut state.holds, Table::default());
+    let holds = std::mem::take(&mut state.holds);
     for hold in holds.iter() {
         for (id, sequence) in &hold.items {
             let record = state.plan(id).and_then(|plan| plan.sealed.as_ref());

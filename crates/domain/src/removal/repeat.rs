@@ -29,7 +29,7 @@ pub(super) fn repeat(
     if planted::is(Fault::RepeatSkipsSuspended)
         && bind::account(state, of).is_some_and(|account| !account.active())
     {
-        ledger::answer(state, item, Reply::Repeated, Vec::new());
+        release.answer(state, item, Reply::Repeated, Vec::new());
         return Vec::new();
     }
     let source = match ledger::history(state, &item.history).map(|one| one.cause) {

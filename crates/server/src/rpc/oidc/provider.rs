@@ -238,7 +238,9 @@ impl<'a> Provider<'a> {
         let is_valid = found.client_login.issuer == self.issuer
             && self.serves(&known)
             && self.allows(found.token)
-            && latest.admit(found.account, found.token.factor()).is_ok();
+            && latest
+                .admit(&self.state, found.account, found.token.factor())
+                .is_ok();
         is_valid.then_some(found)
     }
 
