@@ -23,7 +23,7 @@ fn run_demo(folder: &Path, arguments: &[&str]) -> String {
         .unwrap();
     let (code, text) = code_and_text(&output);
     assert_eq!(code, 0, "{text}");
-    assert!(text.contains("PASS  92 steps, 9 proofs"), "{text}");
+    assert!(text.contains("PASS  100 steps, 9 proofs"), "{text}");
     assert!(!text.contains("WARN") && !text.contains("ERROR"), "{text}");
     let left = fs::read_dir(temporary.path()).unwrap();
     let left: Vec<_> = left.map(|entry| entry.unwrap().path()).collect();

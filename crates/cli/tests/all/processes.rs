@@ -16,7 +16,7 @@ const ON_SUNDAY: &str = "A login on Sunday is refused";
 fn assert_passes(cluster: &Cluster, drill: RunningCommand) {
     let (code, output) = drill.end();
     assert_eq!(code, 0, "{output}");
-    assert!(output.contains("PASS  92 steps, 9 proofs"), "{output}");
+    assert!(output.contains("PASS  100 steps, 9 proofs"), "{output}");
     let report = cluster.path("report/report.json");
     let (code, output) = cluster::code_and_text(&cluster::tidemark(&[
         "drill",

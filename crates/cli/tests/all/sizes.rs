@@ -37,7 +37,7 @@ fn one_node_per_centre_passes_the_annex_and_switches_over_both_ways() {
     let cluster = two_node_cluster();
     let (code, text) = cluster.annex().end();
     assert_eq!(code, 0, "{text}");
-    assert!(text.contains("PASS  92 steps, 9 proofs"), "{text}");
+    assert!(text.contains("PASS  100 steps, 9 proofs"), "{text}");
     cluster.expect(&CREATE, 0, &[]);
     switchover(&cluster, "west", "1");
     wait_until_serving(&cluster, "west");

@@ -29,7 +29,7 @@ const SESSION_2: &[&str] = &[
 const RECORD_TOKENS: &[&str] = &["The branch accepts their tokens"];
 const ROLLOVER: &[&str] = &[
     "An operator closes session 2",
-    "The rollover runs: suspensions are repeated, the replaced app is waived",
+    "The rollover runs: suspensions and the stolen account are repeated, the replaced app is waived",
     "The rollover discarded exactly the changes made in session 2",
 ];
 const TRY_TOKENS: &[&str] = &["The branch is gone, and no RPC accepts its unexpired tokens"];
@@ -133,6 +133,29 @@ async fn a_drill_that_records_no_live_tokens_passes_but_has_not_tested_i6() {
     assert!(anomalies.contains("branch-tokens-live"), "{anomalies}");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_thief_logs_in_on_monday_if_nobody_reports_the_theft() {
+    let report = play_steps(&[
+        FIRST_LOGIN,
+        &["That firm's administrator sets up 2FA"],
+        UP_TO_BOUNDARY,
+        SESSION_2,
+        ROLLOVER,
+        MONDAY,
+        &[
+            "Monday: the thief's password and app are rejected",
+            "Monday: the thief's card is rejected",
+        ],
+    ])
+    .await;
+    let failures = failures(&report);
+    assert_eq!(
+        failures.matches("but the step succeeded").count(),
+        2,
+        "{failures}"
+    );
+}
+
 mod faults {
     use domain::apply::planted::{Fault, plant};
 
@@ -188,7 +211,7 @@ mod faults {
         for accepted in [
             "IntrospectToken with chan-s2-last at node 4",
             "BatchIntrospectTokens with chan-s2-last at node 5",
-            "ListAuditEvents with mak-s2-last at node 6",
+            "ListAuditEvents with cheung-s2-last at node 6",
         ] {
             let accepted = format!("accepted: {accepted}");
             assert!(failures.contains(&accepted), "{accepted}: {failures}");
