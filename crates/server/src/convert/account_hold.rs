@@ -1,4 +1,5 @@
-//! Describes the holds on an account: what is blocked, why, and who can answer.
+//! Describes the holds on an account, a caller, a grant or an application: what is blocked, why, and
+//! who can answer.
 
 use std::collections::BTreeSet;
 
@@ -44,7 +45,13 @@ pub(crate) fn holds(state: &State, account: &Account) -> Vec<AccountHold> {
     holds
 }
 
-fn to_message(state: &State, item: &Item, held: &Removal) -> Option<AccountHold> {
+/// Describes the holds on a caller, a grant or an application.
+pub(crate) fn descriptions(state: &State, of: &AccessTarget) -> Vec<String> {
+    let all = hold::on(state, of).filter_map(|(item, held)| describe(state, item, held));
+    all.take(HOLDS_MAX).collect()
+}
+
+fn describe(state: &State, item: &Item, held: &Removal) -> Option<String> {
     let (change, history) = (&item.change, &item.history);
     let cause = ledger::history(state, history)?.cause;
     let answer = match (&item.reply, cause) {
@@ -53,15 +60,23 @@ fn to_message(state: &State, item: &Item, held: &Removal) -> Option<AccountHold>
         (None, Cause::Promotion { .. } | Cause::Restore) => "an operator repeats, or two waive,",
     };
     let (why, number) = (change.describe(), change.sequence);
+    Some(format!(
+        "{held} ({why}); {answer} item {number} of {history}"
+    ))
+}
+
+fn to_message(state: &State, item: &Item, held: &Removal) -> Option<AccountHold> {
+    let (change, history) = (&item.change, &item.history);
+    let cause = ledger::history(state, history)?.cause;
     let mut hold = AccountHold {
         access: access(held)?.into(),
         change_kind: change_kind(change.kind).to_string(),
         change_time: Some(super::time(change.at)),
         cause: drop_cause(cause).into(),
         history: history.to_string(),
-        item: number,
+        item: change.sequence,
         lasting: item.reply.is_some(),
-        description: format!("{held} ({why}); {answer} item {number} of {history}"),
+        description: describe(state, item, held)?,
         ..AccountHold::default()
     };
     if let Removal::Authenticator(id, _) = held {

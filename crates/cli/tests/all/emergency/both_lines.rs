@@ -11,7 +11,7 @@ use proto::token::v1::token_service_client::TokenServiceClient;
 use serde_json::Value;
 use tests::calls::send;
 use tests::cast::{CARD, CCMS_CARD, CHAN, LEE, NG, TAM, WONG};
-use tests::cluster::refused;
+use tests::cluster::{S2, refused};
 use tests::login::By;
 
 use super::WHY;
@@ -214,7 +214,7 @@ fn retirements_take_effect_on_the_branch_while_the_primary_is_off() {
         )))
         .1
     };
-    let close = ["session", "close", tests::cluster::S2, "--dry-run"];
+    let close = ["session", "close", S2, "--dry-run"];
     assert!(as_script(&close).contains("would"));
     on_branch(&format!("script withdraw {grant}"));
     assert!(as_script(&close).contains("NOT_GRANTED"));
@@ -241,6 +241,38 @@ fn retirements_take_effect_on_the_branch_while_the_primary_is_off() {
     until("the same command reaches the main line", || {
         cluster.operator(&suspend).1.contains("main line: done")
     });
+
+    // The rollover holds the three retirements, until an operator repeats them.
+    cluster.wait_until_protected();
+    grpc.runtime.block_on(async {
+        people.at("2023-06-10 23:00").await;
+        people.closed().await;
+        people.evidence().await;
+    });
+    cluster.expect(
+        &["session", "rollover", S2, "--confirm", S2, "--hold-rest"],
+        0,
+        &[],
+    );
+    let lists = [
+        ("application", "trading", "retired"),
+        ("caller", "ccms-1", "retired"),
+        ("script", "saturday", "withdrawn"),
+    ];
+    let assert_row = |kind: &str, name: &str, state: &str| {
+        let listed = cluster.expect(&[kind, "list"], 0, &[]);
+        let row = listed.lines().find(|row| row.contains(name));
+        assert!(row.unwrap().contains(state), "{listed}");
+        listed
+    };
+    for (kind, name, _) in lists {
+        assert!(assert_row(kind, name, "on hold: ").contains("repeats or waives item"));
+    }
+    cluster.expect(&["session", "answer-holds", S2, "--repeat-all"], 0, &[]);
+    for (kind, name, state) in lists {
+        assert!(!assert_row(kind, name, state).contains("on hold"));
+    }
+
     cluster.kill(&SECONDARY);
     on_both(
         &cluster,

@@ -3,15 +3,16 @@
 use credential::jose::opaque;
 use domain::access::approval::{Act, PendingApproval};
 use domain::access::keys::Purpose;
+use domain::schedule::session::AccessTarget;
 use domain::sso::application::Application;
 use domain::sso::{Command, logout, signing_key};
 use domain::{Answer, ApplicationId, Rejection, State, UnixMs};
 use proto::operator::v1 as operator;
 use proto::operator::v1::application_service_server::ApplicationService;
 
-use crate::convert;
 use crate::convert::application::{read_settings, to_message};
 use crate::convert::status::{Field, Refusal};
+use crate::convert::{self, account_hold};
 use crate::edge::approvals::{self, approval_request};
 use crate::edge::request::RpcCall;
 use crate::edge::{self, Edge, WriteMode};
@@ -145,6 +146,10 @@ fn registered(state: &State, known: &Application) -> operator::Application {
         register_time: Some(convert::time(known.since)),
         approvers: known.approvers.iter().map(ToString::to_string).collect(),
         new_secret: false,
+        holds: account_hold::descriptions(
+            state,
+            &AccessTarget::Application(known.settings.id.clone()),
+        ),
         retire_time: retired.map(|retired| convert::time(retired.at)),
         retired_by: convert::text_or_empty(retired.map(|retired| &retired.by)),
         retire_reason: convert::text_or_empty(retired.map(|retired| &retired.reason)),

@@ -7,13 +7,14 @@ use domain::access::registration::{
 };
 use domain::auth::portal::Portal;
 use domain::primitives::id::{BackEndId, FrontEndId, OperatorId, ScriptId};
+use domain::schedule::session::AccessTarget;
 use domain::topology::cluster::KeyPin;
 use domain::{Answer, Rejection, State};
 use proto::operator::v1 as operator;
 use proto::operator::v1::registration_service_server::RegistrationService;
 
-use crate::convert;
 use crate::convert::status::{Field, Refusal};
+use crate::convert::{self, account_hold};
 use crate::edge::approvals::{self, ApprovalRequest, approval_request};
 use crate::edge::request::RpcCall;
 use crate::edge::{self, Edge, WriteMode};
@@ -202,7 +203,7 @@ async fn get(
     let now = edge.now(&state);
     let stored = state.registrations().find(|stored| stored.holder == holder);
     let stored = stored.ok_or(Refusal::rejected(Rejection::NoSuchCaller, now))?;
-    let mut registration = to_message(stored);
+    let mut registration = to_message(&state, stored);
     if stored.deleted.is_none() {
         let about = deletion_of(&holder);
         let waiting = state.pending(now).find(|waiting| waiting.about == about);
@@ -229,7 +230,7 @@ fn portals(portals: &[Portal]) -> Vec<i32> {
         .collect()
 }
 
-fn to_message(registration: &Registration) -> operator::Registration {
+fn to_message(state: &State, registration: &Registration) -> operator::Registration {
     let retired = registration.retired.as_ref();
     let deleted = registration.deleted.as_ref();
     operator::Registration {
@@ -237,6 +238,10 @@ fn to_message(registration: &Registration) -> operator::Registration {
         key: registration.key.to_string(),
         portals: portals(&registration.portals),
         drill: registration.drill,
+        holds: account_hold::descriptions(
+            state,
+            &AccessTarget::Caller(registration.holder.clone()),
+        ),
         register_time: Some(convert::time(registration.since)),
         approvers: names(&registration.approvals),
         retire_time: retired.map(|retired| convert::time(retired.at)),
@@ -352,7 +357,10 @@ async fn list(
     edge.reads()
         .record(&call, &state, &wanted.description(), page.len())?;
     Ok(operator::ListRegistrationsResponse {
-        registrations: page.iter().map(|stored| to_message(stored)).collect(),
+        registrations: page
+            .iter()
+            .map(|stored| to_message(&state, stored))
+            .collect(),
         waiting: waiting(edge, &state, &wanted),
         needed_count: state.policy().approvals,
         next_page_token,

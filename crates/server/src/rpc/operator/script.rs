@@ -6,13 +6,14 @@ use std::collections::BTreeSet;
 use domain::access::approval::Act;
 use domain::access::script::{Command, Grant, STANDING, ScriptOperation, Terms};
 use domain::primitives::id::{ParticipantId, ScriptId, SessionId};
+use domain::schedule::session::AccessTarget;
 use domain::{Digest, State, UnixMs};
 use proto::operator::v1 as operator;
 use proto::operator::v1::script_service_server::ScriptService;
 
 use super::registration::names;
-use crate::convert;
 use crate::convert::status::{Field, Refusal};
+use crate::convert::{self, account_hold};
 use crate::edge::approvals::{self, approval_request};
 use crate::edge::request::RpcCall;
 use crate::edge::{Edge, WriteMode};
@@ -160,6 +161,7 @@ fn to_message(grant: &Grant, state: &State, now: UnixMs) -> operator::Grant {
         state: state_of(grant, now).into(),
         approvers: names(&grant.approvals),
         used_count: grant.used,
+        holds: account_hold::descriptions(state, &AccessTarget::Grant(grant.terms.id())),
         withdrawn_by: withdrawn_by.unwrap_or_default(),
         plan_differs: !domain::access::script::is_planned_as(state, &grant.terms),
     }

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use server::convert::application::read_settings;
 
 use crate::commands::access::policy::differences;
+use crate::commands::access::state_or_holds;
 use crate::exit::Failure;
 use crate::operator::{Operator, read_response};
 use crate::render::{refusal, wire};
@@ -82,10 +83,8 @@ impl Entry {
         } else if self.is_waiting() {
             format!("approved by {approvers}; waits for another operator")
         } else {
-            format!(
-                "registered {} by {approvers}",
-                wire::local(record.register_time.as_ref())
-            )
+            let since = wire::local(record.register_time.as_ref());
+            state_or_holds(format!("registered {since} by {approvers}"), &record.holds)
         }
     }
 
@@ -147,6 +146,7 @@ impl Entry {
             "client": client, "state": self.state(), "approved_by": record.approvers,
             "waits": self.is_waiting(), "new_secret": record.new_secret,
             "retired": self.is_retired(), "queued_logouts": record.queued_logout_count,
+            "holds": record.holds,
         })
     }
 }

@@ -86,7 +86,10 @@ fn state(entry: &Registration) -> String {
             entry.retired_by,
             entry.retire_reason
         ),
-        (None, Some(_)) => format!("since {}", wire::local(entry.register_time.as_ref())),
+        (None, Some(_)) => {
+            let since = wire::local(entry.register_time.as_ref());
+            super::state_or_holds(format!("since {since}"), &entry.holds)
+        }
         (None, None) => "waits for another operator".to_owned(),
     }
 }
@@ -105,7 +108,7 @@ fn document(entry: &Registration) -> serde_json::Value {
         "caller": entry.caller, "key": entry.key, "portals": portals(entry), "state": state(entry),
         "approved_by": entry.approvers, "retired": entry.retire_time.is_some(),
         "deleted": entry.delete_time.is_some(), "deletion_approved_by": entry.delete_approvers,
-        "waits": entry.register_time.is_none(), "drill": entry.drill,
+        "waits": entry.register_time.is_none(), "drill": entry.drill, "holds": entry.holds,
     })
 }
 

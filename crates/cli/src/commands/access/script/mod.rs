@@ -36,6 +36,7 @@ pub async fn run(flags: &Script, output: Output) -> Result<(), Failure> {
 
 fn state(grant: &Grant) -> &'static str {
     match grant.state() {
+        GrantState::Coming | GrantState::Open if !grant.holds.is_empty() => "on hold",
         GrantState::Waiting => "waits for another operator",
         GrantState::Coming | GrantState::Open if grant.plan_differs => "of another plan",
         GrantState::Coming => "its window has not begun",
@@ -99,7 +100,7 @@ async fn list(flags: &List, output: Output) -> Result<(), Failure> {
                 "until": wire::local(terms.end_time.as_ref()),
                 "runs": terms.run_count, "used": grant.used_count, "state": state(grant),
                 "approved_by": grant.approvers, "withdrawn_by": grant.withdrawn_by,
-                "participants": terms.participants,
+                "participants": terms.participants, "holds": grant.holds,
             })
         })
         .collect();
@@ -124,7 +125,7 @@ async fn list(flags: &List, output: Output) -> Result<(), Failure> {
                 wire::local(terms.start_time.as_ref()),
                 wire::local(terms.end_time.as_ref()),
                 runs(grant, terms),
-                state(grant).to_owned(),
+                super::state_or_holds(state(grant).to_owned(), &grant.holds),
                 grant.approvers.join(", "),
             ]);
         }

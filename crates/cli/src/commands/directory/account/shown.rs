@@ -186,7 +186,8 @@ pub(super) async fn print_all<T: Serialize>(
 pub(super) async fn show(flags: &Show, output: Output) -> Result<(), Failure> {
     let node = Operator::serving(&flags.connection).await?;
     let account = find(&node, &flags.account).await?;
-    if account.status() == AccountStatus::Held {
+    // Under rules version 5, a hold has no description.
+    if account.status() == AccountStatus::Held && account.holds.is_empty() {
         output
             .note("on hold until an operator decides: tidemark status names the session and item");
     }
