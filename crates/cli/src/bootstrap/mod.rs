@@ -238,7 +238,12 @@ fn apply_backup(founding: &mut Founding, base: &Base<'_>, now: UnixMs) -> Result
     founding.calendar = base.state.calendar().clone();
     for front_end in &mut founding.front_ends {
         let holder = registration::CallerId::FrontEnd(front_end.id.clone());
-        if let Some(known) = base.state.registered(&holder) {
+        // A front end that is on hold keeps its portals too.
+        let mut live = base
+            .state
+            .registrations()
+            .filter(|known| known.retired.is_none());
+        if let Some(known) = live.find(|known| known.holder == holder) {
             front_end.portals.clone_from(&known.portals);
         }
     }

@@ -22,6 +22,7 @@ const INPUTS: &[(&str, &str)] = &[
     ("application register", "public_key"),
     ("application update", "public_key"),
     ("audit verify", "file"),
+    ("backup restore", "audit"),
     ("backup restore", "card_anchors"),
     ("backup restore", "file"),
     ("backup restore", "keys"),
@@ -48,6 +49,7 @@ const INPUTS: &[(&str, &str)] = &[
     ("policy set", "file"),
     ("request approve", "card_verifier_file"),
     ("revocation set", "list"),
+    ("session answer-holds", "audit"),
 ];
 
 /// The commands and ids of the arguments that are written once, from start to end.

@@ -1,7 +1,11 @@
 //! Measures the data lost when the primary fails suddenly, in each replication mode
-//! (replication.md, "Protection"; I11).
+//! (replication.md, "Protection"; I11). The submodules test that no removal of access is lost.
 
 #![allow(clippy::print_stdout, reason = "the test prints its measurements")]
+
+mod harness;
+mod promoted;
+mod restored;
 
 use std::time::{Duration, Instant};
 

@@ -9,6 +9,7 @@ use domain::{Command, NodeId};
 use tokio::sync::watch;
 
 use crate::cluster::Node;
+use crate::cluster::failover::dropped::removals;
 use crate::cluster::failover::promotion;
 use crate::cluster::membership::{self, join, rollback, switchover, upgrade};
 use crate::replication::line::{Error, propose};
@@ -60,8 +61,14 @@ pub(crate) async fn maintain_membership(node: Node) {
     }
 }
 
-/// Background task that runs the upkeep steps of the main line.
+/// Background task that runs the upkeep steps of the main line. Dropped records are read
+/// beside them, because that can take long.
 pub(crate) async fn maintain_main_line(node: Node) {
+    let rounds = Box::pin(run_rounds(node.clone()));
+    futures::future::join(rounds, removals::follow(&node)).await;
+}
+
+async fn run_rounds(node: Node) {
     loop {
         let main = node.main();
         if let Err(error) = main.running() {

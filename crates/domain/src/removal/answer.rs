@@ -205,6 +205,9 @@ fn record(
     if items.len() > BATCH_MAX || state.items.len() + items.len() > ITEMS_MAX {
         return Err(Rejection::TooMany);
     }
+    if matches!(context.actor, Actor::Operator(_)) {
+        check_operators_remain(state, items)?;
+    }
     if state
         .plan(id)
         .is_some_and(|plan| plan.boundary.is_some() && plan.shadow.is_none())
@@ -228,6 +231,22 @@ fn record(
     );
     effect.events.extend(events);
     Ok(effect)
+}
+
+/// One operator may hold no more operators than they could retire. Only a node may hold them all.
+fn check_operators_remain(state: &State, items: &[MustRepeat]) -> Result<(), Rejection> {
+    let remaining = state.operators().filter(|known| {
+        let of = AccessTarget::Caller(known.holder.clone());
+        let bound = items.iter().filter(|item| item.of == of);
+        !bound
+            .flat_map(|item| super::bind::bind(state, item))
+            .any(|one| matches!(one, Removal::Caller(_)))
+    });
+    let need = state.policy.approvals.max(OPERATORS_MIN);
+    match remaining.count() < state.operators().count().min(need as usize) {
+        true => Err(Rejection::LastOperators { need }),
+        false => Ok(()),
+    }
 }
 
 /// Returns the reason why the item cannot be repeated, if there is one.

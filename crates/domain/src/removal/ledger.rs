@@ -337,10 +337,21 @@ fn evict(state: &mut State) {
     }
 }
 
+/// Whether the history already has an item for this change.
+#[must_use]
+pub fn is_stored(state: &State, id: &SessionId, change: &MustRepeat) -> bool {
+    numbered(state, id, change.clone()).is_none()
+}
+
 /// Returns the change as a new item with a free number, or `None` if it is already stored.
 fn numbered(state: &State, id: &SessionId, mut change: MustRepeat) -> Option<Item> {
     while let Some(known) = item(state, id, change.sequence).map(|item| &item.change) {
-        if (&known.of, known.kind, known.at) == (&change.of, change.kind, change.at) {
+        // Compare the removals too, so that a forged record cannot displace the genuine one.
+        if (&known.of, known.kind, known.at, &known.by)
+            == (&change.of, change.kind, change.at, &change.by)
+            && (change.of == AccessTarget::Cards
+                || legacy::removals(known) == legacy::removals(&change))
+        {
             return None;
         }
         change.sequence = change.sequence.checked_add(FORK_OFFSET)?;

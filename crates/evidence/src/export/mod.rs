@@ -13,6 +13,7 @@ use domain::{LineId, LogId, UnixMs};
 
 mod acts;
 mod approvals;
+pub mod dropped;
 mod witness;
 
 pub use self::witness::WitnessSummary;
@@ -299,10 +300,16 @@ impl ExportVerifier {
     /// # Errors
     /// [`Fault`], naming the first invalid record.
     pub fn take(&mut self, part: &[u8]) -> Result<(), Fault> {
-        for record in self.reader.take(part)? {
+        self.take_records(part).map(drop)
+    }
+
+    /// Like `take`, and returns the verified records.
+    fn take_records(&mut self, part: &[u8]) -> Result<Vec<Record>, Fault> {
+        let records = self.reader.take(part)?;
+        for record in &records {
             match record {
-                Record::Row(row) => self.verify_row(&row)?,
-                Record::Checkpoint(checkpoint) => self.verify_checkpoint(&checkpoint)?,
+                Record::Row(row) => self.verify_row(row)?,
+                Record::Checkpoint(checkpoint) => self.verify_checkpoint(checkpoint)?,
             }
             let checkpointed = self.trail.as_ref().map(Trail::cluster);
             if let Some(cluster) = checkpointed.or(self.approvals.cluster()) {
@@ -311,7 +318,7 @@ impl ExportVerifier {
                 verified.map_err(|sequence| Fault::Row { sequence, why })?;
             }
         }
-        Ok(())
+        Ok(records)
     }
 
     fn verify_row(&mut self, row: &Row) -> Result<(), Fault> {

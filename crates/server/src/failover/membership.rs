@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use consensus::Node;
-use consensus::cluster::failover::dropped::FoundTail;
+use consensus::cluster::failover::dropped::{FoundTail, removals};
 use domain::audit::Row;
 use domain::topology::centre::Centres;
 use domain::topology::centre::nodes::{Change, DroppedTail};
@@ -122,6 +122,19 @@ pub async fn preserve_tail(
     Ok(kept_at)
 }
 
+/// Holds the dropped removals of every node that the change would wipe (I13).
+///
+/// # Errors
+/// `NOT_REINSTATED` if such a node cannot be read. The state machine rejects an invalid change later.
+pub async fn hold_removals(node: &Node, state: &State, change: &Change) -> Result<(), Refusal> {
+    if domain::topology::centre::may_change_nodes(state, change).is_err() {
+        return Ok(());
+    }
+    removals::record_before_wipe(node, change)
+        .await
+        .map_err(not_reinstated)
+}
+
 /// Plans the return of the old primary's nodes, except those in `dead`. First reads the log entries
 /// that the promotion dropped, and copies them to the new primary.
 ///
@@ -173,13 +186,21 @@ pub async fn assess_reinstatement(
         .dropped_tails()
         .kept_tail(&found.tail, found.tail.from, records_max);
     let records = records.await.map_err(not_reinstated)?;
-    let returning = retired.iter().filter(|(id, _)| !dead.contains(id));
-    let add = returning.map(|(id, former)| cluster::Node {
+    retired.retain(|(id, _)| !dead.contains(id));
+    let add = retired.iter().map(|(id, former)| cluster::Node {
         id: centres.next_id_in_slot(**id),
         address: former.address.clone(),
     });
-    Ok(Reinstatement {
+    let change = Change {
+        centre: name.clone(),
         add: add.collect(),
+        remove: BTreeSet::new(),
+        tail: Some(Box::new(found.tail.clone())),
+        moved: None,
+    };
+    hold_removals(node, state, &change).await?;
+    Ok(Reinstatement {
+        add: change.add,
         found,
         kept_at,
         records,

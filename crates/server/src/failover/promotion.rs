@@ -8,6 +8,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use consensus::Node;
+use consensus::cluster::failover::dropped::removals;
 use consensus::cluster::failover::promotion::FreezeReport;
 use consensus::cluster::failover::witness::secondary;
 use credential::Entropy;
@@ -25,6 +26,8 @@ use crate::convert::status::Refusal;
 
 /// How long a call waits for the new main line to start.
 pub(super) const START_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long it then waits for the holds on a fenced primary's dropped removals.
+const HOLDS_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A proposed promotion and the approvals that this node has collected for it so far. Both are kept
@@ -293,6 +296,15 @@ impl Coordinator<'_> {
         self.wait_until_started(&order.terms, decision.deadline)
             .await?;
         self.pending.set(None);
+        let deadline = Instant::now() + HOLDS_TIMEOUT;
+        let is_unread = || {
+            let state = self.node.main().state();
+            removals::unread(&state)
+                .any(|(history, epoch)| history.gap.is_some() && epoch + 1 == order.terms.epoch)
+        };
+        while !decision.fenced.is_empty() && is_unread() && Instant::now() < deadline {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
         Ok(())
     }
 

@@ -146,6 +146,7 @@ async fn change(
     if let Some(tail) = &change.tail {
         membership::preserve_tail(edge.node(), &state, tail).await?;
     }
+    membership::hold_removals(edge.node(), &state, &change).await?;
     let command = domain::Command::Centre(Command::ChangeNodes {
         change: Box::new(change),
         reason,

@@ -71,6 +71,10 @@ pub struct Restore {
     pub keys: PathBuf,
     #[command(flatten)]
     pub key_source: UnwrapWith,
+    /// The old cluster's audit export or audit feed file. Access that was removed after the backup
+    /// is then on hold from the start. Without it, that access works again.
+    #[arg(long, value_name = "FILE")]
+    pub audit: Option<PathBuf>,
     /// The directory to create, laid out as by `tidemark init`. It must not exist.
     #[arg(long, value_name = "DIR")]
     pub init: PathBuf,

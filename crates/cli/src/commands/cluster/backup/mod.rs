@@ -21,6 +21,7 @@ pub mod args;
 mod download;
 mod file;
 mod piped;
+mod removals;
 mod restore;
 mod settings;
 

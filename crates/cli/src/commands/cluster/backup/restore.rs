@@ -15,6 +15,7 @@ use server::config::input_file::InputFile;
 use super::args::Restore;
 use super::document;
 use super::file::{self, VerifiedBackup};
+use super::removals::LaterRemovals;
 use super::settings::NodeSettings;
 use crate::args::read_input;
 use crate::bootstrap::{self, Base, Plan};
@@ -80,9 +81,17 @@ pub(super) fn run(flags: &Restore, output: Output) -> Result<(), Failure> {
         ));
     }
     let cards = flags.card_anchors.as_deref().map(anchors).transpose()?;
+    let later = LaterRemovals::prepare(
+        flags.audit.as_deref(),
+        &opened,
+        &keys.opened.keyring,
+        &plan,
+        &by,
+    )?;
+    settings.warnings.extend(later.warnings);
     let base = Base {
         backup: &opened.backup,
-        state: &opened.state,
+        state: &later.state,
         keys: &keys.text,
         keyring: &keys.opened.keyring,
         unwrap_with,
@@ -100,7 +109,15 @@ pub(super) fn run(flags: &Restore, output: Output) -> Result<(), Failure> {
         output.note("writing the new cluster");
         Some(write(&plan, &base, &flags.init)?)
     };
-    print_result(flags, &opened, &plan, &settings, cluster, output)
+    print_result(
+        flags,
+        &opened,
+        &plan,
+        &settings,
+        cluster,
+        later.count,
+        output,
+    )
 }
 
 fn print_result(
@@ -109,6 +126,7 @@ fn print_result(
     plan: &Plan,
     settings: &NodeSettings,
     cluster: Option<ClusterId>,
+    held: usize,
     output: Output,
 ) -> Result<(), Failure> {
     let backup = &opened.backup;
@@ -124,12 +142,13 @@ fn print_result(
         "operators": plan.operators,
         "front_ends": plan.front_ends,
         "back_ends": plan.back_ends,
+        "held": held,
         "restored_from": document(backup),
         "recovery_codes_voided": !flags.dry_run,
     });
     output.data(&document, || {
         let dir = flags.init.display();
-        let from = format!(
+        let mut from = format!(
             "backup {} of cluster {}: {} accounts as of {}\n{}\n\
              recovery codes are void after a restore; people create new ones under My account",
             backup.id,
@@ -138,6 +157,9 @@ fn print_result(
             plan.calendar.zone.format(backup.clock),
             settings.text()
         );
+        if flags.audit.is_some() || held > 0 {
+            from.push_str(&format!("\n{held} removals of access start on hold; see tidemark session answer-holds --list"));
+        }
         let Some(cluster) = cluster else {
             return format!("{from}\ndry run: the backup can be restored; nothing was written");
         };

@@ -22,7 +22,7 @@ use crate::commands::cluster::centre::terms;
 use crate::commands::cluster::format::{duration, listed, millis};
 use crate::commands::confirmed;
 use crate::commands::interrupt::Interrupts;
-use crate::commands::sessions::calendar;
+use crate::commands::sessions::{calendar, session::held};
 use crate::exit::{Exit, Failure};
 use crate::operator::approval::LinePosition;
 use crate::operator::{Operator, read_response, write_response};
@@ -319,6 +319,7 @@ pub(super) async fn run(flags: &Promote, output: Output) -> Result<(), Failure> 
     if !answer.primary.is_empty() {
         output.note(&super::topology(&node.status().await?));
         calendar::warn_after_role_change(&node, output).await;
+        held::note_unsettled(&node, output).await;
     }
     show(&answer, node.node(), voids_codes, output)
 }

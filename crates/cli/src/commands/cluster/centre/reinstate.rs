@@ -9,6 +9,7 @@ use super::args::Reinstate;
 use crate::commands::cluster::format::listed;
 use crate::commands::cluster::node;
 use crate::commands::confirmed;
+use crate::commands::sessions::session::held;
 use crate::exit::{Exit, Failure};
 use crate::operator::{Operator, read_response};
 use crate::poll::Poller;
@@ -76,7 +77,9 @@ pub(super) async fn run(flags: &Reinstate, output: Output) -> Result<(), Failure
         confirmed(&flags.confirm, &flags.centre, &question, output)?;
     }
     let began = Instant::now();
-    if node::change::submit(&operator, change, &flags.change, output).await? {
+    let is_approved = node::change::submit(&operator, change, &flags.change, output).await?;
+    held::note_unsettled(&operator, output).await;
+    if is_approved {
         wait_for_catch_up(&operator, &rejoining, began, output).await?;
         output.note(&super::topology(&operator.status().await?));
         output.note(super::report::HINT);

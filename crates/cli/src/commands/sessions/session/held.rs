@@ -101,6 +101,9 @@ impl HeldItems {
             let period = gap.describe(&local_time::zone());
             text.push_str(&format!("\nRemovals {period} may be missing. Two operators can accept that with --accept-gap."));
         }
+        if let Some(warning) = self.history.as_ref().and_then(branch_warning) {
+            text.push_str(&format!("\n{warning}"));
+        }
         text
     }
 
@@ -189,6 +192,58 @@ pub(super) async fn show_histories(node: &Operator, output: Output) -> Result<()
     }
     let document = json!({ "histories": Value::from_iter(histories.iter().map(history_document)) });
     output.data(&document, || table.text())
+}
+
+fn branch_warning(history: &DroppedHistory) -> Option<String> {
+    let session = &history.pausing_session;
+    let applies =
+        history.unanswered_count > 0 && !session.is_empty() && *session != history.session;
+    applies.then(|| {
+        format!(
+            "warning: holds placed since {session} opened do not apply on its branch, and nor do \
+         repeats: make those removals again with --both-lines"
+        )
+    })
+}
+
+/// Reports the items and gaps that await an answer, each with the next command. It follows a change
+/// that succeeded, so it never fails.
+pub(crate) async fn note_unsettled(node: &Operator, output: Output) {
+    let request = node.request(ListHoldsRequest::default(), None);
+    let histories = match node.session().list_holds(request).await {
+        Ok(response) => response.into_inner().histories,
+        Err(status) if status.code() == tonic::Code::Unimplemented => return,
+        Err(status) => {
+            let why = status.message();
+            return output.note(&format!(
+                "cannot list the holds: {why}\n  next: tidemark session answer-holds --list"
+            ));
+        }
+    };
+    for history in histories.iter().filter(|one| one.cause != "branch") {
+        let (id, count) = (&history.session, history.unanswered_count);
+        let command = format!("tidemark session answer-holds {id}");
+        if count > 0 {
+            output.note(&format!(
+                "{id}: {count} dropped removals of access are on hold\n  next: {command} --list"
+            ));
+        }
+        if let Some(warning) = branch_warning(history) {
+            output.note(&warning);
+        }
+        if let Some(gap) = gap(history).filter(|_| !history.gap_accepted) {
+            let period = gap.describe(&local_time::zone());
+            let start = if history.cause == "promotion" {
+                "start the old primary's nodes, or run "
+            } else {
+                ""
+            };
+            output.note(&format!(
+                "{id}: access that was removed {period} may work again\n  next: {start}{command} \
+                 --audit FILE; if no more records exist, two operators use --accept-gap"
+            ));
+        }
+    }
 }
 
 async fn from_evidence(node: &Operator, session: &str) -> Result<Vec<HeldItem>, Failure> {

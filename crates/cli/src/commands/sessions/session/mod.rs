@@ -21,11 +21,12 @@ use crate::render::{Output, Table};
 mod abandon;
 mod answers;
 pub mod args;
-mod held;
+pub(crate) mod held;
 mod holds;
 mod report;
 mod rollover;
 mod show;
+pub(crate) mod trail;
 mod unplanned;
 
 /// How many upcoming sessions a list shows.

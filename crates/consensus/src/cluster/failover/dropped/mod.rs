@@ -19,6 +19,7 @@ use proto::peer::v1 as peer;
 use tokio::time::Instant;
 use tonic::Status;
 
+use crate::cluster::audit::transfer::{TrailId, TrailSource};
 use crate::cluster::failover::promotion::client::await_promotion_response;
 use crate::cluster::failover::promotion::{FailoverClient, PROMOTION_RPC_TIMEOUT};
 use crate::cluster::{AuditTrails, Error, Failover, LocalNode, await_response, blocking};
@@ -27,6 +28,7 @@ use crate::storage::audit::Trail;
 use crate::storage::layout;
 
 mod log;
+pub mod removals;
 
 /// The number of records that are read or fetched at once.
 const PAGE: u32 = 4096;
@@ -141,7 +143,21 @@ impl DroppedTails {
                 "no node of the old primary is reachable: {messages}"
             )));
         };
-        let mut from = self.divergence_point(node, &best).await?;
+        // The next epoch's initial state names the last audit record that the promotion kept.
+        let began = self
+            .failover
+            .initial_audit_head(best.epoch.saturating_add(1))
+            .await?;
+        let (source, line) = (TrailSource::Peer(node), self.main_of(best.epoch));
+        let from = self
+            .divergence_point(source, &line, began, best.head.sequence)
+            .await?;
+        let mut from = from.ok_or_else(|| {
+            failed(format!(
+                "node {node} and this node have no audit record in common: run the command \
+             against another node"
+            ))
+        })?;
         if planted::is(Fault::ForgetTail) {
             from += best.head.sequence.saturating_sub(from).div_ceil(2);
         }
@@ -199,25 +215,32 @@ impl DroppedTails {
         read(response).map_err(|status| failed(format!("node {node}: {}", status.message())))
     }
 
-    /// Returns the sequence number of the first audit record that the old main line has on `node`,
-    /// and that the current main line lacks.
-    async fn divergence_point(&self, node: NodeId, summary: &TailSummary) -> Result<u64, Error> {
-        let line = self.main_of(summary.epoch);
-        // The next epoch's initial state names the last audit record that the promotion kept.
-        let began = self
-            .failover
-            .initial_audit_head(summary.epoch.saturating_add(1))
-            .await?;
-        let mut end = began.sequence.min(summary.head.sequence);
-        if end == began.sequence && self.peer_has_head(node, &line, &began).await? {
-            return Ok(end);
+    /// Returns the number of the source's first audit record that the current main line lacks, or
+    /// `None` if they have none in common. The promotion kept the records up to `began`, and the
+    /// source has none from `end` on.
+    async fn divergence_point(
+        &self,
+        source: TrailSource,
+        line: &LineRef,
+        began: Head,
+        end: u64,
+    ) -> Result<Option<u64>, Error> {
+        let trail = TrailId::Line(line.clone());
+        let mut end = began.sequence.min(end);
+        if end == began.sequence {
+            let last = source
+                .read(&self.audit, &trail, end.saturating_sub(1), 1)
+                .await?;
+            if end == 0 || last.first().map(Row::head) == Some(began) {
+                return Ok(Some(end));
+            }
         }
         while end > 0 {
             let start = end.saturating_sub(u64::from(PAGE));
             let wanted = u32::try_from(end - start).unwrap_or(PAGE);
-            let theirs = self.audit.fetch_audit(&line, start, wanted, node).await?;
+            let theirs = source.read(&self.audit, &trail, start, wanted).await?;
             let wanted = usize::try_from(wanted).unwrap_or(usize::MAX);
-            let ours = self.audit.audit_rows(&line, start, wanted).await?;
+            let ours = self.audit.audit_rows(line, start, wanted).await?;
             let ours: BTreeMap<u64, Digest> =
                 ours.iter().map(|row| (row.sequence, row.hash())).collect();
             let common = theirs
@@ -225,27 +248,11 @@ impl DroppedTails {
                 .rev()
                 .find(|row| ours.get(&row.sequence) == Some(&row.hash()));
             if let Some(row) = common {
-                return Ok(row.sequence.saturating_add(1));
+                return Ok(Some(row.sequence.saturating_add(1)));
             }
             end = start;
         }
-        Err(failed(format!(
-            "node {node} and this node have no audit record in common: run the command \
-             against another node"
-        )))
-    }
-
-    async fn peer_has_head(
-        &self,
-        node: NodeId,
-        line: &LineRef,
-        head: &Head,
-    ) -> Result<bool, Error> {
-        let Some(last) = head.sequence.checked_sub(1) else {
-            return Ok(true);
-        };
-        let rows = self.audit.fetch_audit(line, last, 1, node).await?;
-        Ok(rows.first().map(Row::head) == Some(*head))
+        Ok(None)
     }
 
     fn main_of(&self, epoch: u64) -> LineRef {

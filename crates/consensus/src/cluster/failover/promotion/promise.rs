@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use domain::access::registration::{CallerId, OPERATORS_MIN};
 use domain::apply::planted::{self, Fault};
 use domain::state::State;
 use domain::topology::promotion::{FreezeId, PromotionOrder, Terms, ends_at};
@@ -440,6 +441,21 @@ impl Failover {
         (self.verifier)(state, order).map_err(Error::Promotion)
     }
 
+    /// Whether present or former operators signed the order, and a member runs the line that it
+    /// starts. That member validated it against the state from which the line continues.
+    fn has_started_at_member(&self, state: &State, order: &PromotionOrder) -> bool {
+        let act = order.act().digest();
+        let signers = order.by.iter().filter(|(id, approval)| {
+            let holder = CallerId::Operator((*id).clone());
+            approval.statement.arguments == act
+                && state.registrations().any(|known| known.holder == holder)
+        });
+        let members = state.nodes_of(&order.terms.centre);
+        let mut lines = members.flat_map(|member| self.monitor.main_lines(member));
+        signers.count() >= OPERATORS_MIN as usize
+            && lines.any(|line| line.runs && line.beginning == Some(order.terms.line()))
+    }
+
     fn validate_terms(
         &self,
         state: &State,
@@ -447,6 +463,14 @@ impl Failover {
         standing: &EpochStanding,
         has_begun: bool,
     ) -> Result<(), Error> {
+        if has_begun
+            && self.is_fenced_by(&order.terms, standing)
+            && self.has_started_at_member(state, order)
+        {
+            // The dropped records may have retired a signer, or raised the number of approvals. To
+            // refuse now would keep two primaries serving, and that retirement from being held.
+            return (self.verifier)(state, order).map_err(Error::Promotion);
+        }
         let is_later = order.terms.epoch > state.header().epoch.saturating_add(1);
         if is_later && self.is_fenced_by(&order.terms, standing) {
             // This node missed some epochs, so it cannot check the order's node list. It only has

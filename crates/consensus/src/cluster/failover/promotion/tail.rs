@@ -126,13 +126,18 @@ impl Failover {
 
     /// The end of the audit hash chain at the moment when the main line of `epoch` started.
     pub(crate) async fn initial_audit_head(&self, epoch: u64) -> Result<audit::Head, Error> {
+        Ok(self.initial_state(epoch).await?.header().audit)
+    }
+
+    /// The state from which the main line of `epoch` started.
+    pub(crate) async fn initial_state(&self, epoch: u64) -> Result<Box<State>, Error> {
         let main = self.local.main();
         let reference = main.reference();
         if reference.epoch == epoch {
-            return Ok(main.initial_audit_head());
+            return Ok(Box::new(main.inner.shared.base().clone()));
         }
         let path = layout::epoch_genesis(self.local.data(), &LineRef { epoch, ..reference });
-        blocking(move || Ok(image::read(&path)?.state.header().audit)).await
+        blocking(move || Ok(Box::new(image::read(&path)?.state))).await
     }
 }
 

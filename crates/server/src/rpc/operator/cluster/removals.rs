@@ -44,6 +44,14 @@ pub(super) fn reasons(state: &State) -> Vec<Reason> {
              it with tidemark backup restore --operators (docs/removed-access.md)"
         ));
     }
+    let is_late = |one: &DroppedHistory| one.cause != Cause::Branch && one.unanswered > 0;
+    if let Some(session) = &state.header().fence
+        && ledger::histories(state).any(is_late)
+    {
+        texts.push(format!(
+            "holds placed since {session} opened do not apply on its branch: make those removals again with --both-lines"
+        ));
+    }
     let holds = texts.into_iter().map(|text| (Verdict::Warning, text));
     holds
         .chain(ledger::histories(state).filter_map(|one| gap(state, one)))

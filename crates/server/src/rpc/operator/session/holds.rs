@@ -28,7 +28,7 @@ pub(super) async fn list(
     let histories = ledger::histories(&state)
         .filter(|one| body.session.is_empty() || one.id.as_str() == body.session);
     let mut response = operator::ListHoldsResponse {
-        histories: histories.map(history_message).collect(),
+        histories: histories.map(|one| history_message(&state, one)).collect(),
         ..Default::default()
     };
     if !body.session.is_empty() {
@@ -50,7 +50,7 @@ pub(super) async fn list(
     Ok(response)
 }
 
-fn history_message(history: &DroppedHistory) -> operator::DroppedHistory {
+fn history_message(state: &State, history: &DroppedHistory) -> operator::DroppedHistory {
     let cause = match history.cause {
         Cause::Branch => "branch",
         Cause::Promotion { .. } => "promotion",
@@ -64,6 +64,7 @@ fn history_message(history: &DroppedHistory) -> operator::DroppedHistory {
         gap_start_time: history.gap.map(|gap| convert::time(gap.from)),
         gap_end_time: history.gap.and_then(|gap| gap.until).map(convert::time),
         gap_accepted: history.is_gap_accepted,
+        pausing_session: convert::text_or_empty(state.header().fence.as_ref()),
     }
 }
 

@@ -36,6 +36,7 @@ mod holds;
 mod older_repeats;
 mod readiness;
 mod rollover;
+mod trail;
 pub(super) mod unplanned;
 
 /// Sessions are listed up to this far in the past and in the future, in milliseconds.
@@ -57,6 +58,8 @@ service! {
         -> operator::AnswerHoldsResponse = holds::answer;
     fn list_holds(operator::ListHoldsRequest) -> operator::ListHoldsResponse = holds::list;
     fn waive_holds(operator::WaiveHoldsRequest) -> operator::WaiveHoldsResponse = holds::waive;
+    fn supply_trail(tonic::Streaming<operator::SupplyTrailRequest>)
+        -> operator::SupplyTrailResponse = trail::supply;
     fn get_evidence(operator::GetEvidenceRequest)
         -> operator::GetEvidenceResponse = evidence::evidence;
     fn list_sessions(operator::ListSessionsRequest) -> operator::ListSessionsResponse = list;

@@ -1,0 +1,148 @@
+//! Prepares the holds with which a restored cluster starts (I13).
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use credential::keys::keyring::Keyring;
+use domain::access::registration::{CallerId, OPERATORS_MIN};
+use domain::audit::RepeatReason;
+use domain::removal::ledger::{self, Cause, ITEMS_MAX};
+use domain::removal::{Removal, hold};
+use domain::schedule::session::{AccessTarget, MustRepeat};
+use domain::{OperatorId, State};
+use evidence::export::dropped::{DroppedRemovals, KnownChain, TrailError, TrailReader};
+
+use super::file::VerifiedBackup;
+use crate::bootstrap::Plan;
+use crate::commands::sessions::session::trail::read_chunks;
+use crate::exit::Failure;
+
+/// The removals that came after a backup.
+pub(super) struct LaterRemovals {
+    /// The backup's state, with the items.
+    pub(super) state: State,
+    pub(super) count: usize,
+    pub(super) warnings: Vec<String>,
+}
+
+impl LaterRemovals {
+    /// Reads the trail, if there is one, and checks that enough operators stay without a hold.
+    pub(super) fn prepare(
+        trail: Option<&Path>,
+        opened: &VerifiedBackup,
+        keyring: &Keyring,
+        plan: &Plan,
+        by: &OperatorId,
+    ) -> Result<Self, Failure> {
+        let found = trail
+            .map(|path| read(path, opened, keyring))
+            .transpose()?
+            .unwrap_or_default();
+        // Whoever restores has the key file and could sign anything, so unsigned records count too.
+        let (mut items, mut warnings) = ([found.signed, found.unsigned].concat(), found.warnings);
+        let mut state = State::clone(&opened.state);
+        let mut callers: Vec<_> = plan
+            .operators
+            .iter()
+            .cloned()
+            .map(CallerId::Operator)
+            .collect();
+        callers.extend(plan.front_ends.iter().cloned().map(CallerId::FrontEnd));
+        callers.extend(plan.back_ends.iter().cloned().map(CallerId::BackEnd));
+        items.extend(callers.iter().filter_map(|id| carry_hold(&state, id)));
+        if items.len() > ITEMS_MAX {
+            return Err(Failure::pre_check(
+                TrailError::TooMany("removals").to_string(),
+            ));
+        }
+        let retired = items
+            .iter()
+            .filter(|item| item.kind == RepeatReason::CallerRetirement);
+        let retired: BTreeSet<_> = retired.map(|item| &item.of).collect();
+        callers.retain(|id| retired.contains(&AccessTarget::Caller(id.clone())));
+        check_operators(&state, plan, by, &callers)?;
+        warnings.extend(
+            callers
+                .iter()
+                .map(|id| format!("{id} lost its access, so its new certificate starts on hold")),
+        );
+        let from = plan
+            .calendar
+            .zone
+            .format(found.covered_until.max(opened.backup.clock));
+        let remedy = match trail {
+            Some(_) => "the trail does not prove that nothing else was removed",
+            None => "pass the old cluster's audit export or feed with --audit FILE",
+        };
+        warnings.push(format!(
+            "access that was removed after {from} may work again: {remedy}"
+        ));
+        let count = items.len();
+        if trail.is_some() || count > 0 {
+            ledger::preload(&mut state, &opened.backup, items, found.covered_until);
+        }
+        Ok(Self {
+            state,
+            count,
+            warnings,
+        })
+    }
+}
+
+fn read(
+    path: &Path,
+    opened: &VerifiedBackup,
+    keyring: &Keyring,
+) -> Result<DroppedRemovals, Failure> {
+    let known = KnownChain {
+        cause: Cause::Restore,
+        cluster: opened.backup.cluster,
+        head: opened.backup.audit,
+        earlier: BTreeSet::new(),
+        backup_clock: Some(opened.backup.clock),
+    };
+    let invalid = |error: TrailError| {
+        Failure::mismatch(format!("{}: {error}; nothing was written", path.display()))
+            .next("pass an audit export or feed of the old cluster that goes on after the backup, and its latest key file")
+    };
+    let mut reader = TrailReader::new(known, &opened.state, keyring);
+    read_chunks(path, |chunk| reader.take(&chunk).map_err(invalid))?;
+    reader.finish().map_err(invalid)
+}
+
+/// A hold in the backup names the caller's old key. Returns an item that holds the new one.
+fn carry_hold(state: &State, id: &CallerId) -> Option<MustRepeat> {
+    let mut holds = hold::on(state, &AccessTarget::Caller(id.clone()));
+    let (item, _) = holds.find(|(_, held)| matches!(held, Removal::Caller(_)))?;
+    Some(MustRepeat {
+        kind: RepeatReason::CallerRetirement,
+        removals: vec![Removal::Caller(None)],
+        ..item.change.clone()
+    })
+}
+
+fn check_operators(
+    state: &State,
+    plan: &Plan,
+    by: &OperatorId,
+    held: &[CallerId],
+) -> Result<(), Failure> {
+    let is_held = |id: &OperatorId| held.contains(&CallerId::Operator(id.clone()));
+    let names: Vec<_> = plan
+        .operators
+        .iter()
+        .filter(|id| is_held(id))
+        .map(ToString::to_string)
+        .collect();
+    let need = state.policy().approvals.max(OPERATORS_MIN) as usize;
+    if names.is_empty() || (plan.operators.len() - names.len() >= need && !is_held(by)) {
+        return Ok(());
+    }
+    let what = format!(
+        "these operators lost their access and would start on hold: {}; nothing was written",
+        names.join(", ")
+    );
+    Err(Failure::pre_check(what).next(format!(
+        "name at least {need} other people with --operators NAME,NAME, and one of them with --by"
+    )))
+}

@@ -1,0 +1,284 @@
+//! Removed access stays removed after a promotion with loss (I13).
+
+use client::rpc;
+use domain::removal::RemovedAccess;
+use domain::schedule::session::AccessTarget;
+use proto::token::v1::token_service_client::TokenServiceClient;
+use tests::calls::send;
+use tests::cast::{CARD, CHAN, CHEUNG, LEE, NG, TAM, WONG};
+use tests::cluster::WEST;
+use tests::login::By;
+
+use super::harness::*;
+use crate::cluster::{Cluster, PRIMARY, SECONDARY, until, until_ok};
+use crate::exit::LOSS;
+use crate::grpc_clients::GrpcClients;
+use crate::killed::{PrimaryState, promote};
+
+const GAP: &str = "may work again";
+
+fn degrade(cluster: &mut Cluster) {
+    cluster.wait_until_protected();
+    cluster.kill(&SECONDARY);
+    suspend_without_secondary(cluster);
+}
+
+fn suspend_without_secondary(cluster: &Cluster) {
+    change(cluster, &format!("account suspend {} --node 1", CHAN.id));
+}
+
+fn approve(cluster: &Cluster, who: &str, primary: PrimaryState) -> String {
+    let mut printed = String::new();
+    until_ok("the promotion is approved", || {
+        let (code, text) = cluster.operator(&promote(who, primary));
+        printed.clone_from(&text);
+        [0, LOSS].contains(&code).then_some(()).ok_or(text)
+    });
+    printed
+}
+
+fn fail_over(cluster: &mut Cluster, second: &str) {
+    cluster.kill(&PRIMARY);
+    cluster.spawn(&SECONDARY);
+    for node in SECONDARY {
+        wait_for(cluster, &format!("status --node {node}"), "epoch 1");
+    }
+    approve(cluster, "alice", PrimaryState::Dead);
+    let text = approve(cluster, second, PrimaryState::Dead);
+    assert!(
+        text.contains(GAP) && text.contains("--audit FILE"),
+        "{text}"
+    );
+}
+
+fn role_works(grpc: &GrpcClients) -> bool {
+    let front = grpc.cluster.front_at(WEST);
+    let login = grpc
+        .cluster
+        .log_in_at(&front, &CHEUNG, CHEUNG.card_option(), CARD, By::Card);
+    let Ok(token) = grpc.runtime.block_on(login) else {
+        return false;
+    };
+    let back: Vec<_> = grpc
+        .cluster
+        .back()
+        .iter()
+        .filter(|at| at.node == 4)
+        .cloned()
+        .collect();
+    let message = token.introspection_request(token.scope(), false);
+    let response = send(&back, &message, rpc!(TokenServiceClient::introspect_token));
+    format!("{:?}", grpc.runtime.block_on(response)).contains("viewer")
+}
+
+#[test]
+fn five_removals_are_held_once_one_old_node_returns_and_outlast_reinstatement_i13() {
+    let (mut cluster, grpc) = start();
+    grpc.runtime.block_on(grpc.cluster.sets_up_app(&WONG));
+    let clients = ["trading", "wiki"].map(|id| register_client(&cluster, id));
+    approve_twice(
+        &cluster,
+        "application register dms --for administrators --role viewer",
+    );
+    let made = change(
+        &cluster,
+        &format!("account grant-role {} dms/viewer", CHEUNG.id),
+    );
+    run(
+        &cluster,
+        &format!(
+            "request approve {} --as bob",
+            made["request"].as_str().unwrap()
+        ),
+    );
+    let shown = run(&cluster, &format!("account show {}", WONG.id));
+    let app = shown["authenticators"][0]["id"].as_str().unwrap();
+
+    degrade(&mut cluster);
+    change(
+        &cluster,
+        &format!("account remove-role {} dms/viewer", CHEUNG.id),
+    );
+    change(
+        &cluster,
+        &format!("account revoke-authenticator {} {app}", WONG.id),
+    );
+    change(&cluster, "application retire trading");
+    approve_twice(&cluster, "application update wiki --new-secret");
+    for person in [&LEE, &NG] {
+        change(
+            &cluster,
+            &format!("account suspend {} --as carol", person.id),
+        );
+    }
+    change(&cluster, "caller retire operator/carol");
+    wait_for(&cluster, "audit list --node 1", "CallerRetired");
+    // The old primary must stop, although it has retired one of the signers.
+    fail_over(&mut cluster, "carol");
+    grpc.runtime.block_on(grpc.cluster.at("2023-06-10 18:20"));
+    let tried = || {
+        [
+            card_works(&grpc, WEST, &CHAN),
+            role_works(&grpc),
+            app_works(&grpc, WEST, &WONG),
+            secret_works(&grpc, WEST, &clients[0]),
+            secret_works(&grpc, WEST, &clients[1]),
+        ]
+    };
+    until("west serves", || card_works(&grpc, WEST, &TAM));
+    assert_eq!(tried(), [true; 5], "the gap is real");
+    assert_prints(&cluster, "status", GAP);
+    assert_prints(&cluster, "doctor", GAP);
+    let (_, answer) = history(&cluster, "promotion");
+    approve_twice(&cluster, &format!("{answer} --accept-gap"));
+    assert!(!printed(&cluster, "status").contains(GAP));
+
+    cluster.spawn(&[1]);
+    wait_for(&cluster, "status --node 4", "operator/carol is on hold");
+    assert_eq!(tried(), [false; 5]);
+    assert!(card_works(&grpc, WEST, &WONG), "only the app is held");
+    assert!(
+        history(&cluster, "promotion").0["gap"].is_object(),
+        "one node is no majority"
+    );
+    cluster.operator(&words(&format!(
+        "{answer} --repeat-all --node 4 --as carol"
+    )));
+    assert_eq!(history(&cluster, "promotion").0["held"], 8);
+
+    cluster.spawn(&[2, 3]);
+    for node in PRIMARY {
+        wait_for(&cluster, &format!("status --node {node}"), "has stopped");
+    }
+    until("the gap closes", || {
+        history(&cluster, "promotion").0["gap"].is_null()
+    });
+    let reinstate = "centre reinstate --centre east --node 4 --confirm east --reason test";
+    assert_prints(
+        &cluster,
+        reinstate,
+        "8 dropped removals of access are on hold",
+    );
+    run(&cluster, &format!("{reinstate} --as bob"));
+
+    let waive = format!("{answer} --waive-all --actor operator/carol");
+    change(&cluster, &waive);
+    assert!(!card_works(&grpc, WEST, &LEE));
+    assert_eq!(
+        change(&cluster, &format!("{waive} --as bob"))["answered"],
+        2
+    );
+    assert!(card_works(&grpc, WEST, &LEE));
+    assert_eq!(run(&cluster, &format!("{answer} --repeat-all"))["held"], 0);
+    assert_eq!(tried(), [false; 5]);
+    assert!(!printed(&cluster, "status").contains("on hold"));
+}
+
+#[test]
+fn removals_of_a_fenced_primary_are_held_when_the_promotion_returns_i13() {
+    let (cluster, grpc) = start();
+    cluster.wait_until_protected();
+    approve(&cluster, "alice", PrimaryState::Alive);
+    suspend_without_secondary(&cluster);
+    let text = approve(&cluster, "bob", PrimaryState::Alive);
+    assert!(
+        text.contains("1 dropped removals") && !text.contains(GAP),
+        "{text}"
+    );
+    until("west serves", || card_works(&grpc, WEST, &TAM));
+    assert!(!card_works(&grpc, WEST, &CHAN));
+}
+
+#[test]
+fn files_replace_a_destroyed_primary_and_forged_records_gain_nothing_i13() {
+    let (mut cluster, grpc) = start();
+    approve_twice(&cluster, "application register billing --role viewer,payer");
+    degrade(&mut cluster);
+    approve_twice(&cluster, "application update billing --role viewer");
+    grpc.runtime.block_on(grpc.cluster.at("2023-06-10 18:10"));
+    change(&cluster, "caller retire operator/carol");
+    let mut lines = feed(&cluster, &["CallerRetired"]);
+    let signed = export(&cluster, "old.audit");
+    fail_over(&mut cluster, "bob");
+    until("west serves", || card_works(&grpc, WEST, &CHAN));
+    let (before, answer) = history(&cluster, "promotion");
+    let reuse = "node add 1001 --centre east --address 127.0.0.1:25001 --reason test";
+    assert_prints(&cluster, reuse, "would wipe node 1");
+
+    let mut altered = std::fs::read(&signed).unwrap();
+    *altered.last_mut().unwrap() ^= 1;
+    let mut holed = lines.clone();
+    holed.retain(|line| !line.contains("AccountSuspended"));
+    for (file, why) in [
+        (save(&cluster, "empty", ""), "neither an audit export"),
+        (
+            save(&cluster, "altered", altered),
+            "not signed by a trusted key",
+        ),
+        (
+            save(
+                &cluster,
+                "edited",
+                lines.join("\n").replace(CHAN.id, LEE.id),
+            ),
+            "does not match its hash",
+        ),
+        (
+            save(&cluster, "holed", holed.join("\n")),
+            "missing or altered",
+        ),
+        (save(&cluster, "early", &lines[0]), "does not continue"),
+        (export(&cluster, "new.audit"), "of the new main line"),
+        ("absent".to_owned(), "cannot read"),
+    ] {
+        assert_prints(&cluster, &format!("{answer} --audit {file}"), why);
+    }
+    assert_eq!(
+        run(&cluster, &format!("{answer} --audit {signed} --dry-run"))["added"],
+        3
+    );
+    assert_eq!(history(&cluster, "promotion").0, before);
+
+    let mut forged = record(
+        lines
+            .iter()
+            .find(|line| line.contains("CallerRetired"))
+            .unwrap(),
+    );
+    forged.removed = Some(Box::new(RemovedAccess {
+        of: AccessTarget::Caller("operator/bob".parse().unwrap()),
+        removals: vec![domain::removal::Removal::Caller(None)],
+    }));
+    forge(&mut lines, forged);
+    // A crash leaves half a line, and the restarted feed repeats events.
+    let (all, torn) = (lines.join("\r\n"), &lines[1][..40]);
+    let messy = save(
+        &cluster,
+        "messy",
+        format!("\u{feff}watching node 1\n{torn}{all}\n{all}\n{torn}"),
+    );
+    assert_prints(
+        &cluster,
+        &format!("{answer} --audit {messy}"),
+        "operator/bob is NOT held",
+    );
+    assert!(!card_works(&grpc, WEST, &CHAN));
+    assert_eq!(history(&cluster, "promotion").0["gap"], before["gap"]);
+    let list = format!("{answer} --list --as bob");
+    assert!(
+        !run(&cluster, &list).to_string().contains("billing/payer"),
+        "that takes two operators"
+    );
+
+    let supplied = run(&cluster, &format!("{answer} --audit {signed}"));
+    assert_eq!(supplied["added"], 1);
+    assert!(
+        supplied["history"]["gap"]["from"]
+            .as_str()
+            .unwrap()
+            .contains("18:1"),
+        "{supplied}"
+    );
+    assert_prints(&cluster, &list, "billing/payer");
+    assert_prints(&cluster, "status", GAP);
+}

@@ -1,0 +1,140 @@
+//! Removed access stays removed after a restore (I13).
+
+use tests::cast::{CHAN, TAM, WONG};
+use tests::cluster::{EAST, S2};
+
+use super::harness::*;
+use crate::cluster::{ALL, until};
+use crate::exit::{MISMATCH, PRE_CHECK};
+
+#[test]
+fn restore_holds_later_removals_from_the_start_or_warns_until_it_gets_the_trail_i13() {
+    let (mut old, mut grpc) = start();
+    grpc.runtime.block_on(grpc.cluster.sets_up_app(&WONG));
+    let early = export(&old, "early.audit");
+    let backup = back_up(&old);
+    change(&old, &format!("account suspend {}", CHAN.id));
+    change(&old, &format!("account revoke-otp {}", WONG.id));
+    let trail = export(&old, "old.audit");
+    old.kill(&ALL);
+    let (refused, code, text) = restore(&old, &backup, &format!("--by alice --audit {early}"));
+    assert!(code == MISMATCH && !refused.path("").exists(), "{text}");
+
+    for (flag, expected, time) in [
+        (String::new(), "--audit FILE", "2023-06-10 18:20"),
+        (
+            format!("--audit {trail}"),
+            "2 removals of access start on hold",
+            "2023-06-10 18:40",
+        ),
+    ] {
+        let new = restored(&old, &backup, &format!("--by alice {flag}"), expected);
+        move_people(&mut grpc, &new);
+        grpc.runtime.block_on(grpc.cluster.at(time));
+        until("people log in", || card_works(&grpc, EAST, &TAM));
+        let tried = || {
+            [
+                card_works(&grpc, EAST, &CHAN),
+                app_works(&grpc, EAST, &WONG),
+            ]
+        };
+        let warns = || {
+            let text = printed(&new, "doctor").to_lowercase();
+            text.lines()
+                .any(|line| line.contains("removal-gap") && line.contains("warn"))
+        };
+        let (_, answer) = history(&new, "restore");
+        if flag.is_empty() {
+            assert_eq!(tried(), [true; 2]);
+            assert_prints(&new, "status", "may work again");
+            assert!(warns());
+            for added in [2, 0] {
+                assert_eq!(
+                    run(&new, &format!("{answer} --audit {trail}"))["added"],
+                    added
+                );
+            }
+        }
+        assert!(!warns());
+        assert_eq!(tried(), [false; 2]);
+        let listed = run(&new, &format!("{answer} --list"));
+        let waive = format!(
+            "{answer} --waive {}",
+            listed["items"][0]["item"].as_str().unwrap()
+        );
+        change(&new, &waive);
+        assert!(!card_works(&grpc, EAST, &CHAN));
+        change(&new, &format!("{waive} --as bob"));
+        run(&new, &format!("{answer} --repeat-all"));
+        assert_eq!(tried(), [true, false]);
+    }
+}
+
+#[test]
+fn held_operators_answer_nothing_and_a_restore_with_others_is_the_way_out_i13() {
+    let (mut old, _grpc) = start();
+    let backup = back_up(&old);
+    change(&old, "caller retire operator/bob");
+    let trail = export(&old, "old.audit");
+    old.kill(&ALL);
+    let pair = "--by alice --operators alice,bob";
+    let (_, code, text) = restore(&old, &backup, &format!("{pair} --audit {trail}"));
+    assert!(code == PRE_CHECK && text.contains("--operators"), "{text}");
+
+    let stuck = restored(&old, &backup, pair, "--audit");
+    let (_, answer) = history(&stuck, "restore");
+    run(&stuck, &format!("{answer} --audit {trail}"));
+    assert_prints(&stuck, "status", "holds leave 1 of the 2 operators");
+    let waive = format!("{answer} --waive-all --reason test");
+    run(&stuck, &waive);
+    assert_prints(&stuck, &format!("{waive} --as bob"), "CALLER_");
+    assert_eq!(history(&stuck, "restore").0["held"], 1);
+
+    let backup = back_up(&stuck);
+    assert_eq!(restore(&stuck, &backup, "--by alice").1, PRE_CHECK);
+    let new = restored(
+        &stuck,
+        &backup,
+        &format!("{pair},dave"),
+        "operator/bob lost its access",
+    );
+    assert_prints(&new, &format!("{waive} --as bob"), "CALLER_");
+    change(&new, &format!("{answer} --accept-gap"));
+    assert_eq!(
+        change(&new, &format!("{answer} --accept-gap --as dave"))["done"],
+        true
+    );
+}
+
+#[test]
+fn open_branch_stays_a_gap_in_an_export_and_its_removals_come_from_the_feed_i13() {
+    let (old, grpc) = start();
+    let backup = back_up(&old);
+    grpc.runtime.block_on(grpc.cluster.session_2());
+    change(&old, &format!("account suspend {}", CHAN.id));
+    grpc.runtime.block_on(grpc.cluster.at("2023-06-10 22:50"));
+    change(&old, "caller retire operator/carol");
+    let dry_run = |file: &str| {
+        restore(
+            &old,
+            &backup,
+            &format!("--by alice --dry-run --audit {file}"),
+        )
+        .2
+    };
+    let text = dry_run(&export(&old, "old.audit"));
+    assert!(
+        text.contains(&format!("may lack removals of {S2}")),
+        "{text}"
+    );
+    assert!(
+        text.contains("1 removals") && !text.contains("22:5"),
+        "{text}"
+    );
+
+    // A feed may print a branch before the main line.
+    let mut lines = feed(&old, &["AccountSuspended", "CallerRetired"]);
+    lines.sort_by_key(|line| line.contains("\"line\":\"main\""));
+    let text = dry_run(&save(&old, "sorted", lines.join("\n")));
+    assert!(text.contains("2 removals"), "{text}");
+}

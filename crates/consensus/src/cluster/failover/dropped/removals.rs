@@ -1,0 +1,321 @@
+//! Puts on hold the removals that a promotion dropped, as soon as a node that has them responds
+//! (I13).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use domain::apply::outcome;
+use domain::audit::{Head, Kind, Verdict};
+use domain::removal::ledger::{self, Cause, Coverage, DroppedHistory};
+use domain::removal::{self, ItemCollector};
+use domain::schedule::session::MustRepeat;
+use domain::topology::centre::Centres;
+use domain::topology::centre::nodes::Change;
+use domain::topology::cluster::Centre;
+use domain::{NodeId, SessionId, State, UnixMs};
+use futures::stream::{FuturesUnordered, StreamExt as _};
+
+use super::{PAGE, RECORDS_MAX, TailSummary, failed};
+use crate::cluster::audit::transfer::{TrailId, TrailSource};
+use crate::cluster::{Error, Node, blocking};
+use crate::replication::Proposal;
+use crate::replication::line::propose::outcome_name;
+use crate::storage::{files, layout};
+
+const POLL_EVERY: Duration = Duration::from_millis(200);
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+/// Iterates over this cluster's promotions whose dropped records were not all read, with the epoch
+/// that each ended. An accepted gap or a signed loss of none does not show that there are none.
+pub fn unread(state: &State) -> impl Iterator<Item = (&DroppedHistory, u64)> {
+    ledger::histories(state).filter_map(|history| {
+        let Cause::Promotion { epoch } = history.cause else {
+            return None;
+        };
+        let is_read = history.coverage == Some(Coverage::Complete);
+        (history.cluster == state.cluster() && !is_read).then_some((history, epoch))
+    })
+}
+
+/// Background task. The leader reads the retired nodes, and a wiped node its own former trail.
+pub(crate) async fn follow(node: &Node) {
+    let mut readers = BTreeMap::new();
+    loop {
+        let (state, mut pause) = (node.main().state(), POLL_EVERY);
+        let histories: Vec<_> = unread(&state).collect();
+        for (history, epoch) in histories {
+            // Another promotion may drop what was recorded, so each epoch starts again.
+            let key = (state.header().epoch, history.id.clone());
+            let reader = readers
+                .entry(key)
+                .or_insert_with(|| RemovalReader::new(node, history, epoch));
+            if let Err(error) = Box::pin(reader.poll(&state)).await {
+                tracing::warn!(history = %history.id, %error, "cannot hold the dropped removals yet; retrying");
+                pause = RETRY_AFTER;
+            }
+        }
+        tokio::time::sleep(pause).await;
+    }
+}
+
+/// Records the dropped removals of the nodes that a membership change would wipe.
+///
+/// # Errors
+/// If the change must wait, because such a node has not been read.
+#[crate::boxed]
+pub async fn record_before_wipe(node: &Node, change: &Change) -> Result<(), Error> {
+    let state = node.main().state();
+    let is_wiped = |old: &NodeId| change.add.iter().any(|new| new.id.slot() == old.slot());
+    let wiped: Vec<NodeId> = node.peers().other_ids().filter(is_wiped).collect();
+    let histories: Vec<_> = unread(&state).collect();
+    for (history, epoch) in histories {
+        let mut reader = RemovalReader::new(node, history, epoch);
+        let tail = change.tail.as_ref().filter(|tail| tail.epoch == epoch);
+        let mut sources: BTreeSet<NodeId> = wiped
+            .iter()
+            .copied()
+            .filter(|id| reader.is_in_epoch(*id))
+            .collect();
+        sources.extend(tail.into_iter().flat_map(|tail| &tail.read));
+        if let Err(error) = Box::pin(reader.read_peers(sources)).await {
+            return Err(failed(format!(
+                "the removals that {} dropped are not on hold yet ({error}). Repeat the command; if a \
+                 node stays unreadable, stop it and keep its disk",
+                history.id
+            )));
+        }
+        // A reinstatement has read a majority, or leaves the other nodes alone.
+        if tail.is_some() || reader.is_complete || history.open_gap().is_none() {
+            continue;
+        }
+        let centres = reader.start().await.ok().and_then(|(_, centres)| centres);
+        let old = centres.iter().flat_map(|all| &all.primary.nodes);
+        let is_unread = |id: &NodeId| {
+            wiped.contains(id) && !change.remove.contains(id) && !reader.read.contains(id)
+        };
+        if let Some(id) = old.map(|one| one.id).find(is_unread) {
+            return Err(failed(format!(
+                "this would wipe node {id}, which may have the only record of removed access. Start \
+                 it, or use a number that no node has had. If its disk is lost, two operators first \
+                 run tidemark session answer-holds {} --accept-gap",
+                history.id
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Reads one promotion's dropped records, and records their must-repeat items.
+struct RemovalReader {
+    node: Node,
+    history: SessionId,
+    head: Option<Head>,
+    epoch: u64,
+    /// The stopped or wiped nodes whose items are recorded.
+    read: BTreeSet<NodeId>,
+    /// The ends of their trails. Nodes usually share one, which is fetched once.
+    heads: Vec<Head>,
+    /// Whether the old primary changed its nodes, so that its majority is unknown.
+    has_other_members: bool,
+    is_complete: bool,
+}
+
+impl RemovalReader {
+    fn new(node: &Node, history: &DroppedHistory, epoch: u64) -> Self {
+        Self {
+            node: node.clone(),
+            history: history.id.clone(),
+            head: history.head,
+            epoch,
+            read: BTreeSet::new(),
+            heads: Vec::new(),
+            has_other_members: false,
+            is_complete: false,
+        }
+    }
+
+    fn is_in_epoch(&self, peer: NodeId) -> bool {
+        let mut lines = self.node.monitor().main_lines(peer);
+        lines.any(|line| line.epoch == self.epoch)
+    }
+
+    async fn poll(&mut self, state: &State) -> Result<(), Error> {
+        let main = self.node.main();
+        let Some(centres) = state.centres().filter(|_| main.running().is_ok()) else {
+            return Ok(());
+        };
+        let mut peers = BTreeSet::new();
+        for id in centres.retired.keys().copied() {
+            if self.read.contains(&id) {
+                continue;
+            }
+            if id.slot() == self.node.id().slot() {
+                self.read_former_trail(id).await?;
+            } else if main.is_leader() && centres.node_in_slot(id).is_none() && self.is_in_epoch(id)
+            {
+                peers.insert(id);
+            }
+        }
+        self.read_peers(peers).await
+    }
+
+    /// A machine that was believed lost is wiped when it returns, but keeps its audit trails.
+    async fn read_former_trail(&mut self, id: NodeId) -> Result<(), Error> {
+        let name = layout::line_name(&self.node.dropped_tails().main_of(self.epoch));
+        let folder = layout::former_audit(self.node.data(), id).join(name);
+        if blocking(move || Ok(files::is_dir(&folder))).await? {
+            let (items, _) = self.collect(TrailSource::FormerNode(id), None).await?;
+            self.record(items, None).await?;
+        }
+        self.read.insert(id);
+        Ok(())
+    }
+
+    /// Reads each node as soon as it has stopped, so that a silent one delays no hold.
+    async fn read_peers(&mut self, peers: BTreeSet<NodeId>) -> Result<(), Error> {
+        let node = self.node.clone();
+        let (tails, mut requests) = (node.dropped_tails(), FuturesUnordered::new());
+        for id in peers {
+            requests.push(async move { (id, tails.request_tail_with_retry(id).await) });
+        }
+        let mut result = Ok(());
+        while let Some((id, response)) = requests.next().await {
+            let read = match response {
+                Ok(summary) if summary.epoch == self.epoch => self.read_peer(id, summary).await,
+                Ok(_) => Ok(()),
+                Err(error) => Err(error),
+            };
+            if self.is_complete {
+                return Ok(());
+            }
+            result = result.and(read);
+        }
+        result
+    }
+
+    async fn read_peer(&mut self, id: NodeId, summary: TailSummary) -> Result<(), Error> {
+        if !self.heads.contains(&summary.head) {
+            let (items, until) = self.collect(TrailSource::Peer(id), Some(summary)).await?;
+            self.record(items, until.map(Coverage::Until)).await?;
+            self.heads.push(summary.head);
+        }
+        let (_, centres) = self.start().await?;
+        if centres.is_some_and(|centres| self.completes_majority(&centres, id)) {
+            self.record(Vec::new(), Some(Coverage::Complete)).await?;
+            self.is_complete = true;
+        }
+        self.read.insert(id);
+        Ok(())
+    }
+
+    /// Whether every quorum of the old line includes a node that was read, counting `last`. During
+    /// a switchover both centres vote, and the promotion itself read one of them.
+    fn completes_majority(&self, old: &Centres, last: NodeId) -> bool {
+        let now = self.node.centres();
+        let is_read = |id: NodeId| {
+            // A former trail lacks the entries that were not applied.
+            let is_whole = self.read.contains(&id) && id.slot() != self.node.id().slot();
+            id == last || is_whole || (old.switch.is_some() && now.of_node(id).is_some())
+        };
+        let has_majority = |centre: &Centre| {
+            centre.nodes.iter().filter(|one| is_read(one.id)).count() > centre.nodes.len() / 2
+        };
+        !self.has_other_members && has_majority(&old.primary) && has_majority(old.voting())
+    }
+
+    /// The audit head and the centres at the promotion. A node that joined after a later promotion
+    /// does not know those centres.
+    async fn start(&self) -> Result<(Head, Option<Centres>), Error> {
+        let next = self.epoch.saturating_add(1);
+        match self.node.failover().initial_state(next).await {
+            Ok(state) => Ok((state.header().audit, state.centres().cloned())),
+            Err(error) => Ok((self.head.ok_or(error)?, None)),
+        }
+    }
+
+    /// Returns the source's items, and the time of its last record that is known to be committed.
+    /// Later records count too: another node may have acknowledged them.
+    async fn collect(
+        &mut self,
+        source: TrailSource,
+        summary: Option<TailSummary>,
+    ) -> Result<(Vec<MustRepeat>, Option<UnixMs>), Error> {
+        let (began, centres) = self.start().await?;
+        let (tails, end) = (
+            self.node.dropped_tails(),
+            summary.map(|one| one.head.sequence),
+        );
+        let line = tails.main_of(self.epoch);
+        let from = tails
+            .divergence_point(source, &line, began, end.unwrap_or(u64::MAX))
+            .await?;
+        if from.is_none() {
+            // A rival promotion's line shares no record with this one, if this one is whole.
+            tails.audit.durable_audit(&line).await?;
+        }
+        let primary = centres
+            .map(|all| format!("{}:", all.primary.name))
+            .unwrap_or_default();
+        let (trail, mut next) = (TrailId::Line(line), from);
+        let (mut collector, mut until, mut count) = (ItemCollector::default(), None, 0);
+        let mut head: Option<Head> = None;
+        let lacks =
+            |at: Option<u64>| failed(format!("{source} lacks audit record {}", at.unwrap_or(0)));
+        while count <= RECORDS_MAX {
+            let rows = source
+                .read(&tails.audit, &trail, next.unwrap_or(0), PAGE)
+                .await?;
+            if rows.is_empty() {
+                return match next.is_some() && next < end {
+                    true => Err(lacks(next)),
+                    false => Ok((collector.finish(), until)),
+                };
+            }
+            for row in rows {
+                if next.is_some_and(|next| next != row.sequence)
+                    || head.is_some_and(|head| !row.follows(&head))
+                {
+                    return Err(lacks(next));
+                }
+                (head, next) = (Some(row.head()), Some(row.sequence.saturating_add(1)));
+                count += 1;
+                collector.add(&row);
+                if summary.is_some_and(|one| row.sequence < one.uncommitted_from) {
+                    until = Some(row.at);
+                }
+                self.has_other_members |= row.kind == Kind::NodesChanged
+                    && row.verdict == Verdict::Done
+                    && row.detail.is_some_and(|text| text.starts_with(&primary));
+            }
+        }
+        Err(failed(format!("{source} has too many dropped records")))
+    }
+
+    /// Proposes whatever the main line does not have yet.
+    async fn record(
+        &self,
+        mut items: Vec<MustRepeat>,
+        coverage: Option<Coverage>,
+    ) -> Result<(), Error> {
+        let (main, id) = (self.node.main(), &self.history);
+        let state = main.state();
+        items.retain(|item| !ledger::is_stored(&state, id, item));
+        let gap = ledger::history(&state, id).and_then(|history| history.gap);
+        let coverage = coverage.filter(|coverage| match coverage {
+            Coverage::Until(at) => gap.is_some_and(|gap| gap.from < *at),
+            Coverage::Complete => true,
+        });
+        for command in removal::record_commands(id, items, coverage) {
+            let outcome = main
+                .propose(Proposal::by_node(self.node.id(), command))
+                .await?;
+            if !matches!(outcome.result, outcome::Result::Done(_)) {
+                let why = outcome_name(&outcome);
+                return Err(failed(format!(
+                    "the main line did not store the items: {why}"
+                )));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,107 @@
+//! Parses the audit feed's JSON lines, as crashes and log shippers leave them.
+
+use domain::audit::Row;
+use serde::Deserialize;
+
+use super::chain::ChainForest;
+use super::{MAIN, TrailError};
+
+const LINE_BYTES_MAX: usize = 8 << 20;
+/// A line is given up after this many braces that start no event.
+const ATTEMPTS_MAX: usize = 64;
+
+#[derive(Deserialize)]
+struct FeedEvent {
+    line: Option<String>,
+    hash: String,
+    record: serde_json::Value,
+}
+
+#[derive(Default)]
+pub(super) struct FeedParser {
+    pending: Vec<u8>,
+    lines: u64,
+    events: u64,
+    skipped: u64,
+    last_skipped: u64,
+}
+
+impl FeedParser {
+    pub(super) fn take(&mut self, part: &[u8], forest: &mut ChainForest) -> Result<(), TrailError> {
+        for piece in part.split_inclusive(|byte| *byte == b'\n') {
+            self.pending.extend_from_slice(piece);
+            if self.pending.len() > LINE_BYTES_MAX {
+                return Err(TrailError::Line(
+                    self.lines + 1,
+                    "it is too long for an audit event",
+                ));
+            }
+            if piece.ends_with(b"\n") {
+                self.end_line(forest)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// An event may start anywhere: after a shipper's prefix, or after the half line of a crash.
+    fn end_line(&mut self, forest: &mut ChainForest) -> Result<(), TrailError> {
+        let line = std::mem::take(&mut self.pending);
+        self.lines += 1;
+        let (mut rest, mut attempts, before) = (line.as_slice(), 0, self.events);
+        while attempts < ATTEMPTS_MAX
+            && let Some(start) = rest.iter().position(|byte| *byte == b'{')
+        {
+            rest = rest.get(start..).unwrap_or_default();
+            let mut values = serde_json::Deserializer::from_slice(rest).into_iter::<FeedEvent>();
+            let used = if let Some(Ok(event)) = values.next() {
+                self.add(&event, forest)?;
+                values.byte_offset()
+            } else {
+                attempts += 1;
+                1
+            };
+            rest = rest.get(used..).unwrap_or_default();
+        }
+        if self.events == before && !line.trim_ascii().is_empty() {
+            self.skipped += 1;
+            self.last_skipped = self.lines;
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, event: &FeedEvent, forest: &mut ChainForest) -> Result<(), TrailError> {
+        self.events += 1;
+        let invalid = |why| TrailError::Line(self.lines, why);
+        let row = Row::deserialize(&event.record).ok();
+        let row = row.filter(|row| row.sequence < u64::MAX);
+        let row = row.ok_or(invalid(
+            "the record was altered, or is from a newer version",
+        ))?;
+        let head = row.head();
+        if !head.hash.to_string().eq_ignore_ascii_case(&event.hash) {
+            return Err(invalid("the record does not match its hash"));
+        }
+        match event.line.as_deref().unwrap_or(MAIN) {
+            "reads" => Ok(()),
+            line if line.starts_with("dropped.") => forest.add(MAIN, &row, head),
+            line => forest.add(line, &row, head),
+        }
+    }
+
+    /// Returns the warnings about the file.
+    pub(super) fn finish(mut self, forest: &mut ChainForest) -> Result<Vec<String>, TrailError> {
+        self.end_line(forest)?;
+        if self.events == 0 {
+            return Err(TrailError::NoRecords);
+        }
+        let mut warnings =
+            vec!["a feed has no signatures, so it does not narrow the gap".to_owned()];
+        if self.skipped > 0 {
+            warnings.push(format!(
+                "lines without a whole event were skipped: {}, the last at line {}",
+                self.skipped, self.last_skipped
+            ));
+        }
+        Ok(warnings)
+    }
+}

@@ -1,0 +1,265 @@
+//! Verifies an audit file that an operator uploads, and holds the removals that it shows.
+//!
+//! One operator can forge unsigned records. Those hold only what one operator can remove anyway.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use consensus::Proposal;
+use domain::access::registration::CallerId;
+use domain::apply::outcome;
+use domain::audit::{Kind, RepeatReason, Row};
+use domain::primitives::text::is_misleading;
+use domain::removal::ledger::{self, Cause, Coverage, ITEMS_MAX};
+use domain::removal::{Removal, legacy, record_commands};
+use domain::schedule::session::{AccessTarget, MustRepeat};
+use domain::{Actor, LineRef, Rejection, SessionId, State, UnixMs};
+use evidence::export::dropped::{DroppedRemovals, KnownChain, TrailReader};
+use proto::operator::v1::{SupplyTrailRequest, SupplyTrailResponse};
+use tonic::Streaming;
+
+use super::read_session;
+use crate::convert::status::{Field, Refusal};
+use crate::edge::Edge;
+use crate::edge::request::RpcCall;
+
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
+/// How many records before the promotion's head the old primary's chain may fork.
+const FORK_DEPTH_MAX: usize = 16_384;
+/// Unsigned items leave the other half of the ledger to genuine ones.
+const UNSIGNED_ITEMS_MAX: usize = ITEMS_MAX / 2;
+const ACTOR_CHARS_MAX: usize = 128;
+
+fn invalid(problem: impl ToString) -> Refusal {
+    Refusal::rejected(Rejection::BadValues(vec![problem.to_string()]), UnixMs(0))
+}
+
+async fn next(stream: &mut Streaming<SupplyTrailRequest>) -> Result<SupplyTrailRequest, Refusal> {
+    let message = tokio::time::timeout(CHUNK_TIMEOUT, stream.message()).await;
+    let message = message.ok().and_then(Result::ok).flatten();
+    message.ok_or_else(|| Refusal::malformed(Field::Other("chunk"), "sent up to the last one"))
+}
+
+pub(super) async fn supply(
+    edge: &Edge,
+    mut call: RpcCall<Streaming<SupplyTrailRequest>>,
+) -> Result<SupplyTrailResponse, Refusal> {
+    let mut message = next(&mut call.body).await?;
+    let (id, is_dry_run) = (read_session(&message.session)?, message.validate_only);
+    let state = edge.node().main().read_state().await?;
+    let known = known_chain(edge, &state, &id).await?;
+    let mut reader = Box::new(TrailReader::new(known, &state, edge.keyring()));
+    loop {
+        let chunk = std::mem::take(&mut message.chunk);
+        let read = tokio::task::spawn_blocking(move || reader.take(&chunk).map(|()| reader)).await;
+        reader = read
+            .map_err(|error| Refusal::Internal(error.to_string()))?
+            .map_err(invalid)?;
+        if message.last {
+            break;
+        }
+        message = next(&mut call.body).await?;
+    }
+    let (call, mut found) = (call.map(()), reader.finish().map_err(invalid)?);
+    let (_, state) = edge.router().read_latest(&call).await?;
+    let is_new = |item: &MustRepeat| !ledger::is_stored(&state, &id, item);
+    found.signed.retain(is_new);
+    found.unsigned = found
+        .unsigned
+        .into_iter()
+        .filter(is_new)
+        .flat_map(restrict)
+        .filter(is_new)
+        .collect();
+    let stored: usize = ledger::histories(&state)
+        .map(|one| ledger::items(&state, &one.id, 0).count())
+        .sum();
+    let count = found.signed.len() + found.unsigned.len();
+    let limit = if found.unsigned.is_empty() {
+        ITEMS_MAX
+    } else {
+        UNSIGNED_ITEMS_MAX
+    };
+    if stored + count > limit {
+        return Err(invalid(format!(
+            "the file would bring the stored items to over {limit}"
+        )));
+    }
+    let mut response = SupplyTrailResponse {
+        record_count: found.records,
+        item_count: count as u64,
+        warnings: std::mem::take(&mut found.warnings),
+    };
+    if found
+        .unsigned
+        .iter()
+        .any(|item| item.kind == RepeatReason::Unclassified)
+    {
+        let text = "Unclassified items block nothing: make each change again if it removed access, and then waive it";
+        response.warnings.push(text.to_owned());
+    }
+    match is_dry_run {
+        true => edge.reads().record_dry_run(&call, &state)?,
+        false => response
+            .warnings
+            .extend(Box::pin(record(edge, &call, &id, found)).await?),
+    }
+    Ok(response)
+}
+
+async fn known_chain(edge: &Edge, state: &State, id: &SessionId) -> Result<KnownChain, Refusal> {
+    let unknown = || {
+        invalid(format!(
+            "{id} is not a promotion or a restore; see tidemark session answer-holds --list"
+        ))
+    };
+    let history = ledger::history(state, id).filter(|one| one.cause != Cause::Branch);
+    let history = history.ok_or_else(unknown)?;
+    if history.coverage == Some(Coverage::Complete) {
+        return Err(Refusal::rejected(Rejection::AlreadySo, edge.now(state)));
+    }
+    let (main, mut head, mut earlier) = (edge.node().main(), history.head, BTreeSet::new());
+    if let Cause::Promotion { epoch } = history.cause
+        && history.cluster == state.cluster()
+    {
+        // An earlier release's promotion did not store its head.
+        let is_latest = epoch.saturating_add(1) == main.reference().epoch;
+        head = head.or(is_latest.then(|| main.initial_audit_head()));
+        let end = head.unwrap_or_default().sequence;
+        let (line, from) = (
+            LineRef {
+                epoch,
+                ..main.reference()
+            },
+            end.saturating_sub(FORK_DEPTH_MAX as u64),
+        );
+        // Without these records, only a file that has the head itself is accepted.
+        let rows = edge
+            .node()
+            .audit()
+            .audit_rows(&line, from, FORK_DEPTH_MAX)
+            .await;
+        earlier.extend(
+            rows.iter()
+                .flatten()
+                .filter(|row| row.sequence < end)
+                .map(Row::hash),
+        );
+    }
+    let no_head = || invalid(format!("the last record before {id} is not known"));
+    let (cluster, head) = history.cluster.zip(head).ok_or_else(no_head)?;
+    let restored = state
+        .founding()
+        .and_then(|founding| founding.restored.as_ref());
+    let restored = restored.filter(|one| one.backup.audit == head);
+    Ok(KnownChain {
+        cause: history.cause,
+        cluster,
+        head,
+        earlier,
+        backup_clock: restored.map(|one| one.backup.clock),
+    })
+}
+
+/// Splits an unsigned item into what one operator could remove, and a note of the rest.
+fn restrict(mut item: MustRepeat) -> Vec<MustRepeat> {
+    let by = item.by.chars().filter(|one| !is_misleading(*one));
+    item.by = by.take(ACTOR_CHARS_MAX).collect();
+    if item.of == AccessTarget::Cards {
+        // The ledger does not compare lists, so a forged one must not pass for the genuine one.
+        item.by.push_str(" (unsigned)");
+    }
+    let mut removals = legacy::removals(&item);
+    let needs_two = |removal: &Removal| match (removal, &item.of) {
+        (Removal::Policy(_), _) => Some(Kind::PolicySet),
+        (Removal::GoLive(_), _) => Some(Kind::GoLiveSet),
+        (Removal::Application(_), _) | (Removal::Role(_), AccessTarget::Application(_)) => {
+            Some(Kind::ApplicationRegistered)
+        }
+        (Removal::Method(..), AccessTarget::Service) => Some(Kind::MethodsSet),
+        _ => None,
+    };
+    let Some(kind) = removals.iter().find_map(needs_two) else {
+        return vec![item];
+    };
+    removals.retain(|one| needs_two(one).is_none());
+    let note = without_hold(item.clone(), kind);
+    let held = (!removals.is_empty()).then_some(MustRepeat { removals, ..item });
+    held.into_iter().chain([note]).collect()
+}
+
+/// Returns an item that needs an answer, but blocks nothing and cannot be repeated.
+fn without_hold(item: MustRepeat, kind: Kind) -> MustRepeat {
+    MustRepeat {
+        kind: RepeatReason::Unclassified,
+        removals: vec![Removal::Unknown(kind)],
+        ..item
+    }
+}
+
+/// Stores the items. Returns a warning for each operator who could not be held.
+async fn record(
+    edge: &Edge,
+    call: &RpcCall<()>,
+    id: &SessionId,
+    found: DroppedRemovals,
+) -> Result<Vec<String>, Refusal> {
+    let (operator, node) = (call.caller.actor(), Actor::Node(edge.node().id()));
+    let is_operator =
+        |item: &MustRepeat| matches!(item.of, AccessTarget::Caller(CallerId::Operator(_)));
+    let (mut operators, others): (Vec<_>, Vec<_>) =
+        found.unsigned.into_iter().partition(is_operator);
+    // Even without items, this entry records who supplied the file.
+    propose(edge, &operator, id, others, Some(UnixMs(0))).await?;
+    // The node vouches for signed items. They may hold any operator, including the caller.
+    let until = Some(found.covered_until).filter(|at| *at > UnixMs(0));
+    propose(edge, &node, id, found.signed, until).await?;
+    operators.sort_by_key(|item| item.of.to_string() == operator.to_string());
+    let mut warnings = BTreeSet::new();
+    for item in operators {
+        match propose(edge, &operator, id, vec![item.clone()], None).await {
+            Err(Refusal::Rejected {
+                rejection: Rejection::LastOperators { .. } | Rejection::CallerRetired,
+                ..
+            }) => {
+                warnings.insert(format!(
+                    "{0} is NOT held, because the record is unsigned and too few operators would remain: \
+                     register another operator, and run tidemark caller retire {0}",
+                    item.of
+                ));
+                propose(
+                    edge,
+                    &node,
+                    id,
+                    vec![without_hold(item, Kind::CallerRetired)],
+                    None,
+                )
+                .await?;
+            }
+            result => result?,
+        }
+    }
+    Ok(warnings.into_iter().collect())
+}
+
+async fn propose(
+    edge: &Edge,
+    actor: &Actor,
+    id: &SessionId,
+    items: Vec<MustRepeat>,
+    until: Option<UnixMs>,
+) -> Result<(), Refusal> {
+    for command in record_commands(id, items, until.map(Coverage::Until)) {
+        let proposal = Proposal {
+            actor: actor.clone(),
+            request: None,
+            command,
+            address: None,
+        };
+        let outcome = edge.node().main().propose(proposal).await?;
+        if let outcome::Result::Rejected(rejection) = outcome.result {
+            return Err(Refusal::rejected(rejection, outcome.clock));
+        }
+    }
+    Ok(())
+}
