@@ -43,7 +43,7 @@ const fn planted(
     }
 }
 
-pub(crate) static ALL: [PlantedBug; 34] = [
+pub(crate) static ALL: [PlantedBug; 35] = [
     planted(
         "early-acknowledgement",
         Fault::EarlyAcknowledgement,
@@ -154,6 +154,11 @@ pub(crate) static ALL: [PlantedBug; 34] = [
     ),
     planted("skipped-lease-wait", Fault::SkipLeaseWait, &[STALE, ORDER]),
     planted("slow-lease-clock", Fault::SlowLeaseClock, &[STALE]),
+    planted(
+        "repeat-skips-suspended",
+        Fault::RepeatSkipsSuspended,
+        &["I13"],
+    ),
 ];
 
 impl PlantedBug {

@@ -47,6 +47,8 @@ const SETTLED_MS_MAX: u64 = 60_000;
 const CHECK_EVERY_MS: u64 = 20;
 /// The interval between linearizability checks.
 const LINEARIZE_EVERY_MS: u64 = 10_000;
+/// The interval at which leavers try to log in.
+const REMOVALS_EVERY_MS: u64 = 2_000;
 
 struct RunOptions {
     seed: u64,
@@ -177,6 +179,9 @@ impl Run {
         if now.is_multiple_of(CHECK_EVERY_MS) {
             self.world.restart_replaced_nodes();
             checks::check_nodes(&self.world, &mut self.observations)?;
+        }
+        if self.world.shared.has_leavers && now.is_multiple_of(REMOVALS_EVERY_MS) {
+            checks::dropped_removals(&self.world)?;
         }
         if now.is_multiple_of(LINEARIZE_EVERY_MS) {
             let claims = self.observations.promotions.claims(&self.world)?;
@@ -389,6 +394,9 @@ impl Run {
         let lost = checks::marks(&self.world, &claims)?;
         checks::people(&self.world, &claims)?;
         self.observations.floors.check_pauses(&self.world)?;
+        if self.world.shared.has_leavers {
+            checks::all_removals(&self.world)?;
+        }
         checks::backups(&self.world)?;
         self.observations.check_boundary_outcomes(&self.world)?;
         let operations = checks::linear(&self.world.shared.record().history, &claims)?;

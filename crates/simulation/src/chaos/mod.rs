@@ -24,6 +24,8 @@ const CALM_IN_SCENARIO_MS: (u64, u64) = (7_000, 12_000);
 const BRIEF_MS: (u64, u64) = (1_000, 5_000);
 /// The length of the primary's outage in a drill: usually long enough for the secondary to notice.
 const PRIMARY_OUTAGE_MS: (u64, u64) = (5_000, 16_000);
+/// The time in which a primary that is cut off degrades, and acknowledges some removals.
+const ALONE_MS: u64 = 6_000;
 /// The number of times that a flapping link changes state, and the time between changes.
 const FLAPS: (u64, u64) = (4, 12);
 const FLAP_MS: (u64, u64) = (50, 900);
@@ -252,6 +254,9 @@ impl Chaos {
         if is_first {
             return;
         }
+        if scenario == Scenario::Promotion && world.shared.has_leavers && !dice::once_in(3) {
+            return self.cut_off_primary(world);
+        }
         let mut kinds = KINDS.to_vec();
         if scenario.has_scheduled_drills() {
             // A node that loses its disk also loses its promise not to open a session.
@@ -264,6 +269,20 @@ impl Chaos {
         let recovery = now + dice::between(BRIEF_MS.0, BRIEF_MS.1);
         self.links.insert(recovery, Vec::new());
         self.disks_recover_at_ms = Some(recovery);
+    }
+
+    /// Lets the primary acknowledge writes alone for a while, and then reports it as lost.
+    fn cut_off_primary(&mut self, world: &mut World) {
+        let Some(CentreSlots { primary, .. }) = CentreSlots::from_world(world) else {
+            return;
+        };
+        world.shared.count("fault:PrimaryAlone");
+        isolate(world, &primary);
+        let alarm = world.shared.now_ms() + ALONE_MS;
+        let back = alarm + dice::between(PRIMARY_OUTAGE_MS.0, PRIMARY_OUTAGE_MS.1);
+        self.alarms_at_ms = Some(alarm);
+        self.links = BTreeMap::from([(back, Vec::new())]);
+        self.next_ms = back + CALM_IN_SCENARIO_MS.0;
     }
 
     /// Powers off or isolates the secondary. No other fault begins meanwhile.

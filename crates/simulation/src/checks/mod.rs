@@ -22,6 +22,7 @@ mod missed;
 mod openings;
 mod people;
 mod promotions;
+mod removals;
 mod witness;
 
 pub(crate) use backups::{backups, restored};
@@ -30,6 +31,7 @@ pub(crate) use linear::linear;
 pub(crate) use lines::Observations;
 pub(crate) use marks::marks;
 pub(crate) use people::{may_be_lost, people, people_since};
+pub(crate) use removals::{all_removals, dropped_removals};
 pub(crate) use witness::{SERVES_WITHIN_MS, one_primary};
 
 /// The number of audit rows read at once.

@@ -9,11 +9,11 @@ use credential::secret::Password;
 use domain::apply::outcome;
 use domain::auth::factor::Method;
 use domain::directory::account::import::{Part, Row, Terms, part_digest, verifiers_digest};
-use domain::directory::account::{Command, Imported};
+use domain::directory::account::{Class, Command, Imported};
 use domain::directory::participant::Participant;
 use domain::{AccountId, Actor, CardNumber, OperatorId, ParticipantId, State};
 
-use super::{ActionError, ActionResult, OperatorMode, propose_as, propose_as_both, text};
+use super::{ActionError, ActionResult, OperatorMode, leavers, propose_as, propose_as_both, text};
 use crate::edge;
 use crate::people::{self, ServingLine};
 use crate::world::Shared;
@@ -29,7 +29,7 @@ pub(super) async fn turn(
     mode: OperatorMode,
 ) -> Option<ActionResult> {
     if state.accounts_count() == 0 && state.header().fence.is_none() {
-        return Some(import_people(node).await);
+        return Some(import_people(node, shared).await);
     }
     if mode == OperatorMode::Busy && dice::once_in(SUSPENDS_ONCE_IN) {
         return Some(suspend(&serving_line(node), shared).await);
@@ -37,9 +37,18 @@ pub(super) async fn turn(
     None
 }
 
+fn leaver_names(shared: &Shared) -> impl Iterator<Item = String> {
+    let count = if shared.has_leavers {
+        leavers::COUNT
+    } else {
+        0
+    };
+    (0..count).map(leavers::name)
+}
+
 /// Returns each simulated person's import row and smartcard password hash. They are the same on
 /// every call.
-fn rows() -> Result<(Vec<Imported>, Vec<Verifier>), ActionError> {
+fn rows(shared: &Shared) -> Result<(Vec<Imported>, Vec<Verifier>), ActionError> {
     let entropy = SeededEntropy::new(0);
     let params = server::simulated::params();
     let mut memory = Memory::new(params).map_err(text)?;
@@ -47,18 +56,20 @@ fn rows() -> Result<(Vec<Imported>, Vec<Verifier>), ActionError> {
     let password = Password::parse(people::CARD_PASSWORD).map_err(text)?;
     let mut rows = Vec::new();
     let mut verifiers = Vec::new();
-    for who in &people::ALL {
-        let id = AccountId::parse(who.id).map_err(text)?;
+    let everybody = people::ALL.iter().map(|who| (who.id.to_owned(), Some(who)));
+    for (name, who) in everybody.chain(leaver_names(shared).map(|name| (name, None))) {
+        let id = AccountId::parse(&name).map_err(text)?;
         let verifier = password::hash(&password, params, &entropy, &mut memory);
         let verifier = verifier.map_err(text)?;
         let associated = AssociatedData::verifier(&id, Method::Smartcard);
         let sealed = keyring.encrypt(verifier.as_bytes(), &associated, &entropy);
-        let card = CardNumber::parse(&format!("K-{}", who.id)).map_err(text)?;
+        let card = CardNumber::parse(&format!("K-{name}")).map_err(text)?;
         rows.push(Imported {
-            participant: ParticipantId::parse(people::PARTICIPANT).map_err(text)?,
-            class: who.class,
-            title: who.id.to_owned(),
-            email: Some(who.email()),
+            participant: ParticipantId::parse(who.map_or(name.as_str(), |_| people::PARTICIPANT))
+                .map_err(text)?,
+            class: who.map_or(Class::DelegatedAdmin, |who| who.class),
+            title: name,
+            email: who.map(people::Persona::email),
             card: Some((card, sealed.map_err(text)?)),
             id,
             roles: Default::default(),
@@ -69,19 +80,29 @@ fn rows() -> Result<(Vec<Imported>, Vec<Verifier>), ActionError> {
 }
 
 /// Registers the people's application, and imports their accounts. Both operators approve each.
-pub(super) async fn import_people(node: &Node) -> ActionResult {
+pub(super) async fn import_people(node: &Node, shared: &Shared) -> ActionResult {
     let is_registered = node.main().state().sso().applications().count() > 0;
     if !is_registered {
         let register = people::openid::registration().ok_or("the client's id is invalid")?;
         propose_as_both(node, &register).await?;
     }
-    let (accounts, verifiers) = rows()?;
+    let (accounts, verifiers) = rows(shared)?;
     let firm = ParticipantId::parse(people::PARTICIPANT).map_err(text)?;
-    let firm = Participant::new(firm, "people".to_owned());
+    let mut participants = vec![Participant::new(firm, "people".to_owned())];
+    for name in leaver_names(shared) {
+        participants.push(Participant::new(
+            ParticipantId::parse(&name).map_err(text)?,
+            name,
+        ));
+    }
     let verifiers = verifiers_digest(verifiers.iter().map(Verifier::as_bytes));
-    let firms = [(firm.id.as_str(), firm.title.as_str())];
+    let firms = Vec::from_iter(
+        participants
+            .iter()
+            .map(|firm| (firm.id.as_str(), firm.title.as_str())),
+    );
     let terms = Terms {
-        participants: 1,
+        participants: u32::try_from(participants.len()).map_err(text)?,
         accounts: u32::try_from(accounts.len()).map_err(text)?,
         parts: vec![part_digest(
             firms,
@@ -100,7 +121,7 @@ pub(super) async fn import_people(node: &Node) -> ActionResult {
     )
     .await?;
     let import = Command::Import {
-        participants: vec![firm],
+        participants,
         accounts,
         part: Some(part),
     };
@@ -109,7 +130,7 @@ pub(super) async fn import_people(node: &Node) -> ActionResult {
 }
 
 /// Returns the node's running branch, or else its main line.
-fn serving_line(node: &Node) -> Line {
+pub(super) fn serving_line(node: &Node) -> Line {
     let branch = node.branch().filter(|branch| {
         let (state, reference) = (branch.state(), branch.reference());
         state.header().line == reference.line && !state.header().ended

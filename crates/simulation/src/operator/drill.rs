@@ -10,7 +10,9 @@ use proto::operator::v1 as operator;
 use proto::operator::v1::session_service_server::SessionService as _;
 use server::edge::Edge;
 
-use super::{ActionResult, OperatorMode, failed, propose_as, propose_as_both, request, request_id};
+use super::{
+    ActionResult, OperatorMode, failed, leavers, propose_as, propose_as_both, request, request_id,
+};
 use crate::world::Shared;
 
 /// The odds (one in N) that an operator jumps the clocks past the primary's open session. The jump
@@ -210,7 +212,7 @@ async fn abandon(node: &Node, shared: &Shared, plan: &Plan, is_over: bool) -> Ac
     Ok(Some("gave up"))
 }
 
-/// Fetches the must-repeat list, waives every item on it, and rolls the session over.
+/// Fetches the must-repeat list, answers every item on it, and rolls the session over.
 pub(super) async fn roll_over(edge: &Edge, shared: &Shared, session: &SessionId) -> ActionResult {
     let body = operator::PreviewRolloverRequest {
         session: session.to_string(),
@@ -218,10 +220,17 @@ pub(super) async fn roll_over(edge: &Edge, shared: &Shared, session: &SessionId)
     };
     let preview = edge.preview_rollover(request(edge, "SessionService/PreviewRollover", body)?);
     let items = preview.await.map_err(failed)?.into_inner().must_repeat;
-    let answers = items.into_iter().map(|item| operator::MustRepeatAnswer {
-        item: item.item,
-        answer: operator::Answer::Waive.into(),
-        reason: "a drill".to_owned(),
+    let answers = items.into_iter().map(|item| {
+        let target = item.change.unwrap_or_default().account;
+        let answer = leavers::answer(&target);
+        if answer == operator::Answer::Waive {
+            shared.operators().leavers.waived.insert(target);
+        }
+        operator::MustRepeatAnswer {
+            item: item.item,
+            answer: answer.into(),
+            reason: "a drill".to_owned(),
+        }
     });
     let body = operator::RollOverRequest {
         request_id: request_id(edge),

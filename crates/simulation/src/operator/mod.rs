@@ -25,6 +25,7 @@ mod backup;
 mod centre;
 mod clock;
 mod drill;
+pub(crate) mod leavers;
 mod promotion;
 mod reinstate;
 mod scenario;
@@ -90,6 +91,7 @@ pub(crate) struct OperatorState {
     pub(crate) clock_incident: Option<ClockIncident>,
     pub(crate) scenario: ScenarioState,
     pub(crate) witness: WitnessState,
+    pub(crate) leavers: leavers::LeaverRecord,
 }
 
 impl OperatorState {
@@ -151,6 +153,9 @@ fn request_id(edge: &Edge) -> String {
 
 /// Runs the operator at a node for as long as the node runs.
 pub(crate) async fn run(id: u64, edge: Edge, shared: Arc<Shared>) {
+    if shared.has_leavers {
+        tokio::spawn(leavers::run(edge.node().clone(), Arc::clone(&shared)));
+    }
     loop {
         pause(&shared).await;
         if !shared.operators().take(id) {
@@ -310,10 +315,10 @@ async fn propose_as(node: &Node, name: &str, command: Command) -> Result<(), Act
     submit(&main, proposal, &what).await
 }
 
-/// Proposes to the main line. `what` describes the command in an error.
-async fn submit(main: &Line, proposal: Proposal, what: &str) -> Result<(), ActionError> {
+/// Proposes to a line. `what` describes the command in an error.
+async fn submit(line: &Line, proposal: Proposal, what: &str) -> Result<(), ActionError> {
     let what: String = what.chars().take(60).collect();
-    let outcome = main.propose(proposal).await;
+    let outcome = line.propose(proposal).await;
     let outcome = outcome.map_err(|error| format!("{what}: {error}"))?;
     match outcome.result {
         outcome::Result::Done(_) => Ok(()),
@@ -346,7 +351,7 @@ fn signed(
 }
 
 /// Builds an operator's approval of an operation, without a signature.
-fn approval(
+pub(crate) fn approval(
     state: &State,
     now: UnixMs,
     index: u64,

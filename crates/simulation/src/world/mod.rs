@@ -119,7 +119,8 @@ impl World {
             _ => Theme::Everything,
         };
         let founding = founding(&edge::FIRST, scenario)?;
-        let shared = Arc::new(Shared::new(founding, theme, scenario, trace));
+        let has_leavers = seed >= scenario::FIRST_REMOVAL_SEED;
+        let shared = Arc::new(Shared::new(founding, theme, scenario, has_leavers, trace));
         let mut world = Self {
             sim: builder.build(),
             shared,

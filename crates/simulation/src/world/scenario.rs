@@ -7,6 +7,8 @@ use domain::topology::witness::WitnessMode;
 const FIRST_SEED: u64 = 100_000;
 /// The first seed whose cluster has a witness.
 const FIRST_WITNESS_SEED: u64 = 200_000;
+/// The first seed in which operators remove leavers' access.
+pub(super) const FIRST_REMOVAL_SEED: u64 = 300_000;
 
 /// The operation that a run repeats.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,6 +59,14 @@ impl Scenario {
     /// Returns the seed's scenario, if any. Below the witness seeds, consecutive seeds cycle
     /// through the scenarios, and `scripts/sim` relies on there being five.
     pub(crate) fn from_seed(seed: u64) -> Option<Self> {
+        if let Some(number) = seed.checked_sub(FIRST_REMOVAL_SEED) {
+            return match number % 4 {
+                0 => Some(Self::Rollover),
+                1 => Some(Self::Promotion),
+                2 => Some(Self::Resume),
+                _ => None,
+            };
+        }
         if let Some(number) = seed.checked_sub(FIRST_WITNESS_SEED) {
             return Some(Self::Witness(WitnessPlan::numbered(number)));
         }

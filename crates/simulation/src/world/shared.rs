@@ -22,6 +22,8 @@ pub(crate) struct Shared {
     pub(super) founding: Mutex<Founding>,
     theme: Theme,
     scenario: Option<Scenario>,
+    /// Whether this is a removal seed.
+    pub(crate) has_leavers: bool,
     pub(super) now_ms: AtomicU64,
     /// The total time by which the simulation has jumped all clocks forward.
     skipped_ms: AtomicU64,
@@ -57,6 +59,7 @@ impl Shared {
         founding: Founding,
         theme: Theme,
         scenario: Option<Scenario>,
+        has_leavers: bool,
         trace: Trace,
     ) -> Self {
         let plan = scenario.and_then(Scenario::witness_plan);
@@ -68,6 +71,7 @@ impl Shared {
             founding: Mutex::new(founding),
             theme,
             scenario,
+            has_leavers,
             now_ms: AtomicU64::default(),
             skipped_ms: AtomicU64::default(),
             offsets_ms: all().map(|id| (id, Arc::default())).collect(),

@@ -55,7 +55,7 @@ pub(super) async fn turn(
 ) -> ActionResult {
     let node = edge.node();
     if state.accounts_count() == 0 {
-        return accounts::import_people(node).await;
+        return accounts::import_people(node, shared).await;
     }
     // In a witness seed with episodes, the fault injector skips time between them.
     let has_episodes = scenario.witness_plan().is_some_and(|plan| !plan.is_mixed);
