@@ -103,6 +103,9 @@ pub(super) async fn replace(node: &Node, old_id: NodeId) -> ActionResult {
         moved: None,
     };
     membership::check_quorum(node, &state, &change).map_err(refused)?;
+    Box::pin(membership::hold_removals(node, &state, &change))
+        .await
+        .map_err(refused)?;
     let (change, reason) = (Box::new(change), "chance".to_owned());
     let command = domain::Command::Centre(Command::ChangeNodes { change, reason });
     propose_as_both(node, &command).await?;

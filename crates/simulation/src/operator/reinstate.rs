@@ -54,6 +54,9 @@ pub(super) async fn reinstate(node: &Node, shared: &Shared, state: &State) -> Ac
         moved: None,
     };
     membership::check_quorum(node, state, &change).map_err(refused)?;
+    Box::pin(membership::hold_removals(node, state, &change))
+        .await
+        .map_err(refused)?;
     let reason = "chance".to_owned();
     let change = Box::new(change);
     let command = domain::Command::Centre(Command::ChangeNodes { change, reason });
