@@ -172,6 +172,16 @@ fn five_removals_are_held_once_one_old_node_returns_and_outlast_reinstatement_i1
     assert_eq!(run(&cluster, &format!("{answer} --repeat-all"))["held"], 0);
     assert_eq!(tried(), [false; 5]);
     assert!(!printed(&cluster, "status").contains("on hold"));
+
+    // The signed report counts the waived items too, and checks the effect of each repeat.
+    let report = crate::evidence::centre_report(&cluster, &[], LOSS);
+    for (id, detail) in [("must-repeat", "8 of 8 items"), ("I13", "6 repeats")] {
+        let mut claims = report["claims"].as_array().unwrap().iter();
+        let claim = claims.find(|claim| claim["id"] == id).unwrap();
+        assert_eq!(claim["detail"], detail);
+        assert_eq!(claim["result"], "PASS");
+    }
+    cluster.expect(&words("audit verify --node 4"), 0, &[]);
 }
 
 #[test]
