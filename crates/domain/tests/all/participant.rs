@@ -74,7 +74,10 @@ fn firm_suspension_is_immediate_and_revealed_only_after_authentication_s23() {
         (row.kind, &row.participant),
         (Kind::ParticipantSuspended, &Some(firm("A")))
     );
-    assert_eq!((row.repeat, row.account.as_ref()), (None, None));
+    assert_eq!(
+        (row.repeat, row.account.as_ref()),
+        (Some(RepeatReason::ParticipantSuspension), None)
+    );
     let now: Vec<_> = world.state.accounts().cloned().collect();
     assert_eq!(now, accounts, "the accounts are unchanged");
     // Only correct credentials reveal the suspension. Wrong ones get the usual response.

@@ -36,7 +36,10 @@ fn administrator_revokes_one_authenticator_at_once_and_a_second_person_reviews_i
     world.done(&front(), revocation("AU1", key, Some(admin)));
     let record = world.rows.last().unwrap().clone();
     assert_eq!(record.authenticator(), Some((key, PASSKEY)));
-    assert_eq!((record.by.as_str(), record.repeat), ("AD1", None));
+    assert_eq!(
+        (record.by.as_str(), record.repeat),
+        ("AD1", Some(RepeatReason::AuthenticatorRemoval))
+    );
     assert_eq!(kinds(&world, "AU1"), [APP, APP, MAILBOX]);
     assert_eq!(world.state.account_of_passkey(&stolen.credential_id), None);
     assert!(!world.is_live(thief));
@@ -167,7 +170,7 @@ fn each_removal_on_a_branch_must_be_repeated_and_a_suspension_is_no_repeat() {
 }
 
 #[test]
-fn unanswered_revocation_holds_the_account_so_the_passkey_does_not_return() {
+fn unanswered_revocation_holds_only_that_passkey() {
     let mut main = ready();
     let (key, _) = equip(&mut main);
     let mut branch = open_branch(&mut main);
@@ -177,8 +180,9 @@ fn unanswered_revocation_holds_the_account_so_the_passkey_does_not_return() {
     main.start("S3", SATURDAY_2300);
     assert_eq!(log_in_alone(&mut main, "AU1", key), None);
     assert!(!accepts_passkey(&mut main, "AU1", key));
-    let request = recovery(&mut main, "AU1", hashes(1)[0], APP);
-    assert_fails(&mut main, recover(&request), WRONG);
+    tick(&mut main);
+    let app = ids(&main, "AU1")[0];
+    assert!(accepts_app(&mut main, "AU1", app));
 }
 
 #[test]

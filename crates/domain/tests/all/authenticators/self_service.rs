@@ -23,7 +23,10 @@ fn addition_renaming_and_removal_are_notified_and_audited() {
     let mut world = ready();
     let last_record = |world: &World, kind| {
         let found = world.rows.iter().rfind(|row| row.kind == kind).unwrap();
-        assert_eq!((found.by.as_str(), found.repeat), ("AU1", None));
+        assert_eq!(
+            (found.by.as_str(), found.repeat.is_some()),
+            ("AU1", kind == Kind::AuthenticatorRemoved)
+        );
         found.authenticator()
     };
     for kind in [APP, MAILBOX, PASSKEY] {
