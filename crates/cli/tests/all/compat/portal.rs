@@ -18,9 +18,10 @@ pub(super) struct PortalVisit {
 }
 
 impl PortalVisit {
-    /// Starts the portal in `folder`, which holds `cluster/`.
-    pub(super) fn start(binary: &Path, folder: &Path, config: &str) -> Self {
-        let server = Server::start_with(binary, folder, &["portal", "--config", config]);
+    /// Starts the portal in `folder`, which holds `cluster/`. The first argument is its config.
+    pub(super) fn start(binary: &Path, folder: &Path, arguments: &[&str]) -> Self {
+        let arguments = crate::cluster::with(&["portal", "--config"], arguments);
+        let server = Server::start_with(binary, folder, &arguments);
         let profile = Profile::read(&folder.join("cluster/profile.toml")).unwrap();
         Self {
             browser: Browser::new(server.port("portal listening on 127.0.0.1:", ";")),

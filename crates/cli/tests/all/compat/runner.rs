@@ -102,8 +102,8 @@ impl Runner {
     }
 
     fn expand(&self, word: &str) -> String {
-        match word.strip_prefix('$') {
-            Some(name) => self.variables[name].clone(),
+        match word.split_once('$') {
+            Some((prefix, name)) => format!("{prefix}{}", self.variables[name]),
             None => word.to_owned(),
         }
     }
@@ -201,8 +201,12 @@ impl Runner {
                     removed.unwrap_or_else(|error| panic!("{}: {error}", path.display()));
                 }
             }
-            ["@portal", config] => {
-                self.portal = Some(PortalVisit::start(self.cluster.binary(), &folder, config));
+            ["@portal", ref arguments @ ..] => {
+                self.portal = Some(PortalVisit::start(
+                    self.cluster.binary(),
+                    &folder,
+                    arguments,
+                ));
             }
             ["@get" | "@post" | "@submit" | "@mailed", ..] => {
                 let portal = self.portal.as_mut().expect("@portal comes first");
