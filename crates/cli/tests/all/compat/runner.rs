@@ -103,7 +103,11 @@ impl Runner {
 
     fn expand(&self, word: &str) -> String {
         match word.split_once('$') {
-            Some((prefix, name)) => format!("{prefix}{}", self.variables[name]),
+            Some(("", name)) => self.variables[name].clone(),
+            Some((path, name)) => {
+                let id = self.variables[name].rsplit('/').next().unwrap();
+                format!("{path}{id}")
+            }
             None => word.to_owned(),
         }
     }
