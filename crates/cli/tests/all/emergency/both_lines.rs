@@ -107,11 +107,12 @@ fn every_removal_reaches_both_lines_and_needs_no_repeat() {
     grpc.runtime.block_on(people.sets_up_app(&WONG));
     let (client, grant) = (register_client(&cluster, "trading"), grant(&cluster));
     cluster.expect_two_approvals(&words("canary enable"), 0, "done");
-    let billing = words("application register billing --for administrators --role viewer");
-    cluster.expect_two_approvals(&billing, 0, "done");
+    let declare =
+        words("application register security-management --for administrators --role viewer");
+    cluster.expect_two_approvals(&declare, 0, "done");
     let made = json(
         &cluster,
-        &words("account grant-role C00001A1 billing/viewer"),
+        &words("account grant-role C00001A1 security-management/viewer"),
         0,
     );
     let made = made["request"].as_str().unwrap();
@@ -121,7 +122,9 @@ fn every_removal_reaches_both_lines_and_needs_no_repeat() {
 
     let wong = WONG.id;
     let shown = json(&cluster, &["account", "show", wong], 0);
-    let app = shown["authenticators"][0]["id"].as_str().unwrap();
+    let app = shown["account"]["authenticators"][0]["id"]
+        .as_str()
+        .unwrap();
     let revoke = format!("account revoke-authenticator {wong} {app}");
     on_both(&cluster, &revoke, 0, DONE_TWICE);
     on_both(&cluster, &revoke, PRE_CHECK, ["absent", "absent"]);
@@ -136,7 +139,7 @@ fn every_removal_reaches_both_lines_and_needs_no_repeat() {
         format!("account suspend {}", CHAN.id),
         format!("account revoke-card {}", LEE.id),
         format!("account revoke-otp {wong}"),
-        "account remove-role C00001A1 billing/viewer".to_owned(),
+        "account remove-role C00001A1 security-management/viewer".to_owned(),
         format!("method set smartcard off --account {}", NG.id),
         format!("participant suspend {}", TAM.participant),
         format!("script withdraw {grant}"),
@@ -291,8 +294,9 @@ fn stolen_account_loses_its_credentials_on_the_chosen_lines_and_shows_the_way_ba
     grpc.runtime.block_on(people.session_2());
     let token = grpc.runtime.block_on(people.with_card(&CHAN));
     let cards = || {
-        [&CHAN, &WONG, &NG]
-            .map(|person| json(&cluster, &["account", "show", person.id], 0)["has_card"] == true)
+        [&CHAN, &WONG, &NG].map(|person| {
+            json(&cluster, &["account", "show", person.id], 0)["account"]["has_card"] == true
+        })
     };
     let commands = [
         format!("account stolen {} --both-lines", CHAN.id),
