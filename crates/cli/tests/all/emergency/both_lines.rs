@@ -99,7 +99,7 @@ fn for_main_line<T>(message: T) -> tonic::Request<T> {
 }
 
 #[test]
-fn every_removal_reaches_both_lines_and_needs_no_repeat() {
+fn every_removal_reaches_both_lines_and_outlasts_a_waiver() {
     let cluster = Cluster::start();
     let grpc = GrpcClients::connect(&cluster);
     let people = &grpc.cluster;
@@ -107,12 +107,14 @@ fn every_removal_reaches_both_lines_and_needs_no_repeat() {
     grpc.runtime.block_on(people.sets_up_app(&WONG));
     let (client, grant) = (register_client(&cluster, "trading"), grant(&cluster));
     cluster.expect_two_approvals(&words("canary enable"), 0, "done");
-    let declare =
-        words("application register security-management --for administrators --role viewer");
+    let declare = words(
+        "application register billing --for administrators --role viewer --issuer \
+         https://login.example --redirect-uri https://billing.example/back",
+    );
     cluster.expect_two_approvals(&declare, 0, "done");
     let made = json(
         &cluster,
-        &words("account grant-role C00001A1 security-management/viewer"),
+        &words("account grant-role C00001A1 billing/viewer"),
         0,
     );
     let made = made["request"].as_str().unwrap();
@@ -139,7 +141,7 @@ fn every_removal_reaches_both_lines_and_needs_no_repeat() {
         format!("account suspend {}", CHAN.id),
         format!("account revoke-card {}", LEE.id),
         format!("account revoke-otp {wong}"),
-        "account remove-role C00001A1 security-management/viewer".to_owned(),
+        "account remove-role C00001A1 billing/viewer".to_owned(),
         format!("method set smartcard off --account {}", NG.id),
         format!("participant suspend {}", TAM.participant),
         format!("script withdraw {grant}"),
