@@ -77,8 +77,10 @@ pub(super) fn record(binary: &Path, path: &[&str]) -> Vec<String> {
     }
     for (head, text) in section(&help, "Options:") {
         let (short, long) = head.split_at(head.find("--").unwrap());
-        let name = long.split(' ').next().unwrap();
+        let name = long.split([' ', '[']).next().unwrap();
         items.extend(short.strip_suffix(", ").map(str::to_owned));
+        // A flag with an optional value is also a switch.
+        items.extend(long.contains("[=").then(|| name.to_owned()));
         let value = if long.contains('<') { " VALUE" } else { "" };
         items.push(format!("{name}{value}"));
         items.extend(details(name, &text));
