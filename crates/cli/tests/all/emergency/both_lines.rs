@@ -1,6 +1,7 @@
 //! Tests `--both-lines`, and retirements on a branch while the primary is off.
 
 use client::{request, rpc};
+use credential::pki::authority::Validity;
 use proto::admin::v1::account_service_client::AccountServiceClient;
 use proto::admin::v1::{IssueActivationCodeRequest, SuspendAccountRequest};
 use proto::oidc::v1::provider_service_client::ProviderServiceClient;
@@ -11,7 +12,7 @@ use proto::token::v1::token_service_client::TokenServiceClient;
 use serde_json::Value;
 use tests::calls::send;
 use tests::cast::{CARD, CCMS_CARD, CHAN, LEE, NG, TAM, WONG};
-use tests::cluster::{S2, refused};
+use tests::cluster::{S2, local, refused};
 use tests::login::By;
 
 use super::WHY;
@@ -122,6 +123,13 @@ fn every_removal_reaches_both_lines_and_outlasts_a_waiver() {
     on_both(&cluster, "account suspend C00001U4", 0, ["none", "done"]);
     grpc.runtime.block_on(people.session_2());
 
+    let validity = Validity {
+        not_before: local("2023-06-10 17:00"),
+        not_after: local("2023-06-13 17:00"),
+    };
+    let list = people.authority("card").revoke(3, &[], validity).unwrap();
+    let file = cluster.path("list.pem");
+    std::fs::write(&file, list).unwrap();
     let wong = WONG.id;
     let shown = json(&cluster, &["account", "show", wong], 0);
     let app = shown["account"]["authenticators"][0]["id"]
@@ -148,6 +156,7 @@ fn every_removal_reaches_both_lines_and_outlasts_a_waiver() {
         "caller retire script/saturday".to_owned(),
         "application retire trading".to_owned(),
         "canary disable".to_owned(),
+        format!("revocation set {}", file.display()),
     ] {
         on_both(&cluster, &format!("{command} --dry-run"), 0, DONE_TWICE);
         on_both(&cluster, &command, 0, DONE_TWICE);
