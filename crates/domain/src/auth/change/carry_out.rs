@@ -196,7 +196,7 @@ fn set_password(
         match compromise::confirm(
             state,
             &mut person.account,
-            kept,
+            (kept, None),
             method == Method::Smartcard,
         ) {
             Ok(events) => removals = events,

@@ -18,10 +18,10 @@ pub(crate) fn mark(state: &State, account: &mut Account) {
 }
 
 /// If the account is marked, removes the authenticators that are not `kept`, and returns their audit
-/// events.
+/// events. One that the owner `proved` while setting the password counts as confirmed.
 ///
-/// Without `kept`, nobody asked the owner, so nothing is removed. Instead, no passkey works alone
-/// until it has been used with the new password, which the thief lacks.
+/// Without `kept`, nobody asked the owner, so nothing is removed. Instead, no other passkey works
+/// alone until it has been used with the new password, which the thief lacks.
 ///
 /// # Errors
 /// `LastAuthenticator` if the removals would lock the owner out. `is_by_card` is whether the owner
@@ -29,7 +29,7 @@ pub(crate) fn mark(state: &State, account: &mut Account) {
 pub(crate) fn confirm(
     state: &State,
     account: &mut Account,
-    kept: Option<&[AuthenticatorId]>,
+    (kept, proved): (Option<&[AuthenticatorId]>, Option<AuthenticatorId>),
     is_by_card: bool,
 ) -> Result<Vec<Event>, Rejection> {
     let mut events = Vec::new();
@@ -39,16 +39,19 @@ pub(crate) fn confirm(
     };
     // A reset that is still open asks again.
     otp.inventory.needs_confirmation = otp.reset == Some(Reset::Password);
+    let ids: Vec<_> = otp.authenticators().map(|(label, _)| label.id).collect();
     let Some(kept) = kept else {
-        for channel in otp.channels_mut() {
+        for (channel, id) in otp.channels_mut().zip(ids) {
             if let Channel::Passkey(passkey) = channel {
-                passkey.verifies_user = false;
+                passkey.verifies_user &= Some(id) == proved;
             }
         }
         return Ok(events);
     };
-    let ids: Vec<_> = otp.authenticators().map(|(label, _)| label.id).collect();
-    for id in ids.into_iter().filter(|id| !kept.contains(id)) {
+    for id in ids
+        .into_iter()
+        .filter(|id| !kept.contains(id) && Some(*id) != proved)
+    {
         events.push(authenticator::remove(account, id)?.by(&account.id));
     }
     match events.is_empty() || is_by_card || can_log_in(state, account, account.otp.as_deref()) {

@@ -99,9 +99,9 @@ pub(super) fn confirm(
     otp.changed_at = now;
     account.attempts.remove(&Method::Otp);
     account.otp = Some(Box::new(otp));
-    let kept = [input.additions.kept.as_slice(), &[proved_id]].concat();
-    let kept = input.additions.is_confirmed.then_some(kept.as_slice());
-    let removals = match compromise::confirm(state, &mut account, kept, false) {
+    let kept = input.additions.kept.as_slice();
+    let kept = input.additions.is_confirmed.then_some(kept);
+    let removals = match compromise::confirm(state, &mut account, (kept, Some(proved_id)), false) {
         Ok(events) => events,
         Err(rejection) => return Effect::rejected(rejection, event),
     };
