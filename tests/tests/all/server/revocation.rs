@@ -197,7 +197,7 @@ async fn intermediates_crl_from_an_earlier_release_has_a_warning_until_it_is_set
 
 #[tokio::test(flavor = "multi_thread")]
 async fn crl_revokes_under_a_root_of_the_same_name_even_if_an_earlier_release_stored_it() {
-    let mut cluster = Cluster::prepared(Shape::OneNode);
+    let mut cluster = Cluster::prepared(Shape::TwoCentres);
     let roots = ["root", "root", "other"].map(|name| Authority::create_root(name, VALID).unwrap());
     let anchors: String = roots.iter().map(Authority::certificate_pem).collect();
     cluster.write_node_files("anchors/cards.pem", &anchors);

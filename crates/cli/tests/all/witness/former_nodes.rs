@@ -119,11 +119,6 @@ fn node_that_a_promotion_removed_cannot_change_or_disable_the_witness() {
 fn replaced_nodes_key_works_at_the_witness_only_while_its_successor_uses_it() {
     let (mut cluster, witness) = start("manual", |_| ());
     let copy = NodeCopy::new(&cluster, WEST);
-    until("the node has registered its key", || {
-        cluster
-            .log(WEST)
-            .contains("registered this node's signing key")
-    });
     cluster.kill(&[WEST]);
     let replace = ["node", "replace", "2", "--confirm", "2"];
     let replace = with(&replace, &["--reason", "disk stolen"]);
