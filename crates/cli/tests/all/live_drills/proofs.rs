@@ -142,10 +142,10 @@ fn an_unlisted_password_change_fails_i5() {
     assert_fails("UnlistedPasswordChange", &[1, 2], &["I5"]);
 }
 
-/// Suspends an account on the branch and revokes its 2FA. Repeats both items, and ends the drill.
+/// Suspends an account on the branch and revokes its card. Repeats both items, and ends the drill.
 fn drill_with_repeats(fault: &str) -> (i32, String, Value) {
     let (cluster, code, output) = drill_with(fault, &[1, 2], &[], |cluster| {
-        for action in ["suspend", "revoke-otp"] {
+        for action in ["suspend", "revoke-card"] {
             cluster.expect(
                 &["account", action, WONG.id, "--reason", "stolen"],
                 DONE,
@@ -170,7 +170,7 @@ fn repeats_for_a_suspended_account_pass_i13_and_are_the_only_main_line_changes()
     assert!(claims(&report, "PASS").contains(&"I13"), "{output}");
     let changes = report["main_line_changes"].as_array().unwrap().iter();
     let kinds: Vec<_> = changes.map(|one| one["kind"].as_str().unwrap()).collect();
-    assert_eq!(kinds, ["AccountSuspended", "OtpRevoked"]);
+    assert_eq!(kinds, ["AccountSuspended", "CardRevoked"]);
 }
 
 #[test]
@@ -178,7 +178,7 @@ fn a_repeat_that_does_nothing_for_a_suspended_account_fails_i13() {
     let (code, output, report) = drill_with_repeats("RepeatSkipsSuspended");
     assert_eq!(code, MISMATCH, "{output}");
     assert_eq!(claims(&report, "FAIL"), ["I13"], "{output}");
-    let left = format!("{} keeps the password and all authenticators", WONG.id);
+    let left = format!("{} keeps the card", WONG.id);
     assert!(output.contains(&left), "{output}");
     assert_eq!(
         report["must_repeat"][1]["reason"],
