@@ -5,7 +5,7 @@ use domain::removal::RemovedAccess;
 use domain::schedule::session::AccessTarget;
 use proto::token::v1::token_service_client::TokenServiceClient;
 use tests::calls::send;
-use tests::cast::{CARD, CHAN, CHEUNG, LEE, NG, TAM, WONG};
+use tests::cast::{CARD, CHAN, LAU, LEE, NG, TAM, WONG};
 use tests::cluster::WEST;
 use tests::login::By;
 
@@ -55,7 +55,7 @@ fn role_works(grpc: &GrpcClients) -> bool {
     let front = grpc.cluster.front_at(WEST);
     let login = grpc
         .cluster
-        .log_in_at(&front, &CHEUNG, CHEUNG.card_option(), CARD, By::Card);
+        .log_in_at(&front, &LAU, LAU.card_option(), CARD, By::Card);
     let Ok(token) = grpc.runtime.block_on(login) else {
         return false;
     };
@@ -76,13 +76,10 @@ fn five_removals_are_held_once_one_old_node_returns_and_outlast_reinstatement_i1
     let (mut cluster, grpc) = start();
     grpc.runtime.block_on(grpc.cluster.sets_up_app(&WONG));
     let clients = ["trading", "wiki"].map(|id| register_client(&cluster, id));
-    approve_twice(
-        &cluster,
-        "application register dms --for administrators --role viewer",
-    );
+    approve_twice(&cluster, "application register ccms --role viewer");
     let made = change(
         &cluster,
-        &format!("account grant-role {} dms/viewer", CHEUNG.id),
+        &format!("account grant-role {} ccms/viewer", LAU.resource()),
     );
     run(
         &cluster,
@@ -97,11 +94,11 @@ fn five_removals_are_held_once_one_old_node_returns_and_outlast_reinstatement_i1
     degrade(&mut cluster);
     change(
         &cluster,
-        &format!("account remove-role {} dms/viewer", CHEUNG.id),
+        &format!("account remove-role {} ccms/viewer", LAU.resource()),
     );
     change(
         &cluster,
-        &format!("account revoke-authenticator {} {app}", WONG.id),
+        &format!("account revoke-authenticator {} {app}", WONG.resource()),
     );
     change(&cluster, "application retire trading");
     approve_twice(&cluster, "application update wiki --new-secret");
@@ -202,9 +199,9 @@ fn removals_of_a_fenced_primary_are_held_when_the_promotion_returns_i13() {
 #[test]
 fn files_replace_a_destroyed_primary_and_forged_records_gain_nothing_i13() {
     let (mut cluster, grpc) = start();
-    approve_twice(&cluster, "application register billing --role viewer,payer");
+    approve_twice(&cluster, "application register ccms --role viewer,payer");
     degrade(&mut cluster);
-    approve_twice(&cluster, "application update billing --role viewer");
+    approve_twice(&cluster, "application update ccms --role viewer");
     grpc.runtime.block_on(grpc.cluster.at("2023-06-10 18:10"));
     change(&cluster, "caller retire operator/carol");
     let mut lines = feed(&cluster, &["CallerRetired"]);
@@ -276,7 +273,7 @@ fn files_replace_a_destroyed_primary_and_forged_records_gain_nothing_i13() {
     assert_eq!(history(&cluster, "promotion").0["gap"], before["gap"]);
     let list = format!("{answer} --list --as bob");
     assert!(
-        !run(&cluster, &list).to_string().contains("billing/payer"),
+        !run(&cluster, &list).to_string().contains("ccms/payer"),
         "that takes two operators"
     );
 
@@ -289,6 +286,6 @@ fn files_replace_a_destroyed_primary_and_forged_records_gain_nothing_i13() {
             .contains("18:1"),
         "{supplied}"
     );
-    assert_prints(&cluster, &list, "billing/payer");
+    assert_prints(&cluster, &list, "ccms/payer");
     assert_prints(&cluster, "status", GAP);
 }

@@ -14,7 +14,7 @@ fn restore_holds_later_removals_from_the_start_or_warns_until_it_gets_the_trail_
     let early = export(&old, "early.audit");
     let backup = back_up(&old);
     change(&old, &format!("account suspend {}", CHAN.id));
-    change(&old, &format!("account revoke-otp {}", WONG.id));
+    change(&old, &format!("account revoke-otp {}", WONG.resource()));
     let trail = export(&old, "old.audit");
     old.kill(&ALL);
     let (refused, code, text) = restore(&old, &backup, &format!("--by alice --audit {early}"));
@@ -87,7 +87,7 @@ fn held_operators_answer_nothing_and_a_restore_with_others_is_the_way_out_i13() 
     assert_prints(&stuck, "status", "holds leave 1 of the 2 operators");
     let waive = format!("{answer} --waive-all --reason test");
     run(&stuck, &waive);
-    assert_prints(&stuck, &format!("{waive} --as bob"), "CALLER_");
+    assert_prints(&stuck, &format!("{waive} --as bob"), "operator/bob is not");
     assert_eq!(history(&stuck, "restore").0["held"], 1);
 
     let backup = back_up(&stuck);
@@ -98,7 +98,7 @@ fn held_operators_answer_nothing_and_a_restore_with_others_is_the_way_out_i13() 
         &format!("{pair},dave"),
         "operator/bob lost its access",
     );
-    assert_prints(&new, &format!("{waive} --as bob"), "CALLER_");
+    assert_prints(&new, &format!("{waive} --as bob"), "operator/bob is not");
     change(&new, &format!("{answer} --accept-gap"));
     assert_eq!(
         change(&new, &format!("{answer} --accept-gap --as dave"))["done"],
