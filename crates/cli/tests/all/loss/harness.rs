@@ -139,11 +139,23 @@ pub(super) fn card_works(grpc: &GrpcClients, centre: &str, person: &'static Pers
     grpc.runtime.block_on(login).is_ok()
 }
 
+/// Advances the clock without waiting for the other centre, which may be down. Returns the time.
+pub(super) fn skip_a_minute(grpc: &GrpcClients, centre: &str) -> domain::UnixMs {
+    grpc.runtime.block_on(async {
+        let clock = drill::scenario::Clock::new(grpc.cluster.operators_at(centre));
+        let later = clock.now().await.unwrap().plus(60_000);
+        clock.until(later).await.unwrap();
+        later
+    })
+}
+
 pub(super) fn app_works(grpc: &GrpcClients, centre: &str, person: &'static Person) -> bool {
+    let step = domain::auth::totp::step(skip_a_minute(grpc, centre));
+    let code = grpc.cluster.authenticators().code(person, APP, step);
     let front = grpc.cluster.front_at(centre);
     let login = grpc
         .cluster
-        .log_in_at(&front, person, person.otp_option(), OTP, By::App(APP));
+        .log_in_at(&front, person, person.otp_option(), OTP, By::Code(code));
     grpc.runtime.block_on(login).is_ok()
 }
 

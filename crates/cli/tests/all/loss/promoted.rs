@@ -6,7 +6,7 @@ use domain::schedule::session::AccessTarget;
 use proto::token::v1::token_service_client::TokenServiceClient;
 use tests::calls::send;
 use tests::cast::{CARD, CHAN, LAU, LEE, NG, TAM, WONG};
-use tests::cluster::WEST;
+use tests::cluster::{EAST, WEST};
 use tests::login::By;
 
 use super::harness::*;
@@ -77,17 +77,12 @@ fn five_removals_are_held_once_one_old_node_returns_and_outlast_reinstatement_i1
     grpc.runtime.block_on(grpc.cluster.sets_up_app(&WONG));
     let clients = ["trading", "wiki"].map(|id| register_client(&cluster, id));
     approve_twice(&cluster, "application register ccms --role viewer");
-    let made = change(
+    let roles = save(
         &cluster,
-        &format!("account grant-role {} ccms/viewer", LAU.resource()),
+        "roles.csv",
+        format!("user_id,role\n{},ccms/viewer\n", LAU.id),
     );
-    run(
-        &cluster,
-        &format!(
-            "request approve {} --as bob",
-            made["request"].as_str().unwrap()
-        ),
-    );
+    approve_twice(&cluster, &format!("account import-roles {roles}"));
     let shown = run(&cluster, &format!("account show {}", WONG.id));
     let app = shown["authenticators"][0]["id"].as_str().unwrap();
 
@@ -112,7 +107,6 @@ fn five_removals_are_held_once_one_old_node_returns_and_outlast_reinstatement_i1
     wait_for(&cluster, "audit list --node 1", "CallerRetired");
     // The old primary must stop, although it has retired one of the signers.
     fail_over(&mut cluster, "carol");
-    grpc.runtime.block_on(grpc.cluster.at("2023-06-10 18:20"));
     let tried = || {
         [
             card_works(&grpc, WEST, &CHAN),
@@ -202,11 +196,13 @@ fn files_replace_a_destroyed_primary_and_forged_records_gain_nothing_i13() {
     approve_twice(&cluster, "application register ccms --role viewer,payer");
     degrade(&mut cluster);
     approve_twice(&cluster, "application update ccms --role viewer");
-    grpc.runtime.block_on(grpc.cluster.at("2023-06-10 18:10"));
+    skip_a_minute(&grpc, EAST);
     change(&cluster, "caller retire operator/carol");
     let mut lines = feed(&cluster, &["CallerRetired"]);
     let signed = export(&cluster, "old.audit");
     fail_over(&mut cluster, "bob");
+    // West has missed that minute, and rejects request ids from its future.
+    skip_a_minute(&grpc, WEST);
     until("west serves", || card_works(&grpc, WEST, &CHAN));
     let (before, answer) = history(&cluster, "promotion");
     let reuse = "node add 1001 --centre east --address 127.0.0.1:25001 --reason test";
@@ -280,10 +276,7 @@ fn files_replace_a_destroyed_primary_and_forged_records_gain_nothing_i13() {
     let supplied = run(&cluster, &format!("{answer} --audit {signed}"));
     assert_eq!(supplied["added"], 1);
     assert!(
-        supplied["history"]["gap"]["from"]
-            .as_str()
-            .unwrap()
-            .contains("18:1"),
+        supplied["history"]["gap"]["from"].as_str() > before["gap"]["from"].as_str(),
         "{supplied}"
     );
     assert_prints(&cluster, &list, "ccms/payer");
