@@ -69,8 +69,11 @@ suite("stolen accounts", SESSION_ONE, ({ deployment, visit }) => {
     writeFileSync(file, `${stdout}\n[passkeys]\nrp_id = "${HOST_NAMES[0]}"\norigins = ["${PORTAL}"]\n`);
     await deployment.bothOperators(["policy", "set", file, "--reason", "test"]);
     [maker, checker] = [await visit(cheung), await visit(sit, { audited: false })];
-    for (const person of [cheung, sit, mak]) await (await visit(person, { audited: false })).setUp({ channel: "email" });
-    for (const person of [wong, chan]) await (await visit(person, { audited: false })).setUp({ channel: "app" });
+    for (const person of [cheung, sit, mak, wong, chan]) {
+      const newcomer = await visit(person, { audited: false });
+      await newcomer.setUp({ channel: person.base ? "email" : "app" });
+      await newcomer.tab.context.close();
+    }
     [thief, careful] = [await visit(wong, { scripts: true }), await visit(chan, { scripts: true })];
     await until("the portal to offer passkeys", async () => (await thief.tab.goto(LOGIN), thief.tab.has(PASSKEY)));
     for (const user of [thief, careful]) {
