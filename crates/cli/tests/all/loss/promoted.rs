@@ -232,6 +232,14 @@ fn files_replace_a_destroyed_primary_and_forged_records_gain_nothing_i13() {
         ),
         (save(&cluster, "early", &lines[0]), "does not continue"),
         (export(&cluster, "new.audit"), "of the new main line"),
+        (
+            save(
+                &cluster,
+                "renamed",
+                lines.join("\n").replace(":\"main\"", ":\"7\""),
+            ),
+            "no event in the file",
+        ),
         ("absent".to_owned(), "cannot read"),
     ] {
         assert_prints(&cluster, &format!("{answer} --audit {file}"), why);

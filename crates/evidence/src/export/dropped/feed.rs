@@ -22,6 +22,7 @@ pub(super) struct FeedParser {
     pending: Vec<u8>,
     lines: u64,
     events: u64,
+    has_main_line: bool,
     skipped: u64,
     last_skipped: u64,
 }
@@ -83,7 +84,10 @@ impl FeedParser {
         }
         match event.line.as_deref().unwrap_or(MAIN) {
             "reads" => Ok(()),
-            line if line.starts_with("dropped.") => forest.add(MAIN, &row, head),
+            line if line == MAIN || line.starts_with("dropped.") => {
+                self.has_main_line = true;
+                forest.add(MAIN, &row, head)
+            }
             line => forest.add(line, &row, head),
         }
     }
@@ -93,6 +97,9 @@ impl FeedParser {
         self.end_line(forest)?;
         if self.events == 0 {
             return Err(TrailError::NoRecords);
+        }
+        if !self.has_main_line {
+            return Err(TrailError::NoMainLine);
         }
         let mut warnings =
             vec!["a feed has no signatures, so it does not narrow the gap".to_owned()];

@@ -49,6 +49,9 @@ pub enum TrailError {
     /// The file has another format.
     #[error("the file is neither an audit export nor the audit feed's JSON lines in UTF-8")]
     NoRecords,
+    /// The feed has only other lines, or a log shipper replaced the key that names them.
+    #[error("no event in the file has \"line\": \"main\"")]
+    NoMainLine,
     /// A line of the feed is invalid.
     #[error("line {0}: {1}")]
     Line(u64, &'static str),
