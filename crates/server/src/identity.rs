@@ -104,7 +104,9 @@ pub enum Error {
         listener: Listener,
     },
     /// The caller is not registered.
-    #[error("{holder} is not registered; operators can register it with tidemark caller")]
+    #[error(
+        "{holder} is not registered, or is retired or on hold; operators can check with tidemark caller list"
+    )]
     NotRegistered {
         /// The identity in the certificate.
         holder: String,

@@ -174,8 +174,9 @@ fn a_restore_keeps_the_server_name_the_listeners_and_the_size() {
     )));
     assert_eq!(code, 0, "{text}");
     assert!(text.contains("2 nodes"), "{text}");
-    // The settings come from the backup, so the only warning is about the operators' keys.
-    assert_eq!(text.matches("warning").count(), 1, "{text}");
+    // The settings come from the backup, so it warns only of the operators' keys and the gap.
+    assert_eq!(text.matches("warning").count(), 2, "{text}");
+    assert!(text.contains("warning: access that was removed after"));
     assert!(text.contains("warning: every operator's private key"));
     let read = |name: &str| fs::read_to_string(format!("{restored}/{name}")).unwrap();
     assert!(read("profile.toml").contains(r#"server_name = "login.example""#));

@@ -263,6 +263,13 @@ pub fn repeat_refusal(state: &State, item: &Item) -> Option<Rejection> {
             item.change.sequence
         )]));
     }
+    for held in &item.held {
+        if let Removal::Policy(super::PolicyRule::Approvals(need)) = *held
+            && state.operators().count() < need as usize
+        {
+            return Some(Rejection::LastOperators { need });
+        }
+    }
     let need = state.policy.approvals.max(OPERATORS_MIN);
     let is_last = matches!(item.change.of, AccessTarget::Caller(CallerId::Operator(_)))
         && item.blocked(state).next().is_some()

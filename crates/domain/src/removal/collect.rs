@@ -46,6 +46,7 @@ impl ItemCollector {
         let found = found.filter(|(kind, _)| *kind != RepeatReason::RecoveryCodesVoided);
         let Some((kind, removed)) = found else { return };
         let mut item = MustRepeat::from_row(row, kind, removed.of);
+        item.at = removed.at.unwrap_or(item.at);
         let is_list = self.is_branch && item.of == AccessTarget::Cards;
         if !is_list {
             item.removals = removed.removals;

@@ -217,7 +217,11 @@ pub(crate) fn recording(
             event.repeat = (!removals.is_empty()).then_some(reason);
             // An empty list tells this record from an older one of the same kind.
             if event.repeat.is_some() || legacy::reason(event.kind).is_some() {
-                event.removed = Some(RemovedAccess { of, removals });
+                event.removed = Some(RemovedAccess {
+                    of,
+                    removals,
+                    at: None,
+                });
             }
         }
     }

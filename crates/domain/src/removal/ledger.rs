@@ -166,7 +166,8 @@ impl Item {
         }
         event.method = self.change.method;
         let removals = removals.into_iter().map(Removal::for_audit).collect();
-        event.removed = Some(RemovedAccess { of, removals });
+        let at = (kind == Kind::RemovalListed).then_some(self.change.at);
+        event.removed = Some(RemovedAccess { of, removals, at });
         event.repeat(self.change.kind)
     }
 }
@@ -410,6 +411,8 @@ pub(super) fn record(state: &mut State, id: &SessionId, changes: &[MustRepeat]) 
     state
         .dropped
         .change(id, |history| history.unanswered += count);
+    // A held operator may leave fewer than a held number of approvals needs.
+    refresh_settings(state, &AccessTarget::Service);
     end_tokens(state, &targets);
     events
 }
@@ -526,6 +529,11 @@ fn current_settings(state: &State, of: &AccessTarget) -> Option<Baseline> {
 /// Brings the policy or an application in line with its holds.
 fn refresh_settings(state: &mut State, of: &AccessTarget) {
     let mut settings = state.holds.get(of).and_then(|hold| hold.baseline.clone());
+    let signed = if let Some(Baseline::Policy(policy)) = &settings {
+        policy.approvals
+    } else {
+        0
+    };
     if let Some(settings) = &mut settings {
         hold::on(state, of).for_each(|(_, held)| settings.tighten(held));
     }
@@ -538,7 +546,7 @@ fn refresh_settings(state: &mut State, of: &AccessTarget) {
         Some(Baseline::Policy(mut policy)) => {
             // Operators must stay able to answer, so never require more of them than there are.
             let operators = u32::try_from(state.operators().count()).unwrap_or(u32::MAX);
-            policy.approvals = policy.approvals.min(operators.max(state.policy.approvals));
+            policy.approvals = policy.approvals.min(operators.max(signed));
             cluster::put_policy(state, &policy);
         }
         Some(Baseline::Application(settings)) => application::put_settings(state, *settings),

@@ -90,7 +90,14 @@ pub(super) fn classify(row: &Row) -> Option<(RepeatReason, RemovedAccess)> {
         _ => (AccessTarget::of(row), (reason, Vec::new())),
     };
     let of = of.unwrap_or(AccessTarget::Service);
-    Some((reason, RemovedAccess { of, removals }))
+    Some((
+        reason,
+        RemovedAccess {
+            of,
+            removals,
+            at: None,
+        },
+    ))
 }
 
 /// Returns what the item removed.

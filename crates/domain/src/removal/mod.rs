@@ -52,6 +52,9 @@ pub struct RemovedAccess {
     pub of: AccessTarget,
     /// The credentials and rights. Empty if a record of this kind can remove access, but did not.
     pub removals: Vec<Removal>,
+    /// When it was removed, if this record only lists an earlier removal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub at: Option<UnixMs>,
 }
 
 /// One credential or right that was removed. It never holds a secret or an address.

@@ -65,7 +65,7 @@ pub enum PolicyRule {
     NoScope(String, String),
     /// Passkeys no longer work at this origin.
     NoOrigin(String),
-    /// Passkeys of this former relying party no longer work.
+    /// Passkeys of this relying party no longer work.
     NoRelyingParty(String),
     /// Passkeys must be attested under one of these anchors.
     OnlyAnchors(Vec<String>),
@@ -179,7 +179,13 @@ impl PolicyRule {
         };
         match self {
             Self::NoOrigin(origin) => passkeys(&|all| all.origins.retain(|one| one != origin)),
-            Self::NoRelyingParty(id) => passkeys(&|all| all.former_rp_ids.retain(|one| one != id)),
+            Self::NoRelyingParty(id) => passkeys(&|all| {
+                all.former_rp_ids.retain(|one| one != id);
+                // Its successor is not copied, so passkeys stop until operators set the policy.
+                if all.rp_id == *id {
+                    all.origins.clear();
+                }
+            }),
             Self::EnforceAllowList => passkeys(&|all| all.enforce_allow_list = true),
             Self::OnlyAnchors(anchors) => passkeys(&|all| {
                 if !narrow(&mut all.attestation_anchors, anchors) {

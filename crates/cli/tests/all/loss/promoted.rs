@@ -205,8 +205,6 @@ fn files_replace_a_destroyed_primary_and_forged_records_gain_nothing_i13() {
     skip_a_minute(&grpc, WEST);
     until("west serves", || card_works(&grpc, WEST, &CHAN));
     let (before, answer) = history(&cluster, "promotion");
-    let reuse = "node add 1001 --centre east --address 127.0.0.1:25001 --reason test";
-    assert_prints(&cluster, reuse, "would wipe node 1");
 
     let mut altered = std::fs::read(&signed).unwrap();
     *altered.last_mut().unwrap() ^= 1;
@@ -257,6 +255,7 @@ fn files_replace_a_destroyed_primary_and_forged_records_gain_nothing_i13() {
             .unwrap(),
     );
     forged.removed = Some(Box::new(RemovedAccess {
+        at: None,
         of: AccessTarget::Caller("operator/bob".parse().unwrap()),
         removals: vec![domain::removal::Removal::Caller(None)],
     }));

@@ -367,3 +367,20 @@ fn older_main_line_records_are_classified_by_their_kind() {
         ]
     );
 }
+
+#[test]
+fn item_keeps_its_own_time_when_its_hold_is_dropped_too() {
+    let mut world = World::in_session_1();
+    let history = lose(&mut world, |old| {
+        drop(old.suspend(&operator("ann"), None, "AU1"))
+    });
+    let removed_at = ledger::items(&world.state, &history, 0)
+        .next()
+        .unwrap()
+        .change
+        .at;
+    let mut collector = ItemCollector::default();
+    world.rows.iter().for_each(|row| collector.add(row));
+    assert!(removed_at < world.now);
+    assert_eq!(collector.finish()[0].at, removed_at);
+}

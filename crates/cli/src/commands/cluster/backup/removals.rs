@@ -77,6 +77,9 @@ impl LaterRemovals {
         warnings.push(format!(
             "access that was removed after {from} may work again: {remedy}"
         ));
+        if let Some(session) = state.active_branch() {
+            warnings.push(format!("the backup was taken during {session}: access that was removed in that session works again, even from before the backup, unless the trail includes its rollover"));
+        }
         let count = items.len();
         if trail.is_some() || count > 0 {
             ledger::preload(&mut state, &opened.backup, items, found.covered_until);

@@ -152,7 +152,7 @@ pub struct AnswerHolds {
     /// Waive every item that --actor, --from and --until select. Two operators sign the list.
     #[arg(long, conflicts_with_all = ["repeat", "waive"])]
     pub waive_all: bool,
-    /// Select only the removals that this person made, as in the BY column.
+    /// Select only the removals that this person made, such as DA1 or operator/alice.
     #[arg(long, value_name = "NAME")]
     pub actor: Option<String>,
     /// Select only the removals from this time on.

@@ -87,6 +87,10 @@ impl HeldItems {
     pub(super) fn text(&self) -> String {
         let explained: Vec<_> = self.items.iter().map(explained).collect();
         let mut text = match (explained.is_empty(), self.is_branch()) {
+            (true, _) if self.unanswered() > 0 => format!(
+                "none of the {} items on hold is selected",
+                self.unanswered()
+            ),
             (true, _) => "no items are on hold".to_owned(),
             (false, true) => format!(
                 "{}\nOne operator can repeat or waive an item.",
@@ -147,6 +151,13 @@ fn explained(held: &HeldItem) -> MustRepeat {
             wire::local(Some(&at))
         )
     }));
+    let caller = item
+        .change
+        .as_ref()
+        .filter(|one| one.kind.starts_with("Caller"));
+    parts.extend(
+        caller.map(|_| "check in tidemark audit list whether it acted before the hold".to_owned()),
+    );
     item.reason = parts.join("; ");
     item
 }

@@ -31,7 +31,11 @@ pub(super) async fn run(flags: &Rollover, output: Output) -> Result<(), Failure>
             "{} is rolled over already; nothing was changed",
             flags.session
         );
-        return Err(Failure::new(Exit::Already, what));
+        let next = format!(
+            "list any holds: tidemark session answer-holds {} --list",
+            flags.session
+        );
+        return Err(Failure::new(Exit::Already, what).next(next));
     }
     if stage == Some(PlanStage::Unspecified) {
         let what = format!("{} has not been opened; nothing was changed", flags.session);

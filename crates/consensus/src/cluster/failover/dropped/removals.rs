@@ -61,7 +61,7 @@ pub(crate) async fn follow(node: &Node) {
 /// Records the dropped removals of the nodes that a membership change would wipe.
 ///
 /// # Errors
-/// If the change must wait, because such a node has not been read.
+/// If such a node responds but cannot be read. One that is down keeps its trail through the wipe.
 #[crate::boxed]
 pub async fn record_before_wipe(node: &Node, change: &Change) -> Result<(), Error> {
     let state = node.main().state();
@@ -81,23 +81,6 @@ pub async fn record_before_wipe(node: &Node, change: &Change) -> Result<(), Erro
             return Err(failed(format!(
                 "the removals that {} dropped are not on hold yet ({error}). Repeat the command; if a \
                  node stays unreadable, stop it and keep its disk",
-                history.id
-            )));
-        }
-        // A reinstatement has read a majority, or leaves the other nodes alone.
-        if tail.is_some() || reader.is_complete || history.open_gap().is_none() {
-            continue;
-        }
-        let centres = reader.start().await.ok().and_then(|(_, centres)| centres);
-        let old = centres.iter().flat_map(|all| &all.primary.nodes);
-        let is_unread = |id: &NodeId| {
-            wiped.contains(id) && !change.remove.contains(id) && !reader.read.contains(id)
-        };
-        if let Some(id) = old.map(|one| one.id).find(is_unread) {
-            return Err(failed(format!(
-                "this would wipe node {id}, which may have the only record of removed access. Start \
-                 it, or use a number that no node has had. If its disk is lost, two operators first \
-                 run tidemark session answer-holds {} --accept-gap",
                 history.id
             )));
         }

@@ -84,6 +84,8 @@ fn gap(state: &State, history: &DroppedHistory) -> Option<Reason> {
         history.open_gap()?.describe(&state.calendar().zone),
     );
     let remedy = match history.cause {
+// The branch belonged to the cluster that a backup came from.
+Cause::Branch if history.cluster != state.cluster() || state.founding().and_then(|one| one.restored.as_ref()).is_some_and(|one| history.gap.is_some_and(|gap| gap.from <= one.at)) => "give the restore an export that includes this session's rollover, or make its removals again".to_owned(),
         Cause::Branch => {
             format!("bring back the branch's nodes and run tidemark session rollover {id}")
         }

@@ -19,7 +19,7 @@ use proto::operator::v1::{SupplyTrailRequest, SupplyTrailResponse};
 use tonic::Streaming;
 
 use super::read_session;
-use crate::convert::status::{Field, Refusal};
+use crate::convert::status::{Field, Refusal, TransportRejection};
 use crate::edge::Edge;
 use crate::edge::request::RpcCall;
 
@@ -36,7 +36,16 @@ fn invalid(problem: impl ToString) -> Refusal {
 
 async fn next(stream: &mut Streaming<SupplyTrailRequest>) -> Result<SupplyTrailRequest, Refusal> {
     let message = tokio::time::timeout(CHUNK_TIMEOUT, stream.message()).await;
-    let message = message.ok().and_then(Result::ok).flatten();
+    let message = message.unwrap_or(Ok(None)).map_err(|status| {
+        let is_large = matches!(
+            status.code(),
+            tonic::Code::OutOfRange | tonic::Code::ResourceExhausted
+        );
+        Refusal::TransportRejection(match is_large {
+            true => TransportRejection::TooLarge,
+            false => TransportRejection::Malformed,
+        })
+    })?;
     message.ok_or_else(|| Refusal::malformed(Field::Other("chunk"), "sent up to the last one"))
 }
 
