@@ -326,7 +326,7 @@ async fn forced_resume_holds_accounts_suspended_on_the_branch_when_the_secondary
     assert_eq!(evidence.session.unwrap().centre, WEST);
     cluster.wait_until_invalid(&suspended).await;
     let login = cluster.log_in(&NG, NG.card_option(), CARD, By::Card).await;
-    assert_eq!(refused(login), "CREDENTIALS_REJECTED");
+    assert_eq!(refused(login), "ACCESS_ON_HOLD");
     assert!(cluster.is_valid(&other, other.scope()).await);
     until("the branch is gone", async || {
         let is_gone = |node| cluster.node(node).lines().branch().is_none();

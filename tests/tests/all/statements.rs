@@ -429,7 +429,7 @@ async fn a_held_account_is_shown_and_mailed_as_held() {
     cluster.send_to(EAST);
     cluster.serves_at("2023-06-12 08:00").await;
     let login = cluster.log_in(&LAU, CCMS_CARD, CARD, By::Card).await;
-    assert_eq!(refused(login), "CREDENTIALS_REJECTED");
+    assert_eq!(refused(login), "ACCESS_ON_HOLD");
     for (person, status) in [(&LAU, AccountStatus::Held), (&CHAN, AccountStatus::Active)] {
         assert_eq!(cluster.account(person).await.unwrap().status(), status);
     }

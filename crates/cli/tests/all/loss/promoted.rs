@@ -84,7 +84,9 @@ fn five_removals_are_held_once_one_old_node_returns_and_outlast_reinstatement_i1
     );
     approve_twice(&cluster, &format!("account import-roles {roles}"));
     let shown = run(&cluster, &format!("account show {}", WONG.id));
-    let app = shown["authenticators"][0]["id"].as_str().unwrap();
+    let app = shown["account"]["authenticators"][0]["id"]
+        .as_str()
+        .unwrap();
 
     degrade(&mut cluster);
     change(
