@@ -87,13 +87,18 @@ pub(super) fn wait_for(cluster: &Cluster, command: &str, expected: &str) {
 
 /// The dropped history with this cause, and the command that answers it.
 pub(super) fn history(cluster: &Cluster, cause: &str) -> (Value, String) {
-    let listed = run(cluster, "session answer-holds --list");
+    // A returning node of the old primary responds before it learns of the promotion.
+    let node = if cause == "promotion" { 4 } else { 1 };
+    let listed = run(
+        cluster,
+        &format!("session answer-holds --list --node {node}"),
+    );
     let mut all = listed["histories"].as_array().unwrap().iter();
     let found = all.find(|one| one["cause"] == cause).unwrap();
     (
         found.clone(),
         format!(
-            "session answer-holds {}",
+            "session answer-holds {} --node {node}",
             found["session"].as_str().unwrap()
         ),
     )

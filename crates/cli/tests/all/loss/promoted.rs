@@ -134,14 +134,16 @@ fn five_removals_are_held_once_one_old_node_returns_and_outlast_reinstatement_i1
         history(&cluster, "promotion").0["gap"].is_object(),
         "one node is no majority"
     );
-    cluster.operator(&words(&format!(
-        "{answer} --repeat-all --node 4 --as carol"
-    )));
+    cluster.operator(&words(&format!("{answer} --repeat-all --as carol")));
     assert_eq!(history(&cluster, "promotion").0["held"], 8);
 
     cluster.spawn(&[2, 3]);
     for node in PRIMARY {
-        wait_for(&cluster, &format!("status --node {node}"), "has stopped");
+        wait_for(
+            &cluster,
+            &format!("status --node {node}"),
+            "this node has stopped",
+        );
     }
     until("the gap closes", || {
         history(&cluster, "promotion").0["gap"].is_null()
@@ -164,10 +166,10 @@ fn five_removals_are_held_once_one_old_node_returns_and_outlast_reinstatement_i1
     assert!(card_works(&grpc, WEST, &LEE));
     assert_eq!(run(&cluster, &format!("{answer} --repeat-all"))["held"], 0);
     assert_eq!(tried(), [false; 5]);
-    assert!(!printed(&cluster, "status").contains("on hold"));
+    assert!(!printed(&cluster, "status --node 4").contains("on hold"));
 
     // The signed report counts the waived items too, and checks the effect of each repeat.
-    let report = crate::evidence::centre_report(&cluster, &[], LOSS);
+    let report = crate::evidence::centre_report(&cluster, &["--node", "4"], LOSS);
     for (id, detail) in [("must-repeat", "8 of 8 items"), ("I13", "6 repeats")] {
         let mut claims = report["claims"].as_array().unwrap().iter();
         let claim = claims.find(|claim| claim["id"] == id).unwrap();
