@@ -178,7 +178,7 @@ impl Scene {
         let evidence = world.evidence();
         (world.state, world.rows, world.line) = (main.state, rows, LineId::Main);
         world.close(id.as_str(), now);
-        self.oracle.drop_history(main.in_force, &id, now);
+        self.oracle.drop_history(main.in_force, &id);
         let (actor, mut digits, items) = match answers {
             Answers::Automatic if world.state.has_rules(V6) => (node(), 0, &[][..]),
             Answers::Mixed(digits) if world.state.has_rules(V6) => {
@@ -251,7 +251,7 @@ impl Scene {
                 world.done(&operator("ann"), command);
             }
         }
-        if self.oracle.drop_history(mark.in_force, &history, world.now) {
+        if self.oracle.drop_history(mark.in_force, &history) {
             count(coverage, "nested".to_owned());
         }
         self.mark();

@@ -40,8 +40,6 @@ pub(super) struct RemovalInForce {
     access: Access,
     change: Change,
     made_at: UnixMs,
-    /// When the serving line learnt of it.
-    known_at: UnixMs,
     /// The dropped history and the time by which operators can waive it.
     listed: Option<(SessionId, UnixMs)>,
 }
@@ -68,7 +66,6 @@ impl Oracle {
                 access,
                 change,
                 made_at: now,
-                known_at: now,
                 listed: None,
             });
         }
@@ -84,15 +81,13 @@ impl Oracle {
         &mut self,
         kept: Vec<RemovalInForce>,
         id: &SessionId,
-        now: UnixMs,
     ) -> bool {
         let mut later = std::mem::replace(&mut self.in_force, kept);
         later.retain(|one| self.in_force.iter().all(|kept| kept.made_at != one.made_at));
         let is_nested = later.iter().any(|one| one.listed.is_some());
         self.in_force
             .extend(later.into_iter().map(|one| RemovalInForce {
-                listed: Some((id.clone(), one.known_at)),
-                known_at: now,
+                listed: Some((id.clone(), one.made_at)),
                 ..one
             }));
         self.has_dropped = true;
