@@ -77,11 +77,7 @@ impl Oracle {
 
     /// Goes back to the point at which `kept` was in force. Later grants and waivers are lost, but
     /// later removals are not. Returns whether one of those was dropped before.
-    pub(super) fn drop_history(
-        &mut self,
-        kept: Vec<RemovalInForce>,
-        id: &SessionId,
-    ) -> bool {
+    pub(super) fn drop_history(&mut self, kept: Vec<RemovalInForce>, id: &SessionId) -> bool {
         let mut later = std::mem::replace(&mut self.in_force, kept);
         later.retain(|one| self.in_force.iter().all(|kept| kept.made_at != one.made_at));
         let is_nested = later.iter().any(|one| one.listed.is_some());
