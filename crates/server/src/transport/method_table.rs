@@ -252,6 +252,10 @@ mod tests {
                 if rpc.service == "tidemark.oidc.v1.ProviderService" {
                     continue;
                 }
+                // An upload writes many entries. A repeat skips the items that are already stored.
+                if path == "/tidemark.operator.v1.SessionService/SupplyTrail" {
+                    continue;
+                }
                 let has_id = method.input().get_field_by_name("request_id").is_some();
                 assert_eq!(has_id, rpc.writes, "{path}");
             }
