@@ -204,6 +204,9 @@ impl Scene {
             replies.extend(step.iter().map(|item| (item.sequence, reply.clone())));
             digits /= 3;
         }
+        if repeated.iter().any(|item| item.of == AccessTarget::Cards) {
+            self.oracle.store_list_again(&id, now);
+        }
         repeat_for_rollover(world, &evidence, repeated);
         let command = Plan::RollOver {
             session: id,

@@ -90,6 +90,16 @@ impl Oracle {
         is_nested
     }
 
+    /// A rollover repeats a revocation list by storing it again, which is a change with its own time.
+    pub(super) fn store_list_again(&mut self, id: &SessionId, now: UnixMs) {
+        for one in &mut self.in_force {
+            let is_listed = one.listed.as_ref().is_some_and(|(own, _)| own == id);
+            if is_listed && one.change == Change::RevokeSerial {
+                one.made_at = now;
+            }
+        }
+    }
+
     /// Waives the changes that the history lists for this time.
     pub(super) fn waive(&mut self, id: &SessionId, at: UnixMs) {
         use Change::{ReplaceChannel, RevokeSerial, SetPassword};
