@@ -20,6 +20,7 @@ async fn pages_of_any_size_list_each_dropped_change_once() {
         cluster.suspend(&admin, suspended).await.unwrap();
     }
     cluster.at("2023-06-10 23:00").await;
+    cluster.closed().await;
     cluster.rolled_over(Answer::Waive).await;
     cluster.agreed_digests().await;
 
