@@ -119,6 +119,9 @@ pub enum Error {
         /// The identity in the certificate.
         holder: String,
     },
+    /// The certificate belongs to a node that was removed or replaced.
+    #[error("node {0} was removed, or replaced by a node with another key; see tidemark node list")]
+    FormerNode(NodeId),
     /// The cluster is not initialised yet, so there are no registrations.
     #[error("the cluster is still initialising; retry shortly")]
     NotFounded,
@@ -208,6 +211,27 @@ pub fn identify(
             listener,
         }),
     }
+}
+
+/// Whether no node has this slot now, or the certificate has the key of a node whose successor has
+/// joined with another key.
+pub(crate) fn is_former_node(
+    certificates: &CertificateCache,
+    leaf: &[u8],
+    slot: NodeId,
+    state: &State,
+) -> bool {
+    let Some(centres) = state.centres() else {
+        return false;
+    };
+    let Some(current) = centres.node_in_slot(slot).map(|node| node.id) else {
+        return true;
+    };
+    let read = |der: &[u8]| Some(certificates.read(der).ok()?.key);
+    let key_of = |id| read(state.node_key(id)?.endorsement.as_ref()?.chain.first()?);
+    let earlier = centres.retired.keys().filter(|id| id.slot() == slot);
+    let mut keys = earlier.filter_map(|id| key_of(*id));
+    keys.any(|old| Some(old) == read(leaf) && key_of(current).is_some_and(|own| own != old))
 }
 
 /// Whether a current or former node has this node number (slot). A joining node that has no state

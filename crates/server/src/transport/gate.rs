@@ -53,6 +53,13 @@ pub const SHADOW: &str = "shadow";
 /// The response header that lists the supported compression algorithms. It is set if a call used an
 /// unsupported one.
 const ACCEPT_ENCODING: &str = "grpc-accept-encoding";
+/// The methods with which a removed node learns of a promotion or of its new id, or reports a
+/// signed promotion order.
+const FORMER_NODE_METHODS: [&str; 3] = [
+    "/tidemark.peer.v1.PeerService/GetNodeStatus",
+    "/tidemark.peer.v1.PeerService/Join",
+    "/tidemark.peer.v1.PeerService/ShowCertificate",
+];
 
 /// Whether a read of the main line was confirmed by its leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -179,6 +186,13 @@ impl Gate {
         })?;
         let leaf = chain.as_ref().and_then(|chain| chain.first());
         if let Some(leaf) = leaf {
+            if let Caller::Node(slot) = caller
+                && identity::is_former_node(&self.certificates, leaf, slot, &state)
+                && !FORMER_NODE_METHODS.contains(&request.uri().path())
+                && !self.node.membership().may_still_belong(slot)
+            {
+                return Err(refused(Refusal::Caller(identity::Error::FormerNode(slot))));
+            }
             self.caller_certificates.record(&caller, leaf);
         }
         // Without a client address, the call cannot be rate-limited.

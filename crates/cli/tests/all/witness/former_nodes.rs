@@ -1,4 +1,4 @@
-//! The witness refuses the certificates of removed and replaced nodes.
+//! The witness and the nodes refuse the certificates of removed and replaced nodes.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -11,30 +11,37 @@ use domain::topology::cluster::Founding;
 use domain::topology::witness::{
     Operation, Record, Refusal, Request, Roster, SignedRecord, Tenure,
 };
-use proto::peer::v1::DecideRequest;
+use proto::peer::v1::peer_service_client::PeerServiceClient;
 use proto::peer::v1::witness_service_client::WitnessServiceClient;
+use proto::peer::v1::{DecideRequest, ProposeRequest};
+use tonic::Code;
 use tonic::transport::{ClientTlsConfig, Identity};
 
 use super::harness::{
     EAST, WEST, Witness, as_bob, start, succeed, wait_for_epoch, wait_until_ready,
 };
-use crate::cluster::{Cluster, code_and_text, tidemark, until, with};
+use crate::cluster::{Cluster, code_and_text, tidemark, until, until_ok, with};
 use crate::exit::DONE;
 
 /// A copy of a node's certificate and key.
 struct NodeCopy {
     slot: NodeId,
-    identity: Identity,
+
+    certificate: String,
+    key: String,
     founding: Founding,
 }
 
 impl NodeCopy {
     fn new(cluster: &Cluster, node: u64) -> Self {
-        let read = |name: &str| fs::read(cluster.path(&format!("nodes/{node}/{name}"))).unwrap();
+        let read =
+            |name: &str| fs::read_to_string(cluster.path(&format!("nodes/{node}/{name}"))).unwrap();
         Self {
             slot: NodeId(node),
-            identity: Identity::from_pem(read("node.pem"), read("node.key")),
-            founding: serde_json::from_slice(&read("founding.json")).unwrap(),
+            certificate: read("node.pem"),
+            key: read("node.key"),
+
+            founding: serde_json::from_str(&read("founding.json")).unwrap(),
         }
     }
 
@@ -69,7 +76,8 @@ impl NodeCopy {
             roster: encode(&roster).into(),
         };
         let response = tokio::runtime::Runtime::new().unwrap().block_on(async {
-            let tls = ClientTlsConfig::new().identity(self.identity.clone());
+            let tls =
+                ClientTlsConfig::new().identity(Identity::from_pem(&self.certificate, &self.key));
             let dialer = Dialer::tls(tls, server::peer_name);
             let peers = Peers::new(cluster, self.slot, dialer, &Versions::default(), []).unwrap();
             let channel = peers.witness_channel(&self.founding.witness.as_ref().unwrap().settings);
@@ -91,6 +99,28 @@ impl NodeCopy {
         });
     }
 
+    /// Waits until the node responds to an empty proposal with this code.
+    fn wait_for_proposal(&self, cluster: &Cluster, node: u64, expected: Code) {
+        let config =
+            server::Config::read(&cluster.path(&format!("nodes/{node}/node.toml"))).unwrap();
+        let (anchors, name) = (
+            fs::read_to_string(&config.anchors.peer).unwrap(),
+            server::peer_name(NodeId(node)),
+        );
+        let tls = client::Tls::from_pem(&anchors, &self.certificate, &self.key, &name);
+        let runtime = tokio::runtime::Runtime::new().unwrap();
+        until_ok("the node knows the members", || {
+            runtime.block_on(async {
+                let mut peer =
+                    PeerServiceClient::new(tls.channel(&config.listen.peer.to_string()).unwrap());
+                let status = peer.propose(ProposeRequest::default()).await.unwrap_err();
+                (status.code() == expected)
+                    .then_some(())
+                    .ok_or(status.to_string())
+            })
+        });
+    }
+
     /// Restarts the witness, and asserts that this copy can neither take a grant nor disable it.
     fn assert_refused_after_restart(&self, cluster: &Cluster, witness: Witness) {
         drop(witness);
@@ -104,19 +134,21 @@ impl NodeCopy {
 }
 
 #[test]
-fn node_that_a_promotion_removed_cannot_change_or_disable_the_witness() {
+fn node_that_a_promotion_removed_can_neither_write_nor_change_the_witness() {
     let (mut cluster, witness) = start("automatic", |_| ());
     let copy = NodeCopy::new(&cluster, EAST);
+    copy.wait_for_proposal(&cluster, WEST, Code::InvalidArgument);
     copy.wait_for(None);
     cluster.kill(&[EAST]);
     wait_for_epoch(&cluster, WEST, 2);
+    copy.wait_for_proposal(&cluster, WEST, Code::PermissionDenied);
     copy.wait_for(Some(Refusal::NotMember));
     cluster.kill(&[WEST]);
     copy.assert_refused_after_restart(&cluster, witness);
 }
 
 #[test]
-fn replaced_nodes_key_works_at_the_witness_only_while_its_successor_uses_it() {
+fn replaced_nodes_key_works_only_while_its_successor_uses_it() {
     let (mut cluster, witness) = start("manual", |_| ());
     let copy = NodeCopy::new(&cluster, WEST);
     cluster.kill(&[WEST]);
@@ -130,6 +162,7 @@ fn replaced_nodes_key_works_at_the_witness_only_while_its_successor_uses_it() {
     cluster.spawn(&[WEST]);
     copy.wait_for(None);
     wait_until_ready(&cluster, WEST);
+    copy.wait_for_proposal(&cluster, EAST, Code::InvalidArgument);
 
     cluster.kill(&[WEST]);
     let folder = cluster.path("");
@@ -139,6 +172,7 @@ fn replaced_nodes_key_works_at_the_witness_only_while_its_successor_uses_it() {
     cluster.spawn(&[WEST]);
     copy.wait_for(Some(Refusal::NotMember));
     wait_until_ready(&cluster, WEST);
+    copy.wait_for_proposal(&cluster, EAST, Code::PermissionDenied);
     cluster.kill(&[EAST, WEST]);
     copy.assert_refused_after_restart(&cluster, witness);
 }

@@ -71,6 +71,33 @@ impl Membership {
         !is_waited_for || 2 * stay > voters.len()
     }
 
+    /// Whether a caller in this slot must be admitted, although this node's state has it as removed
+    /// or replaced: it has yet to leave a Raft group, or that state is out of date.
+    #[must_use]
+    pub fn may_still_belong(&self, slot: NodeId) -> bool {
+        let (main, branch) = (self.local.main(), self.local.branch());
+        let state = main.state();
+        // A stopped line learns of no more changes, and a later primary must read its records.
+        let is_stopped = main.running().is_err() && branch.is_none();
+        let Some(centres) = state.centres().filter(|_| !is_stopped) else {
+            return true;
+        };
+        let is_retired = |id: NodeId| centres.retired.contains_key(&id);
+        let groups = branch
+            .iter()
+            .chain([&main])
+            .map(|line| line.group().membership());
+        let mut members = groups.flat_map(|all| all.voters.into_iter().chain(all.learners));
+        let current = centres
+            .all()
+            .flat_map(|centre| &centre.nodes)
+            .filter(|node| node.id.slot() != slot);
+        let reports = current.filter_map(|node| self.monitor.recent_report(node.id));
+        let mut reported = reports.flat_map(|status| status.registered).map(NodeId);
+        let is_unlisted = |id: NodeId| id.slot() == slot && centres.of_node(id).is_none();
+        members.any(is_unlisted) || reported.any(|id| is_unlisted(id) && !is_retired(id))
+    }
+
     /// Resolves with the new id once this node was replaced and its data is marked for wiping. The
     /// caller must then reopen the node.
     #[crate::boxed]

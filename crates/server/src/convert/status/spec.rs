@@ -427,7 +427,10 @@ fn from_identity_error(error: &identity::Error) -> ErrorSpec {
         E::NoCertificate | E::Certificate(_) | E::OtherCluster => {
             ErrorSpec::new(Code::Unauthenticated, "CALLER_UNKNOWN", error.to_string())
         }
-        E::WrongListener { .. } | E::NotRegistered { .. } | E::OtherKey { .. } => ErrorSpec::new(
+        E::WrongListener { .. }
+        | E::NotRegistered { .. }
+        | E::OtherKey { .. }
+        | E::FormerNode(_) => ErrorSpec::new(
             Code::PermissionDenied,
             "CALLER_NOT_REGISTERED",
             error.to_string(),
