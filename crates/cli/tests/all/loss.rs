@@ -3,6 +3,7 @@
 
 #![allow(clippy::print_stdout, reason = "the test prints its measurements")]
 
+mod branches;
 mod harness;
 mod promoted;
 mod restored;

@@ -65,6 +65,9 @@ fn lookup(state: &State, item: &MustRepeat, removal: &Removal) -> Option<bool> {
             let is_same_mailbox = *kind == ChannelKind::Email && channel.kind() == *kind;
             label.id == *id || (is_same_mailbox && is_old(label.created_at, None))
         }),
+        Removal::PasskeyAlone(id) => otp?
+            .passkeys()
+            .any(|(own, passkey)| own == *id && passkey.verifies_user),
         Removal::AuthenticatorsExcept(kept) => otp?
             .authenticators()
             .any(|(label, _)| is_old(label.created_at, None) && !kept.contains(&label.id)),

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::ledger::{self, Coverage, Gap, HoldRelease, ITEMS_MAX, Item};
-use super::{Removal, branch, repeat};
+use super::{Removal, branch, mirror, repeat};
 use crate::access::approval::{self, Act};
 use crate::access::registration::{CallerId, OPERATORS_MIN, validate_reason};
 use crate::apply::envelope::Actor;
@@ -178,8 +178,17 @@ impl Waiver {
 }
 
 pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command) -> Effect {
+    let (is_branch, is_node) = (
+        state.header.line != LineId::Main,
+        matches!(context.actor, Actor::Node(_)),
+    );
     let result = match command {
-        _ if state.header.line != LineId::Main => Err(Rejection::MainLineOnly),
+        Command::Record { history, items, .. }
+            if is_branch && is_node && items.len() <= BATCH_MAX =>
+        {
+            Ok(mirror::record(state, history, items))
+        }
+        _ if is_branch => Err(Rejection::MainLineOnly),
         Command::Record {
             history,
             items,
@@ -258,8 +267,8 @@ pub fn repeat_refusal(state: &State, item: &Item) -> Option<Rejection> {
         .any(|one| matches!(one, Removal::Unknown(_)))
     {
         return Some(Rejection::BadValues(vec![format!(
-            "an earlier release did not record what item {} removed; make the change again if it \
-             is needed, and then waive the item",
+            "the record of item {} is unsigned or from an earlier release, so it cannot be repeated; \
+             make the change again if it is needed, and then waive the item",
             item.change.sequence
         )]));
     }

@@ -145,12 +145,13 @@ fn find(state: &State, of: &AccessTarget, removal: &Removal) -> Option<bool> {
         (Removal::TwoFactor(at), _) => Some(otp?.initiated_at) == *at,
         (Removal::Password(method, at), _) => Some(account?.password(*method)?.set_at) == *at,
         (Removal::Authenticator(id, _), _) => otp?.authenticator(*id).is_some(),
+        (Removal::PasskeyAlone(id), _) => otp?.authenticator(*id)?.1.passkey()?.verifies_user,
         (Removal::RecoveryCodes(at), _) => codes(state, account?)?.created_at == *at,
         (Removal::Card(number), _) => Some(&account?.card.as_ref()?.number) == number.as_ref(),
         (Removal::Address(at), _) => Some(account?.email.as_ref()?.since) == *at,
-        (Removal::WaitingRequests(at), _) => super::repeat::waiting(state, account?, *at)
-            .next()
-            .is_some(),
+        (Removal::WaitingRequests(at), _) => {
+            super::repeat::waiting(state, of, *at).next().is_some()
+        }
         (Removal::Role(role), AccessTarget::Application(id)) => state
             .sso
             .application(id)?

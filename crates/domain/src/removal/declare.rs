@@ -406,7 +406,17 @@ fn from_account(
             vec![Removal::Card(number(before))]
         }
         (Reason::PasswordCompromised | Reason::PasswordReset, _) => {
-            [password(method)].into_iter().chain(voided).collect()
+            // A hold on the 2FA password blocks the passkeys too; one on the card's does not.
+            let otp = after.otp.iter().filter(|_| method == Method::Smartcard);
+            let unconfirmed = otp
+                .flat_map(|otp| otp.passkeys())
+                .filter(|(_, passkey)| !passkey.verifies_user);
+            let alone = unconfirmed.map(|(id, _)| Removal::PasskeyAlone(id));
+            [password(method)]
+                .into_iter()
+                .chain(voided)
+                .chain(alone)
+                .collect()
         }
         (Reason::AuthenticatorRemoval, Some(Facts::Authenticator { id, kind })) => {
             vec![Removal::Authenticator(*id, *kind)]

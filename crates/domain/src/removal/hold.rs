@@ -22,6 +22,8 @@ pub enum Credential {
     Password(Method),
     /// One authenticator.
     Authenticator(AuthenticatorId),
+    /// One passkey, used without the password.
+    PasskeyAlone(AuthenticatorId),
     /// The recovery codes.
     RecoveryCodes,
     /// The e-mail address.
@@ -86,12 +88,12 @@ pub fn blocks_role(state: &State, account: &Account, role: &Role) -> bool {
 /// a factor (S23).
 #[must_use]
 pub fn refusal(state: &State, account: &Account, used: Credential) -> Option<Rejection> {
-    use Credential::{Address, Authenticator, Password, RecoveryCodes};
+    use Credential::{Address, Authenticator, PasskeyAlone, Password, RecoveryCodes};
     let mut all = on_account(state, account);
     let (item, _) = all.find(|(_, held)| match (held, used) {
         (
             Removal::TwoFactor(_) | Removal::Password(Method::Otp, _),
-            Password(Method::Otp) | Authenticator(_) | RecoveryCodes,
+            Password(Method::Otp) | Authenticator(_) | PasskeyAlone(_) | RecoveryCodes,
         )
         | (
             Removal::Card(_) | Removal::Password(Method::Smartcard, _),
@@ -99,7 +101,8 @@ pub fn refusal(state: &State, account: &Account, used: Credential) -> Option<Rej
         )
         | (Removal::RecoveryCodes(_), RecoveryCodes)
         | (Removal::Address(_), Address) => true,
-        (Removal::Authenticator(id, _), Authenticator(used)) => *id == used,
+        (Removal::Authenticator(id, _), Authenticator(used) | PasskeyAlone(used))
+        | (Removal::PasskeyAlone(id), PasskeyAlone(used)) => *id == used,
         (Removal::Address(_), Authenticator(used)) => {
             let found = account.otp.as_ref().and_then(|otp| otp.authenticator(used));
             found.is_some_and(|(_, channel)| channel.kind() == ChannelKind::Email)

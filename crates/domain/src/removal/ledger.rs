@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Removal, RemovedAccess, application_rule, bind, hold, legacy};
+use super::{Removal, RemovedAccess, application_rule, bind, exposure, hold, legacy};
 use crate::access::policy::Policy;
 use crate::access::registration::CallerId;
 use crate::apply::rules;
 use crate::audit::{Event, Head, Kind};
 use crate::auth::factor::Method;
+use crate::line::LineId;
 use crate::primitives::id::{ClusterId, SessionId};
 use crate::primitives::table::Record;
 use crate::primitives::time::UnixMs;
@@ -81,7 +82,7 @@ pub struct DroppedHistory {
     pub cause: Cause,
     /// The cluster that wrote them.
     pub cluster: Option<ClusterId>,
-    /// The end of this line's audit chain at the promotion or in the backup, if it is known.
+    /// The end of this line's audit chain when the gap opened, if it is known.
     pub head: Option<Head>,
     /// When they were dropped.
     pub at: UnixMs,
@@ -114,8 +115,10 @@ impl DroppedHistory {
         match (coverage, &mut self.gap) {
             (Coverage::Complete, gap) => *gap = None,
             (Coverage::Until(at), Some(gap)) if at > gap.from => {
-                gap.from = at;
-                gap.until.take_if(|until| *until < at);
+                // A branch serves nobody after its closing time.
+                let closes = gap.until.filter(|_| self.cause == Cause::Branch);
+                gap.from = closes.map_or(at, |closes| closes.min(at));
+                gap.until.take_if(|until| *until < gap.from);
             }
             (Coverage::Until(_), _) => return,
         }
@@ -237,8 +240,12 @@ pub(crate) fn open_branch(state: &mut State, id: &SessionId, gap: Option<Gap>) {
         evict(state);
         let history = new_history(state, id.clone(), Cause::Branch, gap);
         state.dropped.set(history);
-    } else if gap.is_some() {
-        state.dropped.change(id, |history| history.gap = gap);
+    }
+    if gap.is_some() {
+        let head = Some(state.header.audit);
+        state
+            .dropped
+            .change(id, |history| (history.gap, history.head) = (gap, head));
     }
 }
 
@@ -317,6 +324,10 @@ pub(crate) fn begin_restore(state: &mut State, backup: &Backup) -> Vec<Event> {
 }
 
 fn evict(state: &mut State) {
+    // `mirror` would copy an evicted history to a branch again.
+    if state.header.line != LineId::Main {
+        return;
+    }
     let is_settled = |history: &&DroppedHistory| {
         state.header.clock.since(history.at) > KEPT_MS
             && history.unanswered == 0
@@ -377,6 +388,7 @@ pub(super) fn record(state: &mut State, id: &SessionId, changes: &[MustRepeat]) 
         };
         let (of, removals) = (&change.of, legacy::removals(change));
         item.held = bind::bind(state, change);
+        exposure::widen(state, change, &mut item.held);
         let mut per_event = usize::MAX;
         if *of == AccessTarget::Cards {
             // Lists are large, so each has its own record and is stored once.

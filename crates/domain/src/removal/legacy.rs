@@ -2,7 +2,7 @@
 
 use super::ledger::{self, Cause, Gap};
 use super::{Removal, RemovedAccess, bind};
-use crate::audit::{Facts, Kind, RepeatReason, Row};
+use crate::audit::{Event, Facts, Kind, RepeatReason, Row};
 use crate::auth::factor::Method;
 use crate::auth::migration::Switch;
 use crate::primitives::id::SessionId;
@@ -157,8 +157,9 @@ fn has_newer_card(state: &State, item: &MustRepeat) -> bool {
 }
 
 /// Moves the holds and gaps of earlier rules into the ledger, when a line reaches version 6.
-pub(crate) fn upgrade(state: &mut State) {
-    let now = state.header.clock;
+/// Returns the audit events that list the holds, from which a restore can recover them.
+pub(crate) fn upgrade(state: &mut State) -> Vec<Event> {
+    let (now, mut events) = (state.header.clock, Vec::new());
     let holds = std::mem::take(&mut state.holds);
     for hold in holds.iter() {
         for (id, sequence) in &hold.items {
@@ -185,7 +186,7 @@ pub(crate) fn upgrade(state: &mut State) {
                 removals: Vec::new(),
             });
             ledger::open_branch(state, id, None);
-            ledger::record(state, id, &[item]);
+            events.extend(ledger::record(state, id, &[item]));
         }
     }
     let order = state.promotion_order().map(|order| &order.terms);
@@ -196,4 +197,5 @@ pub(crate) fn upgrade(state: &mut State) {
         };
         ledger::open(state, cause, None, Some(Gap::default()));
     }
+    events
 }

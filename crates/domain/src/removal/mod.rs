@@ -3,8 +3,9 @@
 //! 1. `declare` writes into each audit record exactly what its command removed.
 //! 2. A rollover, a promotion or a restore drops records. `collect` turns them into must-repeat
 //!    items.
-//! 3. `ledger` stores the items, and `bind` finds what the main line still has of each.
-//! 4. `hold` blocks that access, without changing any account.
+//! 3. `ledger` stores the items, and `bind` finds what the main line still has of each. `exposure`
+//!    adds what a thief may have gained meanwhile.
+//! 4. `hold` blocks that access, without changing any account. `mirror` extends it to an open branch.
 //! 5. `answer` repeats or waives the items.
 
 mod answer;
@@ -13,9 +14,11 @@ mod bind;
 pub(crate) mod branch;
 mod collect;
 pub(crate) mod declare;
+mod exposure;
 pub mod hold;
 pub mod ledger;
 pub mod legacy;
+pub mod mirror;
 mod policy_rule;
 mod repeat;
 
@@ -72,6 +75,8 @@ pub enum Removal {
     Password(Method, Option<UnixMs>),
     /// One authenticator.
     Authenticator(AuthenticatorId, ChannelKind),
+    /// Logins with this passkey and no password.
+    PasskeyAlone(AuthenticatorId),
     /// Every authenticator but these.
     AuthenticatorsExcept(Vec<AuthenticatorId>),
     /// The recovery codes that were created at this time.
@@ -111,7 +116,8 @@ pub enum Removal {
     Policy(PolicyRule),
     /// An application's settings were tightened.
     Application(ApplicationRule),
-    /// A record of this kind from before rules version 6, which does not show what it removed.
+    /// A record of this kind that cannot be repeated: it is from before rules version 6, or it is
+    /// unsigned and the change takes two operators.
     Unknown(crate::audit::Kind),
 }
 
@@ -124,6 +130,7 @@ impl fmt::Display for Removal {
             Self::Password(Method::Otp, _) => "the password, and with it all 2FA logins",
             Self::Password(Method::Smartcard, _) => "the card's password",
             Self::Authenticator(id, _) => return write!(f, "authenticator {id}"),
+            Self::PasskeyAlone(id) => return write!(f, "passkey {id} without the password"),
             Self::AuthenticatorsExcept(_) => "the earlier authenticators",
             Self::RecoveryCodes(_) => "the recovery codes",
             Self::Card(_) => "the card",

@@ -170,7 +170,8 @@ impl PolicyRule {
         tightened != *policy
     }
 
-    pub(super) fn apply(&self, policy: &mut Policy) {
+    /// Tightens the policy by this rule.
+    pub fn apply(&self, policy: &mut Policy) {
         let mut passkeys = |change: &dyn Fn(&mut PasskeySettings)| {
             policy
                 .passkeys

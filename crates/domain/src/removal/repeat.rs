@@ -5,11 +5,11 @@ use super::{Removal, bind};
 use crate::access::registration::Retired;
 use crate::apply::planted::{self, Fault};
 use crate::audit::{Event, Facts, Kind, RepeatReason};
-use crate::auth::factor::Method;
+use crate::auth::factor::{Channel, Method};
 use crate::auth::migration::{Migration, ParticipantTerms};
 use crate::directory::account::{Account, By, Status};
 use crate::directory::change_request::{self, ChangeRequest, Decision};
-use crate::primitives::id::OperatorId;
+use crate::primitives::id::{AccountId, OperatorId};
 use crate::primitives::time::UnixMs;
 use crate::schedule::session::{AccessTarget, Reply};
 use crate::sso::application;
@@ -49,9 +49,12 @@ pub(super) fn repeat(
         if !bind::is_present(state, of, held) || !bind::is_present(state, of, &removal) {
             continue;
         }
-        let kind = match bind::account(state, of).cloned() {
-            Some(account) => from_account(state, account, &removal, &retired),
-            None => from_other(state, of, &removal, &retired),
+        let kind = match (&removal, bind::account(state, of).cloned()) {
+            (Removal::WaitingRequests(until), _) => {
+                Some(reject_waiting(state, of, *until, &retired))
+            }
+            (_, Some(account)) => from_account(state, account, &removal, &retired),
+            (_, None) => from_other(state, of, &removal, &retired),
         };
         let Some(kind) = kind else { continue };
         let mut event = item
@@ -101,16 +104,29 @@ fn substitute(state: &State, item: &Item, held: &Removal) -> Removal {
 /// Iterates over the open requests by or about the account that were made up to `at`.
 pub(super) fn waiting<'a>(
     state: &'a State,
-    account: &'a Account,
+    of: &'a AccessTarget,
     at: UnixMs,
 ) -> impl Iterator<Item = &'a ChangeRequest> {
-    let (now, maker) = (state.header.clock, By::Account(account.id.clone()));
-    let all = state
-        .change_requests
-        .of_participant(&account.participant, now);
+    let (now, requests) = (state.header.clock, &state.change_requests);
+    let account = bind::account(state, of);
+    let own = account.map(|one| requests.of_participant(&one.participant, now));
+    // The request to create the account may wait at any participant.
+    let any = account.is_none().then(|| requests.iter());
+    let is_target = move |id: &AccountId| matches!(of, AccessTarget::Account(own) if own == id);
+    let all = own.into_iter().flatten().chain(any.into_iter().flatten());
     all.filter(move |one| {
-        one.open(now) && one.made_at <= at && (one.account == account.id || one.maker == maker)
+        let is_maker = matches!(&one.maker, By::Account(id) if is_target(id));
+        one.open(now) && one.made_at <= at && (is_maker || is_target(&one.account))
     })
+}
+
+fn reject_waiting(state: &mut State, of: &AccessTarget, until: UnixMs, repeat: &Retired) -> Kind {
+    for mut request in waiting(state, of, until).cloned().collect::<Vec<_>>() {
+        let (reason, by) = (repeat.reason.clone(), By::Operator(repeat.by.clone()));
+        request.decided = Some((Decision::Rejected { reason }, by, repeat.at));
+        state.change_requests.set(request);
+    }
+    Kind::RemovalRepeated
 }
 
 fn from_account(
@@ -152,15 +168,14 @@ fn from_account(
             change_request::outdate_grants(state, at, &account, role);
             Kind::RoleRemoved
         }
-        (Removal::WaitingRequests(until), _) => {
-            for mut request in waiting(state, &account, *until)
-                .cloned()
-                .collect::<Vec<_>>()
-            {
-                let reason = repeat.reason.clone();
-                request.decided = Some((Decision::Rejected { reason }, by.clone(), at));
-                state.change_requests.set(request);
-            }
+        (Removal::PasskeyAlone(id), Some(otp)) => {
+            otp.edit(|all| {
+                for one in all.iter_mut().filter(|one| one.label.id == *id) {
+                    if let Channel::Passkey(passkey) = &mut one.channel {
+                        passkey.verifies_user = false;
+                    }
+                }
+            });
             Kind::RemovalRepeated
         }
         _ => return None,

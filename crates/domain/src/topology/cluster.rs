@@ -290,8 +290,9 @@ fn raise_rules(state: &mut State, context: &Context<'_>, to: u32) -> Effect {
     if to <= from {
         return Effect::rejected(Rejection::AlreadySo, event);
     }
-    set_rules(state, to);
-    Effect::done(Answer::Nothing, event)
+    let mut effect = Effect::done(Answer::Nothing, event);
+    effect.events.extend(set_rules(state, to));
+    effect
 }
 
 fn initialise(state: &mut State, context: &Context<'_>, founding: &Founding) -> Effect {
@@ -311,13 +312,15 @@ fn initialise(state: &mut State, context: &Context<'_>, founding: &Founding) -> 
     }
     // A restored state keeps its backup's rules version if that is newer.
     let rules = founding.rules_version.unwrap_or(rules::V1);
-    set_rules(state, rules);
+    let converted = set_rules(state, rules);
     state.header.clock_offset_ms = founding.clock_offset_ms;
     state.centres = Some(Digested::new(Centres::initial(founding)));
     state.founding = Some(Digested::new(founding.clone()));
     // The rest of the state comes from the backup.
     if let Some(restored) = &founding.restored {
-        return backup::begin(state, context, founding, restored);
+        let mut effect = backup::begin(state, context, founding, restored);
+        effect.events.extend(converted);
+        return effect;
     }
     state.policy = Digested::new(founding.policy.clone());
     state.calendar = Digested::new(founding.calendar.clone());
@@ -444,10 +447,11 @@ pub(crate) fn put_policy(state: &mut State, policy: &Policy) {
 }
 
 /// Raises the rules version, and converts the state where the new rules need that.
-fn set_rules(state: &mut State, to: u32) {
+fn set_rules(state: &mut State, to: u32) -> Vec<Event> {
     let had_ledger = state.has_rules(rules::V6);
     state.header.rules_version = state.header.rules_version.max(to);
     if !had_ledger && state.has_rules(rules::V6) {
-        crate::removal::legacy::upgrade(state);
+        return crate::removal::legacy::upgrade(state);
     }
+    Vec::new()
 }

@@ -79,7 +79,7 @@ fn to_message(state: &State, item: &Item, held: &Removal) -> Option<AccountHold>
         description: describe(state, item, held)?,
         ..AccountHold::default()
     };
-    if let Removal::Authenticator(id, _) = held {
+    if let Removal::Authenticator(id, _) | Removal::PasskeyAlone(id) = held {
         hold.authenticator_id = id.to_string();
     } else if let Removal::Role(role) = held {
         hold.role = role.to_string();
@@ -97,7 +97,9 @@ fn access(held: &Removal) -> Option<HeldAccess> {
         | Removal::GoLive(_)
         | Removal::Password(Method::Smartcard, _)
         | Removal::Method(Method::Smartcard, _) => HeldAccess::CardLogins,
-        Removal::Authenticator(..) | Removal::AuthenticatorsExcept(_) => HeldAccess::Authenticator,
+        Removal::Authenticator(..)
+        | Removal::PasskeyAlone(_)
+        | Removal::AuthenticatorsExcept(_) => HeldAccess::Authenticator,
         Removal::RecoveryCodes(_) => HeldAccess::RecoveryCodes,
         Removal::Address(_) => HeldAccess::MailedCodes,
         Removal::WaitingRequests(_) => HeldAccess::WaitingRequests,

@@ -145,17 +145,17 @@ pub(super) fn card_works(grpc: &GrpcClients, centre: &str, person: &'static Pers
 }
 
 /// Advances the clock without waiting for the other centre, which may be down. Returns the time.
-pub(super) fn skip_a_minute(grpc: &GrpcClients, centre: &str) -> domain::UnixMs {
+pub(super) fn skip(grpc: &GrpcClients, centre: &str, minutes: u64) -> domain::UnixMs {
     grpc.runtime.block_on(async {
         let clock = drill::scenario::Clock::new(grpc.cluster.operators_at(centre));
-        let later = clock.now().await.unwrap().plus(60_000);
+        let later = clock.now().await.unwrap().plus(minutes * 60_000);
         clock.until(later).await.unwrap();
         later
     })
 }
 
 pub(super) fn app_works(grpc: &GrpcClients, centre: &str, person: &'static Person) -> bool {
-    let step = domain::auth::totp::step(skip_a_minute(grpc, centre));
+    let step = domain::auth::totp::step(skip(grpc, centre, 1));
     let code = grpc.cluster.authenticators().code(person, APP, step);
     let front = grpc.cluster.front_at(centre);
     let login = grpc

@@ -200,13 +200,13 @@ fn files_replace_a_destroyed_primary_and_forged_records_gain_nothing_i13() {
     approve_twice(&cluster, "application register ccms --role viewer,payer");
     degrade(&mut cluster);
     approve_twice(&cluster, "application update ccms --role viewer");
-    skip_a_minute(&grpc, EAST);
+    skip(&grpc, EAST, 1);
     change(&cluster, "caller retire operator/carol");
     let mut lines = feed(&cluster, &["CallerRetired"]);
     let signed = export(&cluster, "old.audit");
     fail_over(&mut cluster, "bob");
     // West has missed that minute, and rejects request ids from its future.
-    skip_a_minute(&grpc, WEST);
+    skip(&grpc, WEST, 1);
     until("west serves", || card_works(&grpc, WEST, &CHAN));
     let (before, answer) = history(&cluster, "promotion");
 
@@ -279,10 +279,15 @@ fn files_replace_a_destroyed_primary_and_forged_records_gain_nothing_i13() {
     assert!(!card_works(&grpc, WEST, &CHAN));
     assert_eq!(history(&cluster, "promotion").0["gap"], before["gap"]);
     let list = format!("{answer} --list --as bob");
-    assert!(
-        !run(&cluster, &list).to_string().contains("ccms/payer"),
-        "that takes two operators"
+    let listed = run(&cluster, &list);
+    let mut items = listed["items"].as_array().unwrap().iter();
+    let role = items.find(|one| one["blocked"].to_string().contains("ccms/payer"));
+    // That change took two operators, so one cannot make it permanent from an unsigned file.
+    let repeat = format!(
+        "{answer} --repeat {}",
+        role.unwrap()["item"].as_str().unwrap()
     );
+    assert_prints(&cluster, &repeat, "cannot be repeated");
 
     let supplied = run(&cluster, &format!("{answer} --audit {signed}"));
     assert_eq!(supplied["added"], 1);
@@ -292,4 +297,26 @@ fn files_replace_a_destroyed_primary_and_forged_records_gain_nothing_i13() {
     );
     assert_prints(&cluster, &list, "ccms/payer");
     assert_prints(&cluster, "status", GAP);
+}
+
+#[test]
+fn machine_that_was_believed_lost_reports_its_removals_after_it_is_wiped_i13() {
+    let (mut cluster, grpc) = start();
+    degrade(&mut cluster);
+    wait_for(&cluster, "audit list --node 1", "AccountSuspended");
+    cluster.terminate(1);
+    cluster.spawn(&[1]);
+    fail_over(&mut cluster, "bob");
+    until("west serves", || card_works(&grpc, WEST, &CHAN));
+    let config = server::Config::read(&cluster.path("nodes/1/node.toml")).unwrap();
+    approve_twice(
+        &cluster,
+        &format!(
+            "node add 1001 --centre east --node 4 --address {}",
+            config.listen.peer
+        ),
+    );
+    cluster.spawn(&[1]);
+    wait_for(&cluster, "status --node 4", "is on hold");
+    assert!(card_works(&grpc, WEST, &TAM) && !card_works(&grpc, WEST, &CHAN));
 }

@@ -177,7 +177,12 @@ pub(super) fn finish(
         Some(Rejection::WrongPortal)
     } else {
         let is_weak = passkey::is_too_weak(&state.policy, account.class, person.factor);
-        let used = person.channel.map(|(id, _)| Credential::Authenticator(id));
+        let used = person
+            .channel
+            .map(|(id, _)| match person.factor == Factor::PasskeyAlone {
+                true => Credential::PasskeyAlone(id),
+                false => Credential::Authenticator(id),
+            });
         participant::refusal(state, account)
             .or_else(|| hold::login_refusal(state, account, option.method()))
             .or_else(|| hold::refusal(state, account, used?))

@@ -178,7 +178,7 @@ impl MustRepeat {
             Reason::AuthenticatorRemoval
             | Reason::ApplicationRestriction
             | Reason::PolicyRestriction => return format!("removed: {removals}"),
-            Reason::Unclassified => return format!("an earlier release did not record {removals}"),
+            Reason::Unclassified => return format!("an unsigned or older record: {removals}"),
         })
     }
 }

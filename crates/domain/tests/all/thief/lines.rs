@@ -180,6 +180,7 @@ impl Scene {
         world.close(id.as_str(), now);
         self.oracle.drop_history(main.in_force, &id);
         let (actor, mut digits, items) = match answers {
+            Answers::ByNode => (node(), 0, &[][..]),
             Answers::Automatic if world.state.has_rules(V6) => (node(), 0, &[][..]),
             Answers::Mixed(digits) if world.state.has_rules(V6) => {
                 (operator("ann"), digits, &evidence.must_repeat[..])

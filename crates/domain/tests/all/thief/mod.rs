@@ -11,6 +11,7 @@
 mod attempt;
 mod cases;
 mod changes;
+mod gaps;
 mod lines;
 mod measure;
 mod oracle;

@@ -49,7 +49,10 @@ pub(super) enum Change {
 /// The answers at a rollover.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Answers {
+    /// Like `ByNode`, or before rules version 6, like `RepeatAll`.
     Automatic,
+    /// A node rolls over, and holds every item.
+    ByNode,
     RepeatAll,
     /// Each digit in base 3 repeats, waives or holds one change.
     Mixed(usize),

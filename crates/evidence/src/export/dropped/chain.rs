@@ -29,6 +29,8 @@ struct Segment {
     is_successor: bool,
     /// Whether it starts with a promotion that dropped the backup's own head.
     is_early_fork: bool,
+    /// Whether it belongs to a branch whose removals the known chain cannot have.
+    is_unsettled: bool,
     items: ItemCollector,
 }
 
@@ -67,10 +69,15 @@ impl ChainForest {
         }
     }
 
+    /// Whether only one branch's records count.
+    pub(super) fn is_for_branch(&self) -> bool {
+        self.known.cause == Cause::Branch
+    }
+
     /// Adds an export's record. An export is one chain, so only its segments' ends are remembered.
-    pub(super) fn add_exported(&mut self, row: &Row) -> Result<(), TrailError> {
+    pub(super) fn add_exported(&mut self, line: &str, row: &Row) -> Result<(), TrailError> {
         let segments = self.segments.len();
-        self.add(MAIN, row, row.head())?;
+        self.add(line, row, row.head())?;
         if self.segments.len() == segments {
             self.seen.remove(&short(row.previous));
         }
@@ -93,8 +100,11 @@ impl ChainForest {
             is_early && is_done(Kind::Promoted) && known.backup_clock.is_some_and(|at| at < row.at);
         let is_known =
             known.earlier.contains(&head.hash) || self.seen.contains_key(&short(head.hash));
+        let is_unsettled = !is_main
+            && (known.branches.contains(line) || known.backup_clock.is_some_and(|at| at < row.at));
         // A branch that a promotion ends has its own dropped history.
-        if is_known || (is_early && !is_early_fork) || !(is_main || is_restore) {
+        let is_other = self.is_for_branch() || !(is_main || is_restore);
+        if is_known || (!is_unsettled && (is_other || (is_early && !is_early_fork))) {
             return Ok(());
         }
         let is_successor = is_done(Kind::Restored) || (!is_restore && is_done(Kind::Promoted));
@@ -114,6 +124,7 @@ impl ChainForest {
                 end: head,
                 is_successor,
                 is_early_fork,
+                is_unsettled,
                 items: ItemCollector::default(),
             });
             self.item_bytes += line.len();
@@ -125,7 +136,7 @@ impl ChainForest {
             if is_main || row.repeat.is_some() {
                 segment.items.add(row);
             }
-            if is_main && !self.has_successor {
+            if (is_main || self.known.cause == Cause::Branch) && !self.has_successor {
                 self.settlement.add(row);
             }
             if before != (segment.items.count(), self.settlement.count()) {
@@ -158,6 +169,12 @@ impl ChainForest {
             warnings: Vec::from_iter(self.settlement.warning()),
             ..DroppedRemovals::default()
         };
+        if self.is_for_branch() && self.segments.is_empty() {
+            return Err(TrailError::NoBranch);
+        }
+        let is_linked = |one: &Segment| self.known.earlier.contains(&one.start.hash);
+        let is_own_file =
+            self.has_head || self.signed_end > 0 || self.segments.iter().any(is_linked);
         let mut segments: Vec<_> = self.segments.into_iter().enumerate().collect();
         segments.sort_by_key(|(_, segment)| segment.start.sequence);
         // For each linked segment, whether it was dropped.
@@ -173,7 +190,13 @@ impl ChainForest {
                 .and_then(|parent| linked.get(parent).copied());
             let is_dropped = match is_root.then_some(true).or(parent) {
                 Some(is_dropped) => is_dropped && !segment.is_successor,
-                // This branch began before the backup, so it has its own dropped history.
+                None if segment.is_unsettled
+                    && is_own_file
+                    && !branches.contains(&segment.line) =>
+                {
+                    true
+                }
+                // This branch was rolled over before the backup.
                 None if segment.line != MAIN && !branches.contains(&segment.line) => continue,
                 None if linked.is_empty() && !self.has_head => return Err(unlinked),
                 None => return Err(TrailError::Broken(sequence)),

@@ -98,7 +98,7 @@ impl FeedParser {
         if self.events == 0 {
             return Err(TrailError::NoRecords);
         }
-        if !self.has_main_line {
+        if !self.has_main_line && !forest.is_for_branch() {
             return Err(TrailError::NoMainLine);
         }
         let mut warnings =

@@ -1,4 +1,4 @@
-//! Finds the removals that a promotion or a restore dropped, in an audit export or a feed's file.
+//! Finds the removals of a dropped history in an audit export or a feed's file.
 //!
 //! Every record that counts must link to the known chain. Anybody can compute such links, so only
 //! a checkpoint's signature shows that the cluster wrote a record.
@@ -8,14 +8,14 @@ use std::collections::BTreeSet;
 use credential::keys::checkpoint::{Checkpoint, PublicKey};
 use credential::keys::keyring::Keyring;
 use domain::access::keys::Stage;
-use domain::audit::Head;
-use domain::removal::ledger::Cause;
+use domain::audit::{Head, Kind};
+use domain::removal::ledger::{self, Cause};
 use domain::schedule::session::MustRepeat;
 use domain::{ClusterId, Digest, State, UnixMs};
 
 use self::chain::ChainForest;
 use self::feed::FeedParser;
-use super::{ExportVerifier, Fault, Record, main_epoch};
+use super::{ExportVerifier, Fault, Record};
 
 mod chain;
 mod feed;
@@ -28,7 +28,7 @@ const MAIN: &str = "main";
 /// The end of the history that was kept.
 #[derive(Debug, Clone)]
 pub struct KnownChain {
-    /// A promotion or a restore.
+    /// The reason why the records were dropped.
     pub cause: Cause,
     /// The cluster that wrote the dropped records.
     pub cluster: ClusterId,
@@ -38,6 +38,17 @@ pub struct KnownChain {
     pub earlier: BTreeSet<Digest>,
     /// The backup's time. A later promotion may have continued from before the backup's head.
     pub backup_clock: Option<UnixMs>,
+    /// The sessions whose branches count, although they began before the head.
+    pub branches: BTreeSet<String>,
+}
+
+/// Returns the sessions whose branches may have removals that this state lacks.
+#[must_use]
+pub fn unsettled_branches(state: &State) -> BTreeSet<String> {
+    let gaps =
+        ledger::histories(state).filter(|one| one.cause == Cause::Branch && one.gap.is_some());
+    let open = state.active_branch().map(|id| id.to_string());
+    gaps.map(|one| one.id.to_string()).chain(open).collect()
 }
 
 /// The reason why a file cannot be used.
@@ -56,11 +67,16 @@ pub enum TrailError {
     #[error("line {0}: {1}")]
     Line(u64, &'static str),
     /// The export is of another cluster or line.
-    #[error("the export is not of the main line of cluster {0}")]
+    #[error("the export is not of the main line or a branch of cluster {0}")]
     OtherTrail(ClusterId),
     /// The export is of the history that was kept.
     #[error("the export is of the new main line, which does not have the dropped records")]
     NotDropped,
+    /// The file lacks the branch.
+    #[error(
+        "the file has no records of this history's branch: use the feed, or an export made with --line SESSION"
+    )]
+    NoBranch,
     /// Nothing links to the known head.
     #[error(
         "the file does not continue the known trail at record {0}: it ends earlier, starts later, or is another cluster's"
@@ -105,6 +121,8 @@ pub struct TrailReader {
     keys: Vec<PublicKey>,
     /// An export has old checkpoints by these keys. They prove nothing: the key may have leaked.
     retired_keys: Vec<PublicKey>,
+    /// The name of an export's line, which its first record shows.
+    line: Option<String>,
     forest: ChainForest,
 }
 
@@ -124,6 +142,7 @@ impl TrailReader {
             cluster: known.cluster,
             keys,
             retired_keys,
+            line: None,
             forest: ChainForest::new(known),
         }
     }
@@ -150,7 +169,15 @@ impl TrailReader {
             FileFormat::Export(verifier) => {
                 for record in verifier.take_records(part)? {
                     match record {
-                        Record::Row(row) => self.forest.add_exported(&row)?,
+                        Record::Row(row) => {
+                            let line = self.line.get_or_insert_with(|| {
+                                match row.kind == Kind::BranchStarted {
+                                    true => settlement::subject(&row).to_owned(),
+                                    false => MAIN.to_owned(),
+                                }
+                            });
+                            self.forest.add_exported(line, &row)?;
+                        }
                         Record::Checkpoint(checkpoint) => self.add_checkpoint(&checkpoint)?,
                     }
                 }
@@ -161,7 +188,7 @@ impl TrailReader {
 
     fn add_checkpoint(&mut self, checkpoint: &Checkpoint) -> Result<(), TrailError> {
         let trail = &checkpoint.seen.trail;
-        if trail.cluster() != self.cluster || main_epoch(trail).is_none() {
+        if trail.cluster() != self.cluster || trail.name() != self.line.as_deref().unwrap_or(MAIN) {
             return Err(TrailError::OtherTrail(self.cluster));
         }
         if !self.keys.is_empty()

@@ -8,6 +8,16 @@ use domain::audit::{Facts, Kind, Row, Verdict};
 use domain::schedule::session::shadow;
 use domain::topology::promotion::Loss;
 
+/// Returns the session or the history with which the record's text starts.
+pub(super) fn subject(row: &Row) -> &str {
+    let mut words = row
+        .detail
+        .as_deref()
+        .unwrap_or_default()
+        .split([':', ';', ',', ' ']);
+    words.next().unwrap_or_default()
+}
+
 #[derive(Default)]
 pub(super) struct SettlementTracker {
     /// The start of each period with unknown removals, by its session or promotion.
@@ -30,10 +40,7 @@ impl SettlementTracker {
     pub(super) fn add(&mut self, row: &Row) {
         let before = std::mem::replace(&mut self.last_at, row.at);
         let detail = row.detail.as_deref().unwrap_or_default();
-        let id = detail
-            .split([':', ';', ',', ' '])
-            .next()
-            .unwrap_or_default();
+        let id = subject(row);
         if row.verdict != Verdict::Done || id.starts_with(shadow::ID_PREFIX) {
             return;
         }

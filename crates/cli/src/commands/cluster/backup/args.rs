@@ -72,9 +72,10 @@ pub struct Restore {
     #[command(flatten)]
     pub key_source: UnwrapWith,
     /// The old cluster's audit export or audit feed file. Access that was removed after the backup
-    /// is then on hold from the start. Without it, that access works again.
+    /// is then on hold from the start. Without it, that access works again. Give it again for a
+    /// branch's export.
     #[arg(long, value_name = "FILE")]
-    pub audit: Option<PathBuf>,
+    pub audit: Vec<PathBuf>,
     /// The directory to create, laid out as by `tidemark init`. It must not exist.
     #[arg(long, value_name = "DIR")]
     pub init: PathBuf,

@@ -1,7 +1,7 @@
 //! Prepares the holds with which a restored cluster starts (I13).
 
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use credential::keys::keyring::Keyring;
 use domain::access::registration::{CallerId, OPERATORS_MIN};
@@ -9,8 +9,10 @@ use domain::audit::RepeatReason;
 use domain::removal::ledger::{self, Cause, ITEMS_MAX};
 use domain::removal::{Removal, hold};
 use domain::schedule::session::{AccessTarget, MustRepeat};
-use domain::{OperatorId, State};
-use evidence::export::dropped::{DroppedRemovals, KnownChain, TrailError, TrailReader};
+use domain::{OperatorId, State, UnixMs};
+use evidence::export::dropped::{
+    DroppedRemovals, KnownChain, TrailError, TrailReader, unsettled_branches,
+};
 
 use super::file::VerifiedBackup;
 use crate::bootstrap::Plan;
@@ -26,20 +28,24 @@ pub(super) struct LaterRemovals {
 }
 
 impl LaterRemovals {
-    /// Reads the trail, if there is one, and checks that enough operators stay without a hold.
+    /// Reads the trails, and checks that enough operators stay without a hold.
     pub(super) fn prepare(
-        trail: Option<&Path>,
+        trails: &[PathBuf],
         opened: &VerifiedBackup,
         keyring: &Keyring,
         plan: &Plan,
         by: &OperatorId,
     ) -> Result<Self, Failure> {
-        let found = trail
-            .map(|path| read(path, opened, keyring))
-            .transpose()?
-            .unwrap_or_default();
-        // Whoever restores has the key file and could sign anything, so unsigned records count too.
-        let (mut items, mut warnings) = ([found.signed, found.unsigned].concat(), found.warnings);
+        let (mut items, mut warnings, mut covered_until) = (Vec::new(), Vec::new(), UnixMs(0));
+        for path in trails {
+            let found = read(path, opened, keyring)?;
+            // Whoever restores has the key file and could sign anything, so unsigned records count.
+            items.extend(found.signed.into_iter().chain(found.unsigned));
+            warnings.extend(found.warnings);
+            covered_until = covered_until.max(found.covered_until);
+        }
+        items.sort_by_key(|item| (item.sequence, item.at));
+        items.dedup();
         let mut state = State::clone(&opened.state);
         let mut callers: Vec<_> = plan
             .operators
@@ -69,8 +75,8 @@ impl LaterRemovals {
         let from = plan
             .calendar
             .zone
-            .format(found.covered_until.max(opened.backup.clock));
-        let remedy = match trail {
+            .format(covered_until.max(opened.backup.clock));
+        let remedy = match trails.first() {
             Some(_) => "the trail does not prove that nothing else was removed",
             None => "pass the old cluster's audit export or feed with --audit FILE",
         };
@@ -78,11 +84,11 @@ impl LaterRemovals {
             "access that was removed after {from} may work again: {remedy}"
         ));
         if let Some(session) = state.active_branch() {
-            warnings.push(format!("the backup was taken during {session}: access that was removed in that session works again, even from before the backup, unless the trail includes its rollover"));
+            warnings.push(format!("the backup was taken during {session}: access that was removed in that session works again, even from before the backup, unless --audit has its rollover, the feed, or the export of its branch"));
         }
         let count = items.len();
-        if trail.is_some() || count > 0 {
-            ledger::preload(&mut state, &opened.backup, items, found.covered_until);
+        if !trails.is_empty() || count > 0 {
+            ledger::preload(&mut state, &opened.backup, items, covered_until);
         }
         Ok(Self {
             state,
@@ -103,6 +109,7 @@ fn read(
         head: opened.backup.audit,
         earlier: BTreeSet::new(),
         backup_clock: Some(opened.backup.clock),
+        branches: unsettled_branches(&opened.state),
     };
     let invalid = |error: TrailError| {
         Failure::mismatch(format!("{}: {error}; nothing was written", path.display()))

@@ -81,13 +81,7 @@ pub(super) fn run(flags: &Restore, output: Output) -> Result<(), Failure> {
         ));
     }
     let cards = flags.card_anchors.as_deref().map(anchors).transpose()?;
-    let later = LaterRemovals::prepare(
-        flags.audit.as_deref(),
-        &opened,
-        &keys.opened.keyring,
-        &plan,
-        &by,
-    )?;
+    let later = LaterRemovals::prepare(&flags.audit, &opened, &keys.opened.keyring, &plan, &by)?;
     settings.warnings.extend(later.warnings);
     let base = Base {
         backup: &opened.backup,
@@ -157,7 +151,7 @@ fn print_result(
             plan.calendar.zone.format(backup.clock),
             settings.text()
         );
-        if flags.audit.is_some() || held > 0 {
+        if !flags.audit.is_empty() || held > 0 {
             from.push_str(&format!("\n{held} removals of access start on hold; see tidemark session answer-holds --list"));
         }
         let Some(cluster) = cluster else {

@@ -164,7 +164,7 @@ pub struct AnswerHolds {
     /// Accept that the removals of the period shown may be missing. It takes two operators.
     #[arg(long)]
     pub accept_gap: bool,
-    /// Hold the removals in this audit export or audit feed file, for a promotion or a restore.
+    /// Hold the removals in this audit export or audit feed file, for a history with a gap.
     #[arg(long, value_name = "FILE", conflicts_with_all = [
         "list", "repeat", "waive", "repeat_all", "waive_all", "accept_gap", "actor", "from", "until",
     ])]

@@ -211,8 +211,7 @@ fn branch_warning(history: &DroppedHistory) -> Option<String> {
         history.unanswered_count > 0 && !session.is_empty() && *session != history.session;
     applies.then(|| {
         format!(
-            "warning: holds placed since {session} opened do not apply on its branch, and nor do \
-         repeats: make those removals again with --both-lines"
+            "warning: these holds also apply on the branch of {session}, where a waiver does not lift them"
         )
     })
 }

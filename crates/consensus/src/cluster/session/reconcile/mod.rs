@@ -6,13 +6,14 @@
 
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{join, join_all};
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 
 use crate::cluster::{Node, node};
 
 mod branch;
 pub(crate) mod evidence;
+mod holds;
 mod main_line;
 pub(crate) mod notices;
 mod plans;
@@ -113,7 +114,8 @@ pub(crate) async fn follow(node: Node) {
         ReconcileLoop::BesideService,
     ];
     let start = Instant::now();
-    join_all(loops.map(|task| task.follow(&node, start))).await;
+    let loops = join_all(loops.map(|task| task.follow(&node, start)));
+    join(loops, holds::follow(&node)).await;
 }
 
 /// Resolves when a line changes or the poll interval elapses.

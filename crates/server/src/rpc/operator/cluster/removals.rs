@@ -44,14 +44,6 @@ pub(super) fn reasons(state: &State) -> Vec<Reason> {
              it with tidemark backup restore --operators (docs/removed-access.md)"
         ));
     }
-    let is_late = |one: &DroppedHistory| one.cause != Cause::Branch && one.unanswered > 0;
-    if let Some(session) = &state.header().fence
-        && ledger::histories(state).any(is_late)
-    {
-        texts.push(format!(
-            "holds placed since {session} opened do not apply on its branch: make those removals again with --both-lines"
-        ));
-    }
     let holds = texts.into_iter().map(|text| (Verdict::Warning, text));
     holds
         .chain(ledger::histories(state).filter_map(|one| gap(state, one)))
@@ -78,17 +70,27 @@ fn describe_hold(hold: &Hold) -> String {
     )
 }
 
+/// Whether the history belongs to the cluster that this one was restored from.
+fn is_from_backup(state: &State, history: &DroppedHistory) -> bool {
+    let restored = state.founding().and_then(|one| one.restored.as_ref());
+    history.cluster != state.cluster()
+        || restored
+            .zip(history.gap)
+            .is_some_and(|(one, gap)| gap.from <= one.at)
+}
+
 fn gap(state: &State, history: &DroppedHistory) -> Option<Reason> {
     let (id, period) = (
         &history.id,
         history.open_gap()?.describe(&state.calendar().zone),
     );
     let remedy = match history.cause {
-// The branch belonged to the cluster that a backup came from.
-Cause::Branch if history.cluster != state.cluster() || state.founding().and_then(|one| one.restored.as_ref()).is_some_and(|one| history.gap.is_some_and(|gap| gap.from <= one.at)) => "give the restore an export that includes this session's rollover, or make its removals again".to_owned(),
-        Cause::Branch => {
-            format!("bring back the branch's nodes and run tidemark session rollover {id}")
+        Cause::Branch if is_from_backup(state, history) => {
+            "pass the branch's export or the feed to the restore's --audit".to_owned()
         }
+        Cause::Branch => format!(
+            "bring back the branch's nodes and run tidemark session rollover {id}, or supply its records with tidemark session answer-holds {id} --audit FILE"
+        ),
         Cause::Promotion { .. } => format!(
             "start the old primary's nodes, or supply its records with tidemark session answer-holds {id} --audit FILE"
         ),

@@ -1,6 +1,7 @@
 //! Verifies an audit file that an operator uploads, and holds the removals that it shows.
 //!
-//! One operator can forge unsigned records. Those hold only what one operator can remove anyway.
+//! One operator can forge unsigned records. A hold from one blocks no more than suspending every
+//! firm would, and a change that takes two operators cannot be repeated from one.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,10 +12,10 @@ use domain::apply::outcome;
 use domain::audit::{Kind, RepeatReason, Row};
 use domain::primitives::text::is_misleading;
 use domain::removal::ledger::{self, Cause, Coverage, ITEMS_MAX};
-use domain::removal::{Removal, legacy, record_commands};
+use domain::removal::{PolicyRule, Removal, legacy, record_commands};
 use domain::schedule::session::{AccessTarget, MustRepeat};
 use domain::{Actor, LineRef, Rejection, SessionId, State, UnixMs};
-use evidence::export::dropped::{DroppedRemovals, KnownChain, TrailReader};
+use evidence::export::dropped::{DroppedRemovals, KnownChain, TrailReader, unsettled_branches};
 use proto::operator::v1::{SupplyTrailRequest, SupplyTrailResponse};
 use tonic::Streaming;
 
@@ -77,7 +78,7 @@ pub(super) async fn supply(
         .unsigned
         .into_iter()
         .filter(is_new)
-        .flat_map(restrict)
+        .flat_map(|item| restrict(&state, item))
         .filter(is_new)
         .collect();
     let stored: usize = ledger::histories(&state)
@@ -104,7 +105,7 @@ pub(super) async fn supply(
         .iter()
         .any(|item| item.kind == RepeatReason::Unclassified)
     {
-        let text = "Unclassified items block nothing: make each change again if it removed access, and then waive it";
+        let text = "Unclassified items cannot be repeated: make each change again if it removed access, and then waive it";
         response.warnings.push(text.to_owned());
     }
     match is_dry_run {
@@ -119,16 +120,24 @@ pub(super) async fn supply(
 async fn known_chain(edge: &Edge, state: &State, id: &SessionId) -> Result<KnownChain, Refusal> {
     let unknown = || {
         invalid(format!(
-            "{id} is not a promotion or a restore; see tidemark session answer-holds --list"
+            "{id} is not a dropped history; see tidemark session answer-holds --list"
         ))
     };
-    let history = ledger::history(state, id).filter(|one| one.cause != Cause::Branch);
-    let history = history.ok_or_else(unknown)?;
+    let history = ledger::history(state, id).ok_or_else(unknown)?;
     if history.coverage == Some(Coverage::Complete) {
         return Err(Refusal::rejected(Rejection::AlreadySo, edge.now(state)));
     }
     let (main, mut head, mut earlier) = (edge.node().main(), history.head, BTreeSet::new());
-    if let Cause::Promotion { epoch } = history.cause
+    let (epoch, branches) = match history.cause {
+        Cause::Promotion { epoch } => (Some(epoch), BTreeSet::new()),
+        Cause::Restore => (None, unsettled_branches(state)),
+        Cause::Branch => {
+            let boundary = state.plan(id).and_then(|plan| plan.boundary);
+            let epoch = boundary.map_or(state.header().epoch, |one| one.epoch);
+            (Some(epoch), BTreeSet::from([id.to_string()]))
+        }
+    };
+    if let Some(epoch) = epoch
         && history.cluster == state.cluster()
     {
         // An earlier release's promotion did not store its head.
@@ -160,18 +169,21 @@ async fn known_chain(edge: &Edge, state: &State, id: &SessionId) -> Result<Known
     let restored = state
         .founding()
         .and_then(|founding| founding.restored.as_ref());
-    let restored = restored.filter(|one| one.backup.audit == head);
+    let restored =
+        restored.filter(|one| history.cause == Cause::Restore && one.backup.audit == head);
     Ok(KnownChain {
         cause: history.cause,
         cluster,
         head,
         earlier,
         backup_clock: restored.map(|one| one.backup.clock),
+        branches,
     })
 }
 
-/// Splits an unsigned item into what one operator could remove, and a note of the rest.
-fn restrict(mut item: MustRepeat) -> Vec<MustRepeat> {
+/// Splits an unsigned item into what one operator could remove, and the rest, which is held but
+/// cannot be repeated.
+fn restrict(state: &State, mut item: MustRepeat) -> Vec<MustRepeat> {
     let by = item.by.chars().filter(|one| !is_misleading(*one));
     item.by = by.take(ACTOR_CHARS_MAX).collect();
     if item.of == AccessTarget::Cards {
@@ -191,10 +203,26 @@ fn restrict(mut item: MustRepeat) -> Vec<MustRepeat> {
     let Some(kind) = removals.iter().find_map(needs_two) else {
         return vec![item];
     };
-    removals.retain(|one| needs_two(one).is_none());
-    let note = without_hold(item.clone(), kind);
+    let mut note = without_hold(item.clone(), kind);
+    let rest = removals.extract_if(.., |one| needs_two(one).is_some());
+    note.removals
+        .extend(rest.filter(|one| is_safe_unsigned(state, one)));
     let held = (!removals.is_empty()).then_some(MustRepeat { removals, ..item });
     held.into_iter().chain([note]).collect()
+}
+
+/// A forged number of approvals would give its author a veto, and a forged limit may be invalid.
+fn is_safe_unsigned(state: &State, removal: &Removal) -> bool {
+    let Removal::Policy(rule) = removal else {
+        return true;
+    };
+    let mut policy = state.policy().clone();
+    rule.apply(&mut policy);
+    let is_limit = matches!(
+        rule,
+        PolicyRule::AtMost(..) | PolicyRule::Activations(_) | PolicyRule::EmailHold(_)
+    );
+    !matches!(rule, PolicyRule::Approvals(_)) && (!is_limit || policy.problems().is_empty())
 }
 
 /// Returns an item that needs an answer, but blocks nothing and cannot be repeated.
