@@ -237,7 +237,9 @@ impl Store {
     fn from_data_folder(data: &Path, folder: &Path, reference: LineRef) -> Self {
         let top = files(&layout::wal(data));
         let segments = top.iter().flat_map(|line| files(line));
-        let own = segments.chain(top.clone()).chain([layout::witness(data)]);
+        let own = segments
+            .chain(top.clone())
+            .chain([layout::acknowledged(data)]);
         let files = own.filter(|path| path.is_file()).map(|path| {
             let bytes = fs::read(&path).unwrap();
             (path.strip_prefix(data).unwrap().to_owned(), bytes)

@@ -48,7 +48,7 @@ pub fn migration(data: &Path) -> PathBuf {
 
 /// The file that holds the number of write batches that the store has acknowledged.
 #[must_use]
-pub fn witness(data: &Path) -> PathBuf {
+pub fn acknowledged(data: &Path) -> PathBuf {
     data.join("acknowledged")
 }
 

@@ -3,6 +3,7 @@
 //!
 //! Snapshots and audit trails are separate files.
 
+mod acknowledged;
 mod error;
 mod line;
 mod log;
@@ -14,7 +15,6 @@ pub(crate) mod record;
 #[cfg(test)]
 mod tests;
 mod wal;
-mod witness;
 mod writer;
 
 use std::collections::BTreeMap;
@@ -32,11 +32,11 @@ pub use self::pin::Pin;
 pub use self::queue::Durable;
 pub use self::record::ENTRY_BYTES_MAX;
 
+use self::acknowledged::AcknowledgedFile;
 use self::error::at;
 use self::line::LineStore;
 use self::queue::{Completion, Queue, QueuedTask, Task};
 use self::wal::{LineWal, RecoveredWal};
-use self::witness::AcknowledgedFile;
 use self::writer::{Writer, WriterHandle};
 use crate::runtime::locks::lock;
 use crate::storage::files::{File, TryLockError};
@@ -103,7 +103,7 @@ impl Disk {
         }
         let writer = Writer {
             wal: recovered.resume()?,
-            witness: AcknowledgedFile::open(data)?,
+            acknowledged: AcknowledgedFile::open(data)?,
             queue: Arc::default(),
             syncs: Arc::default(),
         };

@@ -247,7 +247,7 @@ async fn store_opens_even_if_a_power_cut_truncated_or_zeroed_its_acknowledgement
     let mut log = open(folder.path());
     append(&mut log, sample::history(3)).await.unwrap();
     drop(log);
-    let file = layout::witness(folder.path());
+    let file = layout::acknowledged(folder.path());
     let bytes = std::fs::read(&file).unwrap();
     for left in [&[][..], &bytes[..5], &vec![0; bytes.len()]] {
         std::fs::write(&file, left).unwrap();

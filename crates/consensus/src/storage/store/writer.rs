@@ -12,15 +12,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use domain::apply::planted::{self, Fault};
 use futures::FutureExt as _;
 
+use super::acknowledged::AcknowledgedFile;
 use super::error::Error;
 use super::line::LineStore;
 use super::queue::{Completion, Queue, QueuedTask, Task};
 use super::wal::{Change, Item, RECORD_BYTES, Wal};
-use super::witness::AcknowledgedFile;
 
 pub(super) struct Writer {
     pub(super) wal: Wal,
-    pub(super) witness: AcknowledgedFile,
+    pub(super) acknowledged: AcknowledgedFile,
     pub(super) queue: Arc<Queue>,
     pub(super) syncs: Arc<AtomicU64>,
 }
@@ -192,7 +192,7 @@ impl Writer {
         #[cfg(feature = "simulation")]
         crate::simulated::files::sync_delay(&line.wal.path()).await;
         self.wal.sync(record)?;
-        self.witness.write(batch)?;
+        self.acknowledged.write(batch)?;
         self.syncs.fetch_add(1, Ordering::Relaxed);
         Ok(())
     }

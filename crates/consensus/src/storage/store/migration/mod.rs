@@ -20,10 +20,10 @@ use std::sync::Arc;
 use std::{fs, io};
 
 use self::rows::OldStore;
+use super::acknowledged::AcknowledgedFile;
 use super::error::{Error, at};
 use super::line::LineStore;
 use super::wal::{Change, Item, LineWal, RECORD_BYTES, RecoveredWal, Wal};
-use super::witness::AcknowledgedFile;
 use crate::storage::{identity, layout};
 
 /// Migrates the data folder if necessary. The caller holds the folder's lock. Blocks.

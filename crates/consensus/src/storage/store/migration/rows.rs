@@ -11,11 +11,11 @@ use domain::LineRef;
 use serde::de::{DeserializeOwned, IgnoredAny};
 
 use crate::storage::frame::{self, NewerVersion, Unreadable};
+use crate::storage::store::acknowledged;
 use crate::storage::store::error::Error;
 use crate::storage::store::pin::{Pin, PinnedRanges};
 use crate::storage::store::record::Encoded;
 use crate::storage::store::wal::Metadata;
-use crate::storage::store::witness;
 
 /// sled's main file.
 pub(super) const DATABASE: &str = "db";
@@ -79,9 +79,9 @@ impl OldStore {
         };
         // Release 0.2.0 adds the suffix `journal` to the count, and removes it only when it stops
         // cleanly.
-        let count = frame::open(witness::CONTEXT, &framed)
+        let count = frame::open(acknowledged::CONTEXT, &framed)
             .map(|payload| payload.strip_suffix(b"journal").unwrap_or(payload))
-            .and_then(witness::decode_count);
+            .and_then(acknowledged::decode_count);
         count.map_err(|why| self.unreadable("all lines", None, why))
     }
 

@@ -215,10 +215,14 @@ fn migration_drops_a_partly_written_last_journal_record_unless_it_was_acknowledg
     let path = layout::old_store(data.path()).join(journal::FILE);
     let length = fs::read(&path).unwrap().len();
     flip(&path, length - length / 26 - 30);
-    let witness = layout::witness(data.path());
-    fs::write(&witness, frame::wrap(b"witness", &BATCHES.to_le_bytes())).unwrap();
+    let acknowledged = layout::acknowledged(data.path());
+    fs::write(
+        &acknowledged,
+        frame::wrap(b"witness", &BATCHES.to_le_bytes()),
+    )
+    .unwrap();
     assert!(matches!(refusal(data.path()), Error::Lost { .. }));
-    fs::remove_file(witness).unwrap();
+    fs::remove_file(acknowledged).unwrap();
     assert_eq!(open(data.path()).bounds().1, Some(sample::at(38)));
 }
 

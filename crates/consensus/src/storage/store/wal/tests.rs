@@ -55,10 +55,10 @@ fn large(count: u64) -> Vec<Entry> {
 }
 
 /// Copies the data folder without its `acknowledged` file, which a power cut can lose.
-fn without_witness(data: &TempDir) -> TempDir {
+fn without_acknowledged_file(data: &TempDir) -> TempDir {
     let copy = tempfile::tempdir().unwrap();
     copy_folder(data.path(), copy.path());
-    fs::remove_file(layout::witness(copy.path())).unwrap();
+    fs::remove_file(layout::acknowledged(copy.path())).unwrap();
     copy
 }
 
@@ -101,7 +101,7 @@ fn record_encoding_matches_golden_bytes() {
 #[tokio::test]
 async fn wal_with_any_damaged_byte_before_its_last_record_fails_to_open() {
     let entries: Vec<Entry> = (0..3).map(sample::blank).collect();
-    let data = without_witness(&store_with(&entries).await);
+    let data = without_acknowledged_file(&store_with(&entries).await);
     let path = segment(&data, 1);
     let offsets = offsets(&path);
     let last = offsets[offsets.len() - 2];
@@ -121,7 +121,7 @@ async fn wal_with_any_damaged_byte_before_its_last_record_fails_to_open() {
 
 #[tokio::test]
 async fn wal_with_zeroed_records_followed_by_a_valid_record_fails_to_open() {
-    let data = without_witness(&store_with(&sample::history(30)).await);
+    let data = without_acknowledged_file(&store_with(&sample::history(30)).await);
     let path = segment(&data, 1);
     let (offsets, mut bytes) = (offsets(&path), fs::read(&path).unwrap());
     bytes[offsets[10]..offsets[30]].fill(0);
@@ -138,16 +138,16 @@ async fn partly_written_last_wal_record_is_dropped_unless_it_was_acknowledged() 
     let offsets = offsets(&segment(&whole, 1));
     let (start, end) = (offsets[2], offsets[3]);
     for sector in start / 512..end.div_ceil(512) {
-        let data = without_witness(&whole);
+        let data = without_acknowledged_file(&whole);
         let path = segment(&data, 1);
         let mut bytes = fs::read(&path).unwrap();
         bytes[start.max(sector * 512)..(sector + 1) * 512].fill(0);
         fs::write(&path, bytes).unwrap();
 
-        let witness = layout::witness(data.path());
-        fs::copy(layout::witness(whole.path()), &witness).unwrap();
+        let acknowledged = layout::acknowledged(data.path());
+        fs::copy(layout::acknowledged(whole.path()), &acknowledged).unwrap();
         assert_refused(&data, &path);
-        fs::remove_file(witness).unwrap();
+        fs::remove_file(acknowledged).unwrap();
 
         let mut log = open(data.path());
         assert_eq!(log.entries(0, 9).unwrap(), entries[..1]);
@@ -171,7 +171,7 @@ async fn damaged_last_record_is_an_error_if_a_later_write_to_another_line_proves
             main.disk().remove_line(&branch()).await.unwrap();
         }
         drop((main, other));
-        let data = without_witness(&data);
+        let data = without_acknowledged_file(&data);
         let path = segment(&data, 1);
         flip(&path, offsets(&path)[1] + 20);
         assert_refused(&data, &path);
@@ -183,7 +183,7 @@ async fn wal_with_a_truncated_older_segment_or_a_missing_file_fails_to_open() {
     let whole = store_with(&large(7)).await;
     assert_eq!(folder_of(whole.path()).list().unwrap(), [1, 2, 3]);
 
-    let data = without_witness(&whole);
+    let data = without_acknowledged_file(&whole);
     let path = segment(&data, 1);
     let bytes = fs::read(&path).unwrap();
     fs::write(&path, &bytes[..offsets(&path)[3]]).unwrap();

@@ -28,7 +28,7 @@ impl AcknowledgedFile {
     /// Reads the number of acknowledged batches from a data folder; 0 if no number has reached the
     /// disk.
     pub(super) fn read(data: &Path) -> Result<u64, Error> {
-        let path = layout::witness(data);
+        let path = layout::acknowledged(data);
         let mut framed = Vec::new();
         match File::open(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(0),
@@ -47,7 +47,7 @@ impl AcknowledgedFile {
     }
 
     pub(super) fn open(data: &Path) -> Result<Self, Error> {
-        let path = layout::witness(data);
+        let path = layout::acknowledged(data);
         let mut options = File::options();
         let options = options.write(true).create(true).truncate(false);
         let file = at(&path, options.open(&path))?;
