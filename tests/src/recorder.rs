@@ -16,7 +16,7 @@ use proto::admin::v1::{CreateParticipantRequest, Participant};
 use proto::auth::v1::auth_service_client::AuthServiceClient;
 use proto::auth::v1::verify_factor_request::Factor;
 use proto::auth::v1::{BeginLoginRequest, CardProof, ChangePasswordRequest, VerifyFactorRequest};
-use server::transport::gate::PROTECTION;
+use proto::header::PROTECTION;
 use tokio::task::JoinHandle;
 use tonic::transport::Channel;
 use tonic::{Response, Status};

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use domain::schedule::calendar::{Calendar, Timetable, parse_holidays};
+use domain::schedule::calendar::{Calendar, Timetable};
 use domain::{CentreName, UnixMs};
 
 const DAY_MS: u64 = 86_400_000;
@@ -14,7 +14,7 @@ pub(crate) fn read(bytes: &[u8]) -> bool {
     let Ok(text) = std::str::from_utf8(bytes) else {
         return false;
     };
-    let days = match parse_holidays(text) {
+    let days = match input::holidays::parse(text) {
         Ok(days) => days,
         Err(problems) => {
             assert!(!problems.is_empty(), "a refusal says why");

@@ -1,8 +1,9 @@
 //! The generated gRPC types, with one module per package (`proto::auth::v1`).
 //!
-//! The sources are in `/proto`. Only the codec and the health rules are written by hand.
+//! The sources are in `/proto`. Only the codec, the headers and the health rules are hand-written.
 
 mod codec;
+pub mod header;
 pub mod health;
 
 #[allow(

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
-use server::config::input_file::InputFile;
+use input::file::InputFile;
 
 use crate::exit::{Exit, Failure, file_failure};
 use crate::render::Output;

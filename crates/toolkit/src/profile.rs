@@ -9,8 +9,8 @@ use std::sync::OnceLock;
 
 use credential::pki::certificate::Holder;
 use domain::{BackEndId, CentreName, ClusterId, FrontEndId, OperatorId, ScriptId};
+use input::file::InputFile;
 use serde::{Deserialize, Serialize};
-use server::config::input_file::InputFile;
 
 use crate::args::read_input;
 use crate::exit::{Failure, file_failure};
@@ -139,7 +139,7 @@ impl Profile {
                 "check --profile or TIDEMARK_PROFILE; `tidemark init` writes DIR/profile.toml",
             )
         })?;
-        let file: File = server::config::input_file::parse_toml(&text).map_err(|error| {
+        let file: File = input::file::parse_toml(&text).map_err(|error| {
             Failure::pre_check(format!(
                 "{} is not a valid profile: {error}",
                 path.display()

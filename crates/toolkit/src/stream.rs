@@ -10,7 +10,7 @@ use std::fs::File;
 use std::io::{self, IsTerminal as _};
 use std::path::Path;
 
-pub use server::config::input_file::{STDIN, is_stdin, open};
+pub use input::file::{STDIN, is_stdin, open};
 
 use crate::exit::{Failure, file_failure};
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use consensus::runtime::clock::{Clock as _, OffsetClock, WallClock};
 use credential::password::phc::Params;
 use domain::apply::rules;
-use domain::schedule::calendar::{Calendar, Timetable, parse_holidays};
+use domain::schedule::calendar::{Calendar, Timetable};
 use domain::{CentreName, NodeId, UnixMs};
 use server::mail::post::RetryPace;
 use server::node::{Environment, Node};
@@ -95,7 +95,7 @@ pub(super) fn write_files(
 /// If bootstrapping fails.
 #[must_use]
 pub fn found(folder: &Path, timetable: &str) -> Profile {
-    let holidays = parse_holidays(HOLIDAYS).unwrap();
+    let holidays = input::holidays::parse(HOLIDAYS).unwrap();
     let calendar = Calendar::new(Timetable::parse(timetable).unwrap(), holidays);
     write_files(folder, (3, 3), calendar, Some(BEGINS))
 }

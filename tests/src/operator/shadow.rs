@@ -10,6 +10,7 @@ use domain::access::script::{STANDING, ScriptOperation, Terms};
 use proto::account::v1::AccountClass;
 use proto::auth::v1::ListLandingOptionsRequest;
 use proto::auth::v1::auth_service_client::AuthServiceClient;
+use proto::header::{LINE, SHADOW};
 use proto::operator::v1::canary_service_client::CanaryServiceClient;
 use proto::operator::v1::script_service_client::ScriptServiceClient;
 use proto::operator::v1::session_service_client::SessionServiceClient;
@@ -18,7 +19,6 @@ use proto::operator::v1::{
     ConfirmCanaryInitiationRequest, EnableCanariesRequest, GrantTerms, OpenShadowRequest,
     RollOverRequest, RollOverResponse, ScriptAct,
 };
-use server::transport::gate::{LINE, SHADOW};
 use tidemark::args::{Change, Connection};
 use tidemark::commands::access::caller;
 use tidemark::commands::setup::certificate;

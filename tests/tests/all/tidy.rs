@@ -17,7 +17,7 @@ const HEAVY_DEPENDENCIES: [(&str, &[&str]); 12] = [
     ("ring", &["credential", "custody", "portal"]),
     ("totp-rs", &["credential"]),
     ("rcgen", &["credential", "cli"]),
-    ("lettre", &["server"]),
+    ("lettre", &["input", "server"]),
     ("tonic-health", &["server"]),
     ("tonic-reflection", &["server"]),
     ("clap", &["cli", "drill", "toolkit"]),
@@ -26,7 +26,7 @@ const HEAVY_DEPENDENCIES: [(&str, &[&str]); 12] = [
 ];
 
 /// The workspace crates on which each crate may depend.
-const LAYERS: [(&str, &[&str]); 17] = [
+const LAYERS: [(&str, &[&str]); 19] = [
     ("domain", &["witness"]),
     ("credential", &["domain"]),
     ("custody", &["credential"]),
@@ -35,6 +35,8 @@ const LAYERS: [(&str, &[&str]); 17] = [
     ("witness", &[]),
     ("listen", &[]),
     ("testkit", &[]),
+    ("outbound", &[]),
+    ("input", &["domain", "credential", "custody"]),
     ("client", &["proto"]),
     ("spreadsheet", &["domain", "credential"]),
     ("portal", &["client", "listen", "proto", "spreadsheet"]),
@@ -48,6 +50,8 @@ const LAYERS: [(&str, &[&str]); 17] = [
             "custody",
             "evidence",
             "listen",
+            "input",
+            "outbound",
             "proto",
             "consensus",
         ],
@@ -61,7 +65,7 @@ const LAYERS: [(&str, &[&str]); 17] = [
             "evidence",
             "proto",
             "client",
-            "server",
+            "input",
             "spreadsheet",
         ],
     ),
@@ -75,6 +79,8 @@ const LAYERS: [(&str, &[&str]); 17] = [
             "client",
             "server",
             "toolkit",
+            "input",
+            "outbound",
         ],
     ),
     (
@@ -91,6 +97,7 @@ const LAYERS: [(&str, &[&str]); 17] = [
             "evidence",
             "toolkit",
             "drill",
+            "input",
         ],
     ),
 ];

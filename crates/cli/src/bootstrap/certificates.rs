@@ -12,7 +12,7 @@ use credential::pki::key::{PrivateKey, PublicKey};
 use credential::pki::subject::Subject;
 use domain::topology::cluster::KeyPin;
 use domain::{ClusterId, UnixMs};
-use server::config::input_file::InputFile;
+use input::file::InputFile;
 use zeroize::Zeroizing;
 
 use super::{Plan, PlannedNode, create};

@@ -9,8 +9,8 @@ use domain::access::approval::{ApprovalMap, TTL_MS_MAX};
 use domain::topology::cluster::Founding;
 use domain::topology::witness::{Appointment, Settings, WitnessMode};
 use domain::{ClusterId, UnixMs};
+use input::file::InputFile;
 use server::config::address::HostPort;
-use server::config::input_file::InputFile;
 
 use super::certificates::{CaRole, Issued, unusable};
 use super::create;

@@ -5,10 +5,10 @@
 
 use clap::Args;
 use domain::apply::rules;
+use proto::header;
 use proto::line::v1::CarryForward;
 use proto::operator::v1::{CentreRole, GetStatusResponse};
 use serde_json::{Value, json};
-use server::transport::gate;
 
 use crate::args::{Change, Connection};
 use crate::exit::{Exit, Failure};
@@ -27,13 +27,13 @@ pub struct LineFlags {
 /// Names the line that took a retirement, for JSON. Warns if it was the branch.
 pub(crate) fn note_line(carry: CarryForward, output: Output) -> &'static str {
     if carry != CarryForward::DiscardedAtRollover {
-        return gate::MAIN;
+        return header::MAIN;
     }
     output.note(
         "warning: the main line has no leader, so this applies to the branch only\n  next: run the \
          command again when the primary is back, or repeat its must-repeat item at rollover",
     );
-    gate::BRANCH
+    header::BRANCH
 }
 
 /// The result of a removal on one line.
@@ -139,13 +139,13 @@ impl BothOutcomes {
             })
         };
         let (mut branch, main) = futures::future::join(
-            apply(CentreRole::Secondary, gate::BRANCH),
-            apply(CentreRole::Primary, gate::MAIN),
+            apply(CentreRole::Secondary, header::BRANCH),
+            apply(CentreRole::Primary, header::MAIN),
         )
         .await;
         // A branch may have forked just before the main line took the change.
         if matches!((&branch, &main), (LineOutcome::NoBranch, LineOutcome::Done)) {
-            branch = apply(CentreRole::Secondary, gate::BRANCH).await;
+            branch = apply(CentreRole::Secondary, header::BRANCH).await;
         }
         Ok(Self { branch, main })
     }

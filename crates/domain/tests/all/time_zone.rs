@@ -6,7 +6,7 @@ use crate::reschedule::set;
 use crate::world::*;
 use domain::apply::rules;
 use domain::primitives::encoding;
-use domain::schedule::calendar::{Calendar, Day, Timetable, Zone, parse_holidays_in};
+use domain::schedule::calendar::{Calendar, Day, Timetable, Zone};
 use domain::topology::cluster;
 use domain::{CentreName, Command, Rejection, UnixMs};
 
@@ -248,16 +248,12 @@ fn stored_time_zone_offsets_that_differ_from_the_tz_database_stay_in_use_with_a_
 }
 
 #[test]
-fn holidays_and_web_link_release_dates_begin_at_midnight_in_the_configured_time_zone() {
+fn web_link_release_dates_begin_at_midnight_in_the_configured_time_zone() {
     let link = "[[link]]\nid = 'a'\ntext = 'A'\nurl = 'https://example.com/'\nfrom = 2026-06-02";
     let calendar = parsed(&format!("{LONDON}{link}"));
     let midnight = utc("2026-06-01T23:00");
     assert_eq!(calendar.links_released(midnight.minus(1), None).count(), 0);
     assert_eq!(calendar.links_released(midnight, None).count(), 1);
-    let file = "BEGIN:VCALENDAR\nBEGIN:VEVENT\nDTSTART:20260601T230000Z\n\
-                DTEND:20260602T230000Z\nEND:VEVENT\nEND:VCALENDAR\n";
-    let holidays = parse_holidays_in(file, &calendar.zone);
-    assert_eq!(holidays, Ok([day("2026-06-02")].into()));
 }
 
 #[test]

@@ -14,10 +14,10 @@ use hyper::header::{
 use hyper::http::response::Parts;
 use hyper::{Request, StatusCode};
 use hyper_util::rt::TokioIo;
+use input::file::InputFile;
 use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName};
-use server::config::input_file::InputFile;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -77,7 +77,7 @@ impl DrillPortal {
         } else {
             roots.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned());
         }
-        let tls = server::config::outbound_tls::tls_connector(roots, pinned)
+        let tls = outbound::tls::tls_connector(roots, pinned)
             .map_err(|error| Failure::internal(format!("cannot set up TLS: {error}")))?;
         Ok(Self {
             url: url.clone(),

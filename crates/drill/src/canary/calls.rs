@@ -8,13 +8,13 @@ use client::{Endpoint, Error, Pool, RequestIds, Timeouts, rpc};
 use credential::otp::totp::{self, Parameters};
 use credential::secret::Seed;
 use domain::UnixMs;
+use proto::header;
 use proto::operator::v1::canary_service_client::CanaryServiceClient;
 use proto::operator::v1::{
     BeginCanaryInitiationRequest, BeginCanaryInitiationResponse, CanaryAccount,
     ChangeCanaryPasswordRequest, ConfirmCanaryInitiationRequest, GetCanariesRequest,
     GetCanariesResponse, LogInCanaryRequest, LogInCanaryResponse, ServedBy,
 };
-use server::transport::gate;
 use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
@@ -89,8 +89,8 @@ impl CanaryClient {
         let is_shadow = self.is_shadow;
         let addressed = move |channel: Channel, mut request: Request<M>| {
             if is_shadow {
-                let line = MetadataValue::from_static(gate::SHADOW);
-                request.metadata_mut().insert(gate::LINE, line);
+                let line = MetadataValue::from_static(header::SHADOW);
+                request.metadata_mut().insert(header::LINE, line);
             }
             call(channel, request)
         };

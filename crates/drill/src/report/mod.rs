@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use evidence::Assessment;
 use evidence::summary::{Report, SCHEMA};
-use server::config::input_file::InputFile;
+use input::file::InputFile;
 use toolkit::exit::{Failure, file_failure};
 use toolkit::render::sessions::logouts_text;
 use toolkit::render::{Output, Table};

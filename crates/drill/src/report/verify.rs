@@ -10,8 +10,8 @@ use credential::pki::certificate;
 use domain::ClusterId;
 use evidence::bundle::BEGINNING;
 use evidence::{Anchors, Assessment, Verdict, counted, summary};
+use input::file::InputFile;
 use rustls::pki_types::CertificateDer;
-use server::config::input_file::InputFile;
 
 use super::{BUNDLE_FILE, finish, publish, read_summary};
 use toolkit::exit::{Exit, Failure, file_failure};

@@ -6,7 +6,7 @@ use std::time::Duration;
 use client::Pool;
 use domain::schedule::calendar::Timetable;
 use domain::{CentreName, SessionId};
-use server::config::input_file::InputFile;
+use input::file::InputFile;
 
 use super::clock::Clock;
 use super::connections::{Connections, pool};

@@ -2,9 +2,9 @@
 
 use credential::backup::Deployment;
 use domain::NodeId;
+use input::file::InputFile;
 
 use crate::config::Config;
-use crate::config::input_file::InputFile;
 use crate::config::peer_name;
 
 /// Returns the node's settings. The server name is absent if the certificate cannot be read.

@@ -7,10 +7,6 @@ pub mod address;
 pub mod authenticator;
 pub mod card_login;
 pub mod deployment;
-pub mod input_file;
-pub(crate) mod key_permissions;
-pub(crate) mod outbound_http;
-pub mod outbound_tls;
 pub mod reloadable;
 pub mod revocation_lists;
 pub mod timestamp;
@@ -26,12 +22,12 @@ use credential::pki::card::CardIdentity;
 use custody::KeySource;
 use domain::primitives::id::NODE_SLOTS;
 use domain::{CentreName, NodeId};
+use input::file::InputFile;
 use serde::Deserialize;
 
 use crate::config::address::HostPort;
 use crate::config::authenticator::AuthenticatorIssuer;
 use crate::config::card_login::CardLoginConfig;
-use crate::config::input_file::InputFile;
 use crate::config::revocation_lists::RevocationLists;
 use crate::config::web::WebOrigins;
 
@@ -342,7 +338,7 @@ impl Config {
     /// # Errors
     /// [`Error`], which says what to change.
     pub fn parse(text: &str, path: &Path) -> Result<Self, Error> {
-        let file: File = input_file::parse_toml(text).map_err(|source| Error::Form {
+        let file: File = input::file::parse_toml(text).map_err(|source| Error::Form {
             path: path.to_owned(),
             source: Box::new(source),
         })?;

@@ -13,7 +13,6 @@ use serde::Deserialize;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use crate::config::outbound_http;
 use crate::config::revocation_lists::ListUrl;
 
 const URL_BYTES_MAX: usize = 1024;
@@ -91,15 +90,15 @@ impl TimestampClient {
     }
 
     async fn post(&self, sha256: [u8; 32], nonce: u64) -> Result<Vec<u8>, RequestError> {
-        let request = outbound_http::request(Method::POST, &self.url.uri)
+        let request = outbound::http::request(Method::POST, &self.url.uri)
             .header(CONTENT_TYPE, "application/timestamp-query")
             .body(timestamp::request(&sha256, nonce))
             .map_err(|_| RequestError::Protocol)?;
         let socket = TcpStream::connect(self.url.server.to_string()).await;
         let socket = socket.map_err(RequestError::Connect)?;
-        let socket = outbound_http::secure(socket, &self.url.uri, &self.tls).await;
+        let socket = outbound::http::secure(socket, &self.url.uri, &self.tls).await;
         let socket = socket.map_err(RequestError::Tls)?;
-        let body = outbound_http::exchange(socket, request, read_response).await;
+        let body = outbound::http::exchange(socket, request, read_response).await;
         let body = body.map_err(|_| RequestError::Protocol)??;
         Ok(timestamp::token_from_response(&body, &sha256, nonce)?)
     }
@@ -122,7 +121,7 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
-    use crate::config::outbound_tls::tls_connector;
+    use outbound::tls::tls_connector;
 
     const HASH: [u8; 32] = [7; 32];
 

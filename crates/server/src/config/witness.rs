@@ -3,11 +3,11 @@
 use std::path::{Path, PathBuf};
 
 use domain::ClusterId;
+use input::file::InputFile;
 use serde::Deserialize;
 
 use super::Error;
 use super::address::HostPort;
-use super::input_file::InputFile;
 
 /// A witness's validated configuration. Relative paths are resolved against the file's folder.
 #[derive(Debug, Clone, PartialEq, Eq)]

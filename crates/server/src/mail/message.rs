@@ -9,7 +9,7 @@ use lettre::message::{Body, Mailbox};
 use lettre::{Address, Message};
 use zeroize::Zeroizing;
 
-use super::{DeliveryError, DeliveryStep, FailureCause, Letter, MailContext, Mark, address};
+use super::{DeliveryError, DeliveryStep, FailureCause, Letter, MailContext, Mark};
 
 const DRILL_WARNING: &str = "DRILL: changes made in this session are discarded afterwards.\n";
 const DRILL_WARNING_CHINESE: &str = "演習：在本節作出的變更不會保留。\n";
@@ -43,7 +43,7 @@ impl<'a> OutgoingMessage<'a> {
     ) -> Result<Self, DeliveryError> {
         Ok(Self {
             from,
-            to: address::wire_form(to).ok_or_else(invalid_address)?,
+            to: input::email::wire_form(to).ok_or_else(invalid_address)?,
             letter,
             context,
         })

@@ -25,7 +25,6 @@ use zeroize::Zeroizing;
 
 use crate::config::MailTransport;
 
-pub mod address;
 mod code;
 mod failure;
 mod folder;
@@ -315,7 +314,7 @@ impl Outbox {
     fn new(from: &str, transport: Transport) -> Result<Self, Error> {
         let invalid = || Error::From(from.to_owned());
         let mut from: Mailbox = from.parse().map_err(|_| invalid())?;
-        from.email = address::wire_form(from.email.as_ref()).ok_or_else(invalid)?;
+        from.email = input::email::wire_form(from.email.as_ref()).ok_or_else(invalid)?;
         let to_folder = matches!(transport, Transport::Folder(_));
         Ok(Self {
             from,

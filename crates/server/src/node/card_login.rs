@@ -1,12 +1,12 @@
 //! Binds the card listener, and loads its TLS configuration and the cards' intermediates.
 
 use credential::pki::card::Anchors;
+use input::file::InputFile;
 use rustls::ServerConfig;
 
 use super::{Error, read};
 use crate::card_listener;
 use crate::config::card_login::CardLoginConfig;
-use crate::config::input_file::InputFile;
 use crate::config::reloadable::Reloadable;
 use crate::config::revocation_lists::RevocationLists;
 use crate::edge::browser_card::CardUrls;

@@ -2,10 +2,10 @@
 
 use consensus::cluster::monitor::facts;
 use credential::pki::card::Anchors;
+use input::file::InputFile;
 
 use super::{Error, card_login, read};
 use crate::config::Config;
-use crate::config::input_file::InputFile;
 use crate::config::reloadable::Reloadable;
 use crate::edge::Edge;
 use crate::transport::listener::{self, Credentials};

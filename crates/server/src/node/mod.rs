@@ -19,10 +19,10 @@ use domain::schedule::session::Plan;
 use domain::topology::cluster::Founding;
 use domain::{LineId, NodeId};
 use futures::FutureExt;
+use input::file::InputFile;
 use zeroize::Zeroizing;
 
 use crate::admission::hashing::HashingPool;
-use crate::config::input_file::InputFile;
 use crate::config::reloadable::Reloadable;
 use crate::config::web::WebOrigins;
 use crate::config::{Config, peer_name};
@@ -480,7 +480,7 @@ async fn read_keys(
     let task = tokio::task::spawn_blocking(move || {
         let text = read(InputFile::Keys, &path)?;
         if let Some(source) = &source {
-            crate::config::key_permissions::warn_if_source_exposed(source);
+            input::key_permissions::warn_if_source_exposed(source);
         }
         let mut loader = Box::new(KeyLoader::new(path.clone(), source, centre));
         match loader.open(&text).map_err(Box::new) {

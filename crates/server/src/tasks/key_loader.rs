@@ -10,11 +10,11 @@ use std::time::{Duration, Instant};
 use credential::keys::keyring::Keyring;
 use custody::KeySource;
 use domain::Digest;
+use input::file::InputFile;
 use proto::operator::v1::KeyWrapping;
 use zeroize::Zeroizing;
 
 use super::key_watcher::{POLL_INTERVAL, needed};
-use crate::config::input_file::InputFile;
 use crate::edge::Edge;
 
 /// How often an unchanged wrapped file is unwrapped as a test.

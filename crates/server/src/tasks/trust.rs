@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
+use outbound::tls::tls_connector;
 use rustls::RootCertStore;
 use tokio_rustls::TlsConnector;
 
-use crate::config::outbound_tls::tls_connector;
 use crate::config::timestamp::{TimestampClient, TimestampConfig};
 use crate::transport::listener::{self, read_certificates, unusable};
 

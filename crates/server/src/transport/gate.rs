@@ -18,6 +18,7 @@ use domain::{Rejection, State};
 use futures::future::{self, Either, Ready};
 use http::{HeaderMap, HeaderValue, Request, Response};
 use pin_project_lite::pin_project;
+use proto::header::{BRANCH, LINE, MAIN, PROTECTION, SHADOW, UNCONFIRMED};
 use tonic::body::Body;
 #[cfg(not(feature = "simulation"))]
 use tonic::transport::server::{TcpConnectInfo, TlsConnectInfo};
@@ -31,25 +32,6 @@ use crate::transport::grpc_web::MissingAddress;
 use crate::transport::method_table::{MethodTable, Rpc, Target};
 use crate::transport::rpc_metrics::RpcMetrics;
 
-/// The response header that warns that the secondary centre may not have the result yet
-/// (replication.md, "Protection").
-///
-/// Its value is `degraded`, `async` (the policy does not wait for the secondary) or
-/// [`UNCONFIRMED`]. If a response about a line's state lacks the header, it is protected. The
-/// header is never set on responses about the node itself: its status, clock, login page options,
-/// digests, signatures and logs.
-pub const PROTECTION: &str = "tidemark-protection";
-/// The header's value when this node answered from its own copy of the main line, because no leader
-/// could confirm that the copy is current and protected.
-pub const UNCONFIRMED: &str = "unconfirmed";
-/// The request header that directs a call to a line.
-pub const LINE: &str = "tidemark-line";
-/// The value of [`LINE`] with which an operator removes access on the main line, even a paused one.
-pub const MAIN: &str = "main";
-/// The value of [`LINE`] with which an operator removes access on the open session's branch.
-pub const BRANCH: &str = "branch";
-/// The value of [`LINE`] with which a script directs a `CanaryService` call to a shadow drill.
-pub const SHADOW: &str = "shadow";
 /// The response header that lists the supported compression algorithms. It is set if a call used an
 /// unsupported one.
 const ACCEPT_ENCODING: &str = "grpc-accept-encoding";

@@ -78,7 +78,7 @@ impl<S> Layer<S> for WebOrigins {
                 name("grpc-status"),
                 name("grpc-message"),
                 name("grpc-status-details-bin"),
-                name(super::gate::PROTECTION),
+                name(proto::header::PROTECTION),
             ])
             .vary([ORIGIN])
             .max_age(PREFLIGHT_TTL);

@@ -379,8 +379,7 @@ impl AccountValidator {
             Ok(id) => row.user_id = id.to_string(),
             Err(error) => problems.push(format!("id: {error}")),
         }
-        server::mail::address::validate_cell(&row.email)
-            .unwrap_or_else(|problem| problems.push(problem));
+        input::email::validate_cell(&row.email).unwrap_or_else(|problem| problems.push(problem));
         match parse_roles(&roles) {
             Ok(roles) => row.roles = roles.iter().map(ToString::to_string).collect(),
             Err(error) => problems.push(format!("roles: {error}")),

@@ -59,7 +59,7 @@ impl Mailbox {
     /// to anyone if `to` is `None`. Marks all mail as read.
     pub fn take_code(&mut self, to: Option<&str>, kind: &str) -> Option<(String, String)> {
         let sent_to = match to {
-            Some(to) => Some(server::mail::address::wire_form(to)?.to_string()),
+            Some(to) => Some(input::email::wire_form(to)?.to_string()),
             None => None,
         };
         let mails = self.take_unread().into_iter().rev();

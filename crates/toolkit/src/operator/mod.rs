@@ -12,9 +12,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use client::{RequestIds, Tls, is_degraded};
+use proto::header;
 use proto::operator::v1::{self as operator, GetStatusRequest, GetStatusResponse};
 use proto::{admin::v1 as admin, audit::v1 as audit};
-use server::transport::gate;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tonic::transport::Channel;
@@ -360,7 +360,7 @@ impl Operator {
         self.sign(act, seen, output).map(Some)
     }
 
-    /// Directs every request to [`gate::MAIN`] or [`gate::BRANCH`]. Nodes accept that only for
+    /// Directs every request to [`header::MAIN`] or [`header::BRANCH`]. Nodes accept that only for
     /// removals of access, and for the reads that find their targets.
     #[must_use]
     pub fn on_line(mut self, line: &'static str) -> Self {
@@ -386,7 +386,7 @@ impl Operator {
         request.set_timeout(self.timeout);
         if let Some(line) = self.line {
             let line = tonic::metadata::MetadataValue::from_static(line);
-            request.metadata_mut().insert(gate::LINE, line);
+            request.metadata_mut().insert(header::LINE, line);
         }
         // Binary metadata, because the reason need not be ASCII.
         if let Some(reason) = reason {
@@ -493,8 +493,8 @@ pub fn read_response<T>(answer: Result<tonic::Response<T>, Status>) -> Result<T,
     let protection = answer
         .as_ref()
         .ok()
-        .and_then(|answer| answer.metadata().get(gate::PROTECTION));
-    if protection.is_some_and(|value| value == gate::UNCONFIRMED) {
+        .and_then(|answer| answer.metadata().get(header::PROTECTION));
+    if protection.is_some_and(|value| value == header::UNCONFIRMED) {
         UNCONFIRMED.store(true, Ordering::Relaxed);
     }
     answer

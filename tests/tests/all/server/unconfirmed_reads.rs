@@ -12,13 +12,13 @@ use domain::{Actor, Command};
 use proto::audit::v1::audit_service_client::AuditServiceClient;
 use proto::audit::v1::watch_audit_events_response::What;
 use proto::audit::v1::{ListAuditEventsRequest, WatchAuditEventsRequest};
+use proto::header::{PROTECTION, UNCONFIRMED};
 use proto::operator::v1::calendar_service_client::CalendarServiceClient;
 use proto::operator::v1::policy_service_client::PolicyServiceClient;
 use proto::operator::v1::session_service_client::SessionServiceClient;
 use proto::operator::v1::{
     GetCalendarRequest, GetPolicyRequest, ListSessionsRequest, SetPolicyRequest,
 };
-use server::transport::gate::{PROTECTION, UNCONFIRMED};
 use tests::cluster::{Cluster, Shape, until};
 use tonic::{Request, Response, Status};
 

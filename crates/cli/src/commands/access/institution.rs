@@ -7,8 +7,8 @@ use domain::access::approval::Act;
 use domain::access::policy::Policy;
 use domain::auth::factor::Method;
 use domain::auth::institution::{Audience, Institution};
+use input::file::InputFile;
 use proto::operator::v1::{GetPolicyRequest, SetPolicyRequest};
-use server::config::input_file::InputFile;
 
 use super::policy::differences;
 use crate::args::{Change, Connection, read_input};

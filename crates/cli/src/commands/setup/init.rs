@@ -7,8 +7,8 @@ use clap::Args;
 use domain::auth::institution::Institution;
 use domain::schedule::calendar::{Calendar, Day, Problem, Timetable, Zone};
 use domain::{CentreName, NodeId, UnixMs};
+use input::file::InputFile;
 use server::config::address::Host;
-use server::config::input_file::InputFile;
 
 use super::witness::{self, FirstWitness};
 use crate::args::read_input;

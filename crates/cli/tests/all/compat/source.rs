@@ -9,7 +9,11 @@ use super::{assert_all_exist, file_name, files_below, read};
 use crate::cluster::repository;
 
 /// The folders that define error reasons, switchover check names and calendar findings.
-const REASON_SOURCES: [&str; 2] = ["crates/server/src", "crates/domain/src/schedule/calendar"];
+const REASON_SOURCES: [&str; 3] = [
+    "crates/input/src/holidays",
+    "crates/server/src",
+    "crates/domain/src/schedule/calendar",
+];
 /// Files that mention reasons without returning them: tests, and the table of translations.
 const IGNORED_FILES: [&str; 2] = ["tests.rs", "words.rs"];
 /// Source text before a field name from which the server builds a `MALFORMED_<FIELD>` reason.

@@ -132,7 +132,7 @@ impl From<civil::Weekday> for Weekday {
 /// A calendar date in the service's zone, written `2023-06-12`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-pub struct Day(pub(super) civil::Date);
+pub struct Day(pub civil::Date);
 
 impl Day {
     /// Returns the date, or `None` if it does not exist.
@@ -275,7 +275,7 @@ impl fmt::Debug for Day {
 /// A local time of day, written `18:00`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-pub struct TimeOfDay(pub(super) civil::Time);
+pub struct TimeOfDay(pub civil::Time);
 
 impl TimeOfDay {
     pub(super) const MIDNIGHT: Self = Self(civil::Time::midnight());

@@ -13,7 +13,6 @@ use crate::primitives::id::{CentreName, SessionId};
 mod always_open;
 mod day;
 mod file;
-mod holidays;
 mod interrupted;
 mod link;
 mod lint;
@@ -26,9 +25,6 @@ mod zone;
 pub use always_open::due_session;
 pub(crate) use always_open::due_when_always_open;
 pub use day::{DateTimeError, Day, TimeOfDay, Weekday};
-pub use holidays::{
-    Holidays, join_split_characters, parse as parse_holidays, parse_in as parse_holidays_in,
-};
 pub use interrupted::interrupts_business;
 pub use link::{LINKS_MAX, Link, URL_BYTES_MAX, Url};
 pub use lint::{Finding, Severity, lint_for_cluster};

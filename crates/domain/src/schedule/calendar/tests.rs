@@ -88,7 +88,9 @@ fn at(date: &str, time: &str) -> UnixMs {
 }
 
 fn circular() -> Calendar {
-    let holidays = parse_holidays("2023-05-26 Buddha\n2023-06-22 # Tuen Ng\n\n").unwrap();
+    let holidays = ["2023-05-26", "2023-06-22"]
+        .map(|day| day.parse().unwrap())
+        .into();
     Calendar::new(Timetable::parse(TIMETABLE).unwrap(), holidays)
 }
 
@@ -339,14 +341,6 @@ fn back_to_back_sessions_do_not_overlap() {
     assert!(Timetable::parse(&touching).is_ok());
     let overlapping = TIMETABLE.replace("\"22:00\"", "\"19:59\"");
     assert!(Timetable::parse(&overlapping).is_err());
-}
-
-#[test]
-fn all_invalid_lines_of_a_holidays_file_are_reported() {
-    let found =
-        parse_holidays("2023-01-02\n# note\ntomorrow\n2023-01-02 again\n2023-02-30\n").unwrap_err();
-    let lines: Vec<&str> = found.iter().map(|problem| problem.at.as_str()).collect();
-    assert_eq!(lines, ["line 3", "line 4", "line 5"]);
 }
 
 #[test]

@@ -61,7 +61,9 @@ pub struct Problem {
 }
 
 impl Problem {
-    pub(super) fn new(at: String, what: String) -> Self {
+    /// A problem at this place in a file.
+    #[must_use]
+    pub fn new(at: String, what: String) -> Self {
         Self { at, what }
     }
 }

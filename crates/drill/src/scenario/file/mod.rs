@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 
 use domain::schedule::calendar::{Day, Zone};
 use domain::{AccountId, CardNumber, ParticipantId, SessionId, UnixMs};
+use input::file::InputFile;
 use proto::account::v1::Portal;
 use serde::Deserialize;
-use server::config::input_file::InputFile;
 
 use self::action::{Action, DEFAULT_APP_KEY};
 use toolkit::exit::{Failure, file_failure};

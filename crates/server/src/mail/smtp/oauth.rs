@@ -17,7 +17,7 @@ use url::{Url, form_urlencoded};
 use zeroize::Zeroizing;
 
 use super::connect::{connect, run_step};
-use crate::config::{SmtpOauth, outbound_http};
+use crate::config::SmtpOauth;
 use crate::mail::{DeliveryError, DeliveryStep, Error, FailureCause};
 
 /// The size limit of a response's body.
@@ -152,12 +152,12 @@ impl TokenSource {
         stream: impl AsyncRead + AsyncWrite + Unpin,
     ) -> Option<(StatusCode, Bytes)> {
         let url: Uri = self.url.as_str().parse().ok()?;
-        let request = outbound_http::request(Method::POST, &url)
+        let request = outbound::http::request(Method::POST, &url)
             .header(ACCEPT, "application/json")
             .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
             .body(self.form.as_str().to_owned())
             .ok()?;
-        let response = outbound_http::exchange(stream, request, read_response);
+        let response = outbound::http::exchange(stream, request, read_response);
         response.await.ok()?
     }
 }

@@ -4,6 +4,9 @@ use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
 
+use input::email::{ascii_domain, is_qualified};
+use input::file::InputFile;
+use outbound::tls::tls_connector;
 use rustls::RootCertStore;
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, ServerName};
@@ -12,11 +15,8 @@ use zeroize::Zeroizing;
 
 use super::oauth::TokenSource;
 use super::pace::RateLimit;
-use crate::config::input_file::InputFile;
-use crate::config::outbound_tls::tls_connector;
 use crate::config::{Smtp, SmtpSecurity};
 use crate::mail::Error;
-use crate::mail::address::{ascii_domain, is_qualified};
 
 const TIMEOUT_SECONDS_DEFAULT: u64 = 10;
 /// The default number of connections. Microsoft 365 allows three at a time per sender.

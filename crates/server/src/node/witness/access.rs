@@ -9,11 +9,11 @@ use credential::pki::certificate::{self, Holder};
 use credential::pki::witness::WitnessIdentity;
 use domain::ClusterId;
 use domain::topology::witness::NodeCertificate;
+use input::file::InputFile;
 use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig};
 use tonic::{Request, Status};
 
-use crate::config::input_file::InputFile;
 use crate::config::witness::WitnessConfig;
 use crate::node::{Error, read};
 use crate::transport::listener::unusable;

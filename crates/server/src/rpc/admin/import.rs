@@ -192,7 +192,7 @@ impl ParsedRows {
         if address.is_empty() {
             return None;
         }
-        if let Err(error) = crate::mail::address::validate(address) {
+        if let Err(error) = input::email::validate(address) {
             let text = format!("is not an e-mail address that can receive mail: {error}");
             self.add_problem(row.line, "email", text);
             return None;

@@ -2,11 +2,11 @@
 
 use domain::apply::rules;
 use domain::schedule::calendar::{
-    self, Calendar, Day, Holidays, Purpose, SessionChange, SessionsToMove, Severity, Timetable,
-    Zone,
+    self, Calendar, Day, Purpose, SessionChange, SessionsToMove, Severity, Timetable, Zone,
 };
 use domain::schedule::session::{Phase, resume};
 use domain::{State, UnixMs};
+use input::holidays::Holidays;
 use proto::operator::v1 as operator;
 use proto::operator::v1::calendar_service_server::CalendarService;
 

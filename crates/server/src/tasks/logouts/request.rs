@@ -17,7 +17,6 @@ use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio_rustls::TlsConnector;
 
-use crate::config::outbound_http;
 use crate::edge::Edge;
 
 const EVENT: &str = "http://schemas.openid.net/event/backchannel-logout";
@@ -91,17 +90,17 @@ impl LogoutClient {
 
     async fn request(&self, url: &Uri, token: &str) -> Result<StatusCode, DeliveryError> {
         // A JWT has no character that a form must escape.
-        let request = outbound_http::request(Method::POST, url)
+        let request = outbound::http::request(Method::POST, url)
             .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
             .body(format!("logout_token={token}"))
             .map_err(|_| DeliveryError::NoUri)?;
         let server = server(url).ok_or(DeliveryError::NoUri)?;
         let socket = TcpStream::connect(server).await;
         let socket = socket.map_err(DeliveryError::Connect)?;
-        let socket = outbound_http::secure(socket, url, &self.tls).await;
+        let socket = outbound::http::secure(socket, url, &self.tls).await;
         let socket = socket.map_err(DeliveryError::Tls)?;
         let read = |response: Response<Incoming>| std::future::ready(response.status());
-        let status = outbound_http::exchange(socket, request, read).await;
+        let status = outbound::http::exchange(socket, request, read).await;
         status.map_err(DeliveryError::Protocol)
     }
 }

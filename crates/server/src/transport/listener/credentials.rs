@@ -10,6 +10,7 @@ use credential::pki::bundle::{Bundle, ChainEnd};
 use credential::pki::certificate::{self, Holder};
 use credential::pki::key;
 use domain::{ClusterId, NodeId};
+use input::file::InputFile;
 use rustls::client::danger::ServerCertVerifier as _;
 use rustls::client::{WebPkiServerVerifier, verify_server_name};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -21,7 +22,6 @@ use zeroize::Zeroizing;
 
 use super::{Error, expiries};
 use crate::config::Config;
-use crate::config::input_file::InputFile;
 use crate::config::peer_name;
 use crate::identity::Listener;
 

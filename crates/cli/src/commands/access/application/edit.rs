@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use domain::sso::application::Settings;
+use input::file::InputFile;
 use proto::account::v1 as account;
 use proto::operator::v1::{ApplicationSettings, ClientSettings};
-use server::config::input_file::InputFile;
 use server::convert::application::read_settings;
 
 use super::args::{Audience, Client, Method, Optional, Register, Rules};

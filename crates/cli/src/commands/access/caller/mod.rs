@@ -8,13 +8,13 @@ use credential::pki::certificate;
 use domain::access::approval::Act;
 use domain::access::registration::{CallerId, ParseCallerIdError, RegistrationTerms};
 use domain::auth::portal::Portal;
+use input::file::InputFile;
 use proto::account::v1 as account;
 use proto::operator::v1::{
     DeleteCallerRequest, GetRegistrationRequest, ListRegistrationsRequest, RegisterBackEndRequest,
     RegisterFrontEndRequest, RegisterOperatorRequest, RegisterScriptRequest, Registration,
     RetireCallerRequest,
 };
-use server::config::input_file::InputFile;
 
 use crate::args::read_input;
 use crate::commands::access::caller::args::{

@@ -6,8 +6,8 @@ mod passkeys;
 use domain::Digest;
 use domain::access::approval::Act;
 use domain::auth::authenticator::allow_list::AllowList;
+use input::file::InputFile;
 use proto::operator::v1::{GetPolicyRequest, SetPolicyRequest};
-use server::config::input_file::InputFile;
 
 use crate::args::{Change, Connection, read_input};
 use crate::commands::access::policy::args::{Policy, Set};

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use consensus::storage::base::UNFINISHED;
 use domain::access::registration::{CallerId, Registration};
 use domain::{ClusterId, OperatorId, State, UnixMs};
-use server::config::input_file::InputFile;
+use input::file::InputFile;
 
 use super::args::Restore;
 use super::document;

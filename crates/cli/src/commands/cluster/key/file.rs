@@ -9,7 +9,7 @@ use consensus::runtime::clock::{Clock as _, WallClock};
 use credential::SystemEntropy;
 use credential::keys::key_file::{self, KEYS_MAX, Purpose};
 use custody::{KeySource, Opened, WrapInfo};
-use server::config::input_file::InputFile;
+use input::file::InputFile;
 use zeroize::Zeroizing;
 
 use super::args::{self, Add, UnwrapWith};

@@ -7,8 +7,8 @@ use std::path::Path;
 use credential::keys::wrapped::is_wrapped;
 use domain::NodeId;
 use domain::primitives::id::NODE_SLOTS;
+use input::file::InputFile;
 use server::config::address::{Host, HostPort};
-use server::config::input_file::InputFile;
 
 use super::args::Prepare;
 use crate::args::read_input;

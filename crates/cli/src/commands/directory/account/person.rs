@@ -1,6 +1,7 @@
 //! The `account` commands that change one account. Removing access is immediate. Granting access
 //! creates a change request for a second person to approve (S34).
 
+use input::file::InputFile;
 use proto::account::v1::{Account, ChangeReason, Method as ApiMethod};
 use proto::admin::v1::change_act::Act as RequestedAct;
 use proto::admin::v1::{
@@ -12,7 +13,6 @@ use proto::operator::v1::{
     RemoveRoleOnMainLineRequest, RevokeAuthenticatorOnMainLineRequest,
     RevokeFactorOnMainLineRequest, SuspendOnMainLineRequest,
 };
-use server::config::input_file::InputFile;
 
 use super::authenticators::Inventory;
 use super::removal::{self, AccountRemoval};

@@ -6,13 +6,13 @@ use std::path::Path;
 
 use domain::Digest;
 use domain::directory::change_request::verifier_digest;
+use input::file::InputFile;
 use proto::account::v1::{ChangeReason, Method};
 use proto::admin::v1::change_act::Act;
 use proto::admin::v1::{
     ApproveChangeRequestRequest, ChangeRequest, ChangeRequestState, GetChangeRequestRequest,
     ListChangeRequestsRequest, RejectChangeRequestRequest, WithdrawChangeRequestRequest,
 };
-use server::config::input_file::InputFile;
 
 use crate::args::read_input;
 use crate::commands::already;

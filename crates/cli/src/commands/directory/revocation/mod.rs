@@ -3,11 +3,11 @@
 
 pub mod args;
 
+use input::file::InputFile;
 use proto::operator::v1::{
     GetRevocationListRequest, RevocationList, SetRevocationListOnBranchRequest,
     SetRevocationListRequest,
 };
-use server::config::input_file::InputFile;
 
 use crate::args::Connection;
 use crate::commands::directory::revocation::args::{Revocation, Set};

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use domain::schedule::calendar::{Day, Holidays, Problem, Zone};
+use domain::schedule::calendar::{Day, Problem, Zone};
+use input::holidays::Holidays;
 use serde::Serialize;
 
 use crate::exit::Failure;

@@ -2,12 +2,13 @@
 
 use std::path::Path;
 
-use domain::schedule::calendar::{Day, Holidays, Problem, Timetable, Zone};
+use domain::schedule::calendar::{Day, Problem, Timetable, Zone};
+use input::file::InputFile;
+use input::holidays::Holidays;
 use proto::operator::v1::{
     CentreMove, GetCalendarRequest, LintCalendarRequest, Session, SetTimetableRequest, Verdict,
 };
 use serde::Serialize;
-use server::config::input_file::InputFile;
 
 use self::args::{Calendar, Lint, Move, Set, Show};
 use crate::args::{Change, Connection, read_input};

@@ -5,7 +5,6 @@ use std::path::Path;
 
 use proto::operator::v1::SupplyTrailRequest;
 use serde_json::json;
-use server::config::input_file;
 
 use super::held::{self, HeldItems};
 use crate::args::Change;
@@ -21,7 +20,7 @@ pub(crate) fn read_chunks(
     mut take: impl FnMut(Vec<u8>) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let failed = |error| file_failure("read", path, &error);
-    let file = input_file::open(path).map_err(failed)?;
+    let file = input::file::open(path).map_err(failed)?;
     loop {
         let mut chunk = Vec::new();
         let length = (&file)

@@ -204,7 +204,7 @@ fn read_act(edge: &Edge, requested: &RequestedAct, name: &AccountName) -> Result
 }
 
 fn read_email(address: &str) -> Result<String, Refusal> {
-    if let Err(error) = crate::mail::address::validate(address) {
+    if let Err(error) = input::email::validate(address) {
         let expected = format!("an e-mail address that can receive mail: {error}");
         return Err(Refusal::malformed(Field::Other("email"), &expected));
     }

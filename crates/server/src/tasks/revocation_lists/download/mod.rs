@@ -19,7 +19,6 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, lookup_host};
 use tokio_rustls::TlsConnector;
 
-use crate::config::outbound_http;
 use crate::config::revocation_lists::ListUrl;
 
 const REDIRECTS_MAX: usize = 5;
@@ -165,7 +164,7 @@ impl Downloader {
         let socket = TcpStream::connect(addresses.as_slice()).await;
         let socket = socket.map_err(DownloadError::Connect)?;
         let server = socket.peer_addr().map_err(DownloadError::Connect)?.ip();
-        let socket = outbound_http::secure(socket, &url.uri, &self.tls).await;
+        let socket = outbound::http::secure(socket, &url.uri, &self.tls).await;
         let socket = socket.map_err(DownloadError::Tls)?;
         Ok((server, exchange(socket, url, known).await?))
     }
@@ -176,7 +175,7 @@ async fn exchange(
     url: &ListUrl,
     known: Option<&Version>,
 ) -> Result<Hop, DownloadError> {
-    let mut request = outbound_http::request(Method::GET, &url.uri)
+    let mut request = outbound::http::request(Method::GET, &url.uri)
         .header(ACCEPT_ENCODING, "gzip")
         .header(CACHE_CONTROL, "no-cache")
         .body(String::new())
@@ -186,7 +185,7 @@ async fn exchange(
     let is_conditional = !conditions.is_empty();
     request.headers_mut().extend(conditions);
     let read = |response| read_response(response, url, is_conditional);
-    let hop = outbound_http::exchange(socket, request, read).await;
+    let hop = outbound::http::exchange(socket, request, read).await;
     hop.map_err(protocol_error)?
 }
 

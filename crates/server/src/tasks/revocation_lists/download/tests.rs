@@ -190,5 +190,5 @@ async fn crl_download_is_conditional_on_a_tag_or_on_a_date_in_the_past() {
 
 fn public_roots() -> TlsConnector {
     let roots = webpki_roots::TLS_SERVER_ROOTS.iter().cloned().collect();
-    crate::config::outbound_tls::tls_connector(roots, Vec::new()).unwrap()
+    outbound::tls::tls_connector(roots, Vec::new()).unwrap()
 }

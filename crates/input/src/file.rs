@@ -10,7 +10,7 @@ use std::path::Path;
 
 use zeroize::Zeroizing;
 
-use crate::config::key_permissions;
+use crate::key_permissions;
 
 const KIB: u64 = 1024;
 const MIB: u64 = 1024 * KIB;
@@ -132,8 +132,8 @@ impl InputFile {
 
     fn decode_utf8(self, bytes: &[u8]) -> io::Result<String> {
         // An iCalendar file may fold a line inside a character.
-        let joined = (self == Self::Calendar)
-            .then(|| domain::schedule::calendar::join_split_characters(bytes));
+        let joined =
+            (self == Self::Calendar).then(|| crate::holidays::join_split_characters(bytes));
         let bytes = joined.as_deref().unwrap_or(bytes);
         match str::from_utf8(bytes) {
             Ok(text) => Ok(text.to_owned()),

@@ -85,7 +85,8 @@ pub fn wire_form(address: &str) -> Option<Address> {
 }
 
 /// The lower-case ASCII form of a host name, if it is a valid one.
-pub(super) fn ascii_domain(domain: &str) -> Option<String> {
+#[must_use]
+pub fn ascii_domain(domain: &str) -> Option<String> {
     let ascii = Uts46::new().to_ascii(
         domain.as_bytes(),
         AsciiDenyList::STD3,
@@ -96,7 +97,8 @@ pub(super) fn ascii_domain(domain: &str) -> Option<String> {
 }
 
 /// Whether a host name has at least two labels and is not an IPv4 address.
-pub(super) fn is_qualified(domain: &str) -> bool {
+#[must_use]
+pub fn is_qualified(domain: &str) -> bool {
     let last_label = domain.rsplit_once('.').map(|(_, label)| label);
     last_label.is_some_and(|label| !label.bytes().all(|byte| byte.is_ascii_digit()))
 }

@@ -5,9 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::day::Day;
-use super::timetable::Problem;
-use super::{HOLIDAYS_MAX, Zone};
+use domain::schedule::calendar::{Day, HOLIDAYS_MAX, Problem, Zone};
 
 mod content;
 mod event;
@@ -15,6 +13,8 @@ mod icalendar;
 mod list;
 mod observance;
 mod recurrence;
+#[cfg(test)]
+mod tests;
 
 pub use content::join_split_characters;
 

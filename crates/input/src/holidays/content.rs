@@ -1,7 +1,7 @@
 //! Splits an iCalendar file into properties and components (RFC 5545 §3.1 and §3.4).
 
-use super::super::Problem;
 use super::{problem_at, shortened};
+use domain::schedule::calendar::Problem;
 
 /// Most components inside each other. An alarm in an event has a depth of three.
 const DEPTH_MAX: usize = 8;

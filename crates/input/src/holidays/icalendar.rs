@@ -4,12 +4,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::super::{Day, Problem, Zone};
 use super::content::{self, Component};
 use super::event::{self, EventDays};
 use super::observance::{EventKind, FeedMarks};
 use super::recurrence::Expansion;
 use super::{Holidays, REPEATED_YEARS, problem_at, shortened};
+use domain::schedule::calendar::{Day, Problem, Zone};
 
 /// Adds the days of all events, and returns a problem for each part that cannot be used.
 pub(super) fn read(

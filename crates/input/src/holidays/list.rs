@@ -1,7 +1,7 @@
 //! Reads a list of holidays. A line has dates or ranges, then an optional name and `#` comment.
 
-use super::super::{Day, Problem, Weekday};
 use super::{DAYS_MAX, Holidays, days_between, days_from, observance, problem_at, shortened};
+use domain::schedule::calendar::{Day, Problem, Weekday};
 
 /// Signs between the two ends of a range. Each comes before its own prefixes.
 const RANGE_SIGNS: [&str; 18] = [

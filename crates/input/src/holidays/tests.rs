@@ -1,8 +1,12 @@
 //! Holiday files are read in full, or refused.
 
-use domain::schedule::calendar::{Holidays, Zone, join_split_characters};
+use domain::schedule::calendar::{Day, Zone};
 
-use super::{day, icalendar};
+use super::{Holidays, join_split_characters, parse, parse_in};
+
+fn day(text: &str) -> Day {
+    text.parse().unwrap()
+}
 
 fn read(text: &str) -> Holidays {
     Holidays::parse(text, &Zone::HongKong, 2027).unwrap_or_else(|found| panic!("{text}: {found:?}"))
@@ -294,4 +298,68 @@ fn likely_typing_errors_get_a_warning() {
     }
     let right = format!("{yearly}\nEXDATE:20281225\nX-COLOUR:red");
     assert_eq!(read(&icalendar(&[&right])).notes, [""; 0]);
+}
+
+fn icalendar(events: &[&str]) -> String {
+    let events = events
+        .iter()
+        .map(|event| format!("BEGIN:VEVENT\n{event}\nEND:VEVENT\n"));
+    let zone = "BEGIN:VTIMEZONE\nBEGIN:STANDARD\nDTSTART:19700101T000000\nRRULE:FREQ=YEARLY\n\
+                END:STANDARD\nEND:VTIMEZONE\n";
+    let events: String = events.collect();
+    format!("\u{feff}BEGIN:VCALENDAR\n{zone}{events}END:VCALENDAR\n").replace('\n', "\r\n")
+}
+
+#[test]
+fn holidays_are_read_from_icalendar() {
+    let file = icalendar(&[
+        "DTSTART;VALUE=DATE:20270101\nDTEND;VALUE=DATE:20270102\nSUMMARY:元旦: New\n  Year",
+        "dtstart;value=date:2027\n 0206\nDURATION:P2D\nBEGIN:VALARM\nDURATION:PT5M\nEND:VALARM",
+        "DTSTART;TZID=\"UTC+08:00\":20270326T000000\nDTEND;TZID=x:20270326T235959",
+        "DTSTART:20270430T160000Z",
+        "DTSTART;VALUE=DATE:20270101\nDTEND;VALUE=DATE:20270101",
+        "DTSTART;VALUE=DATE:20270701\nSTATUS:CANCELLED",
+    ]);
+    let expected = [
+        "2027-01-01",
+        "2027-02-06",
+        "2027-02-07",
+        "2027-03-26",
+        "2027-05-01",
+    ];
+    assert_eq!(parse(&file).unwrap(), expected.map(day).into());
+}
+
+#[test]
+fn ambiguous_icalendar_event_is_rejected_with_its_line_number() {
+    for (event, cause) in [
+        ("DTSTART;VALUE=DATE:20270101\nRRULE:FREQ=HOURLY", "HOURLY"),
+        ("DTSTART:20270101T090000", "whole day"),
+        ("DTSTART:20270101\nDTEND:20280101", "longer than"),
+        ("DTSTART:20270230", "not a date"),
+        ("SUMMARY:x", "no DTSTART"),
+    ] {
+        let problems = parse(&icalendar(&[event])).unwrap_err();
+        assert!(
+            problems[0].at == "line 8" && problems[0].what.contains(cause),
+            "{problems:?}"
+        );
+    }
+    let cut_short = icalendar(&["DTSTART:20270101"]).replace("END:VCALENDAR", "");
+    assert!(parse(&cut_short).is_err() && parse(&icalendar(&[])).is_err());
+}
+
+#[test]
+fn all_invalid_lines_of_a_holidays_file_are_reported() {
+    let found = parse("2023-01-02\n# note\ntomorrow\n2023-01-02 again\n2023-02-30\n").unwrap_err();
+    let lines: Vec<&str> = found.iter().map(|problem| problem.at.as_str()).collect();
+    assert_eq!(lines, ["line 3", "line 4", "line 5"]);
+}
+
+#[test]
+fn holidays_begin_at_midnight_in_the_configured_time_zone() {
+    let file = "BEGIN:VCALENDAR\nBEGIN:VEVENT\nDTSTART:20260601T230000Z\n\
+                DTEND:20260602T230000Z\nEND:VEVENT\nEND:VCALENDAR\n";
+    let holidays = parse_in(file, &Zone::named("Europe/London").unwrap());
+    assert_eq!(holidays, Ok([day("2026-06-02")].into()));
 }

@@ -1,12 +1,10 @@
-//! Parsing and interpreting timetable and holiday files.
-
-mod holidays;
+//! Parsing and interpreting timetable files.
 
 use std::collections::BTreeSet;
 
 use crate::world::MONDAY_0800;
 use domain::CentreName;
-use domain::schedule::calendar::{Calendar, Day, SessionChange, Timetable, parse_holidays};
+use domain::schedule::calendar::{Calendar, Day, SessionChange, Timetable};
 
 const WEEKLY: &str =
     "[[weekly]]\nid = 'day'\nweekdays = ['Mon', 'Tue']\nopens = 08:00:00\ncloses = '20:00'\n";
@@ -160,53 +158,4 @@ fn timetable_diff_lists_the_added_moved_and_removed_sessions() {
     let mut years_ahead = read(WEEKLY);
     years_ahead.holidays.insert(day("2028-04-17"));
     assert_eq!(changes(&years_ahead), ["-day-2028-04-17"]);
-}
-
-fn icalendar(events: &[&str]) -> String {
-    let events = events
-        .iter()
-        .map(|event| format!("BEGIN:VEVENT\n{event}\nEND:VEVENT\n"));
-    let zone = "BEGIN:VTIMEZONE\nBEGIN:STANDARD\nDTSTART:19700101T000000\nRRULE:FREQ=YEARLY\n\
-                END:STANDARD\nEND:VTIMEZONE\n";
-    let events: String = events.collect();
-    format!("\u{feff}BEGIN:VCALENDAR\n{zone}{events}END:VCALENDAR\n").replace('\n', "\r\n")
-}
-
-#[test]
-fn holidays_are_read_from_icalendar() {
-    let file = icalendar(&[
-        "DTSTART;VALUE=DATE:20270101\nDTEND;VALUE=DATE:20270102\nSUMMARY:元旦: New\n  Year",
-        "dtstart;value=date:2027\n 0206\nDURATION:P2D\nBEGIN:VALARM\nDURATION:PT5M\nEND:VALARM",
-        "DTSTART;TZID=\"UTC+08:00\":20270326T000000\nDTEND;TZID=x:20270326T235959",
-        "DTSTART:20270430T160000Z",
-        "DTSTART;VALUE=DATE:20270101\nDTEND;VALUE=DATE:20270101",
-        "DTSTART;VALUE=DATE:20270701\nSTATUS:CANCELLED",
-    ]);
-    let expected = [
-        "2027-01-01",
-        "2027-02-06",
-        "2027-02-07",
-        "2027-03-26",
-        "2027-05-01",
-    ];
-    assert_eq!(parse_holidays(&file).unwrap(), expected.map(day).into());
-}
-
-#[test]
-fn ambiguous_icalendar_event_is_rejected_with_its_line_number() {
-    for (event, cause) in [
-        ("DTSTART;VALUE=DATE:20270101\nRRULE:FREQ=HOURLY", "HOURLY"),
-        ("DTSTART:20270101T090000", "whole day"),
-        ("DTSTART:20270101\nDTEND:20280101", "longer than"),
-        ("DTSTART:20270230", "not a date"),
-        ("SUMMARY:x", "no DTSTART"),
-    ] {
-        let problems = parse_holidays(&icalendar(&[event])).unwrap_err();
-        assert!(
-            problems[0].at == "line 8" && problems[0].what.contains(cause),
-            "{problems:?}"
-        );
-    }
-    let cut_short = icalendar(&["DTSTART:20270101"]).replace("END:VCALENDAR", "");
-    assert!(parse_holidays(&cut_short).is_err() && parse_holidays(&icalendar(&[])).is_err());
 }

@@ -6,11 +6,11 @@ use jiff::SignedDuration;
 use jiff::civil::{Date, DateTime, Time};
 use jiff::tz::TimeZone;
 
-use super::super::{Day, Zone};
 use super::content::{Component, Property};
 use super::recurrence::{Expansion, Rule};
 use super::{DAYS_MAX, REPEATED_YEARS, days_between, days_from, shortened};
-use crate::UnixMs;
+use domain::UnixMs;
+use domain::schedule::calendar::{Day, Zone};
 
 const DAY_SECONDS: u64 = 86_400;
 

@@ -31,7 +31,7 @@ pub(super) fn warn_if_exposed(path: &Path, file: &Metadata, holds_key: impl FnOn
 }
 
 /// Logs the same warning for a key source's PIN file or recovery key, without reading it.
-pub(crate) fn warn_if_source_exposed(source: &KeySource) {
+pub fn warn_if_source_exposed(source: &KeySource) {
     let path = match source {
         KeySource::File(path) => Some(path.clone()),
         KeySource::Pkcs11(_) | KeySource::Hook(_) => source.pin_path(),

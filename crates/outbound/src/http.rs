@@ -20,7 +20,7 @@ use tokio_util::either::Either;
 const HEAD_BYTES_MAX: usize = 64 * 1024;
 
 /// Runs the TLS handshake if the URL is `https`.
-pub(crate) async fn secure(
+pub async fn secure(
     socket: TcpStream,
     url: &Uri,
     tls: &TlsConnector,
@@ -35,7 +35,7 @@ pub(crate) async fn secure(
 }
 
 /// Starts a request for an absolute URL.
-pub(crate) fn request(method: Method, url: &Uri) -> http::request::Builder {
+pub fn request(method: Method, url: &Uri) -> http::request::Builder {
     let query = url.query().map(|query| format!("?{query}"));
     Request::builder()
         .method(method)
@@ -46,7 +46,7 @@ pub(crate) fn request(method: Method, url: &Uri) -> http::request::Builder {
 }
 
 /// Sends the request, and keeps the connection open until `read` has finished with the response.
-pub(crate) async fn exchange<F: Future>(
+pub async fn exchange<F: Future>(
     connection: impl AsyncRead + AsyncWrite + Unpin,
     request: Request<impl Into<Body>>,
     read: impl FnOnce(Response<Incoming>) -> F,

@@ -1,0 +1,4 @@
+//! HTTP requests and TLS trust for servers outside the cluster.
+
+pub mod http;
+pub mod tls;
