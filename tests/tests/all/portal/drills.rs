@@ -8,7 +8,7 @@ use tests::cluster::until;
 use tests::shadow::CANARY;
 
 use super::{Instance, Site};
-use crate::shadow::pause::promote_west;
+use crate::sessions::shadow::pause::promote_west;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_drill_portal_finds_the_secondary_and_only_logs_in_and_out() {

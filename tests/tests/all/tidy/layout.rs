@@ -183,11 +183,11 @@ fn no_type_has_methods_in_more_than_three_files() {
 }
 
 #[test]
-fn source_folders_have_at_most_fifteen_entries() {
+fn source_and_test_folders_have_at_most_fifteen_entries() {
     let sources = sources();
     let folders: BTreeSet<&Path> = (sources.iter())
         .filter_map(|(path, _)| path.parent())
-        .filter(|folder| folder.components().any(|part| part.as_os_str() == "src"))
+        .filter(|folder| folder.ends_with("tests/all") || folder.iter().any(|part| part == "src"))
         .collect();
     let count = |folder: &Path| fs::read_dir(folder).unwrap().count();
     let crowded = folders

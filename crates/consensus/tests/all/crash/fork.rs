@@ -4,7 +4,7 @@
 use super::crash;
 use crate::harness::drill::{Drill, id};
 use crate::harness::until;
-use crate::unplanned::approved;
+use crate::sessions::unplanned::approved;
 use domain::schedule::session::{Command, Phase};
 use domain::{Digest, LineId};
 

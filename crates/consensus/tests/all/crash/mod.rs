@@ -8,9 +8,9 @@ mod promotion;
 mod rollover;
 mod switchover;
 
+use crate::failover::promotion::has_mark;
+use crate::failover::switchover::has_primary;
 use crate::harness::{Cluster, mark_proposal, until};
-use crate::promotion::has_mark;
-use crate::switchover::has_primary;
 
 /// Asserts that all nodes agree on the primary and its voters, exactly one of those voters leads,
 /// writes succeed, and no acknowledged mark is lost.

@@ -4,10 +4,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::assert_converges;
+use crate::failover::promotion::{freeze_west, send_order, signed_order, six, wait_for_epoch};
 use crate::harness::fault::RpcFault;
 use crate::harness::{Cluster, mark_proposal, snapshot_and_purge, until};
-use crate::nodes::{address_of, change, dropped_tail, ids, submit_change, wait_for_members};
-use crate::promotion::{freeze_west, send_order, signed_order, six, wait_for_epoch};
+use crate::membership::nodes::{
+    address_of, change, dropped_tail, ids, submit_change, wait_for_members,
+};
 use domain::NodeId;
 use domain::apply::outcome::Result as ApplyResult;
 use domain::topology::centre::nodes::Change;

@@ -3,7 +3,7 @@
 use crate::harness::drill::Drill;
 use crate::harness::fault::RpcFault;
 use crate::harness::until;
-use crate::unplanned::{approved, order, primary_off, wait_until_primary_unreachable};
+use crate::sessions::unplanned::{approved, order, primary_off, wait_until_primary_unreachable};
 use domain::schedule::session::unplanned::Order;
 
 async fn open_with_retries(drill: &Drill, node: u64) -> Order {

@@ -1,11 +1,11 @@
 //! Nodes crash at each step of a promotion.
 
 use super::{assert_converges, crash};
-use crate::harness::fault::RpcFault;
-use crate::harness::{Cluster, mark_proposal, until};
-use crate::promotion::{
+use crate::failover::promotion::{
     freeze_nodes, freeze_west, has_mark, send_order, signed_order, six, wait_for_epoch,
 };
+use crate::harness::fault::RpcFault;
+use crate::harness::{Cluster, mark_proposal, until};
 use consensus::replication::line::Error;
 use domain::NodeId;
 use domain::apply::outcome::Result as ApplyResult;

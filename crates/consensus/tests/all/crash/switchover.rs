@@ -1,10 +1,10 @@
 //! The leader crashes at each step of a switchover.
 
 use super::{assert_converges, crash};
+use crate::failover::promotion::six;
+use crate::failover::switchover::switchover_command;
 use crate::harness::fault::RpcFault;
 use crate::harness::{Cluster, mark_proposal, operator_proposal, until};
-use crate::promotion::six;
-use crate::switchover::switchover_command;
 use domain::apply::outcome::Result as ApplyResult;
 use domain::topology::protection::Mode;
 

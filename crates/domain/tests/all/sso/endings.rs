@@ -2,8 +2,8 @@
 //! does.
 
 use super::*;
-use crate::centre::{self, promote};
-use crate::shadow;
+use crate::failover::centre::{self, promote};
+use crate::sessions::shadow;
 use domain::auth::token::TOKENS_PER_ACCOUNT_MAX;
 use domain::auth::totp;
 use domain::sso::logout::REPORTED_MAX;

@@ -1,7 +1,7 @@
 //! Signing keys follow their digest keys, and are published before they sign.
 
 use super::*;
-use crate::keys::{announce, founded, put_to_use, retire};
+use crate::operators::keys::{announce, founded, put_to_use, retire};
 use domain::UnixMs;
 use domain::access::keys::Purpose;
 use domain::sso::signing_key::{self, PUBLICATION_LEAD_MS, SigningKey};

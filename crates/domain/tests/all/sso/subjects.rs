@@ -54,7 +54,7 @@ fn old_and_new_accounts_keep_their_subjects_on_a_branch_after_a_promotion_and_af
         assert_eq!(all(&restore(&mut restored)), expected);
         register(&mut world, &settings(WIKI));
         assert_eq!(all(&open_branch(&mut world.clone())), expected);
-        crate::centre::promote(&mut world, Loss::Unknown);
+        crate::failover::centre::promote(&mut world, Loss::Unknown);
         assert_eq!(all(&world), expected);
     }
 }
@@ -89,7 +89,7 @@ fn user_id_that_a_restore_or_a_promotion_lost_gets_another_subject_even_at_the_s
     let mut restored = restore(&mut world);
     world.at(restored.now);
     let mut promoted = world.clone();
-    crate::centre::promote(&mut promoted, Loss::Unknown);
+    crate::failover::centre::promote(&mut promoted, Loss::Unknown);
     let subjects = [&mut world, &mut restored, &mut promoted].map(create);
     assert_eq!(BTreeSet::from(subjects).len(), 3);
 }

@@ -10,7 +10,7 @@ pub const AFTER_DRILL: &str = "open-2023-06-10-1500Z";
 
 /// An always-open service at 18:00. Its session `open` lasts until session 2.
 pub fn always_open(version: u32) -> World {
-    let drill = crate::time_zone::drill_on("2023-06-10", "S2", "22:00", "23:00");
+    let drill = crate::calendar::time_zone::drill_on("2023-06-10", "S2", "22:00", "23:00");
     let timetable = format!("always_open = true\n{drill}");
     World::serving(&timetable, version, ("open", SATURDAY_1800))
 }

@@ -11,7 +11,7 @@ use tests::search::{Search, Secrets, files};
 use super::jwt::{self, ClientKey};
 use super::relying_party::{INTROSPECT, RelyingParty, SILENT, TOKEN, VERIFIER, assert_error, body};
 use super::{ISSUER, Instance, Page, Provider, assert_refusal_page};
-use crate::secrets::capture_log;
+use crate::security::secrets::capture_log;
 
 const REVOKE: &str = "/oauth2/revoke";
 

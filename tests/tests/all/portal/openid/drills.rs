@@ -8,8 +8,8 @@ use tests::cluster::WEST;
 
 use super::relying_party::{DISCOVERY, RelyingParty, SILENT, Tokens, assert_error, body};
 use super::{Browser, ISSUER, Instance, Provider, assert_refusal_page, log_in};
-use crate::centres::wait_until_protected;
-use crate::moves::switch_with_retry;
+use crate::failover::centres::wait_until_protected;
+use crate::failover::under_load::switch_with_retry;
 
 /// Registers a client that has not opted in to drills.
 async fn register_stock_client(p: &Provider) -> RelyingParty {

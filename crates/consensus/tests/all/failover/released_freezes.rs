@@ -1,0 +1,154 @@
+//! Freezes that are released during a promotion (replication.md, "Promotion"). The old primary may
+//! then be fenced for a line that never begins, but the next promotion must still work.
+
+use consensus::cluster::failover::promotion::{best, stopped};
+use domain::NodeId;
+use domain::topology::promotion::FreezeId;
+use domain::topology::protection::Mode;
+use futures::FutureExt;
+
+use crate::failover::promotion::{
+    freeze_nodes, freeze_west, has_mark, send_order, signed_order, six, wait_for_epoch,
+};
+use crate::harness::{mark_proposal, until};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn promotion_retried_after_an_aborted_attempt_does_not_conflict_with_that_attempt() {
+    let mut cluster = six(Mode::Sync).await;
+    cluster.main(1).propose(mark_proposal(1)).await.unwrap();
+    let east: Vec<NodeId> = (1..=3).map(NodeId).collect();
+    let reports = freeze_west(&cluster, 4).await;
+    let first = signed_order(&cluster, 4, &reports);
+    for node in &east {
+        let response = cluster
+            .node(4)
+            .failover_client()
+            .send_order(*node, &first)
+            .await;
+        assert!(response.unwrap().fenced);
+    }
+    for (node, report) in &reports {
+        let released = cluster
+            .node(5)
+            .failover_client()
+            .request_release(*node, report.seal.id);
+        released.await.unwrap();
+    }
+    let response = cluster
+        .node(4)
+        .failover_client()
+        .send_order(NodeId(4), &first)
+        .await;
+    assert!(response.is_err(), "the order's freezes were released");
+
+    // Node 3 is down, and receives the second promotion order late.
+    cluster.stop(3).await;
+    let again = freeze_west(&cluster, 5).await;
+    assert_eq!(again.len(), 3);
+    let old = freeze_nodes(&cluster, 5, east.clone()).await;
+    assert_eq!(old.len(), 2, "fenced nodes report their logs");
+    let old: Vec<_> = old.values().collect();
+    let new = best(again.values()).unwrap();
+    let lost = stopped(&old, best(old.iter().copied()).unwrap(), new);
+    assert!(lost.extra_entries.is_some(), "the possible loss is known");
+    let second = signed_order(&cluster, 5, &again);
+    for node in &east[..2] {
+        let response = cluster
+            .node(5)
+            .failover_client()
+            .send_order(*node, &second)
+            .await;
+        assert!(
+            response.unwrap().fenced,
+            "node {node} is fenced by the second order too"
+        );
+    }
+    send_order(&cluster, 5, &second).await;
+    wait_for_epoch(&cluster, &[4, 5, 6], 2).await;
+    cluster.main(6).propose(mark_proposal(2)).await.unwrap();
+    cluster.start(3).await;
+    until("node 3 has accepted the second order", async || {
+        cluster.node(3).failover().standing().accepted.as_ref() == Some(&second)
+    })
+    .await;
+    for id in 1..=6 {
+        let standing = cluster.node(id).failover().standing();
+        assert_eq!(standing.accepted.as_ref(), Some(&second), "node {id}");
+        assert_eq!(standing.conflicting, None, "node {id}");
+    }
+    assert!((1..=3).all(|id| cluster.main(id).running().is_err()));
+    assert!(has_mark(&cluster, 4, 1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn old_primary_that_resumed_after_its_data_loss_was_assessed_rejects_the_promotion_i11() {
+    let cluster = six(Mode::Sync).await;
+    cluster.main(1).propose(mark_proposal(1)).await.unwrap();
+    let east: Vec<NodeId> = (1..=3).map(NodeId).collect();
+    let reports = freeze_west(&cluster, 4).await;
+    let order = signed_order(&cluster, 4, &reports);
+    let read = freeze_nodes(&cluster, 4, east.clone()).await;
+    assert_eq!(read.len(), 3);
+    for node in &east {
+        assert!(
+            cluster
+                .node(1)
+                .failover_client()
+                .request_release_any(*node)
+                .await
+                .unwrap()
+        );
+    }
+    until("the east accepts writes without the west", async || {
+        cluster.main(1).propose(mark_proposal(2)).await.is_ok()
+    })
+    .await;
+    let coordinator = cluster.node(4);
+    for (node, report) in &read {
+        let freeze = Some(report.seal.id);
+        let response = coordinator
+            .failover_client()
+            .send_order_if_frozen(*node, &order, freeze);
+        let why = response.await.unwrap_err().to_string();
+        assert!(why.contains("resumed since it was assessed"), "{why}");
+    }
+    assert!((1..=3).all(|id| cluster.main(id).running().is_ok()));
+
+    // Frozen again, the old primary reports its writes since the release, and accepts the order.
+    let again = freeze_nodes(&cluster, 5, east).await;
+    let old: Vec<_> = again.values().collect();
+    let new = best(reports.values()).unwrap();
+    let lost = stopped(&old, best(old.iter().copied()).unwrap(), new);
+    assert!(
+        lost.had_degraded && lost.extra_entries > Some(0),
+        "{lost:?}"
+    );
+    for (node, report) in &again {
+        assert_ne!(report.seal, read[node].seal, "a new freeze");
+        let freeze = Some(report.seal.id);
+        let response = coordinator
+            .failover_client()
+            .send_order_if_frozen(*node, &order, freeze);
+        assert!(response.await.unwrap().fenced, "node {node}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn freezing_and_unfreezing_a_node_complete_even_if_the_caller_cancels_the_request() {
+    let cluster = six(Mode::Sync).await;
+    let node = cluster.node(4);
+    let id = FreezeId([7; 16]);
+    let cancelled = node.failover().freeze(2, id, None, None).now_or_never();
+    assert!(cancelled.is_none(), "the call waits for the disk");
+    until("the main line has stopped", async || {
+        cluster.main(4).running().is_err()
+    })
+    .await;
+    let cancelled = node.failover().release(id).now_or_never();
+    assert!(cancelled.is_none(), "the call waits for the disk");
+    until("the main line runs again", async || {
+        cluster.main(4).running().is_ok()
+    })
+    .await;
+    assert!(!node.failover().standing().stops(1));
+}

@@ -1,0 +1,8 @@
+//! Switchover, promotion, membership and restore.
+
+pub(crate) mod backup;
+pub(crate) mod centre;
+pub(crate) mod disaster;
+pub(crate) mod node_move;
+pub(crate) mod promotion_logins;
+pub(crate) mod witness;

@@ -1,0 +1,7 @@
+//! Rules for every log entry: encoding, clock, deduplication and versions.
+
+pub(crate) mod clock_repair;
+pub(crate) mod encoding;
+pub(crate) mod request;
+pub(crate) mod request_limits;
+pub(crate) mod rules_version;

@@ -1,0 +1,9 @@
+//! Operators' approvals, scripts' grants, keys and the policy.
+
+pub(crate) mod approval;
+pub(crate) mod grant;
+pub(crate) mod keys;
+pub(crate) mod node_keys;
+pub(crate) mod policy;
+pub(crate) mod script;
+pub(crate) mod standing_grant;

@@ -1,0 +1,394 @@
+//! Drops history and answers its items, with the commands that the nodes propose.
+
+use std::mem::{replace, take};
+
+use domain::audit::{RepeatReason, Row};
+use domain::directory::{account, participant};
+use domain::removal::{self, ItemCollector, Selection, Waiver, ledger};
+use domain::schedule::session::{
+    AccessTarget, Act, Command as Plan, Evidence, MustRepeat, Reply, is_repeated,
+};
+use domain::topology::backup::{self, Backup, BackupId, BackupOrigin, Restored};
+use domain::topology::cluster;
+use domain::topology::promotion::{FreezeId, Terms};
+use domain::{ClusterId, LineId, NodeId, SessionId, UnixMs};
+
+use super::oracle::RemovalInForce;
+use super::step::{Answers, Trail};
+use super::*;
+use crate::failover::centre;
+
+/// Sessions `H0` to `H4` last an hour each, from 18:00. The odd ones are at the secondary.
+const LAST_HOUR: u64 = 4;
+
+pub(super) fn timetable() -> String {
+    let entry = |id: &str, centre: &str, opens: u64, closes: &str| {
+        format!(
+            "[[day.session]]\nid = '{id}'\ncentre = '{centre}'\npurpose = 'connectivity-test'\n\
+             opens = '{opens}:00'\ncloses = '{closes}'\n"
+        )
+    };
+    let mut text = "[[day]]\ndate = 2023-06-10\n".to_owned();
+    for (hour, centre) in (0..=LAST_HOUR).zip(["east", "west"].iter().cycle()) {
+        text += &entry(
+            &format!("H{hour}"),
+            centre,
+            18 + hour,
+            &format!("{}:00", 19 + hour),
+        );
+    }
+    // The script's grant is for this one.
+    text + &entry("S2", "west", 23, "23:30")
+}
+
+/// An earlier point of the main line.
+#[derive(Clone)]
+struct Mark {
+    state: State,
+    rows: usize,
+    in_force: Vec<RemovalInForce>,
+}
+
+#[derive(Clone, Default)]
+pub(super) struct Lines {
+    marks: Vec<Mark>,
+    /// The main line and its audit trail, while a branch serves.
+    paused: Option<(Mark, Vec<Row>)>,
+    hour: u64,
+}
+
+impl Lines {
+    fn session(&self) -> SessionId {
+        session(&format!("H{}", self.hour))
+    }
+
+    fn next_hour(&mut self) -> UnixMs {
+        self.hour += 1;
+        SATURDAY_1800.plus(self.hour * HOUR)
+    }
+}
+
+impl Scene {
+    /// Returns `None` if the step is not possible now.
+    pub(super) fn take(&mut self, step: Step, coverage: &mut Coverage) -> Option<()> {
+        match step {
+            Step::Do(change) => self.change(change)?,
+            Step::RollOver(answers) => self.roll_over(answers)?,
+            _ if self.lines.paused.is_some() => return None,
+            Step::Mark => self.mark(),
+            Step::Branch if self.lines.hour == LAST_HOUR => return None,
+            Step::Branch => self.branch(),
+            Step::Promote(mark) => self.go_back(mark, None, coverage),
+            Step::Restore(mark, trail) => self.go_back(mark, Some(trail), coverage),
+            Step::Repeat(choice) => {
+                let (history, _, items) = self.unanswered(choice)?;
+                repeat(&mut self.world, history, items);
+            }
+            Step::Waive(choice) => {
+                let (history, at, items) = self.unanswered(choice)?;
+                waive_by_two(&mut self.world, &history, Selection::Items(items));
+                self.oracle.waive(&history, at);
+            }
+        }
+        Some(())
+    }
+
+    fn here(&self) -> Mark {
+        Mark {
+            state: self.world.state.clone(),
+            rows: self.world.rows.len(),
+            in_force: self.oracle.in_force.clone(),
+        }
+    }
+
+    pub(super) fn mark(&mut self) {
+        self.lines.marks.push(self.here());
+    }
+
+    /// Chooses one step's unanswered items.
+    fn unanswered(&self, choice: usize) -> Option<(SessionId, UnixMs, BTreeSet<u64>)> {
+        let (state, mut steps) = (&self.world.state, BTreeMap::<_, BTreeSet<_>>::new());
+        let items = ledger::histories(state).flat_map(|one| ledger::items(state, &one.id, 0));
+        for item in items.filter(|item| item.reply.is_none()) {
+            let step = steps.entry((item.history.clone(), item.change.at));
+            step.or_default().insert(item.change.sequence);
+        }
+        let index = choice.checked_rem(steps.len())?;
+        let ((history, at), items) = steps.into_iter().nth(index)?;
+        Some((history, at, items))
+    }
+
+    fn branch(&mut self) {
+        let world = &mut self.world;
+        if world.state.secondary_nodes().next().is_none() {
+            let centres = world.state.centres().unwrap();
+            let mut change = centre::nodes(&[4, 5, 6], &[]);
+            change
+                .add
+                .iter_mut()
+                .for_each(|one| one.id = centres.next_id_in_slot(one.id));
+            for who in ["ann", "ben"] {
+                world.done(&operator(who), centre::change_nodes(&change));
+            }
+        }
+        world.close(self.lines.session().as_str(), self.lines.next_hour());
+        let id = self.lines.session();
+        let session = || id.clone();
+        world.approve(Act::Open(session()));
+        world.done(
+            &operator("ann"),
+            Command::Session(Plan::Open { session: session() }),
+        );
+        let fork = domain::line::fork(&world.state);
+        let genesis = fork.digests().full;
+        let verified = world.state.secondary_nodes().collect();
+        world.done(
+            &node(),
+            Command::Session(Plan::ConfirmOpen {
+                session: session(),
+                digest: genesis,
+                verified,
+            }),
+        );
+        self.lines.paused = Some((self.here(), take(&mut self.world.rows)));
+        let world = &mut self.world;
+        world.state = fork;
+        world.line = LineId::Branch {
+            session: session(),
+            genesis,
+        };
+        world.done(
+            &node(),
+            Command::Session(Plan::BranchStart {
+                session: session(),
+                genesis,
+            }),
+        );
+        world.start(id.as_str(), world.now);
+    }
+
+    fn roll_over(&mut self, answers: Answers) -> Option<()> {
+        let (main, rows) = self.lines.paused.take()?;
+        let (world, id, now) = (
+            &mut self.world,
+            self.lines.session(),
+            self.lines.next_hour(),
+        );
+        world.close(id.as_str(), now);
+        let evidence = world.evidence();
+        (world.state, world.rows, world.line) = (main.state, rows, LineId::Main);
+        world.close(id.as_str(), now);
+        self.oracle.drop_history(main.in_force, &id);
+        let (actor, mut digits, items) = match answers {
+            Answers::ByNode => (node(), 0, &[][..]),
+            Answers::Automatic if world.state.has_rules(V6) => (node(), 0, &[][..]),
+            Answers::Mixed(digits) if world.state.has_rules(V6) => {
+                (operator("ann"), digits, &evidence.must_repeat[..])
+            }
+            _ => (operator("ann"), 0, &evidence.must_repeat[..]),
+        };
+        let (mut replies, mut repeated) = (BTreeMap::new(), Vec::new());
+        for step in items.chunk_by(|one, next| one.at == next.at) {
+            let reply = match digits % 3 {
+                0 => {
+                    repeated.extend_from_slice(step);
+                    Reply::Repeated
+                }
+                1 => {
+                    self.oracle.waive(&id, step[0].at);
+                    Reply::Waived {
+                        reason: "test".to_owned(),
+                    }
+                }
+                _ => Reply::Held,
+            };
+            replies.extend(step.iter().map(|item| (item.sequence, reply.clone())));
+            digits /= 3;
+        }
+        if repeated.iter().any(|item| item.of == AccessTarget::Cards) {
+            self.oracle.store_list_again(&id, now);
+        }
+        repeat_for_rollover(world, &evidence, repeated);
+        let command = Plan::RollOver {
+            session: id,
+            evidence: Box::new(evidence),
+            replies,
+            gap_accepted: None,
+        };
+        world.done(&actor, Command::Session(command));
+        world.start(self.lines.session().as_str(), now);
+        Some(())
+    }
+
+    /// Restores a mark, or without `trail`, promotes nodes that have nothing after it.
+    fn go_back(&mut self, choice: usize, trail: Option<Trail>, coverage: &mut Coverage) {
+        let (world, marks) = (&mut self.world, &mut self.lines.marks);
+        let is_usable =
+            |mark: &&Mark| trail.is_some() || mark.state.reference() == world.state.reference();
+        let usable = marks.iter().rev().take_while(is_usable).count();
+        marks.truncate(marks.len() - choice % usable);
+        let mark = marks.last().unwrap().clone();
+        let mut collector = ItemCollector::default();
+        world
+            .rows
+            .drain(mark.rows..)
+            .for_each(|row| collector.add(&row));
+        let mut items = collector.finish();
+        let until = replace(&mut world.state, mark.state).header().clock;
+        let history = match trail {
+            None => promote(world),
+            Some(trail) => restore(world, (trail == Trail::AtOnce).then(|| take(&mut items))),
+        };
+        let (current, due) = (world.state.header().current.clone(), self.lines.session());
+        if current.as_ref() != Some(&due) {
+            current
+                .iter()
+                .for_each(|over| world.close(over.as_str(), world.now));
+            world.start(due.as_str(), world.now);
+        }
+        if trail != Some(Trail::AtOnce) {
+            // The thief is quicker than the records.
+            self.loot.take_tokens(world);
+            for command in
+                removal::record_commands(&history, items, Some(ledger::Coverage::Until(until)))
+            {
+                world.done(&operator("ann"), command);
+            }
+        }
+        if self.oracle.drop_history(mark.in_force, &history) {
+            count(coverage, "nested".to_owned());
+        }
+        self.mark();
+    }
+}
+
+/// Promotes the primary's own nodes, so that the timetable stays valid. Returns the dropped history.
+pub(super) fn promote(world: &mut World) -> SessionId {
+    let history = session(&format!(
+        "promotion-{}",
+        world.state.header().audit.sequence
+    ));
+    let terms = Terms {
+        centre: domain::CentreName::parse("east").unwrap(),
+        voters: [1, 2, 3].map(|id| (NodeId(id), FreezeId([7; 16]))).into(),
+        left_out: BTreeSet::new(),
+        ..centre::terms(world)
+    };
+    let order = centre::signed_order(world, terms, &["ann", "ben"]);
+    world.done(&node(), centre::begin(order));
+    history
+}
+
+fn restore(world: &mut World, items: Option<Vec<MustRepeat>>) -> SessionId {
+    let (at, by) = (world.now, domain::OperatorId::parse("ann").unwrap());
+    let origin = BackupOrigin {
+        id: BackupId(world.next_id()),
+        at,
+        node: NodeId(1),
+        by: by.clone(),
+    };
+    let backup = Backup::from_state(&world.state, origin, 1).unwrap();
+    let history = session(&format!("restore-{}", backup.audit.sequence));
+    let mut founding = Box::new(world.state.founding().unwrap().clone());
+    world.state = backup::base(&world.state);
+    if let Some(items) = items {
+        ledger::preload(&mut world.state, &backup, items, at);
+    }
+    founding.cluster = ClusterId(world.next_id());
+    founding.restored = Some(Box::new(Restored {
+        backup,
+        base: world.state.digests().full,
+        at,
+        by,
+        reason: "test".to_owned(),
+    }));
+    world.done(&node(), Command::Cluster(cluster::Command::Found(founding)));
+    history
+}
+
+pub(super) fn repeat(world: &mut World, history: SessionId, items: BTreeSet<u64>) {
+    let command = removal::Command::Repeat { history, items };
+    world.done(&operator("ann"), Command::Removal(command));
+}
+
+pub(super) fn waive_by_two(world: &mut World, history: &SessionId, selection: Selection) {
+    let waiver = Box::new(Waiver::from_state(&world.state, history, selection, false));
+    let reason = "test".to_owned();
+    by_two(
+        world,
+        Command::Removal(removal::Command::Waive { waiver, reason }),
+    )
+    .unwrap();
+}
+
+fn repeat_for_rollover(world: &mut World, evidence: &Evidence, items: Vec<MustRepeat>) {
+    let (lists, items): (Vec<_>, Vec<_>) = items
+        .into_iter()
+        .partition(|item| item.of == AccessTarget::Cards);
+    for list in evidence.revocations.iter().filter(|_| !lists.is_empty()) {
+        world.done(
+            &operator("ann"),
+            Command::SetRevocationList(Box::new(list.clone())),
+        );
+    }
+    if !world.state.has_rules(V6) {
+        let since = world.state.plan(&evidence.session).unwrap().opened_at;
+        for item in items {
+            if !is_repeated(&world.state, (evidence, since), &item) {
+                world.submit(&operator("ann"), released_repeat(item));
+            }
+        }
+    } else if !items.is_empty() {
+        let numbers = items.iter().map(|item| item.sequence).collect();
+        for command in removal::record_commands(&evidence.session, items, None) {
+            world.done(&operator("ann"), command);
+        }
+        repeat(world, evidence.session.clone(), numbers);
+    }
+}
+
+/// The command with which the server of release 0.3.0 repeats an item.
+fn released_repeat(item: MustRepeat) -> Command {
+    use RepeatReason as R;
+    use account::Command as A;
+    let (account, token, reason) = (id(VICTIM), None, "repeated".to_owned());
+    if let AccessTarget::Participant(participant) = item.of {
+        return Command::Participant(participant::Command::Suspend {
+            participant,
+            reason,
+        });
+    }
+    Command::Account(match (item.kind, item.method.unwrap_or(Method::Otp)) {
+        (R::Suspension | R::Deletion | R::EmailCompromised, _)
+        | (R::PasswordCompromised, Method::Smartcard) => A::Suspend {
+            account,
+            token,
+            reason,
+        },
+        (R::MethodDisabled, method) => A::DisableMethod {
+            account,
+            token,
+            method,
+            from: None,
+            reason,
+        },
+        (R::RoleRemoval, _) => A::RemoveRole {
+            account,
+            token,
+            role: item.role.unwrap(),
+            reason,
+        },
+        (R::AuthenticatorRemoval, _) => A::RevokeAuthenticator {
+            account,
+            token,
+            authenticator: item.authenticator.unwrap().0,
+            reason,
+        },
+        (R::CardRevocation, _) => A::RevokeCard {
+            account,
+            token,
+            reason,
+        },
+        _ => A::RevokeOtp { account, reason },
+    })
+}

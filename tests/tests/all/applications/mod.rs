@@ -1,0 +1,6 @@
+//! OpenID Connect clients over gRPC.
+
+pub(crate) mod backchannel;
+pub(crate) mod provider_batch;
+pub(crate) mod provider_writes;
+pub(crate) mod registry;

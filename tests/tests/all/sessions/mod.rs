@@ -1,0 +1,11 @@
+//! Sessions at the secondary: the boundary rule, drills and rollover.
+
+pub(crate) mod canaries;
+pub(crate) mod leaders;
+pub(crate) mod links;
+pub(crate) mod must_repeat;
+pub(crate) mod requirements;
+pub(crate) mod resume;
+pub(crate) mod shadow;
+pub(crate) mod unplanned;
+pub(crate) mod writes;
