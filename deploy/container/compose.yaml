@@ -1,4 +1,4 @@
-# A trial: two centres of three nodes, and the portal. See docs/deployment.md#containers.
+# A trial: two centres of three nodes, and the portal. See docs/operate/deployment.md#containers.
 # With COMPOSE_PROFILES=witness from the first start on, the cluster has a witness in automatic mode.
 # All keys are in one volume, so this is not for production.
 x-container: &container

@@ -1,4 +1,4 @@
-# Prometheus alert rules. docs/monitoring.md lists them, and alerts.test.yml tests them.
+# Prometheus alert rules. docs/operate/monitoring.md lists them, and alerts.test.yml tests them.
 # Give each cluster its own job, with a name that starts with "tidemark".
 # Runbook paths are relative to the repository, or to /usr/share/doc/tidemark.
 groups:

@@ -1,4 +1,4 @@
-# A Prometheus configuration for the six nodes of docs/deployment.md.
+# A Prometheus configuration for the six nodes of docs/operate/deployment.md.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s

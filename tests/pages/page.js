@@ -1,5 +1,5 @@
 // What a page needs that calls tidemark itself, by gRPC-Web and with Connect's client: see
-// docs/front-end.md, "Pages that call tidemark themselves". A front end would have the messages
+// docs/login/front-end.md, "Pages that call tidemark themselves". A front end would have the messages
 // generated, and all of it in one file; here they are read from `descriptors.binpb`.
 
 import { createFileRegistry, fromBinary } from "@bufbuild/protobuf";

@@ -37,7 +37,7 @@ pub fn open(path: &Path) -> io::Result<File> {
     File::open(path)
 }
 
-/// A kind of input file. `docs/process.md` lists the limits.
+/// A kind of input file. `docs/operate/process.md` lists the limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum InputFile {
     /// A node's configuration file, `node.toml`.

@@ -1,5 +1,5 @@
 //! A model of the session and promotion protocols. stateright explores every order of their steps,
-//! within bounds (docs/testing.md, "Model checking").
+//! within bounds (docs/develop/testing.md, "Model checking").
 //!
 //! Each step is atomic and may be delayed for ever, which covers stopped nodes, cut links and late
 //! messages. The real code in `domain` decides when a write must wait for the secondary, and

@@ -2,7 +2,7 @@
 //!
 //! Work that is slow, secret or random happens here, before a command enters the Raft log:
 //! passwords are verified, codes are encrypted and tokens are hashed. The rules for accounts and
-//! sessions are in `domain`. `docs/contributing.md` gives the order in which the modules may import
+//! sessions are in `domain`. `docs/develop/contributing.md` gives the order in which the modules may import
 //! each other.
 
 pub mod admission;

@@ -4,7 +4,7 @@
 //! and time, and `consensus::simulated` the disks. One seed determines the whole trace.
 //!
 //! Not simulated: TLS, and the server's tasks other than serving requests and automatic promotion
-//! (docs/testing.md).
+//! (docs/develop/testing.md).
 
 #![allow(
     clippy::print_stdout,

@@ -1,4 +1,4 @@
-//! Runs every flow of a front end (docs/front-end.md), with one function per flow. It starts its own
+//! Runs every flow of a front end (docs/login/front-end.md), with one function per flow. It starts its own
 //! cluster, and simulates people's cards, apps and mailboxes.
 //!
 //! `cargo run --release -p tests --example front_end`

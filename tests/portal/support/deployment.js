@@ -114,7 +114,7 @@ export class Deployment {
     return `${this.cluster}/scripts/${name}.profile.toml`;
   }
 
-  /** Follows "Status page" in docs/portal.md. */
+  /** Follows "Status page" in docs/login/portal.md. */
   async addStatusPage() {
     await this.registerScript("status");
     await this.servers.portal.kill();

@@ -1,4 +1,4 @@
-//! Measures what `docs/performance.md` states about lines: six nodes in two centres in this
+//! Measures what `docs/operate/performance.md` states about lines: six nodes in two centres in this
 //! process, real sockets on loopback, real disks.
 //!
 //! ```text

@@ -1,5 +1,5 @@
 //! A node's simulated environment: one thread, seeded randomness, and in-memory disks that lose
-//! unsynced data. Built only with the feature `simulation` (docs/testing.md).
+//! unsynced data. Built only with the feature `simulation` (docs/develop/testing.md).
 //!
 //! turmoil simulates the network and time. The `simulation` crate schedules the faults.
 

@@ -22,7 +22,7 @@ pub struct Outcome {
     pub result: Result,
 }
 
-/// The three classes of outcome (docs/architecture.md).
+/// The three classes of outcome (docs/develop/architecture.md).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Result {
     /// The command succeeded.

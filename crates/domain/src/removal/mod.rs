@@ -1,4 +1,4 @@
-//! Keeps removed access removed when history is dropped (I13, docs/removed-access.md).
+//! Keeps removed access removed when history is dropped (I13, docs/rules/removed-access.md).
 //!
 //! 1. `declare` writes into each audit record exactly what its command removed.
 //! 2. A rollover, a promotion or a restore drops records. `collect` turns them into must-repeat

@@ -1,5 +1,5 @@
 //! Single sign-on: registered applications, their roles, and the state of the OpenID Connect
-//! provider (docs/openid-connect.md).
+//! provider (docs/login/openid-connect.md).
 //!
 //! A login (`Token`) has one `ClientLogin` for each client that it has reached, and that has one
 //! `Authorization` for each code. All of them are valid only while the login is. When it ends, each

@@ -1,4 +1,4 @@
-//! The HTTP side of the OpenID Connect provider (docs/openid-connect.md).
+//! The HTTP side of the OpenID Connect provider (docs/login/openid-connect.md).
 //!
 //! The nodes parse the requests, apply every rule and sign. The portal passes the parameters on
 //! unchanged, and supplies the browser's logins and the pages.

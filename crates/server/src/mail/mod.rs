@@ -1,4 +1,4 @@
-//! Outgoing mail: one-time codes, activation codes and notices of changes (docs/mail.md).
+//! Outgoing mail: one-time codes, activation codes and notices of changes (docs/operate/mail.md).
 //!
 //! A code is mailed after its log entry is committed, and is retried from memory for a short time.
 //! A notice stays in its line's state until [`post`] has sent it. Every message is in the

@@ -1,4 +1,4 @@
-//! Generates `docs/api.md` from the protos, and checks that the file is current.
+//! Generates `docs/login/api.md` from the protos, and checks that the file is current.
 //!
 //! `TIDEMARK_WRITE_DOCS=1` rewrites the file.
 
@@ -14,7 +14,7 @@ mod reasons;
 const HEAD: &str = "# API reference
 
 This page lists every public RPC, message and [error reason](#error-reasons). A test generates it \
-from [proto/](../proto); edit the protos, not this file.
+from [proto/](../../proto); edit the protos, not this file.
 
 The **Line** column says which state an RPC uses:
 
@@ -161,13 +161,13 @@ fn generate() -> String {
 
 #[test]
 fn api_reference_matches_the_protos() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/api.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/login/api.md");
     let expected = generate();
     if std::env::var_os("TIDEMARK_WRITE_DOCS").is_some() {
         std::fs::write(&path, &expected).unwrap();
     }
     assert!(
         std::fs::read_to_string(&path).unwrap_or_default() == expected,
-        "docs/api.md is out of date: run this test with TIDEMARK_WRITE_DOCS=1"
+        "docs/login/api.md is out of date: run this test with TIDEMARK_WRITE_DOCS=1"
     );
 }

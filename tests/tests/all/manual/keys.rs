@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{prose, read};
 
-const CONFIGURATION: &str = "docs/configuration.md";
+const CONFIGURATION: &str = "docs/operate/configuration.md";
 
 /// Structs whose keys must be documented with their table, because several tables share key names.
 const TABLES: [(&str, &str); 12] = [
@@ -184,7 +184,7 @@ fn every_key_and_action_of_a_drill_file_is_documented() {
 fn every_timetable_key_is_documented() {
     let source = code("domain/src/schedule/calendar/timetable.rs")
         + &code("domain/src/schedule/calendar/link.rs");
-    let text = section("docs/timetable.md", "The file");
+    let text = section("docs/operate/timetable.md", "The file");
     assert_documented(&quoted_words(&source), 30, &text);
 }
 
@@ -193,7 +193,11 @@ fn every_import_column_is_documented() {
     let source = code("toolkit/src/import/mod.rs");
     let calls = source.split("column(\"").skip(1);
     let columns = calls.map(|rest| rest.split('"').next().unwrap().to_owned());
-    assert_documented(&columns.collect(), 7, &section("docs/import.md", "Columns"));
+    assert_documented(
+        &columns.collect(),
+        7,
+        &section("docs/operate/import.md", "Columns"),
+    );
 }
 
 #[test]

@@ -56,7 +56,7 @@ fn relative_links(page: &str) -> Vec<String> {
     targets
 }
 
-/// The paths such as `docs/mail.md#monitoring` in a text.
+/// The paths such as `docs/operate/mail.md#monitoring` in a text.
 fn page_references(text: &str) -> Vec<String> {
     let words = text.split(|c: char| !c.is_ascii_alphanumeric() && !"/._-#".contains(c));
     let words = words.map(|word| word.trim_start_matches(['.', '/']).trim_end_matches('.'));
@@ -115,13 +115,13 @@ fn every_docs_page_that_the_code_mentions_exists() {
 #[test]
 fn link_check_reports_broken_links_and_anchors() {
     let page = "# A node's `disk`
-[ok](mail.md#monitoring), [ok](#a-nodes-disk), [ok](../deploy), [web](https://a.example/b)
+[ok](mail.md#monitoring), [ok](#a-nodes-disk), [ok](../../deploy), [web](https://a.example/b)
 [file](absent.md), [`anchor`](mail.md#absent), [own](#comment), `[code](span.md)`
 ```
 # comment
 [code](block.md)
 ```";
-    let broken = unresolved(&root().join("docs"), page, relative_links(page));
+    let broken = unresolved(&root().join("docs/operate"), page, relative_links(page));
     assert_eq!(broken, ["absent.md", "mail.md#absent", "#comment"]);
 }
 
@@ -129,6 +129,8 @@ fn link_check_reports_broken_links_and_anchors() {
 fn link_check_reports_a_missing_docs_page_that_the_code_mentions() {
     // Built from parts, because this file is checked too.
     let absent = ["docs", "absent.md"].join("/");
-    let text = format!("// See docs/mail.md, and `{absent}`.\n# Or docs/mail.md#monitoring.");
+    let text = format!(
+        "// See docs/operate/mail.md, and `{absent}`.\n# Or docs/operate/mail.md#monitoring."
+    );
     assert_eq!(unresolved(&root(), "", page_references(&text)), [absent]);
 }

@@ -226,9 +226,9 @@ fn login_api_has_no_fields_for_password_hints_or_secret_questions_s27() {
 
 #[test]
 fn every_login_option_is_listed_in_the_security_documentation_s37() {
-    let listed = include_str!("../../../../docs/security.md");
+    let listed = include_str!("../../../../docs/rules/security.md");
     for option in LANDING_OPTIONS {
         let row = format!("| `{}` |", option.id());
-        assert!(listed.contains(&row), "docs/security.md lacks {row}");
+        assert!(listed.contains(&row), "docs/rules/security.md lacks {row}");
     }
 }

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 /// A longer file usually covers more than one subject.
 const LINES_MAX: usize = 600;
 
-/// The crates that may use each heavy dependency (docs/architecture.md).
+/// The crates that may use each heavy dependency (docs/develop/architecture.md).
 const HEAVY_DEPENDENCIES: [(&str, &[&str]); 12] = [
     ("openraft", &["consensus"]),
     ("sled", &["consensus"]),

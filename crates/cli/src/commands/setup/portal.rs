@@ -223,7 +223,7 @@ fn init(path: &Path, profile_path: &Path, output: Output) -> Result<(), Failure>
     let relative = profile_path.strip_prefix(folder).unwrap_or(&profile_path);
     let relative = toml::Value::from(relative.to_string_lossy().into_owned());
     let text = format!(
-        "# For a browser on this machine. docs/portal.md describes HTTPS, proxies and branding.\n\
+        "# For a browser on this machine. docs/login/portal.md describes HTTPS, proxies and branding.\n\
          listen = \"127.0.0.1:8400\"\n\
          public_url = \"http://localhost:8400\"\n\
          profile = {relative}\n\

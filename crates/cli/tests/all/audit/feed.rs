@@ -76,7 +76,7 @@ fn wait_until_caught_up(cluster: &Cluster, lines: &[&str]) {
 }
 
 fn assert_documented(event: &Value) {
-    let page = fs::read_to_string(repository("docs/audit-events.md")).unwrap();
+    let page = fs::read_to_string(repository("docs/operate/audit-events.md")).unwrap();
     let keys = |object: &Value| Vec::from_iter(object.as_object().unwrap().keys().cloned());
     for key in [keys(event), keys(&event["record"])].concat() {
         assert!(page.contains(&format!("`{key}`")), "{key} is undocumented");
@@ -119,7 +119,7 @@ fn feed_misses_no_event_across_restarts_a_drill_and_a_lost_node() {
 
 #[test]
 fn every_event_kind_is_documented() {
-    let page = fs::read_to_string(repository("docs/audit-events.md")).unwrap();
+    let page = fs::read_to_string(repository("docs/operate/audit-events.md")).unwrap();
     // serde's error for an unknown variant lists all known variants.
     let error = serde_json::from_str::<domain::audit::Kind>("\"\"").unwrap_err();
     let error = error.to_string();
@@ -127,5 +127,8 @@ fn every_event_kind_is_documented() {
     assert!(kinds.contains(&"Founded"), "{error}");
     let is_absent = |kind: &&&str| !page.contains(&format!("`{kind}`"));
     let absent: Vec<_> = kinds.iter().filter(is_absent).collect();
-    assert!(absent.is_empty(), "docs/audit-events.md lacks {absent:?}");
+    assert!(
+        absent.is_empty(),
+        "docs/operate/audit-events.md lacks {absent:?}"
+    );
 }

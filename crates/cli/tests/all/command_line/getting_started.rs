@@ -1,4 +1,4 @@
-//! Runs the commands of `docs/getting-started.md` in a shell, on the real clock.
+//! Runs the commands of `docs/start/getting-started.md` in a shell, on the real clock.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::os::unix::process::CommandExt as _;
@@ -17,7 +17,7 @@ const TIME_LIMIT: Duration = Duration::from_secs(180);
 
 /// The page's code blocks in this language.
 fn blocks(language: &str) -> Vec<String> {
-    let page = std::fs::read_to_string(repository("docs/getting-started.md")).unwrap();
+    let page = std::fs::read_to_string(repository("docs/start/getting-started.md")).unwrap();
     let start = format!("{language}\n");
     let fenced = page.split("```").skip(1).step_by(2);
     let blocks = fenced.filter_map(|block| block.strip_prefix(&start));

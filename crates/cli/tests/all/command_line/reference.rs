@@ -1,4 +1,4 @@
-//! Generates `docs/cli.md` from the argument parser, and checks the help's groups and examples.
+//! Generates `docs/operate/cli.md` from the argument parser, and checks the help's groups and examples.
 
 use clap::{Arg, Args as _, Command, CommandFactory as _};
 use tidemark::args::{Change, Confirm, Connection};
@@ -185,13 +185,13 @@ fn page() -> String {
 
 #[test]
 fn the_cli_reference_is_up_to_date() {
-    let path = repository("docs/cli.md");
+    let path = repository("docs/operate/cli.md");
     if std::env::var("TIDEMARK_WRITE_DOCS").is_ok_and(|value| value == "1") {
         std::fs::write(&path, page()).unwrap();
     }
     assert!(
         std::fs::read_to_string(path).is_ok_and(|written| written == page()),
-        "docs/cli.md is stale: run this test with TIDEMARK_WRITE_DOCS=1"
+        "docs/operate/cli.md is stale: run this test with TIDEMARK_WRITE_DOCS=1"
     );
 }
 

@@ -1,6 +1,6 @@
 //! Checks the current build against what each release recorded in `tests/compat/<version>/`.
 //!
-//! The promises are in `docs/compatibility.md`; the file formats in `tests/compat/README.md`.
+//! The promises are in `docs/operate/compatibility.md`; the file formats in `tests/compat/README.md`.
 
 mod certificates;
 mod commands;

@@ -1,4 +1,4 @@
-//! Rotates a key with the CLI on six processes, following docs/operations.md.
+//! Rotates a key with the CLI on six processes, following docs/operate/operations.md.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;

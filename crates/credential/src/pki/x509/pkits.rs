@@ -55,7 +55,7 @@ const ALSO_INVALID: [&str; 7] = [
     "DifferentPoliciesTest12",
 ];
 
-/// The valid paths that tidemark deliberately refuses. docs/security.md gives the reasons.
+/// The valid paths that tidemark deliberately refuses. docs/rules/security.md gives the reasons.
 const REFUSED: [&str; 10] = [
     // DSA is not supported.
     "ValidDSAParameterInheritanceTest5",

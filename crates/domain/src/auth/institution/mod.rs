@@ -20,7 +20,7 @@ use crate::primitives::id::LoginId;
 use crate::sso::access::LOGIN_SCOPE;
 use crate::state::State;
 
-/// The settings that adapt a cluster to one institution (docs/applications.md).
+/// The settings that adapt a cluster to one institution (docs/login/applications.md).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Institution {

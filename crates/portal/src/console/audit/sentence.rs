@@ -239,7 +239,7 @@ mod tests {
             "AccountsImported",
             "ForgottenTold",
         ];
-        let manual = include_str!("../../../../../docs/audit-events.md");
+        let manual = include_str!("../../../../../docs/operate/audit-events.md");
         let rows = manual.lines().filter_map(|line| line.strip_prefix("| "));
         let rows = rows.filter(|row| subjects.iter().any(|subject| row.starts_with(subject)));
         let kinds: Vec<&str> = rows

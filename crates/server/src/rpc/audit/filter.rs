@@ -148,8 +148,9 @@ fn optional<T, E: std::fmt::Display>(
 fn read_kind(name: &str) -> Result<Kind, Refusal> {
     serde_json::from_value(serde_json::Value::String(name.to_owned())).map_err(|_| {
         let name: String = name.chars().take(64).collect();
-        let should_be =
-            format!("event kinds such as PasswordChanged (docs/audit-events.md), not {name:?}");
+        let should_be = format!(
+            "event kinds such as PasswordChanged (docs/operate/audit-events.md), not {name:?}"
+        );
         Refusal::malformed(Field::Other("filter.kinds"), &should_be)
     })
 }

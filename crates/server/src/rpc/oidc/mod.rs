@@ -1,4 +1,4 @@
-//! `ProviderService`: the nodes' half of the OpenID Connect provider (docs/openid-connect.md).
+//! `ProviderService`: the nodes' half of the OpenID Connect provider (docs/login/openid-connect.md).
 //!
 //! A handler reads the line once, and rejects from that state whatever it can, so unauthenticated
 //! requests write nothing. It builds its response from the same state. An outage is always a gRPC

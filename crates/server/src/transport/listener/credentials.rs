@@ -321,7 +321,7 @@ fn describe(error: &rustls::Error, chain: &Bundle, node: NodeId) -> String {
     };
     const NEW_CA: &str = "To change to a new CA, follow docs/runbooks/rotate-ca.md: every node and \
                           every client must trust it first";
-    const REISSUE: &str = "have it issued again as docs/certificates.md, \"Required names\", \
+    const REISSUE: &str = "have it issued again as docs/rules/certificates.md, \"Required names\", \
                            describes";
     let rustls::Error::InvalidCertificate(problem) = error else {
         return error.to_string();

@@ -95,7 +95,7 @@ fn reason(listener: Listener, error: &rustls::Error) -> String {
     if matches!(error, InvalidCertificate(UnknownIssuer | BadSignature)) {
         format!(
             "the issuer of the client's certificate is not in anchors.{listener}; append any \
-             intermediate certificates to the client's, or see docs/certificates.md, \"Failed \
+             intermediate certificates to the client's, or see docs/rules/certificates.md, \"Failed \
              handshakes\""
         )
     } else if matches!(error, InvalidCertificate(ExpiredContext { .. })) {

@@ -229,7 +229,7 @@ pub(super) fn shared_profile(profile: &Profile, status: &GetStatusResponse) -> O
                 ids.join(", ")
             ),
             "have each operator run tidemark certificate request; see \"Replace a key\" in \
-             docs/certificates.md",
+             docs/rules/certificates.md",
         )
     })
 }

@@ -97,7 +97,9 @@ fn write_certificates(
         }
         if flags.new_key && !matches!(holder, Holder::Node(_)) {
             let what = format!("--new-key is for nodes: a new key of {holder} must be registered");
-            return Err(Failure::usage(what).next("see \"Replace a key\" in docs/certificates.md"));
+            return Err(
+                Failure::usage(what).next("see \"Replace a key\" in docs/rules/certificates.md")
+            );
         }
         let role = CaRole::for_holder(holder);
         let ca = match cas.entry(role) {

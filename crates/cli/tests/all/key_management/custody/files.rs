@@ -1,5 +1,5 @@
 //! Wraps key files with the CLI, and rotates, backs up, restores and recovers with them. Follows
-//! docs/key-custody.md and docs/runbooks/lost-hsm.md.
+//! docs/rules/key-custody.md and docs/runbooks/lost-hsm.md.
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown, symlink};

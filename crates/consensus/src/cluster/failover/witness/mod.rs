@@ -1,4 +1,4 @@
-//! The witness, and the nodes' side of its protocol (docs/witness.md).
+//! The witness, and the nodes' side of its protocol (docs/rules/witness.md).
 
 mod client;
 pub(crate) mod primary;

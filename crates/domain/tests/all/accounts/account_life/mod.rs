@@ -36,7 +36,7 @@ const PASSWORDS: [&str; 3] = ["friday", "first", "second"];
 /// Passwords that are set on the branch. The last two are never used on the main line.
 const BRANCH_PASSWORDS: [&str; 3] = ["first", "on the branch", "there too"];
 
-/// Whether the stage diagram in docs/accounts.md allows this transition.
+/// Whether the stage diagram in docs/rules/accounts.md allows this transition.
 fn leads_to(from: Stage, to: Stage) -> bool {
     from == to
         || matches!(

@@ -1,4 +1,4 @@
-//! Measures how the time to answer must-repeat items grows with their number (docs/performance.md).
+//! Measures how the time to answer must-repeat items grows with their number (docs/operate/performance.md).
 #![allow(clippy::disallowed_types, reason = "a measurement reads the clock")]
 
 use std::time::Instant;

@@ -41,7 +41,7 @@ pub(super) fn reasons(state: &State) -> Vec<Reason> {
     if !texts.is_empty() && left < need as usize {
         texts.push(format!(
             "holds leave {left} of the {need} operators that approvals need: take a backup, and restore \
-             it with tidemark backup restore --operators (docs/removed-access.md)"
+             it with tidemark backup restore --operators (docs/rules/removed-access.md)"
         ));
     }
     let holds = texts.into_iter().map(|text| (Verdict::Warning, text));
