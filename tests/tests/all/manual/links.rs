@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::{prose, root};
+use super::{prose, read, root};
 
 /// Folders with released or generated files.
 const SKIPPED: [&str; 4] = ["tests/compat", "node_modules", "target", "corpus"];
@@ -87,7 +87,7 @@ fn describe(file: &Path, target: &str) -> String {
 #[test]
 fn every_relative_link_resolves() {
     let (mut count, mut broken) = (0, Vec::new());
-    for (path, page) in text_files(&["README.md", "docs", "deploy"]) {
+    for (path, page) in text_files(&["README.md", "docs", "deploy", "scripts"]) {
         if path.extension().is_some_and(|kind| kind == "md") {
             let links = relative_links(&page);
             count += links.len();
@@ -133,4 +133,24 @@ fn link_check_reports_a_missing_docs_page_that_the_code_mentions() {
         "// See docs/operate/mail.md, and `{absent}`.\n# Or docs/operate/mail.md#monitoring."
     );
     assert_eq!(unresolved(&root(), "", page_references(&text)), [absent]);
+}
+
+#[test]
+fn the_indexes_list_every_page_and_script() {
+    let groups = ["start", "operate", "login", "rules", "develop"];
+    for (top, folders) in [("docs", &groups[..]), ("scripts", &[""])] {
+        let mut listed = relative_links(&read(&format!("{top}/README.md")));
+        listed.push("README.md".to_owned());
+        for folder in folders {
+            for entry in fs::read_dir(root().join(top).join(folder)).unwrap() {
+                let path = Path::new(folder).join(entry.unwrap().file_name());
+                let path = path.to_str().unwrap().to_owned();
+                let is_other = path.ends_with(".png") || path == "__pycache__";
+                assert!(
+                    is_other || listed.contains(&path),
+                    "{top}/README.md lacks {path}"
+                );
+            }
+        }
+    }
 }
