@@ -33,7 +33,8 @@ pub fn proofs_from_statements(
         let node = statement.node;
         if !keys.iter().any(|key| signed.signed_by(key)) {
             return Err(format!(
-                "a statement of node {node} is not signed by the given key"
+                "a statement of node {node} is not signed by the given key; after a key rotation, \
+                 give the earlier key too"
             ));
         }
         if statement.cluster != cluster.to_string() || statement.session != session {

@@ -65,7 +65,7 @@ impl LineOutcome {
             Self::Done => "done".to_owned(),
             Self::Already(_) => "already done".to_owned(),
             Self::Absent(failure) => format!("nothing to remove: {}", failure.what),
-            Self::NoBranch => "none is open".to_owned(),
+            Self::NoBranch => "none serves in place of the main line".to_owned(),
             Self::Failed(failure) if failure.exit == Exit::Unknown => {
                 format!("UNKNOWN: {}", failure.what)
             }

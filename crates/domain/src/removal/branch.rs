@@ -75,6 +75,7 @@ pub(crate) fn roll_over(
                 history: id.clone(),
                 change,
                 held: Vec::new(),
+                later_login: None,
                 // It was never counted as unanswered.
                 reply: Some(reply.clone()),
             });

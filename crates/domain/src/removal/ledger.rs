@@ -136,6 +136,8 @@ pub struct Item {
     /// This line's access that the change covers. After a repeat, the part that one operator
     /// cannot remove.
     pub(super) held: Vec<Removal>,
+    /// The account's last login between the removal and the hold, if any.
+    pub later_login: Option<UnixMs>,
     /// The operators' answer, if any.
     pub reply: Option<Reply>,
 }
@@ -372,6 +374,7 @@ fn numbered(state: &State, id: &SessionId, mut change: MustRepeat) -> Option<Ite
         history: id.clone(),
         change,
         held: Vec::new(),
+        later_login: None,
         reply: None,
     })
 }
@@ -389,6 +392,8 @@ pub(super) fn record(state: &mut State, id: &SessionId, changes: &[MustRepeat]) 
         let (of, removals) = (&change.of, legacy::removals(change));
         item.held = bind::bind(state, change);
         exposure::widen(state, change, &mut item.held);
+        let last_login = bind::account(state, of).and_then(|account| account.last_login);
+        item.later_login = last_login.filter(|at| *at > change.at);
         let mut per_event = usize::MAX;
         if *of == AccessTarget::Cards {
             // Lists are large, so each has its own record and is stored once.

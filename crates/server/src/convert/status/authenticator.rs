@@ -13,8 +13,8 @@ const ORIGIN_CHARS_MAX: usize = 128;
 pub(super) fn on_hold(reason: RepeatReason) -> ErrorSpec {
     ErrorSpec::precondition(
         "ACCESS_ON_HOLD",
-        "this access was removed, and is on hold until the institution's operators decide; use \
-         another authenticator if you have one, or contact your administrator",
+        "this access was removed, and is on hold until the institution's operators decide; \
+         contact your administrator, or if only one authenticator was removed, use another",
     )
     .about("account")
     .with("change_kind", change_kind(reason))

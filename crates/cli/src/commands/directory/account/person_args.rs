@@ -260,8 +260,8 @@ pub struct ConditionalChange {
 pub struct Replace {
     #[command(flatten)]
     pub on: ConditionalChange,
-    /// The old one is lost or compromised. If this change is made on a branch, it must then be
-    /// repeated at rollover. Without this flag, rollover discards it.
+    /// The old one is lost or compromised. Without this flag, it works again if a rollover, a
+    /// promotion or a restore drops this change.
     #[arg(long)]
     pub lost: bool,
 }

@@ -275,3 +275,16 @@ fn upgrade_lists_the_earlier_holds_in_the_audit_trail_i13() {
         .collect();
     assert_eq!(listed, [(held.of.clone(), held.at)]);
 }
+
+#[test]
+fn item_keeps_the_login_of_the_gap_after_the_owner_logs_in() {
+    let scene = &mut Scene::new(V6);
+    let unread = UnreadItems::new(scene, |scene| make(scene, RevokeOtp));
+    make(scene, LogIn);
+    let in_gap = victim(&scene.world).last_login;
+    unread.record(&mut scene.world);
+    make(scene, LogIn);
+    assert!(victim(&scene.world).last_login > in_gap);
+    let item = ledger::items(&scene.world.state, &unread.0, 0).next();
+    assert_eq!(item.unwrap().later_login, in_gap);
+}

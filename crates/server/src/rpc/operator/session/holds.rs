@@ -69,15 +69,6 @@ fn history_message(state: &State, history: &DroppedHistory) -> operator::Dropped
 }
 
 fn item_message(state: &State, item: &Item) -> operator::HeldItem {
-    let last_login = match &item.change.of {
-        AccessTarget::Account(id) => state.account(id).and_then(|account| account.last_login),
-        AccessTarget::Participant(_)
-        | AccessTarget::Cards
-        | AccessTarget::Caller(_)
-        | AccessTarget::Grant(_)
-        | AccessTarget::Application(_)
-        | AccessTarget::Service => None,
-    };
     operator::HeldItem {
         item: Some(evidence::item(state, &item.change)),
         blocked: item
@@ -87,9 +78,7 @@ fn item_message(state: &State, item: &Item) -> operator::HeldItem {
             .collect(),
         repeated: item.reply.is_some(),
         repeatable: item.reply.is_none() && removal::repeat_refusal(state, item).is_none(),
-        later_login_time: last_login
-            .filter(|at| *at > item.change.at)
-            .map(convert::time),
+        later_login_time: item.later_login.map(convert::time),
     }
 }
 
