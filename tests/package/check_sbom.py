@@ -37,7 +37,7 @@ assert sbom["compositions"][0]["aggregate"] == "complete"
 names = {c["name"] for c in components.values()}
 unlinked = names & {"proptest", "protox", "serde_derive", "windows-sys", "simulation"}
 assert not unlinked, f"in the SBOM, but not linked: {unlinked}"
-assert "planted-faults" not in text, "the SBOM has the tests' features"
+assert "TIDEMARK_PLANTED_FAULT" not in strings, "the binary can plant faults"
 
 graph = {d["ref"]: d["dependsOn"] for d in sbom["dependencies"]}
 assert graph.keys() == components.keys(), "the graph and the components differ"

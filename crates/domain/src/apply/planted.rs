@@ -1,5 +1,5 @@
 //! Planted faults: deliberate bugs that a test turns on to prove that it detects them. They exist
-//! only with the `planted-faults` feature, which tests and the simulation enable.
+//! only in builds with debug assertions, so the demo and the tests share one build.
 
 use crate::apply::envelope::Command;
 use crate::apply::request::{LIMITS, RecordLimits};
@@ -111,11 +111,10 @@ pub enum Fault {
     RepeatSkipsSuspended = 45,
 }
 
-/// Turns on a fault by name, for tests that run a node as a separate process. Without the
-/// `planted-faults` feature, it does nothing and does not call `name`.
+/// Turns on a fault by name, for tests that run a node as a separate process. In a release
+/// build, it does nothing and does not call `name`.
 pub fn plant_named(name: impl FnOnce() -> Option<String>) {
-    #[cfg(feature = "planted-faults")]
-    if let Some(name) = name() {
+    if ENABLED && let Some(name) = name() {
         let faults = [
             Fault::AlteredGenesis,
             Fault::RolloverLosesInitiations,
@@ -126,15 +125,14 @@ pub fn plant_named(name: impl FnOnce() -> Option<String>) {
         ];
         plant(faults.into_iter().find(|one| format!("{one:?}") == name));
     }
-    #[cfg(not(feature = "planted-faults"))]
-    let _unused = name;
 }
 
-#[cfg(feature = "planted-faults")]
+/// False in a release build, where the compiler then removes every fault.
+const ENABLED: bool = cfg!(debug_assertions);
+
 static PLANTED: std::sync::atomic::AtomicU8 = std::sync::atomic::AtomicU8::new(0);
 
 /// Turns a fault on for this process. Passing `None` turns the current fault off.
-#[cfg(feature = "planted-faults")]
 pub fn plant(fault: Option<Fault>) {
     PLANTED.store(
         fault.map_or(0, |fault| fault as u8),
@@ -144,21 +142,13 @@ pub fn plant(fault: Option<Fault>) {
 
 /// Whether the fault is on.
 #[must_use]
-#[cfg(feature = "planted-faults")]
+#[inline]
 pub fn is(fault: Fault) -> bool {
-    PLANTED.load(std::sync::atomic::Ordering::SeqCst) == fault as u8
-}
-
-/// Always `false`: this build has no planted faults.
-#[must_use]
-#[cfg(not(feature = "planted-faults"))]
-pub const fn is(_fault: Fault) -> bool {
-    false
+    ENABLED && PLANTED.load(std::sync::atomic::Ordering::SeqCst) == fault as u8
 }
 
 /// Returns whether the fault is on and turns it off, so that only one node is affected.
 #[must_use]
-#[cfg(feature = "planted-faults")]
 pub(crate) fn take(fault: Fault) -> bool {
     use std::sync::atomic::Ordering::SeqCst;
     is(fault)
@@ -167,19 +157,10 @@ pub(crate) fn take(fault: Fault) -> bool {
             .is_ok()
 }
 
-/// Always `false`: this build has no planted faults.
-#[must_use]
-#[cfg(not(feature = "planted-faults"))]
-pub(crate) const fn take(_fault: Fault) -> bool {
-    false
-}
-
-#[cfg(feature = "planted-faults")]
 static REQUEST_LIMITS: std::sync::OnceLock<RecordLimits> = std::sync::OnceLock::new();
 
 /// Lowers the limits on request deduplication records for the rest of this process, so that a
 /// simulation reaches them. Later calls have no effect.
-#[cfg(feature = "planted-faults")]
 pub fn lower_request_limits(limits: RecordLimits) {
     REQUEST_LIMITS.get_or_init(|| limits);
 }
@@ -187,8 +168,7 @@ pub fn lower_request_limits(limits: RecordLimits) {
 /// Returns the limits on the number of request deduplication records.
 #[must_use]
 pub fn request_limits() -> RecordLimits {
-    #[cfg(feature = "planted-faults")]
-    if let Some(limits) = REQUEST_LIMITS.get() {
+    if ENABLED && let Some(limits) = REQUEST_LIMITS.get() {
         return *limits;
     }
     LIMITS
