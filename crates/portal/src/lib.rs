@@ -33,7 +33,7 @@ mod web;
 
 pub use cluster::Cluster;
 pub use config::{Config, ConfigError};
-pub use i18n::{CommonTexts, Language, Translated};
+pub use i18n::{CommonTexts, Language, Languages, Translated};
 pub use keys::CookieKeys;
 pub use server::Portal;
 pub use status::StatusPage;

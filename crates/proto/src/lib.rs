@@ -1,10 +1,13 @@
 //! The generated gRPC types, with one module per package (`proto::auth::v1`).
 //!
-//! The sources are in `/proto`. Only the codec, the headers and the health rules are hand-written.
+//! The sources are in `/proto`. Each request implements [`Rpc`], which gives its options.
 
-mod codec;
+pub mod call;
+pub mod codec;
 pub mod header;
 pub mod health;
+mod method;
+mod table;
 
 #[allow(
     missing_docs,
@@ -20,14 +23,15 @@ mod generated {
 }
 
 pub use generated::tidemark::*;
+pub use method::{ApprovedRpc, Method, Rpc, Target, Wire};
+pub use table::METHODS;
 
 /// `Debug` for messages that hold a secret. It prints only the message's name (R52).
-mod kept {
-    use crate::*;
+mod redacted {
 
-    include!(concat!(env!("OUT_DIR"), "/kept.rs"));
+    include!(concat!(env!("OUT_DIR"), "/redacted.rs"));
 }
 
 /// The compiled descriptors of every package, with our method options, for
-/// reflection and for the table of lines.
+/// reflection.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));

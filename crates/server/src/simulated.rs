@@ -7,7 +7,7 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use consensus::Node;
 use credential::Entropy;
@@ -37,9 +37,6 @@ use crate::transport::method_table::MethodTable;
 /// Length of the hashing queue.
 const QUEUE: usize = 64;
 
-/// The table of gRPC methods, shared by all simulated nodes in the process.
-static TABLE: OnceLock<MethodTable> = OnceLock::new();
-
 /// Cheap password hashing parameters.
 #[must_use]
 pub fn params() -> Params {
@@ -58,14 +55,6 @@ pub struct SimulatedEdgeParts {
     pub mail_sink: crate::mail::MailSink,
     /// Becomes true when the node starts to shut down.
     pub stopping: watch::Receiver<bool>,
-}
-
-fn table() -> Result<MethodTable, Error> {
-    if let Some(table) = TABLE.get() {
-        return Ok(table.clone());
-    }
-    let table = MethodTable::read()?;
-    Ok(TABLE.get_or_init(|| table).clone())
 }
 
 /// Builds the `Edge`, the state that all request handlers share, for a simulated node.
@@ -88,7 +77,7 @@ pub fn edge(parts: SimulatedEdgeParts) -> Result<Edge, Error> {
         outbox: Outbox::with_sink(parts.mail_sink)?,
         timestamps: None,
         anchors: Reloadable::new(no_cards),
-        table: table()?,
+        table: MethodTable::default(),
         fence_hook: None,
         deployment: None,
         card_identity: credential::pki::card::CardIdentity::default(),
@@ -119,21 +108,27 @@ where
     Ok(())
 }
 
-/// Builds a request to the operator RPC `method` (`Service/Method`), as if `operator` had already
-/// been authenticated.
-pub fn operator_request<B>(
+/// Calls a unary operator RPC, as if `operator` had already been authenticated.
+///
+/// # Errors
+/// The handler's refusal.
+pub async fn call_as<M: proto::Rpc>(
     edge: &Edge,
     operator: OperatorId,
-    method: &str,
-    body: B,
-) -> tonic::Request<B> {
-    let path = format!("/tidemark.operator.v1.{method}");
-    let mut request = tonic::Request::new(body);
+    request: tonic::Request<M>,
+) -> Result<M::Item, tonic::Status> {
+    let mut request = request.map(|message| message.to_wire().into());
     request.extensions_mut().insert(CallContext {
         caller: Caller::Operator(operator),
-        rpc: edge.parts().table.get(&path),
+        rpc: edge.parts().table.get(M::METHOD.path),
         is_shadow: false,
         read_consistency: Arc::default(),
     });
-    request
+    let handler = rpc::handlers(Listener::Operator)
+        .into_iter()
+        .find(|handler| handler.method == M::METHOD);
+    let Some(rpc::dispatch::HandlerKind::Unary(run)) = handler.map(|handler| handler.kind) else {
+        return Err(tonic::Status::unimplemented(M::METHOD.path));
+    };
+    proto::Wire::from_wire(run(edge, request)?.await?.into())
 }

@@ -5,12 +5,11 @@ use proto::token::v1::token_service_client::TokenServiceClient;
 use proto::token::v1::watch_revocations_response::Event;
 use proto::token::v1::{IntrospectTokenRequest, Introspection, WatchRevocationsRequest};
 use tests::cast::TAM;
-use tonic::transport::Channel;
 
 use super::FrontEnd;
 
 /// Checks whether the token is valid for the scope that the back end needs.
-async fn introspect(service: &TokenServiceClient<Channel>, token: &str) -> Introspection {
+async fn introspect(service: &TokenServiceClient, token: &str) -> Introspection {
     let message = IntrospectTokenRequest {
         access_token: token.to_owned(),
         portal: Portal::Ccms.into(),

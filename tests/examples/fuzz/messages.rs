@@ -60,7 +60,7 @@ const EXCLUDED_RPC: &str = "/tidemark.operator.v1.ClockService/AdvanceClock";
 pub(crate) async fn fuzz_messages(cluster: &Cluster, run: &mut Run) {
     cluster.serves_at("2023-06-10 18:00").await;
     let pool = DescriptorPool::decode(proto::FILE_DESCRIPTOR_SET).unwrap();
-    let table = MethodTable::read().unwrap();
+    let table = MethodTable::default();
     let rpcs: Vec<&Rpc> = table
         .rpcs()
         .filter(|rpc| rpc.path != EXCLUDED_RPC)
@@ -85,7 +85,7 @@ pub(crate) async fn fuzz_messages(cluster: &Cluster, run: &mut Run) {
             Some(token) => request_as(message, token),
             None => Request::new(message),
         };
-        let sent = send_request(&endpoint, &rpc.path, request);
+        let sent = send_request(&endpoint, rpc.path, request);
         let response = tokio::time::timeout(RESPONSE_TIMEOUT, sent).await;
         let Ok(response) = response else {
             panic!("{} timed out", rpc.path);
@@ -133,14 +133,14 @@ async fn log_in_all(cluster: &Cluster, before: Vec<String>) -> Vec<String> {
 
 fn input_type(pool: &DescriptorPool, rpc: &Rpc) -> MessageDescriptor {
     let method = rpc.path.rsplit('/').next().unwrap();
-    let service = pool.get_service_by_name(&rpc.service).unwrap();
+    let service = pool.get_service_by_name(rpc.service).unwrap();
     let found = service.methods().find(|found| found.name() == method);
     found.unwrap().input()
 }
 
 /// Picks an endpoint for the RPC. With a token, admin RPCs go to the front-end listener.
 fn pick_endpoint(cluster: &Cluster, rng: &FuzzRng, rpc: &Rpc, by_person: bool) -> Endpoint {
-    let endpoints = match rpc.service.as_str() {
+    let endpoints = match rpc.service {
         admin if by_person && admin.starts_with("tidemark.admin.") => cluster.front(),
         "tidemark.auth.v1.AuthService"
         | "tidemark.auth.v1.AuthenticatorService"

@@ -6,65 +6,39 @@ use std::path::Path;
 use proto::account::v1::{Method, Portal};
 use proto::line::v1::{CarryForward, LineReference};
 use proto::token::v1::token_service_client::TokenServiceClient;
-use proto::token::v1::token_service_server::{TokenService, TokenServiceServer};
-use proto::token::v1::{
-    BatchIntrospectTokensRequest, BatchIntrospectTokensResponse, IntrospectTokenRequest,
-    IntrospectTokenResponse, Introspection, WatchRevocationsRequest, WatchRevocationsResponse,
-};
+use proto::token::v1::{IntrospectTokenRequest, IntrospectTokenResponse, Introspection};
 use tidemark::bench::Workload;
 use tonic::transport::{Certificate, Channel, Identity, Server, ServerTlsConfig};
 use tonic::{Request, Response, Status};
 
-struct Echo;
-
-#[tonic::async_trait]
-impl TokenService for Echo {
-    async fn introspect_token(
-        &self,
-        _request: Request<IntrospectTokenRequest>,
-    ) -> Result<Response<IntrospectTokenResponse>, Status> {
-        let introspection = Introspection {
-            active: true,
-            account: "participants/B12345678/users/B12345678U000001".to_owned(),
-            user_id: "B12345678U000001".to_owned(),
-            portal: Portal::Ccms.into(),
-            scopes: vec!["online-functions".to_owned()],
-            method: Method::Otp.into(),
-            channel: 1,
-            expire_time: Some(prost_types::Timestamp {
-                seconds: 1_686_390_900,
-                nanos: 0,
-            }),
-            function_status: String::new(),
-            roles: Vec::new(),
-            carry_forward: CarryForward::CarriedForward.into(),
-            line: Some(LineReference {
-                cluster: "0188a1f0-0000-7abc-8123-456789abcdef".to_owned(),
-                line: "main".to_owned(),
-                epoch: 1,
-            }),
-        };
-        Ok(Response::new(IntrospectTokenResponse {
-            introspection: Some(introspection),
-            denial: 0,
-        }))
-    }
-
-    async fn batch_introspect_tokens(
-        &self,
-        _request: Request<BatchIntrospectTokensRequest>,
-    ) -> Result<Response<BatchIntrospectTokensResponse>, Status> {
-        Err(Status::unimplemented("not used by the benchmark"))
-    }
-
-    type WatchRevocationsStream = futures::stream::Empty<Result<WatchRevocationsResponse, Status>>;
-
-    async fn watch_revocations(
-        &self,
-        _request: Request<WatchRevocationsRequest>,
-    ) -> Result<Response<Self::WatchRevocationsStream>, Status> {
-        Err(Status::unimplemented("not used by the benchmark"))
-    }
+async fn introspect(
+    _request: Request<IntrospectTokenRequest>,
+) -> Result<Response<IntrospectTokenResponse>, Status> {
+    let introspection = Introspection {
+        active: true,
+        account: "participants/B12345678/users/B12345678U000001".to_owned(),
+        user_id: "B12345678U000001".to_owned(),
+        portal: Portal::Ccms.into(),
+        scopes: vec!["online-functions".to_owned()],
+        method: Method::Otp.into(),
+        channel: 1,
+        expire_time: Some(prost_types::Timestamp {
+            seconds: 1_686_390_900,
+            nanos: 0,
+        }),
+        function_status: String::new(),
+        roles: Vec::new(),
+        carry_forward: CarryForward::CarriedForward.into(),
+        line: Some(LineReference {
+            cluster: "0188a1f0-0000-7abc-8123-456789abcdef".to_owned(),
+            line: "main".to_owned(),
+            epoch: 1,
+        }),
+    };
+    Ok(Response::new(IntrospectTokenResponse {
+        introspection: Some(introspection),
+        denial: 0,
+    }))
 }
 
 /// Serves until the process is killed.
@@ -73,9 +47,12 @@ pub(crate) async fn serve(node: &Path, address: &str) {
     let tls = ServerTlsConfig::new()
         .identity(Identity::from_pem(read("node.pem"), read("node.key")))
         .client_ca_root(Certificate::from_pem(read("anchors/operator.pem")));
-    let mut server = Server::builder().tls_config(tls).unwrap();
-    let router = server.add_service(TokenServiceServer::new(Echo));
-    router.serve(address.parse().unwrap()).await.unwrap();
+    let server = Server::builder().tls_config(tls).unwrap();
+    let echo = tower::service_fn(|request: http::Request<tonic::body::Body>| async {
+        let mut grpc = tonic::server::Grpc::new(tonic_prost::ProstCodec::default());
+        Ok::<_, Status>(grpc.unary(tower::service_fn(introspect), request).await)
+    });
+    server.serve(address.parse().unwrap(), echo).await.unwrap();
 }
 
 /// The workload that calls the echo service.

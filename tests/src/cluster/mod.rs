@@ -16,8 +16,9 @@ use domain::access::approval::Act;
 use domain::schedule::calendar::Day;
 use domain::{CentreName, UnixMs};
 use drill::scenario::{Clock, Connections, at, seen};
+use proto::Rpc as _;
 use proto::approval::v1::Approval;
-use proto::auth::v1::auth_service_server;
+use proto::auth::v1::BeginLoginRequest;
 use server::node::Node;
 use tidemark::operator::approval::Signer;
 use tidemark::operator::mailbox::Mailbox;
@@ -474,7 +475,7 @@ impl Cluster {
         until(what, async || {
             for endpoint in &endpoints {
                 let message = HealthCheckRequest {
-                    service: auth_service_server::SERVICE_NAME.to_owned(),
+                    service: BeginLoginRequest::METHOD.service.to_owned(),
                 };
                 let response = HealthClient::new(endpoint.channel.clone())
                     .check(request(message))

@@ -65,7 +65,7 @@ impl Cluster {
     async fn call_key_service<T, F>(
         &self,
         node: u64,
-        rpc_call: impl Fn(KeyServiceClient<Channel>) -> F,
+        rpc_call: impl Fn(KeyServiceClient) -> F,
     ) -> Result<T, Status>
     where
         F: Future<Output = Result<Response<T>, Status>>,

@@ -26,7 +26,7 @@ type Order = VecDeque<Arc<Endpoint>>;
 #[macro_export]
 macro_rules! rpc {
     ($client:ident :: $method:ident) => {
-        |channel, request| async move { $client::new(channel).$method(request).await }
+        |channel, request| $client::new(channel).$method(request)
     };
 }
 
@@ -174,75 +174,20 @@ impl Pool {
         F: Fn(Channel) -> Fut,
         Fut: Future<Output = Result<Response<T>, Status>>,
     {
-        let deadline = Instant::now() + self.timeouts.call;
-        let mut round = self.round();
-        let mut pause = ROUND_PAUSE;
-        let mut maybe_applied = false;
-        let mut last_rejection = None;
-        while let Some(endpoint) = round.pop_front() {
-            let began = Instant::now();
+        let mut retries = Retries::new(self);
+        loop {
+            let (endpoint, limit) = retries.next_attempt()?;
             // A hung node does not enforce the request's timeout, so enforce it here too.
-            let limit = deadline.min(began + self.timeouts.attempt);
-            let error = match timeout_at(limit, attempt(endpoint.channel.clone())).await {
+            let status = match timeout_at(limit, attempt(endpoint.channel.clone())).await {
                 Ok(Ok(response)) => {
                     self.prefer(&endpoint);
                     return Ok(response.into_inner());
                 }
-                Ok(Err(status)) => Error::from(status),
-                Err(_) => {
-                    let text = format!("node {} did not respond in time", endpoint.node);
-                    Status::deadline_exceeded(text).into()
-                }
+                Ok(Err(status)) => Some(status),
+                Err(_) => None,
             };
-            let retry = match decide(&error, self.at_most_once) {
-                Decision::Stop => false,
-                Decision::NextNode => true,
-                Decision::Redirect(centre) => {
-                    round
-                        .make_contiguous()
-                        .sort_by_key(|at| at.centre != centre);
-                    self.follow_redirects && self.endpoints.iter().any(|at| at.centre == centre)
-                }
-            };
-            if error.is_transient() {
-                // An election is slow too, but it ends in the same centre.
-                let is_slow = Instant::now() >= limit.min(began + SLOW_FAILURE);
-                let leave_centre = is_slow && self.follow_redirects && !error.is("NO_LEADER");
-                // Later calls skip a node that failed, even if this call ends here.
-                self.avoid(&endpoint, leave_centre);
-                if leave_centre {
-                    put_other_centre_first(&mut round, &endpoint.centre);
-                }
-            } else {
-                self.prefer(&endpoint);
-            }
-
-            pause = pause.max(error.retry_delay().unwrap_or_default());
-            let wait = if round.is_empty() {
-                pause.min(self.timeouts.pause)
-            } else {
-                Duration::ZERO
-            };
-            maybe_applied |= error.outcome_unknown();
-            if !retry || Instant::now() + wait >= deadline {
-                // A node's reason, such as NO_LEADER, explains more than a timeout does.
-                let explained = last_rejection.filter(|_| retry && error.reason().is_none());
-                let error = explained.unwrap_or(error);
-                return Err(if maybe_applied {
-                    error.after_unknown_outcome()
-                } else {
-                    error
-                });
-            }
-            if error.reason().is_some() {
-                last_rejection = Some(error);
-            }
-            if round.is_empty() {
-                sleep(wait).await;
-                (round, pause) = (self.round(), ROUND_PAUSE);
-            }
+            retries.failed(&endpoint, status).await?;
         }
-        Err(Status::failed_precondition("no node address is configured for this call").into())
     }
 
     fn order(&self) -> MutexGuard<'_, Order> {
@@ -271,6 +216,107 @@ impl Pool {
         if leave_centre {
             put_other_centre_first(&mut order, &endpoint.centre);
         }
+    }
+}
+
+/// The progress of one call. It has no type parameter, so it is not compiled for each RPC.
+struct Retries<'a> {
+    pool: &'a Pool,
+    deadline: Instant,
+    /// The start of the current attempt.
+    began: Instant,
+    round: Order,
+    pause: Duration,
+    maybe_applied: bool,
+    last_rejection: Option<Error>,
+}
+
+impl<'a> Retries<'a> {
+    fn new(pool: &'a Pool) -> Self {
+        let began = Instant::now();
+        Self {
+            pool,
+            deadline: began + pool.timeouts.call,
+            began,
+            round: pool.round(),
+            pause: ROUND_PAUSE,
+            maybe_applied: false,
+            last_rejection: None,
+        }
+    }
+
+    fn limit(&self) -> Instant {
+        self.deadline.min(self.began + self.pool.timeouts.attempt)
+    }
+
+    /// Returns the next node, and the time limit of the attempt there.
+    fn next_attempt(&mut self) -> Result<(Arc<Endpoint>, Instant), Error> {
+        let none = || Status::failed_precondition("no node address is configured for this call");
+        self.began = Instant::now();
+        Ok((self.round.pop_front().ok_or_else(none)?, self.limit()))
+    }
+
+    /// Waits for the next attempt, or returns the call's error. `status` is `None` after a timeout.
+    async fn failed(
+        &mut self,
+        endpoint: &Arc<Endpoint>,
+        status: Option<Status>,
+    ) -> Result<(), Error> {
+        let (pool, began, limit) = (self.pool, self.began, self.limit());
+        let error = Error::from(status.unwrap_or_else(|| {
+            Status::deadline_exceeded(format!("node {} did not respond in time", endpoint.node))
+        }));
+        let retry = match decide(&error, pool.at_most_once) {
+            Decision::Stop => false,
+            Decision::NextNode => true,
+            Decision::Redirect(centre) => {
+                self.round
+                    .make_contiguous()
+                    .sort_by_key(|at| at.centre != centre);
+                pool.follow_redirects && pool.endpoints.iter().any(|at| at.centre == centre)
+            }
+        };
+        if error.is_transient() {
+            // An election is slow too, but it ends in the same centre.
+            let is_slow = Instant::now() >= limit.min(began + SLOW_FAILURE);
+            let leave_centre = is_slow && pool.follow_redirects && !error.is("NO_LEADER");
+            // Later calls skip a node that failed, even if this call ends here.
+            pool.avoid(endpoint, leave_centre);
+            if leave_centre {
+                put_other_centre_first(&mut self.round, &endpoint.centre);
+            }
+        } else {
+            pool.prefer(endpoint);
+        }
+
+        self.pause = self.pause.max(error.retry_delay().unwrap_or_default());
+        let wait = if self.round.is_empty() {
+            self.pause.min(pool.timeouts.pause)
+        } else {
+            Duration::ZERO
+        };
+        self.maybe_applied |= error.outcome_unknown();
+        if !retry || Instant::now() + wait >= self.deadline {
+            // A node's reason, such as NO_LEADER, explains more than a timeout does.
+            let explained = self
+                .last_rejection
+                .take()
+                .filter(|_| retry && error.reason().is_none());
+            let error = explained.unwrap_or(error);
+            return Err(if self.maybe_applied {
+                error.after_unknown_outcome()
+            } else {
+                error
+            });
+        }
+        if error.reason().is_some() {
+            self.last_rejection = Some(error);
+        }
+        if self.round.is_empty() {
+            sleep(wait).await;
+            (self.round, self.pause) = (pool.round(), ROUND_PAUSE);
+        }
+        Ok(())
     }
 }
 

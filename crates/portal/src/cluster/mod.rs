@@ -1,17 +1,18 @@
 //! The portal's connection to the cluster.
 
-mod rpc;
-
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use client::{Error, Pool, RequestIds, Timeouts};
+use proto::Rpc;
 use proto::account::v1::Portal;
 use proto::auth::v1::{ListLandingOptionsRequest, ListLandingOptionsResponse};
+use proto::call::{Connection, Pending};
 use proto::token::v1::{Denial, IntrospectTokenRequest, Introspection};
 use tokio::time::{Instant, sleep};
 
-pub(crate) use rpc::Rpc;
+/// The most that a node sends. A large firm's results of a session come near it.
+const RESPONSE_BYTES_MAX: usize = 8 << 20;
 
 /// Long enough to ride out an election or a switchover, short enough for a person to wait.
 const CALL_TIMEOUTS: Timeouts = Timeouts {
@@ -104,12 +105,17 @@ impl Cluster {
         token: Option<&str>,
         client_address: &str,
     ) -> Result<M::Response, Error> {
-        message.stamp(&self.ids, client_address);
+        if let Some(id) = message.request_id_mut() {
+            *id = self.ids.mint().to_string();
+            if let Some(address) = message.client_address_mut() {
+                client_address.clone_into(address);
+            }
+        }
         let mut pool = token.map_or_else(|| self.front.clone(), |t| self.front.with_token(t));
-        if M::AT_MOST_ONCE {
+        if M::METHOD.at_most_once {
             pool = pool.at_most_once().with_timeouts(SINGLE_ATTEMPT_TIMEOUTS);
         }
-        Box::pin(pool.send(message, M::send)).await
+        Box::pin(pool.send(message, send::<M>)).await
     }
 
     /// Checks a token and restarts its idle timeout. An inactive token yields the denial of the
@@ -162,7 +168,7 @@ impl Cluster {
             attempt: deadline.remaining(),
             pause: READ_PAUSE,
         });
-        Box::pin(pool.send(message, M::send)).await
+        Box::pin(pool.send(message, send::<M>)).await
     }
 
     /// Returns the last known service information, and fetches it only if there is none.
@@ -199,10 +205,20 @@ impl Cluster {
     }
 }
 
+fn send<M: Rpc>(
+    channel: tonic::transport::Channel,
+    request: tonic::Request<M>,
+) -> Pending<M::Response> {
+    M::send(
+        Connection::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX),
+        request,
+    )
+}
+
 async fn read<M: Rpc>(pool: &Pool, message: M, deadline: Deadline) -> Result<M::Response, Error> {
     hedged(pool, deadline, move |pool: Pool| {
         let message = message.clone();
-        async move { pool.send(message, M::send).await }
+        async move { pool.send(message, send::<M>).await }
     })
     .await
 }

@@ -1,6 +1,6 @@
 //! Handles operations that need the approval of several operators (S34).
 //!
-//! A handler reads the request with `approval_request!` and passes its command to `approve`, which
+//! A handler reads the request with `approval_request` and passes its command to `approve`, which
 //! verifies the signature and proposes it. `domain` counts the approvals.
 
 use credential::approval::{self, Error};
@@ -9,11 +9,12 @@ use domain::access::registration::CallerId;
 use domain::apply::request::Key;
 use domain::primitives::id::OperatorId;
 use domain::{Answer, Command, Rejection, State};
+use proto::ApprovedRpc;
 use proto::approval::v1 as wire;
 
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
-use crate::edge::request::RpcCall;
+use crate::edge::request::{CallHead, RpcCall};
 use crate::edge::{self, Edge, WriteMode};
 use crate::identity::Caller;
 
@@ -24,9 +25,9 @@ use crate::identity::Caller;
 /// # Errors
 /// `APPROVAL_UNSIGNED`, `APPROVAL_EXPIRED`, `APPROVAL_TOO_LONG`, `APPROVAL_OTHER_KEY` or
 /// `APPROVAL_DIFFERS`; `NOT_ALLOWED` if the caller is not an operator.
-pub fn attach_approval<B>(
+pub fn attach_approval(
     edge: &Edge,
-    call: &RpcCall<B>,
+    call: &CallHead,
     state: &State,
     approval: Option<&wire::Approval>,
     command: Command,
@@ -37,7 +38,7 @@ pub fn attach_approval<B>(
     Ok(Command::Signed(Box::new(Signed { approval, command })))
 }
 
-/// One operator's approval of an operation. Build it with `approval_request!`.
+/// One operator's approval of an operation. Build it with `approval_request`.
 #[derive(Debug, Clone, Copy)]
 pub struct ApprovalRequest<'a> {
     /// The request's idempotency key, computed without the approval.
@@ -56,34 +57,29 @@ impl ApprovalRequest<'_> {
     }
 }
 
-/// Builds an `ApprovalRequest` from the `request_id`, `approval` and `validate_only` fields of a
-/// call's message. An optional third argument replaces `validate_only`. The idempotency key leaves
-/// out the approval, because a retry carries a new signature.
-macro_rules! approval_request {
-    ($edge:expr, $call:expr) => {
-        $crate::edge::approvals::approval_request!($edge, $call, $call.body.validate_only)
-    };
-    ($edge:expr, $call:expr, $validate_only:expr) => {{
-        let mut unsigned = $call.body.clone();
-        unsigned.approval = None;
-        $call
-            .key_of(&unsigned.request_id, &unsigned, $edge.keyring())
-            .map(|key| $crate::edge::approvals::ApprovalRequest {
-                key,
-                approval: $call.body.approval.as_ref(),
-                write_mode: $crate::edge::WriteMode::from_flag($validate_only),
-            })
-    }};
+/// Reads a call's request id, approval and dry-run flag. The idempotency key leaves out the
+/// approval, because a retry carries a new signature.
+pub(crate) fn approval_request<'a, M: ApprovedRpc>(
+    edge: &Edge,
+    call: &'a RpcCall<M>,
+) -> Result<ApprovalRequest<'a>, Refusal> {
+    let mut unsigned = call.body.clone();
+    unsigned.set_approval(None);
+    let id = unsigned.request_id_mut().cloned().unwrap_or_default();
+    Ok(ApprovalRequest {
+        key: call.key_of(&id, unsigned.to_wire(), edge.keyring())?,
+        approval: call.body.approval(),
+        write_mode: WriteMode::from_flag(unsigned.dry_run_mut().is_some_and(|flag| *flag)),
+    })
 }
-pub(crate) use approval_request;
 
 /// Submits the caller's approval of `command`. Returns the approvals given and the number needed.
 ///
 /// # Errors
 /// As `attach_approval`, or the line's rejection.
-pub async fn approve<B>(
+pub async fn approve(
     edge: &Edge,
-    call: &RpcCall<B>,
+    call: &CallHead,
     approval_request: ApprovalRequest<'_>,
     command: Command,
 ) -> Result<(u32, u32), Refusal> {
@@ -114,9 +110,9 @@ pub async fn approve<B>(
 ///
 /// # Errors
 /// As `attach_approval`.
-pub fn verify_approval<B>(
+pub fn verify_approval(
     edge: &Edge,
-    call: &RpcCall<B>,
+    call: &CallHead,
     state: &State,
     approval: Option<&wire::Approval>,
     act: &Act,

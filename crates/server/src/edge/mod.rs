@@ -35,7 +35,7 @@ use crate::edge::monitor::revocation_fetches::RevocationFetches;
 use crate::edge::monitor::tally::Tally;
 use crate::edge::monitor::uncovered_cards::UncoveredCards;
 use crate::edge::read_log::ReadLog;
-use crate::edge::request::RpcCall;
+use crate::edge::request::{CallHead, RpcCall};
 use crate::failover::PendingPromotion;
 use crate::mail::{Letter, MailContext, Outbox};
 use crate::transport::method_table::MethodTable;
@@ -291,7 +291,7 @@ impl Edge {
 
     /// Runs the first checks on a logged-in person's write: validates the request id, then calls
     /// `admit_token_holder`. Returns the idempotency key and the client's address.
-    pub(crate) fn begin_write<B: prost::Message>(
+    pub(crate) fn begin_write<B: proto::Wire>(
         &self,
         call: &RpcCall<B>,
         request_id: &str,
@@ -303,9 +303,9 @@ impl Edge {
 
     /// Returns the client's address. If the call has no valid token, also counts it against the
     /// rate limit of that address.
-    pub(crate) fn admit_token_holder<B>(
+    pub(crate) fn admit_token_holder(
         &self,
-        call: &RpcCall<B>,
+        call: &CallHead,
         client_address: &str,
     ) -> Result<Option<IpAddr>, Refusal> {
         let address = call.client_address(client_address)?;
@@ -325,9 +325,9 @@ impl Edge {
     ///
     /// # Errors
     /// The state machine's rejection, or the line's error.
-    pub async fn propose<B>(
+    pub async fn propose(
         &self,
-        call: &RpcCall<B>,
+        call: &CallHead,
         line: &Line,
         request: Option<Key>,
         command: Command,
@@ -358,9 +358,9 @@ impl Edge {
     ///
     /// # Errors
     /// As `propose`.
-    pub async fn propose_or_validate<B>(
+    pub async fn propose_or_validate(
         &self,
-        call: &RpcCall<B>,
+        call: &CallHead,
         line: &Line,
         (request, write_mode): (Option<Key>, WriteMode),
         command: Command,
@@ -379,9 +379,9 @@ impl Edge {
     ///
     /// # Errors
     /// The rejection.
-    pub fn validate<B>(
+    pub fn validate(
         &self,
-        call: &RpcCall<B>,
+        call: &CallHead,
         (line, state): (&Line, Arc<State>),
         request: Option<Key>,
         command: Command,

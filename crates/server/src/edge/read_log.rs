@@ -15,7 +15,7 @@ use domain::primitives::id::{AccountId, ParticipantId};
 use domain::{Actor, LogId, State, UnixMs};
 
 use crate::convert::status::Refusal;
-use crate::edge::request::RpcCall;
+use crate::edge::request::CallHead;
 use crate::identity::Caller;
 
 const OUTSIDE_SESSION: &str = "outside a session: ";
@@ -43,14 +43,14 @@ struct Reader {
 }
 
 impl Reader {
-    fn from_call<B>(call: &RpcCall<B>, state: &State) -> Self {
+    fn from_call(call: &CallHead, state: &State) -> Self {
         let actor = call.caller.actor().to_string();
         let token = match &call.caller {
             Caller::FrontEnd(..) => call.token,
             Caller::BackEnd(_) | Caller::Operator(_) | Caller::Node(_) | Caller::Script(_) => None,
         };
         let person = token.and_then(|id| state.tokens().get(&id, state.header().clock));
-        let path = call.rpc.path.as_str();
+        let path = call.rpc.path;
         Self {
             by: person.map_or_else(|| actor.clone(), |token| token.account.to_string()),
             participant: person.map(|token| token.participant.clone()),
@@ -233,9 +233,9 @@ impl ReadLog {
     ///
     /// # Errors
     /// `Internal` if the record cannot be written. The data must then not be returned.
-    pub fn record<B>(
+    pub fn record(
         &self,
-        call: &RpcCall<B>,
+        call: &CallHead,
         state: &State,
         filter: &str,
         count: usize,
@@ -244,9 +244,9 @@ impl ReadLog {
     }
 
     /// As `record`, and names the account if the read is about a single one.
-    pub(crate) fn record_for_account<B>(
+    pub(crate) fn record_for_account(
         &self,
-        call: &RpcCall<B>,
+        call: &CallHead,
         state: &State,
         filter: &str,
         count: usize,
@@ -258,11 +258,7 @@ impl ReadLog {
     }
 
     /// Records a dry run as a read, because its result can reveal stored data.
-    pub(crate) fn record_dry_run<B>(
-        &self,
-        call: &RpcCall<B>,
-        state: &State,
-    ) -> Result<(), Refusal> {
+    pub(crate) fn record_dry_run(&self, call: &CallHead, state: &State) -> Result<(), Refusal> {
         self.record(call, state, "validate only", 1)
     }
 
@@ -271,9 +267,9 @@ impl ReadLog {
     ///
     /// # Errors
     /// As `record`.
-    pub fn record_watch<B>(
+    pub fn record_watch(
         &self,
-        call: &RpcCall<B>,
+        call: &CallHead,
         state: &State,
         filter: String,
     ) -> Result<WatchRecord, Refusal> {

@@ -4,6 +4,7 @@
 //! that a node with a wrong clock does not refuse a valid request.
 
 use std::net::IpAddr;
+use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -13,10 +14,10 @@ use domain::apply::request::Key;
 use domain::auth::token::{self, TokenId};
 use domain::primitives::id::RequestId;
 use domain::{State, UnixMs};
-use prost::Message;
+use proto::Wire;
 use tokio::time::Instant;
+use tonic::Extensions;
 use tonic::metadata::MetadataMap;
-use tonic::{Extensions, Request};
 
 use crate::admission::client_address::{self, rate_limit_key};
 use crate::admission::hashing::Lane;
@@ -37,6 +38,23 @@ const BEARER: &str = "Bearer ";
 /// A request message with its caller and metadata.
 #[derive(Debug)]
 pub struct RpcCall<B> {
+    /// Everything but the message.
+    pub head: CallHead,
+    /// The request message.
+    pub body: B,
+}
+
+impl<B> Deref for RpcCall<B> {
+    type Target = CallHead;
+
+    fn deref(&self) -> &CallHead {
+        &self.head
+    }
+}
+
+/// A call's caller and metadata. Code that needs no message takes this, and so is compiled once.
+#[derive(Debug)]
+pub struct CallHead {
     /// The authenticated caller.
     pub caller: Caller,
     /// The RPC's entry in the method table.
@@ -56,39 +74,35 @@ pub struct RpcCall<B> {
     /// Whether the leader confirmed the call's first `view_main` read. If not, the `gate`
     /// middleware marks the response as unconfirmed.
     pub(crate) read_consistency: Arc<OnceLock<ReadConsistency>>,
-    /// The request message.
-    pub body: B,
 }
 
-impl<B> RpcCall<B> {
-    /// Splits a tonic request into caller, metadata and message.
+impl CallHead {
+    /// Reads the caller and the metadata of a tonic request.
     ///
     /// # Errors
     /// `Internal` if the call bypassed the `gate` middleware; `MALFORMED_REASON` for a bad reason
     /// header.
-    pub fn from_request(request: Request<B>) -> Result<Self, Refusal> {
-        let (metadata, extensions, body) = request.into_parts();
+    pub fn parse(metadata: &MetadataMap, extensions: &Extensions) -> Result<Self, Refusal> {
         let CallContext {
             caller,
             rpc,
             is_shadow,
             read_consistency,
-        } = call_context(&extensions)?;
+        } = call_context(extensions)?;
         Ok(Self {
             caller,
             rpc: rpc.ok_or_else(|| {
                 Refusal::Internal("the method is missing from the method table".to_owned())
             })?,
             is_shadow,
-            token: token(&metadata),
-            reason: reason(&metadata)?,
-            deadline: deadline(&metadata),
+            token: token(metadata),
+            reason: reason(metadata)?,
+            deadline: deadline(metadata),
             proxied_address: extensions
                 .get::<ProxiedAddress>()
                 .map(|ProxiedAddress(address)| *address),
             address: OnceLock::new(),
             read_consistency,
-            body,
         })
     }
 
@@ -178,24 +192,41 @@ impl<B> RpcCall<B> {
         }
     }
 
+    /// As [`RpcCall::key`], for an encoded message. This lets a caller leave out the
+    /// operator's approval, whose signature changes on a retry.
+    ///
+    /// # Errors
+    /// As `key`.
+    pub fn key_of(&self, id: &str, body: Vec<u8>, keyring: &Keyring) -> Result<Key, Refusal> {
+        let body = zeroize::Zeroizing::new(body);
+        let should_be = "a UUIDv7 generated for this request";
+        let malformed = || Refusal::malformed(Field::Other("request_id"), should_be);
+        let id: RequestId = id.parse().map_err(|_| malformed())?;
+        let minted = id.minted_at().ok_or_else(malformed)?;
+        let mut bytes =
+            zeroize::Zeroizing::new(Vec::with_capacity(body.len() + self.rpc.path.len() + 33));
+        bytes.extend_from_slice(self.rpc.path.as_bytes());
+        bytes.push(0);
+        // The same message with a different token is a different request.
+        bytes.extend_from_slice(&self.token.map_or([0; 32], |token| token.0));
+        bytes.extend_from_slice(&body);
+        // Use the key active at the id's timestamp, so a retry still matches after key rotation.
+        let body = keyring.digest_at(minted, "request", &bytes).digest;
+        Ok(Key { id, body })
+    }
+}
+
+impl<B> RpcCall<B> {
     /// Replaces the message, and keeps the caller and metadata.
     pub fn map<T>(self, body: T) -> RpcCall<T> {
         RpcCall {
-            caller: self.caller,
-            rpc: self.rpc,
-            is_shadow: self.is_shadow,
-            token: self.token,
-            reason: self.reason,
-            deadline: self.deadline,
-            proxied_address: self.proxied_address,
-            address: self.address,
-            read_consistency: self.read_consistency,
+            head: self.head,
             body,
         }
     }
 }
 
-impl<B: Message> RpcCall<B> {
+impl<B: Wire> RpcCall<B> {
     /// Returns a write's idempotency key: the request id, and a hash of the RPC, token and message.
     /// The hash uses a secret key, because it is stored in the log and the message may hold a
     /// password.
@@ -203,30 +234,7 @@ impl<B: Message> RpcCall<B> {
     /// # Errors
     /// `INVALID_ARGUMENT` with `MALFORMED_REQUEST_ID` if the id is not a UUIDv7.
     pub fn key(&self, id: &str, keyring: &Keyring) -> Result<Key, Refusal> {
-        self.key_of(id, &self.body, keyring)
-    }
-
-    /// As `key`, but hashes `body` instead of the call's message. This lets a caller leave out the
-    /// operator's approval, whose signature changes on a retry.
-    ///
-    /// # Errors
-    /// As `key`.
-    pub fn key_of(&self, id: &str, body: &B, keyring: &Keyring) -> Result<Key, Refusal> {
-        let should_be = "a UUIDv7 generated for this request";
-        let malformed = || Refusal::malformed(Field::Other("request_id"), should_be);
-        let id: RequestId = id.parse().map_err(|_| malformed())?;
-        let minted = id.minted_at().ok_or_else(malformed)?;
-        let mut bytes = zeroize::Zeroizing::new(Vec::with_capacity(
-            body.encoded_len() + self.rpc.path.len() + 33,
-        ));
-        bytes.extend_from_slice(self.rpc.path.as_bytes());
-        bytes.push(0);
-        // The same message with a different token is a different request.
-        bytes.extend_from_slice(&self.token.map_or([0; 32], |token| token.0));
-        bytes.extend_from_slice(&zeroize::Zeroizing::new(body.encode_to_vec()));
-        // Use the key active at the id's timestamp, so a retry still matches after key rotation.
-        let body = keyring.digest_at(minted, "request", &bytes).digest;
-        Ok(Key { id, body })
+        self.key_of(id, self.body.to_wire(), keyring)
     }
 }
 

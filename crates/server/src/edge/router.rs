@@ -18,7 +18,7 @@ use futures::FutureExt;
 use super::monitor::service;
 use crate::admission::refused_attempts::RefusedAttempts;
 use crate::convert::status::Refusal;
-use crate::edge::request::RpcCall;
+use crate::edge::request::CallHead;
 use crate::identity::Caller;
 use crate::transport::gate::ReadConsistency;
 use crate::transport::method_table::Target;
@@ -79,7 +79,7 @@ impl LineRouter {
     /// Reads the main line for an operator. Operators need these reads most during an outage, so if
     /// the leader does not confirm the read, this returns local state. The response is then marked
     /// as unconfirmed.
-    pub(crate) async fn view_main<B>(&self, call: &RpcCall<B>) -> StateView {
+    pub(crate) async fn view_main(&self, call: &CallHead) -> StateView {
         let view = self.view_main_unflagged().await;
         let _first_read_counts = call.read_consistency.set(view.consistency);
         view
@@ -113,7 +113,7 @@ impl LineRouter {
     /// # Errors
     /// If the RPC runs on the line that serves logins: `CLOCK_OFF`, `CENTRE_NOT_SERVING`,
     /// `BRANCH_OPEN`, `CENTRE_CHANGING`, and `SESSION_CLOSED` for front ends.
-    pub fn line<B>(&self, call: &RpcCall<B>) -> Result<Line, Refusal> {
+    pub fn line(&self, call: &CallHead) -> Result<Line, Refusal> {
         match call.rpc.line {
             Target::Main => Ok(self
                 .fallback_branch(call)
@@ -130,9 +130,9 @@ impl LineRouter {
     }
 
     /// The open branch, if it must stand in for a main line that has no leader.
-    fn fallback_branch<B>(&self, call: &RpcCall<B>) -> Option<Line> {
+    fn fallback_branch(&self, call: &CallHead) -> Option<Line> {
         let may_fall_back = matches!(call.caller, Caller::Operator(_))
-            && call.rpc.falls_back_to_branch()
+            && call.rpc.branch_fallback
             && !call.rpc.is_line_chosen;
         if !may_fall_back || self.has_leader(&self.node.main()) {
             return None;
@@ -173,7 +173,7 @@ impl LineRouter {
     ///
     /// # Errors
     /// As `line`, or if the line cannot be read.
-    pub async fn read_latest<B>(&self, call: &RpcCall<B>) -> Result<(Line, Arc<State>), Refusal> {
+    pub async fn read_latest(&self, call: &CallHead) -> Result<(Line, Arc<State>), Refusal> {
         let line = self.line(call)?;
         let state = line.read_state().await;
         self.read(call, line, state)
@@ -185,9 +185,9 @@ impl LineRouter {
     ///
     /// # Errors
     /// As `read_latest`, or the error of `find`.
-    pub async fn find<B, T>(
+    pub async fn find<T>(
         &self,
-        call: &RpcCall<B>,
+        call: &CallHead,
         find: impl Fn(&State) -> Result<T, Refusal>,
     ) -> Result<(Line, T), Refusal> {
         let line = self.line(call)?;
@@ -204,9 +204,9 @@ impl LineRouter {
     ///
     /// # Errors
     /// As `read_latest`.
-    pub async fn read_recent<B>(
+    pub async fn read_recent(
         &self,
-        call: &RpcCall<B>,
+        call: &CallHead,
         age_max: Duration,
     ) -> Result<(Line, Arc<State>), Refusal> {
         let line = self.line(call)?;
@@ -214,9 +214,9 @@ impl LineRouter {
         self.read(call, line, state)
     }
 
-    fn read<B>(
+    fn read(
         &self,
-        call: &RpcCall<B>,
+        call: &CallHead,
         line: Line,
         state: Result<Arc<State>, line::Error>,
     ) -> Result<(Line, Arc<State>), Refusal> {
@@ -269,7 +269,7 @@ impl LineRouter {
 
     /// Returns the branch of the running shadow drill (a drill beside production). Calls refused
     /// here are not counted, because they do not indicate an outage.
-    pub(crate) fn shadow_line<B>(&self, call: &RpcCall<B>) -> Result<Line, Refusal> {
+    pub(crate) fn shadow_line(&self, call: &CallHead) -> Result<Line, Refusal> {
         let main = self.node.main().state();
         // Send the client to the secondary first. Only the secondary reports whether a drill is
         // running.
@@ -422,7 +422,7 @@ impl LineRouter {
     /// Checks that this node may serve the call now. A front end needs an open session at this
     /// centre; operators, scripts and back ends are also served between sessions. Every call is
     /// refused if this node's clock is wrong or the main line is paused.
-    fn admit<B>(&self, state: &State, call: &RpcCall<B>) -> Result<(), Refusal> {
+    fn admit(&self, state: &State, call: &CallHead) -> Result<(), Refusal> {
         if !self.node.clock_verdict().is_good() {
             return Err(Refusal::Line(line::Error::ClockOff));
         }
@@ -448,7 +448,7 @@ impl LineRouter {
     /// Builds the refusal for a call that reaches the main line while a branch pauses it. The main
     /// line must not serve the call: it does not know the branch's tokens, and it would run again a
     /// request that the branch has already run.
-    fn paused_refusal<B>(&self, state: &State, session: &SessionId, call: &RpcCall<B>) -> Refusal {
+    fn paused_refusal(&self, state: &State, session: &SessionId, call: &CallHead) -> Refusal {
         let now = self.now(state);
         let serves = state.plan(session).filter(|plan| match plan.phase {
             Phase::Opening | Phase::Open => plan.session.holds(now) && !self.has_ended(session),
@@ -484,7 +484,7 @@ impl LineRouter {
 
     /// Refuses a call because no session is open. Counts it on this node, because no line can
     /// record it outside a session.
-    fn refused_outside<B>(&self, call: &RpcCall<B>, state: &State) -> Refusal {
+    fn refused_outside(&self, call: &CallHead, state: &State) -> Refusal {
         self.refused_outside_session.fetch_add(1, Ordering::Relaxed);
         self.outside_session.count(call.address.get().copied());
         let next = service::next_opening(self, &self.node.main().state(), self.now(state));

@@ -10,7 +10,7 @@ use crate::admission::client_address::rate_limit_key;
 use crate::admission::rate_limit::{Origin, RateLimiter};
 use crate::admission::refused_attempts::RefusedAttempts;
 use crate::convert::status::Refusal;
-use crate::edge::request::RpcCall;
+use crate::edge::request::CallHead;
 use crate::identity::Caller;
 
 /// The rate limits of one node. Only calls from front ends are limited.
@@ -32,11 +32,7 @@ impl Throttle {
 
     /// Counts one call against the address's rate limit, or fails with `RATE_LIMITED`. Call it
     /// after the checks that refuse everybody, so that calls refused there do not use up the limit.
-    pub(crate) fn charge<B>(
-        &self,
-        call: &RpcCall<B>,
-        address: Option<IpAddr>,
-    ) -> Result<(), Refusal> {
+    pub(crate) fn charge(&self, call: &CallHead, address: Option<IpAddr>) -> Result<(), Refusal> {
         let Some(origin) = origin(call, address) else {
             return Ok(());
         };
@@ -50,9 +46,9 @@ impl Throttle {
     /// As `charge`, but does not count the steps of a login or initiation that is in progress.
     /// Other people at the same address then cannot block it by using up the limit. `in_progress`
     /// must not depend on whether the account exists (S23).
-    pub(crate) fn charge_step<B>(
+    pub(crate) fn charge_step(
         &self,
-        call: &RpcCall<B>,
+        call: &CallHead,
         address: Option<IpAddr>,
         in_progress: Option<[u8; 16]>,
     ) -> Result<(), Refusal> {
@@ -67,9 +63,9 @@ impl Throttle {
     /// Nothing is counted while the line temporarily refuses all codes. During that pause, an
     /// address's first few attempts pass, so that the state machine rejects and audits them. Later
     /// ones are refused here.
-    pub(crate) fn charge_code<B>(
+    pub(crate) fn charge_code(
         &self,
-        call: &RpcCall<B>,
+        call: &CallHead,
         address: Option<IpAddr>,
         in_progress: [u8; 16],
         state: &State,
@@ -83,19 +79,14 @@ impl Throttle {
     }
 
     /// Gives back part of the address's rate limit after the account's holder has authenticated.
-    pub(crate) fn refund<B>(
-        &self,
-        call: &RpcCall<B>,
-        address: Option<IpAddr>,
-        account: &AccountId,
-    ) {
+    pub(crate) fn refund(&self, call: &CallHead, address: Option<IpAddr>, account: &AccountId) {
         if let Some(origin) = origin(call, address) {
             self.limiter.refund(&origin, account, self.node.time());
         }
     }
 }
 
-pub(super) fn origin<B>(call: &RpcCall<B>, address: Option<IpAddr>) -> Option<Origin> {
+pub(super) fn origin(call: &CallHead, address: Option<IpAddr>) -> Option<Origin> {
     match &call.caller {
         Caller::FrontEnd(id, _) => Some((id.clone(), address.map(rate_limit_key))),
         Caller::BackEnd(_) | Caller::Operator(_) | Caller::Node(_) | Caller::Script(_) => None,

@@ -9,7 +9,7 @@ use domain::{AccountId, State, UnixMs};
 
 use crate::convert::status::Refusal;
 use crate::edge::Edge;
-use crate::edge::request::RpcCall;
+use crate::edge::request::CallHead;
 
 /// The main line's latest state, if the call is for a shadow drill. Other calls need no such check.
 #[derive(Default)]
@@ -17,7 +17,7 @@ pub(crate) struct MainLineVeto(Option<Arc<State>>);
 
 impl MainLineVeto {
     /// Reads the main line if the call is for a shadow drill. Refuses the call if the read fails.
-    pub(crate) async fn read<B>(edge: &Edge, call: &RpcCall<B>) -> Result<Self, Refusal> {
+    pub(crate) async fn read(edge: &Edge, call: &CallHead) -> Result<Self, Refusal> {
         if !call.is_shadow {
             return Ok(Self(None));
         }

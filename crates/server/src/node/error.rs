@@ -8,7 +8,7 @@ use domain::{LineId, NodeId};
 
 use crate::admission::hashing;
 use crate::mail;
-use crate::transport::{listener, method_table};
+use crate::transport::listener;
 
 /// Why a node cannot start.
 #[derive(Debug, thiserror::Error)]
@@ -111,9 +111,6 @@ pub enum Error {
     /// The list of breached passwords cannot be used.
     #[error(transparent)]
     Breached(#[from] credential::password::breached::Error),
-    /// The table of gRPC methods cannot be built from the proto descriptors.
-    #[error(transparent)]
-    Table(#[from] method_table::Error),
     /// gRPC reflection cannot be built from the proto descriptors.
     #[error("cannot start gRPC reflection: {0}")]
     Reflection(#[from] tonic_reflection::server::Error),

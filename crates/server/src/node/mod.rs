@@ -138,7 +138,7 @@ impl Node {
             Some(path) => Some(Arc::new(BreachedPasswords::open(path)?)),
             None => None,
         };
-        let table = MethodTable::read()?;
+        let table = MethodTable::default();
         let fetcher = ListFetcher::from_config(&config.revocation_lists)?;
         let logouts = LogoutSender::from_config(&config.backchannel_logout)?;
         let timestamps = crate::tasks::trust::timestamp_client(config.timestamp.as_ref())?;

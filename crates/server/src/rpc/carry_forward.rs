@@ -5,7 +5,7 @@ use domain::apply::request::Key;
 use domain::{Answer, Carry, Command};
 
 use crate::convert::status::Refusal;
-use crate::edge::request::RpcCall;
+use crate::edge::request::CallHead;
 use crate::edge::{self, AppliedCommand, Edge, WriteMode};
 
 /// Returns whether an applied change survives the rollover. Handlers need not notify the account's
@@ -19,9 +19,9 @@ pub(crate) fn carry(applied: &AppliedCommand) -> Result<Carry, Refusal> {
 
 /// Commits a change, or only validates it if `validate_only`. Returns whether the change survives
 /// the rollover.
-pub(crate) async fn propose<B>(
+pub(crate) async fn propose(
     edge: &Edge,
-    call: &RpcCall<B>,
+    call: &CallHead,
     line: &Line,
     (key, validate_only): (Key, bool),
     command: Command,

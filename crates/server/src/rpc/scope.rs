@@ -5,7 +5,7 @@ use domain::{AccountId, ParticipantId, Rejection, State, UnixMs};
 
 use crate::convert;
 use crate::convert::status::Refusal;
-use crate::edge::request::RpcCall;
+use crate::edge::request::CallHead;
 use crate::identity::Caller;
 
 /// The accounts that a caller may administer.
@@ -22,11 +22,7 @@ impl AdminScope {
     ///
     /// # Errors
     /// `TokenExpired` or `NOT_ALLOWED`.
-    pub(crate) fn of_caller<B>(
-        call: &RpcCall<B>,
-        state: &State,
-        now: UnixMs,
-    ) -> Result<Self, Refusal> {
+    pub(crate) fn of_caller(call: &CallHead, state: &State, now: UnixMs) -> Result<Self, Refusal> {
         match &call.caller {
             // A script may read the same data as an operator. The `gate` middleware refuses its
             // writes.

@@ -186,7 +186,7 @@ impl Gate {
         let rpc = self.table.get(request.uri().path());
         if let (Caller::Script(_), Some(rpc)) = (&caller, &rpc)
             && rpc.writes
-            && !rpc.allows_scripts()
+            && !rpc.scripts
         {
             let rejection = Rejection::ScriptMayNot;
             let clock = state.header().clock;
@@ -242,7 +242,7 @@ fn with_chosen_line(
         Some(BRANCH) => Target::Serving,
         Some(_) | None => return Ok(rpc),
     };
-    if !(matches!(caller, Caller::Operator(_)) && rpc.allows_either_line()) {
+    if !(matches!(caller, Caller::Operator(_)) && rpc.either_line) {
         let why = format!("only an operator's removal of access may choose its line with {LINE}");
         return Err(Refusal::NotAllowed { why });
     }
@@ -262,7 +262,7 @@ fn is_for_shadow(
     headers: &HeaderMap,
 ) -> Result<bool, Refusal> {
     if shadow::is_drill_caller(main, &caller.actor()) {
-        return match rpc.allows_drill_callers() {
+        return match rpc.drill_callers {
             true => Ok(true),
             false => Err(Refusal::DrillLoginOnly),
         };

@@ -12,7 +12,6 @@ use domain::topology::cluster;
 use domain::topology::protection::Mode;
 use domain::{NodeId, State};
 use proto::operator::v1::SwitchoverRequest;
-use proto::operator::v1::centre_service_server::CentreService as _;
 use server::edge::Edge;
 use server::failover::membership;
 
@@ -35,7 +34,7 @@ pub(super) async fn switch(edge: &Edge, state: &State) -> ActionResult {
         centre: to.to_string(),
         reason: "chance".to_owned(),
     };
-    let call = edge.switchover(request(edge, "CentreService/Switchover", body)?);
+    let call = request(edge, body)?;
     match tokio::time::timeout(SWITCHOVER_WAIT, call).await {
         Ok(response) => response.map(|_| Some("switched over")).map_err(failed),
         Err(_) => Ok(Some("stopped waiting for a switchover")),

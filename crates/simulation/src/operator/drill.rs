@@ -7,7 +7,6 @@ use domain::schedule::calendar::Session;
 use domain::schedule::session::{Act, Command, Phase, Plan};
 use domain::{NodeId, SessionId, State};
 use proto::operator::v1 as operator;
-use proto::operator::v1::session_service_server::SessionService as _;
 use server::edge::Edge;
 
 use super::{
@@ -218,8 +217,8 @@ pub(super) async fn roll_over(edge: &Edge, shared: &Shared, session: &SessionId)
         session: session.to_string(),
         ..Default::default()
     };
-    let preview = edge.preview_rollover(request(edge, "SessionService/PreviewRollover", body)?);
-    let items = preview.await.map_err(failed)?.into_inner().must_repeat;
+    let preview = request(edge, body)?;
+    let items = preview.await.map_err(failed)?.must_repeat;
     let answers = items.into_iter().map(|item| {
         let target = item.change.unwrap_or_default().account;
         let answer = leavers::answer(&target);
@@ -238,7 +237,7 @@ pub(super) async fn roll_over(edge: &Edge, shared: &Shared, session: &SessionId)
         answers: answers.collect(),
         ..Default::default()
     };
-    let call = edge.roll_over(request(edge, "SessionService/RollOver", body)?);
+    let call = request(edge, body)?;
     call.await.map_err(failed)?;
     // Check that the main line rejects a second rollover. The gRPC handler never proposes one, so
     // propose it directly.

@@ -139,12 +139,15 @@ fn failed(status: Status) -> ActionError {
     format!("{}: {}", reason.unwrap_or_default(), status.message())
 }
 
-/// Builds an operator's request for one of the node's gRPC handlers. `method` is `Service/Method`.
-fn request<B>(edge: &Edge, method: &str, body: B) -> Result<Request<B>, ActionError> {
+/// Prepares an operator's call to one of the node's gRPC handlers.
+fn request<M: proto::Rpc>(
+    edge: &Edge,
+    body: M,
+) -> Result<impl Future<Output = Result<M::Item, tonic::Status>>, ActionError> {
     let operator = OperatorId::parse("op2").map_err(text)?;
-    let mut request = server::simulated::operator_request(edge, operator, method, body);
+    let mut request = Request::new(body);
     request.set_timeout(CALL_TIMEOUT);
-    Ok(request)
+    Ok(server::simulated::call_as(edge, operator, request))
 }
 
 fn request_id(edge: &Edge) -> String {

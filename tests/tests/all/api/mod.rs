@@ -23,7 +23,9 @@ The **Line** column says which state an RPC uses:
 - `none`: the node's local state. If that is the main line's policy, calendar, sessions or audit \
 trail and no leader confirms it, the response metadata has `tidemark-protection: unconfirmed`.
 
-A write that takes a `request_id` can safely be repeated with the same id. Tags such as R8 and S34 \
+A write that takes a `request_id` can safely be repeated with the same id, unless the **Writes** \
+column says `at most once`: it spends a code or returns a secret. A `signed` write carries an \
+operator's approval. Tags such as R8 and S34 \
 refer to the numbered requirements.
 ";
 
@@ -98,7 +100,12 @@ fn write_service(text: &mut String, service: &ServiceDescriptor, table: &MethodT
             Target::Main => "main",
             Target::None => "none",
         };
-        let writes = if rpc.writes { "yes" } else { "" };
+        let writes = match (rpc.writes, rpc.approval, rpc.at_most_once) {
+            (true, true, _) => "signed",
+            (true, _, true) => "at most once",
+            (true, ..) => "yes",
+            (false, ..) => "",
+        };
         let stream = match method.is_server_streaming() {
             true => " (stream)",
             false => "",
@@ -139,7 +146,7 @@ fn write_types(text: &mut String, file: &FileDescriptor, common: &BTreeMap<Strin
 
 fn generate() -> String {
     let pool = DescriptorPool::decode(proto::FILE_DESCRIPTOR_SET).unwrap();
-    let table = MethodTable::read().unwrap();
+    let table = MethodTable::default();
     let files = pool.files().filter(|file| is_public(file.package_name()));
     let mut files: Vec<FileDescriptor> = files.collect();
     files.sort_by_key(|file| file.name().to_owned());

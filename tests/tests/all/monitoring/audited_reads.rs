@@ -216,7 +216,7 @@ fn message(rpc: &Rpc, fixture: &ReadFixture<'_>) -> ReadCase {
 
 /// The endpoint of `node` that serves this RPC.
 fn endpoint_for(cluster: &Cluster, rpc: &Rpc, node: u64) -> Endpoint {
-    let endpoints = match rpc.service.as_str() {
+    let endpoints = match rpc.service {
         "tidemark.auth.v1.AuthService"
         | "tidemark.auth.v1.AuthenticatorService"
         | "tidemark.oidc.v1.ProviderService" => cluster.front(),
@@ -271,7 +271,7 @@ async fn read_rpc_is_audited_exactly_once_if_it_can_return_personal_data_and_oth
         access_token: token.text.clone(),
     };
     let node = cluster.front()[0].node;
-    let table = MethodTable::read().unwrap();
+    let table = MethodTable::default();
     let (after_close, now): (Vec<&Rpc>, Vec<&Rpc>) = {
         // Skip the RPCs that need a lost primary or a promotion. Other tests cover them.
         let reads = table.rpcs().filter(|rpc| {
@@ -297,14 +297,14 @@ async fn read_rpc_is_audited_exactly_once_if_it_can_return_personal_data_and_oth
         let expected = if rpc.path.starts_with("/tidemark.auth.") && rpc.path.contains("/ListOwn") {
             // A person's own tokens or authenticators.
             let own = request_as(Vec::new(), &token.text);
-            send_request(&endpoint, &rpc.path, own).await.unwrap();
+            send_request(&endpoint, rpc.path, own).await.unwrap();
             1
         } else {
             let (bytes, expected) = match message(rpc, &fixture) {
                 ReadCase::Recorded(bytes) => (bytes, 1),
                 ReadCase::NotRecorded(bytes) => (bytes, 0),
             };
-            let result = send(&endpoint, &rpc.path, bytes).await;
+            let result = send(&endpoint, rpc.path, bytes).await;
             result.unwrap_or_else(|refused| panic!("{}: {refused:?}", rpc.path));
             expected
         };
@@ -321,7 +321,7 @@ async fn read_rpc_is_audited_exactly_once_if_it_can_return_personal_data_and_oth
     for rpc in after_close {
         let before = recorded_reads(&cluster, node, rpc).await;
         let (ReadCase::Recorded(bytes) | ReadCase::NotRecorded(bytes)) = message(rpc, &fixture);
-        let result = send(&endpoint_for(&cluster, rpc, node), &rpc.path, bytes).await;
+        let result = send(&endpoint_for(&cluster, rpc, node), rpc.path, bytes).await;
         result.unwrap_or_else(|refused| panic!("{}: {refused:?}", rpc.path));
         let after = recorded_reads(&cluster, node, rpc).await;
         assert_eq!(after - before, 1, "{}", rpc.path);

@@ -19,7 +19,7 @@ const LIST_SERVICES: [u8; 2] = [0x3a, 0];
 const TOO_LARGE: usize = 2 * server::config::MESSAGE_BYTES_MAX;
 
 fn endpoint_for(cluster: &Cluster, rpc: &Rpc) -> Endpoint {
-    let endpoints = match rpc.service.as_str() {
+    let endpoints = match rpc.service {
         "tidemark.auth.v1.AuthService"
         | "tidemark.auth.v1.AuthenticatorService"
         | "tidemark.oidc.v1.ProviderService" => cluster.front(),
@@ -35,10 +35,10 @@ async fn malformed_or_oversized_message_is_rejected_and_changes_nothing() {
     cluster.serves_at("2023-06-10 18:00").await;
     Box::pin(crate::authentication::passkeys::front_end::enable(&cluster)).await;
     let before = cluster.agreed_digests().await;
-    let table = MethodTable::read().unwrap();
+    let table = MethodTable::default();
     for rpc in table.rpcs() {
         let endpoint = endpoint_for(&cluster, rpc);
-        let too_large = match rpc.service.as_str() {
+        let too_large = match rpc.service {
             "tidemark.operator.v1.RevocationListService" => LIST_BYTES_MAX + TOO_LARGE,
             _ => TOO_LARGE,
         };
@@ -46,7 +46,7 @@ async fn malformed_or_oversized_message_is_rejected_and_changes_nothing() {
             (GARBAGE.to_vec(), "MALFORMED_MESSAGE"),
             (vec![0; too_large], "MESSAGE_TOO_LARGE"),
         ] {
-            let Err(refused) = send(&endpoint, &rpc.path, bytes).await else {
+            let Err(refused) = send(&endpoint, rpc.path, bytes).await else {
                 panic!(
                     "{}: the call succeeded instead of failing with {expected}",
                     rpc.path
@@ -62,7 +62,7 @@ async fn malformed_or_oversized_message_is_rejected_and_changes_nothing() {
             assert_eq!(reason.as_deref(), Some(expected), "{}", rpc.path);
         }
         // Some RPCs accept an empty message. None may fail with an internal error.
-        if let Err(refused) = send(&endpoint, &rpc.path, Vec::new()).await {
+        if let Err(refused) = send(&endpoint, rpc.path, Vec::new()).await {
             let reason = refusal::reason(&refused);
             assert!(reason.is_some(), "{}: {refused:?}", rpc.path);
             assert_ne!(refused.code(), Code::Internal, "{}", rpc.path);

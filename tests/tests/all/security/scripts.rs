@@ -52,7 +52,7 @@ impl ScriptClient {
         client.open_session(request(message)).await.map(drop)
     }
 
-    fn sessions(&self) -> SessionServiceClient<Channel> {
+    fn sessions(&self) -> SessionServiceClient {
         SessionServiceClient::new(self.0.clone())
     }
 

@@ -8,7 +8,6 @@ use proto::admin::v1::AccountRow;
 use proto::auth::v1::ChangePasswordRequest;
 use proto::auth::v1::auth_service_client::AuthServiceClient;
 use tests::cluster::{Cluster, Shape};
-use tonic::transport::Channel;
 use tonic_types::StatusExt as _;
 
 use super::support::{advance, at, import_accounts, issue_card, log_in_with, verifier};
@@ -42,7 +41,7 @@ fn list() -> String {
 }
 
 /// Imports an account with this password, and logs in by card. Returns the client and access token.
-async fn logged_in(cluster: &Cluster, password: &str) -> (AuthServiceClient<Channel>, String) {
+async fn logged_in(cluster: &Cluster, password: &str) -> (AuthServiceClient, String) {
     let row = AccountRow {
         line: 2,
         user_id: "KAY01".to_owned(),

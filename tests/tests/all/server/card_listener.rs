@@ -18,7 +18,6 @@ use rustls::{ClientConfig, HandshakeKind, RootCertStore, SupportedProtocolVersio
 use tests::cluster::{BEGINS, Cluster, SERVER_NAME, Shape, until};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-use tonic::transport::Channel;
 
 use super::support::{EAST, advance, at, import_accounts, issue_card, reason, verifier};
 
@@ -27,7 +26,7 @@ const RETURN_URL: &str = "https://portal.example/card/return";
 
 struct Fixture {
     cluster: Cluster,
-    auth: AuthServiceClient<Channel>,
+    auth: AuthServiceClient,
 }
 
 impl Fixture {

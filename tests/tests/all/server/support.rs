@@ -17,7 +17,6 @@ use tests::Cluster;
 use tests::cast::CCMS_CARD;
 use tests::cluster::{local, until, until_ok};
 use tonic::Status;
-use tonic::transport::Channel;
 
 /// The node of the primary centre.
 pub(super) const EAST: u64 = 1;
@@ -56,7 +55,7 @@ pub(super) async fn advance(cluster: &Cluster, to: UnixMs) {
 }
 
 /// Connects operator 1 to a node's session service.
-pub(super) fn sessions(cluster: &Cluster, node: u64) -> SessionServiceClient<Channel> {
+pub(super) fn sessions(cluster: &Cluster, node: u64) -> SessionServiceClient {
     SessionServiceClient::new(cluster.dial_operator(1, node))
 }
 

@@ -13,7 +13,6 @@ use tonic_health::pb::health_client::HealthClient;
 use tonic_reflection::pb::v1alpha::ServerReflectionRequest;
 use tonic_reflection::pb::v1alpha::server_reflection_client::ServerReflectionClient;
 use tonic_reflection::pb::v1alpha::server_reflection_request::MessageRequest;
-use tower::ServiceExt as _;
 
 use super::support::reason;
 
@@ -46,13 +45,12 @@ async fn gzip_is_accepted_up_to_the_message_limit_and_other_encodings_are_reject
         assert_eq!(reason(&refused), expected);
     }
 
-    let snappy = channel.map_request(|mut request: http::Request<tonic::body::Body>| {
-        let name = http::HeaderValue::from_static("snappy");
-        request.headers_mut().insert("grpc-encoding", name);
-        request
-    });
-    let refused = AuthServiceClient::new(snappy)
-        .begin_login(login(""))
+    let mut snappy = tonic::Request::new(login(""));
+    snappy
+        .metadata_mut()
+        .insert("grpc-encoding", "snappy".parse().unwrap());
+    let refused = AuthServiceClient::new(channel)
+        .begin_login(snappy)
         .await
         .unwrap_err();
     assert_eq!(reason(&refused), "UNSUPPORTED_COMPRESSION");

@@ -12,7 +12,6 @@ use http::{HeaderValue, Request, Response, Uri};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
-use proto::auth::v1::auth_service_client::AuthServiceClient;
 use proto::auth::v1::verify_factor_request::Factor;
 use proto::auth::v1::{
     BeginLoginRequest, ListLandingOptionsRequest, LogoutRequest, VerifyFactorRequest,
@@ -69,7 +68,29 @@ impl Service<Request<GrpcWebCall<Body>>> for Browser {
     }
 }
 
-type Client = AuthServiceClient<GrpcWebClientService<Browser>>;
+struct Client(tonic::client::Grpc<GrpcWebClientService<Browser>>);
+
+impl Client {
+    async fn send<M>(&mut self, message: M) -> Result<tonic::Response<M::Item>, tonic::Status>
+    where
+        M: proto::Rpc<Item: prost::Message + Default> + prost::Message,
+    {
+        self.send_request(tonic::Request::new(message)).await
+    }
+
+    async fn send_request<M>(
+        &mut self,
+        request: tonic::Request<M>,
+    ) -> Result<tonic::Response<M::Item>, tonic::Status>
+    where
+        M: proto::Rpc<Item: prost::Message + Default> + prost::Message,
+    {
+        let path = M::METHOD.path.parse().unwrap();
+        self.0
+            .unary(request, path, tonic_prost::ProstCodec::default())
+            .await
+    }
+}
 
 /// Connects a client with this origin to the first node, as the front end.
 async fn page(cluster: &Cluster, origin: &'static str) -> Client {
@@ -91,7 +112,10 @@ async fn page_with_address(
         connection: Arc::new(Mutex::new(connection)),
     };
     let service = GrpcWebClientLayer::new().layer(browser);
-    AuthServiceClient::with_origin(service, Uri::from_static("https://localhost"))
+    Client(tonic::client::Grpc::with_origin(
+        service,
+        Uri::from_static("https://localhost"),
+    ))
 }
 
 /// Starts two centres with one allowed web origin, and advances the clock to session 1.
@@ -120,7 +144,7 @@ async fn grpc_web_client_receives_responses_statuses_and_error_details() {
     let mut client = page(&cluster, PAGE).await;
 
     let response = client
-        .list_landing_options(ListLandingOptionsRequest::default())
+        .send(ListLandingOptionsRequest::default())
         .await
         .unwrap();
     let allowed = response.metadata().get("access-control-allow-origin");
@@ -128,12 +152,12 @@ async fn grpc_web_client_receives_responses_statuses_and_error_details() {
     assert_eq!(response.into_inner().options.len(), 5);
 
     let begun = until("the session opens", async || {
-        client.begin_login(login(&cluster)).await.ok()
+        client.send(login(&cluster)).await.ok()
     })
     .await
     .into_inner();
     let refused = client
-        .verify_factor(VerifyFactorRequest {
+        .send(VerifyFactorRequest {
             request_id: cluster.id(),
             login_id: begun.login_id,
             factor: Some(Factor::Code("123456".to_owned())),
@@ -157,7 +181,7 @@ async fn grpc_web_client_receives_responses_statuses_and_error_details() {
     });
     let bearer = "Bearer never-told".parse().unwrap();
     request.metadata_mut().insert("authorization", bearer);
-    let refused = client.logout(request).await.unwrap_err();
+    let refused = client.send_request(request).await.unwrap_err();
     assert_eq!(refused.code(), Code::Unauthenticated, "{refused:?}");
     assert!(refused.get_details_error_info().is_some());
     cluster.end().await;
@@ -168,18 +192,18 @@ async fn a_grpc_web_client_of_another_origin_is_refused_and_changes_nothing() {
     let cluster = started().await;
     let mut ours = page(&cluster, PAGE).await;
     until("the session opens", async || {
-        ours.begin_login(login(&cluster)).await.ok()
+        ours.send(login(&cluster)).await.ok()
     })
     .await;
     let applied = cluster.node(1).lines().main().state().header().clone();
 
     let mut other = page(&cluster, "https://evil.example").await;
     let refused = other
-        .list_landing_options(ListLandingOptionsRequest::default())
+        .send(ListLandingOptionsRequest::default())
         .await
         .unwrap_err();
     assert_eq!(refused.code(), Code::PermissionDenied, "{refused:?}");
-    let refused = other.begin_login(login(&cluster)).await.unwrap_err();
+    let refused = other.send(login(&cluster)).await.unwrap_err();
     assert_eq!(refused.code(), Code::PermissionDenied, "{refused:?}");
     // The request was rejected before it reached a handler, so nothing was proposed.
     assert!(refused.get_details_error_info().is_none());
@@ -195,7 +219,7 @@ async fn grpc_web_client_address_comes_from_the_proxy_header_and_not_the_request
     let cluster = started().await;
     let mut client = page(&cluster, PAGE).await;
     let begun = until("the session opens", async || {
-        client.begin_login(login(&cluster)).await.ok()
+        client.send(login(&cluster)).await.ok()
     })
     .await
     .into_inner();
@@ -207,7 +231,7 @@ async fn grpc_web_client_address_comes_from_the_proxy_header_and_not_the_request
     // Without a valid address from the proxy, the call cannot be rate limited, so it is rejected.
     for proxy_address in [None, Some("unknown")] {
         let mut client = page_with_address(&cluster, PAGE, proxy_address).await;
-        let refused = client.begin_login(login(&cluster)).await.unwrap_err();
+        let refused = client.send(login(&cluster)).await.unwrap_err();
         let info = refused.get_details_error_info().unwrap();
         assert_eq!(info.reason, "MALFORMED_CLIENT_ADDRESS");
         for field in ["support", "reference"] {

@@ -19,7 +19,6 @@ use tests::{Cluster, Token};
 use tidemark::commands::access::{canary as command, script};
 use tidemark::exit::Exit;
 use tidemark::profile::Identity;
-use tonic::transport::Channel;
 
 use crate::security::approvals::{change, connection, issue_and_register, output};
 
@@ -62,7 +61,7 @@ fn canary(cluster: &Cluster, dir: &Path) -> Canary {
 }
 
 /// The script's gRPC client for the node at `index` in the profile.
-fn script_client(cluster: &Cluster, index: usize) -> CanaryServiceClient<Channel> {
+fn script_client(cluster: &Cluster, index: usize) -> CanaryServiceClient {
     let identity = Identity {
         cert: "scripts/saturday.pem".into(),
         key: "scripts/saturday.key".into(),

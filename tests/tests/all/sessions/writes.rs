@@ -62,7 +62,7 @@ async fn every_kind_of_write_works_on_a_branch_and_none_survives_rollover_r46_i6
     cluster.create_firm(LONE_FIRM).await.unwrap();
     Box::pin(cluster.declares_roles(&[])).await;
     Box::pin(super::canaries::prepare(&cluster)).await;
-    Box::pin(super::provider_writes::prepare(&cluster)).await;
+    Box::pin(crate::applications::provider_writes::prepare(&cluster)).await;
     let boundary = cluster.session_2().await;
 
     let mut leftovers = BranchLeftovers::default();
@@ -123,11 +123,11 @@ async fn every_kind_of_write_works_on_a_branch_and_none_survives_rollover_r46_i6
 
 /// The paths of all RPCs that write to the serving line, with `CloseSession` last.
 fn serving_writes() -> Vec<String> {
-    let table = MethodTable::read().unwrap();
+    let table = MethodTable::default();
     let rpcs = table
         .rpcs()
         .filter(|rpc| rpc.writes && rpc.line == Target::Serving);
-    let mut paths: Vec<String> = rpcs.map(|rpc| rpc.path.clone()).collect();
+    let mut paths: Vec<String> = rpcs.map(|rpc| rpc.path.to_owned()).collect();
     assert!(paths.len() > 15, "{paths:?}");
     // The stolen account is of no use to later calls.
     paths.sort_by_key(|path| (path.ends_with("/CloseSession"), path.ends_with("Stolen")));
@@ -423,7 +423,10 @@ async fn call_in_session_2(cluster: &Cluster, path: &str, leftovers: &mut Branch
             leftovers.tokens.extend([token, admin]);
         }
         "oidc.v1.ProviderService/Authorize" => {
-            let token = Box::pin(super::provider_writes::write_on_branch(cluster)).await;
+            let token = Box::pin(crate::applications::provider_writes::write_on_branch(
+                cluster,
+            ))
+            .await;
             leftovers.refresh_token = Some(token);
         }
         // Called with the authorization above.
@@ -525,7 +528,10 @@ async fn assert_leftovers_rejected(cluster: &Cluster, leftovers: &BranchLeftover
         assert_eq!(refused(cluster.log_out(token).await), "TOKEN_EXPIRED");
     }
     let token = leftovers.refresh_token.as_deref().unwrap();
-    let refreshed = Box::pin(super::provider_writes::refresh(cluster, token)).await;
+    let refreshed = Box::pin(crate::applications::provider_writes::refresh(
+        cluster, token,
+    ))
+    .await;
     assert_eq!(refreshed["error"], "invalid_grant");
     assert_eq!(leftovers.logins.len(), 2);
     for (login, code) in &leftovers.logins {

@@ -14,7 +14,6 @@ use proto::token::v1::token_service_client::TokenServiceClient;
 use tidemark::operator::dial;
 use tidemark::operator::mailbox::Mailbox;
 use tidemark::profile::Profile;
-use tonic::transport::Channel;
 
 use super::http::{Browser, Server, between, status_code};
 use crate::cluster::{
@@ -101,8 +100,8 @@ fn check_cli_logins(cluster: &Cluster) {
 
 /// A front end and a back end at node 1.
 struct Callers {
-    auth: AuthServiceClient<Channel>,
-    tokens: TokenServiceClient<Channel>,
+    auth: AuthServiceClient,
+    tokens: TokenServiceClient,
     mailbox: Mailbox,
 }
 

@@ -14,7 +14,6 @@ use domain::sso::role::Role;
 use domain::{Answer, Digest, State};
 use proto::account::v1::AccountClass;
 use proto::admin::v1 as admin;
-use proto::admin::v1::import_service_server::ImportService;
 
 use crate::convert;
 use crate::convert::import::verifiers;
@@ -26,10 +25,7 @@ use crate::edge::{self, Edge};
 use crate::rpc::service;
 
 service! {
-    impl ImportService;
-    fn approve_import(admin::ApproveImportRequest) -> admin::ApproveImportResponse = approve;
-    fn import_accounts(admin::ImportAccountsRequest) -> admin::ImportAccountsResponse = import;
-    fn import_roles(admin::ImportRolesRequest) -> admin::ImportRolesResponse = import_roles;
+    unary: [approve, import, import_roles],
 }
 
 /// The parsed rows of an import, and the problems found in them.
@@ -300,7 +296,7 @@ async fn approve(
     call: RpcCall<admin::ApproveImportRequest>,
 ) -> Result<admin::ApproveImportResponse, Refusal> {
     let body = &call.body;
-    let approval_request = approval_request!(edge, call, false)?;
+    let approval_request = approval_request(edge, &call)?;
     let digest = |bytes: &Vec<u8>| bytes.as_slice().try_into().map(Digest);
     let parts: Result<Vec<Digest>, _> = body.part_digests.iter().map(digest).collect();
     let terms = Terms {

@@ -12,16 +12,16 @@ use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
 use crate::edge::approvals::{self, ApprovalRequest, approval_request};
-use crate::edge::request::RpcCall;
+use crate::edge::request::{CallHead, RpcCall};
 use crate::rpc::fields::read_optional_time;
 
 /// The error text for callers who are not operators. They are refused before a command is proposed,
 /// so the attempt leaves no audit record.
 const OPERATORS_ONLY: &str = "only operators can manage the migration; use the operator listener";
 
-async fn approve_change<B>(
+async fn approve_change(
     edge: &Edge,
-    call: &RpcCall<B>,
+    call: &CallHead,
     approval_request: ApprovalRequest<'_>,
     change: Change,
     reason: &str,
@@ -74,7 +74,7 @@ pub(super) async fn set_methods(
     let of = read_subject(&body.name)?;
     let switch = read_switch(body)?;
     let change = Change::Switch { of, method, switch };
-    let approval_request = approval_request!(edge, call)?;
+    let approval_request = approval_request(edge, &call)?;
     let (approval_count, needed_count) =
         approve_change(edge, &call, approval_request, change, &body.reason).await?;
     Ok(admin::SetLoginMethodsResponse {
@@ -91,7 +91,7 @@ pub(super) async fn schedule(
     let body = &call.body;
     let date = read_day(&body.date)?;
     let change = Change::Schedule { date };
-    let approval_request = approval_request!(edge, call)?;
+    let approval_request = approval_request(edge, &call)?;
     let (approval_count, needed_count) =
         approve_change(edge, &call, approval_request, change, &body.reason).await?;
     Ok(admin::ScheduleGoLiveResponse {
@@ -110,7 +110,7 @@ pub(super) async fn approve(
         date: read_day(&body.date)?,
         reference: body.reference.clone(),
     };
-    let approval_request = approval_request!(edge, call)?;
+    let approval_request = approval_request(edge, &call)?;
     let (approval_count, needed_count) =
         approve_change(edge, &call, approval_request, change, &body.reason).await?;
     Ok(admin::ApproveGoLiveResponse {
@@ -127,7 +127,7 @@ pub(super) async fn postpone(
     let body = &call.body;
     let date = read_day(&body.date)?;
     let change = Change::Postpone { date };
-    let approval_request = approval_request!(edge, call)?;
+    let approval_request = approval_request(edge, &call)?;
     let (approval_count, needed_count) =
         approve_change(edge, &call, approval_request, change, &body.reason).await?;
     Ok(admin::PostponeGoLiveResponse {
@@ -142,7 +142,7 @@ pub(super) async fn withdraw(
 ) -> Result<admin::WithdrawGoLiveResponse, Refusal> {
     call.require_operator(OPERATORS_ONLY)?;
     let body = &call.body;
-    let approval_request = approval_request!(edge, call)?;
+    let approval_request = approval_request(edge, &call)?;
     let (approval_count, needed_count) = approve_change(
         edge,
         &call,

@@ -10,7 +10,6 @@ use domain::primitives::id::ParticipantId;
 use domain::{State, UnixMs};
 use proto::account::v1 as wire;
 use proto::admin::v1 as admin;
-use proto::admin::v1::readiness_service_server::ReadinessService;
 
 use super::{migration, participant, remind};
 use crate::convert;
@@ -23,23 +22,17 @@ use crate::rpc::scope::{AdminScope, accounts};
 use crate::rpc::service;
 
 service! {
-    impl ReadinessService;
-    fn get_readiness_report(admin::GetReadinessReportRequest)
-        -> admin::GetReadinessReportResponse = report;
-    fn list_unready_accounts(admin::ListUnreadyAccountsRequest)
-        -> admin::ListUnreadyAccountsResponse = unready;
-    fn send_reminders(admin::SendRemindersRequest) -> admin::SendRemindersResponse = remind::send;
-    fn get_migration(admin::GetMigrationRequest) -> admin::GetMigrationResponse = migration::get;
-    fn set_login_methods(admin::SetLoginMethodsRequest)
-        -> admin::SetLoginMethodsResponse = migration::set_methods;
-    fn schedule_go_live(admin::ScheduleGoLiveRequest)
-        -> admin::ScheduleGoLiveResponse = migration::schedule;
-    fn approve_go_live(admin::ApproveGoLiveRequest)
-        -> admin::ApproveGoLiveResponse = migration::approve;
-    fn postpone_go_live(admin::PostponeGoLiveRequest)
-        -> admin::PostponeGoLiveResponse = migration::postpone;
-    fn withdraw_go_live(admin::WithdrawGoLiveRequest)
-        -> admin::WithdrawGoLiveResponse = migration::withdraw;
+    unary: [
+        report,
+        unready,
+        remind::send,
+        migration::get,
+        migration::set_methods,
+        migration::schedule,
+        migration::approve,
+        migration::postpone,
+        migration::withdraw,
+    ],
 }
 
 /// Returns the reason that blocks the account's initiation. `None` if nothing blocks it, or if it

@@ -12,7 +12,7 @@ use proto::audit::v1 as wire;
 use super::{Source, not_allowed};
 use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
-use crate::edge::request::RpcCall;
+use crate::edge::request::CallHead;
 use crate::rpc::fields::read_optional_time;
 use crate::rpc::scope::AdminScope;
 
@@ -36,9 +36,9 @@ pub(super) struct Filter {
 impl Filter {
     /// Builds the filter from the request and the caller's scope. Operators may read all events,
     /// delegated administrators only those of their own participant.
-    pub(super) fn read<B>(
+    pub(super) fn read(
         edge: &Edge,
-        call: &RpcCall<B>,
+        call: &CallHead,
         state: &State,
         source: &Source,
         requested: Option<&wire::AuditFilter>,

@@ -9,13 +9,12 @@ use domain::audit::{Row, Verdict};
 use domain::primitives::id::SessionId;
 use domain::{LineId, LineRef, Rejection, State};
 use proto::audit::v1 as wire;
-use proto::audit::v1::audit_service_server::AuditService;
 
 use super::{ResponseStream, service};
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
-use crate::edge::request::RpcCall;
+use crate::edge::request::CallHead;
 
 mod coverage;
 mod detail;
@@ -33,27 +32,15 @@ mod watch;
 const ROWS_PER_READ: u32 = 4_096;
 
 service! {
-    impl AuditService;
-    type ExportAuditStream = ResponseStream<wire::ExportAuditResponse>;
-    type ExportEvidenceStream = ResponseStream<wire::ExportEvidenceResponse>;
-    type WatchAuditEventsStream = ResponseStream<wire::WatchAuditEventsResponse>;
-    fn list_audit_events(wire::ListAuditEventsRequest)
-        -> wire::ListAuditEventsResponse = list::list;
-    fn watch_audit_events(wire::WatchAuditEventsRequest)
-        -> Self::WatchAuditEventsStream = watch::watch;
-    fn get_checkpoint(wire::GetCheckpointRequest)
-        -> wire::GetCheckpointResponse = export::checkpoint;
-    fn export_audit(wire::ExportAuditRequest) -> Self::ExportAuditStream = export::export;
-    fn export_evidence(wire::ExportEvidenceRequest)
-        -> Self::ExportEvidenceStream = evidence::export;
-    fn list_audit_trails(wire::ListAuditTrailsRequest)
-        -> wire::ListAuditTrailsResponse = coverage::list_trails;
-    fn get_completion_matrix(wire::GetCompletionMatrixRequest)
-        -> wire::GetCompletionMatrixResponse = matrix::matrix;
-    fn list_secondary_sessions(wire::ListSecondarySessionsRequest)
-        -> wire::ListSecondarySessionsResponse = sessions::list;
-    fn list_dropped_changes(wire::ListDroppedChangesRequest)
-        -> wire::ListDroppedChangesResponse = dropped::list;
+    unary: [
+        list::list,
+        export::checkpoint,
+        coverage::list_trails,
+        matrix::matrix,
+        sessions::list,
+        dropped::list,
+    ],
+    download: [watch::watch, export::export, evidence::export],
 }
 
 /// An audit trail to read from.
@@ -132,7 +119,7 @@ fn drill_callers(state: &State) -> BTreeSet<String> {
 }
 
 /// Admits only operators and scripts. Other callers may read only one participant's events.
-fn operators_only<B>(call: &RpcCall<B>) -> Result<(), Refusal> {
+fn operators_only(call: &CallHead) -> Result<(), Refusal> {
     call.require_operator("only operators can read whole audit trails")
 }
 

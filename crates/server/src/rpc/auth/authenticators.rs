@@ -11,44 +11,35 @@ use domain::auth::change::{Command, Operation};
 use domain::auth::factor::{ChannelKind, Method, Verdict};
 use domain::{ProcedureId, UnixMs};
 use proto::auth::v1 as auth;
-use proto::auth::v1::authenticator_service_server::AuthenticatorService;
 
 use super::change::{Person, new_channel, person};
 use super::initiation::{self, procedure_expiry, read_procedure};
 use super::passwordless;
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
-use crate::edge::request::RpcCall;
+use crate::edge::request::{CallHead, RpcCall};
 use crate::edge::{AppliedCommand, Edge, factor, passkey};
 use crate::mail::Letter;
 use crate::rpc::{carry_forward, service};
 
 service! {
-    impl AuthenticatorService;
-    fn get_passkey_challenge(auth::GetPasskeyChallengeRequest)
-        -> auth::GetPasskeyChallengeResponse = passwordless::challenge;
-    fn log_in_with_passkey(auth::LogInWithPasskeyRequest)
-        -> auth::LogInWithPasskeyResponse = passwordless::log_in;
-    fn list_own_authenticators(auth::ListOwnAuthenticatorsRequest)
-        -> auth::ListOwnAuthenticatorsResponse = list;
-    fn begin_add_authenticator(auth::BeginAddAuthenticatorRequest)
-        -> auth::BeginAddAuthenticatorResponse = begin_addition;
-    fn confirm_add_authenticator(auth::ConfirmAddAuthenticatorRequest)
-        -> auth::ConfirmAddAuthenticatorResponse = confirm_addition;
-    fn rename_authenticator(auth::RenameAuthenticatorRequest)
-        -> auth::RenameAuthenticatorResponse = rename;
-    fn remove_authenticator(auth::RemoveAuthenticatorRequest)
-        -> auth::RemoveAuthenticatorResponse = remove;
-    fn create_recovery_codes(auth::CreateRecoveryCodesRequest)
-        -> auth::CreateRecoveryCodesResponse = create_recovery_codes;
-    fn begin_recovery(auth::BeginRecoveryRequest)
-        -> auth::BeginRecoveryResponse = initiation::recovery::begin;
+    unary: [
+        passwordless::challenge,
+        passwordless::log_in,
+        list,
+        begin_addition,
+        confirm_addition,
+        rename,
+        remove,
+        create_recovery_codes,
+        initiation::recovery::begin,
+    ],
 }
 
 /// Verifies the password for OTP logins, if one was entered. `apply` decides whether it is needed.
-async fn verify_password<B>(
+async fn verify_password(
     edge: &Edge,
-    (call, address): (&RpcCall<B>, Option<IpAddr>),
+    (call, address): (&CallHead, Option<IpAddr>),
     person: &Person<'_>,
     typed: &str,
     now: UnixMs,
@@ -64,9 +55,9 @@ async fn verify_password<B>(
     Ok(Some(verdict.await?))
 }
 
-async fn propose<B>(
+async fn propose(
     edge: &Edge,
-    (call, key): (&RpcCall<B>, Key),
+    (call, key): (&CallHead, Key),
     line: &Line,
     operation: Operation,
 ) -> Result<AppliedCommand, Refusal> {

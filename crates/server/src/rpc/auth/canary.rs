@@ -18,41 +18,32 @@ use domain::{AccountId, Command, ParticipantId, State, UnixMs};
 use proto::account::v1 as account;
 use proto::auth::v1 as auth;
 use proto::operator::v1 as operator;
-use proto::operator::v1::canary_service_server::CanaryService;
 
 use super::{change, initiation, login};
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::approvals::{self, approval_request};
 use crate::edge::factor::{self, ClaimedUser};
-use crate::edge::request::RpcCall;
+use crate::edge::request::{CallHead, RpcCall};
 use crate::edge::{Edge, WriteMode};
 use crate::identity::Caller;
 use crate::rpc::service;
 
 service! {
-    impl CanaryService;
-    fn get_canaries(operator::GetCanariesRequest) -> operator::GetCanariesResponse = get;
-    fn enable_canaries(operator::EnableCanariesRequest)
-        -> operator::EnableCanariesResponse = enable;
-    fn disable_canaries(operator::DisableCanariesRequest)
-        -> operator::DisableCanariesResponse = disable;
-    fn begin_canary_initiation(operator::BeginCanaryInitiationRequest)
-        -> operator::BeginCanaryInitiationResponse = begin_initiation;
-    fn confirm_canary_initiation(operator::ConfirmCanaryInitiationRequest)
-        -> operator::ConfirmCanaryInitiationResponse = confirm_initiation;
-    fn log_in_canary(operator::LogInCanaryRequest) -> operator::LogInCanaryResponse = log_in;
-    fn change_canary_password(operator::ChangeCanaryPasswordRequest)
-        -> operator::ChangeCanaryPasswordResponse = change_password;
+    unary: [
+        get,
+        enable,
+        disable,
+        begin_initiation,
+        confirm_initiation,
+        log_in,
+        change_password,
+    ],
 }
 
 /// Returns the canary with this user id, if the call is for a shadow drill (a drill beside
 /// production) and the main line has canaries enabled.
-pub(super) fn on_shadow_branch<B>(
-    edge: &Edge,
-    call: &RpcCall<B>,
-    typed: &str,
-) -> Option<AccountId> {
+pub(super) fn on_shadow_branch(edge: &Edge, call: &CallHead, typed: &str) -> Option<AccountId> {
     if !call.is_shadow || !canary::is_enabled(&edge.node().main().state()) {
         return None;
     }
@@ -61,9 +52,9 @@ pub(super) fn on_shadow_branch<B>(
 
 /// Looks up a user id. A script can find only canaries, and a production front end only real
 /// accounts. A drill's front end can find both.
-pub(super) fn claimed_user<B>(
+pub(super) fn claimed_user(
     edge: &Edge,
-    call: &RpcCall<B>,
+    call: &CallHead,
     state: &State,
     user_id: &str,
 ) -> Result<ClaimedUser, Refusal> {
@@ -83,8 +74,8 @@ pub(super) fn claimed_user<B>(
 
 /// Returns the call's token if it is valid. A script's token must belong to a canary. Any other
 /// must have been issued through the calling front end.
-pub(super) fn live_token<'a, B>(
-    call: &RpcCall<B>,
+pub(super) fn live_token<'a>(
+    call: &CallHead,
     state: &'a State,
     now: UnixMs,
 ) -> Result<&'a Token, Refusal> {
@@ -104,7 +95,7 @@ fn read_user_id(text: &str) -> Result<AccountId, Refusal> {
 /// Checks that the caller may act as a canary, before any password is hashed. It reads the main
 /// line, because a branch does not learn that canaries were disabled or that the script's
 /// permission was withdrawn.
-async fn admit<B>(edge: &Edge, call: &RpcCall<B>) -> Result<(Line, Arc<State>), Refusal> {
+async fn admit(edge: &Edge, call: &CallHead) -> Result<(Line, Arc<State>), Refusal> {
     let not_allowed = |why: &str| Refusal::NotAllowed {
         why: why.to_owned(),
     };
@@ -126,8 +117,8 @@ async fn admit<B>(edge: &Edge, call: &RpcCall<B>) -> Result<(Line, Arc<State>), 
 }
 
 /// Copies the call with a different message, to pass it to an ordinary login handler.
-fn relayed<B, T>(call: &RpcCall<B>, body: T) -> RpcCall<T> {
-    RpcCall {
+fn relayed<T>(call: &CallHead, body: T) -> RpcCall<T> {
+    let head = CallHead {
         caller: call.caller.clone(),
         rpc: Arc::clone(&call.rpc),
         is_shadow: call.is_shadow,
@@ -137,8 +128,8 @@ fn relayed<B, T>(call: &RpcCall<B>, body: T) -> RpcCall<T> {
         proxied_address: None,
         address: call.address.clone(),
         read_consistency: Arc::clone(&call.read_consistency),
-        body,
-    }
+    };
+    RpcCall { head, body }
 }
 
 fn served_by(line: &Line, state: &State, now: UnixMs) -> operator::ServedBy {
@@ -198,7 +189,7 @@ async fn enable(
     edge: &Edge,
     call: RpcCall<operator::EnableCanariesRequest>,
 ) -> Result<operator::EnableCanariesResponse, Refusal> {
-    let approval_request = approval_request!(edge, call)?;
+    let approval_request = approval_request(edge, &call)?;
     let command = Command::Participant(participant::Command::Say {
         act: canary::enabling(),
         reason: call.reason(&call.body.reason)?,

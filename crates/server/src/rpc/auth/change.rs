@@ -21,7 +21,7 @@ use crate::edge::Edge;
 use crate::edge::card::{self, CardEvidence, CardVerdict};
 use crate::edge::factor;
 use crate::edge::passkey::{self, PasskeyResponse, Purpose};
-use crate::edge::request::RpcCall;
+use crate::edge::request::{CallHead, RpcCall};
 use crate::mail::Letter;
 use crate::rpc::admin::change_request;
 use crate::rpc::carry_forward;
@@ -32,8 +32,8 @@ pub(super) struct Person<'a> {
     pub(super) account: &'a Account,
 }
 
-pub(super) fn person<'a, B>(
-    call: &RpcCall<B>,
+pub(super) fn person<'a>(
+    call: &CallHead,
     state: &'a State,
     now: UnixMs,
 ) -> Result<Person<'a>, Refusal> {

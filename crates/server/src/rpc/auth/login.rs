@@ -35,7 +35,7 @@ use crate::convert::status::{Field, Refusal};
 use crate::edge::card::{self, CardEvidence, CardVerdict};
 use crate::edge::factor::{self, ClaimedUser};
 use crate::edge::passkey::{self, PasskeyResponse, Purpose};
-use crate::edge::request::RpcCall;
+use crate::edge::request::{CallHead, RpcCall};
 use crate::edge::veto::MainLineVeto;
 use crate::edge::{self, AppliedCommand, Edge};
 use crate::identity::Caller;
@@ -90,10 +90,10 @@ impl LoginLines {
 
     /// Proposes a login step with a new one-time code, and mails the code if the login stored it.
     /// Returns the login's expiry time.
-    async fn propose_with_code<B>(
+    async fn propose_with_code(
         &self,
         edge: &Edge,
-        (call, key): (&RpcCall<B>, Key),
+        (call, key): (&CallHead, Key),
         (id, binding_id): (LoginId, &AccountId),
         step: impl Fn(Sealed) -> Command,
     ) -> Result<UnixMs, Refusal> {
@@ -140,7 +140,7 @@ impl LoginLines {
 
 /// Whether the main line must decide this login. That is so in a shadow drill for every user id
 /// except a canary's, even an unknown one.
-fn needs_main_line<B>(call: &RpcCall<B>, login: &Login) -> bool {
+fn needs_main_line(call: &CallHead, login: &Login) -> bool {
     call.is_shadow && !login.subject.account().is_some_and(AccountId::is_canary)
 }
 
@@ -366,9 +366,9 @@ pub(super) async fn verify(
 
 /// Converts the result of a login's last step to the response. A successful login does not count
 /// against the address's rate limit.
-pub(super) fn complete<B>(
+pub(super) fn complete(
     edge: &Edge,
-    (call, address): (&RpcCall<B>, Option<IpAddr>),
+    (call, address): (&CallHead, Option<IpAddr>),
     (line, applied): (&Line, AppliedCommand),
     token: &Token,
     option: Option<LandingOption>,

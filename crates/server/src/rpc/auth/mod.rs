@@ -1,7 +1,7 @@
 //! `AuthService`: maps its RPCs to handlers, and serves the landing page and a person's own tokens.
 
-mod authenticators;
-mod canary;
+pub(super) mod authenticators;
+pub(super) mod canary;
 pub(crate) mod change;
 pub(crate) mod initiation;
 pub(crate) mod login;
@@ -20,7 +20,6 @@ use domain::auth::token::{Command, LogoutScope, Token};
 use domain::sso::access;
 use domain::{Answer, LineId, State, UnixMs};
 use proto::auth::v1 as auth;
-use proto::auth::v1::auth_service_server::AuthService;
 
 use super::{paging, service};
 use crate::convert;
@@ -34,30 +33,23 @@ const PAGE_DEFAULT: usize = 50;
 const PAGE_MAX: usize = 200;
 
 service! {
-    impl AuthService;
-    fn list_landing_options(auth::ListLandingOptionsRequest)
-        -> auth::ListLandingOptionsResponse = landing_options;
-    fn begin_login(auth::BeginLoginRequest) -> auth::BeginLoginResponse = login::begin;
-    fn verify_factor(auth::VerifyFactorRequest) -> auth::VerifyFactorResponse = login::verify;
-    fn resend_code(auth::ResendCodeRequest) -> auth::ResendCodeResponse = login::resend;
-    fn logout(auth::LogoutRequest) -> auth::LogoutResponse = logout;
-    fn request_activation(auth::RequestActivationRequest)
-        -> auth::RequestActivationResponse = initiation::request;
-    fn begin_initiation(auth::BeginInitiationRequest)
-        -> auth::BeginInitiationResponse = initiation::begin;
-    fn confirm_initiation(auth::ConfirmInitiationRequest)
-        -> auth::ConfirmInitiationResponse = initiation::confirm;
-    fn begin_step_up(auth::BeginStepUpRequest) -> auth::BeginStepUpResponse = change::begin_step_up;
-    fn verify_step_up(auth::VerifyStepUpRequest)
-        -> auth::VerifyStepUpResponse = change::verify_step_up;
-    fn change_password(auth::ChangePasswordRequest)
-        -> auth::ChangePasswordResponse = change::password;
-    fn begin_replace_channel(auth::BeginReplaceChannelRequest)
-        -> auth::BeginReplaceChannelResponse = change::begin_replacement;
-    fn confirm_replace_channel(auth::ConfirmReplaceChannelRequest)
-        -> auth::ConfirmReplaceChannelResponse = change::confirm_replacement;
-    fn list_own_tokens(auth::ListOwnTokensRequest) -> auth::ListOwnTokensResponse = own_tokens;
-    fn end_own_tokens(auth::EndOwnTokensRequest) -> auth::EndOwnTokensResponse = end_own_tokens;
+    unary: [
+        landing_options,
+        login::begin,
+        login::verify,
+        login::resend,
+        logout,
+        initiation::request,
+        initiation::begin,
+        initiation::confirm,
+        change::begin_step_up,
+        change::verify_step_up,
+        change::password,
+        change::begin_replacement,
+        change::confirm_replacement,
+        own_tokens,
+        end_own_tokens,
+    ],
 }
 
 /// Builds a configured label. An empty Chinese text falls back to the English one.

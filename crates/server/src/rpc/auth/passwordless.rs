@@ -20,7 +20,7 @@ use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
 use crate::edge::passkey::{self, PasskeyResponse};
-use crate::edge::request::RpcCall;
+use crate::edge::request::{CallHead, RpcCall};
 use crate::edge::veto::MainLineVeto;
 
 const MAC_CONTEXT: &str = "passkey challenge";
@@ -38,7 +38,7 @@ struct ChallengeCodec<'a> {
 }
 
 impl<'a> ChallengeCodec<'a> {
-    fn new<B>(edge: &'a Edge, call: &RpcCall<B>, line: &Line, state: &State) -> Self {
+    fn new(edge: &'a Edge, call: &CallHead, line: &Line, state: &State) -> Self {
         let front_end = call.caller.actor().to_string();
         Self {
             keyring: edge.keyring(),

@@ -19,7 +19,6 @@ use consensus::replication::line::Error as LineError;
 use domain::sso::application::Application;
 use domain::sso::client::Algorithm;
 use domain::sso::signing_key;
-use proto::oidc::v1::provider_service_server::ProviderService;
 use proto::oidc::v1::{self as wire, Endpoint};
 
 use self::error::Failure;
@@ -34,17 +33,15 @@ use crate::edge::request::RpcCall;
 const BATCH_REQUESTS_MAX: usize = 32;
 
 service! {
-    impl ProviderService;
-    fn get_key_set(wire::GetKeySetRequest) -> wire::GetKeySetResponse = key_set;
-    fn authorize(wire::AuthorizeRequest) -> wire::AuthorizeResponse = authorize::authorize;
-    fn call_endpoint(wire::CallEndpointRequest) -> wire::CallEndpointResponse = call_endpoint;
-    fn batch_call_endpoint(wire::BatchCallEndpointRequest)
-        -> wire::BatchCallEndpointResponse = batch_call_endpoint;
-    fn check_logout(wire::CheckLogoutRequest) -> wire::CheckLogoutResponse = logout::check;
-    fn continue_login(wire::ContinueLoginRequest)
-        -> wire::ContinueLoginResponse = logout::continue_login;
-    fn list_own_applications(wire::ListOwnApplicationsRequest)
-        -> wire::ListOwnApplicationsResponse = applications::list_own;
+    unary: [
+        key_set,
+        authorize::authorize,
+        call_endpoint,
+        batch_call_endpoint,
+        logout::check,
+        logout::continue_login,
+        applications::list_own,
+    ],
 }
 
 /// Returns the main line's keys. A branch has the same ones, and cannot add any.

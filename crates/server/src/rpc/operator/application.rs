@@ -8,7 +8,6 @@ use domain::sso::application::Application;
 use domain::sso::{Command, logout, signing_key};
 use domain::{Answer, ApplicationId, Rejection, State, UnixMs};
 use proto::operator::v1 as operator;
-use proto::operator::v1::application_service_server::ApplicationService;
 
 use crate::convert::application::{read_settings, to_message};
 use crate::convert::status::{Field, Refusal};
@@ -21,12 +20,7 @@ use crate::rpc::service;
 use crate::tasks::key_watcher;
 
 service! {
-    impl ApplicationService;
-    fn list_applications(operator::ListApplicationsRequest)
-        -> operator::ListApplicationsResponse = list;
-    fn register_application(operator::RegisterApplicationRequest)
-        -> operator::RegisterApplicationResponse = register;
-    fn retire_client(operator::RetireClientRequest) -> operator::RetireClientResponse = retire;
+    unary: [list, register, retire],
 }
 
 async fn register(
@@ -34,7 +28,7 @@ async fn register(
     call: RpcCall<operator::RegisterApplicationRequest>,
 ) -> Result<operator::RegisterApplicationResponse, Refusal> {
     let body = &call.body;
-    let request = approval_request!(edge, call)?;
+    let request = approval_request(edge, &call)?;
     let reason = call.reason(&body.reason)?;
     let missing = || Refusal::malformed(Field::Required("settings"), "set");
     let message = body.settings.as_ref().ok_or_else(missing)?;

@@ -12,7 +12,6 @@ use domain::topology::backup::{Backup, BackupId, BackupOrigin};
 use domain::topology::cluster;
 use futures::{StreamExt, stream};
 use proto::operator::v1 as operator;
-use proto::operator::v1::backup_service_server::BackupService;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc};
 use tonic::Status;
@@ -35,9 +34,7 @@ static BACKUP_PERMITS: Semaphore = Semaphore::const_new(CONCURRENT_MAX);
 type BackupStream = ResponseStream<operator::TakeBackupResponse>;
 
 service! {
-    impl BackupService;
-    type TakeBackupStream = BackupStream;
-    fn take_backup(operator::TakeBackupRequest) -> Self::TakeBackupStream = take;
+    download: [take],
 }
 
 async fn take(

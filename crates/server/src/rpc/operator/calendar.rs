@@ -8,7 +8,6 @@ use domain::schedule::session::{Phase, resume};
 use domain::{State, UnixMs};
 use input::holidays::Holidays;
 use proto::operator::v1 as operator;
-use proto::operator::v1::calendar_service_server::CalendarService;
 
 use super::centre::read_centre;
 use super::session;
@@ -24,10 +23,7 @@ const LIST_AHEAD_MS: u64 = 35 * 24 * 3_600_000;
 const LIST_BACK_MS: u64 = 7 * 24 * 3_600_000;
 
 service! {
-    impl CalendarService;
-    fn get_calendar(operator::GetCalendarRequest) -> operator::GetCalendarResponse = get;
-    fn set_timetable(operator::SetTimetableRequest) -> operator::SetTimetableResponse = set;
-    fn lint_calendar(operator::LintCalendarRequest) -> operator::LintCalendarResponse = lint;
+    unary: [get, set, lint],
 }
 
 fn sessions(

@@ -5,7 +5,6 @@ use domain::schedule::clock_repair::ClockRepair;
 use domain::topology::cluster::Command;
 use domain::{LineId, UnixMs};
 use proto::operator::v1 as operator;
-use proto::operator::v1::clock_service_server::ClockService;
 
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
@@ -19,10 +18,7 @@ const PAGE_ROWS: usize = 1_000;
 const PAGES_MAX: usize = 200;
 
 service! {
-    impl ClockService;
-    fn get_clock(operator::GetClockRequest) -> operator::GetClockResponse = clock;
-    fn advance_clock(operator::AdvanceClockRequest) -> operator::AdvanceClockResponse = advance;
-    fn repair_clock(operator::RepairClockRequest) -> operator::RepairClockResponse = repair;
+    unary: [clock, advance, repair],
 }
 
 async fn clock(

@@ -10,7 +10,6 @@ use credential::keys::checkpoint::PublicKey;
 use domain::access::keys::{Command, Key, Purpose, Stage};
 use domain::{Digest, NodeId, Rejection, State, UnixMs};
 use proto::operator::v1 as operator;
-use proto::operator::v1::key_service_server::KeyService;
 
 use crate::convert;
 use crate::convert::status::Refusal;
@@ -19,11 +18,7 @@ use crate::edge::request::RpcCall;
 use crate::rpc::service;
 
 service! {
-    impl KeyService;
-    fn list_keys(operator::ListKeysRequest) -> operator::ListKeysResponse = list;
-    fn announce_key(operator::AnnounceKeyRequest) -> operator::AnnounceKeyResponse = announce;
-    fn use_key(operator::UseKeyRequest) -> operator::UseKeyResponse = use_key;
-    fn retire_key(operator::RetireKeyRequest) -> operator::RetireKeyResponse = retire;
+    unary: [list, announce, use_key, retire],
 }
 
 /// The registered nodes, grouped by whether they have proved that they hold a key.

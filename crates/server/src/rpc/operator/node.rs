@@ -5,7 +5,6 @@ use domain::topology::centre::{Centres, Command};
 use domain::topology::cluster::Node;
 use domain::{Answer, CentreName, NodeId, audit};
 use proto::operator::v1 as operator;
-use proto::operator::v1::node_service_server::NodeService;
 
 use super::centre::read_centre;
 use crate::convert;
@@ -21,11 +20,7 @@ use crate::rpc::service;
 const RECORDS_MAX: usize = 1_000;
 
 service! {
-    impl NodeService;
-    fn list_nodes(operator::ListNodesRequest) -> operator::ListNodesResponse = list;
-    fn change_nodes(operator::ChangeNodesRequest) -> operator::ChangeNodesResponse = change;
-    fn assess_reinstatement(operator::AssessReinstatementRequest)
-        -> operator::AssessReinstatementResponse = assess;
+    unary: [list, change, assess],
 }
 
 fn slot_message(
@@ -126,7 +121,11 @@ async fn change(
         approval: None,
         ..body.clone()
     };
-    let key = call.key_of(&body.request_id, &unsigned, edge.keyring())?;
+    let key = call.key_of(
+        &body.request_id,
+        proto::Wire::to_wire(&unsigned),
+        edge.keyring(),
+    )?;
     let requested = body.change.as_ref();
     let change = read_change(
         requested.ok_or_else(|| Refusal::malformed(Field::Required("change"), "set"))?,

@@ -5,7 +5,6 @@ use domain::access::policy::Policy;
 use domain::auth::authenticator::allow_list::AllowList;
 use domain::{ClusterId, State};
 use proto::operator::v1 as operator;
-use proto::operator::v1::policy_service_server::PolicyService;
 
 use crate::convert;
 use crate::convert::status::Refusal;
@@ -18,9 +17,7 @@ use crate::rpc::service;
 const UNLISTED_MAX: usize = 10_000;
 
 service! {
-    impl PolicyService;
-    fn get_policy(operator::GetPolicyRequest) -> operator::GetPolicyResponse = get;
-    fn set_policy(operator::SetPolicyRequest) -> operator::SetPolicyResponse = set;
+    unary: [get, set],
 }
 
 fn text(policy: &Policy) -> Result<String, Refusal> {
@@ -115,7 +112,7 @@ async fn set(
     call: RpcCall<operator::SetPolicyRequest>,
 ) -> Result<operator::SetPolicyResponse, Refusal> {
     let body = &call.body;
-    let approval_request = approval_request!(edge, call, body.dry_run)?;
+    let approval_request = approval_request(edge, &call)?;
     let seen = convert::read_etag(&body.etag)?;
     let problems = |problems: Vec<String>| Refusal::Problems {
         reason: "BAD_POLICY",

@@ -11,38 +11,32 @@ use domain::schedule::session::AccessTarget;
 use domain::topology::cluster::KeyPin;
 use domain::{Answer, Rejection, State};
 use proto::operator::v1 as operator;
-use proto::operator::v1::registration_service_server::RegistrationService;
 
 use crate::convert::status::{Field, Refusal};
 use crate::convert::{self, account_hold};
 use crate::edge::approvals::{self, ApprovalRequest, approval_request};
-use crate::edge::request::RpcCall;
+use crate::edge::request::{CallHead, RpcCall};
 use crate::edge::{self, Edge, WriteMode};
 use crate::rpc::paging;
 use crate::rpc::service;
 
 service! {
-    impl RegistrationService;
-    fn list_registrations(operator::ListRegistrationsRequest)
-        -> operator::ListRegistrationsResponse = list;
-    fn get_registration(operator::GetRegistrationRequest)
-        -> operator::GetRegistrationResponse = get;
-    fn register_operator(operator::RegisterOperatorRequest)
-        -> operator::RegisterOperatorResponse = register_operator;
-    fn register_front_end(operator::RegisterFrontEndRequest)
-        -> operator::RegisterFrontEndResponse = register_front_end;
-    fn register_back_end(operator::RegisterBackEndRequest)
-        -> operator::RegisterBackEndResponse = register_back_end;
-    fn register_script(operator::RegisterScriptRequest)
-        -> operator::RegisterScriptResponse = register_script;
-    fn retire_caller(operator::RetireCallerRequest) -> operator::RetireCallerResponse = retire;
-    fn delete_caller(operator::DeleteCallerRequest) -> operator::DeleteCallerResponse = delete;
+    unary: [
+        list,
+        get,
+        register_operator,
+        register_front_end,
+        register_back_end,
+        register_script,
+        retire,
+        delete,
+    ],
 }
 
 /// Approves a registration. Returns the approvals given and the number needed.
-async fn register<B>(
+async fn register(
     edge: &Edge,
-    call: &RpcCall<B>,
+    call: &CallHead,
     approval_request: ApprovalRequest<'_>,
     [key, reason]: [&str; 2],
     (holder, portals, drill): (CallerId, Vec<Portal>, bool),
@@ -75,7 +69,7 @@ async fn register_operator(
 ) -> Result<operator::RegisterOperatorResponse, Refusal> {
     let id: OperatorId = read_id(&call.body.operator, "operator")?;
     let who = (CallerId::Operator(id), Vec::new(), false);
-    let approval_request = approval_request!(edge, call)?;
+    let approval_request = approval_request(edge, &call)?;
     let fields = [&*call.body.key, &call.body.reason];
     let (approval_count, needed_count) =
         register(edge, &call, approval_request, fields, who).await?;
@@ -97,7 +91,7 @@ async fn register_front_end(
     portals.sort_unstable();
     portals.dedup();
     let who = (CallerId::FrontEnd(id), portals, call.body.drill);
-    let approval_request = approval_request!(edge, call)?;
+    let approval_request = approval_request(edge, &call)?;
     let fields = [&*call.body.key, &call.body.reason];
     let (approval_count, needed_count) =
         register(edge, &call, approval_request, fields, who).await?;
@@ -113,7 +107,7 @@ async fn register_back_end(
 ) -> Result<operator::RegisterBackEndResponse, Refusal> {
     let id: BackEndId = read_id(&call.body.back_end, "back_end")?;
     let who = (CallerId::BackEnd(id), Vec::new(), call.body.drill);
-    let approval_request = approval_request!(edge, call)?;
+    let approval_request = approval_request(edge, &call)?;
     let fields = [&*call.body.key, &call.body.reason];
     let (approval_count, needed_count) =
         register(edge, &call, approval_request, fields, who).await?;
@@ -129,7 +123,7 @@ async fn register_script(
 ) -> Result<operator::RegisterScriptResponse, Refusal> {
     let id: ScriptId = read_id(&call.body.script, "script")?;
     let who = (CallerId::Script(id), Vec::new(), false);
-    let approval_request = approval_request!(edge, call)?;
+    let approval_request = approval_request(edge, &call)?;
     let fields = [&*call.body.key, &call.body.reason];
     let (approval_count, needed_count) =
         register(edge, &call, approval_request, fields, who).await?;
@@ -181,7 +175,7 @@ async fn delete(
     call: RpcCall<operator::DeleteCallerRequest>,
 ) -> Result<operator::DeleteCallerResponse, Refusal> {
     let body = &call.body;
-    let approval_request = approval_request!(edge, call)?;
+    let approval_request = approval_request(edge, &call)?;
     let command = domain::Command::Registration(Command::Delete {
         holder: read_holder(&body.caller)?,
         reason: call.reason(&body.reason)?,

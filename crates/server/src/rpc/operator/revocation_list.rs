@@ -10,7 +10,6 @@ use domain::apply::rules;
 use domain::auth::revocation::{Issuer, IssuerId, List, ListSet};
 use domain::{Carry, LineId, Rejection, State, UnixMs};
 use proto::operator::v1 as operator;
-use proto::operator::v1::revocation_list_service_server::RevocationListService;
 
 use crate::convert;
 use crate::convert::status::Refusal;
@@ -22,13 +21,7 @@ use crate::rpc::service;
 pub(crate) const REQUEST_BYTES_MAX: usize = LIST_BYTES_MAX + 1024;
 
 service! {
-    impl RevocationListService;
-    fn get_revocation_list(operator::GetRevocationListRequest)
-        -> operator::GetRevocationListResponse = get;
-    fn set_revocation_list(operator::SetRevocationListRequest)
-        -> operator::SetRevocationListResponse = set;
-    fn set_revocation_list_on_branch(operator::SetRevocationListOnBranchRequest)
-        -> operator::SetRevocationListOnBranchResponse = set_on_branch;
+    unary: [get, set, set_on_branch],
 }
 
 const SET_AGAIN: &str = "set the list again with tidemark revocation set";
@@ -246,7 +239,7 @@ struct SetListFields<'a> {
 }
 
 /// Stores the list on the call's line, if `check_line` accepts that line.
-async fn set_on<B: prost::Message>(
+async fn set_on<B: proto::Wire>(
     edge: &Edge,
     call: &RpcCall<B>,
     fields: SetListFields<'_>,

@@ -9,7 +9,6 @@ use domain::primitives::id::{ParticipantId, ScriptId, SessionId};
 use domain::schedule::session::AccessTarget;
 use domain::{Digest, State, UnixMs};
 use proto::operator::v1 as operator;
-use proto::operator::v1::script_service_server::ScriptService;
 
 use super::registration::names;
 use crate::convert::status::{Field, Refusal};
@@ -21,10 +20,7 @@ use crate::rpc::paging;
 use crate::rpc::service;
 
 service! {
-    impl ScriptService;
-    fn list_grants(operator::ListGrantsRequest) -> operator::ListGrantsResponse = list;
-    fn approve_grant(operator::ApproveGrantRequest) -> operator::ApproveGrantResponse = approve;
-    fn withdraw_grant(operator::WithdrawGrantRequest) -> operator::WithdrawGrantResponse = withdraw;
+    unary: [list, approve, withdraw],
 }
 
 fn read_terms(terms: Option<&operator::GrantTerms>) -> Result<Terms, Refusal> {
@@ -81,7 +77,7 @@ async fn approve(
     call: RpcCall<operator::ApproveGrantRequest>,
 ) -> Result<operator::ApproveGrantResponse, Refusal> {
     let body = &call.body;
-    let approval_request = approval_request!(edge, call)?;
+    let approval_request = approval_request(edge, &call)?;
     let terms = read_terms(body.terms.as_ref())?;
     let id = terms.id();
     let reason = call.reason(&body.reason)?;

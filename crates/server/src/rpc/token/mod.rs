@@ -10,7 +10,6 @@ use domain::primitives::id::FrontEndId;
 use domain::sso::access::{self, Denial, LOGIN_SCOPE};
 use domain::{Rejection, State, UnixMs};
 use futures::StreamExt;
-use proto::token::v1::token_service_server::TokenService;
 use proto::token::v1::watch_revocations_response::Event;
 use proto::token::v1::{self as wire, Freshness};
 
@@ -19,7 +18,7 @@ use super::{ResponseStream, service};
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
-use crate::edge::request::RpcCall;
+use crate::edge::request::{CallHead, RpcCall};
 use crate::edge::veto::MainLineVeto;
 
 pub(super) mod endings;
@@ -31,13 +30,8 @@ const BATCH_MAX: usize = 500;
 type TokenCheck = (wire::Introspection, Option<Denial>);
 
 service! {
-    impl TokenService;
-    type WatchRevocationsStream = ResponseStream<wire::WatchRevocationsResponse>;
-    fn introspect_token(wire::IntrospectTokenRequest)
-        -> wire::IntrospectTokenResponse = introspect;
-    fn batch_introspect_tokens(wire::BatchIntrospectTokensRequest)
-        -> wire::BatchIntrospectTokensResponse = introspect_batch;
-    fn watch_revocations(wire::WatchRevocationsRequest) -> Self::WatchRevocationsStream = watch;
+    unary: [introspect, introspect_batch],
+    download: [watch],
 }
 
 async fn introspect(
@@ -76,9 +70,9 @@ async fn introspect_batch(
 }
 
 /// Introspects the tokens, with the freshness that the caller requested.
-async fn introspections<B>(
+async fn introspections(
     edge: &Edge,
-    call: &RpcCall<B>,
+    call: &CallHead,
     requests: &[wire::IntrospectTokenRequest],
     freshness: i32,
 ) -> Result<Vec<TokenCheck>, Refusal> {
@@ -119,9 +113,9 @@ fn is_local(freshness: i32) -> Result<bool, Refusal> {
 }
 
 /// Introspects one token. An invalid token is reported as inactive, whatever the cause.
-async fn introspection<B>(
+async fn introspection(
     edge: &Edge,
-    call: &RpcCall<B>,
+    call: &CallHead,
     line: &Line,
     state: &State,
     veto: &MainLineVeto,
@@ -228,9 +222,9 @@ pub(super) fn registered(edge: &Edge, front_end: &FrontEndId) -> bool {
 }
 
 /// Records activity on the token, at most once a minute. Returns false if the token has ended.
-pub(super) async fn touch<B>(
+pub(super) async fn touch(
     edge: &Edge,
-    call: &RpcCall<B>,
+    call: &CallHead,
     line: &Line,
     state: &State,
     token: &Token,

@@ -3,7 +3,6 @@
 use domain::Carry;
 use domain::directory::account::Command;
 use proto::operator::v1 as operator;
-use proto::operator::v1::emergency_service_server::EmergencyService;
 
 use super::{find_account, roles, stolen};
 use crate::convert;
@@ -15,19 +14,14 @@ use crate::rpc::carry_forward;
 use crate::rpc::service;
 
 service! {
-    impl EmergencyService;
-    fn suspend_on_main_line(operator::SuspendOnMainLineRequest)
-        -> operator::SuspendOnMainLineResponse = suspend_on_main;
-    fn report_account_stolen_on_main_line(operator::ReportAccountStolenOnMainLineRequest)
-        -> operator::ReportAccountStolenOnMainLineResponse = report_stolen_on_main;
-    fn suspend_participant_on_main_line(operator::SuspendParticipantOnMainLineRequest)
-        -> operator::SuspendParticipantOnMainLineResponse = suspend_participant_on_main;
-    fn revoke_factor_on_main_line(operator::RevokeFactorOnMainLineRequest)
-        -> operator::RevokeFactorOnMainLineResponse = revoke_on_main;
-    fn revoke_authenticator_on_main_line(operator::RevokeAuthenticatorOnMainLineRequest)
-        -> operator::RevokeAuthenticatorOnMainLineResponse = revoke_authenticator_on_main;
-    fn remove_role_on_main_line(operator::RemoveRoleOnMainLineRequest)
-        -> operator::RemoveRoleOnMainLineResponse = remove_role_on_main;
+    unary: [
+        suspend_on_main,
+        report_stolen_on_main,
+        suspend_participant_on_main,
+        revoke_on_main,
+        revoke_authenticator_on_main,
+        remove_role_on_main,
+    ],
 }
 
 /// Builds the notice that an operator sees after a change on the main line. If a branch is open,

@@ -9,12 +9,11 @@ use domain::primitives::id::{AccountId, ParticipantId};
 use domain::{Answer, Rejection, State, UnixMs};
 use proto::account::v1::{AccountClass, AccountStatus, Stage};
 use proto::admin::v1 as admin;
-use proto::admin::v1::account_service_server::AccountService;
 
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::factor;
-use crate::edge::request::RpcCall;
+use crate::edge::request::{CallHead, RpcCall};
 use crate::edge::{self, Edge, WriteMode};
 use crate::rpc::carry_forward;
 use crate::rpc::fields::{read_mask, read_optional_time, read_title};
@@ -23,39 +22,31 @@ use crate::rpc::scope::{AdminScope, accounts};
 use crate::rpc::service;
 
 mod authenticators;
-mod emergency;
+pub(crate) mod emergency;
 mod roles;
 mod search;
 mod stolen;
 mod tokens;
 
 service! {
-    impl AccountService;
-    type WatchAccountTokensStream = tokens::TokenEventStream;
-    fn get_account(admin::GetAccountRequest) -> admin::GetAccountResponse = get;
-    fn list_accounts(admin::ListAccountsRequest) -> admin::ListAccountsResponse = list;
-    fn search_accounts(admin::SearchAccountsRequest)
-        -> admin::SearchAccountsResponse = search::search;
-    fn suspend_account(admin::SuspendAccountRequest) -> admin::SuspendAccountResponse = suspend;
-    fn report_account_stolen(admin::ReportAccountStolenRequest)
-        -> admin::ReportAccountStolenResponse = stolen::report;
-    fn update_account(admin::UpdateAccountRequest) -> admin::UpdateAccountResponse = update;
-    fn revoke_card(admin::RevokeCardRequest) -> admin::RevokeCardResponse = revoke_card;
-    fn revoke_authenticator(admin::RevokeAuthenticatorRequest)
-        -> admin::RevokeAuthenticatorResponse = authenticators::revoke;
-    fn issue_activation_code(admin::IssueActivationCodeRequest)
-        -> admin::IssueActivationCodeResponse = issue_activation;
-    fn disable_method(admin::DisableMethodRequest) -> admin::DisableMethodResponse = disable_method;
-    fn list_roles(admin::ListRolesRequest) -> admin::ListRolesResponse = roles::list;
-    fn remove_role(admin::RemoveRoleRequest) -> admin::RemoveRoleResponse = roles::remove;
-    fn list_account_tokens(admin::ListAccountTokensRequest)
-        -> admin::ListAccountTokensResponse = tokens::list;
-    fn get_account_token(admin::GetAccountTokenRequest)
-        -> admin::GetAccountTokenResponse = tokens::get;
-    fn watch_account_tokens(admin::WatchAccountTokensRequest)
-        -> Self::WatchAccountTokensStream = tokens::watch;
-    fn end_account_tokens(admin::EndAccountTokensRequest)
-        -> admin::EndAccountTokensResponse = end_tokens;
+    unary: [
+        get,
+        list,
+        search::search,
+        suspend,
+        stolen::report,
+        update,
+        revoke_card,
+        authenticators::revoke,
+        issue_activation,
+        disable_method,
+        roles::list,
+        roles::remove,
+        tokens::list,
+        tokens::get,
+        end_tokens,
+    ],
+    download: [tokens::watch],
 }
 
 /// Iterates over deleted accounts. They are listed only if the filter selects the `Deleted` status.
@@ -197,8 +188,8 @@ impl AccountMatcher<'_> {
 
 /// Finds the account with this resource name. The name's participant and class must match the
 /// account, and the caller must be allowed to administer it.
-fn find_account<B>(
-    call: &RpcCall<B>,
+fn find_account(
+    call: &CallHead,
     state: &State,
     name: &str,
     now: UnixMs,

@@ -19,7 +19,7 @@ use super::{name_of, read_email, read_name};
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
-use crate::edge::request::RpcCall;
+use crate::edge::request::{CallHead, RpcCall};
 use crate::rpc::carry_forward;
 use crate::rpc::scope::AdminScope;
 
@@ -40,11 +40,7 @@ pub(crate) fn read_names(
 }
 
 /// Returns the token of the calling delegated administrator. Operators sign each approval instead.
-fn administrator<'a, B>(
-    call: &RpcCall<B>,
-    state: &'a State,
-    now: UnixMs,
-) -> Result<&'a Token, Refusal> {
+fn administrator<'a>(call: &CallHead, state: &'a State, now: UnixMs) -> Result<&'a Token, Refusal> {
     match AdminScope::of_caller(call, state, now)? {
         AdminScope::UsersOf(_) => call.live_token(state, now),
         AdminScope::All => Err(Refusal::NotAllowed {

@@ -13,7 +13,7 @@ use super::{read_name, to_message};
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
-use crate::edge::request::RpcCall;
+use crate::edge::request::{CallHead, RpcCall};
 use crate::rpc::paging;
 use crate::rpc::scope::AdminScope;
 
@@ -27,7 +27,7 @@ struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    fn new<B>(edge: &Edge, call: &RpcCall<B>, state: &'a Arc<State>) -> Result<Self, Refusal> {
+    fn new(edge: &Edge, call: &CallHead, state: &'a Arc<State>) -> Result<Self, Refusal> {
         let now = edge.now(state);
         let scope = AdminScope::of_caller(call, state, now)?;
         let checker = match scope {

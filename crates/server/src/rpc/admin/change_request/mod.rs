@@ -14,14 +14,13 @@ use prost_types::Timestamp;
 use proto::account::v1::ChangeReason;
 use proto::admin::v1 as admin;
 use proto::admin::v1::change_act::Act as RequestedAct;
-use proto::admin::v1::change_request_service_server::ChangeRequestService;
 
 use crate::convert::status::{Field, Refusal};
 use crate::convert::{self, AccountName};
 use crate::edge::Edge;
 use crate::edge::approvals::{self, approval_request};
 use crate::edge::factor;
-use crate::edge::request::RpcCall;
+use crate::edge::request::{CallHead, RpcCall};
 use crate::identity::Caller;
 use crate::rpc::carry_forward;
 use crate::rpc::fields::read_title;
@@ -38,27 +37,19 @@ pub(crate) use batch::read_names;
 const NAME: &str = "changeRequests/";
 
 service! {
-    impl ChangeRequestService;
-    fn create_change_request(admin::CreateChangeRequestRequest)
-        -> admin::CreateChangeRequestResponse = create;
-    fn get_change_request(admin::GetChangeRequestRequest) -> admin::GetChangeRequestResponse = list::get;
-    fn list_change_requests(admin::ListChangeRequestsRequest)
-        -> admin::ListChangeRequestsResponse = list::list;
-    fn approve_change_request(admin::ApproveChangeRequestRequest)
-        -> admin::ApproveChangeRequestResponse = approve;
-    fn reject_change_request(admin::RejectChangeRequestRequest)
-        -> admin::RejectChangeRequestResponse = reject;
-    fn withdraw_change_request(admin::WithdrawChangeRequestRequest)
-        -> admin::WithdrawChangeRequestResponse = withdraw;
-    fn create_email_requests(admin::CreateEmailRequestsRequest)
-        -> admin::CreateEmailRequestsResponse = batch::create;
-    fn create_role_requests(admin::CreateRoleRequestsRequest)
-        -> admin::CreateRoleRequestsResponse = batch::create_grants;
-    fn decide_change_requests(admin::DecideChangeRequestsRequest)
-        -> admin::DecideChangeRequestsResponse = batch::decide;
-    fn list_act_reviews(admin::ListActReviewsRequest)
-        -> admin::ListActReviewsResponse = review::list;
-    fn review_act(admin::ReviewActRequest) -> admin::ReviewActResponse = review::review;
+    unary: [
+        create,
+        list::get,
+        list::list,
+        approve,
+        reject,
+        withdraw,
+        batch::create,
+        batch::create_grants,
+        batch::decide,
+        review::list,
+        review::review,
+    ],
 }
 
 fn name_of(id: ChangeRequestId) -> String {
@@ -72,9 +63,9 @@ pub(crate) fn read_name(text: &str) -> Result<ChangeRequestId, Refusal> {
 }
 
 /// Proposes the caller's decision. Returns whether it survives the rollover.
-async fn decide<B>(
+async fn decide(
     edge: &Edge,
-    call: &RpcCall<B>,
+    call: &CallHead,
     request: (Key, bool),
     command: domain::Command,
 ) -> Result<Carry, Refusal> {
@@ -313,7 +304,7 @@ async fn approve(
     call: RpcCall<admin::ApproveChangeRequestRequest>,
 ) -> Result<admin::ApproveChangeRequestResponse, Refusal> {
     let body = &call.body;
-    let approval_request = approval_request!(edge, call)?;
+    let approval_request = approval_request(edge, &call)?;
     let (key, unsigned) = (approval_request.key, approval_request.is_unsigned_dry_run());
     edge.admit_token_holder(&call, &body.client_address)?;
     let id = read_name(&body.name)?;

@@ -11,7 +11,7 @@ use crate::convert;
 use crate::convert::status::Refusal;
 use crate::edge::Edge;
 use crate::edge::approvals::{self, ApprovalRequest, approval_request};
-use crate::edge::request::RpcCall;
+use crate::edge::request::{CallHead, RpcCall};
 use crate::rpc::carry_forward;
 
 /// Suspends the named participant on the call's line. Returns whether the suspension survives the
@@ -23,7 +23,7 @@ pub(in crate::rpc) async fn propose_suspension<B>(
     (name, why): (&str, &str),
 ) -> Result<(Carry, Option<admin::Participant>), Refusal>
 where
-    B: prost::Message,
+    B: proto::Wire,
 {
     let key = call.key(request_id, edge.keyring())?;
     let id = read_name(name)?;
@@ -61,9 +61,9 @@ pub(super) async fn suspend(
 }
 
 /// Approves resuming or deleting a participant. Returns the approval counts and the participant.
-async fn approve<B>(
+async fn approve(
     edge: &Edge,
-    call: &RpcCall<B>,
+    call: &CallHead,
     approval_request: ApprovalRequest<'_>,
     [name, etag, reason]: [&str; 3],
     wanted: ParticipantChange,
@@ -87,7 +87,7 @@ pub(super) async fn resume(
     edge: &Edge,
     call: RpcCall<admin::ResumeParticipantRequest>,
 ) -> Result<admin::ResumeParticipantResponse, Refusal> {
-    let approval_request = approval_request!(edge, call)?;
+    let approval_request = approval_request(edge, &call)?;
     let fields = [&*call.body.name, &call.body.etag, &call.body.reason];
     let ((approval_count, needed_count), participant) = approve(
         edge,
@@ -108,7 +108,7 @@ pub(super) async fn delete(
     edge: &Edge,
     call: RpcCall<admin::DeleteParticipantRequest>,
 ) -> Result<admin::DeleteParticipantResponse, Refusal> {
-    let approval_request = approval_request!(edge, call)?;
+    let approval_request = approval_request(edge, &call)?;
     let fields = [&*call.body.name, &call.body.etag, &call.body.reason];
     let ((approval_count, needed_count), participant) = approve(
         edge,

@@ -6,7 +6,6 @@ use domain::directory::participant::Participant;
 use domain::primitives::id::{ParticipantId, SessionId};
 use domain::{Digest, Rejection};
 use proto::admin::v1 as admin;
-use proto::admin::v1::participant_service_server::ParticipantService;
 
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
@@ -21,22 +20,17 @@ mod lifecycle;
 pub(super) use lifecycle::propose_suspension;
 
 service! {
-    impl ParticipantService;
-    fn get_participant(admin::GetParticipantRequest) -> admin::GetParticipantResponse = get;
-    fn list_participants(admin::ListParticipantsRequest) -> admin::ListParticipantsResponse = list;
-    fn create_participant(admin::CreateParticipantRequest)
-        -> admin::CreateParticipantResponse = create;
-    fn update_participant(admin::UpdateParticipantRequest)
-        -> admin::UpdateParticipantResponse = update;
-    fn suspend_participant(admin::SuspendParticipantRequest)
-        -> admin::SuspendParticipantResponse = lifecycle::suspend;
-    fn resume_participant(admin::ResumeParticipantRequest)
-        -> admin::ResumeParticipantResponse = lifecycle::resume;
-    fn delete_participant(admin::DeleteParticipantRequest)
-        -> admin::DeleteParticipantResponse = lifecycle::delete;
-    fn enrol_participant(admin::EnrolParticipantRequest) -> admin::EnrolParticipantResponse = enrol;
-    fn withdraw_enrolment(admin::WithdrawEnrolmentRequest)
-        -> admin::WithdrawEnrolmentResponse = withdraw_enrolment;
+    unary: [
+        get,
+        list,
+        create,
+        update,
+        lifecycle::suspend,
+        lifecycle::resume,
+        lifecycle::delete,
+        enrol,
+        withdraw_enrolment,
+    ],
 }
 
 fn to_message(participant: &Participant, terms: Option<&ParticipantTerms>) -> admin::Participant {
@@ -118,7 +112,7 @@ async fn list(
     })
 }
 
-async fn set<B: prost::Message>(
+async fn set<B: proto::Wire>(
     edge: &Edge,
     call: &RpcCall<B>,
     (request_id, validate_only): (&str, bool),
@@ -172,7 +166,7 @@ fn read_session(text: &str) -> Result<SessionId, Refusal> {
 
 /// Enrols the participant for a session, or withdraws the enrolment. Returns the updated
 /// participant and the last day for enrolment.
-async fn set_enrolment<B: prost::Message>(
+async fn set_enrolment<B: proto::Wire>(
     edge: &Edge,
     call: &RpcCall<B>,
     (request_id, validate_only): (&str, bool),

@@ -19,7 +19,7 @@ use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
 use crate::edge::card::{CardEvidence, CardVerdict};
 use crate::edge::factor;
-use crate::edge::request::RpcCall;
+use crate::edge::request::CallHead;
 
 /// The credential that a request offers besides the mailed code. It is parsed, but not yet
 /// verified.
@@ -66,10 +66,10 @@ impl CodeHolder<'_> {
     ///
     /// # Errors
     /// `RATE_LIMITED` during a delay after failed passwords, or `HASHING_QUEUE_FULL`.
-    pub(super) async fn verify_second_proof<B>(
+    pub(super) async fn verify_second_proof(
         &self,
         edge: &Edge,
-        call: &RpcCall<B>,
+        call: &CallHead,
         (line, state): (&consensus::Line, &State),
         submitted: SubmittedProof<'_>,
     ) -> Result<SecondProof, Refusal> {

@@ -5,7 +5,6 @@ use domain::CentreName;
 use domain::topology::centre::Command;
 use proto::operator::v1 as operator;
 use proto::operator::v1::Verdict;
-use proto::operator::v1::centre_service_server::CentreService;
 use tokio::time::{Duration, Instant};
 
 use super::cluster::checks;
@@ -24,17 +23,14 @@ mod witness;
 const SWITCH_MAX: Duration = Duration::from_secs(20);
 
 service! {
-    impl CentreService;
-    fn check_switchover(operator::CheckSwitchoverRequest)
-        -> operator::CheckSwitchoverResponse = check;
-    fn switchover(operator::SwitchoverRequest) -> operator::SwitchoverResponse = switch;
-    fn assess_promotion(operator::AssessPromotionRequest)
-        -> operator::AssessPromotionResponse = promote::assess;
-    fn promote(operator::PromoteRequest) -> operator::PromoteResponse = promote::promote;
-    fn release_seals(operator::ReleaseSealsRequest)
-        -> operator::ReleaseSealsResponse = promote::release;
-    fn change_witness(operator::ChangeWitnessRequest)
-        -> operator::ChangeWitnessResponse = witness::change;
+    unary: [
+        check,
+        switch,
+        promote::assess,
+        promote::promote,
+        promote::release,
+        witness::change,
+    ],
 }
 
 pub(super) fn read_centre(text: &str) -> Result<CentreName, Refusal> {

@@ -33,7 +33,7 @@ pub(super) async fn change(
     let request = WitnessChange {
         edge,
         call: &call,
-        approval: approval_request!(edge, call)?,
+        approval: approval_request(edge, &call)?,
         change: read_change(&call.body)?,
         reason: call.reason(&call.body.reason)?,
         line: edge.router().line(&call)?,

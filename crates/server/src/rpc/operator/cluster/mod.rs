@@ -1,14 +1,10 @@
 //! `ClusterService`: the cluster's status and digests, and the test of unwrapping.
 
-use std::pin::Pin;
 use std::time::Duration;
 
 use consensus::Line;
 use domain::{LineId, LogId};
-use futures::Stream;
 use proto::operator::v1 as operator;
-use proto::operator::v1::cluster_service_server::ClusterService;
-use tonic::Status;
 
 use crate::convert;
 use crate::convert::status::Refusal;
@@ -27,13 +23,8 @@ mod waiting;
 mod witness;
 
 service! {
-    impl ClusterService;
-    type ExportLogStream =
-        Pin<Box<dyn Stream<Item = Result<operator::ExportLogResponse, Status>> + Send>>;
-    fn get_status(operator::GetStatusRequest) -> operator::GetStatusResponse = status::status;
-    fn get_digests(operator::GetDigestsRequest) -> operator::GetDigestsResponse = digests;
-    fn test_key_unwrap(operator::TestKeyUnwrapRequest) -> operator::TestKeyUnwrapResponse = test_unwrap;
-    fn export_log(operator::ExportLogRequest) -> Self::ExportLogStream = super::export::log;
+    unary: [status::status, digests, test_unwrap],
+    download: [super::export::log],
 }
 
 /// Finds a line that runs on this node by name: `main`, or a session id for its branch.

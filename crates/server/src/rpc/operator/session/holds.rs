@@ -13,7 +13,7 @@ use super::{evidence, older_repeats, read_page_start, read_session, rollover};
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::approvals::{self, approval_request};
-use crate::edge::request::{RpcCall, check_display_text};
+use crate::edge::request::{CallHead, RpcCall, check_display_text};
 use crate::edge::{Edge, WriteMode};
 
 pub(super) async fn list(
@@ -107,7 +107,7 @@ pub(super) async fn waive(
     call: RpcCall<operator::WaiveHoldsRequest>,
 ) -> Result<operator::WaiveHoldsResponse, Refusal> {
     let body = &call.body;
-    let approval_request = approval_request!(edge, call)?;
+    let approval_request = approval_request(edge, &call)?;
     check_display_text("reason", &body.reason)?;
     let waiver = Box::new(Waiver {
         history: read_session(&body.session)?,
@@ -206,9 +206,9 @@ fn chosen(evidence: &Evidence, replies: &BTreeMap<u64, Reply>) -> Vec<MustRepeat
 }
 
 /// Repeats the chosen items before the rollover entry, which checks their effect.
-pub(super) async fn repeat_for_rollover<B>(
+pub(super) async fn repeat_for_rollover(
     edge: &Edge,
-    call: &RpcCall<B>,
+    call: &CallHead,
     evidence: &Evidence,
     replies: &BTreeMap<u64, Reply>,
 ) -> Result<(), Refusal> {
@@ -226,9 +226,9 @@ pub(super) async fn repeat_for_rollover<B>(
 
 /// Repeats the items that ordinary commands repeat: a branch's revocation lists, and every item
 /// until the cluster runs rules version 6.
-async fn repeat_by_commands<B>(
+async fn repeat_by_commands(
     edge: &Edge,
-    call: &RpcCall<B>,
+    call: &CallHead,
     evidence: &Evidence,
     items: &[MustRepeat],
 ) -> Result<(), Refusal> {
@@ -245,9 +245,9 @@ async fn repeat_by_commands<B>(
     Ok(())
 }
 
-async fn propose_unless_done<B>(
+async fn propose_unless_done(
     edge: &Edge,
-    call: &RpcCall<B>,
+    call: &CallHead,
     commands: Vec<domain::Command>,
 ) -> Result<(), Refusal> {
     for command in commands {

@@ -12,7 +12,6 @@ use domain::schedule::session::{Act, Command, Plan, shadow};
 use domain::{Actor, LineId, Rejection, State};
 use proto::operator::v1 as operator;
 use proto::operator::v1::Verdict;
-use proto::operator::v1::session_service_server::SessionService;
 
 use self::advice::Approvers;
 pub(in crate::rpc) use self::drills::missed_drills;
@@ -43,33 +42,26 @@ pub(super) mod unplanned;
 const LISTED_MS: u64 = 35 * 24 * 3_600_000;
 
 service! {
-    impl SessionService;
-    fn approve_plan(operator::ApprovePlanRequest) -> operator::ApprovePlanResponse = approve;
-    fn open_session(operator::OpenSessionRequest) -> operator::OpenSessionResponse = open;
-    fn open_unplanned(operator::OpenUnplannedRequest)
-        -> operator::OpenUnplannedResponse = unplanned::open;
-    fn close_session(operator::CloseSessionRequest) -> operator::CloseSessionResponse = close;
-    fn abandon_session(operator::AbandonSessionRequest)
-        -> operator::AbandonSessionResponse = abandon::abandon;
-    fn preview_rollover(operator::PreviewRolloverRequest)
-        -> operator::PreviewRolloverResponse = rollover::preview;
-    fn roll_over(operator::RollOverRequest) -> operator::RollOverResponse = rollover::roll_over;
-    fn answer_holds(operator::AnswerHoldsRequest)
-        -> operator::AnswerHoldsResponse = holds::answer;
-    fn list_holds(operator::ListHoldsRequest) -> operator::ListHoldsResponse = holds::list;
-    fn waive_holds(operator::WaiveHoldsRequest) -> operator::WaiveHoldsResponse = holds::waive;
-    fn supply_trail(tonic::Streaming<operator::SupplyTrailRequest>)
-        -> operator::SupplyTrailResponse = trail::supply;
-    fn get_evidence(operator::GetEvidenceRequest)
-        -> operator::GetEvidenceResponse = evidence::evidence;
-    fn list_sessions(operator::ListSessionsRequest) -> operator::ListSessionsResponse = list;
-    fn attest_drill(operator::AttestDrillRequest) -> operator::AttestDrillResponse = attest::attest;
-    fn record_drill(operator::RecordDrillRequest) -> operator::RecordDrillResponse = drills::record;
-    fn list_drills(operator::ListDrillsRequest) -> operator::ListDrillsResponse = drills::list;
-    fn open_shadow(operator::OpenShadowRequest)
-        -> operator::OpenShadowResponse = drills::open_shadow;
-    fn defer_resume(operator::DeferResumeRequest)
-        -> operator::DeferResumeResponse = drills::defer_resume;
+    unary: [
+        approve,
+        open,
+        unplanned::open,
+        close,
+        abandon::abandon,
+        rollover::preview,
+        rollover::roll_over,
+        holds::answer,
+        holds::list,
+        holds::waive,
+        evidence::evidence,
+        list,
+        attest::attest,
+        drills::record,
+        drills::list,
+        drills::open_shadow,
+        drills::defer_resume,
+    ],
+    upload: [trail::supply],
 }
 
 fn read_session(text: &str) -> Result<SessionId, Refusal> {
@@ -129,7 +121,7 @@ async fn approve(
     call: RpcCall<operator::ApprovePlanRequest>,
 ) -> Result<operator::ApprovePlanResponse, Refusal> {
     let body = &call.body;
-    let approval_request = approval_request!(edge, call)?;
+    let approval_request = approval_request(edge, &call)?;
     let session = read_session(&body.session)?;
     let act = match operator::PlanAct::try_from(body.act) {
         Ok(operator::PlanAct::Open) => Act::Open(session.clone()),

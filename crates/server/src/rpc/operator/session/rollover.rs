@@ -18,7 +18,7 @@ use super::{advice, holds, read_session, session_message};
 use crate::convert::status::{Field, Refusal};
 use crate::convert::text_or_empty;
 use crate::edge::Edge;
-use crate::edge::request::{RpcCall, check_display_text};
+use crate::edge::request::{CallHead, RpcCall, check_display_text};
 
 /// Longest wait for the branch's records to be durable in both centres.
 const WAIT_MAX: Duration = Duration::from_secs(20);
@@ -80,9 +80,9 @@ fn check_closed(state: &State, session: &SessionId) -> Result<(), Refusal> {
 }
 
 /// Collects the evidence of the session's closed branch.
-async fn gather<B>(
+async fn gather(
     edge: &Edge,
-    call: &RpcCall<B>,
+    call: &CallHead,
     state: &State,
     session: &SessionId,
     goal: EvidenceGoal,
@@ -143,9 +143,9 @@ pub(super) fn read_answers(
 
 /// Validates the command before any must-repeat item is applied to the main line, so that a
 /// rejected command changes nothing.
-pub(super) async fn validate_before_repeating<B>(
+pub(super) async fn validate_before_repeating(
     edge: &Edge,
-    call: &RpcCall<B>,
+    call: &CallHead,
     line: &Line,
     key: Key,
     command: domain::Command,
@@ -163,7 +163,7 @@ pub(super) async fn validate_before_repeating<B>(
 
 /// Returns the deadline for collecting the branch's records. It leaves time to respond before the
 /// caller's own deadline.
-fn gather_deadline<B>(call: &RpcCall<B>) -> Instant {
+fn gather_deadline(call: &CallHead) -> Instant {
     let now = Instant::now();
     let wait = call.deadline.map_or(WAIT_MAX, |deadline| {
         let left = deadline.saturating_duration_since(now);
