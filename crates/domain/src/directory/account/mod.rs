@@ -7,20 +7,18 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 
 mod administer;
+mod command;
 pub mod import;
 pub mod review;
 pub mod roles;
 pub(crate) mod stolen;
 
 pub(crate) use administer::apply;
+pub use command::Command;
 
-use crate::audit::Kind;
 use crate::auth::attempts::Attempts;
-use crate::auth::authenticator::AuthenticatorId;
 use crate::auth::factor::{Card, Method, Otp, Password, Reset, Sealed};
 use crate::auth::migration::Methods;
-use crate::auth::token::TokenId;
-use crate::directory::participant::Participant;
 use crate::primitives::digest::Digest;
 use crate::primitives::encoding;
 use crate::primitives::id::{AccountId, CardNumber, OperatorId, ParticipantId};
@@ -415,177 +413,5 @@ impl Imported {
             }));
         }
         account
-    }
-}
-
-/// An account administration command.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Command {
-    /// Records an operator's approval of an import. The rows can be imported once enough operators
-    /// have approved the same `terms`.
-    ApproveImport {
-        /// The import to approve.
-        terms: import::Terms,
-    },
-    /// Atomically creates the participants and accounts in one part of an approved import.
-    Import {
-        /// The participants. Only id and name are used, and existing ones are left unchanged.
-        participants: Vec<Participant>,
-        /// The accounts. If one already exists, the entry is rejected.
-        accounts: Vec<Imported>,
-        /// Which part of which approved import these rows are. Absent in log entries written by
-        /// older versions.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        part: Option<import::Part>,
-    },
-    /// Atomically grants roles to existing accounts, as one part of an approved import.
-    ImportRoles {
-        /// The accounts and their new roles. A role that is already held is skipped.
-        grants: Vec<(AccountId, Role)>,
-        /// The import's id, from `Terms::id`.
-        import: Digest,
-        /// The part's position, from 0. The last part uses up the approvals.
-        index: u32,
-    },
-    /// Removes a role at once, and logs the person out of the application's client.
-    RemoveRole {
-        /// The target account.
-        account: AccountId,
-        /// The administrator's token, or `None` for an operator.
-        token: Option<TokenId>,
-        /// The role to remove.
-        role: Role,
-        /// The reason, for the audit trail.
-        reason: String,
-    },
-    /// Suspends the account at once and ends its tokens.
-    Suspend {
-        /// The target account.
-        account: AccountId,
-        /// The administrator's token, or `None` for an operator.
-        token: Option<TokenId>,
-        /// The reason, for the audit trail.
-        reason: String,
-    },
-    /// Suspends the account, and ends its logins, credentials and waiting requests. It needs rules
-    /// version 6.
-    ReportStolen {
-        /// The target account.
-        account: AccountId,
-        /// The administrator's token, or `None` for an operator.
-        token: Option<TokenId>,
-        /// The reason, for the audit trail.
-        reason: String,
-    },
-    /// Removes the password and the OTP channel. The account must be initiated again.
-    RevokeOtp {
-        /// The target account.
-        account: AccountId,
-        /// The reason, for the audit trail.
-        reason: String,
-    },
-    /// Removes one authenticator, even the last, and ends the account's tokens. It needs rules
-    /// version 5.
-    RevokeAuthenticator {
-        /// The target account.
-        account: AccountId,
-        /// The administrator's token, or `None` for an operator.
-        token: Option<TokenId>,
-        /// The authenticator to remove.
-        authenticator: AuthenticatorId,
-        /// The reason, for the audit trail.
-        reason: String,
-    },
-    /// Revokes the card and ends the account's tokens.
-    RevokeCard {
-        /// The target account.
-        account: AccountId,
-        /// The administrator's token, or `None` for an operator.
-        token: Option<TokenId>,
-        /// The reason, for the audit trail.
-        reason: String,
-    },
-    /// Disables one of the account's login methods, at once or from a given time.
-    DisableMethod {
-        /// The target account.
-        account: AccountId,
-        /// The administrator's token, or `None` for an operator.
-        token: Option<TokenId>,
-        /// The method to disable.
-        method: Method,
-        /// The time from which the method is disabled, or `None` to disable it at once.
-        from: Option<UnixMs>,
-        /// The reason, for the audit trail.
-        reason: String,
-    },
-    /// Changes the person's name.
-    SetTitle {
-        /// The target account.
-        account: AccountId,
-        /// The administrator's token, or `None` for an operator.
-        token: Option<TokenId>,
-        /// The new name.
-        title: String,
-        /// The account's expected etag, if the caller sent one.
-        seen: Option<Digest>,
-    },
-    /// Creates or renames a participant.
-    SetParticipant {
-        /// The participant. Only id and name are used.
-        participant: Participant,
-        /// Whether to create the participant. If false, it must exist.
-        new: bool,
-        /// The participant's expected etag, if the caller sent one.
-        seen: Option<Digest>,
-    },
-    /// Stores the second half of an activation code. The first half is mailed to the person; the
-    /// administrator passes this one on by voice.
-    IssueActivationCode {
-        /// The target account.
-        account: AccountId,
-        /// The administrator's token, or `None` for an operator.
-        token: Option<TokenId>,
-        /// The second half of the activation code, encrypted.
-        code: Sealed,
-    },
-    /// Ends the account's tokens (S33).
-    EndTokens {
-        /// The target account.
-        account: AccountId,
-        /// The token to end, or `None` for all.
-        one: Option<TokenId>,
-        /// The administrator's token, or `None` for an operator.
-        token: Option<TokenId>,
-        /// The reason, for the audit trail. Empty in entries written by older versions.
-        #[serde(default, skip_serializing_if = "String::is_empty")]
-        reason: String,
-    },
-    /// Records that a second person has reviewed a removal of access.
-    Review {
-        /// The removal that was reviewed.
-        act: review::ReviewId,
-        /// The administrator's token, or `None` for an operator.
-        token: Option<TokenId>,
-    },
-}
-
-impl Command {
-    pub(crate) fn kind(&self) -> Kind {
-        match self {
-            Self::ApproveImport { .. } => Kind::ActApproved,
-            Self::Import { .. } | Self::ImportRoles { .. } => Kind::AccountsImported,
-            Self::RemoveRole { .. } => Kind::RoleRemoved,
-            Self::Suspend { .. } => Kind::AccountSuspended,
-            Self::ReportStolen { .. } => Kind::AccountReportedStolen,
-            Self::RevokeOtp { .. } => Kind::OtpRevoked,
-            Self::RevokeAuthenticator { .. } => Kind::AuthenticatorRemoved,
-            Self::RevokeCard { .. } => Kind::CardRevoked,
-            Self::DisableMethod { .. } => Kind::MethodsSet,
-            Self::SetTitle { .. } => Kind::AccountRenamed,
-            Self::SetParticipant { .. } => Kind::ParticipantSet,
-            Self::IssueActivationCode { .. } => Kind::ActivationIssued,
-            Self::EndTokens { .. } => Kind::TokensEnded,
-            Self::Review { .. } => Kind::ActReviewed,
-        }
     }
 }
