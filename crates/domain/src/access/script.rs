@@ -12,8 +12,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::access::registration::{CallerId, check_line_retires, validate_reason};
 use crate::access::{approval, canary};
+use crate::apply::descriptor::{
+    Descriptor,
+    Removes::{self, Nothing},
+    declare,
+};
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
+use crate::apply::rules::{V1, V3, V5, needed_if};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
 use crate::auth::factor::Sealed;
@@ -269,23 +275,34 @@ pub enum Command {
 }
 
 impl Command {
-    pub(crate) fn kind(&self) -> Kind {
+    pub(crate) fn descriptor(&self) -> Descriptor<'_> {
         match self {
-            Self::Grant { .. } => Kind::ScriptGrantApproved,
-            Self::Withdraw { .. } => Kind::ScriptGrantWithdrawn,
-            Self::Run { .. } => Kind::ScriptRun,
-            Self::RecordDrill(_) => Kind::DrillRecorded,
-            Self::ResetCanary { .. } => Kind::OtpRevoked,
-        }
-    }
-
-    pub(crate) fn method(&self) -> &'static str {
-        match self {
-            Self::Grant { .. } => "GrantScript",
-            Self::Withdraw { .. } => "WithdrawScriptGrant",
-            Self::Run { .. } => "ScriptRun",
-            Self::RecordDrill(_) => "RecordDrill",
-            Self::ResetCanary { .. } => "ResetCanary",
+            Self::Grant { terms, .. } => {
+                let rules = needed_if(terms.needs_rules_v5(), V5).max(needed_if(
+                    terms.deeds.contains(&ScriptOperation::Canary),
+                    V3,
+                ));
+                declare("GrantScript", Kind::ScriptGrantApproved, rules, Nothing).plain()
+            }
+            Self::Withdraw { grant, .. } => declare(
+                "WithdrawScriptGrant",
+                Kind::ScriptGrantWithdrawn,
+                V1,
+                Removes::Grant(*grant),
+            )
+            .plain(),
+            Self::Run { .. } => declare("ScriptRun", Kind::ScriptRun, V1, Nothing).plain(),
+            // A canary has no access.
+            Self::ResetCanary { mailed, issued, .. } => {
+                declare("ResetCanary", Kind::OtpRevoked, V3, Nothing).encrypted([mailed, issued])
+            }
+            Self::RecordDrill(result) => {
+                let rules = V3.max(needed_if(
+                    result.kind == crate::drill::DrillKind::Shadow,
+                    V5,
+                ));
+                declare("RecordDrill", Kind::DrillRecorded, rules, Nothing).plain()
+            }
         }
     }
 

@@ -7,7 +7,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::access::{approval, policy};
 use crate::access::{keys, registration, script};
+use crate::apply::descriptor::{Descriptor, Removes, declare};
 use crate::apply::request;
+use crate::apply::rules::{V1, V2, V3, V5, V6, needed_if};
+use crate::audit::Kind;
+use crate::auth::authenticator::allow_list;
 use crate::auth::{change, initiation, login, token};
 use crate::auth::{migration, revocation};
 use crate::directory::participant;
@@ -123,75 +127,63 @@ impl Command {
     /// The command's name in request deduplication records.
     #[must_use]
     pub fn method(&self) -> &'static str {
+        self.descriptor().method
+    }
+
+    /// The lowest rules version that a line needs before it accepts this command.
+    #[must_use]
+    pub fn rules_needed(&self) -> u32 {
+        self.descriptor().rules
+    }
+
+    pub(crate) fn descriptor(&self) -> Descriptor<'_> {
         match self {
-            Self::Cluster(cluster::Command::Found(_)) => "Found",
-            Self::Cluster(cluster::Command::AdvanceClock { .. }) => "AdvanceClock",
-            Self::Cluster(cluster::Command::BackUp { .. }) => "BackUp",
-            Self::Cluster(cluster::Command::RaiseRules { .. }) => "RaiseRules",
-            Self::Cluster(cluster::Command::RepairClock(_)) => "RepairClock",
-            Self::Session(command) => command.method(),
-            Self::SetCalendar(_) => "SetCalendar",
-            Self::SetPolicy { .. } => "SetPolicy",
-            Self::Account(command) => match command {
-                account::Command::ApproveImport { .. } => "ApproveImport",
-                account::Command::Import { .. } => "Import",
-                account::Command::ImportRoles { .. } => "ImportRoles",
-                account::Command::RemoveRole { .. } => "RemoveRole",
-                account::Command::Suspend { .. } => "Suspend",
-                account::Command::RevokeOtp { .. } => "RevokeOtp",
-                account::Command::RevokeAuthenticator { .. } => "RevokeAuthenticator",
-                account::Command::ReportStolen { .. } => "ReportAccountStolen",
-                account::Command::RevokeCard { .. } => "RevokeCard",
-                account::Command::DisableMethod { .. } => "DisableMethod",
-                account::Command::SetTitle { .. } => "SetTitle",
-                account::Command::SetParticipant { .. } => "SetParticipant",
-                account::Command::IssueActivationCode { .. } => "IssueActivationCode",
-                account::Command::EndTokens { .. } => "EndTokens",
-                account::Command::Review { .. } => "ReviewAct",
-            },
-            Self::Participant(command) => command.method(),
-            Self::ChangeRequest(command) => command.method(),
-            Self::Migration(command) => command.method(),
-            Self::SetRevocationList(_) => "SetRevocationList",
-            Self::Login(command) => match command {
-                login::Command::Begin { .. } => "BeginLogin",
-                login::Command::Resend { .. } => "ResendCode",
-                login::Command::Verify { .. } => "VerifyFactor",
-                login::Command::Passkey(_) => "LogInWithPasskey",
-                login::Command::Unheard { .. } => "Unheard",
-                login::Command::Rehash { .. } => "Rehash",
-            },
-            Self::Notice(command) => command.method(),
-            Self::Registration(command) => command.method(),
-            Self::Script(command) => command.method(),
-            Self::Signed(signed) => signed.command.method(),
-            Self::Keys(command) => command.method(),
-            Self::Protection(command) => command.method(),
-            Self::Centre(command) => command.method(),
-            Self::Promote(_) => "Promote",
-            Self::Sso(command) => command.method(),
-            Self::Witness(command) => command.method(),
-            Self::Removal(command) => command.method(),
-            Self::Token(command) => match command {
-                token::Command::End { .. } => "EndToken",
-                token::Command::Touch { .. } => "TouchToken",
-            },
-            Self::Initiation(command) => match command {
-                initiation::Command::Request { .. } => "RequestActivation",
-                initiation::Command::Begin { .. } => "BeginInitiation",
-                initiation::Command::Confirm { .. } | initiation::Command::ConfirmWith { .. } => {
-                    "ConfirmInitiation"
-                }
-                initiation::Command::Recover(_) => "BeginRecovery",
-            },
-            Self::Change(command) => match command {
-                change::Command::Password { .. } => "ChangePassword",
-                change::Command::BeginStepUp { .. } => "BeginStepUp",
-                change::Command::VerifyStepUp { .. } => "VerifyStepUp",
-                change::Command::BeginReplacement { .. } => "BeginReplaceChannel",
-                change::Command::ConfirmReplacement { .. } => "ConfirmReplaceChannel",
-                change::Command::Authenticators { operation, .. } => operation.method(),
-            },
+            Self::SetCalendar(calendar) => {
+                let rules = needed_if(calendar.needs_rules_v2(), V2)
+                    .max(needed_if(calendar.needs_rules_v3(), V3))
+                    .max(needed_if(calendar.roles_undecided, V5));
+                declare("SetCalendar", Kind::CalendarSet, rules, Removes::Nothing).plain()
+            }
+            Self::SetPolicy { policy, .. } => {
+                let needs_v3 = policy.institution.is_some() || policy.has_drill_settings();
+                let rules = needed_if(policy.totp_early_ms > 0, V2)
+                    .max(needed_if(needs_v3, V3))
+                    .max(needed_if(policy.has_authenticator_settings(), V5))
+                    .max(needed_if(allow_list::is_enforced(policy), V6));
+                declare("SetPolicy", Kind::PolicySet, rules, Removes::Policy).plain()
+            }
+            Self::SetRevocationList(list) => {
+                let rules =
+                    needed_if(list.needs_rules_v2(), V2).max(needed_if(list.needs_rules_v5(), V5));
+                declare(
+                    "SetRevocationList",
+                    Kind::RevocationListSet,
+                    rules,
+                    Removes::Cards(list),
+                )
+                .plain()
+            }
+            Self::Promote(_) => declare("Promote", Kind::Promoted, V1, Removes::Nothing).plain(),
+            Self::Signed(signed) => signed.command.descriptor(),
+            Self::Cluster(command) => command.descriptor(),
+            Self::Session(command) => command.descriptor(),
+            Self::Account(command) => command.descriptor(),
+            Self::Participant(command) => command.descriptor(),
+            Self::ChangeRequest(command) => command.descriptor(),
+            Self::Migration(command) => command.descriptor(),
+            Self::Login(command) => command.descriptor(),
+            Self::Token(command) => command.descriptor(),
+            Self::Initiation(command) => command.descriptor(),
+            Self::Change(command) => command.descriptor(),
+            Self::Notice(command) => command.descriptor(),
+            Self::Registration(command) => command.descriptor(),
+            Self::Script(command) => command.descriptor(),
+            Self::Keys(command) => command.descriptor(),
+            Self::Protection(command) => command.descriptor(),
+            Self::Centre(command) => command.descriptor(),
+            Self::Sso(command) => command.descriptor(),
+            Self::Witness(command) => command.descriptor(),
+            Self::Removal(command) => command.descriptor(),
         }
     }
 }

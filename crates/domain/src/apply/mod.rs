@@ -1,5 +1,6 @@
 //! Applies a log entry to the state: validate, change, audit. It is deterministic and cannot fail.
 
+pub(crate) mod descriptor;
 pub mod envelope;
 pub mod outcome;
 pub mod planted;
@@ -11,6 +12,7 @@ use std::sync::Arc;
 
 use crate::access::approval::Approval;
 use crate::access::{keys, registration, script};
+use crate::apply::descriptor::Descriptor;
 use crate::apply::envelope::{Actor, Command, Envelope};
 use crate::apply::outcome::{Answer, Outcome, Rejection};
 use crate::apply::request::{ExecutedRequest, RequestLookup, RequestStatus};
@@ -153,9 +155,10 @@ pub fn apply(state: &mut State, line: &LineId, at: LogId, envelope: &Envelope) -
         approval,
         genesis,
     };
+    let descriptor = command.descriptor();
     let jumps = now.since(clock) > state.policy.clock_jump_ms && !may_jump(state, envelope);
     let effect = if jumps {
-        Effect::rejected(Rejection::ClockJump, Event::new(kind_of(command)))
+        Effect::rejected(Rejection::ClockJump, Event::new(descriptor.kind))
     } else {
         state.header.clock = now;
         // Request ids up to `requests_from` are refused, because their deduplication records may be
@@ -165,8 +168,8 @@ pub fn apply(state: &mut State, line: &LineId, at: LogId, envelope: &Envelope) -
         let endings = EndingsCursor::new(state);
         remove_ended(state, now);
         let before = ServiceBefore::capture(state, command);
-        let mut effect = declare::recording(state, command, |state| {
-            execute(state, line, &context, envelope, command)
+        let mut effect = declare::recording(state, descriptor.removes, |state| {
+            execute(state, line, &context, envelope, command, &descriptor)
         });
         if let Some(before) = before {
             before.compare(state, &mut effect.events);
@@ -246,40 +249,11 @@ fn may_jump(state: &State, envelope: &Envelope) -> bool {
     state.founding.is_none()
         || starts_branch(envelope)
         || promotes(envelope)
-        || match &envelope.command {
-            Command::Cluster(cluster::Command::AdvanceClock { offset_ms, .. }) => {
-                cluster::may_advance(state, &envelope.actor, *offset_ms).is_ok()
-            }
-            Command::Cluster(
-                cluster::Command::Found(_)
-                | cluster::Command::BackUp { .. }
-                | cluster::Command::RaiseRules { .. }
-                | cluster::Command::RepairClock(_),
-            )
-            | Command::Session(_)
-            | Command::SetCalendar(_)
-            | Command::SetPolicy { .. }
-            | Command::Account(_)
-            | Command::Participant(_)
-            | Command::ChangeRequest(_)
-            | Command::Migration(_)
-            | Command::SetRevocationList(_)
-            | Command::Login(_)
-            | Command::Token(_)
-            | Command::Initiation(_)
-            | Command::Change(_)
-            | Command::Notice(_)
-            | Command::Keys(_)
-            | Command::Protection(_)
-            | Command::Centre(_)
-            | Command::Promote(_)
-            | Command::Registration(_)
-            | Command::Script(_)
-            | Command::Sso(_)
-            | Command::Witness(_)
-            | Command::Removal(_)
-            | Command::Signed(_) => false,
-        }
+        || matches!(
+            &envelope.command,
+            Command::Cluster(cluster::Command::AdvanceClock { offset_ms, .. })
+                if cluster::may_advance(state, &envelope.actor, *offset_ms).is_ok()
+        )
 }
 
 /// Returns the stored result for a retried request. Otherwise checks and dispatches the command.
@@ -289,16 +263,17 @@ fn execute(
     context: &Context<'_>,
     envelope: &Envelope,
     command: &Command,
+    descriptor: &Descriptor<'_>,
 ) -> Effect {
     if let Some(key) = envelope.request {
         let lookup = RequestLookup {
             caller: &context.caller,
-            method: envelope.command.method(),
+            method: descriptor.method,
             key,
             line,
         };
         let known = state.requests.look_up(&state.header, &lookup);
-        let kind = kind_of(command);
+        let kind = descriptor.kind;
         match known {
             RequestStatus::New => {}
             RequestStatus::Refused(rejection) => {
@@ -325,15 +300,15 @@ fn execute(
             }
         }
     }
-    if let Err(rejection) = state.require_rules(command.rules_needed()) {
-        return Effect::rejected(rejection, Event::new(kind_of(command)));
+    if let Err(rejection) = state.require_rules(descriptor.rules) {
+        return Effect::rejected(rejection, Event::new(descriptor.kind));
     }
-    if let Some(key) = keys::retired_key_in(state, command) {
-        let event = Event::new(kind_of(command));
+    if let Some(key) = keys::retired_key_in(state, descriptor) {
+        let event = Event::new(descriptor.kind);
         return Effect::rejected(Rejection::KeyRetired { key }, event);
     }
     if let Err(rejection) = registration::check_caller_allowed(state, context.actor, command) {
-        return Effect::rejected(rejection, Event::new(kind_of(command)));
+        return Effect::rejected(rejection, Event::new(descriptor.kind));
     }
     match command {
         Command::Cluster(command) => cluster::apply(state, context, command),
@@ -355,7 +330,7 @@ fn execute(
         Command::Registration(command) => registration::apply(state, context, command),
         Command::Script(command) => script::apply(state, context, command),
         // An approval covers one operation, so signed commands cannot be nested.
-        Command::Signed(_) => Effect::rejected(Rejection::NotAllowed, Event::new(kind_of(command))),
+        Command::Signed(_) => Effect::rejected(Rejection::NotAllowed, Event::new(descriptor.kind)),
         Command::Keys(command) => keys::apply(state, context, command),
         Command::Protection(command) => protection::apply(state, context, *command),
         Command::Centre(command) => centre::apply(state, context, command),
@@ -491,40 +466,6 @@ fn record_request(
     if !refused {
         let limits = planted::request_limits();
         state.requests.insert(&state.header, answered, limits);
-    }
-}
-
-/// Returns the audit kind for a command that is rejected before it reaches its handler.
-fn kind_of(command: &Command) -> Kind {
-    match command {
-        Command::Cluster(cluster::Command::Found(_)) => Kind::Founded,
-        Command::Cluster(cluster::Command::AdvanceClock { .. }) => Kind::ClockAdvanced,
-        Command::Cluster(cluster::Command::BackUp { .. }) => Kind::BackupTaken,
-        Command::Cluster(cluster::Command::RaiseRules { .. }) => Kind::RulesRaised,
-        Command::Cluster(cluster::Command::RepairClock(_)) => Kind::ClockRepaired,
-        Command::Session(command) => command.kind(),
-        Command::SetCalendar(_) => Kind::CalendarSet,
-        Command::SetPolicy { .. } => Kind::PolicySet,
-        Command::Account(command) => command.kind(),
-        Command::Participant(command) => command.kind(),
-        Command::ChangeRequest(command) => command.kind(),
-        Command::Migration(command) => command.kind(),
-        Command::SetRevocationList(_) => Kind::RevocationListSet,
-        Command::Login(command) => command.kind(),
-        Command::Token(command) => command.kind(),
-        Command::Initiation(command) => command.kind(),
-        Command::Change(command) => command.kind(),
-        Command::Notice(command) => command.kind(),
-        Command::Registration(command) => command.kind(),
-        Command::Script(command) => command.kind(),
-        Command::Signed(signed) => kind_of(&signed.command),
-        Command::Keys(command) => command.kind(),
-        Command::Protection(command) => command.kind(),
-        Command::Centre(command) => command.kind(),
-        Command::Promote(_) => Kind::Promoted,
-        Command::Sso(command) => command.kind(),
-        Command::Witness(command) => command.kind(),
-        Command::Removal(command) => command.kind(),
     }
 }
 

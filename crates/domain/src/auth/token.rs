@@ -5,8 +5,10 @@ use std::net::IpAddr;
 use imbl::{OrdMap, OrdSet, Vector};
 use serde::{Deserialize, Serialize};
 
+use crate::apply::descriptor::{Descriptor, Removes::Nothing, declare};
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
+use crate::apply::rules::V1;
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
 use crate::auth::factor::{ChannelKind, Factor, Method};
@@ -424,10 +426,11 @@ pub enum LogoutScope {
 }
 
 impl Command {
-    pub(crate) fn kind(&self) -> Kind {
+    pub(crate) fn descriptor(&self) -> Descriptor<'_> {
         match self {
-            Self::End { .. } => Kind::LoggedOut,
-            Self::Touch { .. } => Kind::TokenTouched,
+            // It ends only tokens or single-use codes, none of which survives dropped history.
+            Self::End { .. } => declare("EndToken", Kind::LoggedOut, V1, Nothing).plain(),
+            Self::Touch { .. } => declare("TouchToken", Kind::TokenTouched, V1, Nothing).plain(),
         }
     }
 }

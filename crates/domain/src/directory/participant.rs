@@ -11,7 +11,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::access::registration::validate_reason;
 use crate::access::{approval, canary};
+use crate::apply::descriptor::{Descriptor, Removes, declare};
 use crate::apply::outcome::{Answer, Rejection};
+use crate::apply::rules::{V3, needed_if};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind, RepeatReason};
 use crate::directory::account::{Account, By, Status, review};
@@ -162,20 +164,27 @@ pub enum Command {
 }
 
 impl Command {
-    pub(crate) fn kind(&self) -> Kind {
+    pub(crate) fn descriptor(&self) -> Descriptor<'_> {
         match self {
-            Self::Suspend { .. } => Kind::ParticipantSuspended,
-            Self::Say { .. } => Kind::ActApproved,
-        }
-    }
-
-    pub(crate) fn method(&self) -> &'static str {
-        match self {
-            Self::Suspend { .. } => "SuspendParticipant",
-            Self::Say { act, .. } => match act.wanted {
-                ParticipantChange::Resume => "ResumeParticipant",
-                ParticipantChange::Delete => "DeleteParticipant",
-            },
+            // A canary's other commands are refused until canaries are enabled, so need no version.
+            Self::Suspend { participant, .. } => {
+                let rules = needed_if(participant.is_canary(), V3);
+                declare(
+                    "SuspendParticipant",
+                    Kind::ParticipantSuspended,
+                    rules,
+                    Removes::Participant,
+                )
+                .plain()
+            }
+            Self::Say { act, .. } => {
+                let method = match act.wanted {
+                    ParticipantChange::Resume => "ResumeParticipant",
+                    ParticipantChange::Delete => "DeleteParticipant",
+                };
+                let rules = needed_if(act.participant.is_canary(), V3);
+                declare(method, Kind::ActApproved, rules, Removes::Participant).plain()
+            }
         }
     }
 }
@@ -195,7 +204,7 @@ pub(crate) fn refusal(state: &State, account: &Account) -> Option<Rejection> {
 }
 
 pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command) -> Effect {
-    let mut event = Event::new(command.kind());
+    let mut event = Event::new(command.descriptor().kind);
     match command {
         Command::Suspend {
             participant,

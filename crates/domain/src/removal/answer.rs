@@ -8,8 +8,10 @@ use super::ledger::{self, Coverage, Gap, HoldRelease, ITEMS_MAX, Item};
 use super::{Removal, branch, mirror, repeat};
 use crate::access::approval::{self, Act};
 use crate::access::registration::{CallerId, OPERATORS_MIN, validate_reason};
+use crate::apply::descriptor::{Descriptor, Removes::Nothing, declare};
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
+use crate::apply::rules::V6;
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
 use crate::line::LineId;
@@ -52,19 +54,17 @@ pub enum Command {
 }
 
 impl Command {
-    pub(crate) fn kind(&self) -> Kind {
+    pub(crate) fn descriptor(&self) -> Descriptor<'_> {
         match self {
-            Self::Record { .. } => Kind::DroppedRecordsRead,
-            Self::Repeat { .. } => Kind::HoldsAnswered,
-            Self::Waive { .. } => Kind::ActApproved,
-        }
-    }
-
-    pub(crate) fn method(&self) -> &'static str {
-        match self {
-            Self::Record { .. } => "RecordRemovals",
-            Self::Repeat { .. } => "RepeatRemovals",
-            Self::Waive { .. } => "WaiveRemovals",
+            // It copies its removals from the must-repeat items.
+            Self::Record { .. } => {
+                declare("RecordRemovals", Kind::DroppedRecordsRead, V6, Nothing).plain()
+            }
+            // It copies its removals from the must-repeat items.
+            Self::Repeat { .. } => {
+                declare("RepeatRemovals", Kind::HoldsAnswered, V6, Nothing).plain()
+            }
+            Self::Waive { .. } => declare("WaiveRemovals", Kind::ActApproved, V6, Nothing).plain(),
         }
     }
 }
@@ -197,7 +197,9 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
         Command::Repeat { history, items } => repeat_all(state, context, history, items),
         Command::Waive { waiver, reason } => waive(state, context, waiver, reason),
     };
-    result.unwrap_or_else(|rejection| Effect::rejected(rejection, Event::new(command.kind())))
+    result.unwrap_or_else(|rejection| {
+        Effect::rejected(rejection, Event::new(command.descriptor().kind))
+    })
 }
 
 fn record(

@@ -1,30 +1,26 @@
-//! Declares whose access each command can remove, and records exactly what it did remove.
+//! Records exactly what a command removed, within the part of the state that it declares.
 
 use super::{
     ApplicationRule, PolicyRule, Removal, RemovedAccess, application_rule, bind, ledger, legacy,
 };
-use crate::access::registration::{self, CallerId};
-use crate::access::{keys, script};
-use crate::apply::envelope::Command;
+use crate::access::registration::CallerId;
 use crate::apply::{Effect, outcome, rules};
 use crate::audit::{Event, Facts, Kind, RepeatReason};
 use crate::auth::factor::Method;
-use crate::auth::migration::{self, Change, Subject, Switch};
+use crate::auth::migration::{Change, Subject, Switch};
 use crate::auth::revocation::List;
-use crate::auth::{change, initiation, login, token};
-use crate::directory::account::{self, Account};
-use crate::directory::{change_request, notice, participant};
+use crate::directory::account::Account;
 use crate::line::LineId;
 use crate::primitives::digest::Digest;
 use crate::primitives::id::ApplicationId;
-use crate::schedule::session::{self, AccessTarget};
-use crate::sso::{self, role::Role};
+use crate::schedule::session::AccessTarget;
+use crate::sso::role::Role;
 use crate::state::State;
-use crate::topology::{centre, cluster, protection};
 
 /// The part of the state from which a command can remove access.
 #[derive(Clone, Copy)]
-enum Scope<'a> {
+pub(crate) enum Removes<'a> {
+    Nothing,
     /// The accounts that its events name. The handler gives the reason; without one, the change is
     /// routine.
     Accounts,
@@ -39,168 +35,14 @@ enum Scope<'a> {
     Policy,
 }
 
-/// The match has no wildcard arm, so a new command does not compile until it is declared here.
-fn scope(command: &Command) -> Option<Scope<'_>> {
-    use account::Command as A;
-    use change_request::Command as R;
-    Some(match command {
-        Command::Signed(signed) => return scope(&signed.command),
-        Command::Account(
-            A::Suspend { .. }
-            | A::RemoveRole { .. }
-            | A::ReportStolen { .. }
-            | A::RevokeOtp { .. }
-            | A::RevokeAuthenticator { .. }
-            | A::RevokeCard { .. }
-            | A::DisableMethod { .. },
-        )
-        | Command::ChangeRequest(R::Approve { .. } | R::DecideMany { .. })
-        | Command::Change(change::Command::ConfirmReplacement { .. }) => Scope::Accounts,
-        Command::Change(
-            change::Command::Password { .. } | change::Command::Authenticators { .. },
-        )
-        | Command::Initiation(
-            initiation::Command::Confirm { .. } | initiation::Command::ConfirmWith { .. },
-        ) => Scope::Authenticators,
-        Command::Participant(
-            participant::Command::Suspend { .. } | participant::Command::Say { .. },
-        ) => Scope::Participant,
-        Command::Migration(migration::Command::Say { change, .. }) => Scope::Methods(change),
-        Command::SetRevocationList(list) => Scope::Cards(list),
-        Command::Registration(registration::Command::Register { registering, .. }) => {
-            Scope::Caller(&registering.holder)
-        }
-        Command::Registration(registration::Command::Retire { holder, .. }) => {
-            Scope::Caller(holder)
-        }
-        Command::Script(script::Command::Withdraw { grant, .. }) => Scope::Grant(*grant),
-        Command::Sso(sso::Command::Register { settings, .. }) => Scope::Application(&settings.id),
-        Command::Sso(sso::Command::Retire { application, .. }) => Scope::Application(application),
-        Command::SetPolicy { .. } => Scope::Policy,
-        // These copy their removals from the must-repeat items.
-        Command::Removal(super::Command::Record { .. } | super::Command::Repeat { .. })
-        | Command::Session(session::Command::RollOver { .. }) => return None,
-        // These end only tokens and single-use codes, none of which survives dropped history.
-        Command::Account(A::EndTokens { .. } | A::IssueActivationCode { .. })
-        | Command::Token(token::Command::End { .. })
-        | Command::Initiation(initiation::Command::Recover(_))
-        | Command::Sso(
-            sso::Command::Revoke { .. } | sso::Command::EndRefused(_) | sso::Command::Sweep,
-        ) => return None,
-        // A canary has no access, and a caller must be retired before it is deleted.
-        Command::Script(script::Command::ResetCanary { .. })
-        | Command::Registration(registration::Command::Delete { .. }) => return None,
-        // These remove no credential or right.
-        Command::Account(
-            A::ApproveImport { .. }
-            | A::Import { .. }
-            | A::ImportRoles { .. }
-            | A::SetTitle { .. }
-            | A::SetParticipant { .. }
-            | A::Review { .. },
-        )
-        | Command::ChangeRequest(
-            R::Make { .. }
-            | R::MakeAddresses { .. }
-            | R::MakeGrants { .. }
-            | R::Reject { .. }
-            | R::Withdraw { .. },
-        )
-        | Command::Change(
-            change::Command::BeginStepUp { .. }
-            | change::Command::VerifyStepUp { .. }
-            | change::Command::BeginReplacement { .. },
-        )
-        | Command::Initiation(
-            initiation::Command::Request { .. } | initiation::Command::Begin { .. },
-        )
-        | Command::Login(
-            login::Command::Begin { .. }
-            | login::Command::Resend { .. }
-            | login::Command::Verify { .. }
-            | login::Command::Passkey(_)
-            | login::Command::Unheard { .. }
-            | login::Command::Rehash { .. },
-        )
-        | Command::Token(token::Command::Touch { .. })
-        | Command::Migration(migration::Command::Enrol { .. })
-        | Command::Script(
-            script::Command::Grant { .. }
-            | script::Command::Run { .. }
-            | script::Command::RecordDrill(_),
-        )
-        | Command::Sso(
-            sso::Command::AddKey(_)
-            | sso::Command::Authorize(_)
-            | sso::Command::Redeem(_)
-            | sso::Command::Refresh { .. }
-            | sso::Command::UseAssertion(_)
-            | sso::Command::Continue { .. }
-            | sso::Command::Report { .. },
-        )
-        | Command::Notice(
-            notice::Command::Remind { .. }
-            | notice::Command::TellForgotten(_)
-            | notice::Command::Sent { .. },
-        )
-        | Command::Removal(super::Command::Waive { .. })
-        | Command::Session(
-            session::Command::Approve { .. }
-            | session::Command::Open { .. }
-            | session::Command::ConfirmOpen { .. }
-            | session::Command::BranchStart { .. }
-            | session::Command::BeginUnplanned { .. }
-            | session::Command::Adopt { .. }
-            | session::Command::Start { .. }
-            | session::Command::Close { .. }
-            | session::Command::Abandon { .. }
-            | session::Command::AnswerHolds { .. }
-            | session::Command::OpenShadow { .. }
-            | session::Command::CancelShadow { .. }
-            | session::Command::DeferResume { .. }
-            | session::Command::Miss { .. }
-            | session::Command::Resume { .. },
-        )
-        | Command::Cluster(
-            cluster::Command::Found(_)
-            | cluster::Command::AdvanceClock { .. }
-            | cluster::Command::BackUp { .. }
-            | cluster::Command::RaiseRules { .. }
-            | cluster::Command::RepairClock(_),
-        )
-        | Command::Keys(
-            keys::Command::Announce { .. }
-            | keys::Command::Prove { .. }
-            | keys::Command::Use { .. }
-            | keys::Command::Reseal { .. }
-            | keys::Command::Retire { .. }
-            | keys::Command::RegisterNode { .. },
-        )
-        | Command::Protection(
-            protection::Command::Degrade
-            | protection::Command::Recover
-            | protection::Command::Confirm(_),
-        )
-        | Command::Centre(
-            centre::Command::SwitchStart { .. }
-            | centre::Command::SwitchDone { .. }
-            | centre::Command::SwitchGivenUp { .. }
-            | centre::Command::ChangeNodes { .. }
-            | centre::Command::NodesSettled { .. },
-        )
-        | Command::SetCalendar(_)
-        | Command::Promote(_)
-        | Command::Witness(_) => return None,
-    })
-}
-
 /// Runs a command's handler, and adds what it removed to its audit events.
 pub(crate) fn recording(
     state: &mut State,
-    command: &Command,
+    removes: Removes<'_>,
     handler: impl FnOnce(&mut State) -> Effect,
 ) -> Effect {
-    let scope = scope(command).filter(|_| state.has_rules(rules::V6));
+    let scope = Some(removes)
+        .filter(|scope| !matches!(scope, Removes::Nothing) && state.has_rules(rules::V6));
     let before = scope.map(|scope| (scope, Box::new(state.clone())));
     let mut effect = handler(state);
     let is_done = matches!(effect.result, outcome::Result::Done(_));
@@ -230,28 +72,28 @@ pub(crate) fn recording(
 
 /// Returns who lost access in this event, why, and what.
 fn compare(
-    scope: Scope<'_>,
+    scope: Removes<'_>,
     event: &Event,
     before: &State,
     after: &State,
 ) -> Option<(AccessTarget, RepeatReason, Vec<Removal>)> {
     use RepeatReason as Reason;
     Some(match (scope, event.kind) {
-        (Scope::Accounts | Scope::Authenticators, kind) if kind != Kind::ActUnreviewed => {
+        (Removes::Accounts | Removes::Authenticators, kind) if kind != Kind::ActUnreviewed => {
             let id = event.account.as_ref()?;
             let accounts = (before.account(id)?, after.account(id)?);
             let (reason, removals) = from_account(scope, event, accounts);
             (AccessTarget::Account(id.clone()), reason, removals)
         }
-        (Scope::Participant, Kind::ParticipantSuspended) => {
+        (Removes::Participant, Kind::ParticipantSuspended) => {
             let of = AccessTarget::Participant(event.participant.clone()?);
             (of, Reason::ParticipantSuspension, vec![Removal::Suspension])
         }
-        (Scope::Participant, Kind::ParticipantDeleted) => {
+        (Removes::Participant, Kind::ParticipantDeleted) => {
             let of = AccessTarget::Participant(event.participant.clone()?);
             (of, Reason::ParticipantDeletion, vec![Removal::Deletion])
         }
-        (Scope::Methods(Change::Switch { of, method, switch }), Kind::MethodsSet) => {
+        (Removes::Methods(Change::Switch { of, method, switch }), Kind::MethodsSet) => {
             let of = match of {
                 Subject::Service => AccessTarget::Service,
                 Subject::Participant(id) => AccessTarget::Participant(id.clone()),
@@ -260,7 +102,7 @@ fn compare(
             let removal = (*switch != Switch::On).then_some(removal);
             (of, Reason::MethodDisabled, Vec::from_iter(removal))
         }
-        (Scope::Methods(_), Kind::GoLiveSet) => {
+        (Removes::Methods(_), Kind::GoLiveSet) => {
             let approved = after
                 .migration
                 .go_live
@@ -269,7 +111,7 @@ fn compare(
             let removals = Vec::from_iter(approved.map(Removal::GoLive));
             (AccessTarget::Service, Reason::MethodDisabled, removals)
         }
-        (Scope::Cards(list), Kind::RevocationListSet) => {
+        (Removes::Cards(list), Kind::RevocationListSet) => {
             let added = Removal::certificates(list, list.counterpart(before));
             // A branch's list is always an item, so that its later expiry can be repeated too.
             let is_renewal = after.header.line == LineId::Main
@@ -277,7 +119,7 @@ fn compare(
             let removals = Vec::from_iter((!is_renewal).then(|| added.for_audit()));
             (AccessTarget::Cards, Reason::RevocationList, removals)
         }
-        (Scope::Caller(id), Kind::CallerRetired | Kind::CallerRegistered) => {
+        (Removes::Caller(id), Kind::CallerRetired | Kind::CallerRegistered) => {
             let new = after.registrations.get(id)?;
             let old = before
                 .registrations
@@ -297,12 +139,12 @@ fn compare(
                 portals.chain(key).collect(),
             )
         }
-        (Scope::Grant(id), Kind::ScriptGrantWithdrawn) => (
+        (Removes::Grant(id), Kind::ScriptGrantWithdrawn) => (
             AccessTarget::Grant(id),
             Reason::GrantWithdrawal,
             vec![Removal::Grant],
         ),
-        (Scope::Application(id), Kind::ClientRetired) => {
+        (Removes::Application(id), Kind::ClientRetired) => {
             let client = Removal::Client(before.sso.application(id).map(bind::client_digest));
             (
                 AccessTarget::Application(id.clone()),
@@ -310,7 +152,7 @@ fn compare(
                 vec![client],
             )
         }
-        (Scope::Application(id), Kind::ApplicationRegistered) => {
+        (Removes::Application(id), Kind::ApplicationRegistered) => {
             let removals = from_application(id, before, after).unwrap_or_default();
             (
                 AccessTarget::Application(id.clone()),
@@ -318,7 +160,7 @@ fn compare(
                 removals,
             )
         }
-        (Scope::Policy, Kind::PolicySet) => {
+        (Removes::Policy, Kind::PolicySet) => {
             let rules = PolicyRule::between(&before.policy, &after.policy);
             let removals = rules.into_iter().map(Removal::Policy).collect();
             (AccessTarget::Service, Reason::PolicyRestriction, removals)
@@ -348,7 +190,7 @@ fn from_application(id: &ApplicationId, before: &State, after: &State) -> Option
 }
 
 fn from_account(
-    scope: Scope<'_>,
+    scope: Removes<'_>,
     event: &Event,
     (before, after): (&Account, &Account),
 ) -> (RepeatReason, Vec<Removal>) {
@@ -368,7 +210,7 @@ fn from_account(
         .collect();
     let voided = codes(before).filter(|old| Some(old) != codes(after).as_ref());
     let voided = voided.map(|old| Removal::RecoveryCodes(old.created_at));
-    let is_own = matches!(scope, Scope::Authenticators);
+    let is_own = matches!(scope, Removes::Authenticators);
     let reason = match event.repeat {
         Some(reason) => reason,
         None if event.kind == Kind::CardRegistered && before.card.is_some() => {

@@ -23,6 +23,12 @@ use self::client::UsedAssertion;
 use self::client_login::{ClientLogin, Sid};
 use self::logout::{Logout, LogoutTally};
 use self::signing_key::SigningKey;
+use crate::apply::descriptor::{
+    Descriptor,
+    Removes::{self, Nothing},
+    declare,
+};
+use crate::apply::rules::V5;
 use crate::apply::{Context, Effect};
 use crate::audit::Kind;
 use crate::auth::token::TokenId;
@@ -227,35 +233,49 @@ pub enum Command {
 }
 
 impl Command {
-    pub(crate) fn kind(&self) -> Kind {
+    pub(crate) fn descriptor(&self) -> Descriptor<'_> {
         match self {
-            Self::Register { .. } => Kind::ActApproved,
-            Self::Retire { .. } => Kind::ClientRetired,
-            Self::AddKey(_) => Kind::SigningKeyAdded,
-            Self::Authorize(_) => Kind::ClientAuthorized,
-            Self::Redeem(_) | Self::Refresh { .. } => Kind::ClientTokenIssued,
-            Self::Revoke { .. } => Kind::ClientTokenRevoked,
-            Self::UseAssertion(_) => Kind::ClientAuthenticated,
-            Self::Continue { .. } => Kind::LoginContinued,
-            Self::Report { .. } => Kind::LogoutsReported,
-            Self::EndRefused(_) | Self::Sweep => Kind::LoginsExpired,
-        }
-    }
-
-    pub(crate) fn method(&self) -> &'static str {
-        match self {
-            Self::Register { .. } => "RegisterApplication",
-            Self::Retire { .. } => "RetireClient",
-            Self::AddKey(_) => "AddSigningKey",
-            Self::Authorize(_) => "Authorize",
-            Self::Redeem(_) => "RedeemCode",
-            Self::Refresh { .. } => "RefreshToken",
-            Self::Revoke { .. } => "RevokeClientToken",
-            Self::UseAssertion(_) => "UseAssertion",
-            Self::Continue { .. } => "ContinueLogin",
-            Self::Report { .. } => "ReportLogouts",
-            Self::EndRefused(_) => "EndRefusedLogins",
-            Self::Sweep => "SweepLogins",
+            Self::Register { settings, .. } => declare(
+                "RegisterApplication",
+                Kind::ActApproved,
+                V5,
+                Removes::Application(&settings.id),
+            )
+            .plain(),
+            Self::Retire { application, .. } => declare(
+                "RetireClient",
+                Kind::ClientRetired,
+                V5,
+                Removes::Application(application),
+            )
+            .plain(),
+            Self::AddKey(..) => {
+                declare("AddSigningKey", Kind::SigningKeyAdded, V5, Nothing).plain()
+            }
+            Self::Authorize(..) => {
+                declare("Authorize", Kind::ClientAuthorized, V5, Nothing).plain()
+            }
+            Self::Redeem(..) => declare("RedeemCode", Kind::ClientTokenIssued, V5, Nothing).plain(),
+            Self::Refresh { .. } => {
+                declare("RefreshToken", Kind::ClientTokenIssued, V5, Nothing).plain()
+            }
+            // It ends only tokens or single-use codes, none of which survives dropped history.
+            Self::Revoke { .. } => {
+                declare("RevokeClientToken", Kind::ClientTokenRevoked, V5, Nothing).plain()
+            }
+            Self::UseAssertion(..) => {
+                declare("UseAssertion", Kind::ClientAuthenticated, V5, Nothing).plain()
+            }
+            Self::Continue { .. } => {
+                declare("ContinueLogin", Kind::LoginContinued, V5, Nothing).plain()
+            }
+            Self::Report { .. } => {
+                declare("ReportLogouts", Kind::LogoutsReported, V5, Nothing).plain()
+            }
+            Self::EndRefused(..) => {
+                declare("EndRefusedLogins", Kind::LoginsExpired, V5, Nothing).plain()
+            }
+            Self::Sweep => declare("SweepLogins", Kind::LoginsExpired, V5, Nothing).plain(),
         }
     }
 }
@@ -298,6 +318,9 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
         Command::Sweep => client_login::sweep(state, context),
     };
     result.unwrap_or_else(|rejection| {
-        Effect::rejected(rejection, crate::audit::Event::new(command.kind()))
+        Effect::rejected(
+            rejection,
+            crate::audit::Event::new(command.descriptor().kind),
+        )
     })
 }

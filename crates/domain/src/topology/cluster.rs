@@ -9,9 +9,11 @@ use crate::access::approval;
 use crate::access::keys::{self, CheckpointKey, Purpose};
 use crate::access::policy::Policy;
 use crate::access::registration;
+use crate::apply::descriptor::{Descriptor, Removes::Nothing, declare};
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::rules;
+use crate::apply::rules::{V1, V2};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Facts, Kind};
 use crate::auth::authenticator::{allow_list, passkey};
@@ -266,6 +268,24 @@ pub enum Command {
     /// Sets the line's clock back after wrong machine clocks have moved it ahead. Sent by an
     /// operator.
     RepairClock(ClockRepair),
+}
+
+impl Command {
+    pub(crate) fn descriptor(&self) -> Descriptor<'_> {
+        match self {
+            Self::Found(..) => declare("Found", Kind::Founded, V1, Nothing).plain(),
+            Self::AdvanceClock { .. } => {
+                declare("AdvanceClock", Kind::ClockAdvanced, V1, Nothing).plain()
+            }
+            Self::BackUp { .. } => declare("BackUp", Kind::BackupTaken, V1, Nothing).plain(),
+            Self::RaiseRules { .. } => {
+                declare("RaiseRules", Kind::RulesRaised, V1, Nothing).plain()
+            }
+            Self::RepairClock(..) => {
+                declare("RepairClock", Kind::ClockRepaired, V2, Nothing).plain()
+            }
+        }
+    }
 }
 
 pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command) -> Effect {

@@ -7,9 +7,11 @@
 use serde::{Deserialize, Serialize};
 
 use crate::access::policy::Policy;
+use crate::apply::descriptor::{Descriptor, Removes::Nothing, declare};
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::planted::{self, Fault};
+use crate::apply::rules::{V1, V5};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
 use crate::line::LineId;
@@ -142,27 +144,19 @@ pub enum Command {
 }
 
 impl Command {
-    /// Returns the command's name, as stored in the records that deduplicate retried requests.
-    #[must_use]
-    pub fn method(&self) -> &'static str {
+    pub(crate) fn descriptor(&self) -> Descriptor<'_> {
         match self {
-            Self::Degrade => "Degrade",
-            Self::Recover => "Recover",
-            Self::Confirm(_) => "ConfirmProtection",
-        }
-    }
-
-    pub(crate) fn kind(self) -> Kind {
-        match self {
-            Self::Degrade => Kind::ProtectionDegraded,
-            Self::Recover => Kind::ProtectionRecovered,
-            Self::Confirm(_) => Kind::ProtectionConfirmed,
+            Self::Degrade => declare("Degrade", Kind::ProtectionDegraded, V1, Nothing).plain(),
+            Self::Recover => declare("Recover", Kind::ProtectionRecovered, V1, Nothing).plain(),
+            Self::Confirm(..) => {
+                declare("ConfirmProtection", Kind::ProtectionConfirmed, V5, Nothing).plain()
+            }
         }
     }
 }
 
 pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: Command) -> Effect {
-    let event = Event::new(command.kind());
+    let event = Event::new(command.descriptor().kind);
     if !matches!(context.actor, Actor::Node(_)) {
         return Effect::rejected(Rejection::NotAllowed, event);
     }

@@ -9,15 +9,16 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-mod incoming;
 pub mod node;
-mod sealed;
+pub(crate) mod sealed;
 
 pub(crate) use sealed::encrypted_values;
 pub use sealed::{Resealed, SecretLocation};
 
+use crate::apply::descriptor::{Descriptor, Removes::Nothing, declare};
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
+use crate::apply::rules::{V1, V5};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
 use crate::auth::attempts::FORGOTTEN_AFTER_MS;
@@ -188,27 +189,19 @@ pub enum Command {
 }
 
 impl Command {
-    /// The command's name in request deduplication records.
-    #[must_use]
-    pub fn method(&self) -> &'static str {
+    pub(crate) fn descriptor(&self) -> Descriptor<'_> {
         match self {
-            Self::Announce { .. } => "AnnounceKey",
-            Self::Prove { .. } => "ProveKey",
-            Self::Use { .. } => "UseKey",
-            Self::Reseal { .. } => "Reseal",
-            Self::Retire { .. } => "RetireKey",
-            Self::RegisterNode { .. } => "RegisterNodeKey",
-        }
-    }
-
-    pub(crate) fn kind(&self) -> Kind {
-        match self {
-            Self::Announce { .. } => Kind::KeyAnnounced,
-            Self::Prove { .. } => Kind::KeyProved,
-            Self::Use { .. } => Kind::KeyUsed,
-            Self::Reseal { .. } => Kind::ValuesResealed,
-            Self::Retire { .. } => Kind::KeyRetired,
-            Self::RegisterNode { .. } => Kind::NodeKeyRegistered,
+            Self::Announce { .. } => {
+                declare("AnnounceKey", Kind::KeyAnnounced, V1, Nothing).plain()
+            }
+            Self::Prove { .. } => declare("ProveKey", Kind::KeyProved, V1, Nothing).plain(),
+            Self::Use { .. } => declare("UseKey", Kind::KeyUsed, V1, Nothing).plain(),
+            Self::Reseal { values, .. } => declare("Reseal", Kind::ValuesResealed, V1, Nothing)
+                .encrypted(values.iter().map(|value| &value.sealed)),
+            Self::Retire { .. } => declare("RetireKey", Kind::KeyRetired, V1, Nothing).plain(),
+            Self::RegisterNode { .. } => {
+                declare("RegisterNodeKey", Kind::NodeKeyRegistered, V5, Nothing).plain()
+            }
         }
     }
 }
@@ -287,7 +280,7 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
             endorsement,
         } => node::register(state, context, *public, endorsement.as_ref()),
     };
-    let event = Event::new(command.kind()).detail(detail(command));
+    let event = Event::new(command.descriptor().kind).detail(detail(command));
     match result {
         Ok(()) => Effect::done(Answer::Nothing, event),
         Err(rejection) => Effect::rejected(rejection, event),
@@ -487,10 +480,7 @@ fn check_unused(state: &State, now: UnixMs, key: &Key, purpose: Purpose) -> Resu
 /// Returns the id of a retired key that encrypted a value in the command, if any. This happens if
 /// the server encrypted the value before it learnt that the key was retired. Nodes need not keep a
 /// retired key, so the value could become unreadable.
-pub(crate) fn retired_key_in(
-    state: &State,
-    command: &crate::apply::envelope::Command,
-) -> Option<u32> {
+pub(crate) fn retired_key_in(state: &State, command: &Descriptor<'_>) -> Option<u32> {
     let retired: Vec<u32> = state
         .keys
         .iter()
@@ -500,8 +490,9 @@ pub(crate) fn retired_key_in(
     if retired.is_empty() {
         return None;
     }
-    incoming::encrypted_values_in(command)
-        .into_iter()
+    command
+        .encrypted
+        .iter()
         .map(|sealed| sealed.key)
         .find(|key| retired.contains(key))
 }

@@ -322,7 +322,7 @@ fn verifier_of(password: &Password) -> &Sealed {
     verifier
 }
 
-pub(super) fn imported_card_verifier(account: &Imported) -> Option<&Sealed> {
+pub(crate) fn imported_card_verifier(account: &Imported) -> Option<&Sealed> {
     let Imported {
         id: _,          // Directory data.
         participant: _, // Directory data.
@@ -349,7 +349,7 @@ fn seed_of(channel: &Channel) -> Option<&Sealed> {
     }
 }
 
-pub(super) fn requested_card_verifier(act: &Act) -> Option<&Sealed> {
+pub(crate) fn requested_card_verifier(act: &Act) -> Option<&Sealed> {
     match act {
         Act::Create(imported) => imported_card_verifier(imported),
         Act::RegisterCard {
@@ -368,12 +368,12 @@ pub(super) fn requested_card_verifier(act: &Act) -> Option<&Sealed> {
     }
 }
 
-pub(super) enum ProcedureSecret {
+pub(crate) enum ProcedureSecret {
     Seed,
     Code,
 }
 
-pub(super) fn in_channel(channel: &NewChannel) -> Option<(ProcedureSecret, &Sealed)> {
+pub(crate) fn in_channel(channel: &NewChannel) -> Option<(ProcedureSecret, &Sealed)> {
     match channel {
         NewChannel::Authenticator { seed } => Some((ProcedureSecret::Seed, seed)),
         NewChannel::Email { code } => Some((ProcedureSecret::Code, code)),
@@ -404,7 +404,7 @@ fn in_procedure(kind: &change::Kind) -> Option<(ProcedureSecret, &Sealed)> {
     }
 }
 
-pub(super) fn in_setting(setting: &SetUpTarget) -> Option<(ProcedureSecret, &Sealed)> {
+pub(crate) fn in_setting(setting: &SetUpTarget) -> Option<(ProcedureSecret, &Sealed)> {
     match setting {
         SetUpTarget::Channel(channel) | SetUpTarget::Recovery(channel) => in_channel(channel),
         SetUpTarget::Password { code } => Some((ProcedureSecret::Code, code.as_ref()?)),

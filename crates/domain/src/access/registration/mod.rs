@@ -18,8 +18,14 @@ pub use deletion::{Deleted, pending_key as deletion_of};
 use serde::{Deserialize, Serialize};
 
 use crate::access::approval::{self, Act};
+use crate::apply::descriptor::{
+    Descriptor,
+    Removes::{self, Nothing},
+    declare,
+};
 use crate::apply::envelope::{Actor, Command as AnyCommand};
 use crate::apply::outcome::{Answer, Rejection};
+use crate::apply::rules::{V1, V5, needed_if};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Facts, Kind};
 use crate::auth::portal::Portal;
@@ -237,18 +243,25 @@ pub enum Command {
 }
 
 impl Command {
-    pub(crate) fn kind(&self) -> Kind {
+    pub(crate) fn descriptor(&self) -> Descriptor<'_> {
         match self {
-            Self::Register { .. } | Self::Delete { .. } => Kind::RegistrationApproved,
-            Self::Retire { .. } => Kind::CallerRetired,
-        }
-    }
-
-    pub(crate) fn method(&self) -> &'static str {
-        match self {
-            Self::Register { .. } => "Register",
-            Self::Retire { .. } => "Retire",
-            Self::Delete { .. } => "DeleteCaller",
+            Self::Register { registering, .. } => {
+                let rules = needed_if(registering.drill, V5);
+                declare(
+                    "Register",
+                    Kind::RegistrationApproved,
+                    rules,
+                    Removes::Caller(&registering.holder),
+                )
+                .plain()
+            }
+            Self::Retire { holder, .. } => {
+                declare("Retire", Kind::CallerRetired, V1, Removes::Caller(holder)).plain()
+            }
+            // A caller must be retired before it is deleted.
+            Self::Delete { .. } => {
+                declare("DeleteCaller", Kind::RegistrationApproved, V1, Nothing).plain()
+            }
         }
     }
 }

@@ -4,7 +4,10 @@ use serde::{Deserialize, Serialize};
 
 use super::carry_out::{self, Person};
 use super::{Act, Kind, PROCEDURES_MAX, Reason, count_failure, own_procedure};
+use crate::access::keys::sealed::in_channel;
+use crate::apply::descriptor::{Descriptor, Removes, declare};
 use crate::apply::outcome::{Answer, Rejection};
+use crate::apply::rules::V5;
 use crate::apply::{Context, Effect};
 use crate::audit::{self, Event};
 use crate::auth::authenticator::passkey::{self, SecondHalf};
@@ -69,24 +72,43 @@ pub enum Operation {
 }
 
 impl Operation {
-    pub(crate) fn kind(&self) -> audit::Kind {
+    pub(crate) fn descriptor(&self) -> Descriptor<'_> {
         match self {
-            Self::BeginAddition { .. } => audit::Kind::AdditionBegun,
-            Self::ConfirmAddition { .. } => audit::Kind::AuthenticatorAdded,
-            Self::Rename { .. } => audit::Kind::AuthenticatorRenamed,
-            Self::Remove { .. } => audit::Kind::AuthenticatorRemoved,
-            Self::SetRecoveryCodes { .. } => audit::Kind::RecoveryCodesCreated,
-        }
-    }
-
-    /// The operation's name in request deduplication records.
-    pub(crate) fn method(&self) -> &'static str {
-        match self {
-            Self::BeginAddition { .. } => "BeginAddAuthenticator",
-            Self::ConfirmAddition { .. } => "ConfirmAddAuthenticator",
-            Self::Rename { .. } => "RenameAuthenticator",
-            Self::Remove { .. } => "RemoveAuthenticator",
-            Self::SetRecoveryCodes { .. } => "CreateRecoveryCodes",
+            Self::BeginAddition { channel, .. } => declare(
+                "BeginAddAuthenticator",
+                audit::Kind::AdditionBegun,
+                V5,
+                Removes::Authenticators,
+            )
+            .encrypted(in_channel(channel).map(|(_, value)| value)),
+            Self::ConfirmAddition { .. } => declare(
+                "ConfirmAddAuthenticator",
+                audit::Kind::AuthenticatorAdded,
+                V5,
+                Removes::Authenticators,
+            )
+            .plain(),
+            Self::Rename { .. } => declare(
+                "RenameAuthenticator",
+                audit::Kind::AuthenticatorRenamed,
+                V5,
+                Removes::Authenticators,
+            )
+            .plain(),
+            Self::Remove { .. } => declare(
+                "RemoveAuthenticator",
+                audit::Kind::AuthenticatorRemoved,
+                V5,
+                Removes::Authenticators,
+            )
+            .plain(),
+            Self::SetRecoveryCodes { .. } => declare(
+                "CreateRecoveryCodes",
+                audit::Kind::RecoveryCodesCreated,
+                V5,
+                Removes::Authenticators,
+            )
+            .plain(),
         }
     }
 }

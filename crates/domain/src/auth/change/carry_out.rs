@@ -61,7 +61,9 @@ impl Person {
 pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command) -> Effect {
     let person = match person(state, context, command) {
         Ok(person) => person,
-        Err(rejection) => return Effect::rejected(rejection, Event::new(command.kind())),
+        Err(rejection) => {
+            return Effect::rejected(rejection, Event::new(command.descriptor().kind));
+        }
     };
     match command {
         Command::Password {
@@ -165,7 +167,7 @@ fn person(state: &State, context: &Context<'_>, command: &Command) -> Result<Per
     };
     let account = state.account(&token.account).ok_or(Rejection::TokenEnded)?;
     Ok(Person {
-        event: Event::for_account(command.kind(), account)
+        event: Event::for_account(command.descriptor().kind, account)
             .at(token.portal(), token.method())
             .by(&account.id),
         account: account.clone(),

@@ -12,6 +12,13 @@ pub(crate) use authenticators::check_new_channel;
 pub(crate) use carry_out::{apply, count_failure, own_procedure, use_step_up};
 pub(crate) use confirm_email::mark_confirmed;
 
+use crate::access::keys::sealed::in_channel;
+use crate::apply::descriptor::{
+    Descriptor,
+    Removes::{self, Nothing},
+    declare,
+};
+use crate::apply::rules::{V2, V5, V6, for_card, for_code, needed_if};
 use crate::audit::{self};
 use crate::auth::authenticator::AuthenticatorId;
 use crate::auth::authenticator::passkey::Assertion;
@@ -231,14 +238,58 @@ pub enum StepUpProof {
 }
 
 impl Command {
-    pub(crate) fn kind(&self) -> audit::Kind {
+    pub(crate) fn descriptor(&self) -> Descriptor<'_> {
         match self {
-            Self::Password { .. } => audit::Kind::PasswordChanged,
-            Self::BeginStepUp { .. } => audit::Kind::StepUpBegun,
-            Self::VerifyStepUp { .. } => audit::Kind::StepUpVerified,
-            Self::BeginReplacement { .. } => audit::Kind::ReplacementBegun,
-            Self::ConfirmReplacement { .. } => audit::Kind::ChannelReplaced,
-            Self::Authenticators { operation, .. } => operation.kind(),
+            Self::Password { password, kept, .. } => {
+                let rules = needed_if(kept.is_some(), V6);
+                declare(
+                    "ChangePassword",
+                    audit::Kind::PasswordChanged,
+                    rules,
+                    Removes::Authenticators,
+                )
+                .encrypted([password])
+            }
+            Self::BeginStepUp { act, code, .. } => {
+                let rules = needed_if(
+                    matches!(
+                        act,
+                        Act::ManageAuthenticators | Act::ApproveChanges(_) | Act::ConfirmEmail(_)
+                    ),
+                    V5,
+                );
+                declare("BeginStepUp", audit::Kind::StepUpBegun, rules, Nothing).encrypted(code)
+            }
+            Self::VerifyStepUp { proof, .. } => {
+                let rules = match proof {
+                    StepUpProof::Card(card) => for_card(card.as_ref()),
+                    StepUpProof::RejectedCard(_) => V2,
+                    StepUpProof::Passkey(_) => V5,
+                    StepUpProof::Code(code) => for_code(code),
+                };
+                declare("VerifyStepUp", audit::Kind::StepUpVerified, rules, Nothing).plain()
+            }
+            Self::BeginReplacement { channel, .. } => {
+                let rules = needed_if(*channel == NewChannel::Passkey, V5);
+                declare(
+                    "BeginReplaceChannel",
+                    audit::Kind::ReplacementBegun,
+                    rules,
+                    Nothing,
+                )
+                .encrypted(in_channel(channel).map(|(_, value)| value))
+            }
+            Self::ConfirmReplacement { proof, .. } => {
+                let rules = for_code(proof);
+                declare(
+                    "ConfirmReplaceChannel",
+                    audit::Kind::ChannelReplaced,
+                    rules,
+                    Removes::Accounts,
+                )
+                .plain()
+            }
+            Self::Authenticators { operation, .. } => operation.descriptor(),
         }
     }
 

@@ -15,7 +15,14 @@ mod second_proof;
 use confirm::{Confirmation, confirm};
 
 use crate::access::canary;
+use crate::access::keys::sealed::{in_channel, in_setting};
+use crate::apply::descriptor::{
+    Descriptor,
+    Removes::{self, Nothing},
+    declare,
+};
 use crate::apply::outcome::{Answer, Rejection};
+use crate::apply::rules::{V1, V2, V5, V6, for_card, for_code};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
 use crate::auth::authenticator::recovery::{self, Recovery};
@@ -254,12 +261,58 @@ pub enum Command {
 }
 
 impl Command {
-    pub(crate) fn kind(&self) -> Kind {
+    pub(crate) fn descriptor(&self) -> Descriptor<'_> {
         match self {
-            Self::Request { .. } => Kind::ActivationRequested,
-            Self::Begin { .. } => Kind::InitiationBegun,
-            Self::Confirm { .. } | Self::ConfirmWith { .. } => Kind::Initiated,
-            Self::Recover(_) => Kind::RecoveryCodeUsed,
+            Self::Request { code, .. } => {
+                declare("RequestActivation", Kind::ActivationRequested, V1, Nothing).encrypted(code)
+            }
+            Self::Begin {
+                setting, second, ..
+            } => {
+                let rules = match (setting, second) {
+                    (SetUpTarget::Channel(NewChannel::Passkey) | SetUpTarget::Recovery(_), _)
+                    | (_, SecondProof::PasswordAndHalf { .. }) => V5,
+                    (_, SecondProof::CardSignature(card)) => for_card(card.as_ref()),
+                    (_, SecondProof::RejectedCard(_)) => V2,
+                    (
+                        _,
+                        SecondProof::CardPassword(_)
+                        | SecondProof::IssuedHalf { .. }
+                        | SecondProof::CurrentPassword(_),
+                    ) => V1,
+                };
+                declare("BeginInitiation", Kind::InitiationBegun, rules, Nothing)
+                    .encrypted(in_setting(setting).map(|(_, value)| value))
+            }
+            Self::Confirm {
+                proof, password, ..
+            } => {
+                let rules = for_code(proof);
+                declare(
+                    "ConfirmInitiation",
+                    Kind::Initiated,
+                    rules,
+                    Removes::Authenticators,
+                )
+                .encrypted(password)
+            }
+            Self::ConfirmWith {
+                additions,
+                password,
+                ..
+            } => {
+                let rules = if additions.is_confirmed { V6 } else { V5 };
+                declare(
+                    "ConfirmInitiation",
+                    Kind::Initiated,
+                    rules,
+                    Removes::Authenticators,
+                )
+                .encrypted(password)
+            }
+            // It ends only tokens or single-use codes, none of which survives dropped history.
+            Self::Recover(request) => declare("BeginRecovery", Kind::RecoveryCodeUsed, V5, Nothing)
+                .encrypted(in_channel(&request.channel).map(|(_, value)| value)),
         }
     }
 }
@@ -267,7 +320,9 @@ impl Command {
 pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command) -> Effect {
     let front_end = match may_initiate(state, context, command) {
         Ok(front_end) => front_end.clone(),
-        Err(rejection) => return Effect::rejected(rejection, Event::new(command.kind())),
+        Err(rejection) => {
+            return Effect::rejected(rejection, Event::new(command.descriptor().kind));
+        }
     };
     match command {
         Command::Request {

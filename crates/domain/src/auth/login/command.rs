@@ -4,29 +4,16 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Login, PasskeyLogin, Subject};
-use crate::access::canary;
-use crate::access::registration::CallerId;
-use crate::apply::envelope::Actor;
-use crate::apply::outcome::{Answer, Rejection};
-use crate::apply::{self, Context, Effect};
-use crate::audit::{Event, Kind};
-use crate::auth::attempts::{Attempts, FORGOTTEN_AFTER_MS};
+use super::{PasskeyLogin, Subject};
+use crate::apply::descriptor::{Descriptor, Removes::Nothing, declare};
+use crate::apply::rules::{V1, V2, V5, for_card, for_code, needed_if};
+use crate::audit::Kind;
 use crate::auth::authenticator::passkey::Assertion;
 use crate::auth::card::CardRejection;
-use crate::auth::factor::{CardProof, Channel, ChannelKind, CodeProof, Method, Sealed, Verdict};
-use crate::auth::portal::{LandingOption, Portal};
+use crate::auth::factor::{CardProof, CodeProof, Method, Sealed, Verdict};
+use crate::auth::portal::LandingOption;
 use crate::auth::token::TokenId;
-use crate::directory::account::{Account, Class};
-use crate::directory::participant;
-use crate::primitives::digest::Digest;
-use crate::primitives::id::{AccountId, FrontEndId, LoginId};
-use crate::primitives::table::{Expires, Record};
-use crate::primitives::time::UnixMs;
-use crate::removal::Removal;
-use crate::removal::hold::{self, Credential};
-use crate::schedule::session::AccessTarget;
-use crate::state::State;
+use crate::primitives::id::{AccountId, LoginId};
 
 /// The steps of a login, and related commands.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -107,13 +94,32 @@ pub enum Proof {
 }
 
 impl Command {
-    pub(crate) fn kind(&self) -> Kind {
+    pub(crate) fn descriptor(&self) -> Descriptor<'_> {
         match self {
-            Self::Begin { .. } => Kind::LoginBegun,
-            Self::Resend { .. } => Kind::CodeResent,
-            Self::Verify { .. } | Self::Passkey(_) => Kind::LoginVerified,
-            Self::Unheard { .. } => Kind::AttemptsUnheard,
-            Self::Rehash { .. } => Kind::PasswordRehashed,
+            Self::Begin { option, code, .. } => {
+                let rules = needed_if(matches!(option, LandingOption::SingleSignOn { .. }), V5);
+                declare("BeginLogin", Kind::LoginBegun, rules, Nothing).encrypted(code)
+            }
+            Self::Resend { code, .. } => {
+                declare("ResendCode", Kind::CodeResent, V1, Nothing).encrypted(code)
+            }
+            Self::Verify { proof, .. } => {
+                let rules = match proof {
+                    Proof::Card(card) => for_card(card.as_ref()),
+                    Proof::RejectedCard(_) => V2,
+                    Proof::Passkey(_) => V5,
+                    Proof::Code(code) => for_code(code),
+                    Proof::None => V1,
+                };
+                declare("VerifyFactor", Kind::LoginVerified, rules, Nothing).plain()
+            }
+            Self::Unheard { .. } => declare("Unheard", Kind::AttemptsUnheard, V1, Nothing).plain(),
+            Self::Rehash { verifier, .. } => {
+                declare("Rehash", Kind::PasswordRehashed, V1, Nothing).encrypted([verifier])
+            }
+            Self::Passkey(..) => {
+                declare("LogInWithPasskey", Kind::LoginVerified, V5, Nothing).plain()
+            }
         }
     }
 }

@@ -13,7 +13,13 @@ mod decide;
 pub(crate) use decide::apply;
 
 use crate::access::approval;
+use crate::apply::descriptor::{
+    Descriptor,
+    Removes::{self, Nothing},
+    declare,
+};
 use crate::apply::outcome::Rejection;
+use crate::apply::rules::V1;
 use crate::audit::Kind;
 use crate::auth::factor::Method;
 use crate::directory::account::Account;
@@ -329,17 +335,16 @@ pub enum Command {
 }
 
 impl Command {
-    pub(crate) fn kind(&self) -> Kind {
+    pub(crate) fn descriptor(&self) -> Descriptor<'_> {
         match self {
-            Self::Say { .. } => Kind::MigrationProposed,
-            Self::Enrol { .. } => Kind::EnrolmentSet,
-        }
-    }
-
-    pub(crate) fn method(&self) -> &'static str {
-        match self {
-            Self::Say { .. } => "SayMigration",
-            Self::Enrol { .. } => "Enrol",
+            Self::Say { change, .. } => declare(
+                "SayMigration",
+                Kind::MigrationProposed,
+                V1,
+                Removes::Methods(change),
+            )
+            .plain(),
+            Self::Enrol { .. } => declare("Enrol", Kind::EnrolmentSet, V1, Nothing).plain(),
         }
     }
 }

@@ -66,7 +66,9 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
             reason,
         } => match authorise_target(state, context, account, token.as_ref()) {
             Ok(found) => stolen::report(state, context, found, reason),
-            Err(rejection) => reject_for_account(rejection, Event::new(command.kind()), account),
+            Err(rejection) => {
+                reject_for_account(rejection, Event::new(command.descriptor().kind), account)
+            }
         },
         Command::RevokeOtp { account, reason } => revoke_otp(state, context, account, reason),
         Command::RevokeAuthenticator {
@@ -77,7 +79,7 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
         } => authorise_target(state, context, account, token.as_ref())
             .and_then(|found| revoke_authenticator(state, context, found, *authenticator, reason))
             .unwrap_or_else(|rejection| {
-                reject_for_account(rejection, Event::new(command.kind()), account)
+                reject_for_account(rejection, Event::new(command.descriptor().kind), account)
             }),
         Command::RevokeCard {
             account,

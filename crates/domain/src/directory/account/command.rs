@@ -1,26 +1,24 @@
 //! The commands that administer accounts.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
-use std::net::IpAddr;
-
 use serde::{Deserialize, Serialize};
 
-use super::{Imported, import, review, roles};
+use super::{Imported, import, review};
+use crate::access::keys::sealed::imported_card_verifier;
+use crate::apply::descriptor::{
+    Descriptor,
+    Removes::{self, Nothing},
+    declare,
+};
+use crate::apply::rules::{V1, V5, V6, for_new_account};
 use crate::audit::Kind;
-use crate::auth::attempts::Attempts;
 use crate::auth::authenticator::AuthenticatorId;
-use crate::auth::factor::{Card, Method, Otp, Password, Reset, Sealed};
-use crate::auth::migration::Methods;
+use crate::auth::factor::{Method, Sealed};
 use crate::auth::token::TokenId;
 use crate::directory::participant::Participant;
 use crate::primitives::digest::Digest;
-use crate::primitives::encoding;
-use crate::primitives::id::{AccountId, CardNumber, OperatorId, ParticipantId};
-use crate::primitives::table::Record;
+use crate::primitives::id::AccountId;
 use crate::primitives::time::UnixMs;
 use crate::sso::role::Role;
-use crate::sso::subject::SubjectId;
 
 /// An account administration command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -174,22 +172,82 @@ pub enum Command {
 }
 
 impl Command {
-    pub(crate) fn kind(&self) -> Kind {
+    /// The id of the account or participant that the command is about.
+    #[must_use]
+    pub fn subject(&self) -> Option<String> {
         match self {
-            Self::ApproveImport { .. } => Kind::ActApproved,
-            Self::Import { .. } | Self::ImportRoles { .. } => Kind::AccountsImported,
-            Self::RemoveRole { .. } => Kind::RoleRemoved,
-            Self::Suspend { .. } => Kind::AccountSuspended,
-            Self::ReportStolen { .. } => Kind::AccountReportedStolen,
-            Self::RevokeOtp { .. } => Kind::OtpRevoked,
-            Self::RevokeAuthenticator { .. } => Kind::AuthenticatorRemoved,
-            Self::RevokeCard { .. } => Kind::CardRevoked,
-            Self::DisableMethod { .. } => Kind::MethodsSet,
-            Self::SetTitle { .. } => Kind::AccountRenamed,
-            Self::SetParticipant { .. } => Kind::ParticipantSet,
-            Self::IssueActivationCode { .. } => Kind::ActivationIssued,
-            Self::EndTokens { .. } => Kind::TokensEnded,
-            Self::Review { .. } => Kind::ActReviewed,
+            Self::Suspend { account, .. }
+            | Self::RevokeOtp { account, .. }
+            | Self::RevokeAuthenticator { account, .. }
+            | Self::ReportStolen { account, .. }
+            | Self::RevokeCard { account, .. }
+            | Self::RemoveRole { account, .. }
+            | Self::DisableMethod { account, .. }
+            | Self::SetTitle { account, .. }
+            | Self::IssueActivationCode { account, .. }
+            | Self::EndTokens { account, .. } => Some(account.to_string()),
+            Self::SetParticipant { participant, .. } => Some(participant.id.to_string()),
+            Self::ApproveImport { .. }
+            | Self::Import { .. }
+            | Self::ImportRoles { .. }
+            | Self::Review { .. } => None,
+        }
+    }
+
+    pub(crate) fn descriptor(&self) -> Descriptor<'_> {
+        match self {
+            Self::ApproveImport { .. } => {
+                declare("ApproveImport", Kind::ActApproved, V1, Nothing).plain()
+            }
+            Self::Import { accounts, .. } => {
+                let rules = accounts.iter().map(for_new_account).max().unwrap_or(V1);
+                declare("Import", Kind::AccountsImported, rules, Nothing)
+                    .encrypted(accounts.iter().filter_map(imported_card_verifier))
+            }
+            Self::ImportRoles { .. } => {
+                declare("ImportRoles", Kind::AccountsImported, V5, Nothing).plain()
+            }
+            Self::RemoveRole { .. } => {
+                declare("RemoveRole", Kind::RoleRemoved, V5, Removes::Accounts).plain()
+            }
+            Self::Suspend { .. } => {
+                declare("Suspend", Kind::AccountSuspended, V1, Removes::Accounts).plain()
+            }
+            Self::ReportStolen { .. } => declare(
+                "ReportAccountStolen",
+                Kind::AccountReportedStolen,
+                V6,
+                Removes::Accounts,
+            )
+            .plain(),
+            Self::RevokeOtp { .. } => {
+                declare("RevokeOtp", Kind::OtpRevoked, V1, Removes::Accounts).plain()
+            }
+            Self::RevokeAuthenticator { .. } => declare(
+                "RevokeAuthenticator",
+                Kind::AuthenticatorRemoved,
+                V5,
+                Removes::Accounts,
+            )
+            .plain(),
+            Self::RevokeCard { .. } => {
+                declare("RevokeCard", Kind::CardRevoked, V1, Removes::Accounts).plain()
+            }
+            Self::DisableMethod { .. } => {
+                declare("DisableMethod", Kind::MethodsSet, V1, Removes::Accounts).plain()
+            }
+            Self::SetTitle { .. } => declare("SetTitle", Kind::AccountRenamed, V1, Nothing).plain(),
+            Self::SetParticipant { .. } => {
+                declare("SetParticipant", Kind::ParticipantSet, V1, Nothing).plain()
+            }
+            // It ends only tokens or single-use codes, none of which survives dropped history.
+            Self::IssueActivationCode { code, .. } => {
+                declare("IssueActivationCode", Kind::ActivationIssued, V1, Nothing)
+                    .encrypted([code])
+            }
+            // It ends only tokens or single-use codes, none of which survives dropped history.
+            Self::EndTokens { .. } => declare("EndTokens", Kind::TokensEnded, V1, Nothing).plain(),
+            Self::Review { .. } => declare("ReviewAct", Kind::ActReviewed, V1, Nothing).plain(),
         }
     }
 }

@@ -46,7 +46,7 @@ impl Person {
 }
 
 pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command) -> Effect {
-    let event = Event::new(command.kind());
+    let event = Event::new(command.descriptor().kind);
     let person = match person(state, context, command.token()) {
         Ok(person) => person,
         Err(rejection) => return Effect::rejected(rejection, event),

@@ -25,6 +25,13 @@ pub(crate) use limit::approves_removal;
 use imbl::OrdSet;
 
 use crate::access::approval;
+use crate::access::keys::sealed::requested_card_verifier;
+use crate::apply::descriptor::{
+    Descriptor,
+    Removes::{self, Nothing},
+    declare,
+};
+use crate::apply::rules::{V1, V2, V5, for_new_account, needed_if};
 use crate::audit;
 use crate::auth::change;
 use crate::auth::factor::{Method, Sealed};
@@ -440,33 +447,61 @@ pub enum Command {
 }
 
 impl Command {
-    /// Returns the command's name, as stored in the records that deduplicate retried requests.
-    #[must_use]
-    pub fn method(&self) -> &'static str {
+    pub(crate) fn descriptor(&self) -> Descriptor<'_> {
         match self {
-            Self::Make { .. } => "MakeChangeRequest",
-            Self::Approve { .. } => "ApproveChangeRequest",
-            Self::Reject { .. } => "RejectChangeRequest",
-            Self::Withdraw { .. } => "WithdrawChangeRequest",
-            Self::MakeAddresses { .. } => "CreateEmailRequests",
-            Self::MakeGrants { .. } => "CreateRoleRequests",
-            Self::DecideMany { .. } => "DecideChangeRequests",
-        }
-    }
-
-    pub(crate) fn kind(&self) -> audit::Kind {
-        match self {
-            Self::Make { .. } | Self::MakeAddresses { .. } | Self::MakeGrants { .. } => {
-                audit::Kind::ChangeRequested
+            Self::Make { act, .. } => {
+                let rules = for_change(act);
+                declare(
+                    "MakeChangeRequest",
+                    audit::Kind::ChangeRequested,
+                    rules,
+                    Nothing,
+                )
+                .encrypted(requested_card_verifier(act))
             }
-            Self::DecideMany { decision, .. } => match decision {
-                Decision::Approved => audit::Kind::ChangeApproved,
-                Decision::Rejected { .. } => audit::Kind::ChangeRejected,
-                Decision::Withdrawn => audit::Kind::ChangeWithdrawn,
-            },
-            Self::Approve { .. } => audit::Kind::ChangeApproved,
-            Self::Reject { .. } => audit::Kind::ChangeRejected,
-            Self::Withdraw { .. } => audit::Kind::ChangeWithdrawn,
+            Self::Approve { .. } => declare(
+                "ApproveChangeRequest",
+                audit::Kind::ChangeApproved,
+                V1,
+                Removes::Accounts,
+            )
+            .plain(),
+            Self::Reject { .. } => declare(
+                "RejectChangeRequest",
+                audit::Kind::ChangeRejected,
+                V1,
+                Nothing,
+            )
+            .plain(),
+            Self::Withdraw { .. } => declare(
+                "WithdrawChangeRequest",
+                audit::Kind::ChangeWithdrawn,
+                V1,
+                Nothing,
+            )
+            .plain(),
+            Self::MakeAddresses { .. } => declare(
+                "CreateEmailRequests",
+                audit::Kind::ChangeRequested,
+                V5,
+                Nothing,
+            )
+            .plain(),
+            Self::MakeGrants { .. } => declare(
+                "CreateRoleRequests",
+                audit::Kind::ChangeRequested,
+                V5,
+                Nothing,
+            )
+            .plain(),
+            Self::DecideMany { decision, .. } => {
+                let kind = match decision {
+                    Decision::Approved => audit::Kind::ChangeApproved,
+                    Decision::Rejected { .. } => audit::Kind::ChangeRejected,
+                    Decision::Withdrawn => audit::Kind::ChangeWithdrawn,
+                };
+                declare("DecideChangeRequests", kind, V5, Removes::Accounts).plain()
+            }
         }
     }
 
@@ -480,5 +515,21 @@ impl Command {
             | Self::MakeGrants { token, .. }
             | Self::DecideMany { token, .. } => Some(token),
         }
+    }
+}
+
+fn for_change(act: &Act) -> u32 {
+    match act {
+        Act::Create(account) => for_new_account(account),
+        Act::GrantRole(_) => V5,
+        Act::RegisterCard { number, .. } => needed_if(number.needs_rules_v2(), V2),
+        Act::Resume
+        | Act::Unlock(_)
+        | Act::SetEmail(_)
+        | Act::ResetPassword
+        | Act::ResetChannel
+        | Act::ResetBoth
+        | Act::Delete
+        | Act::AllowMethod(_) => V1,
     }
 }

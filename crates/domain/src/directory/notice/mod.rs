@@ -9,8 +9,10 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::apply::descriptor::{Descriptor, Removes::Nothing, declare};
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
+use crate::apply::rules::{V1, V5, needed_if};
 use crate::apply::{Context, Effect};
 use crate::audit::{self, Event};
 use crate::auth::factor::{ChannelKind, Method};
@@ -476,25 +478,24 @@ pub enum Command {
 }
 
 impl Command {
-    pub(crate) fn kind(&self) -> audit::Kind {
+    pub(crate) fn descriptor(&self) -> Descriptor<'_> {
         match self {
-            Self::Remind { .. } => audit::Kind::RemindersSent,
-            Self::TellForgotten(_) => audit::Kind::ForgottenTold,
-            Self::Sent { .. } => audit::Kind::NoticeSent,
-        }
-    }
-
-    pub(crate) fn method(&self) -> &'static str {
-        match self {
-            Self::Remind { .. } => "Remind",
-            Self::TellForgotten(_) => "TellForgotten",
-            Self::Sent { .. } => "NoticeSent",
+            Self::Remind { token, .. } => {
+                let rules = needed_if(token.is_some(), V5);
+                declare("Remind", audit::Kind::RemindersSent, rules, Nothing).plain()
+            }
+            Self::TellForgotten(..) => {
+                declare("TellForgotten", audit::Kind::ForgottenTold, V1, Nothing).plain()
+            }
+            Self::Sent { .. } => {
+                declare("NoticeSent", audit::Kind::NoticeSent, V1, Nothing).plain()
+            }
         }
     }
 }
 
 pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command) -> Effect {
-    let event = Event::new(command.kind());
+    let event = Event::new(command.descriptor().kind);
     match command {
         Command::Remind {
             accounts,

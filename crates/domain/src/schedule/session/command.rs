@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::{Act, Evidence, Fencing, Reply, unplanned};
+use crate::apply::descriptor::{Descriptor, Removes::Nothing, declare};
+use crate::apply::rules::{V1, V5, V6, needed_if};
 use crate::audit;
 use crate::primitives::digest::Digest;
 use crate::primitives::id::{NodeId, SessionId};
@@ -138,42 +140,60 @@ pub enum Command {
 }
 
 impl Command {
-    pub(crate) fn kind(&self) -> audit::Kind {
+    pub(crate) fn descriptor(&self) -> Descriptor<'_> {
         match self {
-            Self::Approve { .. } => audit::Kind::ActApproved,
-            Self::Open { .. } | Self::OpenShadow { .. } => audit::Kind::SessionOpened,
-            Self::ConfirmOpen { .. } => audit::Kind::SessionConfirmed,
-            Self::BranchStart { .. } | Self::BeginUnplanned { .. } => audit::Kind::BranchStarted,
-            Self::Adopt { .. } => audit::Kind::SessionAdopted,
-            Self::Start { .. } => audit::Kind::SessionStarted,
-            Self::Close { .. } => audit::Kind::SessionClosed,
-            Self::RollOver { .. } => audit::Kind::RolledOver,
-            Self::Abandon { .. } | Self::Resume { .. } => audit::Kind::SessionAbandoned,
-            Self::CancelShadow { .. } => audit::Kind::ShadowCancelled,
-            Self::DeferResume { .. } => audit::Kind::ResumeDeferred,
-            Self::Miss { .. } => audit::Kind::SessionMissed,
-            Self::AnswerHolds { .. } => audit::Kind::HoldsAnswered,
-        }
-    }
-
-    pub(crate) fn method(&self) -> &'static str {
-        match self {
-            Self::Approve { .. } => "Approve",
-            Self::Open { .. } => "OpenSession",
-            Self::ConfirmOpen { .. } => "ConfirmOpen",
-            Self::BranchStart { .. } => "BranchStart",
-            Self::BeginUnplanned { .. } => "BeginUnplanned",
-            Self::Adopt { .. } => "AdoptSession",
-            Self::Start { .. } => "StartSession",
-            Self::Close { .. } => "CloseSession",
-            Self::RollOver { .. } => "RollOver",
-            Self::Abandon { .. } => "AbandonSession",
-            Self::AnswerHolds { .. } => "AnswerHolds",
-            Self::OpenShadow { .. } => "OpenShadow",
-            Self::CancelShadow { .. } => "CancelShadow",
-            Self::DeferResume { .. } => "DeferResume",
-            Self::Miss { .. } => "MissSession",
-            Self::Resume { .. } => "ResumePrimary",
+            Self::Approve { act, .. } => {
+                let rules = needed_if(matches!(act, Act::Resume(_)), V5);
+                declare("Approve", audit::Kind::ActApproved, rules, Nothing).plain()
+            }
+            Self::Open { .. } => {
+                declare("OpenSession", audit::Kind::SessionOpened, V1, Nothing).plain()
+            }
+            Self::ConfirmOpen { .. } => {
+                declare("ConfirmOpen", audit::Kind::SessionConfirmed, V1, Nothing).plain()
+            }
+            Self::BranchStart { .. } => {
+                declare("BranchStart", audit::Kind::BranchStarted, V1, Nothing).plain()
+            }
+            Self::BeginUnplanned { .. } => {
+                declare("BeginUnplanned", audit::Kind::BranchStarted, V1, Nothing).plain()
+            }
+            Self::Adopt { .. } => {
+                declare("AdoptSession", audit::Kind::SessionAdopted, V1, Nothing).plain()
+            }
+            Self::Start { .. } => {
+                declare("StartSession", audit::Kind::SessionStarted, V1, Nothing).plain()
+            }
+            Self::Close { .. } => {
+                declare("CloseSession", audit::Kind::SessionClosed, V1, Nothing).plain()
+            }
+            // It copies its removals from the must-repeat items.
+            Self::RollOver { replies, .. } => {
+                let rules = needed_if(replies.values().any(|reply| *reply == Reply::Held), V6);
+                declare("RollOver", audit::Kind::RolledOver, rules, Nothing).plain()
+            }
+            Self::Abandon { .. } => {
+                declare("AbandonSession", audit::Kind::SessionAbandoned, V1, Nothing).plain()
+            }
+            Self::AnswerHolds { replies, .. } => {
+                let rules = needed_if(replies.values().any(|reply| *reply == Reply::Held), V6);
+                declare("AnswerHolds", audit::Kind::HoldsAnswered, rules, Nothing).plain()
+            }
+            Self::OpenShadow { .. } => {
+                declare("OpenShadow", audit::Kind::SessionOpened, V5, Nothing).plain()
+            }
+            Self::CancelShadow { .. } => {
+                declare("CancelShadow", audit::Kind::ShadowCancelled, V5, Nothing).plain()
+            }
+            Self::DeferResume { .. } => {
+                declare("DeferResume", audit::Kind::ResumeDeferred, V5, Nothing).plain()
+            }
+            Self::Miss { .. } => {
+                declare("MissSession", audit::Kind::SessionMissed, V5, Nothing).plain()
+            }
+            Self::Resume { .. } => {
+                declare("ResumePrimary", audit::Kind::SessionAbandoned, V5, Nothing).plain()
+            }
         }
     }
 

@@ -26,7 +26,7 @@ pub(crate) fn apply(
     context: &Context<'_>,
     command: &Command,
 ) -> Effect {
-    let event = Event::new(command.kind());
+    let event = Event::new(command.descriptor().kind);
     let mut further = Vec::new();
     let result = check_line(line, command).and_then(|()| match command {
         Command::Approve { act, plan } => approve(state, context, act, *plan),

@@ -9,8 +9,10 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::access::script::{self, ScriptOperation};
+use crate::apply::descriptor::{Descriptor, Removes::Nothing, declare};
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
+use crate::apply::rules::{V1, V3, needed_if};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Facts, Kind};
 use crate::line::LineId;
@@ -196,31 +198,34 @@ pub enum Command {
 }
 
 impl Command {
-    /// Returns the command's name, as stored in the records that deduplicate retried requests.
+    /// The command's name, for logs.
     #[must_use]
     pub fn method(&self) -> &'static str {
-        match self {
-            Self::SwitchStart { .. } => "SwitchStart",
-            Self::SwitchDone { .. } => "SwitchDone",
-            Self::SwitchGivenUp { .. } => "SwitchGivenUp",
-            Self::ChangeNodes { .. } => "ChangeNodes",
-            Self::NodesSettled { .. } => "NodesSettled",
-        }
+        self.descriptor().method
     }
 
-    pub(crate) fn kind(&self) -> Kind {
+    pub(crate) fn descriptor(&self) -> Descriptor<'_> {
         match self {
-            Self::SwitchStart { .. } => Kind::SwitchStarted,
-            Self::SwitchDone { .. } => Kind::SwitchDone,
-            Self::SwitchGivenUp { .. } => Kind::SwitchGivenUp,
-            Self::ChangeNodes { .. } => Kind::ActApproved,
-            Self::NodesSettled { .. } => Kind::NodesSettled,
+            Self::SwitchStart { .. } => {
+                declare("SwitchStart", Kind::SwitchStarted, V1, Nothing).plain()
+            }
+            Self::SwitchDone { .. } => declare("SwitchDone", Kind::SwitchDone, V1, Nothing).plain(),
+            Self::ChangeNodes { change, .. } => {
+                let rules = needed_if(change.moved.is_some(), V3);
+                declare("ChangeNodes", Kind::ActApproved, rules, Nothing).plain()
+            }
+            Self::NodesSettled { .. } => {
+                declare("NodesSettled", Kind::NodesSettled, V1, Nothing).plain()
+            }
+            Self::SwitchGivenUp { .. } => {
+                declare("SwitchGivenUp", Kind::SwitchGivenUp, V1, Nothing).plain()
+            }
         }
     }
 }
 
 pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command) -> Effect {
-    let mut event = Event::new(command.kind());
+    let mut event = Event::new(command.descriptor().kind);
     let detail = match command {
         Command::SwitchStart { to, reason } => start(state, context, to, reason),
         Command::SwitchDone { to } => {

@@ -20,7 +20,9 @@ pub use self::change::{Change, check_change};
 pub use self::ledger::RecordUse;
 pub use self::roster::{KeyReader, NodeCertificate, Roster};
 use crate::access::approval::{self, Act, ApprovalMap};
+use crate::apply::descriptor::{Descriptor, Removes::Nothing, declare};
 use crate::apply::outcome::Rejection;
+use crate::apply::rules::V5;
 use crate::apply::{Context, Effect};
 use crate::audit::Kind;
 use crate::primitives::digest::Digest;
@@ -301,16 +303,6 @@ pub enum Command {
 }
 
 impl Command {
-    /// Returns the command's name, as stored in the records that deduplicate retried requests.
-    #[must_use]
-    pub fn method(&self) -> &'static str {
-        match self {
-            Self::Change { .. } => "ChangeWitness",
-            Self::Record(..) => "UseWitnessRecord",
-            Self::WouldHavePromoted { .. } => "WouldHavePromoted",
-        }
-    }
-
     /// Whether the response waits for the secondary. An override exists to end that wait, and no
     /// caller sees the response to a record.
     #[must_use]
@@ -322,12 +314,19 @@ impl Command {
         }
     }
 
-    pub(crate) fn kind(&self) -> Kind {
+    pub(crate) fn descriptor(&self) -> Descriptor<'_> {
         match self {
-            Self::Change { .. } => Kind::ActApproved,
-            Self::Record(RecordUse::Degrade, _) => Kind::ProtectionDegraded,
-            Self::Record(RecordUse::Note | RecordUse::Settle, _) => Kind::WitnessRecorded,
-            Self::WouldHavePromoted { .. } => Kind::PromotionObserved,
+            Self::Change { .. } => declare("ChangeWitness", Kind::ActApproved, V5, Nothing).plain(),
+            Self::Record(usage, _) => {
+                let kind = match usage {
+                    RecordUse::Degrade => Kind::ProtectionDegraded,
+                    RecordUse::Note | RecordUse::Settle => Kind::WitnessRecorded,
+                };
+                declare("UseWitnessRecord", kind, V5, Nothing).plain()
+            }
+            Self::WouldHavePromoted { .. } => {
+                declare("WouldHavePromoted", Kind::PromotionObserved, V5, Nothing).plain()
+            }
         }
     }
 }
@@ -343,7 +342,10 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
         Command::WouldHavePromoted { at } => ledger::observe(state, context, *at),
     };
     applied.unwrap_or_else(|rejection| {
-        Effect::rejected(rejection, crate::audit::Event::new(command.kind()))
+        Effect::rejected(
+            rejection,
+            crate::audit::Event::new(command.descriptor().kind),
+        )
     })
 }
 

@@ -6,7 +6,7 @@ use consensus::storage::{export, image};
 use domain::auth::login::Subject;
 use domain::auth::token::TokenId;
 use domain::auth::{change, initiation, login, migration, token};
-use domain::directory::{account, change_request, participant};
+use domain::directory::{change_request, participant};
 use domain::primitives::id::{ChangeRequestId, LoginId, ProcedureId};
 use domain::topology::witness;
 use domain::{Command, Envelope, LogId};
@@ -103,7 +103,7 @@ impl People {
     fn subject(&mut self, command: &Command) -> Option<String> {
         match command {
             Command::Signed(signed) => self.subject(&signed.command),
-            Command::Account(command) => account_subject(command),
+            Command::Account(command) => command.subject(),
             Command::Login(command) => self.login_subject(command),
             Command::Initiation(command) => self.initiation_subject(command),
             Command::Witness(command) => witness_subject(command),
@@ -217,26 +217,6 @@ impl People {
                 Some(format!("{} requests", ids.len()))
             }
         }
-    }
-}
-
-fn account_subject(command: &account::Command) -> Option<String> {
-    match command {
-        account::Command::Suspend { account, .. }
-        | account::Command::RevokeOtp { account, .. }
-        | account::Command::RevokeAuthenticator { account, .. }
-        | account::Command::ReportStolen { account, .. }
-        | account::Command::RevokeCard { account, .. }
-        | account::Command::RemoveRole { account, .. }
-        | account::Command::DisableMethod { account, .. }
-        | account::Command::SetTitle { account, .. }
-        | account::Command::IssueActivationCode { account, .. }
-        | account::Command::EndTokens { account, .. } => Some(account.to_string()),
-        account::Command::SetParticipant { participant, .. } => Some(participant.id.to_string()),
-        account::Command::ApproveImport { .. }
-        | account::Command::Import { .. }
-        | account::Command::ImportRoles { .. }
-        | account::Command::Review { .. } => None,
     }
 }
 
