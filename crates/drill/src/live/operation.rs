@@ -11,7 +11,7 @@ use proto::operator::v1::{
 use super::runner::Runner;
 use toolkit::args::{Change, Connection};
 use toolkit::exit::{Exit, Failure};
-use toolkit::operator::{self, Operator, send, write_response};
+use toolkit::operator::{self, Operator, write_response};
 
 /// How often an operation with an unknown outcome is sent before the run stops.
 const TRIES: u32 = 3;
@@ -93,7 +93,7 @@ impl Operation<'_> {
                     validate_only,
                     ..Default::default()
                 };
-                send!(node.session().open_session(message), change).map(drop)
+                node.submit(message, change).await.map(drop)
             }
             Self::OpenUnplanned { .. } => {
                 let message = OpenUnplannedRequest {
@@ -115,7 +115,7 @@ impl Operation<'_> {
                     validate_only,
                     ..Default::default()
                 };
-                send!(node.session().open_shadow(message), change).map(drop)
+                node.submit(message, change).await.map(drop)
             }
             Self::CancelShadow { reason } => {
                 let message = AbandonSessionRequest {
@@ -124,7 +124,7 @@ impl Operation<'_> {
                     validate_only,
                     ..Default::default()
                 };
-                send!(node.session().abandon_session(message), change).map(drop)
+                node.submit(message, change).await.map(drop)
             }
             Self::Close { .. } => {
                 let message = CloseSessionRequest {
@@ -132,7 +132,7 @@ impl Operation<'_> {
                     validate_only,
                     ..Default::default()
                 };
-                send!(node.session().close_session(message), change).map(drop)
+                node.submit(message, change).await.map(drop)
             }
             // `answers` stays empty: only a person may repeat or waive a must-repeat item.
             Self::RollOver => {
@@ -141,7 +141,7 @@ impl Operation<'_> {
                     validate_only,
                     ..Default::default()
                 };
-                send!(node.session().roll_over(message), change).map(drop)
+                node.submit(message, change).await.map(drop)
             }
             Self::Switchover { to } => {
                 let message = SwitchoverRequest {
@@ -149,7 +149,7 @@ impl Operation<'_> {
                     reason: "failover and return".to_owned(),
                     ..Default::default()
                 };
-                send!(node.centre().switchover(message), change).map(drop)
+                node.submit(message, change).await.map(drop)
             }
         }
     }

@@ -2,23 +2,22 @@
 //! that responds will do.
 
 pub mod approval;
+mod change;
 pub mod mailbox;
 pub mod queries;
 pub mod tls;
 pub mod token;
 
-use std::future::Future;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use client::{RequestIds, Tls, is_degraded};
+use client::{RequestIds, Tls};
 use proto::header;
 use proto::operator::v1::{self as operator, GetStatusRequest, GetStatusResponse};
 use proto::{admin::v1 as admin, audit::v1 as audit};
 use tokio::task::JoinSet;
-use tokio::time::Instant;
 use tonic::transport::Channel;
-use tonic::{Code, Request, Status};
+use tonic::{Request, Status};
 
 use crate::args::{Change, Connection};
 use crate::exit::{Exit, Failure};
@@ -57,24 +56,6 @@ pub fn dial(profile: &Profile, identity: &Identity, address: &str) -> Result<Cha
         Failure::pre_check(error.to_string()).next("check the addresses and files in the profile")
     })
 }
-
-/// Sends a change with its request id, through [`Operator::change`]:
-/// `send!(node.account().suspend_account(message), change)`.
-///
-/// This is a macro because the generated clients and messages share no trait.
-#[macro_export]
-macro_rules! send {
-    ($node:ident.$service:ident().$method:ident($message:expr), $change:expr) => {{
-        let (id, mut message) = ($node.request_id($change), $message);
-        message.request_id = id.to_string();
-        let call = |request| {
-            let mut client = $node.$service();
-            async move { client.$method(request).await }
-        };
-        $node.change(id, $change, message, call).await
-    }};
-}
-pub use send;
 
 /// Set when a change was committed while replication to the secondary centre was asynchronous.
 static DEGRADED: AtomicBool = AtomicBool::new(false);
@@ -341,25 +322,6 @@ impl Operator {
         self.signer.sign(act, seen)
     }
 
-    /// Like `sign`, but a dry run only prints the statement.
-    ///
-    /// # Errors
-    /// If the key cannot be used.
-    pub fn sign_unless_dry(
-        &self,
-        change: &Change,
-        act: &domain::access::approval::Act,
-        seen: &LinePosition,
-        output: Output,
-    ) -> Result<Option<proto::approval::v1::Approval>, Failure> {
-        if change.dry_run {
-            output.note("dry run: nothing is signed; the statement would be:");
-            approval::show(act, seen, output);
-            return Ok(None);
-        }
-        self.sign(act, seen, output).map(Some)
-    }
-
     /// Directs every request to [`header::MAIN`] or [`header::BRANCH`]. Nodes accept that only for
     /// removals of access, and for the reads that find their targets.
     #[must_use]
@@ -396,43 +358,6 @@ impl Operator {
             );
         }
         request
-    }
-
-    /// Sends a change. Retries it with the same id until the timeout, for as long as the node is
-    /// unavailable and names a retry delay.
-    ///
-    /// # Errors
-    /// The node's refusal.
-    pub async fn change<B, T, Fut>(
-        &self,
-        id: uuid::Uuid,
-        change: &Change,
-        message: B,
-        call: impl Fn(Request<B>) -> Fut,
-    ) -> Result<T, Failure>
-    where
-        B: Clone,
-        Fut: Future<Output = Result<tonic::Response<T>, Status>>,
-    {
-        let deadline = Instant::now() + self.timeout;
-        loop {
-            let request = self.request(message.clone(), change.reason.as_deref());
-            let answer = call(request).await;
-            let error = answer.as_ref().err().map(client::Error::from);
-            let unavailable = error.filter(|error| error.code() == Code::Unavailable);
-            match unavailable.and_then(|error| error.retry_delay()) {
-                Some(wait) if Instant::now() + wait < deadline => tokio::time::sleep(wait).await,
-                Some(_) | None => {
-                    if !change.dry_run && answer.as_ref().is_ok_and(is_degraded) {
-                        DEGRADED.store(true, Ordering::Relaxed);
-                    }
-                    clear_unconfirmed(&answer);
-                    return answer
-                        .map(tonic::Response::into_inner)
-                        .map_err(|status| refusal::failure(&status, RequestKind::Change(id)));
-                }
-            }
-        }
     }
 }
 

@@ -8,7 +8,7 @@ use crate::args::{Change, Connection};
 use crate::commands::both_lines::{self, LineFlags};
 use crate::commands::{already, approved, would};
 use crate::exit::Failure;
-use crate::operator::{Operator, read_response, send};
+use crate::operator::{Operator, read_response};
 use crate::render::Output;
 
 /// Commands for canary accounts.
@@ -80,11 +80,9 @@ async fn enable(Switch { connection, change }: &Switch, output: Output) -> Resul
     let seen = node.seen().await?;
     let message = EnableCanariesRequest {
         reason,
-        approval: node.sign_unless_dry(change, &act, &seen, output)?,
-        validate_only: change.dry_run,
         ..Default::default()
     };
-    let counts = send!(node.canary().enable_canaries(message), change)?;
+    let counts = node.approve(message, (&act, &seen), change, output).await?;
     if change.dry_run {
         return would(output, "approve: enable canary accounts");
     }
@@ -96,19 +94,17 @@ async fn disable(flags: &Disable, output: Output) -> Result<(), Failure> {
     let Switch { connection, change } = &flags.switch;
     let message = DisableCanariesRequest {
         reason: change.required_reason()?,
-        validate_only: change.dry_run,
         ..Default::default()
     };
     if flags.lines.both_lines {
         let message = &message;
-        let remove = |node: Operator| async move {
-            send!(node.canary().disable_canaries(message.clone()), change).map(drop)
-        };
+        let remove =
+            |node: Operator| async move { node.submit(message.clone(), change).await.map(drop) };
         let act = "disable canary accounts";
         return both_lines::run((connection, change), act, output, remove).await;
     }
     let node = Operator::connect(connection).await?;
-    send!(node.canary().disable_canaries(message), change)?;
+    node.submit(message, change).await?;
     if change.dry_run {
         return would(output, "disable canary accounts");
     }

@@ -14,7 +14,7 @@ use super::policy::differences;
 use crate::args::{Change, Connection, read_input};
 use crate::commands::{already, approved, would};
 use crate::exit::{Exit, Failure};
-use crate::operator::{Operator, read_response, send};
+use crate::operator::{Operator, read_response};
 use crate::render::Output;
 
 /// Commands for the institution's name, languages and applications.
@@ -118,15 +118,14 @@ async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
     let policy_toml = to_toml(&policy)?;
     let act = Act::Policy(Box::new(policy), Some(etag));
     let dry_run = flags.change.dry_run;
-    let approval = (!dry_run).then(|| node.sign(&act, &seen, output));
     let message = SetPolicyRequest {
         policy_toml,
         etag: etag.to_string(),
-        dry_run,
-        approval: approval.transpose()?,
         ..Default::default()
     };
-    let response = send!(node.policy().set_policy(message), &flags.change)?;
+    let response = node
+        .approve(message, (&act, &seen), &flags.change, output)
+        .await?;
     let what = "set the institution";
     if dry_run {
         return would(output, what);

@@ -17,7 +17,7 @@ use self::registry::{Entry, Registry};
 use crate::args::Connection;
 use crate::commands::{already, both_lines, would};
 use crate::exit::Failure;
-use crate::operator::{Operator, send};
+use crate::operator::Operator;
 use crate::render::{Output, Table, or_dash};
 
 /// Lists, shows, registers, updates or retires.
@@ -91,19 +91,17 @@ async fn retire(flags: &Retire, output: Output) -> Result<(), Failure> {
     let message = RetireClientRequest {
         application: id.clone(),
         reason,
-        validate_only: change.dry_run,
         ..Default::default()
     };
     if flags.lines.both_lines {
         let message = &message;
-        let remove = |node: Operator| async move {
-            send!(node.application().retire_client(message.clone()), change).map(drop)
-        };
+        let remove =
+            |node: Operator| async move { node.submit(message.clone(), change).await.map(drop) };
         let act = format!("retire the client of {id}");
         return both_lines::run((&flags.connection, &flags.change), &act, output, remove).await;
     }
     let node = Operator::serving(&flags.connection).await?;
-    let answer = send!(node.application().retire_client(message), change)?;
+    let answer = node.submit(message, change).await?;
     let (count, carry) = (answer.ended_login_count, answer.carry_forward());
     let line = both_lines::note_line(carry, output);
     if change.dry_run {

@@ -12,7 +12,7 @@ use super::registry::{Entry, Registry};
 use super::{edit, not_registered};
 use crate::commands::would;
 use crate::exit::{Exit, Failure};
-use crate::operator::{Operator, send};
+use crate::operator::Operator;
 use crate::profile::Profile;
 use crate::render::Output;
 
@@ -47,11 +47,9 @@ pub(super) async fn run(
         settings: Some(to_message(&settings)),
         new_secret,
         reason,
-        approval: node.sign_unless_dry(change, &act, &seen, output)?,
-        validate_only: change.dry_run,
         ..Default::default()
     };
-    let response = send!(node.application().register_application(message), change);
+    let response = node.approve(message, (&act, &seen), change, output).await;
     let response = response.map_err(|failure| {
         let has_secret = ClientConfig::printable(&settings, "").is_ok();
         match has_secret && failure.exit == Exit::Already && failure.next.is_none() {

@@ -22,7 +22,7 @@ use crate::commands::access::caller::args::{
 };
 use crate::commands::{already, approved, both_lines, confirmed, would};
 use crate::exit::Failure;
-use crate::operator::{Operator, read_response, send};
+use crate::operator::{Operator, read_response};
 use crate::profile::Profile;
 use crate::render::wire;
 use crate::render::{Output, Table};
@@ -240,7 +240,6 @@ async fn register(flags: &Register, output: Output) -> Result<(), Failure> {
         operator_key::check(&flags.certificate, node.status().await?.rules_version)?;
     }
     let act = Act::Register(registering.clone());
-    let approval = node.sign_unless_dry(&flags.change, &act, &seen, output)?;
     let validate_only = flags.change.dry_run;
     let key = registering.key.to_string();
     let change = &flags.change;
@@ -250,11 +249,9 @@ async fn register(flags: &Register, output: Output) -> Result<(), Failure> {
                 operator: operator.to_string(),
                 key,
                 reason,
-                approval,
-                validate_only,
                 ..Default::default()
             };
-            let answer = send!(node.registration().register_operator(message), change)?;
+            let answer = node.approve(message, (&act, &seen), change, output).await?;
             (answer.approval_count, answer.needed_count)
         }
         CallerId::FrontEnd(front_end) => {
@@ -268,11 +265,9 @@ async fn register(flags: &Register, output: Output) -> Result<(), Failure> {
                 portals: portals.collect(),
                 drill: registering.drill,
                 reason,
-                approval,
-                validate_only,
                 ..Default::default()
             };
-            let answer = send!(node.registration().register_front_end(message), change)?;
+            let answer = node.approve(message, (&act, &seen), change, output).await?;
             (answer.approval_count, answer.needed_count)
         }
         CallerId::BackEnd(back_end) => {
@@ -281,11 +276,9 @@ async fn register(flags: &Register, output: Output) -> Result<(), Failure> {
                 key,
                 drill: registering.drill,
                 reason,
-                approval,
-                validate_only,
                 ..Default::default()
             };
-            let answer = send!(node.registration().register_back_end(message), change)?;
+            let answer = node.approve(message, (&act, &seen), change, output).await?;
             (answer.approval_count, answer.needed_count)
         }
         CallerId::Script(script) => {
@@ -293,11 +286,9 @@ async fn register(flags: &Register, output: Output) -> Result<(), Failure> {
                 script: script.to_string(),
                 key,
                 reason,
-                approval,
-                validate_only,
                 ..Default::default()
             };
-            let answer = send!(node.registration().register_script(message), change)?;
+            let answer = node.approve(message, (&act, &seen), change, output).await?;
             (answer.approval_count, answer.needed_count)
         }
     };
@@ -312,17 +303,12 @@ async fn retire(Retire { of: flags, lines }: &Retire, output: Output) -> Result<
     let message = RetireCallerRequest {
         caller: flags.caller.clone(),
         reason,
-        validate_only: flags.change.dry_run,
         ..Default::default()
     };
     if lines.both_lines {
         let message = &message;
         let remove = |node: Operator| async move {
-            send!(
-                node.registration().retire_caller(message.clone()),
-                &flags.change
-            )
-            .map(drop)
+            node.submit(message.clone(), &flags.change).await.map(drop)
         };
         let act = format!("retire {}", flags.caller);
         return both_lines::run((&flags.connection, &flags.change), &act, output, remove).await;
@@ -335,7 +321,7 @@ async fn retire(Retire { of: flags, lines }: &Retire, output: Output) -> Result<
         found.key,
         state(&found)
     ));
-    let answer = send!(node.registration().retire_caller(message), &flags.change)?;
+    let answer = node.submit(message, &flags.change).await?;
     let line = both_lines::note_line(answer.carry_forward(), output);
     if flags.change.dry_run {
         return would(output, &format!("retire {}", flags.caller));
@@ -370,11 +356,9 @@ async fn delete(flags: &Delete, output: Output) -> Result<(), Failure> {
     let message = DeleteCallerRequest {
         caller: caller.clone(),
         reason,
-        approval: node.sign_unless_dry(change, &act, &seen, output)?,
-        validate_only: change.dry_run,
         ..Default::default()
     };
-    let answer = send!(node.registration().delete_caller(message), change)?;
+    let answer = node.approve(message, (&act, &seen), change, output).await?;
     if change.dry_run {
         return would(output, &format!("approve: delete {caller}"));
     }

@@ -13,7 +13,7 @@ use crate::args::{Change, Connection, read_input};
 use crate::commands::access::policy::args::{Policy, Set};
 use crate::commands::already;
 use crate::exit::Failure;
-use crate::operator::{Operator, read_response, send};
+use crate::operator::{Operator, read_response};
 use crate::render::Output;
 
 /// Shows or sets.
@@ -84,7 +84,7 @@ async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
                 ..Default::default()
             };
             // The signed request reports any refusal, and may be a retry that succeeds.
-            match send!(node.policy().set_policy(message), &preview) {
+            match node.submit(message, &preview).await {
                 Ok(report) => passkeys::warn_of_unlisted(&report, output),
                 Err(_) => output.note("warning: enrolled passkeys were not checked"),
             }
@@ -103,11 +103,10 @@ async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
     let message = SetPolicyRequest {
         policy_toml: text,
         etag: flags.etag.clone().unwrap_or_default(),
-        dry_run: flags.change.dry_run,
         approval,
         ..Default::default()
     };
-    let answer = send!(node.policy().set_policy(message), &flags.change)?;
+    let answer = node.submit(message, &flags.change).await?;
     let changed = differences(&before, &passkeys::comparable(&answer.policy_toml));
     if flags.change.dry_run {
         passkeys::warn_of_unlisted(&answer, output);

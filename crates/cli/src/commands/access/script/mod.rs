@@ -17,8 +17,8 @@ use crate::commands::directory::method::moment;
 use crate::commands::sessions::session::entry;
 use crate::commands::{already, approved, both_lines, would};
 use crate::exit::Failure;
+use crate::operator::Operator;
 pub(crate) use crate::operator::queries::grants as all;
-use crate::operator::{Operator, send};
 use crate::render::{Output, Table, local_time, wire};
 
 /// Lists, grants, approves or withdraws.
@@ -181,11 +181,9 @@ async fn submit_approval(
     let message = ApproveGrantRequest {
         terms: Some(terms),
         reason,
-        approval: node.sign_unless_dry(change, &act, &seen, output)?,
-        validate_only: change.dry_run,
         ..Default::default()
     };
-    let answer = send!(node.script().approve_grant(message), change)?;
+    let answer = node.approve(message, (&act, &seen), change, output).await?;
     let what = format!("grant {}", answer.grant);
     if change.dry_run {
         return would(output, &format!("approve: {what}"));
@@ -309,7 +307,7 @@ async fn withdraw(Withdraw { of: flags, lines }: &Withdraw, output: Output) -> R
     if lines.both_lines {
         let remove = |node: Operator| async move {
             let message = message(&find_grant(&node, &flags.grant).await?.grant)?;
-            send!(node.script().withdraw_grant(message), &flags.change).map(drop)
+            node.submit(message, &flags.change).await.map(drop)
         };
         let act = format!("withdraw grant {}", flags.grant);
         return both_lines::run((&flags.connection, &flags.change), &act, output, remove).await;
@@ -325,7 +323,7 @@ async fn withdraw(Withdraw { of: flags, lines }: &Withdraw, output: Output) -> R
         local_time::format(wire::unix_ms(terms.end_time.as_ref())),
     ));
     let message = message(&grant.grant)?;
-    let answer = send!(node.script().withdraw_grant(message), &flags.change)?;
+    let answer = node.submit(message, &flags.change).await?;
     let line = both_lines::note_line(answer.carry_forward(), output);
     if flags.change.dry_run {
         return would(output, &format!("withdraw grant {}", grant.grant));

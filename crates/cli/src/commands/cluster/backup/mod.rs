@@ -14,7 +14,7 @@ use super::format::listed;
 use super::key::file::KeyFile;
 use crate::commands::interrupt::Interrupts;
 use crate::exit::{Failure, file_failure};
-use crate::operator::{Operator, send};
+use crate::operator::Operator;
 use crate::render::{Output, local_time};
 
 pub mod args;
@@ -193,10 +193,9 @@ async fn download(flags: &Take, is_piped: bool, output: Output) -> Result<(), Fa
     let node = Operator::connect(&flags.connection).await?;
     let message = TakeBackupRequest {
         reason,
-        validate_only: flags.change.dry_run,
         ..Default::default()
     };
-    let parts = send!(node.backup().take_backup(message), &flags.change)?;
+    let parts = node.submit(message, &flags.change).await?;
     if flags.change.dry_run {
         let document = serde_json::json!({ "dry_run": true, "file": flags.out });
         return output.data(&document, || {

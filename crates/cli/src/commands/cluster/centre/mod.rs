@@ -10,7 +10,7 @@ use crate::args::accept_if_done;
 use crate::commands::sessions::calendar;
 use crate::commands::{already, confirmed};
 use crate::exit::{Exit, Failure};
-use crate::operator::{Operator, read_response, send};
+use crate::operator::{Operator, read_response};
 use crate::render::{Output, Table};
 
 pub mod args;
@@ -132,7 +132,7 @@ async fn switchover(flags: &Switchover, output: Output) -> Result<(), Failure> {
         reason: flags.change.reason.clone().unwrap_or_default(),
         ..Default::default()
     };
-    let answer = send!(node.centre().switchover(message), &flags.change)?;
+    let answer = node.submit(message, &flags.change).await?;
     output.note(&topology(&node.status().await?));
     calendar::warn_after_role_change(&node, output).await;
     output.note(report::HINT);

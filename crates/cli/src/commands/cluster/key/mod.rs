@@ -12,7 +12,7 @@ use super::format::listed;
 use crate::args::Connection;
 use crate::commands::{already, confirmed};
 use crate::exit::Failure;
-use crate::operator::{Operator, read_response, send};
+use crate::operator::{Operator, read_response};
 use crate::poll::Poller;
 use crate::render::{Output, Table, or_dash, wire};
 
@@ -196,10 +196,9 @@ async fn announce(flags: &KeyChange, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(&flags.connection).await?;
     let message = AnnounceKeyRequest {
         key_id: flags.key,
-        dry_run: flags.change.dry_run,
         ..Default::default()
     };
-    let answer = send!(node.keys().announce_key(message), &flags.change)?;
+    let answer = node.submit(message, &flags.change).await?;
     if !flags.change.dry_run {
         output.note(&format!(
 "next: when tidemark key list shows that every node has the key, run tidemark key use {}",
@@ -213,10 +212,9 @@ async fn use_key(flags: &KeyChange, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(&flags.connection).await?;
     let message = UseKeyRequest {
         key_id: flags.key,
-        dry_run: flags.change.dry_run,
         ..Default::default()
     };
-    let answer = send!(node.keys().use_key(message), &flags.change)?;
+    let answer = node.submit(message, &flags.change).await?;
     print_key(output, flags.change.dry_run, flags.key, answer.key.as_ref())
 }
 
@@ -231,10 +229,9 @@ async fn retire(flags: &Retire, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(&flags.connection).await?;
     let message = RetireKeyRequest {
         key_id: flags.key,
-        dry_run: flags.change.dry_run,
         ..Default::default()
     };
-    let answer = send!(node.keys().retire_key(message), &flags.change)?;
+    let answer = node.submit(message, &flags.change).await?;
     print_key(output, flags.change.dry_run, flags.key, answer.key.as_ref())
 }
 

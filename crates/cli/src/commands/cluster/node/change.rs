@@ -10,7 +10,7 @@ use proto::operator::v1::{ChangeNodesRequest, DroppedTail, NodePlace, NodesChang
 
 use crate::args;
 use crate::exit::Failure;
-use crate::operator::{Operator, send};
+use crate::operator::Operator;
 use crate::render::Output;
 use crate::render::refusal::malformed;
 
@@ -70,19 +70,12 @@ pub(in crate::commands) async fn submit(
 ) -> Result<bool, Failure> {
     let seen = node.seen().await?;
     let act = Act::Nodes(Box::new(read(&wanted)?));
-    let approval = if flags.dry_run {
-        None
-    } else {
-        Some(node.sign(&act, &seen, output)?)
-    };
     let message = ChangeNodesRequest {
         change: Some(wanted),
         reason: flags.reason.clone().unwrap_or_default(),
-        dry_run: flags.dry_run,
-        approval,
         ..Default::default()
     };
-    let answer = send!(node.nodes().change_nodes(message), flags)?;
+    let answer = node.approve(message, (&act, &seen), flags, output).await?;
     report_approvals(answer.approval_count, answer.needed_count, flags, output)
 }
 

@@ -12,8 +12,8 @@ use super::node::change::report_approvals;
 use crate::args::Connection;
 use crate::commands::{already, setup};
 use crate::exit::Failure;
+use crate::operator::Operator;
 use crate::operator::approval::LinePosition;
-use crate::operator::{Operator, send};
 use crate::render::Output;
 use crate::render::refusal::malformed;
 
@@ -134,16 +134,14 @@ async fn submit(
     };
     let act = Act::Witness(change.clone());
     let message = ChangeWitnessRequest {
-        request_id: String::new(),
         action: action.into(),
         settings: settings.map(server::convert::witness::settings),
         fence: change.fencing() == Some(Fencing::Hook),
         accept_split_brain: change.fencing() == Some(Fencing::SplitBrainAccepted),
         reason,
-        approval: node.sign_unless_dry(flags, &act, &seen, output)?,
-        validate_only: flags.dry_run,
+        ..Default::default()
     };
-    let answer = send!(node.centre().change_witness(message), flags)?;
+    let answer = node.approve(message, (&act, &seen), flags, output).await?;
     let done = report_approvals(answer.approval_count, answer.needed_count, flags, output)?;
     if done && change.fencing().is_some() {
         output.note(match action == WitnessAction::Remove {

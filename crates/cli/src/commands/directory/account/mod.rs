@@ -7,6 +7,7 @@ use crate::render::Output;
 
 pub mod args;
 mod authenticators;
+mod flow;
 mod import;
 pub(super) mod person;
 pub mod person_args;

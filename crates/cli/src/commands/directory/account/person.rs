@@ -15,17 +15,17 @@ use proto::operator::v1::{
 };
 
 use super::authenticators::Inventory;
+use super::flow::AccountFlow;
 use super::removal::{self, AccountRemoval};
-use super::shown::{find, row, show_to};
 use crate::args::{Change, Connection, read_input};
+use crate::commands::already;
 use crate::commands::directory::account::person_args::{
     AccountChange, AccountCommand, CardSecret, ConditionalChange, Create, Delete, Method,
     RegisterCard, RemoveRole, Rename, Replace, RevokeAuthenticator, SetEmail, Suspend, Unlock,
 };
 use crate::commands::directory::with_next_step;
-use crate::commands::{already, confirmed};
 use crate::exit::Failure;
-use crate::operator::{Operator, send};
+use crate::operator::Operator;
 use crate::render::Output;
 
 const PLAIN: Plain = Plain {};
@@ -118,255 +118,166 @@ pub(super) async fn run(act: &AccountCommand, output: Output) -> Result<(), Fail
     already(change, done.map_err(with_next_step), output)
 }
 
-/// Reports an immediate change, or its dry run.
-fn done(
-    change: &Change,
-    (what, was): (&str, &str),
-    account: &Account,
-    notice: &str,
-    output: Output,
-) -> Result<(), Failure> {
-    if change.dry_run {
-        output.note("dry run: nothing was changed");
-        let document = serde_json::json!({
-            "dry_run": true, "act": what, "account": row(account),
-        });
-        return output.data(&document, || format!("would {what} {}", account.name));
-    }
-    let document = serde_json::json!({
-        "act": was, "account": account.name, "notice": notice,
-    });
-    output.data(&document, || format!("{was} {}\n{notice}", account.name))
-}
-
-/// The account, shown on stderr before anything is done to it.
-pub(super) async fn before(
-    node: &Operator,
-    flags: &AccountChange,
-    output: Output,
-) -> Result<Account, Failure> {
-    let account = find(node, &flags.account).await?;
-    show_to(&account, output);
-    Ok(account)
-}
-
 async fn suspend(flags: &Suspend, output: Output) -> Result<(), Failure> {
-    let change = &flags.on.change;
     if flags.main_line {
         return suspend_main(flags, output).await;
     }
-    let node = Operator::serving(&flags.on.connection).await?;
-    let account = before(&node, &flags.on, output).await?;
+    let flow = AccountFlow::open(&flags.on, output).await?;
     let message = SuspendAccountRequest {
-        name: account.name.clone(),
-        validate_only: change.dry_run,
+        name: flow.name(),
         ..Default::default()
     };
-    let answer = send!(node.account().suspend_account(message), change)?;
-    done(
-        change,
-        ("suspend", "suspended"),
-        &account,
-        &answer.notice,
-        output,
-    )
-}
-
-/// Names the account without reading it: the serving centre may be unreachable while the main
-/// line is not.
-pub(super) fn main_line_account(flags: &AccountChange) -> Result<Account, Failure> {
-    if !flags.account.starts_with("participants/") {
-        return Err(Failure::usage(
-            "a change to the main line needs the account's full resource name: \
-             participants/{p}/users/{u}",
-        ));
-    }
-    Ok(Account {
-        name: flags.account.clone(),
-        ..Account::default()
-    })
+    let answer = flow.send(message).await?;
+    flow.done(("suspend", "suspended"), &answer.notice)
 }
 
 async fn suspend_main(flags: &Suspend, output: Output) -> Result<(), Failure> {
-    let change = &flags.on.change;
-    let account = main_line_account(&flags.on)?;
-    let node = Operator::connect(&flags.on.connection).await?;
+    let flow = AccountFlow::on_main_line(&flags.on, output).await?;
     let message = SuspendOnMainLineRequest {
-        name: account.name.clone(),
-        validate_only: change.dry_run,
+        name: flow.name(),
         ..Default::default()
     };
-    let answer = send!(node.emergency().suspend_on_main_line(message), change)?;
-    done(
-        change,
+    let answer = flow.send(message).await?;
+    flow.done(
         ("suspend on the main line", "suspended on the main line"),
-        &account,
         &answer.notice,
-        output,
     )
 }
 
 async fn revoke_card(flags: &AccountChange, output: Output) -> Result<(), Failure> {
-    let node = Operator::serving(&flags.connection).await?;
-    let account = before(&node, flags, output).await?;
+    let flow = AccountFlow::open(flags, output).await?;
     let message = RevokeCardRequest {
-        name: account.name.clone(),
-        validate_only: flags.change.dry_run,
+        name: flow.name(),
         ..Default::default()
     };
-    let answer = send!(node.account().revoke_card(message), &flags.change)?;
-    done(
-        &flags.change,
+    let answer = flow.send(message).await?;
+    flow.done(
         ("revoke the card of", "revoked the card of"),
-        &account,
         &answer.notice,
-        output,
     )
 }
 
 async fn revoke_otp(flags: &AccountChange, output: Output) -> Result<(), Failure> {
-    let account = main_line_account(flags)?;
-    let node = Operator::connect(&flags.connection).await?;
+    let flow = AccountFlow::on_main_line(flags, output).await?;
     let message = RevokeFactorOnMainLineRequest {
-        name: account.name.clone(),
-        validate_only: flags.change.dry_run,
+        name: flow.name(),
         ..Default::default()
     };
-    let answer = send!(
-        node.emergency().revoke_factor_on_main_line(message),
-        &flags.change
-    )?;
+    let answer = flow.send(message).await?;
     let what = ("revoke the OTP of", "revoked the OTP of");
-    done(&flags.change, what, &account, &answer.notice, output)
+    flow.done(what, &answer.notice)
 }
 
 async fn revoke_authenticator(flags: &RevokeAuthenticator, output: Output) -> Result<(), Failure> {
     let (change, id) = (&flags.on.change, flags.authenticator.to_string());
     let reason = change.reason.clone().unwrap_or_default();
-    let (account, notice) = if flags.main_line {
-        let account = main_line_account(&flags.on)?;
-        let node = Operator::connect(&flags.on.connection).await?;
+    let (flow, notice) = if flags.main_line {
+        let flow = AccountFlow::on_main_line(&flags.on, output).await?;
         let message = RevokeAuthenticatorOnMainLineRequest {
-            name: account.name.clone(),
+            name: flow.name(),
             authenticator_id: id.clone(),
             reason,
-            validate_only: change.dry_run,
             ..Default::default()
         };
-        let answer = send!(
-            node.emergency().revoke_authenticator_on_main_line(message),
-            change
-        )?;
-        (account, answer.notice)
+        let answer = flow.send(message).await?;
+        (flow, answer.notice)
     } else {
-        let node = Operator::serving(&flags.on.connection).await?;
-        let account = before(&node, &flags.on, output).await?;
-        output.note(&Inventory::new(&account).text());
-        if matches!(account.authenticators.as_slice(), [only] if only.authenticator_id == id) {
+        let flow = AccountFlow::open(&flags.on, output).await?;
+        output.note(&Inventory::new(&flow.account).text());
+        if matches!(flow.account.authenticators.as_slice(), [only] if only.authenticator_id == id) {
             output.note(&format!(
                 "warning: this is the last authenticator. Without it, the person needs a recovery \
                  code, or tidemark account reset-channel {}",
-                account.user_id
+                flow.account.user_id
             ));
         }
         let message = RevokeAuthenticatorRequest {
-            name: account.name.clone(),
+            name: flow.name(),
             authenticator_id: id.clone(),
             reason,
-            validate_only: change.dry_run,
             ..Default::default()
         };
-        let answer = send!(node.account().revoke_authenticator(message), change)?;
-        (account, answer.notice)
+        let answer = flow.send(message).await?;
+        (flow, answer.notice)
     };
     let (what, was) = (
         format!("revoke authenticator {id} of"),
         format!("revoked authenticator {id} of"),
     );
-    done(change, (&what, &was), &account, &notice, output)
+    flow.done((&what, &was), &notice)
 }
 
 async fn remove_role(flags: &RemoveRole, output: Output) -> Result<(), Failure> {
     let (change, role) = (&flags.on.change, &flags.role);
     let reason = change.reason.clone().unwrap_or_default();
-    let (account, notice) = if flags.main_line {
-        let account = main_line_account(&flags.on)?;
-        let node = Operator::connect(&flags.on.connection).await?;
+    let (flow, notice) = if flags.main_line {
+        let flow = AccountFlow::on_main_line(&flags.on, output).await?;
         let message = RemoveRoleOnMainLineRequest {
-            name: account.name.clone(),
+            name: flow.name(),
             role: role.to_string(),
             reason,
-            validate_only: change.dry_run,
             ..Default::default()
         };
-        let answer = send!(node.emergency().remove_role_on_main_line(message), change)?;
-        (account, answer.notice)
+        let answer = flow.send(message).await?;
+        (flow, answer.notice)
     } else {
-        let node = Operator::serving(&flags.on.connection).await?;
-        let account = before(&node, &flags.on, output).await?;
+        let flow = AccountFlow::open(&flags.on, output).await?;
         let message = RemoveRoleRequest {
-            name: account.name.clone(),
+            name: flow.name(),
             role: role.to_string(),
             reason,
-            validate_only: change.dry_run,
             ..Default::default()
         };
-        let answer = send!(node.account().remove_role(message), change)?;
-        (account, answer.notice)
+        let answer = flow.send(message).await?;
+        (flow, answer.notice)
     };
     let (what, was) = (
         format!("remove {role} from"),
         format!("removed {role} from"),
     );
-    done(change, (&what, &was), &account, &notice, output)
+    flow.done((&what, &was), &notice)
 }
 
 async fn end_tokens(flags: &AccountChange, output: Output) -> Result<(), Failure> {
-    let node = Operator::serving(&flags.connection).await?;
-    let account = before(&node, flags, output).await?;
+    let flow = AccountFlow::open(flags, output).await?;
     let message = EndAccountTokensRequest {
-        name: account.name.clone(),
-        validate_only: flags.change.dry_run,
+        name: flow.name(),
         ..EndAccountTokensRequest::default()
     };
-    let answer = send!(node.account().end_account_tokens(message), &flags.change)?;
+    let answer = flow.send(message).await?;
     let notice = format!("{} tokens were ended", answer.ended_count);
     let what = ("end the tokens of", "ended the tokens of");
-    done(&flags.change, what, &account, &notice, output)
+    flow.done(what, &notice)
 }
 
 async fn issue_code(flags: &AccountChange, output: Output) -> Result<(), Failure> {
-    let node = Operator::serving(&flags.connection).await?;
-    let account = before(&node, flags, output).await?;
+    let flow = AccountFlow::open(flags, output).await?;
     let message = IssueActivationCodeRequest {
-        name: account.name.clone(),
-        validate_only: flags.change.dry_run,
+        name: flow.name(),
         ..Default::default()
     };
-    let answer = send!(node.account().issue_activation_code(message), &flags.change)?;
+    let answer = flow.send(message).await?;
     if flags.change.dry_run {
         let what = ("issue half a code for", "issued half a code for");
-        return done(&flags.change, what, &account, &answer.notice, output);
+        return flow.done(what, &answer.notice);
     }
     let document = serde_json::json!({
-        "account": account.name, "second_half": answer.second_half, "notice": answer.notice,
+        "account": flow.account.name, "second_half": answer.second_half, "notice": answer.notice,
     });
     output.data(&document, || {
         format!(
             "second half for {}, to pass on by voice: {}\n{}",
-            account.name, answer.second_half, answer.notice
+            flow.account.name, answer.second_half, answer.notice
         )
     })
 }
 
 async fn rename(flags: &Rename, output: Output) -> Result<(), Failure> {
     let on = &flags.on.of;
-    let change = &on.change;
-    let node = Operator::serving(&on.connection).await?;
-    let account = before(&node, on, output).await?;
+    let flow = AccountFlow::open(on, output).await?;
     let message = UpdateAccountRequest {
         account: Some(Account {
-            name: account.name.clone(),
+            name: flow.name(),
             title: flags.title.clone(),
             // Not the current etag: a retry must send identical bytes.
             etag: flags.on.etag.clone().unwrap_or_default(),
@@ -375,17 +286,10 @@ async fn rename(flags: &Rename, output: Output) -> Result<(), Failure> {
         update_mask: Some(prost_types::FieldMask {
             paths: vec!["title".to_owned()],
         }),
-        validate_only: change.dry_run,
         ..Default::default()
     };
-    let answer = send!(node.account().update_account(message), change)?;
-    done(
-        change,
-        ("rename", "renamed"),
-        &account,
-        &answer.notice,
-        output,
-    )
+    let answer = flow.send(message).await?;
+    flow.done(("rename", "renamed"), &answer.notice)
 }
 
 /// Creates a change request for an existing account.
@@ -395,10 +299,9 @@ async fn request_for_account(
     output: Output,
 ) -> Result<(), Failure> {
     let on = &flags.of;
-    let node = Operator::serving(&on.connection).await?;
-    let account = before(&node, on, output).await?;
-    let seen = (account.name.as_str(), flags.etag.as_deref());
-    request(&node, &on.change, seen, requested, output).await
+    let flow = AccountFlow::open(on, output).await?;
+    let seen = (flow.account.name.as_str(), flags.etag.as_deref());
+    request(&flow.node, &on.change, seen, requested, output).await
 }
 
 /// Creates a request to replace a credential or address, marked as routine or lost.
@@ -431,11 +334,10 @@ async fn request(
         }),
         reason,
         etag: etag.unwrap_or_default().to_owned(),
-        validate_only: change.dry_run,
         change_reason: change_reason.into(),
         ..Default::default()
     };
-    let answer = send!(node.change_request().create_change_request(message), change)?;
+    let answer = node.submit(message, change).await?;
     if change.dry_run {
         output.note("dry run: no request was created");
         let document = serde_json::json!({ "dry_run": true, "account": account });
@@ -527,17 +429,12 @@ async fn set_email(flags: &SetEmail, output: Output) -> Result<(), Failure> {
 async fn delete(flags: &Delete, output: Output) -> Result<(), Failure> {
     let on = &flags.on.of;
     let change = &on.change;
-    let node = Operator::serving(&on.connection).await?;
-    let account = before(&node, on, output).await?;
-    if !change.dry_run {
-        confirmed(
-            &flags.confirm,
-            &account.user_id,
-            "Deleting an account is permanent, and its id cannot be reused.",
-            output,
-        )?;
-    }
-    let seen = (account.name.as_str(), flags.on.etag.as_deref());
+    let flow = AccountFlow::open(on, output).await?;
+    flow.confirm(
+        &flags.confirm,
+        "Deleting an account is permanent, and its id cannot be reused.",
+    )?;
+    let seen = (flow.account.name.as_str(), flags.on.etag.as_deref());
     let requested = (RequestedAct::Delete(PLAIN), NO_REASON);
-    request(&node, change, seen, requested, output).await
+    request(&flow.node, change, seen, requested, output).await
 }

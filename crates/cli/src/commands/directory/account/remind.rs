@@ -97,16 +97,9 @@ impl Pages<'_> {
             reason: change.reason.clone().unwrap_or_default(),
             client_address: String::new(),
         };
-        let call = |request| {
-            let mut client = self.node.readiness();
-            async move { client.send_reminders(request).await }
-        };
         let deadline = Instant::now() + connection.timeout;
         loop {
-            let answer = self
-                .node
-                .change(self.id, change, message.clone(), call)
-                .await;
+            let answer = self.node.change(self.id, change, message.clone()).await;
             match answer {
                 Err(failure)
                     if failure.reason.as_deref() == Some("TOO_MANY")

@@ -11,7 +11,7 @@ use super::person_args::AccountChange;
 use super::shown::find;
 use crate::commands::{already, both_lines};
 use crate::exit::Failure;
-use crate::operator::{Operator, send};
+use crate::operator::Operator;
 use crate::render::Output;
 
 /// The access to remove from an account.
@@ -39,57 +39,51 @@ impl AccountRemoval<'_> {
 
     async fn apply(self, node: Operator, flags: &AccountChange) -> Result<(), Failure> {
         let name = find(&node, &flags.account).await?.name;
-        let (change, validate_only) = (&flags.change, flags.change.dry_run);
+        let change = &flags.change;
         match self {
             Self::Suspension => {
                 let message = SuspendAccountRequest {
                     name,
-                    validate_only,
                     ..Default::default()
                 };
-                send!(node.account().suspend_account(message), change).map(drop)
+                node.submit(message, change).await.map(drop)
             }
             Self::Card => {
                 let message = RevokeCardRequest {
                     name,
-                    validate_only,
                     ..Default::default()
                 };
-                send!(node.account().revoke_card(message), change).map(drop)
+                node.submit(message, change).await.map(drop)
             }
             Self::Otp => {
                 let message = RevokeFactorOnMainLineRequest {
                     name,
-                    validate_only,
                     ..Default::default()
                 };
-                send!(node.emergency().revoke_factor_on_main_line(message), change).map(drop)
+                node.submit(message, change).await.map(drop)
             }
             Self::Tokens => {
                 let message = EndAccountTokensRequest {
                     name,
-                    validate_only,
                     ..Default::default()
                 };
-                send!(node.account().end_account_tokens(message), change).map(drop)
+                node.submit(message, change).await.map(drop)
             }
             Self::Authenticator(id) => {
                 let message = RevokeAuthenticatorRequest {
                     name,
                     authenticator_id: id.to_string(),
-                    validate_only,
                     ..Default::default()
                 };
-                send!(node.account().revoke_authenticator(message), change).map(drop)
+                node.submit(message, change).await.map(drop)
             }
             Self::Role(role) => {
                 let message = RemoveRoleRequest {
                     name,
                     role: role.to_string(),
-                    validate_only,
                     ..Default::default()
                 };
-                send!(node.account().remove_role(message), change).map(drop)
+                node.submit(message, change).await.map(drop)
             }
         }
     }

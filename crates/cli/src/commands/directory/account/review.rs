@@ -5,7 +5,7 @@ use proto::admin::v1::{ActReview, ActReviewState, ListActReviewsRequest, ReviewA
 use crate::commands::directory::account::args::{Review, Reviews};
 use crate::commands::directory::parent;
 use crate::exit::Failure;
-use crate::operator::{Operator, read_response, send};
+use crate::operator::{Operator, read_response};
 use crate::render::{Output, Table, subject_cell, wire};
 
 /// Items per page.
@@ -99,10 +99,9 @@ pub(super) async fn run(flags: &Review, output: Output) -> Result<(), Failure> {
     }
     let message = ReviewActRequest {
         name: name.clone(),
-        validate_only: flags.change.dry_run,
         ..Default::default()
     };
-    let answer = send!(node.change_request().review_act(message), &flags.change)?;
+    let answer = node.submit(message, &flags.change).await?;
     if flags.change.dry_run {
         output.note("dry run: nothing was reviewed");
         let document = serde_json::json!({ "dry_run": true, "act": name, "state": "reviewed" });

@@ -6,14 +6,14 @@ use proto::admin::v1::{ReportAccountStolenRequest, ReportAccountStolenResponse};
 use proto::operator::v1::ReportAccountStolenOnMainLineRequest;
 use serde_json::json;
 
-use super::person::{before, main_line_account};
+use super::flow::AccountFlow;
 use super::person_args::{AccountChange, Suspend};
 use super::shown::find;
 use crate::args::Change;
 use crate::commands::both_lines::BothOutcomes;
 use crate::commands::would;
 use crate::exit::Failure;
-use crate::operator::{Operator, send};
+use crate::operator::Operator;
 use crate::render::Output;
 
 pub(super) async fn run(flags: &Suspend, output: Output) -> Result<(), Failure> {
@@ -22,23 +22,17 @@ pub(super) async fn run(flags: &Suspend, output: Output) -> Result<(), Failure> 
         return on_both_lines(on, output).await;
     }
     let (name, notice, steps) = if flags.main_line {
-        let name = main_line_account(on)?.name;
-        let node = Operator::connect(&on.connection).await?;
+        let flow = AccountFlow::on_main_line(on, output).await?;
         let message = ReportAccountStolenOnMainLineRequest {
-            name: name.clone(),
-            validate_only: change.dry_run,
+            name: flow.name(),
             ..Default::default()
         };
-        let answer = send!(
-            node.emergency().report_account_stolen_on_main_line(message),
-            change
-        )?;
-        (name, answer.notice, answer.next_steps)
+        let answer = flow.send(message).await?;
+        (flow.name(), answer.notice, answer.next_steps)
     } else {
-        let node = Operator::serving(&on.connection).await?;
-        let name = before(&node, on, output).await?.name;
-        let answer = report(&node, &name, change).await?;
-        (name, answer.notice, answer.next_steps)
+        let flow = AccountFlow::open(on, output).await?;
+        let answer = report(&flow.node, &flow.name(), change).await?;
+        (flow.name(), answer.notice, answer.next_steps)
     };
     if change.dry_run {
         return would(output, &format!("report {name} as stolen"));
@@ -62,10 +56,9 @@ async fn report(
 ) -> Result<ReportAccountStolenResponse, Failure> {
     let message = ReportAccountStolenRequest {
         name: name.to_owned(),
-        validate_only: change.dry_run,
         ..Default::default()
     };
-    send!(node.account().report_account_stolen(message), change)
+    node.submit(message, change).await
 }
 
 async fn on_both_lines(flags: &AccountChange, output: Output) -> Result<(), Failure> {

@@ -12,7 +12,6 @@ use proto::admin::v1::{
     ApproveGoLiveRequest, DisableMethodRequest, GetMigrationRequest, PostponeGoLiveRequest,
     ScheduleGoLiveRequest, SetLoginMethodsRequest, WithdrawGoLiveRequest,
 };
-use proto::approval::v1::Approval;
 
 use super::account::person::allow_method;
 use super::account::shown::find;
@@ -22,7 +21,7 @@ use crate::commands::directory::method::args::{
     Approve, GoLive, Method, OnDay, Set, State, Which, Withdraw,
 };
 use crate::exit::Failure;
-use crate::operator::{Operator, read_response, send};
+use crate::operator::{Operator, read_response};
 use crate::render::local_time::LocalTime;
 use crate::render::wire;
 use crate::render::{Output, Table};
@@ -157,15 +156,17 @@ pub(crate) fn moment(text: &str) -> Result<LocalTime, Failure> {
     text.parse().map_err(|wrong: String| Failure::usage(wrong))
 }
 
-/// Signs the change at the main line's current position. A dry run only prints it.
-async fn signed(
+/// Signs the change at the main line's current position, and sends it.
+async fn submit<M: proto::ApprovedRpc>(
     node: &Operator,
-    flags: &Change,
+    message: M,
     change: migration::Change,
+    flags: &Change,
     output: Output,
-) -> Result<Option<Approval>, Failure> {
+) -> Result<M::Response, Failure> {
     let seen = node.seen().await?;
-    node.sign_unless_dry(flags, &Act::Migration(change), &seen, output)
+    node.approve(message, (&Act::Migration(change), &seen), flags, output)
+        .await
 }
 
 /// Converts the flags to the change that operators sign.
@@ -224,18 +225,15 @@ async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
     });
     let what = format!("{name}: {what}");
     let change = switched(flags, effective_time.as_ref())?;
-    let approval = signed(&node, &flags.change, change, output).await?;
     let message = SetLoginMethodsRequest {
         name,
         method: method.into(),
         state: state.into(),
         effective_time,
         reason: flags.change.reason.clone().unwrap_or_default(),
-        approval,
-        validate_only: flags.change.dry_run,
         ..Default::default()
     };
-    let answer = send!(node.readiness().set_login_methods(message), &flags.change)?;
+    let answer = submit(&node, message, change, &flags.change, output).await?;
     let count = (answer.approval_count, answer.needed_count);
     report_approval(output, &flags.change, &what, count)
 }
@@ -268,10 +266,10 @@ async fn set_for_account(
                     method: method.into(),
                     effective_time: effective_time.map(LocalTime::resolve),
                     reason: flags.change.reason.clone().unwrap_or_default(),
-                    validate_only: flags.change.dry_run,
                     ..Default::default()
                 };
-                send!(node.account().disable_method(message), &flags.change)
+                node.submit(message, &flags.change)
+                    .await
                     .map(|answer| (account, answer))
             };
             if flags.lines.both_lines {
@@ -299,15 +297,12 @@ async fn schedule(flags: &OnDay, output: Output) -> Result<(), Failure> {
     let what = format!("go-live on {date}");
     let node = Operator::connect(&flags.connection).await?;
     let change = migration::Change::Schedule { date };
-    let approval = signed(&node, &flags.change, change, output).await?;
     let message = ScheduleGoLiveRequest {
         date: date.to_string(),
         reason: flags.change.reason.clone().unwrap_or_default(),
-        approval,
-        validate_only: flags.change.dry_run,
         ..Default::default()
     };
-    let answer = send!(node.readiness().schedule_go_live(message), &flags.change)?;
+    let answer = submit(&node, message, change, &flags.change, output).await?;
     let count = (answer.approval_count, answer.needed_count);
     report_approval(output, &flags.change, &what, count)
 }
@@ -320,16 +315,13 @@ async fn approve(flags: &Approve, output: Output) -> Result<(), Failure> {
         date,
         reference: flags.reference.clone(),
     };
-    let approval = signed(&node, &flags.change, change, output).await?;
     let message = ApproveGoLiveRequest {
         date: date.to_string(),
         reference: flags.reference.clone(),
         reason: flags.change.reason.clone().unwrap_or_default(),
-        approval,
-        validate_only: flags.change.dry_run,
         ..Default::default()
     };
-    let answer = send!(node.readiness().approve_go_live(message), &flags.change)?;
+    let answer = submit(&node, message, change, &flags.change, output).await?;
     let count = (answer.approval_count, answer.needed_count);
     report_approval(output, &flags.change, &what, count)
 }
@@ -339,15 +331,12 @@ async fn postpone(flags: &OnDay, output: Output) -> Result<(), Failure> {
     let what = format!("go-live postponed to {date}");
     let node = Operator::connect(&flags.connection).await?;
     let change = migration::Change::Postpone { date };
-    let approval = signed(&node, &flags.change, change, output).await?;
     let message = PostponeGoLiveRequest {
         date: date.to_string(),
         reason: flags.change.reason.clone().unwrap_or_default(),
-        approval,
-        validate_only: flags.change.dry_run,
         ..Default::default()
     };
-    let answer = send!(node.readiness().postpone_go_live(message), &flags.change)?;
+    let answer = submit(&node, message, change, &flags.change, output).await?;
     let count = (answer.approval_count, answer.needed_count);
     report_approval(output, &flags.change, &what, count)
 }
@@ -355,14 +344,11 @@ async fn postpone(flags: &OnDay, output: Output) -> Result<(), Failure> {
 async fn withdraw(flags: &Withdraw, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(&flags.connection).await?;
     let change = migration::Change::Withdraw;
-    let approval = signed(&node, &flags.change, change, output).await?;
     let message = WithdrawGoLiveRequest {
         reason: flags.change.reason.clone().unwrap_or_default(),
-        approval,
-        validate_only: flags.change.dry_run,
         ..Default::default()
     };
-    let answer = send!(node.readiness().withdraw_go_live(message), &flags.change)?;
+    let answer = submit(&node, message, change, &flags.change, output).await?;
     let count = (answer.approval_count, answer.needed_count);
     report_approval(output, &flags.change, "go-live withdrawn", count)
 }

@@ -8,7 +8,7 @@ use super::{Row, shut, table};
 use crate::commands::already;
 use crate::commands::directory::participant::firm_args::{Firm, Named, Show};
 use crate::exit::Failure;
-use crate::operator::{Operator, read_response, send};
+use crate::operator::{Operator, read_response};
 use crate::render::Output;
 
 /// Runs a command for one participant.
@@ -80,13 +80,9 @@ async fn create(flags: &Named, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(&flags.connection).await?;
     let message = CreateParticipantRequest {
         participant: Some(wanted(flags)),
-        validate_only: flags.change.dry_run,
         ..Default::default()
     };
-    let answer = send!(
-        node.participant().create_participant(message),
-        &flags.change
-    )?;
+    let answer = node.submit(message, &flags.change).await?;
     if flags.change.dry_run {
         return dry(flags, "create", output);
     }
@@ -100,13 +96,9 @@ async fn rename(flags: &Named, output: Output) -> Result<(), Failure> {
         update_mask: Some(prost_types::FieldMask {
             paths: vec!["title".to_owned()],
         }),
-        validate_only: flags.change.dry_run,
         ..Default::default()
     };
-    let answer = send!(
-        node.participant().update_participant(message),
-        &flags.change
-    )?;
+    let answer = node.submit(message, &flags.change).await?;
     if flags.change.dry_run {
         return dry(flags, "rename", output);
     }

@@ -9,7 +9,7 @@ use serde::Serialize;
 use super::method::switch;
 use crate::commands::directory::participant::args::{Enrol, List, Participant, State};
 use crate::exit::Failure;
-use crate::operator::{Operator, read_response, send};
+use crate::operator::{Operator, read_response};
 use crate::render::{LongList, Output, Table, or_dash};
 
 /// Lists or enrols participants.
@@ -116,22 +116,17 @@ async fn enrol(flags: &Enrol, output: Output) -> Result<(), Failure> {
         let message = WithdrawEnrolmentRequest {
             name,
             session,
-            validate_only: flags.change.dry_run,
             ..Default::default()
         };
-        let answer = send!(
-            node.participant().withdraw_enrolment(message),
-            &flags.change
-        )?;
+        let answer = node.submit(message, &flags.change).await?;
         (answer.participant, String::new())
     } else {
         let message = EnrolParticipantRequest {
             name,
             session,
-            validate_only: flags.change.dry_run,
             ..Default::default()
         };
-        let answer = send!(node.participant().enrol_participant(message), &flags.change)?;
+        let answer = node.submit(message, &flags.change).await?;
         (answer.participant, answer.last_day)
     };
     if flags.change.dry_run {

@@ -13,7 +13,7 @@ use super::state;
 use crate::commands::directory::participant::firm_args::{Delete, ParticipantFlags, Suspend};
 use crate::commands::{approved, both_lines, confirmed};
 use crate::exit::Failure;
-use crate::operator::{Operator, send};
+use crate::operator::Operator;
 use crate::render::Output;
 
 /// The participant, shown on stderr before anything is done to it.
@@ -43,17 +43,12 @@ pub(super) async fn suspend(flags: &Suspend, output: Output) -> Result<(), Failu
     let message = SuspendParticipantRequest {
         name: name.clone(),
         reason: reason.clone(),
-        validate_only: dry_run,
         ..Default::default()
     };
     if flags.lines.both_lines {
         let message = &message;
         let remove = |node: Operator| async move {
-            send!(
-                node.participant().suspend_participant(message.clone()),
-                &target.change
-            )
-            .map(drop)
+            node.submit(message.clone(), &target.change).await.map(drop)
         };
         let act = format!("suspend {name}");
         return both_lines::run((&target.connection, &target.change), &act, output, remove).await;
@@ -63,21 +58,12 @@ pub(super) async fn suspend(flags: &Suspend, output: Output) -> Result<(), Failu
         let message = SuspendParticipantOnMainLineRequest {
             name: name.clone(),
             reason,
-            validate_only: dry_run,
             ..Default::default()
         };
-        send!(
-            node.emergency().suspend_participant_on_main_line(message),
-            &target.change
-        )?
-        .notice
+        node.submit(message, &target.change).await?.notice
     } else {
         let node = Operator::serving(&target.connection).await?;
-        send!(
-            node.participant().suspend_participant(message),
-            &target.change
-        )?
-        .notice
+        node.submit(message, &target.change).await?.notice
     };
     if dry_run {
         return dry(target, "suspend", output);
@@ -109,19 +95,15 @@ pub(super) async fn resume(flags: &ParticipantFlags, output: Output) -> Result<(
     let act = Act::Participant(act(flags, &found, ParticipantChange::Resume)?);
     let seen = node.seen().await?;
     let dry_run = flags.change.dry_run;
-    let approval = node.sign_unless_dry(&flags.change, &act, &seen, output)?;
     let message = ResumeParticipantRequest {
         name: found.name.clone(),
         etag: found.etag,
         reason,
-        approval,
-        validate_only: dry_run,
         ..Default::default()
     };
-    let answer = send!(
-        node.participant().resume_participant(message),
-        &flags.change
-    )?;
+    let answer = node
+        .approve(message, (&act, &seen), &flags.change, output)
+        .await?;
     if dry_run {
         return dry(flags, "resume", output);
     }
@@ -137,30 +119,23 @@ pub(super) async fn delete(flags: &Delete, output: Output) -> Result<(), Failure
     let act = Act::Participant(act(target, &found, ParticipantChange::Delete)?);
     let seen = node.seen().await?;
     let dry_run = target.change.dry_run;
-    let approval = if dry_run {
-        crate::operator::approval::show(&act, &seen, output);
-        None
-    } else {
+    if !dry_run {
         confirmed(
             &flags.confirm,
             &target.participant,
             "Deleting a participant and its accounts is permanent, and their ids cannot be reused.",
             output,
         )?;
-        Some(node.sign(&act, &seen, output)?)
-    };
+    }
     let message = DeleteParticipantRequest {
         name: found.name.clone(),
         etag: found.etag,
         reason,
-        approval,
-        validate_only: dry_run,
         ..Default::default()
     };
-    let answer = send!(
-        node.participant().delete_participant(message),
-        &target.change
-    )?;
+    let answer = node
+        .approve(message, (&act, &seen), &target.change, output)
+        .await?;
     if dry_run {
         return dry(target, "delete", output);
     }

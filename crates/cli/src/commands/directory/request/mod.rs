@@ -18,7 +18,7 @@ use crate::args::read_input;
 use crate::commands::already;
 use crate::commands::directory::request::args::{Approve, Decide, List, Request, Show};
 use crate::exit::Failure;
-use crate::operator::{Operator, read_response, send};
+use crate::operator::{Operator, read_response};
 use crate::render::wire;
 use crate::render::{Output, Table};
 
@@ -287,14 +287,11 @@ async fn approve(flags: &Approve, output: Output) -> Result<(), Failure> {
     );
     let message = ApproveChangeRequestRequest {
         name: name(&flags.request),
-        approval: node.sign_unless_dry(&flags.change, &act, &seen, output)?,
-        validate_only: flags.change.dry_run,
         ..Default::default()
     };
-    let answer = send!(
-        node.change_request().approve_change_request(message),
-        &flags.change
-    )?;
+    let answer = node
+        .approve(message, (&act, &seen), &flags.change, output)
+        .await?;
     decided(flags, "approved", &answer.notice, output)
 }
 
@@ -309,13 +306,9 @@ async fn reject(flags: &Decide, output: Output) -> Result<(), Failure> {
     let message = RejectChangeRequestRequest {
         name: name(&flags.request),
         reason,
-        validate_only: flags.change.dry_run,
         ..Default::default()
     };
-    let answer = send!(
-        node.change_request().reject_change_request(message),
-        &flags.change
-    )?;
+    let answer = node.submit(message, &flags.change).await?;
     decided(flags, "rejected", &answer.notice, output)
 }
 
@@ -324,12 +317,8 @@ async fn withdraw(flags: &Decide, output: Output) -> Result<(), Failure> {
     get_and_show(&node, flags, output).await?;
     let message = WithdrawChangeRequestRequest {
         name: name(&flags.request),
-        validate_only: flags.change.dry_run,
         ..Default::default()
     };
-    let answer = send!(
-        node.change_request().withdraw_change_request(message),
-        &flags.change
-    )?;
+    let answer = node.submit(message, &flags.change).await?;
     decided(flags, "withdrawn", &answer.notice, output)
 }

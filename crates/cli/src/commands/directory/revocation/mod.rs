@@ -13,7 +13,7 @@ use crate::args::Connection;
 use crate::commands::directory::revocation::args::{Revocation, Set};
 use crate::commands::{already, both_lines};
 use crate::exit::{Exit, Failure, file_failure};
-use crate::operator::{Operator, read_response, send};
+use crate::operator::{Operator, read_response};
 use crate::render::wire;
 use crate::render::{Output, Table};
 
@@ -162,14 +162,9 @@ async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
         let remove = |node: Operator| async move {
             let message = SetRevocationListRequest {
                 list: list.clone(),
-                dry_run: flags.change.dry_run,
                 ..Default::default()
             };
-            send!(
-                node.revocation_list().set_revocation_list(message),
-                &flags.change
-            )
-            .map(drop)
+            node.submit(message, &flags.change).await.map(drop)
         };
         let act = format!("set the revocation list {}", flags.list.display());
         return both_lines::run((&flags.connection, &flags.change), &act, output, remove).await;
@@ -181,11 +176,7 @@ async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
         list: list.clone(),
         dry_run: flags.change.dry_run,
     };
-    let call = |request| {
-        let mut client = node.revocation_list();
-        async move { client.set_revocation_list(request).await }
-    };
-    let on_main = node.change(id, &flags.change, message, call).await;
+    let on_main = node.change(id, &flags.change, message).await;
     let message = SetRevocationListOnBranchRequest {
         request_id: id.to_string(),
         list,
@@ -193,11 +184,7 @@ async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
     };
     // The branch gets the list even if the main line is unreachable or already has it.
     let serving = Operator::serving(&flags.connection).await?;
-    let call = |request| {
-        let mut client = serving.revocation_list();
-        async move { client.set_revocation_list_on_branch(request).await }
-    };
-    let on_branch = serving.change(id, &flags.change, message, call).await;
+    let on_branch = serving.change(id, &flags.change, message).await;
     if flags.change.dry_run {
         output.note("dry run: nothing was changed");
     }

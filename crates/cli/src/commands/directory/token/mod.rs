@@ -16,7 +16,7 @@ use super::account::shown::find;
 use crate::commands::both_lines;
 use crate::commands::directory::token::args::{End, Introspect, List, Token, Watch};
 use crate::exit::Failure;
-use crate::operator::{Operator, read_response, send};
+use crate::operator::{Operator, read_response};
 use crate::render::refusal::read_failure;
 use crate::render::wire;
 use crate::render::{Output, Table};
@@ -143,10 +143,9 @@ async fn end_at(node: &Operator, flags: &End) -> Result<(String, u32), Failure> 
     let message = EndAccountTokensRequest {
         name: account.name.clone(),
         token_id: flags.token.clone().unwrap_or_default(),
-        validate_only: flags.change.dry_run,
         ..EndAccountTokensRequest::default()
     };
-    let answer = send!(node.account().end_account_tokens(message), &flags.change)?;
+    let answer = node.submit(message, &flags.change).await?;
     Ok((account.name, answer.ended_count))
 }
 

@@ -14,7 +14,7 @@ use self::args::{Calendar, Lint, Move, Set, Show};
 use crate::args::{Change, Connection, read_input};
 use crate::commands::cluster::format::counted;
 use crate::exit::Failure;
-use crate::operator::{Operator, read_response, send};
+use crate::operator::{Operator, read_response};
 use crate::render::{Output, Table, local_time, wire};
 
 pub mod args;
@@ -360,11 +360,7 @@ async fn submit(
     holidays: Option<&Holidays>,
     output: Output,
 ) -> Result<(), Failure> {
-    let message = SetTimetableRequest {
-        dry_run: change.dry_run,
-        ..message
-    };
-    let answer = send!(node.calendar().set_timetable(message), change)?;
+    let answer = node.submit(message, change).await?;
     local_time::set_zone(&answer.zone);
     let sessions = rows(&answer.sessions);
     let changes = ChangeList::new(&answer.changes, holidays);

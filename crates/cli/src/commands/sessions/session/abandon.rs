@@ -9,7 +9,7 @@ use super::{confirmed, entry, show, would};
 use crate::args::Connection;
 use crate::commands::cluster::format::listed;
 use crate::exit::Failure;
-use crate::operator::{Operator, send};
+use crate::operator::Operator;
 use crate::render::sessions::stage_text;
 use crate::render::{Output, wire};
 
@@ -32,12 +32,11 @@ pub(super) async fn run(flags: &Abandon, output: Output) -> Result<(), Failure> 
     let message = AbandonSessionRequest {
         session: flags.session.clone(),
         reason,
-        validate_only: flags.change.dry_run,
         fence: flags.fence,
         accept_split_brain: flags.accept_split_brain,
         ..Default::default()
     };
-    let answer = send!(node.session().abandon_session(message), &flags.change)?;
+    let answer = node.submit(message, &flags.change).await?;
     let (id, centre) = (&flags.session, &session.centre);
     if flags.change.dry_run {
         let act = match (session.shadow, flags.fence) {

@@ -14,7 +14,7 @@ use super::answers::{DecisionFlags, answers};
 use super::args::AnswerHolds;
 use super::held::{self, HeldItems};
 use crate::exit::{Exit, Failure};
-use crate::operator::{Operator, send};
+use crate::operator::Operator;
 use crate::render::refusal::{DECIDE_ITEMS, malformed};
 use crate::render::{Output, wire};
 
@@ -90,10 +90,9 @@ pub(super) async fn run(flags: &AnswerHolds, output: Output) -> Result<(), Failu
         let message = AnswerHoldsRequest {
             session: id.clone(),
             answers: batch.to_vec(),
-            validate_only: flags.change.dry_run,
             ..Default::default()
         };
-        send!(node.session().answer_holds(message), &change)?;
+        node.submit(message, &change).await?;
         // A request id that the operator gave is for one batch only.
         change.request_id = None;
     }
@@ -151,8 +150,8 @@ async fn waive(
         ..Default::default()
     };
     let seen = node.seen().await?;
+    let act = Act::Waiver(Box::new(waiver.clone()));
     let message = WaiveHoldsRequest {
-        request_id: String::new(),
         session: id.to_owned(),
         selection: matching.filter(|_| flags.waive_all).or(Some(named)),
         item_count: waiver.count,
@@ -160,15 +159,11 @@ async fn waive(
         gap_start_time: gap.map(|gap| wire::timestamp(gap.from)),
         gap_end_time: gap.and_then(|gap| gap.until).map(wire::timestamp),
         reason,
-        approval: node.sign_unless_dry(
-            &flags.change,
-            &Act::Waiver(Box::new(waiver)),
-            &seen,
-            output,
-        )?,
-        validate_only: flags.change.dry_run,
+        ..Default::default()
     };
-    let answer = send!(node.session().waive_holds(message), &flags.change)?;
+    let answer = node
+        .approve(message, (&act, &seen), &flags.change, output)
+        .await?;
     let what = format!(
         "{} items{} of {id}",
         items.len(),

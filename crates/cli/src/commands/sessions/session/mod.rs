@@ -11,8 +11,8 @@ use crate::args::Connection;
 use crate::commands::cluster::format::log_position;
 use crate::commands::{already, confirmed, would};
 use crate::exit::{Exit, Failure};
+use crate::operator::Operator;
 pub(crate) use crate::operator::queries::{entries, entry};
-use crate::operator::{Operator, send};
 use crate::render::refusal::malformed;
 use crate::render::sessions::{approvers_text, session_row, stage_text};
 use crate::render::wire;
@@ -127,11 +127,11 @@ async fn approve(flags: &Approve, output: Output) -> Result<(), Failure> {
         session: flags.session.clone(),
         act: act.into(),
         plan_digest: entry.plan_digest.clone(),
-        approval: node.sign_unless_dry(&flags.change, &signed, &seen, output)?,
-        validate_only: flags.change.dry_run,
         ..Default::default()
     };
-    let answer = send!(node.session().approve_plan(message), &flags.change)?;
+    let answer = node
+        .approve(message, (&signed, &seen), &flags.change, output)
+        .await?;
     if flags.change.dry_run {
         return would(output, &format!("approve the plan of {}", flags.session));
     }
@@ -162,10 +162,9 @@ async fn open(flags: &Open, output: Output) -> Result<(), Failure> {
     }
     let message = OpenSessionRequest {
         session: flags.session.clone(),
-        validate_only: flags.change.dry_run,
         ..Default::default()
     };
-    let answer = send!(node.session().open_session(message), &flags.change);
+    let answer = node.submit(message, &flags.change).await;
     let answer = answer.map_err(|failure| match failure.reason.as_deref() {
         Some("NO_LEADER") => failure.next(format!(
             "if the primary cannot be restored in time: tidemark session open {} --unplanned \
@@ -218,10 +217,9 @@ async fn close(flags: &Close, output: Output) -> Result<(), Failure> {
     };
     let message = CloseSessionRequest {
         session: flags.session.clone(),
-        validate_only: flags.change.dry_run,
         ..Default::default()
     };
-    let answer = send!(node.session().close_session(message), &flags.change)?;
+    let answer = node.submit(message, &flags.change).await?;
     if flags.change.dry_run {
         let act = format!("close {}, and log out its users", flags.session);
         return would(output, &act);

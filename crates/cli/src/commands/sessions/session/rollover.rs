@@ -12,7 +12,7 @@ use super::args::Rollover;
 use super::confirmed;
 use crate::exit::{Exit, Failure};
 use crate::operator::queries::settled_logouts;
-use crate::operator::{Operator, read_response, send};
+use crate::operator::{Operator, read_response};
 use crate::render::Output;
 use crate::render::sessions::{logouts, logouts_text, must_repeat_table};
 use crate::render::unplanned;
@@ -67,7 +67,7 @@ pub(super) async fn run(flags: &Rollover, output: Output) -> Result<(), Failure>
         validate_only: flags.change.dry_run,
         ..Default::default()
     };
-    let answer = send!(node.session().roll_over(message), &flags.change)?;
+    let answer = node.submit(message, &flags.change).await?;
     if flags.change.dry_run && !answer.already_done {
         output.note("dry run: nothing was changed");
         let (forgotten, day) = (preview.forgotten_count, &preview.next_business_day);

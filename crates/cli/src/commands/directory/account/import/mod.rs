@@ -148,11 +148,7 @@ async fn approve(
         part_digests: terms.parts.iter().map(|part| part.0.to_vec()).collect(),
         approval: Some(node.sign(&terms.act(), &seen, output)?),
     };
-    let call = |request| {
-        let mut client = node.import();
-        async move { client.approve_import(request).await }
-    };
-    node.change(id, change, message, call).await
+    node.change(id, change, message).await
 }
 
 /// The rows of one entry: some accounts, and the participants that they name.
@@ -259,13 +255,9 @@ impl Importer<'_> {
             import_digest: self.import.clone(),
             part: u32::try_from(index).unwrap_or(u32::MAX),
         };
-        let call = |request| {
-            let mut client = self.node.import();
-            async move { client.import_accounts(request).await }
-        };
         // Errors name the command's id, because a retry repeats all parts.
         let change = &self.flags.change;
-        self.node.change(self.id, change, message, call).await
+        self.node.change(self.id, change, message).await
     }
 
     fn note_skipped(&self, skipped: usize, left: usize) {

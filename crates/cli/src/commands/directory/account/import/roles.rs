@@ -36,11 +36,7 @@ async fn send(
         import_digest: import_id.unwrap_or_default().to_owned(),
         part: u32::try_from(index).unwrap_or(u32::MAX),
     };
-    let call = |request| {
-        let mut client = node.import();
-        async move { client.import_roles(request).await }
-    };
-    node.change(id, change, message, call).await
+    node.change(id, change, message).await
 }
 
 fn terms(grants: &[Grant]) -> Terms {

@@ -1,0 +1,101 @@
+//! The steps that every change shares: the dry run, the signature, the request id and the retries.
+
+use std::sync::atomic::Ordering;
+
+use client::is_degraded;
+use domain::access::approval::Act;
+use proto::call::Connection;
+use proto::{ApprovedRpc, Rpc};
+use tokio::time::Instant;
+use tonic::{Code, Status};
+use uuid::Uuid;
+
+use super::approval::{self, LinePosition};
+use super::{DEGRADED, MESSAGE_BYTES_MAX, Operator, clear_unconfirmed};
+use crate::args::Change;
+use crate::exit::Failure;
+use crate::render::Output;
+use crate::render::refusal::{self, RequestKind};
+
+impl Operator {
+    /// Fills in the message's request id and dry-run flag from the command's flags, and sends it.
+    ///
+    /// # Errors
+    /// The node's refusal. A dry run of an RPC that has none is refused before it is sent.
+    pub async fn submit<M: Rpc>(
+        &self,
+        mut message: M,
+        change: &Change,
+    ) -> Result<M::Response, Failure> {
+        let id = self.request_id(change);
+        if let Some(field) = message.request_id_mut() {
+            *field = id.to_string();
+        }
+        if change.dry_run {
+            *message.dry_run_mut().ok_or_else(no_dry_run)? = true;
+        }
+        self.change(id, change, message).await
+    }
+
+    /// Prints the statement of `act`, signs it unless this is a dry run, and submits the message.
+    ///
+    /// # Errors
+    /// As `sign` and `submit`.
+    pub async fn approve<M: ApprovedRpc>(
+        &self,
+        mut message: M,
+        (act, seen): (&Act, &LinePosition),
+        change: &Change,
+        output: Output,
+    ) -> Result<M::Response, Failure> {
+        if change.dry_run {
+            output.note("dry run: nothing is signed; the statement would be:");
+            approval::show(act, seen, output);
+        } else {
+            message.set_approval(Some(self.sign(act, seen, output)?));
+        }
+        self.submit(message, change).await
+    }
+
+    /// Sends a complete message, such as one part of an import. Retries it until the timeout, for as
+    /// long as the node is unavailable and names a retry delay. Errors name `id`.
+    ///
+    /// # Errors
+    /// The node's refusal.
+    pub async fn change<M: Rpc>(
+        &self,
+        id: Uuid,
+        change: &Change,
+        message: M,
+    ) -> Result<M::Response, Failure> {
+        let deadline = Instant::now() + self.timeout;
+        loop {
+            let request = self.request(message.clone(), change.reason.as_deref());
+            let connection =
+                Connection::new(self.channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX);
+            let answer = M::send(connection, request).await;
+            clear_unconfirmed(&answer);
+            match answer {
+                Ok(response) => {
+                    DEGRADED.fetch_or(!change.dry_run && is_degraded(&response), Ordering::Relaxed);
+                    return Ok(response.into_inner());
+                }
+                Err(status) => wait_for_retry(status, id, deadline).await?,
+            }
+        }
+    }
+}
+
+fn no_dry_run() -> Failure {
+    Failure::usage("this change has no dry run; nothing was sent")
+}
+
+async fn wait_for_retry(status: Status, id: Uuid, deadline: Instant) -> Result<(), Failure> {
+    let error = client::Error::from(&status);
+    let wait = error
+        .retry_delay()
+        .filter(|wait| error.code() == Code::Unavailable && Instant::now() + *wait < deadline);
+    let wait = wait.ok_or_else(|| refusal::failure(&status, RequestKind::Change(id)))?;
+    tokio::time::sleep(wait).await;
+    Ok(())
+}
