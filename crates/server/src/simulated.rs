@@ -78,6 +78,7 @@ pub fn edge(parts: SimulatedEdgeParts) -> Result<Edge, Error> {
         timestamps: None,
         anchors: Reloadable::new(no_cards),
         table: MethodTable::default(),
+        languages: texts::Languages::default(),
         fence_hook: None,
         deployment: None,
         card_identity: credential::pki::card::CardIdentity::default(),

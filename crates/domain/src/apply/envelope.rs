@@ -145,11 +145,15 @@ impl Command {
                 declare("SetCalendar", Kind::CalendarSet, rules, Removes::Nothing).plain()
             }
             Self::SetPolicy { policy, .. } => {
+                let adds_language = policy.institution().added_languages().next().is_some();
                 let needs_v3 = policy.institution.is_some() || policy.has_drill_settings();
                 let rules = needed_if(policy.totp_early_ms > 0, V2)
                     .max(needed_if(needs_v3, V3))
                     .max(needed_if(policy.has_authenticator_settings(), V5))
-                    .max(needed_if(allow_list::is_enforced(policy), V6));
+                    .max(needed_if(
+                        allow_list::is_enforced(policy) || adds_language,
+                        V6,
+                    ));
                 declare("SetPolicy", Kind::PolicySet, rules, Removes::Policy).plain()
             }
             Self::SetRevocationList(list) => {

@@ -1,4 +1,4 @@
-//! The name, logo and colours of the portal.
+//! The name, logo, colours and languages of the portal.
 
 use std::fmt;
 use std::path::Path;
@@ -7,7 +7,7 @@ use axum::body::Bytes;
 use serde::Deserialize;
 
 use super::input::{self, ConfigError};
-use crate::i18n::Translated;
+use crate::i18n::{Languages, Translated};
 
 /// WCAG AA needs 4.5:1. The margin covers links on the tinted backgrounds of notices.
 const CONTRAST_MIN: f64 = 5.3;
@@ -24,6 +24,8 @@ pub struct Brand {
     pub colour: Colour,
     /// Decorative rules. Never behind or in text.
     pub accent: Colour,
+    /// The catalogues of texts.
+    pub languages: Languages,
 }
 
 impl Default for Brand {
@@ -31,7 +33,7 @@ impl Default for Brand {
         Self {
             name: Translated {
                 en: DEFAULT_NAME.to_owned(),
-                zh_hant: DEFAULT_NAME.to_owned(),
+                others: std::collections::BTreeMap::new(),
             },
             logo: Logo {
                 media_type: "image/svg+xml",
@@ -39,11 +41,20 @@ impl Default for Brand {
             },
             colour: Colour([0x12, 0x35, 0x5b]),
             accent: Colour([0x14, 0xb8, 0xa6]),
+            languages: Languages::default(),
         }
     }
 }
 
 impl Brand {
+    /// The institution's languages that have a catalogue; all of them until the cluster has responded.
+    pub(crate) fn offered(&self, institution: Option<&proto::auth::v1::Institution>) -> Languages {
+        institution.map_or_else(
+            || self.languages.clone(),
+            |known| self.languages.only(&known.languages),
+        )
+    }
+
     pub(crate) fn has_default_name(&self) -> bool {
         self.name.en == DEFAULT_NAME
     }

@@ -33,6 +33,7 @@ pub(super) struct ConfigFile {
     pub(super) tls: Option<TlsSection>,
     #[serde(default)]
     pub(super) brand: BrandSection,
+    pub(super) texts: Option<PathBuf>,
     #[serde(default)]
     pub(super) application: Vec<Application>,
     pub(super) status: Option<StatusSection>,
@@ -190,7 +191,8 @@ pub(super) struct BrandSection {
 }
 
 impl BrandSection {
-    pub(super) fn load(self, folder: &Path) -> Result<Brand, ConfigError> {
+    pub(super) fn load(self, folder: &Path, texts: Option<PathBuf>) -> Result<Brand, ConfigError> {
+        let languages = texts::Languages::load(texts.map(|path| folder.join(path)).as_deref());
         let default = Brand::default();
         let logo = self.logo.map(|path| Logo::load(&folder.join(path)));
         Ok(Brand {
@@ -198,6 +200,7 @@ impl BrandSection {
             logo: logo.transpose()?.unwrap_or(default.logo),
             colour: self.colour.unwrap_or(default.colour),
             accent: self.accent.unwrap_or(default.accent),
+            languages: languages.map_err(|error| ConfigError::new("texts", error.to_string()))?,
         })
     }
 }

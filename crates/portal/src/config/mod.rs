@@ -104,7 +104,7 @@ impl Config {
             cookie_security: CookieSecurity::Secure,
             tls: file.tls.map(|tls| tls.load(folder)).transpose()?,
             trusted_proxies: TrustedProxies(file.trusted_proxies),
-            brand: file.brand.load(folder)?,
+            brand: file.brand.load(folder, file.texts)?,
             applications: file.application,
             status: file.status.map(|status| status.load(folder)).transpose()?,
         };

@@ -34,7 +34,7 @@ fn kind(v: &Visit, channel: Channel) -> &'static str {
 pub(super) fn kinds(v: &Visit, t: &ConsoleTexts, account: &Account) -> String {
     let kinds: Vec<&str> = rows(v, account).iter().map(|row| row.kind).collect();
     match (kinds.is_empty(), is_reported(account)) {
-        (false, _) => kinds.join(v.language().pick(", ", "、")),
+        (false, _) => kinds.join(v.language().comma()),
         (true, true) => t.none.to_owned(),
         (true, false) => kind(v, account.channel()).to_owned(),
     }
@@ -60,9 +60,6 @@ pub(super) fn recovery_state(v: &Visit, t: &ConsoleTexts, codes: &RecoveryCodes)
     match codes.unused_count {
         _ if codes.voided => t.recovery_voided.to_owned(),
         0 => t.none.to_owned(),
-        count => {
-            let text = t.recovery_unused.replace("COUNT", &count.to_string());
-            text.replace("TIME", &v.time(codes.create_time))
-        }
+        count => t.recovery_unused(&count.to_string(), &v.time(codes.create_time)),
     }
 }

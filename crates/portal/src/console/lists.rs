@@ -12,14 +12,6 @@ pub(super) const PAGE_ROWS: u32 = 50;
 /// Pages of 500 accounts in one download.
 const EXPORT_PAGES_MAX: usize = 100;
 
-/// Writes a number with thousands separators, as both languages do.
-pub(super) fn number(value: u32) -> String {
-    match value {
-        0..1000 => value.to_string(),
-        _ => format!("{},{:03}", number(value / 1000), value % 1000),
-    }
-}
-
 /// The number of the requested page, from 1.
 pub(super) fn page_number(v: &Visit) -> u32 {
     v.query("page").parse().unwrap_or(1).max(1)
@@ -56,11 +48,11 @@ impl Pager {
             )
         };
         let last_row = rows_before(page).saturating_add(PAGE_ROWS).min(total);
-        let summary = l
-            .showing
-            .replace("{first}", &number(rows_before(page) + 1))
-            .replace("{last}", &number(last_row))
-            .replace("{total}", &number(total));
+        let summary = l.showing(
+            &l.language.number(rows_before(page) + 1),
+            &l.language.number(last_row),
+            &l.language.number(total),
+        );
         Self {
             summary,
             previous: (page > 1).then(|| url(page - 1)),
@@ -171,7 +163,7 @@ mod tests {
     #[test]
     fn numbers_have_thousands_separators() {
         assert_eq!(
-            [999, 1_000, 1_020_003].map(number),
+            [999, 1_000, 1_020_003].map(|value| crate::Language::english().number(value)),
             ["999", "1,000", "1,020,003"]
         );
     }

@@ -238,8 +238,7 @@ impl Offers {
                 true => t.until_set_up,
                 false => t.until_hold_ends,
             };
-            let text = t.chose_email.replace("UNTIL", until);
-            note(&text.replace("PEOPLE", &people.join(", ")), None);
+            note(&t.chose_email(&people.join(", "), until), None);
         }
         notes
     }
@@ -265,7 +264,7 @@ mod tests {
             chose_email: false,
         };
         let remedies = |offers: &Offers| -> Vec<_> {
-            let notes = offers.notes(ConsoleTexts::get(Language::English));
+            let notes = offers.notes(ConsoleTexts::get(Language::english()));
             notes.iter().map(|note| note.remedy).collect()
         };
         let by_codes = offers(GetAccountResponse {
@@ -307,13 +306,13 @@ mod tests {
     }
 
     fn texts(offers: &Offers) -> Vec<String> {
-        let notes = offers.notes(ConsoleTexts::get(Language::English));
+        let notes = offers.notes(ConsoleTexts::get(Language::english()));
         notes.into_iter().map(|note| note.text).collect()
     }
 
     #[test]
     fn revoked_last_authenticator_is_not_blamed_on_wrong_codes() {
-        let t = ConsoleTexts::get(Language::English);
+        let t = ConsoleTexts::get(Language::english());
         let locked = GetAccountResponse {
             channel_locked: true,
             ..GetAccountResponse::default()
@@ -362,7 +361,7 @@ mod tests {
                 chose_email: false,
             };
             assert_eq!(offers.has(Action::IssueCode), !email_on_hold);
-            let notes = offers.notes(ConsoleTexts::get(Language::English));
+            let notes = offers.notes(ConsoleTexts::get(Language::english()));
             assert_eq!(notes.len(), usize::from(email_on_hold));
         }
     }

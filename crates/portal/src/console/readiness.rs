@@ -6,7 +6,7 @@ use proto::admin::v1::{AccountFilter, GetReadinessReportRequest, SendRemindersRe
 
 use super::accounts::{Tag, stage};
 use super::authenticators::{has_passkey, offers_passkeys};
-use super::lists::{Csv, for_each_user, number};
+use super::lists::{Csv, for_each_user};
 use crate::i18n::{ConsoleTexts, ListTexts};
 use crate::web::{Failure, Notice, Reply, Tone, Visit, Width};
 
@@ -41,12 +41,6 @@ struct Segment {
     width: String,
 }
 
-/// Fills a number of people into a text that has a singular and a plural form.
-fn with_count(one: &str, many: &str, count: u32) -> String {
-    let text = if count == 1 { one } else { many };
-    text.replace("{count}", &number(count))
-}
-
 pub(super) async fn show(v: Visit) -> Reply {
     let login = v.login().await?;
     let (t, l) = (
@@ -76,7 +70,7 @@ pub(super) async fn show(v: Visit) -> Reply {
         x += width;
         Segment {
             tag: Tag::new(text, tone),
-            count: number(count),
+            count: l.language.number(count),
             stage,
             x: format!("{start:.2}"),
             width: format!("{width:.2}"),
@@ -85,8 +79,8 @@ pub(super) async fn show(v: Visit) -> Reply {
     let mut passkeys = Vec::new();
     if firm.passkey_count > 0 || offers_passkeys(&v).await {
         let without = firm.account_count.saturating_sub(firm.passkey_count);
-        passkeys.push((l.with_passkey, "yes", number(firm.passkey_count)));
-        passkeys.push((l.without_passkey, "no", number(without)));
+        passkeys.push((l.with_passkey, "yes", l.language.number(firm.passkey_count)));
+        passkeys.push((l.without_passkey, "no", l.language.number(without)));
     }
     let page = ReadinessPage {
         v: &v,
@@ -95,16 +89,16 @@ pub(super) async fn show(v: Visit) -> Reply {
         // Rounded down, so that 100 % means everybody.
         percent: 100 * u64::from(firm.initiated_count) / u64::from(total),
         segments,
-        suspended: number(firm.suspended_count),
+        suspended: l.language.number(firm.suspended_count),
         remind: match firm.remindable_count {
             _ if firm.ready_count == 0 => Err(l.remind_nobody),
             _ if login.on_branch => Err(l.remind_on_branch),
             0 => Err(l.remind_tomorrow),
-            count => Ok(with_count(l.remind_one, l.remind_many, count)),
+            count => Ok(l.remind_people(&l.language.number(count))),
         },
         has_missing_addresses: firm.without_email_count > 0,
         passkeys,
-        phishable_administrators: number(firm.phishable_administrator_count),
+        phishable_administrators: l.language.number(firm.phishable_administrator_count),
     };
     v.page(v.common().nav_readiness, Width::Wide, &page).await
 }
@@ -134,13 +128,13 @@ pub(super) async fn remind(v: Visit) -> Reply {
         if page.next_page_token.is_empty() {
             let text = match count {
                 0 => l.remind_tomorrow.to_owned(),
-                _ => with_count(l.reminded_one, l.reminded_many, count),
+                _ => l.reminded_people(&l.language.number(count)),
             };
             return Ok(v.done(PATH, &text));
         }
         request.page_token = page.next_page_token;
     }
-    let text = l.reminded_partly.replace("{count}", &number(count));
+    let text = l.reminded_partly(&l.language.number(count));
     Ok(v.redirect_with(PATH, Notice::new(Tone::Warning, &text)))
 }
 

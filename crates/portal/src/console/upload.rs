@@ -67,7 +67,7 @@ struct SubjectTexts {
     file_header: &'static str,
     no_rows: &'static str,
     too_many_rows: &'static str,
-    summary: &'static str,
+    summary: fn(&ConsoleTexts, &str, &str, &str) -> String,
     caution: &'static str,
     unchanged: &'static str,
     changed: &'static str,
@@ -102,7 +102,7 @@ impl Subject {
                 file_header: t.file_header,
                 no_rows: t.no_rows,
                 too_many_rows: t.too_many_rows,
-                summary: t.preview_summary,
+                summary: ConsoleTexts::preview_summary,
                 caution: t.choosers_barred,
                 unchanged: t.row_same,
                 changed: t.upload_changed,
@@ -115,7 +115,7 @@ impl Subject {
                 file_header: t.role_file_header,
                 no_rows: t.role_no_rows,
                 too_many_rows: t.role_too_many_rows,
-                summary: t.role_summary,
+                summary: ConsoleTexts::role_summary,
                 caution: t.with_approval_text,
                 unchanged: t.row_has_role,
                 changed: t.role_changed,
@@ -266,7 +266,7 @@ pub(super) async fn show(v: Visit) -> Reply {
         Subject::Roles => {
             let roles = firm_roles(&v, &login).await?;
             let roles: Vec<String> = roles.into_iter().map(|(role, _)| role).collect();
-            t.role_choices.replace("LIST", &roles.join(", "))
+            t.role_choices(&roles.join(", "))
         }
     };
     let page = UploadPage {
@@ -364,10 +364,12 @@ pub(super) async fn preview(
         v,
         t,
         texts: subject.texts(t),
-        summary: (subject.texts(t).summary)
-            .replace("VALID", &valid.len().to_string())
-            .replace("PROBLEMS", &with(RowOutcome::Problem).count().to_string())
-            .replace("SKIPPED", &skipped.to_string()),
+        summary: (subject.texts(t).summary)(
+            t,
+            &with(RowOutcome::Problem).count().to_string(),
+            &skipped.to_string(),
+            &valid.len().to_string(),
+        ),
         warnings: notes.iter().filter_map(|note| warning(t, note)).collect(),
         valid_count: valid.len(),
         shared: with(RowOutcome::Shared).count(),
@@ -388,21 +390,21 @@ fn warning(t: &ConsoleTexts, note: &Note) -> Option<String> {
         | NoteKind::AbsentColumns
         | NoteKind::EmptyFile
         | NoteKind::NoRows => return None,
-        NoteKind::TitleRows => t.note_title_rows,
-        NoteKind::UnknownColumns | NoteKind::UnnamedColumns => t.note_columns,
-        NoteKind::SkippedSheets => t.note_sheets,
-        NoteKind::Filter => t.note_filter,
-        NoteKind::HiddenRows => t.note_hidden_rows,
-        NoteKind::HiddenColumns => t.note_hidden_columns,
-        NoteKind::StaleFormulas | NoteKind::ZeroFormulas => t.note_formulas,
-        NoteKind::Placeholders => t.note_placeholders,
-        NoteKind::ReformattedNumbers | NoteKind::LostDigits => t.note_rounded,
-        NoteKind::LostZeros => t.note_zeros,
-        NoteKind::Dates => t.note_dates,
-        NoteKind::LostCharacters => t.note_characters,
+        NoteKind::TitleRows => ConsoleTexts::note_title_rows,
+        NoteKind::UnknownColumns | NoteKind::UnnamedColumns => ConsoleTexts::note_columns,
+        NoteKind::SkippedSheets => ConsoleTexts::note_sheets,
+        NoteKind::Filter => return Some(t.note_filter.to_owned()),
+        NoteKind::HiddenRows => ConsoleTexts::note_hidden_rows,
+        NoteKind::HiddenColumns => ConsoleTexts::note_hidden_columns,
+        NoteKind::StaleFormulas | NoteKind::ZeroFormulas => ConsoleTexts::note_formulas,
+        NoteKind::Placeholders => ConsoleTexts::note_placeholders,
+        NoteKind::ReformattedNumbers | NoteKind::LostDigits => ConsoleTexts::note_rounded,
+        NoteKind::LostZeros => ConsoleTexts::note_zeros,
+        NoteKind::Dates => ConsoleTexts::note_dates,
+        NoteKind::LostCharacters => ConsoleTexts::note_characters,
     };
     let more = if note.more > 0 { ", …" } else { "" };
-    Some(text.replace("LIST", &format!("{}{more}", note.items.join(", "))))
+    Some(text(t, &format!("{}{more}", note.items.join(", "))))
 }
 
 fn explain(t: &ConsoleTexts, texts: &SubjectTexts, error: &ReadError) -> String {

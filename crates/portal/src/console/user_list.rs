@@ -200,7 +200,7 @@ pub(super) async fn list(v: Visit) -> Reply {
     ];
     let rows = found.accounts.iter();
     let role_filters = roles.iter().map(|(role, _)| (role.as_str(), role.as_str()));
-    let grant_all = (t.grant_all).replace("COUNT", &lists::number(found.total_size));
+    let grant_all = t.grant_all(&t.language.number(found.total_size));
     let mut passkey_filters = Vec::new();
     if offers_passkeys(&v).await || !v.query("passkey").is_empty() {
         passkey_filters.push(("", t.all));

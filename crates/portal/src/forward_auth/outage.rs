@@ -16,8 +16,8 @@ use proto::auth::v1::ListLandingOptionsResponse;
 use ring::digest::{SHA256, digest};
 
 use crate::cluster::Deadline;
-use crate::i18n::{CommonTexts, Language};
-use crate::web::{Site, offers_chinese};
+use crate::i18n::{CommonTexts, Language, translation};
+use crate::web::Site;
 
 /// Only a portal that has never reached the cluster waits, for the institution's name.
 const FIRST_INFO_TIMEOUT: Duration = Duration::from_millis(200);
@@ -56,18 +56,16 @@ pub(super) fn page(
     let support = info.and_then(|info| info.support.as_ref()?.text.as_ref());
     let accepted = headers.get(ACCEPT_LANGUAGE);
     let accepted = accepted.and_then(|value| value.to_str().ok());
-    let preferred = Language::negotiate(accepted.unwrap_or_default());
-    let (language, other) = match offers_chinese(institution) {
-        true => (preferred, Some(preferred.other())),
-        false => (Language::English, None),
-    };
     let brand = &site.config.brand;
+    let offered = brand.offered(institution);
+    let language = offered.negotiate(accepted.unwrap_or_default());
     let name = institution.and_then(|known| known.name.as_ref());
-    let languages = std::iter::once(language).chain(other);
+    let languages =
+        std::iter::once(language).chain(offered.iter().filter(|other| *other != language));
     let messages = languages.map(|language| Message {
         language,
         c: CommonTexts::get(language),
-        support: language.text(support),
+        support: translation(language, support),
     });
     let stylesheet = site.assets.stylesheet();
     let logo = BASE64.encode(&brand.logo.bytes);
@@ -75,7 +73,7 @@ pub(super) fn page(
         stylesheet,
         logo: format!("data:{};base64,{logo}", brand.logo.media_type),
         brand: match name.is_some() && brand.has_default_name() {
-            true => language.text(name),
+            true => translation(language, name),
             false => brand.name.get(language),
         },
         language,

@@ -14,7 +14,7 @@ use serde_json::{Map, Value};
 
 use super::endpoint::{ENDPOINTS, JSON, failed, invalid};
 use crate::cluster::Deadline;
-use crate::web::{AUTHORIZE_PATH, END_SESSION_PATH, Site, offers_chinese};
+use crate::web::{AUTHORIZE_PATH, END_SESSION_PATH, Site};
 
 const DISCOVERY_PATH: &str = "/.well-known/openid-configuration";
 const KEYS_PATH: &str = "/oauth2/keys";
@@ -131,15 +131,18 @@ async fn show_document(State(source): State<Arc<KeySource>>, uri: Uri) -> Respon
         );
     }
     let info = config.cluster.info(deadline).await;
-    let chinese = offers_chinese(info.as_ref().and_then(|info| info.institution.as_ref()));
-    cacheable(document(&origin, &issuer, chinese).to_string())
+    let offered = config
+        .brand
+        .offered(info.as_ref().and_then(|info| info.institution.as_ref()));
+    let locales = Vec::from_iter(offered.iter().map(texts::Language::tag)).join(" ");
+    cacheable(document(&origin, &issuer, &locales).to_string())
 }
 
 fn cacheable(body: String) -> Response {
     ([(CONTENT_TYPE, JSON), (CACHE_CONTROL, "max-age=60")], body).into_response()
 }
 
-fn document(origin: &str, issuer: &str, chinese: bool) -> Value {
+fn document(origin: &str, issuer: &str, locales: &str) -> Value {
     let mut document = Map::new();
     document.insert("issuer".to_owned(), Value::from(issuer));
     let pages = [
@@ -153,10 +156,7 @@ fn document(origin: &str, issuer: &str, chinese: bool) -> Value {
     {
         document.insert(name.to_owned(), Value::from(format!("{origin}{path}")));
     }
-    let locales = (
-        "ui_locales_supported",
-        if chinese { "en zh-Hant" } else { "en" },
-    );
+    let locales = ("ui_locales_supported", locales);
     for (name, values) in LISTS.into_iter().chain([locales]) {
         document.insert(name.to_owned(), values.split(' ').collect::<Value>());
     }
@@ -179,7 +179,7 @@ mod tests {
         let found = document(
             "https://drill.example",
             "https://drill.example/shadow",
-            false,
+            "en",
         );
         assert_eq!(found["issuer"], "https://drill.example/shadow");
         assert_eq!(

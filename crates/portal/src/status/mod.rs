@@ -34,6 +34,7 @@ pub struct StatusPage {
     tls: Arc<rustls::ServerConfig>,
     nodes: Vec<Endpoint>,
     assets: Assets,
+    languages: texts::Languages,
 }
 
 impl StatusPage {
@@ -43,6 +44,7 @@ impl StatusPage {
         Self {
             tls: config.tls,
             nodes: config.nodes,
+            languages: brand.languages.clone(),
             assets: Assets::new(brand),
         }
     }
@@ -72,7 +74,7 @@ struct Options {
 }
 
 impl Options {
-    fn from_request(query: &str, headers: &HeaderMap) -> Self {
+    fn from_request(languages: &texts::Languages, query: &str, headers: &HeaderMap) -> Self {
         let parameter = |name: &str| {
             let mut pairs = url::form_urlencoded::parse(query.as_bytes());
             pairs.find(|(key, _)| key == name).map(|(_, value)| value)
@@ -80,9 +82,9 @@ impl Options {
         let accepted = headers
             .get(ACCEPT_LANGUAGE)
             .and_then(|value| value.to_str().ok());
-        let chosen = parameter("lang").and_then(|tag| Language::from_tag(&tag));
+        let chosen = parameter("lang").and_then(|tag| languages.find(&tag));
         Self {
-            language: chosen.unwrap_or_else(|| Language::negotiate(accepted.unwrap_or_default())),
+            language: chosen.unwrap_or_else(|| languages.negotiate(accepted.unwrap_or_default())),
             refresh: parameter("refresh").is_some(),
         }
     }
@@ -109,7 +111,7 @@ async fn show(
     RawQuery(query): RawQuery,
     headers: HeaderMap,
 ) -> Response {
-    let options = Options::from_request(&query.unwrap_or_default(), &headers);
+    let options = Options::from_request(&page.languages, &query.unwrap_or_default(), &headers);
     let t = StatusTexts::get(options.language);
     let refusal = |status, title, text| (status, Refusal { title, text }.render());
     let mut zone = None;
@@ -138,12 +140,22 @@ async fn show(
         layout.subtitle = t.area;
         layout.with_script = false;
         layout.zone = zone.as_ref();
-        let language = options.language.other();
-        layout.other_language_url = Options {
-            language,
-            ..options
-        }
-        .url();
+        let others = page
+            .languages
+            .iter()
+            .filter(|other| *other != options.language);
+        layout.other_languages = others
+            .map(|language| {
+                (
+                    language,
+                    Options {
+                        language,
+                        ..options
+                    }
+                    .url(),
+                )
+            })
+            .collect();
         layout.render()
     });
     let Ok(html) = html else {

@@ -411,7 +411,7 @@ mod tests {
     }
 
     fn render(snapshot: &Snapshot) -> String {
-        let t = StatusTexts::get(Language::English);
+        let t = StatusTexts::get(Language::english());
         let overview = Overview::new(t, snapshot, false, String::new());
         overview.render().unwrap()
     }

@@ -13,7 +13,7 @@ use super::authenticators::holds::HoldNote;
 use super::authenticators::keep::{KeepChoice, kept_ids, read_ticks};
 use super::authenticators::{self, recovery};
 use super::flow::{ExistingAuthenticator, Flow, Operation};
-use crate::i18n::{AuthenticatorTexts, SsoTexts, UserTexts};
+use crate::i18n::{AuthenticatorTexts, SsoTexts, UserTexts, translation};
 use crate::web::{
     Failure, FormCheck, LOGIN_SCOPE, Login, Notice, Reply, Tone, Visit, Width, format,
 };
@@ -263,14 +263,12 @@ fn scope_names(v: &Visit, scopes: &[String]) -> String {
         let mut known = v.institution().into_iter().flat_map(|all| &all.scopes);
         let scope = known.find(|scope| scope.scope == *id);
         match scope {
-            Some(scope) => v.language().text(scope.label.as_ref()),
+            Some(scope) => translation(v.language(), scope.label.as_ref()),
             None if id == LOGIN_SCOPE => SsoTexts::get(v.language()).single_sign_on,
             None => id.as_str(),
         }
     });
-    names
-        .collect::<Vec<_>>()
-        .join(v.language().pick(", ", "、"))
+    names.collect::<Vec<_>>().join(v.language().comma())
 }
 
 pub(super) async fn password_rules(v: &Visit) -> String {
@@ -278,7 +276,7 @@ pub(super) async fn password_rules(v: &Visit) -> String {
     let text = info
         .as_ref()
         .and_then(|info| info.password_rules.as_ref()?.text.as_ref());
-    v.language().text(text).to_owned()
+    translation(v.language(), text).to_owned()
 }
 
 /// Returns the new password, which must be typed the same twice. The cluster checks the rules.

@@ -63,7 +63,7 @@ fn merge(
     language: Language,
 ) -> Vec<ApplicationRow> {
     let row = |label: &str, url: &str, owner: Option<&OwnApplication>, available: bool| {
-        let roles = owner.map(|owner| owner.roles.join(language.pick(", ", "、")));
+        let roles = owner.map(|owner| owner.roles.join(language.comma()));
         ApplicationRow {
             label: label.to_owned(),
             url: url.to_owned(),
@@ -123,7 +123,7 @@ mod tests {
 
     fn rows(own: &[OwnApplication], reached: Option<&[String]>) -> Vec<String> {
         let all = ["online", "reports", "margin"].map(proxied);
-        let rows = merge(&all, own, reached, Language::English);
+        let rows = merge(&all, own, reached, Language::english());
         let text = |row: &ApplicationRow| format!("{} [{}] {}", row.url, row.roles, row.is_link());
         rows.iter().map(text).collect()
     }

@@ -8,7 +8,7 @@ use proto::token::v1::Denial;
 use super::authenticators::Features;
 use super::authenticators::passkey::Requirement;
 use super::client_request::ClientRequest;
-use crate::i18n::{AuthenticatorTexts, SsoTexts, UserTexts};
+use crate::i18n::{AuthenticatorTexts, SsoTexts, UserTexts, translation};
 use crate::web::{Reply, Visit, Width, format};
 
 struct Link<'a> {
@@ -116,7 +116,7 @@ pub(super) async fn show(v: Visit) -> Reply {
             false => format!(
                 "{} – {}",
                 method_title(t, option.method()),
-                language.text(option.label.as_ref())
+                translation(language, option.label.as_ref())
             ),
         },
         hint: match option.method() == Method::Smartcard {
@@ -127,7 +127,7 @@ pub(super) async fn show(v: Visit) -> Reply {
     });
     let links = info.links.iter().map(|link| Link {
         url: link.url.clone(),
-        label: language.text(link.text.as_ref()).to_owned(),
+        label: translation(language, link.text.as_ref()).to_owned(),
         hint: "",
     });
     // Set-up ends at the login page, which must be one that reaches the application.

@@ -19,7 +19,7 @@ use super::authenticators::passkey::{self, Requirement};
 use super::client_request::ClientRequest;
 use super::flow::{Flow, FlowStage, PendingLogin, required_card_url};
 use super::landing::method_title;
-use crate::i18n::{AuthenticatorTexts, SsoTexts, UserTexts};
+use crate::i18n::{AuthenticatorTexts, SsoTexts, UserTexts, translation};
 use crate::web::{
     Failure, FormCheck, LoginCookie, Notice, Reply, Tone, Visit, Width, allow_any_form_target,
     format,
@@ -77,7 +77,7 @@ pub(super) async fn show(v: Visit) -> Reply {
         title: method_title(t, option.method()),
         s: SsoTexts::get(v.language()),
         application: &client.label,
-        access: v.language().text(option.label.as_ref()),
+        access: translation(v.language(), option.label.as_ref()),
         password_label: if by_card { t.card_password } else { t.password },
         by_card,
         user_id: v.query("user"),

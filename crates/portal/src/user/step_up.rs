@@ -172,8 +172,7 @@ async fn approve(v: &Visit, login: &Login, name: &str) -> Result<Notice, Failure
 
 async fn approve_batch(v: &Visit, login: &Login, shown: &Shown) -> Result<Notice, Failure> {
     let names = shown.names(v, login).await?;
-    let text = ConsoleTexts::get(v.language()).batch_approved;
-    let text = text.replace("COUNT", &names.len().to_string());
+    let text = ConsoleTexts::get(v.language()).batch_approved(&names.len().to_string());
     let request = DecideChangeRequestsRequest {
         names,
         state: ChangeRequestState::Approved.into(),
@@ -189,12 +188,8 @@ async fn issue_code(v: &Visit, login: &Login, account: &str) -> Result<Notice, F
         ..Default::default()
     };
     let issued = v.call_as(&login.token, request).await?;
-    let expires = ConsoleTexts::get(v.language()).code_expires;
-    let text = format!(
-        "{} {}",
-        UserTexts::get(v.language()).code_issued,
-        expires.replace("TIME", &v.time(issued.expire_time))
-    );
+    let expires = ConsoleTexts::get(v.language()).code_expires(&v.time(issued.expire_time));
+    let text = format!("{} {}", UserTexts::get(v.language()).code_issued, expires);
     Ok(Notice {
         secret: issued.second_half,
         ..Notice::new(Tone::Good, &text)

@@ -9,7 +9,7 @@ use tonic::Code;
 use super::fields::FieldErrors;
 use super::layout::{Notice, Tone};
 use crate::cluster::is_closed;
-use crate::i18n::{AuthenticatorTexts, CommonTexts, HoldTexts, Language};
+use crate::i18n::{self, AuthenticatorTexts, CommonTexts, HoldTexts, Language};
 
 /// The result of a page's handler.
 pub type Reply = Result<Response, Failure>;
@@ -108,7 +108,7 @@ impl Failure {
             && let Some(wait) = error.codes_paused_for()
         {
             let seconds = wait.as_secs().to_string();
-            let text = texts.codes_paused.replace("SECONDS", &seconds);
+            let text = texts.codes_paused(&seconds);
             return Notice::new(Tone::Warning, &text);
         }
         match self {
@@ -118,14 +118,12 @@ impl Failure {
                 let held = error
                     .metadata("change_kind")
                     .filter(|_| error.is("ACCESS_ON_HOLD"));
-                let held = held.map(|kind| HoldTexts::get(language).refusal(kind));
-                let text = text.or(held.map(|sentences| sentences.join(language.pick(" ", ""))));
-                let text = text
-                    .as_deref()
-                    .unwrap_or_else(|| explain(error, language, submitted));
+                let held = held.map(|kind| i18n::holds::refusal(HoldTexts::get(language), kind));
+                let text = text.or(held.map(|sentences| language.sentences(&sentences)));
+                let text = text.unwrap_or_else(|| explain(error, language, submitted));
                 Notice {
                     reference: error.metadata("reference").unwrap_or_default().to_owned(),
-                    ..Notice::new(Tone::Bad, text)
+                    ..Notice::new(Tone::Bad, &text)
                 }
             }
             Self::Fields(form) => Notice {
@@ -186,18 +184,17 @@ fn is_flow_over(error: &client::Error) -> bool {
 /// States the cluster's wait, rounded up so that a person who follows it is not refused again.
 fn rate_limited(texts: &CommonTexts, wait: Duration) -> String {
     let seconds = wait.as_millis().div_ceil(1000).max(2);
-    let (text, count) = match seconds {
-        ..120 => (texts.wait_seconds, seconds),
-        _ => (texts.wait_minutes, seconds.div_ceil(60)),
-    };
-    text.replace("COUNT", &count.to_string())
+    match seconds {
+        ..120 => texts.wait_seconds(&seconds.to_string()),
+        _ => texts.wait_minutes(&seconds.div_ceil(60).to_string()),
+    }
 }
 
 /// Returns the portal's own wording if it has one, and otherwise the cluster's.
-fn explain(error: &client::Error, language: Language, submitted: bool) -> &str {
+fn explain(error: &client::Error, language: Language, submitted: bool) -> String {
     let texts = CommonTexts::get(language);
     let p = AuthenticatorTexts::get(language);
-    match error.reason().unwrap_or_default() {
+    let text = match error.reason().unwrap_or_default() {
         _ if error.outcome_unknown() && submitted => texts.outcome_unknown,
         _ if is_unavailable(error) => texts.unavailable,
         _ if is_closed(error) => texts.session_closed,
@@ -231,11 +228,9 @@ fn explain(error: &client::Error, language: Language, submitted: bool) -> &str {
         "RECOVERY_CODES_OFF" => p.codes_off,
         "RECOVERY_ON_BRANCH" => p.codes_on_branch,
         reason if reason.starts_with("MALFORMED_") => texts.bad_value,
-        _ => language.pick(
-            error.message(),
-            error.localised_message().unwrap_or(texts.refused),
-        ),
-    }
+        _ => return i18n::cluster_refusal(language, error),
+    };
+    text.to_owned()
 }
 
 #[cfg(test)]
@@ -244,7 +239,7 @@ mod tests {
 
     #[test]
     fn the_stated_wait_is_never_shorter_than_the_real_one() {
-        let texts = CommonTexts::get(Language::English);
+        let texts = CommonTexts::get(Language::english());
         for (wait_ms, stated) in [(29_001, "30 seconds"), (840_001, "15 minutes")] {
             let text = rate_limited(texts, Duration::from_millis(wait_ms));
             assert!(text.contains(stated), "{text}");

@@ -67,9 +67,9 @@ pub(super) fn missing(texts: &CommonTexts, field: &str) -> &'static str {
 }
 
 /// Returns the form field that the cluster rejected, and a text that says what is allowed.
-pub(super) fn rejected(error: &client::Error, language: Language) -> Option<(&str, &str)> {
+pub(super) fn rejected(error: &client::Error, language: Language) -> Option<(&str, String)> {
     let texts = CommonTexts::get(language);
-    Some(match error.reason()? {
+    let (field, text) = match error.reason()? {
         // A form's user id becomes part of the account's resource name.
         "MALFORMED_USER_ID" | "MALFORMED_NAME" => ("user_id", texts.bad_user_id),
         "ACCOUNT_EXISTS" | "ID_USED_BEFORE" => ("user_id", texts.id_taken),
@@ -80,11 +80,14 @@ pub(super) fn rejected(error: &client::Error, language: Language) -> Option<(&st
         "MALFORMED_CARD_PASSWORD" => ("card_password", texts.password_too_long),
         "MALFORMED_CURRENT_PASSWORD" => ("current_password", texts.password_too_long),
         "PASSWORD_TOO_SHORT" | "PASSWORD_TOO_LONG" | "PASSWORD_BLOCKED" | "PASSWORD_BREACHED" => {
-            let chinese = error.localised_message().unwrap_or(texts.refused);
-            ("new_password", language.pick(error.message(), chinese))
+            return Some((
+                "new_password",
+                crate::i18n::cluster_refusal(language, error),
+            ));
         }
         _ => return None,
-    })
+    };
+    Some((field, text.to_owned()))
 }
 
 #[cfg(test)]

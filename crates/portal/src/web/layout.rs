@@ -114,8 +114,8 @@ pub struct Layout<'a> {
     pub subtitle: &'a str,
     /// Where the logo leads.
     pub home: &'a str,
-    /// Where the language switch leads; empty hides it. Default: `?lang=` and the other tag.
-    pub other_language_url: String,
+    /// The language switch: each other language, and the URL of this page in it.
+    pub other_languages: Vec<(Language, String)>,
     /// Shows the banner of a session at the secondary centre.
     pub on_branch: bool,
     /// The support contact in the footer.
@@ -145,7 +145,7 @@ impl<'a> Layout<'a> {
         Self {
             subtitle: "",
             home: "/",
-            other_language_url: format!("?lang={}", language.other().tag()),
+            other_languages: Vec::new(),
             on_branch: false,
             for_drills: false,
             support: "",
@@ -167,7 +167,7 @@ impl<'a> Layout<'a> {
     fn times_note(&self) -> Option<String> {
         Some(match self.zone?.iana_name().unwrap_or("UTC") {
             DEFAULT_ZONE => self.c.times_note.to_owned(),
-            name => self.c.times_note_other.replace("ZONE", name),
+            name => self.c.times_note_other(name),
         })
     }
 

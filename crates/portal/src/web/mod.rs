@@ -32,4 +32,3 @@ pub(crate) use session::{Area, LOGIN_SCOPE, Login, LoginCookie};
 pub(crate) use site::Site;
 pub(crate) use upload::{UPLOAD_PATH, read_form, uploaded_file};
 pub use visit::Visit;
-pub(crate) use visit::offers_chinese;

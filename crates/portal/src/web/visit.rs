@@ -26,7 +26,7 @@ use super::session::{Area, LOGIN_SCOPE, Login, LoginCookie};
 use super::site::Site;
 use crate::cluster::{Deadline, ServiceInfo, is_closed};
 use crate::config::Config;
-use crate::i18n::{CommonTexts, Language};
+use crate::i18n::{CommonTexts, Language, Languages, translation};
 use crate::keys::random_id;
 
 const BROWSER_COOKIE: &str = "browser";
@@ -112,10 +112,12 @@ impl Visit {
             page.starts_with('/') && !page.starts_with("//") && !page.starts_with("/\\")
         });
         let institution = info.as_ref().and_then(|info| info.institution.as_ref());
-        let language = match offers_chinese(institution) {
-            true => select_language(request, &query, &jar),
-            false => Language::English,
-        };
+        let language = select_language(
+            &site.config.brand.offered(institution),
+            request,
+            &query,
+            &jar,
+        );
         let zone = format::zone(institution.map_or("", |known| known.time_zone.as_str()));
         Some(Self(Arc::new(Context {
             info,
@@ -230,7 +232,7 @@ impl Visit {
         layout.subtitle = context.area.pick(texts.area_users, texts.area_admins);
         layout.home = &home;
         layout.narrow = width == Width::Narrow;
-        layout.support = context.language.text(support);
+        layout.support = translation(context.language, support);
         layout.notice = context.flash.as_ref().map(|flash| &flash.notice);
         layout.on_branch = confirmed.unwrap_or_else(|| {
             session.is_some_and(|session| {
@@ -241,14 +243,17 @@ impl Visit {
         let url = self.url_without_language();
         let separator = if url.contains('?') { '&' } else { '?' };
         let may_switch = context.keeps_language.get().is_none();
-        layout.other_language_url = match may_switch && offers_chinese(self.institution()) {
-            true => format!("{url}{separator}lang={}", context.language.other().tag()),
-            false => String::new(),
-        };
+        let offered = self.config().brand.offered(self.institution());
+        let others = offered
+            .iter()
+            .filter(|other| may_switch && *other != context.language);
+        layout.other_languages = others
+            .map(|other| (other, format!("{url}{separator}lang={}", other.tag())))
+            .collect();
         layout.zone = context.info.is_some().then_some(&context.zone);
         let name = self.institution().and_then(|known| known.name.as_ref());
         if name.is_some() && self.config().brand.has_default_name() {
-            layout.brand = context.language.text(name);
+            layout.brand = translation(context.language, name);
         }
         if let Some(cookie) = context.cookie.as_ref().filter(|_| confirmed.is_some()) {
             layout.user = Some(HeaderUser {
@@ -429,7 +434,7 @@ impl Visit {
             && self.0.form.get(field).is_some()
         {
             let reason = error.reason().unwrap_or_default();
-            let failure = failure.clone().beside(reason, field, text);
+            let failure = failure.clone().beside(reason, field, &text);
             return self.redirect_with(url, failure.notice(self.language(), true));
         }
         let mut notice = failure.notice(self.language(), true);
@@ -539,17 +544,15 @@ impl<S: Sync> FromRequestParts<S> for Visit {
     }
 }
 
-pub(crate) fn offers_chinese(institution: Option<&Institution>) -> bool {
-    institution.is_none_or(|known| {
-        let mut tags = known.languages.iter();
-        tags.any(|tag| tag == Language::Chinese.tag())
-    })
-}
-
 /// The `lang` parameter wins and is remembered. Then come an application's `ui_locales`, the
 /// remembered choice and `Accept-Language`.
-fn select_language(request: &Parts, query: &Fields, jar: &CookieJar) -> Language {
-    if let Some(language) = query.get("lang").and_then(Language::from_tag) {
+fn select_language(
+    offered: &Languages,
+    request: &Parts,
+    query: &Fields,
+    jar: &CookieJar,
+) -> Language {
+    if let Some(language) = query.get("lang").and_then(|tag| offered.find(tag)) {
         jar.set(
             LANGUAGE_COOKIE,
             language.tag().to_owned(),
@@ -559,7 +562,7 @@ fn select_language(request: &Parts, query: &Fields, jar: &CookieJar) -> Language
         return language;
     }
     let locales = query.get("ui_locales").unwrap_or_default();
-    if let Some(language) = locales.split(' ').find_map(Language::from_tag) {
+    if let Some(language) = locales.split(' ').find_map(|tag| offered.find(tag)) {
         jar.set(
             LOCALE_COOKIE,
             language.tag().to_owned(),
@@ -568,10 +571,10 @@ fn select_language(request: &Parts, query: &Fields, jar: &CookieJar) -> Language
         return language;
     }
     let remembered = jar.get(LOCALE_COOKIE).or(jar.get(LANGUAGE_COOKIE));
-    let remembered = remembered.and_then(Language::from_tag);
+    let remembered = remembered.and_then(|tag| offered.find(tag));
     remembered.unwrap_or_else(|| {
         let header = request.headers.get(ACCEPT_LANGUAGE);
-        Language::negotiate(
+        offered.negotiate(
             header
                 .and_then(|value| value.to_str().ok())
                 .unwrap_or_default(),

@@ -115,7 +115,7 @@ fn respond(
         return redirect(location);
     }
     let state = edge.node().main().state();
-    let (status, page) = problem.render(state.policy(), back.as_deref());
+    let (status, page) = problem.render(state.policy(), &edge.parts().languages, back.as_deref());
     response(status, HTML, page)
 }
 

@@ -1,10 +1,10 @@
 //! The card listener's error page, with the institution's name, languages and support contact.
 
 use askama::Template;
-use domain::access::policy::{Policy, SupportText};
+use domain::access::policy::Policy;
 use domain::auth::card::CardRejection;
-use domain::auth::institution::{Institution, Language};
 use http::StatusCode;
+use texts::{CardTexts, Languages};
 
 pub(super) const STYLESHEET: &str = "\
 body{margin:0;background:#f3f5f8;color:#17212e;font:1rem/1.55 system-ui,sans-serif}\
@@ -28,27 +28,30 @@ pub(super) enum CardProblem {
     source = r#"<!doctype html>
 <html lang="en"><head><meta charset="utf-8">
 <meta name="viewport" content="width=device-width, initial-scale=1">
-<title>Smartcard login failed{% if !institution.name.is_empty() %} – {{ institution.name }}{% endif %}</title>
+<title>{{ title }}{% if !name.is_empty() %} – {{ name }}{% endif %}</title>
 <link rel="stylesheet" href="/card.css"></head>
-<body>{% if !institution.name.is_empty() %}<header>{{ institution.name }}
-{% if has_chinese %}<span lang="zh-Hant">{{ institution.name_zh_hant }}</span>{% endif %}</header>{% endif %}<main>
-<section><h1>Smartcard login failed</h1><p>{{ english }}</p>
-{% if let Some(reason) = reason %}<p>Reason: {{ reason }}.</p>{% endif %}
-{% if let Some(url) = back %}<p><a href="{{ url }}">Back to the login page</a></p>{% endif %}
-<p>For help, contact {{ support.english }}.</p></section>
-{% if has_chinese %}<section lang="zh-Hant"><h2>聰明卡登入失敗</h2><p>{{ chinese }}</p>
-{% if let Some(url) = back %}<p><a href="{{ url }}">返回登入頁面</a></p>{% endif %}
-<p>如需協助，請聯絡：{{ support.chinese }}。</p></section>{% endif %}
+<body>{% if !name.is_empty() %}<header>{{ name }}
+{% for section in sections %}{% if section.name.as_str() != name %}<span lang="{{ section.t.language.tag() }}">{{ section.name }}</span> {% endif %}{% endfor %}</header>{% endif %}<main>
+{% for section in sections %}<section lang="{{ section.t.language.tag() }}">
+{% if loop.first %}<h1>{{ title }}</h1>{% else %}<h2>{{ section.t.title }}</h2>{% endif %}<p>{{ section.text }}</p>
+{% if loop.first %}{% if let Some(reason) = reason %}<p>{{ reason }}</p>{% endif %}{% endif %}
+{% if let Some(url) = back %}<p><a href="{{ url }}">{{ section.t.back }}</a></p>{% endif %}
+<p>{{ section.help }}</p></section>{% endfor %}
 </main></body></html>"#
 )]
 struct ProblemPage<'a> {
-    institution: &'a Institution,
-    has_chinese: bool,
-    support: SupportText,
-    english: &'a str,
-    chinese: &'a str,
-    reason: Option<CardRejection>,
+    title: &'a str,
+    name: &'a str,
+    sections: Vec<LanguageSection>,
+    reason: Option<String>,
     back: Option<&'a str>,
+}
+
+struct LanguageSection {
+    t: &'static CardTexts,
+    name: String,
+    text: &'static str,
+    help: String,
 }
 
 impl CardProblem {
@@ -64,38 +67,38 @@ impl CardProblem {
     }
 
     /// Returns the HTTP status and the page. `back` is the front end's return URL, if known.
-    pub(super) fn render(self, policy: &Policy, back: Option<&str>) -> (StatusCode, String) {
-        let (status, reason, english, chinese) = match self {
-            Self::BadLink => (
-                StatusCode::BAD_REQUEST,
-                None,
-                "This link is invalid or has expired. Start again from the login page.",
-                "此連結無效或已過期。請從登入頁面重新開始。",
-            ),
-            Self::NoCard => (
-                StatusCode::FORBIDDEN,
-                None,
-                "Your browser did not present a smartcard. Insert the card and log in again. If \
-                 the browser does not ask for the card, close and reopen the browser.",
-                "瀏覽器沒有出示聰明卡。請插入聰明卡後重新登入。如瀏覽器沒有要求選擇聰明卡，請關閉並重新開啟瀏覽器。",
-            ),
-            Self::Rejected(reason) => (
-                StatusCode::FORBIDDEN,
-                Some(reason),
-                "This smartcard cannot be used. If you chose the wrong certificate, close and \
-                 reopen the browser, because it remembers your choice. Otherwise, contact your \
-                 administrator.",
-                "此聰明卡無法使用。瀏覽器會記住你所選的證書；如選錯證書，請關閉並重新開啟瀏覽器。否則，請聯絡你的管理員。",
-            ),
+    pub(super) fn render(
+        self,
+        policy: &Policy,
+        languages: &Languages,
+        back: Option<&str>,
+    ) -> (StatusCode, String) {
+        let english = CardTexts::get(languages.fallback());
+        let (status, reason) = match self {
+            Self::BadLink => (StatusCode::BAD_REQUEST, None),
+            Self::NoCard => (StatusCode::FORBIDDEN, None),
+            Self::Rejected(reason) => (StatusCode::FORBIDDEN, Some(reason)),
         };
-        let institution = policy.institution();
+        let (institution, support) = (policy.institution(), policy.support());
+        let languages = languages.only(&institution.languages);
+        let sections = languages.iter().map(|language| {
+            let t = CardTexts::get(language);
+            LanguageSection {
+                t,
+                name: language.configured("name", &institution.name, &institution.name_zh_hant),
+                text: match self {
+                    Self::BadLink => t.bad_link,
+                    Self::NoCard => t.missing,
+                    Self::Rejected(_) => t.rejected,
+                },
+                help: t.help(&language.configured("support", &support.english, &support.chinese)),
+            }
+        });
         let page = ProblemPage {
-            institution,
-            has_chinese: institution.languages.contains(&Language::Chinese),
-            support: policy.support(),
-            english,
-            chinese,
-            reason,
+            title: english.title,
+            name: &institution.name,
+            sections: sections.collect(),
+            reason: reason.map(|reason| english.reason(&reason.to_string())),
             back,
         };
         (status, page.render().unwrap_or_default())

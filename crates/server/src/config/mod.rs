@@ -124,6 +124,8 @@ pub struct Config {
     pub authenticator_issuer: AuthenticatorIssuer,
     /// The mail settings.
     pub mail: Mail,
+    /// A folder of catalogues that add languages or reword texts.
+    pub texts: Option<PathBuf>,
 }
 
 /// The addresses to bind. Port 0 takes any free port, and a name is resolved at start.
@@ -281,6 +283,7 @@ struct File {
     #[serde(default)]
     authenticator_issuer: AuthenticatorIssuer,
     breached_passwords: Option<PathBuf>,
+    texts: Option<PathBuf>,
     fence_hook: Option<PathBuf>,
     #[serde(default)]
     card_identity: CardIdentity,
@@ -412,6 +415,7 @@ impl Config {
                 .map_err(|what| wrong(&what))?,
             hashing: file.hashing,
             authenticator_issuer: file.authenticator_issuer,
+            texts: file.texts.map(|path| base.join(path)),
             breached_passwords: file.breached_passwords.map(|path| base.join(path)),
             fence_hook: file.fence_hook.map(|path| base.join(path)),
             peer_addresses: by_slot(&file.peer_addresses).map_err(|what| wrong(&what))?,

@@ -6,6 +6,7 @@ pub mod authenticator;
 pub mod import;
 pub(crate) mod plan;
 pub mod status;
+pub(crate) mod text;
 pub mod witness;
 
 use credential::typed::identifier;
@@ -134,25 +135,6 @@ pub fn carry(carry: Carry) -> line::CarryForward {
         Carry::CarriedForward => line::CarryForward::CarriedForward,
         Carry::DiscardedAtRollover => line::CarryForward::DiscardedAtRollover,
     }
-}
-
-/// Returns the English and Chinese texts that tell a person whether a change survives the rollover.
-#[must_use]
-pub fn notice(carry: Carry) -> (&'static str, &'static str) {
-    match carry {
-        Carry::CarriedForward => ("What you change stays in force.", "你所作的變更將會保留。"),
-        Carry::DiscardedAtRollover => (
-            "What you change in this session is NOT carried forward to the next business day.",
-            "你在本節所作的變更將不會保留至下一個營業日。",
-        ),
-    }
-}
-
-/// Joins both languages of `notice` into one text, English first (R12).
-#[must_use]
-pub fn notice_text(carry: Carry) -> String {
-    let (english, chinese) = notice(carry);
-    format!("{english} {chinese}")
 }
 
 /// Converts a `Portal` (the business or the security application) to its protobuf enum.
@@ -547,12 +529,5 @@ mod tests {
     fn timestamp_round_trips_through_protobuf() {
         let at = UnixMs(1_686_391_200_123);
         assert_eq!(read_time(&time(at)), Some(at));
-    }
-
-    #[test]
-    fn warning_that_a_change_will_be_discarded_is_in_english_and_chinese_r12() {
-        let text = notice_text(Carry::DiscardedAtRollover);
-        assert!(text.contains("NOT carried forward"));
-        assert!(text.contains("不會保留"));
     }
 }

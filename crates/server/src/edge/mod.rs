@@ -17,10 +17,10 @@ use credential::pki::card::Anchors;
 use domain::access::policy::SupportText;
 use domain::apply::outcome;
 use domain::apply::request::Key;
-use domain::auth::institution::Language;
 use domain::directory::account::Email;
 use domain::topology::cluster;
 use domain::{Actor, Answer, Command, Digest, Envelope, LogId, Outcome, State, UnixMs};
+use texts::{ApiTexts, Languages};
 use tokio::sync::{Mutex, watch};
 use tonic::Status;
 
@@ -86,6 +86,8 @@ pub struct EdgeParts {
     pub card_urls: Option<browser_card::CardUrls>,
     /// The table of RPCs, with the line that serves each.
     pub table: MethodTable,
+    /// The catalogues of texts.
+    pub languages: Languages,
     /// The audit trail of reads at this node.
     pub reads: ReadLog,
     /// An executable that fences the other centre during a promotion.
@@ -274,12 +276,22 @@ impl Edge {
     /// Returns the text that tells a person whether their change survives the rollover, in the
     /// institution's languages.
     pub(crate) fn notice_text(&self, carry: domain::Carry) -> String {
+        self.in_all_languages(&|t| crate::convert::text::carry_notice(t, carry))
+    }
+
+    /// Joins a text in each of the institution's languages, English first (R12).
+    pub(crate) fn in_all_languages(&self, text: &dyn Fn(&ApiTexts) -> &'static str) -> String {
         let state = self.node().main().state();
-        let languages = &state.policy().institution().languages;
-        match languages.contains(&Language::Chinese) {
-            true => crate::convert::notice_text(carry),
-            false => crate::convert::notice(carry).0.to_owned(),
-        }
+        let languages = self
+            .parts()
+            .languages
+            .only(&state.policy().institution().languages);
+        Vec::from_iter(
+            languages
+                .iter()
+                .map(|language| text(ApiTexts::get(language))),
+        )
+        .join(" ")
     }
 
     /// Converts a refusal to a gRPC status, with the cluster's support contact and time zone.

@@ -7,15 +7,13 @@ use lettre::message::header::{
 };
 use lettre::message::{Body, Mailbox};
 use lettre::{Address, Message};
+use texts::{Languages, MailTexts};
 use zeroize::Zeroizing;
 
 use super::{DeliveryError, DeliveryStep, FailureCause, Letter, MailContext, Mark};
 
-const DRILL_WARNING: &str = "DRILL: changes made in this session are discarded afterwards.\n";
-const DRILL_WARNING_CHINESE: &str = "演習：在本節作出的變更不會保留。\n";
-const REMOVAL_WARNING: &str = "DRILL: other changes made in this session are discarded afterwards, \
-                               but this removal is repeated, and so stays (except in a shadow drill).\n";
-const REMOVAL_WARNING_CHINESE: &str = "演習：在本節作出的其他變更不會保留，但此項移除會於其後再次執行，因此會保留（影子演習除外）。\n";
+/// The longest line that SMTP carries without an encoding.
+const LINE_BYTES_MAX: usize = 998;
 
 /// How the body is encoded for transfer.
 #[derive(Debug, Clone, Copy)]
@@ -32,6 +30,7 @@ pub(super) struct OutgoingMessage<'a> {
     pub(super) to: Address,
     letter: &'a Letter,
     context: &'a MailContext,
+    languages: Languages,
 }
 
 impl<'a> OutgoingMessage<'a> {
@@ -40,12 +39,14 @@ impl<'a> OutgoingMessage<'a> {
         to: &str,
         letter: &'a Letter,
         context: &'a MailContext,
+        languages: &Languages,
     ) -> Result<Self, DeliveryError> {
         Ok(Self {
             from,
             to: input::email::wire_form(to).ok_or_else(invalid_address)?,
             letter,
             context,
+            languages: languages.only(&context.sender.languages),
         })
     }
 
@@ -63,21 +64,21 @@ impl<'a> OutgoingMessage<'a> {
             .envelope(self.envelope()?)
             .from(self.from.clone())
             .to(self.to.clone().into())
-            .subject(self.subject())
+            .subject(self.subject().replace('\n', " "))
             .message_id(Some(self.letter.message_id(self.context)))
             .header(MIME_VERSION_1_0)
             .header(ContentType::TEXT_PLAIN)
             .raw_header(header("Auto-Submitted", "auto-generated"))
             .raw_header(header("X-Tidemark-Kind", self.letter.kind()))
             .raw_header(header("X-Tidemark-Drill", drill));
+        let fits = text.lines().all(|line| line.len() <= LINE_BYTES_MAX);
         let message = match encoding {
-            // Bypass the check in the `lettre` crate, which refuses 8-bit lines over 76 bytes. SMTP
-            // allows 998, and our lines are shorter than that.
-            BodyEncoding::EightBit => builder.body(Body::dangerous_pre_encoded(
+            // Bypass the check in the `lettre` crate, which refuses 8-bit lines over 76 bytes.
+            BodyEncoding::EightBit if fits => builder.body(Body::dangerous_pre_encoded(
                 text.into_bytes(),
                 ContentTransferEncoding::EightBit,
             )),
-            BodyEncoding::QuotedPrintable => builder
+            BodyEncoding::EightBit | BodyEncoding::QuotedPrintable => builder
                 .header(ContentTransferEncoding::QuotedPrintable)
                 .body(text),
         };
@@ -86,17 +87,20 @@ impl<'a> OutgoingMessage<'a> {
     }
 
     fn subject(&self) -> String {
-        let (sender, (english, chinese)) = (&self.context.sender, self.letter.subject());
-        let (drill, subject) = match sender.chinese_name {
-            Some(_) => ("[DRILL / 演習] ", format!("{english} / {chinese}")),
-            None => ("[DRILL] ", english.to_owned()),
+        let subjects = self
+            .languages
+            .iter()
+            .map(|language| self.letter.subject(language));
+        let subject = Vec::from_iter(subjects).join(" / ");
+        let drill = self
+            .languages
+            .iter()
+            .map(|language| MailTexts::get(language).drill);
+        let prefix = match self.context.mark {
+            Mark::Real => String::new(),
+            Mark::Drill => format!("[{}] ", Vec::from_iter(drill).join(" / ")),
         };
-        let prefix = if self.context.mark == Mark::Drill {
-            drill
-        } else {
-            ""
-        };
-        match sender.name.as_str() {
+        match self.context.sender.name.as_str() {
             "" => format!("{prefix}{subject}"),
             name => format!("{prefix}{name}: {subject}"),
         }
@@ -104,28 +108,20 @@ impl<'a> OutgoingMessage<'a> {
 
     /// The body: one part per language, each with its drill warning and the institution's name.
     fn body(&self) -> Zeroizing<String> {
-        let (sender, (english, chinese)) = (&self.context.sender, self.letter.text(self.context));
-        let part = |warning: &str, text: &str, name: &str| {
+        let is_removal = matches!(self.letter, Letter::Notice(notice) if notice.is_removal());
+        let parts = self.languages.iter().map(|language| {
+            let (t, sender) = (MailTexts::get(language), &self.context.sender);
             let warning = match self.context.mark {
                 Mark::Real => String::new(),
-                Mark::Drill => format!("{warning}\n"),
+                Mark::Drill if is_removal => format!("{}\n\n", t.removal_warning),
+                Mark::Drill => format!("{}\n\n", t.drill_warning),
             };
+            let text = self.letter.text(language, self.context);
+            let name = language.configured("name", &sender.name, &sender.name_zh_hant);
             let end = if name.is_empty() { "" } else { "\n" };
-            Zeroizing::new(format!("{warning}{text}{name}{end}"))
-        };
-        let is_removal = matches!(self.letter, Letter::Notice(notice) if notice.is_removal());
-        let (warning, warning_chinese) = match is_removal {
-            true => (REMOVAL_WARNING, REMOVAL_WARNING_CHINESE),
-            false => (DRILL_WARNING, DRILL_WARNING_CHINESE),
-        };
-        let english = part(warning, &english, &sender.name);
-        match &sender.chinese_name {
-            None => english,
-            Some(name) => {
-                let chinese = part(warning_chinese, &chinese, name);
-                Zeroizing::new(format!("{}\n{}", *english, *chinese))
-            }
-        }
+            format!("{warning}{}\n{name}{end}", *text)
+        });
+        Zeroizing::new(Zeroizing::new(Vec::from_iter(parts)).join("\n"))
     }
 
     /// Builds the SMTP envelope. Otherwise `lettre` would parse it from the `To` header, which

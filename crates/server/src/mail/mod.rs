@@ -13,12 +13,13 @@ use std::time::Duration;
 use credential::otp::code::{Code, Half};
 use domain::access::policy::SupportText;
 use domain::auth::initiation::RequiredProof;
-use domain::auth::institution::{Institution, Language};
+use domain::auth::institution::Institution;
 use domain::directory::account::SetUp;
 use domain::primitives::encoding;
 use domain::schedule::calendar::Zone;
 use domain::{Carry, Digest, LineRef, LogId, State, UnixMs};
 use lettre::message::Mailbox;
+use texts::{Language, Languages, MailTexts};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use zeroize::Zeroizing;
@@ -129,26 +130,26 @@ pub struct MailContext {
 pub struct Sender {
     /// The English name; empty if none is set.
     name: String,
-    /// The name for the Chinese part of a mail. `None` if the institution does not send mail in
-    /// Chinese.
-    chinese_name: Option<String>,
+    name_zh_hant: String,
+    /// The tags of the institution's languages.
+    languages: Vec<String>,
 }
 
 impl Sender {
     fn from_institution(institution: &Institution) -> Self {
-        let chinese_name = match institution.name_zh_hant.as_str() {
-            "" => &institution.name,
-            _ => &institution.name_zh_hant,
-        };
-        let has_chinese = institution.languages.contains(&Language::Chinese);
         Self {
             name: institution.name.clone(),
-            chinese_name: has_chinese.then(|| chinese_name.clone()),
+            name_zh_hant: institution.name_zh_hant.clone(),
+            languages: institution.languages.clone(),
         }
     }
 }
 
 impl MailContext {
+    fn support(&self, language: Language) -> String {
+        language.configured("support", &self.support.english, &self.support.chinese)
+    }
+
     /// Builds the context for a mail caused by `entry`, from the state of that entry's line.
     #[must_use]
     pub fn for_entry(state: &State, entry: LogId) -> Self {
@@ -200,13 +201,13 @@ impl Letter {
         }
     }
 
-    /// The subject in English and Chinese.
-    fn subject(&self) -> (&'static str, &'static str) {
+    fn subject(&self, language: Language) -> &'static str {
+        let t = MailTexts::get(language);
         match self {
-            Self::LoginCode(..) => ("One-time password", "一次性密碼"),
-            Self::ConfirmationCode(..) => ("Confirmation code", "確認碼"),
-            Self::ActivationCode(..) => ("Activation code", "啟動碼"),
-            Self::Notice(notice) => notice.subject(),
+            Self::LoginCode(..) => t.login_subject,
+            Self::ConfirmationCode(..) => t.confirmation_subject,
+            Self::ActivationCode(..) => t.activation_subject,
+            Self::Notice(notice) => notice.subject(language),
         }
     }
 
@@ -220,19 +221,31 @@ impl Letter {
         }
     }
 
-    /// The body in English and Chinese. Each is complete without the other.
-    fn text(&self, context: &MailContext) -> (Zeroizing<String>, Zeroizing<String>) {
-        let (english, chinese) = match self {
-            Self::LoginCode(code, expiry) => code::LOGIN.text(code.text(), *expiry, context),
+    /// The body in one language, which is complete without the others.
+    fn text(&self, language: Language, context: &MailContext) -> Zeroizing<String> {
+        let t = MailTexts::get(language);
+        Zeroizing::new(match self {
+            Self::LoginCode(code, expiry) => {
+                let wording = (t.login_purpose, t.login_advice);
+                code::text(t, wording, (code.text(), *expiry), context)
+            }
             Self::ConfirmationCode(code, expiry) => {
-                code::CONFIRMATION.text(code.text(), *expiry, context)
+                let wording = (t.confirmation_purpose, t.confirmation_advice);
+                code::text(t, wording, (code.text(), *expiry), context)
             }
             Self::ActivationCode(half, expiry, (proof, set_up)) => {
-                code::activation(*proof, *set_up).text(&half.text(), *expiry, context)
+                let advice = code::activation_advice(t, *proof, *set_up);
+                code::text(
+                    t,
+                    (t.activation_purpose, &advice),
+                    (&half.text(), *expiry),
+                    context,
+                )
             }
-            Self::Notice(notice) => notice.text(&context.support, &context.zone),
-        };
-        (Zeroizing::new(english), Zeroizing::new(chinese))
+            Self::Notice(notice) => {
+                notice.text(language, &context.support(language), &context.zone)
+            }
+        })
     }
 
     /// The Message-ID. Retries reuse it, so that the recipient's server can drop duplicates.
@@ -274,6 +287,7 @@ pub type MailSink = std::sync::Arc<dyn Fn(&str) + Send + Sync>;
 #[derive(Clone)]
 pub struct Outbox {
     from: Mailbox,
+    languages: Languages,
     transport: Arc<Transport>,
     stats: Arc<DeliveryStats>,
     pending_logins: Arc<Semaphore>,
@@ -302,6 +316,12 @@ impl Outbox {
         Self::new(&config.from, transport)
     }
 
+    /// Writes mail from these catalogues instead of the built-in ones.
+    #[must_use]
+    pub fn with_languages(self, languages: Languages) -> Self {
+        Self { languages, ..self }
+    }
+
     /// Creates an outbox that passes every message to the simulation.
     ///
     /// # Errors
@@ -318,6 +338,7 @@ impl Outbox {
         let to_folder = matches!(transport, Transport::Folder(_));
         Ok(Self {
             from,
+            languages: Languages::default(),
             transport: Arc::new(transport),
             stats: Arc::new(DeliveryStats::new(to_folder)),
             pending_logins: Arc::new(Semaphore::new(PENDING_CODES_MAX)),
@@ -460,7 +481,7 @@ impl Outbox {
         queued_at: Instant,
     ) -> Result<(), DeliveryError> {
         let deliver = async {
-            let message = OutgoingMessage::new(&self.from, to, letter, context)?;
+            let message = OutgoingMessage::new(&self.from, to, letter, context, &self.languages)?;
             match &*self.transport {
                 Transport::Folder(folder) => folder.deliver(&message).await,
                 Transport::Smtp(relay) => {

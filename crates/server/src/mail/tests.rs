@@ -12,6 +12,10 @@ use super::*;
 /// 22:14 on Saturday 10 June 2023 in Hong Kong.
 const AT_2214: UnixMs = UnixMs(1_686_406_440_000);
 
+fn both() -> [Language; 2] {
+    ["en", "zh"].map(|tag| Languages::default().find(tag).unwrap())
+}
+
 fn outbox(folder: &Path) -> Outbox {
     Outbox::open(&crate::config::Mail {
         from: "tidemark <no-reply@clearing.example>".to_owned(),
@@ -145,8 +149,10 @@ fn times_are_local_cut_to_the_minute_and_name_their_zone() {
             "2023年6月11日 00:14（Etc/GMT-10 時間）",
         ),
     ] {
-        let found = time::readable(&Zone::named(zone).unwrap(), AT_2214.plus(59_999));
-        assert_eq!(found, (english.to_owned(), chinese.to_owned()));
+        let found = both().map(|language| {
+            time::readable(language, &Zone::named(zone).unwrap(), AT_2214.plus(59_999))
+        });
+        assert_eq!(found, [english, chinese]);
     }
 }
 
@@ -195,7 +201,7 @@ async fn mail_is_signed_with_the_institution_name_and_uses_only_the_configured_l
     );
     assert!(both.contains("1-1-7\r\n泰晤士結算\r\n"), "{both}");
 
-    institution.languages = vec![Language::English];
+    institution.languages = vec!["en".to_owned()];
     let notices = kinds()
         .into_iter()
         .map(|kind| Letter::Notice(main_notice(kind)));
@@ -341,7 +347,8 @@ fn authenticator_notices_name_their_subject_and_the_next_step() {
         (colleague, "C00001U2", "was stolen", "C00001U2"),
         (discarded, "it works again", "remove it again", "再次生效"),
     ] {
-        let (english, chinese) = main_notice(kind).text(&SupportText::fallback(), &Zone::default());
+        let notice = main_notice(kind);
+        let [english, chinese] = both().map(|language| notice.text(language, "", &Zone::default()));
         assert!(
             english.contains(fact) && english.contains(step),
             "{english}"
@@ -431,4 +438,65 @@ fn message_ids_of_code_emails_differ_between_clusters_epochs_and_lines() {
         })
     });
     assert_eq!(BTreeSet::from(ids).len(), 4);
+}
+
+#[test]
+fn every_word_of_a_mail_comes_from_the_catalogue() {
+    let support = SupportText {
+        english: "1".to_owned(),
+        chinese: String::new(),
+    };
+    let context = context(Mark::Real, support);
+    let half = Half::parse("ABCDE-FGHJK").ok().unwrap();
+    let codes = [
+        Letter::LoginCode(Code::parse("12345678").ok().unwrap(), AT_2214),
+        Letter::ActivationCode(half, AT_2214, (RequiredProof::Card, SetUp::Password)),
+    ];
+    // A role's name is data, in lower case.
+    let kinds = kinds()
+        .into_iter()
+        .filter(|kind| !matches!(kind, Kind::RoleGranted(_) | Kind::RoleRemoved(_)));
+    let pseudo = Languages::pseudo().fallback();
+    for letter in kinds
+        .map(|kind| Letter::Notice(main_notice(kind)))
+        .chain(codes)
+    {
+        let text = format!(
+            "{} {}",
+            letter.subject(pseudo),
+            *letter.text(pseudo, &context)
+        );
+        assert!(!text.contains(|c: char| c.is_ascii_lowercase()), "{text}");
+    }
+}
+
+#[test]
+fn added_language_gets_its_own_part_and_cannot_add_a_header_or_overrun_a_line() {
+    let folder = tempfile::tempdir().unwrap();
+    let french = format!(
+        "language-name = F\nmail-login-subject = Mot\n  Bcc: x\nmail-login-advice = Saisissez {}\ncustom-support = le guichet\n",
+        "x".repeat(1_000)
+    );
+    std::fs::write(folder.path().join("fr.ftl"), french).unwrap();
+    let languages = Languages::load(Some(folder.path())).unwrap();
+    let mut context = context(Mark::Real, SupportText::fallback());
+    context.sender.languages = ["en", "fr", "de"].map(str::to_owned).to_vec();
+    let (from, letter) = (
+        "a@b.example".parse().unwrap(),
+        Letter::LoginCode(Code::parse("12345678").ok().unwrap(), AT_2214),
+    );
+    let message =
+        OutgoingMessage::new(&from, "c@d.example", &letter, &context, &languages).unwrap();
+    let bytes = message.format(message::BodyEncoding::EightBit).unwrap();
+    let mail = String::from_utf8_lossy(&bytes);
+    assert!(
+        mail.contains("Subject: One-time password / Mot Bcc: x\r\n"),
+        "{mail}"
+    );
+    assert!(
+        mail.contains("Saisissez") && mail.contains("contact le guichet"),
+        "{mail}"
+    );
+    assert_eq!(mail.matches("Code: 12345678").count(), 2);
+    assert!(mail.lines().all(|line| line.len() <= 998));
 }

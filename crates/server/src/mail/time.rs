@@ -3,28 +3,32 @@
 use domain::UnixMs;
 use domain::schedule::calendar::Zone;
 use jiff::civil::Date;
+use texts::{Language, MailTexts};
 
-/// Returns the local time and its zone, in English and Chinese. Seconds are cut off, so a stated
+/// Returns the local time and its zone. Seconds are cut off, so a stated
 /// deadline is never later than the real one.
-pub(super) fn readable(zone: &Zone, at: UnixMs) -> (String, String) {
+pub(super) fn readable(language: Language, zone: &Zone, at: UnixMs) -> String {
+    let t = MailTexts::get(language);
     let day = zone.day_of(at);
     let Some(date) = day.and_then(|day| day.to_string().parse::<Date>().ok()) else {
-        return (zone.format(at), zone.format(at));
+        return zone.format(at);
     };
-    let (place, place_chinese) = match zone {
-        Zone::HongKong => ("Hong Kong".to_owned(), "香港".to_owned()),
+    let name = match zone {
+        Zone::HongKong => t.zone_hong_kong.to_owned(),
         Zone::Rules(rules) => {
             let city = rules.name.rsplit_once('/');
             // `Etc/GMT+5` is five hours behind GMT, so its last part alone would mislead.
             let city = city.filter(|(area, _)| *area != "Etc");
             let place = city.map_or_else(|| rules.name.clone(), |(_, city)| city.replace('_', " "));
-            (place.clone(), place + " ")
+            t.zone(&place)
         }
     };
-    let (time, day) = (zone.time_of(at), date.strftime("%-d %B %Y"));
-    let day_chinese = format!("{}年{}月{}日", date.year(), date.month(), date.day());
-    (
-        format!("{time} on {day} ({place} time)"),
-        format!("{day_chinese} {time}（{place_chinese}時間）"),
+    let (day, month) = (date.day().to_string(), t.month(&date.month().to_string()));
+    t.time(
+        &zone.time_of(at).to_string(),
+        &day,
+        &month,
+        &date.year().to_string(),
+        &name,
     )
 }

@@ -64,6 +64,7 @@ pub async fn check(config: &Config, may_unwrap: bool) -> Result<bool, Error> {
         *folder = writable_ancestor("mail.folder", folder)?.to_owned();
     }
     Outbox::open(&mail)?;
+    texts::Languages::load(config.texts.as_deref())?;
     if let FenceHook::Problem(problem) = node_facts::fence_hook(config.fence_hook.as_deref()) {
         tracing::warn!("{problem}");
     }

@@ -108,6 +108,9 @@ pub enum Error {
     /// The mail configuration is invalid.
     #[error(transparent)]
     Mail(#[from] mail::Error),
+    /// A catalogue of texts cannot be used.
+    #[error("texts: {0}")]
+    Texts(#[from] texts::CatalogueError),
     /// The list of breached passwords cannot be used.
     #[error(transparent)]
     Breached(#[from] credential::password::breached::Error),

@@ -156,7 +156,8 @@ impl Node {
             health: bound.health.as_ref().map(BoundHttpListener::address),
             metrics: bound.metrics.as_ref().map(BoundHttpListener::address),
         };
-        let outbox = Outbox::open(&config.mail)?;
+        let languages = texts::Languages::load(config.texts.as_deref())?;
+        let outbox = Outbox::open(&config.mail)?.with_languages(languages.clone());
         let pool = HashingPool::start(
             config.hashing.threads,
             config.hashing.queue,
@@ -204,6 +205,7 @@ impl Node {
             entropy: environment.entropy,
             pool,
             breached,
+            languages,
             authenticator_issuer: config.authenticator_issuer.clone(),
             outbox,
             timestamps,

@@ -5,6 +5,7 @@ mod console;
 mod drills;
 mod dropped;
 mod forward_auth;
+mod languages;
 mod lists;
 mod new_user;
 mod openid;
@@ -42,11 +43,16 @@ impl Instance {
     }
 
     async fn start_with(cluster: &Cluster, nodes: portal::Cluster) -> Self {
+        Self::with_brand(cluster, nodes, Brand::default()).await
+    }
+
+    async fn with_brand(cluster: &Cluster, nodes: portal::Cluster, brand: Brand) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let ids = nodes.request_ids().clone();
         let keys = CookieKeys::parse(&"ab".repeat(32)).unwrap();
         let mut config = Config::new(address, "http://localhost".parse().unwrap(), nodes, keys);
+        config.brand = brand;
         config.applications.push(Application {
             id: "online".to_owned(),
             name: Brand::default().name,

@@ -1,5 +1,6 @@
 //! Enforces rules about the source tree, so that code review does not have to.
 
+mod catalogues;
 mod layout;
 
 use std::collections::BTreeSet;
@@ -26,7 +27,7 @@ const HEAVY_DEPENDENCIES: [(&str, &[&str]); 12] = [
 ];
 
 /// The workspace crates on which each crate may depend.
-const LAYERS: [(&str, &[&str]); 19] = [
+const LAYERS: [(&str, &[&str]); 20] = [
     ("domain", &["witness"]),
     ("credential", &["domain"]),
     ("custody", &["credential"]),
@@ -34,12 +35,16 @@ const LAYERS: [(&str, &[&str]); 19] = [
     ("paxos", &[]),
     ("witness", &[]),
     ("listen", &[]),
+    ("texts", &[]),
     ("testkit", &[]),
     ("outbound", &[]),
     ("input", &["domain", "credential", "custody"]),
     ("client", &["proto"]),
     ("spreadsheet", &["domain", "credential"]),
-    ("portal", &["client", "listen", "proto", "spreadsheet"]),
+    (
+        "portal",
+        &["client", "listen", "proto", "spreadsheet", "texts"],
+    ),
     ("consensus", &["domain", "paxos", "proto"]),
     ("evidence", &["domain", "credential"]),
     (
@@ -53,6 +58,7 @@ const LAYERS: [(&str, &[&str]); 19] = [
             "input",
             "outbound",
             "proto",
+            "texts",
             "consensus",
         ],
     ),
@@ -98,6 +104,7 @@ const LAYERS: [(&str, &[&str]); 19] = [
             "toolkit",
             "drill",
             "input",
+            "texts",
         ],
     ),
 ];

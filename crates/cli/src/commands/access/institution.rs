@@ -104,6 +104,11 @@ async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
     if changes.is_empty() {
         changes.push("only the order changes".to_owned());
     }
+    for tag in new.added_languages() {
+        changes.push(format!(
+            "{tag} is offered only where the `texts` folder of a node or portal has {tag}.ftl"
+        ));
+    }
     for option in old.options_changed_by(&new) {
         changes.push(format!(
             "warning: all logins through {} will end",
@@ -139,7 +144,7 @@ fn summary(institution: &Institution) -> String {
         "" => format!("\"{english}\""),
         _ => format!("\"{english}\" / \"{chinese}\""),
     };
-    let languages: Vec<&str> = institution.languages.iter().map(|one| one.tag()).collect();
+    let languages = &institution.languages;
     let mut lines = vec![
         format!(
             "name {}",

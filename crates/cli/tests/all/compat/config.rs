@@ -24,6 +24,18 @@ fn released_config_keys_are_still_known() {
     assert_all_exist("config-keys.txt", |entry| {
         let (kind, path) = entry.split_once(' ').unwrap();
         let key = path.rsplit('.').next().unwrap();
+        // These two take any language tag, so check that the released ones keep their meaning.
+        if path.starts_with("languages[].") {
+            let text = format!("languages = [\"{key}\"]\napplication = []");
+            let institution: domain::auth::institution::Institution =
+                toml::from_str(&text).unwrap();
+            return institution.added_languages().count() == 0;
+        } else if kind == "portal" && path.contains(".name.") {
+            let name: portal::Translated =
+                toml::from_str("en = 'en'\nzh_hant = 'zh_hant'").unwrap();
+            let language = portal::Languages::default().find(&key.replace('_', "-"));
+            return name.get(language.unwrap()) == key;
+        }
         // The key is known if its error differs from the error for an unknown key of equal length.
         let unknown = "z".repeat(key.len());
         let sibling = format!("{}{unknown}", path.strip_suffix(key).unwrap());

@@ -30,33 +30,11 @@ pub struct Institution {
     /// The name in Traditional Chinese. If empty, the English name is used.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub name_zh_hant: String,
-    /// The languages of mails and pages.
-    pub languages: Vec<Language>,
+    /// The BCP 47 tags of the languages of mails and pages, English first.
+    pub languages: Vec<String>,
     /// The applications, in the order in which the login pages list them.
     #[serde(rename = "application")]
     pub applications: Vec<Application>,
-}
-
-/// A language into which mails and pages are translated.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Language {
-    /// English.
-    #[serde(rename = "en")]
-    English,
-    /// Traditional Chinese.
-    #[serde(rename = "zh-Hant")]
-    Chinese,
-}
-
-impl Language {
-    /// The BCP 47 tag.
-    #[must_use]
-    pub fn tag(self) -> &'static str {
-        match self {
-            Self::English => "en",
-            Self::Chinese => "zh-Hant",
-        }
-    }
 }
 
 /// A system that people log in to.
@@ -163,6 +141,14 @@ impl Offer<'_> {
 }
 
 impl Institution {
+    /// The languages that are not built in. They need rules version 6, and a catalogue.
+    pub fn added_languages(&self) -> impl Iterator<Item = &str> {
+        self.languages
+            .iter()
+            .map(String::as_str)
+            .filter(|tag| !matches!(*tag, "en" | "zh-Hant"))
+    }
+
     /// Returns the default settings: CCMS and DMS, in English and Traditional Chinese.
     #[must_use]
     pub fn preset() -> &'static Self {

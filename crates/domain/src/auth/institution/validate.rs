@@ -2,10 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use super::{Application, Audience, Institution, Language};
+use super::{Application, Audience, Institution};
 use crate::primitives::id::{NAME_BYTES_MAX, well_formed};
 use crate::primitives::text::is_misleading;
 
+/// Every mail has a part in each language.
+const LANGUAGES_MAX: usize = 8;
+const TAG_BYTES_MAX: usize = 35;
 /// Maximum size of the institution's name. It appears twice in an authenticator URI, which must fit
 /// in a QR code.
 const INSTITUTION_NAME_BYTES_MAX: usize = 64;
@@ -38,11 +41,28 @@ pub(super) fn problems(institution: &Institution) -> Vec<String> {
     if name.is_empty() && !name_zh_hant.is_empty() {
         problems.push("name_zh_hant needs a name as well".to_owned());
     }
-    if !matches!(
-        languages.as_slice(),
-        [Language::English] | [Language::English, Language::Chinese]
-    ) {
-        problems.push(r#"languages must be ["en"] or ["en", "zh-Hant"]"#.to_owned());
+    let is_tag = |tag: &String| {
+        let mut parts = tag.split('-');
+        let language = parts.next().unwrap_or_default();
+        (2..=3).contains(&language.len())
+            && language.bytes().all(|byte| byte.is_ascii_lowercase())
+            && tag.len() <= TAG_BYTES_MAX
+            && parts.all(|part| {
+                part.len() >= 2 && part.bytes().all(|byte| byte.is_ascii_alphanumeric())
+            })
+    };
+    let is_unique = |tag: &String| {
+        languages
+            .iter()
+            .filter(|other| other.eq_ignore_ascii_case(tag))
+            .count()
+            == 1
+    };
+    if languages.first().is_none_or(|tag| tag != "en")
+        || languages.len() > LANGUAGES_MAX
+        || !languages.iter().all(|tag| is_tag(tag) && is_unique(tag))
+    {
+        problems.push(format!(r#"languages must be up to {LANGUAGES_MAX} different tags, "en" first, such as ["en", "zh-Hant"]"#));
     }
 
     let count = |audience: Audience| {

@@ -78,7 +78,11 @@ pub(in crate::console) async fn list(v: Visit) -> Reply {
         .or(all.first());
     let id = shown.map_or("", |one| one.history.as_str());
     let histories = all.iter().map(|one| {
-        let label = format!("{} · {}", v.time(one.time), h.cause(one.cause()));
+        let label = format!(
+            "{} · {}",
+            v.time(one.time),
+            crate::i18n::holds::cause(h, one.cause())
+        );
         (one.history.as_str(), label, one.history == id)
     });
     let next = [("history", id), ("page", found.next_page_token.as_str())];
@@ -105,8 +109,8 @@ fn gap(v: &Visit, occasion: &DropOccasion) -> Option<String> {
         Some(_) => v.time(at),
         None => h.unknown_time.to_owned(),
     };
-    let text = h
-        .gap
-        .replace("{from}", &time(Some(occasion.gap_start_time?)));
-    Some(text.replace("{until}", &time(occasion.gap_end_time)))
+    Some(h.gap(
+        &time(Some(occasion.gap_start_time?)),
+        &time(occasion.gap_end_time),
+    ))
 }

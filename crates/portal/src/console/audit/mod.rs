@@ -3,6 +3,7 @@
 pub(super) mod dropped;
 mod sentence;
 pub(super) mod sessions;
+mod topic;
 
 use askama::Template;
 use jiff::ToSpan as _;
@@ -12,8 +13,9 @@ use proto::audit::v1::{
     AuditCoverage, AuditEvent, AuditFilter, AuditGapKind, ListAuditEventsRequest, SecondarySession,
 };
 
+use self::topic::Topic;
 use super::lists::{Csv, FilterErrors, PAGE_ROWS};
-use crate::i18n::{ConsoleTexts, EVENT_PHRASES, ListTexts, Topic};
+use crate::i18n::{ConsoleTexts, ListTexts};
 use crate::web::{Failure, Login, Reply, Visit, Width, format};
 use sentence::Description;
 
@@ -98,13 +100,11 @@ fn read_filter(v: &Visit, l: &ListTexts) -> Result<AuditFilter, FilterErrors> {
         errors.0.push(("until", l.dates_reversed));
     }
     let topic = topics(l).into_iter().find(|one| one.0 == v.query("topic"));
-    let kinds = EVENT_PHRASES
-        .iter()
-        .filter(|phrase| topic.is_some_and(|(_, _, topic)| phrase.topic == Some(topic)));
+    let kinds = topic.iter().flat_map(|(_, _, topic)| topic.kinds());
     let filter = AuditFilter {
         account: v.query("user").trim().to_owned(),
         by: v.query("by").trim().to_owned(),
-        kinds: kinds.map(|phrase| phrase.kind.to_owned()).collect(),
+        kinds: kinds.map(|kind| (*kind).to_owned()).collect(),
         unsuccessful: v.query("result") == "failed",
         from_time,
         until_time,

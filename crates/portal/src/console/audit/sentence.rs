@@ -3,7 +3,7 @@
 use proto::account::v1::{Channel, Method};
 use proto::audit::v1::AuditEvent;
 
-use crate::i18n::{CommonTexts, EVENT_PHRASES, EventPhrase, EventTexts, Language, REFUSALS};
+use crate::i18n::{CommonTexts, EventTexts, Language};
 use crate::web::format;
 
 /// An event in words.
@@ -20,50 +20,57 @@ impl Description {
         let texts = EventTexts::get(language);
         let failed = event.verdict != "Done";
         let by = actor(texts, &event.by);
-        let verb = |phrase: &EventPhrase, is_past| {
-            let english = if is_past {
-                phrase.past
-            } else {
-                phrase.infinitive
-            };
-            language.pick(english, phrase.chinese)
-        };
-        // A newer cluster may report a kind that has no phrase here. Its name is better than nothing.
-        let words = |kind: &str, is_past| match phrase(variant(event, kind)) {
-            Some(phrase) => verb(phrase, is_past).to_owned(),
-            None if is_past => texts.did_other.replace("{kind}", kind),
-            None => texts.do_other.replace("{kind}", kind),
+        let user = Some(event.account.as_str()).filter(|id| !id.is_empty());
+        let words = |kind: &str, is_past: bool, change: &str| {
+            let id = format!(
+                "{}-{}",
+                if is_past { "did" } else { "do" },
+                variant(event, kind)
+            );
+            let values = [
+                ("user", user.unwrap_or(texts.some_user)),
+                ("change", change),
+            ];
+            // A newer cluster may report a kind that has no phrase here. Its name is better than nothing.
+            language
+                .find(&id, &values)
+                .unwrap_or_else(|| match is_past {
+                    true => texts.did_other(kind),
+                    false => texts.do_other(kind),
+                })
         };
         let change = match event.related_kind.as_str() {
             "" => texts.some_change.to_owned(),
-            kind => words(kind, false),
+            kind => words(kind, false, texts.some_change),
         };
-        let user = Some(event.account.as_str()).filter(|id| !id.is_empty());
-        let sentence = if failed { texts.failed } else { texts.done }
-            .replace("{verb}", &words(&event.kind, !failed))
-            .replace("{change}", &change)
-            .replace("{user}", user.unwrap_or(texts.some_user))
-            .replace("{by}", &by);
+        let verb = words(&event.kind, !failed, &change);
+        let sentence = match failed {
+            true => texts.failed(&by, &verb),
+            false => texts.done(&by, &verb),
+        };
 
         let mut notes = Vec::from_iter(failed.then(|| cause(language, event)));
         if event.method() != Method::Unspecified && shows_method(event) {
             let common = CommonTexts::get(language);
             let method = format::method(common, event.method(), event.channel());
-            notes.push(texts.method.replace("{method}", method));
+            notes.push(texts.method(method));
         } else if event.channel() != Channel::Unspecified {
             let common = CommonTexts::get(language);
             let kind = format::method(common, Method::Unspecified, event.channel());
-            notes.push(texts.authenticator.replace("{kind}", kind));
+            notes.push(texts.authenticator(kind));
         }
         if !event.application.is_empty() {
-            notes.push(texts.application.replace("{id}", &event.application));
+            notes.push(texts.application(&event.application));
         }
         if !event.role.is_empty() {
-            notes.push(texts.role.replace("{role}", &event.role));
+            notes.push(texts.role(&event.role));
         }
         Self {
-            sentence: language.pick(sentence.clone(), chinese_spacing(&sentence)),
-            note: notes.join(language.pick(" ", "")),
+            sentence: match language.tag() {
+                texts::CHINESE => chinese_spacing(&sentence),
+                _ => sentence,
+            },
+            note: language.sentences(&notes),
             by,
             failed,
         }
@@ -84,18 +91,14 @@ fn chinese_spacing(sentence: &str) -> String {
     text
 }
 
-fn phrase(kind: &str) -> Option<&'static EventPhrase> {
-    EVENT_PHRASES.iter().find(|phrase| phrase.kind == kind)
-}
-
 /// Selects the phrase for the kinds that cover several operations.
 fn variant<'a>(event: &AuditEvent, kind: &'a str) -> &'a str {
     let is_off = event.method() != Method::Unspecified || event.kind.starts_with("Act");
     match kind {
         "MethodsSet" if event.account.is_empty() => kind,
-        "MethodsSet" if is_off => "MethodsSet/off",
-        "MethodsSet" => "MethodsSet/on",
-        "NoticeSent" if event.related_kind == "reminder" => "NoticeSent/reminder",
+        "MethodsSet" if is_off => "MethodsSet-off",
+        "MethodsSet" => "MethodsSet-on",
+        "NoticeSent" if event.related_kind == "reminder" => "NoticeSent-reminder",
         _ => kind,
     }
 }
@@ -116,25 +119,34 @@ fn shows_method(event: &AuditEvent) -> bool {
 fn actor(texts: &EventTexts, by: &str) -> String {
     match by.split_once(['/', ' ']) {
         None => by.to_owned(),
-        Some(("operator", name)) => texts.operator.replace("{name}", name),
+        Some(("operator", name)) => texts.operator(name),
         Some(_) => texts.service.to_owned(),
     }
 }
 
 fn cause(language: Language, event: &AuditEvent) -> String {
     let texts = EventTexts::get(language);
-    let known = REFUSALS.iter().find(|(code, _, _)| *code == event.refusal);
+    let known = language.find(&format!("cause-{}", event.refusal), &[]);
     match (known, event.refusal.as_str()) {
-        (Some((_, english, chinese)), _) => language.pick(*english, *chinese).to_owned(),
+        (Some(text), _) => text,
         (None, "") if event.kind == "LoginBegun" => texts.wrong_password.to_owned(),
         (None, "") => texts.not_accepted.to_owned(),
-        (None, code) => texts.refused.replace("{code}", code),
+        (None, code) => texts.refused(code),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn has_phrase(kind: &str) -> bool {
+        let values = [("user", "U1"), ("change", "x")];
+        ["did", "do"].iter().all(|form| {
+            Language::english()
+                .find(&format!("{form}-{kind}"), &values)
+                .is_some()
+        })
+    }
 
     fn event(kind: &str, by: &str, related_kind: &str) -> AuditEvent {
         AuditEvent {
@@ -172,8 +184,11 @@ mod tests {
             ),
         ] {
             let sentence = |language| Description::new(language, &event).sentence;
-            assert_eq!(sentence(Language::English), english);
-            assert_eq!(sentence(Language::Chinese), chinese);
+            assert_eq!(sentence(Language::english()), english);
+            assert_eq!(
+                sentence(texts::Languages::default().find("zh").unwrap()),
+                chinese
+            );
         }
     }
 
@@ -188,7 +203,7 @@ mod tests {
                 channel: Channel::Passkey.into(),
                 ..event(kind, "U1", "")
             };
-            assert_eq!(Description::new(Language::English, &event).note, note);
+            assert_eq!(Description::new(Language::english(), &event).note, note);
         }
     }
 
@@ -199,7 +214,7 @@ mod tests {
                 method: Method::Otp.into(),
                 ..event(kind, "U1", "")
             };
-            assert_eq!(Description::new(Language::English, &event).note, "");
+            assert_eq!(Description::new(Language::english(), &event).note, "");
         }
     }
 
@@ -210,7 +225,7 @@ mod tests {
             refusal: "IssuerChoseEmail".to_owned(),
             ..event("ActivationIssued", "A1", "")
         };
-        let text = Description::new(Language::English, &refused);
+        let text = Description::new(Language::english(), &refused);
         assert_eq!(
             text.sentence,
             "A1 could not issue an activation code for U1."
@@ -247,10 +262,7 @@ mod tests {
             .collect();
         assert!(kinds.len() > 40, "{kinds:?}");
         for kind in kinds {
-            assert!(
-                phrase(kind).is_some() || without_firm.contains(&kind),
-                "{kind}"
-            );
+            assert!(has_phrase(kind) || without_firm.contains(&kind), "{kind}");
         }
     }
 }

@@ -12,7 +12,7 @@ use proto::audit::v1::{
 
 use super::has_gaps;
 use crate::console::accounts::{Tag, user_url};
-use crate::console::lists::{self, Csv, Pager, for_each_user, number};
+use crate::console::lists::{self, Csv, Pager, for_each_user};
 use crate::i18n::{ConsoleTexts, ListTexts};
 use crate::web::{Failure, Login, Reply, Tone, Visit, Width, format};
 
@@ -86,9 +86,7 @@ impl Attendance {
         let cells = cells.filter(|cell| cell.passed_count > 0 || !self.has_passed());
         let names =
             cells.map(|cell| format::method(v.common(), cell.method(), Channel::Unspecified));
-        names
-            .collect::<Vec<_>>()
-            .join(v.language().pick(", ", "、"))
+        names.collect::<Vec<_>>().join(v.language().comma())
     }
 }
 
@@ -188,8 +186,8 @@ pub(in crate::console) async fn show(v: Visit, Path(id): Path<String>) -> Reply 
         session: &results.session,
         title,
         passed: (
-            number(count(passed.count())),
-            l.passed_of.replace("{total}", &number(users.unwrap_or(0))),
+            l.language.number(count(passed.count())),
+            l.passed_of(&l.language.number(users.unwrap_or(0))),
         ),
         incomplete: results.incomplete,
         rows: rows.collect(),

@@ -31,23 +31,24 @@ impl HoldNote {
                 .iter()
                 .map(|hold| access(v, hold, authenticators))
                 .collect();
-            let dropped = h.dropped.replace("{time}", &v.time(first.change_time));
-            let reference = h.reference.replace("{item}", &first.item.to_string());
+            let dropped = h.dropped(
+                crate::i18n::holds::cause(h, first.cause()),
+                &v.time(first.change_time),
+            );
+            let reference = h.reference(&first.history, &first.item.to_string());
             let sentences = [
-                h.why(&first.change_kind),
-                &dropped.replace("{cause}", h.cause(first.cause())),
+                crate::i18n::holds::why(h, &first.change_kind),
+                &dropped,
                 if first.lasting {
                     h.lasting
                 } else {
                     h.operators_decide
                 },
-                &reference.replace("{history}", &first.history),
+                &reference,
             ];
             Some(Self {
-                heading: h
-                    .held
-                    .replace("{what}", &what.join(v.language().pick(", ", "、"))),
-                text: sentences.join(v.language().pick(" ", "")),
+                heading: h.held(&what.join(v.language().comma())),
+                text: v.language().sentences(&sentences),
             })
         });
         notes.collect()
@@ -56,20 +57,21 @@ impl HoldNote {
 
 fn access(v: &Visit, hold: &AccountHold, authenticators: &[Authenticator]) -> String {
     let h = HoldTexts::get(v.language());
-    let text = match hold.access() {
-        HeldAccess::AllLogins => h.all_logins,
-        HeldAccess::OtpLogins => h.otp_logins,
-        HeldAccess::CardLogins => h.card_logins,
-        HeldAccess::Authenticator => h.authenticator,
-        HeldAccess::RecoveryCodes => h.recovery_codes,
-        HeldAccess::MailedCodes => h.mailed_codes,
-        HeldAccess::WaitingRequests => h.waiting_requests,
-        HeldAccess::Role => h.role,
-        HeldAccess::Unspecified => h.some_access,
-    };
     let held = authenticators
         .iter()
         .find(|one| one.authenticator_id == hold.authenticator_id);
     let name = held.map(|one| Row::new(v, one).name);
-    text.replace("{name}", name.as_ref().unwrap_or(&hold.role))
+    let name = name.as_ref().unwrap_or(&hold.role);
+    let text = match hold.access() {
+        HeldAccess::AllLogins => h.all_logins,
+        HeldAccess::OtpLogins => h.otp_logins,
+        HeldAccess::CardLogins => h.card_logins,
+        HeldAccess::Authenticator => return h.authenticator(name),
+        HeldAccess::RecoveryCodes => h.recovery_codes,
+        HeldAccess::MailedCodes => h.mailed_codes,
+        HeldAccess::WaitingRequests => h.waiting_requests,
+        HeldAccess::Role => return h.role(name),
+        HeldAccess::Unspecified => h.some_access,
+    };
+    text.to_owned()
 }

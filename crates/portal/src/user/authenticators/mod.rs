@@ -323,7 +323,7 @@ mod tests {
 
     #[test]
     fn only_passkey_is_kept_where_codes_are_refused() {
-        let p = AuthenticatorTexts::get(Language::English);
+        let p = AuthenticatorTexts::get(Language::english());
         let all = [Channel::Authenticator, Channel::Passkey].map(|channel| Authenticator {
             channel: channel.into(),
             ..Default::default()

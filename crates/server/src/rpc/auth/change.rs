@@ -76,10 +76,8 @@ pub(super) async fn password(
     let carry = carry_forward::carry(&applied)?;
     let mut notice = edge.notice_text(carry);
     if evicts_thief && account.otp.is_some() {
-        notice.push_str(
-            " Any recovery codes no longer work. Check that every authenticator of your account is yours. \
-             原有的復原碼已失效。請核對帳戶的每個驗證器均屬你本人。",
-        );
+        notice.push(' ');
+        notice.push_str(&edge.in_all_languages(&|t| t.check_authenticators));
     }
     Ok(auth::ChangePasswordResponse {
         carry_forward: convert::carry(carry).into(),

@@ -20,10 +20,12 @@ use domain::auth::token::{Command, LogoutScope, Token};
 use domain::sso::access;
 use domain::{Answer, LineId, State, UnixMs};
 use proto::auth::v1 as auth;
+use texts::Languages;
 
 use super::{paging, service};
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
+use crate::convert::text::{carry_notice, configured, translated};
 use crate::edge::monitor::service::Service;
 use crate::edge::request::RpcCall;
 use crate::edge::veto::MainLineVeto;
@@ -52,12 +54,7 @@ service! {
     ],
 }
 
-/// Builds a configured label. An empty Chinese text falls back to the English one.
-fn label(en: &str, zh_hant: &str) -> auth::Text {
-    text(en, if zh_hant.is_empty() { en } else { zh_hant })
-}
-
-fn landing_option(offer: Offer<'_>) -> auth::LandingOption {
+fn landing_option(languages: &Languages, offer: Offer<'_>) -> auth::LandingOption {
     let Offer {
         application,
         definition,
@@ -67,13 +64,22 @@ fn landing_option(offer: Offer<'_>) -> auth::LandingOption {
         portal: convert::portal(application.portal()).into(),
         method: convert::method(definition.method).into(),
         scopes: definition.scopes.clone(),
-        label: Some(label(&definition.label, &definition.label_zh_hant)),
+        label: Some(configured(
+            languages,
+            &format!("option-{}", String::from(definition.id)),
+            &definition.label,
+            &definition.label_zh_hant,
+        )),
         application: application.id.clone(),
     }
 }
 
 /// Builds an option for a user's login to an OpenID Connect client, if its method is offered.
-fn client_option(state: &State, option: LandingOption) -> Option<auth::LandingOption> {
+fn client_option(
+    languages: &Languages,
+    state: &State,
+    option: LandingOption,
+) -> Option<auth::LandingOption> {
     let settings = state.policy().institution();
     let scopes = settings.scopes(option);
     (!scopes.is_empty()).then(|| auth::LandingOption {
@@ -82,39 +88,35 @@ fn client_option(state: &State, option: LandingOption) -> Option<auth::LandingOp
         method: convert::method(option.method()).into(),
         scopes: scopes.to_vec(),
         label: Some(match settings.name.as_str() {
-            "" => text("Applications", "應用程式"),
-            name => label(name, &settings.name_zh_hant),
+            "" => translated(languages, &|t| t.applications.to_owned()),
+            name => configured(languages, "name", name, &settings.name_zh_hant),
         }),
         application: String::new(),
     })
 }
 
-fn institution(state: &State) -> auth::Institution {
+fn institution(languages: &Languages, state: &State) -> auth::Institution {
     let settings = state.policy().institution();
     let scopes = settings.applications.iter().flat_map(|application| {
         application.scopes.iter().map(move |scope| auth::Scope {
             scope: scope.id.clone(),
             application: application.id.clone(),
             portal: convert::portal(application.portal()).into(),
-            label: Some(label(&scope.label, &scope.label_zh_hant)),
+            label: Some(configured(
+                languages,
+                &format!("scope-{}", scope.id),
+                &scope.label,
+                &scope.label_zh_hant,
+            )),
         })
     });
-    let languages = settings.languages.iter();
+
     auth::Institution {
-        name: (!settings.name.is_empty()).then(|| label(&settings.name, &settings.name_zh_hant)),
-        languages: languages
-            .map(|language| language.tag().to_owned())
-            .collect(),
+        name: (!settings.name.is_empty())
+            .then(|| configured(languages, "name", &settings.name, &settings.name_zh_hant)),
+        languages: settings.languages.clone(),
         time_zone: state.calendar().zone.name().to_owned(),
         scopes: scopes.collect(),
-    }
-}
-
-/// Builds a text in English and Traditional Chinese (R12).
-pub(super) fn text(en: &str, zh_hant: &str) -> auth::Text {
-    auth::Text {
-        en: en.to_owned(),
-        zh_hant: zh_hant.to_owned(),
     }
 }
 
@@ -158,22 +160,25 @@ async fn landing_options(
             && (cards || method != Method::Smartcard)
             && migration::admit(&state, method, now).is_ok()
     };
+    let languages = &edge.parts().languages;
     let for_client = call.body.for_client;
     let offers = state.policy().institution().offers();
     let offers = offers
         .filter(|offer| !for_client || offer.application.portal() != Portal::Ccms)
         .filter(|offer| is_shown(offer.option()))
-        .map(landing_option);
+        .map(|offer| landing_option(languages, offer));
     let options = SINGLE_SIGN_ON_OPTIONS
         .into_iter()
         .filter(|option| for_client && is_shown(*option))
-        .filter_map(|option| client_option(&state, option))
+        .filter_map(|option| client_option(languages, &state, option))
         .chain(offers)
         .collect();
     let links = state.calendar().links_released(now, portal);
     let links = links.map(|link| auth::Link {
         link: link.id.to_string(),
-        text: Some(text(
+        text: Some(configured(
+            languages,
+            &format!("link-{}", link.id),
             &link.text,
             link.text_zh_hant.as_deref().unwrap_or(&link.text),
         )),
@@ -186,24 +191,24 @@ async fn landing_options(
     let passkeys = policy.passkeys.as_deref();
     Ok(auth::ListLandingOptionsResponse {
         options,
-        session: session_window(&state, &service),
+        session: session_window(languages, &state, &service),
         password_rules: Some(auth::PasswordRules {
             length_min: u32::try_from(min).unwrap_or_default(),
             length_max: u32::try_from(max).unwrap_or_default(),
-            text: Some(text(
-                &format!(
-                    "{min} to {max} characters of any kind; it must not be a common password, or contain your ids or e-mail address."
-                ),
-                &format!(
-                    "{min} 至 {max} 個任何字元；不可使用常見密碼，亦不可包含你的識別碼或電郵地址。"
-                ),
-            )),
+            text: Some(translated(languages, &|t| {
+                t.password_rules(&max.to_string(), &min.to_string())
+            })),
         }),
         support: Some(auth::SupportContact {
-            text: Some(text(&support.english, &support.chinese)),
+            text: Some(configured(
+                languages,
+                "support",
+                &support.english,
+                &support.chinese,
+            )),
         }),
         links: links.collect(),
-        institution: Some(institution(&state)),
+        institution: Some(institution(languages, &state)),
         for_drills: call.is_shadow,
         passkey_origins: passkeys.map_or_else(Vec::new, |settings| settings.origins.clone()),
         recovery_codes_enabled: policy.recovery_codes && state.has_rules(rules::V5),
@@ -212,14 +217,18 @@ async fn landing_options(
 }
 
 /// The session that is open, interrupted or next.
-fn session_window(state: &State, service: &Service) -> Option<auth::SessionWindow> {
+fn session_window(
+    languages: &Languages,
+    state: &State,
+    service: &Service,
+) -> Option<auth::SessionWindow> {
     let (session, primary) = (service.session()?, &state.primary()?.name);
     let carry = if session.centre == *primary {
         LineId::Main.carry()
     } else {
         domain::Carry::DiscardedAtRollover
     };
-    let (en, zh_hant) = convert::notice(carry);
+
     Some(auth::SessionWindow {
         session: session.id.to_string(),
         centre: session.centre.to_string(),
@@ -228,7 +237,9 @@ fn session_window(state: &State, service: &Service) -> Option<auth::SessionWindo
         open: service.served().is_some(),
         interrupted: matches!(service, Service::Changing(_) | Service::Down(..)),
         carry_forward: convert::carry(carry).into(),
-        notice: Some(text(en, zh_hant)),
+        notice: Some(translated(languages, &|t| {
+            carry_notice(t, carry).to_owned()
+        })),
     })
 }
 

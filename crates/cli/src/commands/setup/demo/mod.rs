@@ -10,7 +10,6 @@ mod page;
 mod people;
 mod recorder;
 mod stages;
-mod texts;
 mod view;
 
 use std::fs;

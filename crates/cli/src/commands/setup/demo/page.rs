@@ -20,10 +20,10 @@ use super::mailbox;
 use super::people::SamplePerson;
 use super::recorder::LatestReport;
 use super::stages::{AdvanceRequest, DemoOperators, Stage};
-use super::texts::DemoTexts;
 use super::view::{ChecklistView, DemoPage};
 use crate::exit::Failure;
 use drill::report::BUNDLE_FILE;
+use texts::DemoTexts;
 
 pub(super) const PATH: &str = "/demo";
 

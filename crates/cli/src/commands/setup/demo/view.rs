@@ -11,7 +11,7 @@ use super::mailbox::Mail;
 use super::people::SamplePerson;
 use super::recorder::{LatestReport, SignedReport};
 use super::stages::{self, Stage};
-use super::texts::DemoTexts;
+use texts::DemoTexts;
 
 #[derive(Template)]
 #[template(path = "demo.html")]
@@ -222,7 +222,7 @@ mod tests {
 
     #[test]
     fn changes_to_authenticators_have_words() {
-        let t = DemoTexts::get(portal::Language::English);
+        let t = DemoTexts::get(portal::Language::english());
         for kind in [
             "AdditionBegun",
             "AuthenticatorAdded",

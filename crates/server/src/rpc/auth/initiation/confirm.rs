@@ -117,10 +117,8 @@ pub(in crate::rpc::auth) async fn confirm(
     let carry = carry_forward::carry(&applied)?;
     let mut notice = edge.notice_text(carry);
     if body.new_passkey.is_none() && body.passkey.is_none() {
-        notice.push_str(
-            " The code that you just entered cannot be used to log in: use a new code. \
-             剛輸入的驗證碼不能用作登入，請使用新的驗證碼。",
-        );
+        notice.push(' ');
+        notice.push_str(&edge.in_all_languages(&|t| t.code_spent));
     }
     Ok(auth::ConfirmInitiationResponse {
         carry_forward: convert::carry(carry).into(),

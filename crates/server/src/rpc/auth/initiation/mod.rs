@@ -20,7 +20,6 @@ pub(super) use confirm::{confirm, new_factor_proof, read_kept, read_title};
 use second::{CodeHolder, SubmittedProof};
 
 use super::canary;
-use super::text;
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::factor::{self, ClaimedUser};
@@ -67,9 +66,9 @@ pub(super) async fn request(
     let challenge = card_challenge(&line, portal, claimed.user_id, challenge);
     Ok(auth::RequestActivationResponse {
         card_challenge: Some(card::offer(edge, &call.caller, &challenge)),
-        message: Some(text(
-            "If this account can be set up, a code has been sent to its registered address; otherwise ask your administrator or the hotline.",
-            "如此帳戶可以設定，代碼已發送至其登記地址；否則請向管理員或熱線查詢。",
+        message: Some(crate::convert::text::translated(
+            &edge.parts().languages,
+            &|t| t.activation_requested.to_owned(),
         )),
     })
 }

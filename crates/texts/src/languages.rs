@@ -1,0 +1,203 @@
+//! The set of available languages: loading it from a folder, and choosing one for a person.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+
+use crate::catalogue::{self, CHINESE, Catalogue, CatalogueError, ENGLISH, is_tag};
+use crate::language::Language;
+
+const FILES_MAX: usize = 32;
+
+pub(crate) const SOURCES: [(&str, &str); 2] = [
+    (ENGLISH, include_str!("../catalogues/en.ftl")),
+    (CHINESE, include_str!("../catalogues/zh-Hant.ftl")),
+];
+
+static BUILT_IN: LazyLock<[Arc<Catalogue>; 2]> =
+    LazyLock::new(|| SOURCES.map(|(tag, source)| Arc::new(Catalogue::unchecked(tag, source))));
+
+/// The content of each file, by language tag.
+type Files = BTreeMap<String, String>;
+
+/// English, and the other languages in order. The default has the built-in ones.
+#[derive(Debug, Clone)]
+pub struct Languages {
+    english: Language,
+    others: Vec<Language>,
+}
+
+impl Default for Languages {
+    fn default() -> Self {
+        static DEFAULT: LazyLock<Languages> = LazyLock::new(|| Languages::new(&[]));
+        DEFAULT.clone()
+    }
+}
+
+impl Language {
+    /// English as it is built in, without an institution's rewording.
+    #[must_use]
+    pub fn english() -> Self {
+        Languages::default().english
+    }
+}
+
+impl Languages {
+    fn new(added: &[Arc<Catalogue>]) -> Self {
+        let all = || added.iter().chain(&*BUILT_IN);
+        let language = |tag: &str| {
+            let own = all().filter(|one| one.tag == tag && tag != ENGLISH);
+            Language::new(
+                tag,
+                own.chain(all().filter(|one| one.tag == ENGLISH))
+                    .cloned()
+                    .collect(),
+            )
+        };
+        let tags = added
+            .iter()
+            .map(|one| one.tag.as_str())
+            .filter(|tag| !matches!(*tag, ENGLISH | CHINESE));
+        Self {
+            english: language(ENGLISH),
+            others: [CHINESE].into_iter().chain(tags).map(language).collect(),
+        }
+    }
+
+    /// Lays the `TAG.ftl` files of a folder, if any, over the built-in catalogues.
+    ///
+    /// # Errors
+    /// The first problem, with its file and line.
+    pub fn load(folder: Option<&Path>) -> Result<Self, CatalogueError> {
+        // Languages are never freed, so a reload of unchanged files reuses them.
+        static LAST: Mutex<Option<(Files, Languages)>> = Mutex::new(None);
+        let Some(folder) = folder else {
+            return Ok(Self::default());
+        };
+        let files = read_folder(folder)?;
+        let mut last = LAST.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, languages)) = last.as_ref().filter(|(known, _)| *known == files) {
+            return Ok(languages.clone());
+        }
+        let ([english, _], mut added) = (&*BUILT_IN, Vec::new());
+        for (tag, source) in &files {
+            let path = folder.join(format!("{tag}.ftl"));
+            let (catalogue, warnings) = Catalogue::parse(tag, source, english)
+                .map_err(|problem| CatalogueError::new(&path, problem))?;
+            for warning in warnings {
+                tracing::warn!("{}: {warning}", path.display());
+            }
+            added.push(Arc::new(catalogue));
+        }
+        Ok(last.insert((files, Self::new(&added))).1.clone())
+    }
+
+    /// English alone, in full-width letters. Any ASCII word in a page then comes from outside the
+    /// catalogues, which is how tests find it.
+    #[must_use]
+    pub fn pseudo() -> Self {
+        let mut catalogue = Catalogue::unchecked(ENGLISH, SOURCES[0].1);
+        catalogue.bundle.set_transform(Some(|text| {
+            let widen = |c: char| {
+                char::from_u32(u32::from(c) + 0xfee0)
+                    .filter(|_| c.is_ascii_alphabetic())
+                    .unwrap_or(c)
+            };
+            text.chars().map(widen).collect()
+        }));
+        Self::new(&[Arc::new(catalogue)]).only(&[])
+    }
+
+    /// English, with any rewording.
+    #[must_use]
+    pub fn fallback(&self) -> Language {
+        self.english
+    }
+
+    /// Every language, English first.
+    pub fn iter(&self) -> impl Iterator<Item = Language> {
+        [self.english]
+            .into_iter()
+            .chain(self.others.iter().copied())
+    }
+
+    /// Keeps English, and those of an institution's languages that have a catalogue, in its order.
+    #[must_use]
+    pub fn only(&self, tags: &[String]) -> Self {
+        let known = |tag: &String| {
+            self.others
+                .iter()
+                .find(|one| one.tag().eq_ignore_ascii_case(tag))
+        };
+        Self {
+            english: self.english,
+            others: tags.iter().filter_map(known).copied().collect(),
+        }
+    }
+
+    /// Returns the language with this tag, or else another form of it: `zh-HK` finds `zh-Hant`.
+    #[must_use]
+    pub fn find(&self, tag: &str) -> Option<Language> {
+        let base = |tag: &str| tag.split('-').next().map(str::to_ascii_lowercase);
+        let exact = self
+            .iter()
+            .find(|one| one.tag().eq_ignore_ascii_case(tag.trim()));
+        exact.or_else(|| self.iter().find(|one| base(one.tag()) == base(tag.trim())))
+    }
+
+    /// Selects the language with the highest weight in an `Accept-Language` header.
+    #[must_use]
+    pub fn negotiate(&self, header: &str) -> Language {
+        let mut best = (self.english, 0.0);
+        for item in header.split(',') {
+            let (tag, weight) = item.split_once(';').unwrap_or((item, "q=1"));
+            let weight: f32 = weight
+                .trim()
+                .trim_start_matches("q=")
+                .parse()
+                .unwrap_or(0.0);
+            if let Some(language) = self.find(tag).filter(|_| weight > best.1) {
+                best = (language, weight);
+            }
+        }
+        best.0
+    }
+}
+
+fn read_folder(folder: &Path) -> Result<Files, CatalogueError> {
+    let mut files = Files::new();
+    let unreadable = |error| CatalogueError::new(folder, error);
+    for entry in folder.read_dir().map_err(unreadable)? {
+        let path = entry.map_err(unreadable)?.path();
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        // Editors leave hidden files and backups behind, and some add `.txt` to a name.
+        if name.starts_with('.')
+            || !name
+                .to_ascii_lowercase()
+                .trim_end_matches(".txt")
+                .ends_with(".ftl")
+        {
+            continue;
+        }
+        let Some(tag) = name.strip_suffix(".ftl").filter(|tag| is_tag(tag)) else {
+            return Err(CatalogueError::new(
+                &path,
+                "name it by its language tag, such as fr.ftl or pt-BR.ftl",
+            ));
+        };
+        if files.len() == FILES_MAX {
+            return Err(CatalogueError::new(
+                folder,
+                format!("more than {FILES_MAX} catalogues"),
+            ));
+        }
+        files.insert(
+            tag.to_owned(),
+            catalogue::read(&path).map_err(|problem| CatalogueError::new(&path, problem))?,
+        );
+    }
+    if files.is_empty() {
+        tracing::warn!("{} has no catalogue, such as fr.ftl", folder.display());
+    }
+    Ok(files)
+}
