@@ -95,9 +95,18 @@ pub(super) fn write_files(
 /// If bootstrapping fails.
 #[must_use]
 pub fn found(folder: &Path, timetable: &str) -> Profile {
+    found_with(folder, timetable, 3)
+}
+
+pub(super) fn found_with(folder: &Path, timetable: &str, nodes_per_centre: u64) -> Profile {
     let holidays = input::holidays::parse(HOLIDAYS).unwrap();
     let calendar = Calendar::new(Timetable::parse(timetable).unwrap(), holidays);
-    write_files(folder, (3, 3), calendar, Some(BEGINS))
+    write_files(
+        folder,
+        (nodes_per_centre, nodes_per_centre),
+        calendar,
+        Some(BEGINS),
+    )
 }
 
 /// Minimal password-hashing parameters, for tests that are not about hashing cost.
@@ -136,10 +145,10 @@ pub(super) async fn start_node(
     .await
 }
 
-/// Starts the six nodes of a cluster folder, and waits until they have registered their keys.
+/// Starts the nodes of a cluster folder, and waits until they have registered their keys.
 pub async fn start_all(folder: &Path, params: Params) -> Vec<Node> {
     let mut nodes = Vec::new();
-    for id in 1..=6 {
+    for id in (1..=6).filter(|id| folder.join(format!("nodes/{id}")).exists()) {
         nodes.push(start_node(folder, id, params, None).await.unwrap());
     }
     wait_for_node_keys(nodes.iter().collect()).await;

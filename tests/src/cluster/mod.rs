@@ -87,8 +87,17 @@ impl Cluster {
 
     /// Like `with_timetable`, with the given password-hashing parameters.
     pub async fn with_cost(timetable: &str, params: Params) -> Self {
+        Box::pin(Self::with_size(timetable, params, 3)).await
+    }
+
+    /// Like `start`, with one node in each centre. Use it unless the test needs followers or failover.
+    pub async fn pair() -> Self {
+        Box::pin(Self::with_size(TIMETABLE, cheap(), 1)).await
+    }
+
+    async fn with_size(timetable: &str, params: Params, nodes_per_centre: u64) -> Self {
         let folder = tempfile::tempdir().unwrap();
-        let profile = found(folder.path(), timetable);
+        let profile = bootstrap::found_with(folder.path(), timetable, nodes_per_centre);
         let nodes = start_all(folder.path(), params).await;
         let authenticators = Authenticators::with_cards(&profile, BEGINS);
         let cluster = Self::from_parts(nodes, (folder, profile), authenticators, params);

@@ -54,7 +54,7 @@ impl Cluster {
     #[must_use]
     pub fn mails(&self) -> Vec<Mail> {
         let mut mails = Vec::new();
-        for node in 1..=6 {
+        for node in (1..=6).filter(|node| self.node_file(*node, "").exists()) {
             let Ok(entries) = std::fs::read_dir(self.outbox(node)) else {
                 continue;
             };

@@ -24,7 +24,7 @@ const PLAIN: Plain = Plain {};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn granting_access_needs_a_maker_and_a_checker_s34_r9() {
-    let cluster = Box::pin(Cluster::start()).await;
+    let cluster = Box::pin(Cluster::pair()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let maker = cluster.with_card(&CHEUNG).await;
     let checker = cluster.with_card(&SIT).await;
@@ -65,7 +65,7 @@ async fn granting_access_needs_a_maker_and_a_checker_s34_r9() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn account_is_created_and_deleted_and_its_id_cannot_be_reused_r10() {
-    let cluster = Box::pin(Cluster::start()).await;
+    let cluster = Box::pin(Cluster::pair()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let maker = cluster.with_card(&CHEUNG).await;
     let checker = cluster.with_card(&SIT).await;
@@ -127,7 +127,7 @@ async fn account_is_created_and_deleted_and_its_id_cannot_be_reused_r10() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn resetting_one_login_factor_requires_the_user_to_prove_the_other_factor_s26() {
-    let cluster = Box::pin(Cluster::start()).await;
+    let cluster = Box::pin(Cluster::pair()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let maker = cluster.with_card(&CHEUNG).await;
     let checker = cluster.with_card(&SIT).await;
@@ -217,7 +217,7 @@ async fn resetting_one_login_factor_requires_the_user_to_prove_the_other_factor_
 
 #[tokio::test(flavor = "multi_thread")]
 async fn administrators_who_changed_an_email_cannot_immediately_reset_that_password() {
-    let cluster = Box::pin(Cluster::start()).await;
+    let cluster = Box::pin(Cluster::pair()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let maker = cluster.with_card(&CHEUNG).await;
     let checker = cluster.with_card(&SIT).await;
@@ -240,7 +240,7 @@ async fn administrators_who_changed_an_email_cannot_immediately_reset_that_passw
 
 #[tokio::test(flavor = "multi_thread")]
 async fn update_with_a_stale_etag_is_rejected() {
-    let cluster = Box::pin(Cluster::start()).await;
+    let cluster = Box::pin(Cluster::pair()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let admin = cluster.with_card(&CHEUNG).await;
     let etag = cluster.account(&NG).await.unwrap().etag;
@@ -263,7 +263,7 @@ fn mask(paths: &[&str]) -> Option<FieldMask> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn update_mask_with_an_immutable_field_is_rejected_and_changes_nothing() {
-    let cluster = Box::pin(Cluster::start()).await;
+    let cluster = Box::pin(Cluster::pair()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let before = cluster.account(&CHEUNG).await.unwrap();
     let update = async |paths: &[&str]| {
@@ -312,7 +312,7 @@ async fn update_mask_with_an_immutable_field_is_rejected_and_changes_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn removal_of_access_is_reviewed_by_a_second_person_r9_r50() {
-    let cluster = Box::pin(Cluster::start()).await;
+    let cluster = Box::pin(Cluster::pair()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let maker = cluster.with_card(&CHEUNG).await;
     let checker = cluster.with_card(&SIT).await;

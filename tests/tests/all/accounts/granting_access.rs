@@ -15,7 +15,7 @@ const PLAIN: Plain = Plain {};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn administrator_cannot_grant_access_without_a_step_up_s24_s34() {
-    let cluster = Box::pin(Cluster::start()).await;
+    let cluster = Box::pin(Cluster::pair()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let maker = cluster.with_card(&CHEUNG).await;
     let checker = cluster.with_card(&SIT).await;
@@ -75,7 +75,7 @@ async fn administrator_cannot_grant_access_without_a_step_up_s24_s34() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn registering_a_card_and_its_password_hash_takes_two_operators_s25() {
-    let cluster = Box::pin(Cluster::start()).await;
+    let cluster = Box::pin(Cluster::pair()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let maker = cluster.with_card(&CHEUNG).await;
     let checker = cluster.with_card(&SIT).await;
@@ -118,7 +118,7 @@ async fn registering_a_card_and_its_password_hash_takes_two_operators_s25() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn operator_cannot_issue_an_activation_code_to_a_user_whose_firm_has_an_administrator_r9() {
-    let cluster = Box::pin(Cluster::start()).await;
+    let cluster = Box::pin(Cluster::pair()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let operator = Admin::Operator(1);
     let issued = cluster.issue_without_step_up(operator, &YIP).await;
@@ -138,7 +138,7 @@ async fn operator_cannot_issue_an_activation_code_to_a_user_whose_firm_has_an_ad
 
 #[tokio::test(flavor = "multi_thread")]
 async fn import_needs_two_operators_to_approve_the_same_rows_s34() {
-    let cluster = Box::pin(Cluster::start()).await;
+    let cluster = Box::pin(Cluster::pair()).await;
     let firms = vec![ParticipantRow {
         line: 1,
         participant_id: "c00004".to_owned(),

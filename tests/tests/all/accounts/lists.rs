@@ -135,7 +135,7 @@ async fn read_errors(cluster: &Cluster, by: Admin<'_>, firm: &str, person: &Pers
 
 #[tokio::test(flavor = "multi_thread")]
 async fn administrators_can_read_only_their_own_firm_and_users_cannot_read_any_account_r9_r47() {
-    let cluster = Box::pin(Cluster::start()).await;
+    let cluster = Box::pin(Cluster::pair()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let mak = cluster.with_card(&MAK).await;
     let cheung = cluster.with_card(&CHEUNG).await;
@@ -246,7 +246,7 @@ fn listed(page_size: i32, filter: AccountFilter) -> ListAccountsRequest {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn accounts_are_listed_page_by_page_and_by_each_filter() {
-    let cluster = Box::pin(Cluster::start()).await;
+    let cluster = Box::pin(Cluster::pair()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     cluster.sets_up_app(&WONG).await;
     cluster.sets_up_mail(&LEE).await;
@@ -385,7 +385,7 @@ async fn accounts_are_listed_page_by_page_and_by_each_filter() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn change_requests_are_listed_page_by_page_and_by_state_s34() {
-    let cluster = Box::pin(Cluster::start()).await;
+    let cluster = Box::pin(Cluster::pair()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let maker = cluster.with_card(&CHEUNG).await;
     let checker = cluster.with_card(&SIT).await;
@@ -481,7 +481,7 @@ async fn retire(cluster: &Cluster, caller: &str) -> Result<(), Status> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn firms_and_registered_callers_can_be_listed_with_paging_and_filters() {
-    let cluster = Box::pin(Cluster::start()).await;
+    let cluster = Box::pin(Cluster::pair()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     cluster.suspend_firm("C00003", false).await.unwrap();
     let by = Admin::Operator(1);

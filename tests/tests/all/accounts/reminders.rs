@@ -37,7 +37,7 @@ async fn due(cluster: &Cluster, parent: &str, page_size: i32) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn uninitiated_users_get_at_most_one_reminder_a_day_r1_r8_r11_r12() {
-    let cluster = Box::pin(Cluster::start()).await;
+    let cluster = Box::pin(Cluster::pair()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     cluster.sets_up_app(&WONG).await;
     cluster.suspend_main(&NG).await.unwrap();

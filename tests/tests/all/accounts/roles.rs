@@ -37,7 +37,7 @@ async fn holders(cluster: &Cluster, role: &str) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn role_is_granted_by_two_and_its_removal_works_at_once_and_is_repeated_at_rollover() {
-    let cluster = Box::pin(Cluster::start()).await;
+    let cluster = Box::pin(Cluster::pair()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     cluster.declares_roles(&["C00001"]).await;
     let row = AccountRow {

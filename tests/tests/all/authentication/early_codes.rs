@@ -8,7 +8,7 @@ use tests::{By, Cluster};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn by_default_a_totp_code_is_accepted_up_to_five_seconds_before_its_time_step_s8() {
-    let cluster = Cluster::start().await;
+    let cluster = Cluster::pair().await;
     cluster.serves_at("2023-06-10 18:00").await;
     cluster.sets_up_app(&WONG).await;
     let next = step(cluster.now().await) + 4;

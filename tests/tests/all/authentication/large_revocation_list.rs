@@ -12,7 +12,7 @@ use crate::authentication::migration::serial;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn crl_with_200_000_serials_loaded_on_a_branch_is_repeated_at_rollover_s36() {
-    let cluster = Box::pin(Cluster::start()).await;
+    let cluster = Box::pin(Cluster::pair()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     cluster.session_2().await;
     let authority = cluster.card_authority();

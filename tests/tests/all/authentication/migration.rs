@@ -112,7 +112,7 @@ async fn smartcard_login_is_rejected_with_a_clear_message_after_the_cutover_to_o
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cutover_to_otp_has_no_effect_without_the_recorded_approval_of_the_regulator_r1() {
-    let cluster = Box::pin(Cluster::start()).await;
+    let cluster = Box::pin(Cluster::pair()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let past = cluster.schedule_go_live(1, "2023-06-10").await;
     assert_eq!(refused(past), "BAD_VALUES");
@@ -130,7 +130,7 @@ async fn cutover_to_otp_has_no_effect_without_the_recorded_approval_of_the_regul
 
 #[tokio::test(flavor = "multi_thread")]
 async fn otp_login_that_is_disabled_for_everyone_is_rejected_before_credentials_are_checked_r55() {
-    let cluster = Box::pin(Cluster::start()).await;
+    let cluster = Box::pin(Cluster::pair()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     cluster.sets_up_app(&WONG).await;
     let (otp, off, on) = (Method::Otp, MethodState::Off, MethodState::On);
@@ -155,7 +155,7 @@ async fn otp_login_that_is_disabled_for_everyone_is_rejected_before_credentials_
 
 #[tokio::test(flavor = "multi_thread")]
 async fn login_method_disabled_for_a_firm_or_account_is_reported_only_after_authentication() {
-    let cluster = Box::pin(Cluster::start()).await;
+    let cluster = Box::pin(Cluster::pair()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     cluster.sets_up_app(&WONG).await;
     let firm = "participants/C00001";
@@ -268,7 +268,7 @@ async fn enrolment_only_session_admits_only_firms_that_enrolled_by_the_deadline_
 
 #[tokio::test(flavor = "multi_thread")]
 async fn readiness_report_counts_the_accounts_of_each_firm_by_2fa_set_up_stage_r8_r10() {
-    let cluster = Box::pin(Cluster::start()).await;
+    let cluster = Box::pin(Cluster::pair()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let firm_row = |rows: Vec<proto::admin::v1::ParticipantReadiness>| {
         let mut rows = rows.into_iter();

@@ -6,7 +6,7 @@ use super::Site;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_administrator_creates_a_user_and_another_approves_with_a_step_up() {
-    let site = Box::pin(Site::start()).await;
+    let site = Box::pin(Site::pair()).await;
     site.cluster.sets_up_app(&CHEUNG).await;
     site.cluster.sets_up_app(&SIT).await;
     let (maker, checker) = (site.logged_in(&CHEUNG).await, site.logged_in(&SIT).await);
@@ -43,7 +43,7 @@ async fn one_administrator_creates_a_user_and_another_approves_with_a_step_up() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn suspension_by_one_administrator_is_immediate_and_can_be_reviewed_by_another() {
-    let site = Box::pin(Site::start()).await;
+    let site = Box::pin(Site::pair()).await;
     for person in [&CHEUNG, &SIT, &WONG] {
         site.cluster.sets_up_app(person).await;
     }

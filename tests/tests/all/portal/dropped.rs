@@ -11,7 +11,7 @@ use tests::cluster::{WEST, refused};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pages_of_any_size_list_each_dropped_change_once() {
-    let cluster = Box::pin(Cluster::start()).await;
+    let cluster = Box::pin(Cluster::pair()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     cluster.session_2().await;
     let admin = cluster.with_card(&CHEUNG).await;

@@ -93,7 +93,7 @@ async fn refusal_page(browser: &Browser, status: u16) -> Page {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn forward_auth_follows_single_sign_on_and_explains_each_denial() {
-    let site = Box::pin(Site::start()).await;
+    let site = Box::pin(Site::pair()).await;
     site.cluster.sets_up_app(&WONG).await;
     Box::pin(open_production(&site)).await;
     let browser = site.browser();
@@ -146,7 +146,7 @@ async fn forward_auth_follows_single_sign_on_and_explains_each_denial() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn reverse_proxy_auth_check_admits_production_logins_but_not_test_session_logins() {
-    let site = Box::pin(Site::start()).await;
+    let site = Box::pin(Site::pair()).await;
     site.cluster.sets_up_app(&WONG).await;
     let test_login = site.logged_in(&WONG).await;
     let refused = test_login.send(CHECK, "", None).await;

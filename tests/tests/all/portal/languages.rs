@@ -28,7 +28,7 @@ async fn site(cluster: Cluster, languages: Languages) -> Site {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn added_language_appears_in_pages_and_mail_and_a_broken_one_stops_the_start() {
-    let mut cluster = Box::pin(Cluster::start()).await;
+    let mut cluster = Box::pin(Cluster::pair()).await;
     let folder = cluster.folder().join("texts");
     std::fs::create_dir(&folder).unwrap();
     cluster.configure("texts = \"../../texts\"", "");
@@ -81,7 +81,7 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pages_in_the_pseudo_language_show_no_words_but_the_clusters_data() {
-    let cluster = Box::pin(Cluster::start()).await;
+    let cluster = Box::pin(Cluster::pair()).await;
     let site = Box::pin(site(cluster, Languages::pseudo())).await;
     site.cluster.sets_up_app(&CHEUNG).await;
     site.cluster.sets_up_app(&WONG).await;
@@ -91,9 +91,14 @@ async fn pages_in_the_pseudo_language_show_no_words_but_the_clusters_data() {
     // The node's catalogue supplies the password rules. The rest are names of things.
     let rules = texts::ApiTexts::get(texts::Language::english()).password_rules("", "");
     let data = format!(
-        "{firms:?} {names:?} {:?} {} {rules} tidemark east west alice bob",
+        "{firms:?} {names:?} {:?} {} {rules} {:?} tidemark east west Big5 Windows alice bob",
         state.policy().institution(),
-        state.policy().support().english
+        state.policy().support().english,
+        state
+            .calendar()
+            .links_released(state.header().clock, None)
+            .map(|link| &link.text)
+            .collect::<Vec<_>>()
     );
     let data = BTreeSet::from_iter(words(&data));
 

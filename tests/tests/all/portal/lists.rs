@@ -67,7 +67,7 @@ async fn follow(browser: &Browser, page: &Page, marker: &str) -> Page {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn user_list_counts_sorts_filters_and_pages_in_both_directions() {
-    let site = Box::pin(Site::start()).await;
+    let site = Box::pin(Site::pair()).await;
     add_users(&site.cluster, 120).await;
     let admin = administrator(&site).await;
 
@@ -130,7 +130,7 @@ async fn user_list_counts_sorts_filters_and_pages_in_both_directions() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn readiness_links_to_the_people_and_reminds_them_all_in_one_submission() {
-    let site = Box::pin(Site::start()).await;
+    let site = Box::pin(Site::pair()).await;
     // More than one log entry's worth of reminders.
     add_users(&site.cluster, 300).await;
     site.cluster.suspend_serving(&NG).await.unwrap();
@@ -175,7 +175,7 @@ async fn readiness_links_to_the_people_and_reminds_them_all_in_one_submission() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn audit_is_written_in_sentences_newest_first_and_can_be_filtered_and_exported() {
-    let site = Box::pin(Site::start()).await;
+    let site = Box::pin(Site::pair()).await;
     let (cluster, admin) = (&site.cluster, administrator(&site).await);
     for _ in 0..20 {
         cluster.with_card(&CHAN).await;

@@ -85,7 +85,15 @@ struct Site {
 
 impl Site {
     async fn start() -> Self {
-        let cluster = Box::pin(Cluster::start()).await;
+        Box::pin(Self::on(Cluster::start().await)).await
+    }
+
+    /// Like `start`, with one node in each centre.
+    async fn pair() -> Self {
+        Box::pin(Self::on(Cluster::pair().await)).await
+    }
+
+    async fn on(cluster: Cluster) -> Self {
         cluster.serves_at("2023-06-10 18:00").await;
         let portal = Instance::start(&cluster).await;
         Self { cluster, portal }
@@ -135,7 +143,7 @@ impl Site {
         let form = self.begin_login(&browser, person, OTP).await;
         self.finish_login(&browser, &form, person)
             .await
-            .assert_has("Log out");
+            .assert_has("/logout\"");
         browser
     }
 }

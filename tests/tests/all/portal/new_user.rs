@@ -9,7 +9,7 @@ use super::Site;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_error_stands_beside_its_field_and_the_typed_values_are_kept() {
-    let site = Box::pin(Site::start()).await;
+    let site = Box::pin(Site::pair()).await;
     site.cluster.sets_up_app(&CHEUNG).await;
     let maker = site.logged_in(&CHEUNG).await;
     let submit = async |user_id, title, email, reason| {
@@ -47,7 +47,7 @@ async fn each_error_stands_beside_its_field_and_the_typed_values_are_kept() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_user_gets_a_welcome_mail_that_says_how_to_start() {
-    let site = Box::pin(Site::start()).await;
+    let site = Box::pin(Site::pair()).await;
     let cluster = &site.cluster;
     let admins = [
         &cluster.with_card(&CHEUNG).await,

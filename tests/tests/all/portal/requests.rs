@@ -6,7 +6,7 @@ use super::Site;
 use super::browser::{Browser, Page};
 
 async fn two_administrators() -> (Site, Browser, Browser) {
-    let site = Box::pin(Site::start()).await;
+    let site = Box::pin(Site::pair()).await;
     site.cluster.sets_up_app(&CHEUNG).await;
     site.cluster.sets_up_app(&SIT).await;
     let (maker, checker) = (site.logged_in(&CHEUNG).await, site.logged_in(&SIT).await);

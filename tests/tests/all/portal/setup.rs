@@ -83,7 +83,7 @@ async fn reset(site: &Site, person: &Person, act: Act) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn set_up_survives_an_error_on_every_page_and_ends_at_the_login_where_it_began() {
-    let site = Box::pin(Site::start()).await;
+    let site = Box::pin(Site::pair()).await;
     let browser = site.browser();
     let login = browser.get("/login?option=ccms-otp-reports").await;
     let url = login.between("id=\"first-time\" href=\"", "\"");
@@ -124,7 +124,7 @@ async fn set_up_survives_an_error_on_every_page_and_ends_at_the_login_where_it_b
 
 #[tokio::test(flavor = "multi_thread")]
 async fn after_a_reset_the_page_and_the_mail_ask_for_the_proof_that_the_account_needs() {
-    let site = Box::pin(Site::start()).await;
+    let site = Box::pin(Site::pair()).await;
     let browser = site.browser();
     site.cluster.sets_up_app(&WONG).await;
     reset(&site, &WONG, Act::ResetChannel(Plain {})).await;
@@ -169,7 +169,7 @@ async fn after_a_reset_the_page_and_the_mail_ask_for_the_proof_that_the_account_
 
 #[tokio::test(flavor = "multi_thread")]
 async fn without_scripts_a_recovery_code_adds_an_app_once_and_keeps_the_ticked_mailbox() {
-    let site = Box::pin(Site::start()).await;
+    let site = Box::pin(Site::pair()).await;
     let browser = site.browser();
     let (form, mailed) = request_code(&site, &browser, "/setup", &WONG).await;
     let form = enter_code(&browser, &form, &mailed).await;
@@ -212,7 +212,7 @@ async fn without_scripts_a_recovery_code_adds_an_app_once_and_keeps_the_ticked_m
 
 #[tokio::test(flavor = "multi_thread")]
 async fn checking_a_code_reveals_no_account_and_five_wrong_tries_use_the_code_up() {
-    let site = Box::pin(Site::start()).await;
+    let site = Box::pin(Site::pair()).await;
     let browser = site.browser();
     let (mut form, mailed) = request_code(&site, &browser, "/setup", &WONG).await;
     for _ in 0..5 {
@@ -231,7 +231,7 @@ async fn checking_a_code_reveals_no_account_and_five_wrong_tries_use_the_code_up
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_activation_mail_promises_no_time_after_the_session_closes() {
-    let site = Box::pin(Site::start()).await;
+    let site = Box::pin(Site::pair()).await;
     site.cluster.at("2023-06-10 19:50").await;
     let (_, mailed) = request_code(&site, &site.browser(), "/setup", &WONG).await;
     let mail = mail_with(&site, &mailed);

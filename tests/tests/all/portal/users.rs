@@ -7,7 +7,7 @@ use super::setup::mail_with;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn user_can_log_in_change_the_password_and_log_out() {
-    let site = Box::pin(Site::start()).await;
+    let site = Box::pin(Site::pair()).await;
     let landing = site.browser().get("/").await;
     landing.assert_has("Login with OTP – Online Functions");
     landing.assert_has("Login with OTP – Overnight Report Download");
@@ -59,7 +59,7 @@ async fn user_can_log_in_change_the_password_and_log_out() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn emailed_code_pasted_with_stray_spaces_logs_in_on_the_chinese_pages() {
-    let site = Box::pin(Site::start()).await;
+    let site = Box::pin(Site::pair()).await;
     site.cluster.sets_up_mail(&LEE).await;
     let browser = site.browser();
     browser
@@ -82,7 +82,7 @@ async fn emailed_code_pasted_with_stray_spaces_logs_in_on_the_chinese_pages() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn portal_warns_during_a_drill_that_changes_will_be_discarded() {
-    let site = Box::pin(Site::start()).await;
+    let site = Box::pin(Site::pair()).await;
     site.cluster.sets_up_app(&WONG).await;
     let at_primary = site.logged_in(&WONG).await;
     assert!(
@@ -111,7 +111,7 @@ async fn portal_warns_during_a_drill_that_changes_will_be_discarded() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_mailed_code_works_until_the_stated_time_and_both_pages_give_one_end_of_the_login() {
-    let site = Box::pin(Site::start()).await;
+    let site = Box::pin(Site::pair()).await;
     site.cluster.sets_up_mail(&LEE).await;
     let browser = site.browser();
     let form = site.begin_login(&browser, &LEE, OTP).await;

@@ -25,7 +25,7 @@ async fn start_initiation(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn totp_qr_code_and_secret_returned_by_initiation_are_hidden_in_debug_output() {
-    let cluster = Box::pin(Cluster::start()).await;
+    let cluster = Box::pin(Cluster::pair()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     let begun = start_initiation(&cluster, &WONG, Channel::Authenticator).await;
     let app = begun.authenticator.as_ref().unwrap();
