@@ -84,11 +84,24 @@ fn untrusted_routes(peer: IpAddr, log: Arc<ProxyLog>) -> Router {
 }
 
 /// Serves until `shutdown` completes, then lets requests in progress finish.
-pub(crate) async fn serve(
+///
+/// The future is boxed so that the request path is compiled here, and not in the less optimised CLI.
+pub(crate) fn serve(
     listener: TcpListener,
     transport: Transport,
     router: Router,
-    shutdown: impl Future<Output = ()>,
+    shutdown: Task<'_>,
+) -> Task<'_> {
+    Box::pin(accept_all(listener, transport, router, shutdown))
+}
+
+type Task<'a> = std::pin::Pin<Box<dyn Future<Output = ()> + Send + 'a>>;
+
+async fn accept_all(
+    listener: TcpListener,
+    transport: Transport,
+    router: Router,
+    shutdown: Task<'_>,
 ) {
     let (stop, stopping) = watch::channel(());
     let log = Arc::new(ProxyLog::default());

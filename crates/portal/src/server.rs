@@ -41,12 +41,12 @@ impl Portal {
     }
 
     /// Serves until `shutdown` completes, then lets requests in progress finish.
-    pub async fn serve(self, listener: TcpListener, shutdown: impl Future<Output = ()>) {
+    pub async fn serve(self, listener: TcpListener, shutdown: impl Future<Output = ()> + Send) {
         let transport = match &self.site.config.tls {
             Some(tls) => Transport::Tls(Arc::clone(tls)),
             None => Transport::Plain(Arc::new(self.site.config.trusted_proxies.clone())),
         };
-        listener::serve(listener, transport, self.into_router(), shutdown).await;
+        listener::serve(listener, transport, self.into_router(), Box::pin(shutdown)).await;
     }
 
     fn into_router(self) -> Router {

@@ -50,7 +50,7 @@ impl StatusPage {
     }
 
     /// Serves until `shutdown` completes, then lets requests in progress finish.
-    pub async fn serve(self, listener: TcpListener, shutdown: impl Future<Output = ()>) {
+    pub async fn serve(self, listener: TcpListener, shutdown: impl Future<Output = ()> + Send) {
         let (transport, assets) = (Transport::Tls(Arc::clone(&self.tls)), self.assets.routes());
         let add_headers = |mut response: Response| {
             secure_headers(response.headers_mut());
@@ -62,7 +62,7 @@ impl StatusPage {
             .merge(assets)
             .merge(listener::probe_routes())
             .layer(axum::middleware::map_response(add_headers));
-        listener::serve(listener, transport, router, shutdown).await;
+        listener::serve(listener, transport, router, Box::pin(shutdown)).await;
     }
 }
 
