@@ -315,3 +315,30 @@ fn repository_root_contains_only_allowed_entries() {
         assert!(fits, "{name} does not belong at the top level");
     }
 }
+
+#[test]
+fn the_readmes_test_command_samples_every_feature_folder() {
+    let suites = read(".config/test-suites");
+    let sample: Vec<&str> = suites
+        .lines()
+        .filter_map(|line| line.strip_prefix("sample "))
+        .map(str::trim)
+        .collect();
+    for (path, text) in sources() {
+        let path = path.to_string_lossy();
+        let feature = path
+            .split_once("/tests/all/")
+            .and_then(|(_, rest)| rest.split_once('/'));
+        let tests = text.matches("\n#[test]").count() + text.matches("\n#[tokio::test").count();
+        let has_test = tests > text.matches(concat!("\n#[ign", "ore")).count();
+        if let Some((feature, _)) = feature.filter(|_| has_test && !path.contains("crates/domain/"))
+        {
+            assert!(
+                sample
+                    .iter()
+                    .any(|name| name.starts_with(&format!("{feature}::"))),
+                "no sample for {path}"
+            );
+        }
+    }
+}

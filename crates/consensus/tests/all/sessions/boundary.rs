@@ -190,7 +190,7 @@ async fn all_nodes_rebuild_the_genesis_after_log_compaction_and_a_restart_i9() {
 }
 
 #[test]
-#[ignore = "a planted fault affects its whole process: scripts/check runs it"]
+#[ignore = "a planted fault affects its whole process: scripts/check rest runs it"]
 fn test_detects_an_injected_bug_that_compacts_log_entries_needed_for_the_genesis() {
     let fault = domain::apply::planted::Fault::SkipGenesisPin;
     assert!(crate::harness::is_detected(

@@ -326,7 +326,7 @@ mod faults {
     use super::*;
 
     #[test]
-    #[ignore = "a planted fault affects its whole process: scripts/check runs it"]
+    #[ignore = "a planted fault affects its whole process: scripts/check rest runs it"]
     fn test_detects_an_injected_bug_that_starts_a_branch_before_the_boundary_is_applied() {
         let fault = Fault::SkipBoundaryWait;
         assert!(crate::harness::is_detected(
@@ -336,7 +336,7 @@ mod faults {
     }
 
     #[test]
-    #[ignore = "a planted fault affects its whole process: scripts/check runs it"]
+    #[ignore = "a planted fault affects its whole process: scripts/check rest runs it"]
     fn test_detects_an_injected_bug_that_fails_to_discard_the_branch_at_rollover() {
         assert!(crate::harness::is_detected(
             Fault::SkipDiscard,

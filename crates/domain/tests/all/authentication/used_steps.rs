@@ -85,7 +85,7 @@ fn rollover_refuses_only_used_codes_from_version_5() {
 }
 
 #[test]
-#[ignore = "a planted fault affects its whole process: scripts/check runs it"]
+#[ignore = "a planted fault affects its whole process: scripts/check rest runs it"]
 fn uncarried_steps_are_detected() {
     assert_detected(
         Fault::UncarriedSteps,

@@ -53,7 +53,7 @@ fn promotion_ends_logins_after_a_possible_loss_or_before_version_5() {
 }
 
 #[test]
-#[ignore = "a planted fault affects its whole process: scripts/check runs it"]
+#[ignore = "a planted fault affects its whole process: scripts/check rest runs it"]
 fn tokens_kept_after_a_loss_are_detected() {
     assert_detected(
         Fault::PromotionKeepsTokens,

@@ -107,7 +107,7 @@ fn a_request_from_before_a_promotion_runs_only_if_nothing_was_lost() {
 }
 
 #[test]
-#[ignore = "a planted fault affects its whole process: scripts/check runs it"]
+#[ignore = "a planted fault affects its whole process: scripts/check rest runs it"]
 fn test_detects_an_injected_bug_that_lets_a_request_be_retried_across_a_boundary() {
     domain::apply::planted::plant(Some(domain::apply::planted::Fault::AnyLine));
     let seen =

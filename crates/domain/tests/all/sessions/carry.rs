@@ -366,7 +366,7 @@ mod faults {
     }
 
     #[test]
-    #[ignore = "a planted fault affects its whole process: scripts/check runs it"]
+    #[ignore = "a planted fault affects its whole process: scripts/check rest runs it"]
     fn property_test_detects_an_injected_bug_that_leaks_a_branch_command_to_the_main_line() {
         assert_detected(planted::Fault::LeakFromBranch);
     }

@@ -182,7 +182,7 @@ fn totp_code_used_on_the_branch_cannot_be_replayed_on_the_main_line_i6() {
 }
 
 #[test]
-#[ignore = "a planted fault affects its whole process: scripts/check runs it"]
+#[ignore = "a planted fault affects its whole process: scripts/check rest runs it"]
 fn test_detects_an_injected_bug_that_allows_totp_replay_after_rollover() {
     domain::apply::planted::plant(Some(domain::apply::planted::Fault::NoTotpFloor));
     let seen = std::panic::catch_unwind(

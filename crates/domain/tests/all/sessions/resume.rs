@@ -161,7 +161,7 @@ fn session_is_missed_only_by_a_node_with_a_majority_of_promises() {
 }
 
 #[test]
-#[ignore = "a planted fault affects its whole process: scripts/check runs it"]
+#[ignore = "a planted fault affects its whole process: scripts/check rest runs it"]
 fn resuming_without_promises_is_detected() {
     assert_detected(
         Fault::MissedWithoutPromises,

@@ -24,7 +24,7 @@ fn code_works_once_and_its_reuse_ends_only_its_own_tokens() {
 }
 
 #[test]
-#[ignore = "a planted fault affects its whole process: scripts/check runs it"]
+#[ignore = "a planted fault affects its whole process: scripts/check rest runs it"]
 fn code_that_works_twice_is_detected() {
     assert_detected(
         Fault::CodeWorksTwice,

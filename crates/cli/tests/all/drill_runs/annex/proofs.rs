@@ -171,7 +171,7 @@ mod faults {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    #[ignore = "a planted fault affects its whole process: scripts/check runs it"]
+    #[ignore = "a planted fault affects its whole process: scripts/check rest runs it"]
     async fn an_altered_genesis_fails_i1() {
         let report = play_with(Fault::AlteredGenesis, &[FIRST_LOGIN, UP_TO_BOUNDARY]).await;
         assert_failed(&report, &["I1", "I3"], "node 4 branch at start");
@@ -226,7 +226,7 @@ mod faults {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    #[ignore = "a planted fault affects its whole process: scripts/check runs it"]
+    #[ignore = "a planted fault affects its whole process: scripts/check rest runs it"]
     async fn a_divergent_token_fails_nodes_full() {
         let report = play_with(Fault::DivergentToken, ONE_LOGIN).await;
         assert_failed(&report, &["nodes, full", "I3"], "the same full digest");

@@ -209,7 +209,7 @@ fn main_line_withdraws_an_account_that_is_suspended_locked_or_changed_there() {
 }
 
 #[test]
-#[ignore = "a planted fault affects its whole process: scripts/check runs it"]
+#[ignore = "a planted fault affects its whole process: scripts/check rest runs it"]
 fn ignoring_the_main_line_is_detected() {
     assert_detected(
         Fault::ShadowIgnoresMainLine,

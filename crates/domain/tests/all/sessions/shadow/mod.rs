@@ -137,7 +137,7 @@ fn shadow_drill_ends_nothing_and_changes_no_account_on_the_main_line_i2_i10() {
 }
 
 #[test]
-#[ignore = "a planted fault affects its whole process: scripts/check runs it"]
+#[ignore = "a planted fault affects its whole process: scripts/check rest runs it"]
 fn tokens_ended_by_a_shadow_drill_are_detected() {
     assert_detected(
         Fault::ShadowEndsTokens,
