@@ -25,6 +25,7 @@ const TEXT_BYTES_MAX: usize = 2_000;
 const BRACES_MAX: usize = 100;
 /// The variables that select by number or plural category.
 const NUMBERS: [&str; 3] = ["count", "left", "number"];
+const PLURALS: [&str; 6] = ["zero", "one", "two", "few", "many", "other"];
 /// The ids of the texts that appear in mail, which may hold no link (S29). A term starts with `-`.
 const IN_MAIL: [&str; 5] = ["mail-", "notice-", "custom-name", "custom-support", "-"];
 const CUSTOM: [&str; 5] = [
@@ -87,7 +88,10 @@ pub(crate) fn read(path: &Path) -> Result<String, String> {
     };
     let text = str::from_utf8(&bytes).map_err(|error| not_text(error.valid_up_to()))?;
     if let Some(offset) = text.find(|c: char| c.is_control() && !"\r\n\t".contains(c)) {
-        return Err(not_text(offset));
+        return Err(format!(
+            "line {}: a control character; remove it, or save the file as UTF-8",
+            line_at(&bytes, offset)
+        ));
     }
     Ok(text
         .trim_start_matches('\u{feff}')
@@ -182,6 +186,15 @@ impl Catalogue {
                 return Err(here("is defined twice"));
             }
             check_parts(&id, &outline, &terms).map_err(|problem| here(&problem))?;
+            let mut assigned = outline
+                .text
+                .lines()
+                .filter_map(|line| Some(line.split_once('=')?.0.trim()));
+            if let Some(next) = assigned.find(|next| english.bundle.has_message(next)) {
+                return Err(here(&format!(
+                    "runs on into {next}; remove the spaces before that id"
+                )));
+            }
             let is_custom = CUSTOM
                 .iter()
                 .any(|known| id == *known || (known.ends_with('-') && id.starts_with(known)));
@@ -223,6 +236,23 @@ impl Catalogue {
             let known = Vec::from_iter(given.iter().map(|name| format!("${name}"))).join(", ");
             let known = if known.is_empty() { "none" } else { &known };
             return Err(format!("has no variable ${unknown}; it has {known}"));
+        }
+        if let Some(name) = given
+            .iter()
+            .find(|name| outline.text.contains(&format!("${name}")))
+        {
+            return Err(format!("needs braces around its variable: {{ ${name} }}"));
+        }
+        let is_count = NUMBERS.iter().any(|name| given.contains(name));
+        if let Some(key) = outline
+            .keys
+            .iter()
+            .find(|key| is_count && !PLURALS.contains(key))
+        {
+            return Err(format!(
+                "has the variant [{key}]; use a number, or {}",
+                PLURALS.join(", ")
+            ));
         }
         let samples = Vec::from_iter(
             given
@@ -306,6 +336,6 @@ fn syntax_advice(kind: &ErrorKind) -> &'static str {
     } else if matches!(kind, ErrorKind::ExpectedMessageField { .. }) {
         "the text is empty; remove the line to use the English one"
     } else {
-        "expected `id = text`, with variables as `{ $name }`, and further lines indented with spaces"
+        "expected `id = text`, with ordinary spaces around `=`, variables as `{ $name }`, and further lines indented with spaces"
     }
 }

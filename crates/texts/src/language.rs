@@ -71,6 +71,9 @@ impl Language {
         if self.tag() == CHINESE && !zh_hant.is_empty() {
             return zh_hant.to_owned();
         }
+        if en.is_empty() {
+            return String::new();
+        }
         let key = key.replace(|c: char| !c.is_ascii_alphanumeric() && c != '_', "-");
         self.find(&format!("custom-{key}"), &[])
             .unwrap_or_else(|| en.to_owned())

@@ -1,6 +1,6 @@
 //! The set of available languages: loading it from a folder, and choosing one for a person.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 
@@ -121,13 +121,30 @@ impl Languages {
             .chain(self.others.iter().copied())
     }
 
+    /// Joins a text in each language. An untranslated one does not repeat the English.
+    #[must_use]
+    pub fn joined(&self, separator: &str, text: &dyn Fn(Language) -> &'static str) -> String {
+        let english = text(self.english);
+        let others = self
+            .others
+            .iter()
+            .map(|other| text(*other))
+            .filter(|other| *other != english);
+        Vec::from_iter([english].into_iter().chain(others)).join(separator)
+    }
+
     /// Keeps English, and those of an institution's languages that have a catalogue, in its order.
     #[must_use]
     pub fn only(&self, tags: &[String]) -> Self {
         let known = |tag: &String| {
-            self.others
+            let found = self
+                .others
                 .iter()
-                .find(|one| one.tag().eq_ignore_ascii_case(tag))
+                .find(|one| one.tag().eq_ignore_ascii_case(tag));
+            if found.is_none() && tag != ENGLISH {
+                warn_of_missing(tag);
+            }
+            found
         };
         Self {
             english: self.english,
@@ -161,6 +178,17 @@ impl Languages {
             }
         }
         best.0
+    }
+}
+
+/// Logs each tag once.
+fn warn_of_missing(tag: &str) {
+    static LOGGED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+    let mut logged = LOGGED.lock().unwrap_or_else(PoisonError::into_inner);
+    if logged.len() < FILES_MAX && logged.insert(tag.to_owned()) {
+        tracing::warn!(
+            "the institution's language {tag} is left out: no `texts` folder has {tag}.ftl"
+        );
     }
 }
 

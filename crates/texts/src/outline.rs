@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use fluent_syntax::ast::{Expression, InlineExpression, Pattern, PatternElement};
+use fluent_syntax::ast::{Expression, InlineExpression, Pattern, PatternElement, VariantKey};
 
 #[derive(Default)]
 pub(crate) struct Outline<'a> {
@@ -10,6 +10,8 @@ pub(crate) struct Outline<'a> {
     pub(crate) terms: BTreeSet<&'a str>,
     /// The functions and other messages that it refers to.
     pub(crate) references: BTreeSet<&'a str>,
+    /// The names of its variants.
+    pub(crate) keys: BTreeSet<&'a str>,
     /// All of its literal text.
     pub(crate) text: String,
 }
@@ -36,6 +38,9 @@ impl<'a> Outline<'a> {
             Expression::Select { selector, variants } => {
                 self.inline(selector);
                 for variant in variants {
+                    if let VariantKey::Identifier { name } = variant.key {
+                        self.keys.insert(name);
+                    }
                     self.pattern(&variant.value);
                 }
             }

@@ -63,7 +63,13 @@ fn broken_catalogue_is_refused_with_its_file_and_line() {
         format!("a = {}", "{".repeat(100_000)),
         format!("common-show = {}", "x".repeat(2_001)),
     );
-    let cases: [(&[u8], &str); 13] = [
+    let cases: [(&[u8], &str); 16] = [
+        (b"common-wait-seconds = $count s", "needs braces"),
+        (
+            b"common-wait-seconds = { $count ->\n *[autre] x\n}",
+            "[autre]",
+        ),
+        (b"common-show = a\n common-hide = b", "runs on into"),
         (b"common-show Voir", "expected `id = text`"),
         (
             b"common-show = { $a\ncommon-hide = x",

@@ -286,12 +286,7 @@ impl Edge {
             .parts()
             .languages
             .only(&state.policy().institution().languages);
-        Vec::from_iter(
-            languages
-                .iter()
-                .map(|language| text(ApiTexts::get(language))),
-        )
-        .join(" ")
+        languages.joined(" ", &|language| text(ApiTexts::get(language)))
     }
 
     /// Converts a refusal to a gRPC status, with the cluster's support contact and time zone.

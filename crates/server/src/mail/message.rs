@@ -7,7 +7,7 @@ use lettre::message::header::{
 };
 use lettre::message::{Body, Mailbox};
 use lettre::{Address, Message};
-use texts::{Languages, MailTexts};
+use texts::{Language, Languages, MailTexts};
 use zeroize::Zeroizing;
 
 use super::{DeliveryError, DeliveryStep, FailureCause, Letter, MailContext, Mark};
@@ -87,18 +87,15 @@ impl<'a> OutgoingMessage<'a> {
     }
 
     fn subject(&self) -> String {
-        let subjects = self
+        let subject = self
             .languages
-            .iter()
-            .map(|language| self.letter.subject(language));
-        let subject = Vec::from_iter(subjects).join(" / ");
+            .joined(" / ", &|language| self.letter.subject(language));
         let drill = self
             .languages
-            .iter()
-            .map(|language| MailTexts::get(language).drill);
+            .joined(" / ", &|language| MailTexts::get(language).drill);
         let prefix = match self.context.mark {
             Mark::Real => String::new(),
-            Mark::Drill => format!("[{}] ", Vec::from_iter(drill).join(" / ")),
+            Mark::Drill => format!("[{drill}] "),
         };
         match self.context.sender.name.as_str() {
             "" => format!("{prefix}{subject}"),
@@ -106,10 +103,27 @@ impl<'a> OutgoingMessage<'a> {
         }
     }
 
+    /// False if this language's part would only repeat the English one.
+    fn is_translated(&self, language: Language) -> bool {
+        let wording = |language| {
+            Zeroizing::new(
+                self.letter
+                    .text(language, self.context)
+                    .replace(&self.context.support(language), ""),
+            )
+        };
+        matches!(language.tag(), texts::ENGLISH | texts::CHINESE)
+            || wording(language) != wording(self.languages.fallback())
+    }
+
     /// The body: one part per language, each with its drill warning and the institution's name.
     fn body(&self) -> Zeroizing<String> {
         let is_removal = matches!(self.letter, Letter::Notice(notice) if notice.is_removal());
-        let parts = self.languages.iter().map(|language| {
+        let languages = self
+            .languages
+            .iter()
+            .filter(|language| self.is_translated(*language));
+        let parts = languages.map(|language| {
             let (t, sender) = (MailTexts::get(language), &self.context.sender);
             let warning = match self.context.mark {
                 Mark::Real => String::new(),

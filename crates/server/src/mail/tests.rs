@@ -478,9 +478,14 @@ fn added_language_gets_its_own_part_and_cannot_add_a_header_or_overrun_a_line() 
         "x".repeat(1_000)
     );
     std::fs::write(folder.path().join("fr.ftl"), french).unwrap();
+    std::fs::write(
+        folder.path().join("es.ftl"),
+        "language-name = E\ncustom-support = la mesa",
+    )
+    .unwrap();
     let languages = Languages::load(Some(folder.path())).unwrap();
     let mut context = context(Mark::Real, SupportText::fallback());
-    context.sender.languages = ["en", "fr", "de"].map(str::to_owned).to_vec();
+    context.sender.languages = ["en", "fr", "de", "es"].map(str::to_owned).to_vec();
     let (from, letter) = (
         "a@b.example".parse().unwrap(),
         Letter::LoginCode(Code::parse("12345678").ok().unwrap(), AT_2214),
