@@ -54,6 +54,8 @@ suite("stolen accounts", SESSION_ONE, ({ deployment, visit }) => {
 
   /** Adds a passkey with the password and the app, and logs in with it. */
   async function addPasskey(user) {
+    // A new device each time, or the browser may offer an earlier passkey that was removed.
+    await user.devices.use(Symbol());
     await user.logInWithOtp();
     await user.tab.goto(LIST);
     await user.stepUp("otp", '#add button[value="passkey"]');
@@ -77,7 +79,7 @@ suite("stolen accounts", SESSION_ONE, ({ deployment, visit }) => {
     [thief, careful] = [await visit(wong, { scripts: true }), await visit(chan, { scripts: true })];
     await until("the portal to offer passkeys", async () => (await thief.tab.goto(LOGIN), thief.tab.has(PASSKEY)));
     for (const user of [thief, careful]) {
-      await (await Devices.attach(user.tab)).use("key");
+      user.devices = await Devices.attach(user.tab);
       await addPasskey(user);
     }
   });
