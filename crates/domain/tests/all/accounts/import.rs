@@ -216,10 +216,7 @@ fn number_of_import_batches_awaiting_approval_is_limited() {
 
 #[test]
 fn import_log_entry_in_the_old_format_without_approvals_is_decoded_but_rejected() {
-    let path = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/tests/golden/import-unapproved.txt"
-    );
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/golden/import-unapproved.txt");
     let hex = std::fs::read_to_string(path).unwrap();
     let bytes: Vec<u8> = hex
         .trim()

@@ -240,7 +240,7 @@ fn golden_history() -> Vec<Envelope> {
 
 #[test]
 fn log_encoding_matches_the_golden_file() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/envelopes.txt");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/golden/envelopes.txt");
     let mut now = String::new();
     let mut seen = std::collections::BTreeSet::new();
     for envelope in golden_history() {
