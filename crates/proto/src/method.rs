@@ -66,7 +66,7 @@ pub trait Wire: Sized + Send + Sync + 'static {
 pub trait Rpc: Wire + Clone {
     /// The response message.
     type Item: Wire;
-    /// What a client receives: one `Item`, or a stream of them.
+    /// The client's result: one `Item`, or a stream of them.
     type Response: Send + 'static;
 
     /// The RPC's name and options.

@@ -385,7 +385,6 @@ services! {
     change_request: admin::change_request_service_client::ChangeRequestServiceClient,
     clock: operator::clock_service_client::ClockServiceClient,
     cluster: operator::cluster_service_client::ClusterServiceClient,
-    emergency: operator::emergency_service_client::EmergencyServiceClient,
     import: admin::import_service_client::ImportServiceClient,
     keys: operator::key_service_client::KeyServiceClient,
     nodes: operator::node_service_client::NodeServiceClient,
