@@ -8,6 +8,7 @@ use std::fmt;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use credential::pki::certificate::{self, Holder};
+use domain::access::keys::node::replaced_tls_keys;
 use domain::access::registration::{CallerId, Registration};
 use domain::auth::portal::Portal;
 use domain::primitives::id::{BackEndId, FrontEndId, NodeId, OperatorId, ScriptId};
@@ -213,25 +214,20 @@ pub fn identify(
     }
 }
 
-/// Whether no node has this slot now, or the certificate has the key of a node whose successor has
-/// joined with another key.
+/// Whether the state has no node in this slot, or the certificate has the key of a node whose
+/// successor has joined with another key.
 pub(crate) fn is_former_node(
     certificates: &CertificateCache,
     leaf: &[u8],
     slot: NodeId,
     state: &State,
 ) -> bool {
-    let Some(centres) = state.centres() else {
-        return false;
-    };
-    let Some(current) = centres.node_in_slot(slot).map(|node| node.id) else {
-        return true;
-    };
     let read = |der: &[u8]| Some(certificates.read(der).ok()?.key);
-    let key_of = |id| read(state.node_key(id)?.endorsement.as_ref()?.chain.first()?);
-    let earlier = centres.retired.keys().filter(|id| id.slot() == slot);
-    let mut keys = earlier.filter_map(|id| key_of(*id));
-    keys.any(|old| Some(old) == read(leaf) && key_of(current).is_some_and(|own| own != old))
+    let mut replaced = replaced_tls_keys(state, &read).into_iter();
+    state
+        .centres()
+        .is_none_or(|all| all.node_in_slot(slot).is_none())
+        || replaced.any(|old| Some(old) == read(leaf))
 }
 
 /// Whether a current or former node has this node number (slot). A joining node that has no state

@@ -63,7 +63,7 @@ pub struct Config {
     pub order_verifier: OrderVerifier,
     /// Verifies the witness's signatures.
     pub record_verifier: RecordVerifier,
-    /// Reads nodes' certificates, for the witness's roster.
+    /// Reads nodes' certificates, to recognise the keys of replaced nodes.
     pub key_reader: KeyReader,
     /// Whether this node e-mails notices to users, and calls `mark_mailed` once a branch has sent
     /// all of its own. If false, an ended branch is deleted without waiting for its e-mails.
@@ -224,7 +224,7 @@ impl Node {
                 config.key_reader,
             ),
             dropped: DroppedTails::new(&local, &failover, &client, &audit),
-            membership: Membership::new(&local, &monitor, &failover, seen),
+            membership: Membership::new(&local, &monitor, &failover, seen, config.key_reader),
             unplanned: UnplannedOpen::new(&local, &monitor, &orders, &branches, &failover),
             evidence: EvidenceCollector::new(&local, &monitor, &branches, &audit),
             local,

@@ -157,8 +157,14 @@ pub async fn assess_reinstatement(
     let mut slots = BTreeSet::new();
     let retired = centres.retired.iter().rev();
     let retired = retired.filter(|(id, former)| former.centre == *name && slots.insert(id.slot()));
-    let mut retired: Vec<_> = retired.collect();
-    retired.reverse();
+    let latest: Vec<_> = retired.collect();
+    let (tails, mut retired) = (node.dropped_tails(), Vec::new());
+    // A node that operators had removed does not return with its centre.
+    for (id, former) in latest.into_iter().rev() {
+        if !tails.was_removed_before(*id, state.header().epoch).await {
+            retired.push((id, former));
+        }
+    }
     let members = retired.iter().map(|(id, _)| **id).collect();
     // Skip node numbers that are in use again. Their new machines do not have the old primary's
     // log.

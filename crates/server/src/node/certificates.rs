@@ -73,7 +73,9 @@ impl CertificateReloader {
             node.cluster(),
         )?;
         // This is the last step that can fail, and a failure here changes nothing.
-        let redialled = node.peers().replace_tls(credentials.client());
+        let redialled = node
+            .peers()
+            .replace_tls(credentials.client(), credentials.peer_verifier());
         redialled.map_err(consensus::cluster::node::Error::from)?;
         self.credentials.set(credentials);
         if let (Some(current), Some(new)) = (&self.card_tls, files.card_tls) {

@@ -176,7 +176,9 @@ impl Node {
             others: config.added_peers.clone(),
             base: read_base(&config.founding, &founding).await?,
             founding: founding.clone(),
-            dialer: Dialer::tls(files.credentials.client(), peer_name).with_overrides(overrides),
+            dialer: Dialer::tls(files.credentials.client(), peer_name)
+                .with_verifier(files.credentials.peer_verifier())
+                .with_overrides(overrides),
             base_clock: environment.clock,
             order_verifier: Arc::new(crate::failover::verify::verify_signatures),
             record_verifier: credential::witness::verify,

@@ -7,14 +7,15 @@
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use consensus::Node;
 use domain::access::registration::{self, CallerId};
 use domain::schedule::session::shadow;
 use domain::topology::cluster::Founding;
 use domain::topology::protection::Mode;
-use domain::{Rejection, State};
+use domain::{NodeId, Rejection, State};
+use futures::StreamExt as _;
 use futures::future::{self, Either, Ready};
 use http::{HeaderMap, HeaderValue, Request, Response};
 use pin_project_lite::pin_project;
@@ -42,6 +43,9 @@ const FORMER_NODE_METHODS: [&str; 3] = [
     "/tidemark.peer.v1.PeerService/Join",
     "/tidemark.peer.v1.PeerService/ShowCertificate",
 ];
+
+/// How often the sender of an open peer request is checked again.
+const MEMBER_CHECK_EVERY: Duration = Duration::from_millis(50);
 
 /// Whether a read of the main line was confirmed by its leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -134,7 +138,33 @@ impl Gate {
         self
     }
 
-    fn call(&self, request: &Request<Body>) -> Result<CallContext, Status> {
+    /// Refuses a removed or replaced node.
+    fn check_member(&self, slot: NodeId, leaf: &[u8]) -> Result<(), Status> {
+        let state = self.node.main().state();
+        if identity::is_former_node(&self.certificates, leaf, slot, &state)
+            && !self.node.membership().may_still_belong(slot)
+        {
+            let refusal = Refusal::Caller(identity::Error::FormerNode(slot));
+            return Err(status::from_refusal(refusal, &state.policy().support()));
+        }
+        Ok(())
+    }
+
+    /// A node can keep a request open across its removal, so later messages are checked too.
+    fn check_member_while_reading(self: &Arc<Self>, slot: NodeId, leaf: Vec<u8>, body: &mut Body) {
+        let (gate, mut checked) = (Arc::clone(self), Instant::now());
+        let chunks = axum::body::Body::new(std::mem::take(body)).into_data_stream();
+        let chunks = chunks.map(move |chunk| {
+            if checked.elapsed() >= MEMBER_CHECK_EVERY {
+                gate.check_member(slot, &leaf)?;
+                checked = Instant::now();
+            }
+            chunk.map_err(|error| Status::from_error(error.into_inner()))
+        });
+        *body = Body::new(axum::body::Body::from_stream(chunks));
+    }
+
+    fn call(self: &Arc<Self>, request: &mut Request<Body>) -> Result<CallContext, Status> {
         #[cfg(not(feature = "simulation"))]
         let chain = request
             .extensions()
@@ -169,11 +199,10 @@ impl Gate {
         let leaf = chain.as_ref().and_then(|chain| chain.first());
         if let Some(leaf) = leaf {
             if let Caller::Node(slot) = caller
-                && identity::is_former_node(&self.certificates, leaf, slot, &state)
                 && !FORMER_NODE_METHODS.contains(&request.uri().path())
-                && !self.node.membership().may_still_belong(slot)
             {
-                return Err(refused(Refusal::Caller(identity::Error::FormerNode(slot))));
+                self.check_member(slot, leaf)?;
+                self.check_member_while_reading(slot, leaf.to_vec(), request.body_mut());
             }
             self.caller_certificates.record(&caller, leaf);
         }
@@ -433,7 +462,7 @@ where
     }
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
-        match self.gate.call(&request) {
+        match self.gate.call(&mut request) {
             Ok(call) => {
                 if let Caller::Node(node) = &call.caller {
                     let caller = consensus::cluster::service::Caller(*node);

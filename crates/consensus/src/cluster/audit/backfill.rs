@@ -3,7 +3,7 @@
 //! node.
 //!
 //! For an earlier epoch or a branch with recorded evidence, the replicated state holds the trail's
-//! last hash, and the copy is verified against it. For the other trails, the source is trusted.
+//! last hash, and the copy is verified against it. The other trails come only from members.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -41,7 +41,7 @@ impl PassTrigger {
         let (epoch, state) = (main.reference().epoch, main.state());
         let has_begun = state.founding().is_some() && state.header().epoch == epoch;
         let sealed = state.plans().filter_map(|plan| plan.sealed.as_ref());
-        let peers = node.peers().other_ids();
+        let peers = node.peers().other_and_removed_ids();
         (has_begun && main.running().is_ok()).then(|| Self {
             epoch,
             sealed: sealed.map(|sealed| sealed.log.index).collect(),
@@ -113,6 +113,9 @@ impl<'n> BackfillPass<'n> {
             );
         }
         for source in &pass.sources {
+            if matches!(source, TrailSource::Peer(peer) if !node.peers().is_trusted(*peer)) {
+                continue;
+            }
             result = result.and(pass.unsealed_trails(*source, &sealed).await);
         }
         result

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
+use domain::access::keys::node::replaced_tls_keys;
 use domain::primitives::encoding;
 use domain::topology::centre::Centres;
 use domain::topology::cluster::Founding;
@@ -23,7 +24,7 @@ use crate::cluster::membership::Membership;
 use crate::cluster::membership::rollback::{self, RolledBack};
 use crate::cluster::{Error, blocking};
 use crate::replication::Peers;
-use crate::replication::transport::peers::{Dialer, Peer};
+use crate::replication::transport::peers::{Dialer, Peer, Trust};
 use crate::replication::transport::versions::Versions;
 use crate::storage::{FIRST_EPOCH, files, identity, layout, store};
 
@@ -215,19 +216,42 @@ async fn request_join(peers: &Peers, slot: NodeId) -> Vec<JoinReply> {
             // This peer does not know the joining node. A response with a later epoch overrides
             // this one.
             Err(status) if status.code() == Code::PermissionDenied => {
-                return Some(JoinReply::default());
+                return Some((peer.node, JoinReply::default()));
             }
             response => response.ok()?,
         };
         match read(response.into_inner()) {
-            Ok(reply) => Some(reply),
+            Ok(reply) => Some((peer.node, reply)),
             Err(error) => {
                 tracing::warn!(node = %peer.node, %error, "cannot decode a peer's join response");
                 None
             }
         }
     });
-    join_all(requests).await.into_iter().flatten().collect()
+    let replies: Vec<_> = join_all(requests).await.into_iter().flatten().collect();
+    from_members(&replies)
+}
+
+/// Drops the response of a node that most of the others do not list. A removed node may still
+/// respond at its old address.
+fn from_members(replies: &[(NodeId, JoinReply)]) -> Vec<JoinReply> {
+    let is_member = |sender: NodeId| {
+        let others = replies
+            .iter()
+            .filter(|(other, reply)| *other != sender && !reply.nodes.is_empty());
+        let lists = |reply: &JoinReply| {
+            reply
+                .nodes
+                .iter()
+                .any(|peer| peer.node.slot() == sender.slot())
+        };
+        2 * others.clone().filter(|(_, reply)| lists(reply)).count() >= others.count()
+    };
+    // A report of a lost disk only makes the node wait, and may come from the one peer that knows.
+    let kept = replies
+        .iter()
+        .filter(|(sender, reply)| reply.had_log || is_member(*sender));
+    kept.map(|(_, reply)| reply.clone()).collect()
 }
 
 fn read(response: peer::JoinResponse) -> Result<JoinReply, Status> {
@@ -309,9 +333,20 @@ impl Membership {
         });
         // Of several retired ids with the same configured number (slot), keep only the latest.
         let gone: BTreeMap<NodeId, Peer> = gone.map(|peer| (peer.node.slot(), peer)).collect();
-        self.local
-            .peers()
-            .replace_all(peers_of(centres), gone.into_values().collect());
+        let trust = |slot| match self.may_still_belong(slot) {
+            true => Trust::Unlisted,
+            false => Trust::Removed,
+        };
+        let gone = gone.into_iter().map(|(slot, peer)| (peer, trust(slot)));
+        let members = peers_of(centres)
+            .into_iter()
+            .map(|peer| (peer, Trust::Member));
+        let peers = self.local.peers();
+        peers.replace_all(gone.chain(members).collect());
+        let keys = replaced_tls_keys(&state, &self.key_reader);
+        if let Err(error) = peers.refuse_keys(keys, self.key_reader) {
+            tracing::error!(%error, "cannot refuse the keys of replaced nodes");
+        }
     }
 
     /// This node's new id, if a peer reports that the node was replaced. Only peers that run a main
@@ -367,6 +402,34 @@ fn finish_wipe(data: &Path) -> Result<(), Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    #[allow(clippy::unwrap_used, reason = "a test may fail loudly")]
+    fn joining_node_ignores_a_responder_that_the_others_do_not_list() {
+        let peer = |id: &u64| Peer {
+            node: NodeId(*id),
+            centre: "east".parse().unwrap(),
+            address: String::new(),
+        };
+        let reply = |sender, epoch, nodes: &[u64]| {
+            let nodes = nodes.iter().map(peer).collect();
+            (
+                NodeId(sender),
+                JoinReply {
+                    epoch,
+                    nodes,
+                    ..JoinReply::default()
+                },
+            )
+        };
+        let replies = [
+            reply(1, 1, &[1, 1_002]),
+            reply(2, 1, &[1, 1_002]),
+            reply(3, 9, &[3]),
+        ];
+        let epochs: Vec<u64> = from_members(&replies).iter().map(|one| one.epoch).collect();
+        assert_eq!(epochs, [1, 1]);
+    }
 
     #[test]
     fn joining_node_takes_its_id_from_the_most_up_to_date_peer_response() {

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use domain::NodeId;
 use domain::topology::centre::Command;
 use domain::topology::centre::nodes::Change;
+use domain::topology::witness::KeyReader;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -27,6 +28,7 @@ pub struct Membership {
     monitor: Arc<PeerMonitor>,
     failover: Failover,
     seen: SeenNodes,
+    key_reader: KeyReader,
     /// This node's new id. It is set once the node has been replaced and its data is marked for
     /// wiping.
     pub(super) replacement_id: watch::Sender<Option<NodeId>>,
@@ -38,12 +40,14 @@ impl Membership {
         monitor: &Arc<PeerMonitor>,
         failover: &Failover,
         seen: SeenNodes,
+        key_reader: KeyReader,
     ) -> Self {
         Self {
             local: Arc::clone(local),
             monitor: Arc::clone(monitor),
             failover: failover.clone(),
             seen,
+            key_reader,
             replacement_id: watch::Sender::new(None),
         }
     }
@@ -77,25 +81,43 @@ impl Membership {
     pub fn may_still_belong(&self, slot: NodeId) -> bool {
         let (main, branch) = (self.local.main(), self.local.branch());
         let state = main.state();
-        // A stopped line learns of no more changes, and a later primary must read its records.
-        let is_stopped = main.running().is_err() && branch.is_none();
-        let Some(centres) = state.centres().filter(|_| !is_stopped) else {
-            return true;
+        let reported = |by: NodeId| {
+            let report = self.monitor.recent_report(by).filter(|_| by.slot() != slot);
+            report
+                .into_iter()
+                .flat_map(|status| status.registered)
+                .map(NodeId)
         };
-        let is_retired = |id: NodeId| centres.retired.contains_key(&id);
-        let groups = branch
+        let Some(centres) = state.centres() else {
+            // A node that has just joined knows only the members that its peers have named.
+            let known = self.local.peers().other_ids();
+            return known
+                .flat_map(|id| reported(id).chain([id]))
+                .any(|id| id.slot() == slot);
+        };
+        let standing = self.failover.standing();
+        // A stopped line learns of no more changes, so signed promotion orders name its peers.
+        let orders = standing.accepted.iter().chain(&standing.conflicting);
+        let orders = orders.filter(|order| {
+            order.terms.epoch > state.header().epoch || standing.is_contested(order.terms.epoch)
+        });
+        let promoted: Vec<NodeId> = orders
+            .flat_map(|order| order.terms.voters.keys().copied())
+            .collect();
+        let running = branch
             .iter()
             .chain([&main])
-            .map(|line| line.group().membership());
-        let mut members = groups.flat_map(|all| all.voters.into_iter().chain(all.learners));
+            .filter(|line| line.running().is_ok());
+        let groups = running.map(|line| line.group().membership());
+        let members = groups.flat_map(|all| all.voters.into_iter().chain(all.learners));
         let current = centres
             .all()
             .flat_map(|centre| &centre.nodes)
-            .filter(|node| node.id.slot() != slot);
-        let reports = current.filter_map(|node| self.monitor.recent_report(node.id));
-        let mut reported = reports.flat_map(|status| status.registered).map(NodeId);
-        let is_unlisted = |id: NodeId| id.slot() == slot && centres.of_node(id).is_none();
-        members.any(is_unlisted) || reported.any(|id| is_unlisted(id) && !is_retired(id))
+            .map(|node| node.id);
+        let added = current.chain(promoted.iter().copied()).flat_map(reported);
+        let added = added.filter(|id| !centres.retired.contains_key(id));
+        let mut vouched_for = members.chain(promoted.iter().copied()).chain(added);
+        vouched_for.any(|id| id.slot() == slot && centres.of_node(id).is_none())
     }
 
     /// Resolves with the new id once this node was replaced and its data is marked for wiping. The

@@ -168,8 +168,8 @@ impl PeerMonitor {
     }
 
     fn canaries_from_peers(&self) -> BTreeMap<NodeId, Duration> {
-        let others = self.local.peers().others().into_iter();
-        let statuses = others.filter_map(|peer| self.statuses().latest(peer.node));
+        let others = self.local.peers().other_ids();
+        let statuses = others.filter_map(|peer| self.statuses().latest(peer));
         let leaders = statuses.filter(|(_, status)| !status.canaries.is_empty());
         // An isolated node may still consider itself the leader, so take the latest epoch and term.
         let latest = leaders.max_by_key(|(_, status)| {

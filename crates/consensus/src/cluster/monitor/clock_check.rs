@@ -121,7 +121,8 @@ pub(crate) async fn watch(
         // Read the clock before polling, so that a jump during the poll is not recorded as a good
         // reading.
         let reading = last_good.read();
-        let ahead = poll(&peers, last_good.base.as_ref(), &statuses).await;
+        let mut ahead = poll(&peers, last_good.base.as_ref(), &statuses).await;
+        ahead.retain(|node, _| peers.is_trusted(*node));
         let enough = enough(&peers, &promotion_voters(&standing.borrow()), &ahead);
         let found = if enough {
             let nodes = peers.all().len();

@@ -1,6 +1,7 @@
 //! Peer transport: the node directory, gRPC channels and message conversion.
 
 pub(crate) mod heartbeat;
+mod key_filter;
 pub(crate) mod network;
 pub mod peers;
 pub(crate) mod transfer;

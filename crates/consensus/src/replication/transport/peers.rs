@@ -1,19 +1,22 @@
 //! The directory of nodes, and the gRPC channels to them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error as _;
 use std::fmt;
 use std::sync::{Arc, Mutex, RwLock};
 use std::time::Duration;
 
-use domain::topology::witness::{Settings, WitnessKey};
+use domain::topology::cluster::KeyPin;
+use domain::topology::witness::{KeyReader, Settings, WitnessKey};
 use domain::{CentreName, ClusterId, NodeId};
 use proto::peer::v1::JoinRequest;
 use proto::peer::v1::peer_service_client::PeerServiceClient;
-use rustls_pki_types::TrustAnchor;
+use rustls::client::danger::ServerCertVerifier;
+use rustls::pki_types::TrustAnchor;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, ClientTlsConfig, Endpoint};
 
+use crate::replication::transport::key_filter::KeyFilter;
 use crate::replication::transport::versions::{ProtocolHeader, Versions};
 use crate::runtime::locks::{lock, read_lock, write_lock};
 
@@ -63,6 +66,8 @@ pub struct Dialer {
     security: Security,
     /// Addresses that are dialled instead of the registered ones, keyed by configured node number.
     overrides: BTreeMap<NodeId, String>,
+    /// Verifies other nodes, in place of the trust anchors in the TLS settings.
+    filter: Option<KeyFilter>,
 }
 
 #[derive(Clone)]
@@ -96,6 +101,7 @@ impl Dialer {
         Self {
             security: Security::Plaintext,
             overrides: BTreeMap::new(),
+            filter: None,
         }
     }
 
@@ -105,6 +111,7 @@ impl Dialer {
         Self {
             security: Security::Through(Arc::new(connect)),
             overrides: BTreeMap::new(),
+            filter: None,
         }
     }
 
@@ -118,6 +125,25 @@ impl Dialer {
                 name,
             },
             overrides: BTreeMap::new(),
+            filter: None,
+        }
+    }
+
+    /// Verifies nodes with `inner`, and refuses the keys of replaced nodes. The TLS settings must
+    /// then have no trust anchor.
+    #[must_use]
+    pub fn with_verifier(self, inner: Arc<dyn ServerCertVerifier>) -> Self {
+        let filter = match self.filter {
+            Some(filter) => KeyFilter { inner, ..filter },
+            None => KeyFilter {
+                inner,
+                refused: BTreeSet::new(),
+                read_key: |_| None,
+            },
+        };
+        Self {
+            filter: Some(filter),
+            ..self
         }
     }
 
@@ -141,8 +167,12 @@ impl Dialer {
             address: address.clone(),
             source,
         };
-        let secure = |config: ClientTlsConfig, name: fn(NodeId) -> String| {
-            config.domain_name(name(peer.node.slot()))
+        let secure = |endpoint: Endpoint, config: ClientTlsConfig, name: fn(NodeId) -> String| {
+            let config = config.domain_name(name(peer.node.slot()));
+            match self.filter.clone() {
+                Some(filter) => endpoint.tls_config_with_verifier(config, Arc::new(filter)),
+                None => endpoint.tls_config(config),
+            }
         };
         self.connect(address, secure).map_err(bad)
     }
@@ -151,14 +181,20 @@ impl Dialer {
     fn connect(
         &self,
         address: &str,
-        secure: impl FnOnce(ClientTlsConfig, fn(NodeId) -> String) -> ClientTlsConfig,
+        secure: impl FnOnce(
+            Endpoint,
+            ClientTlsConfig,
+            fn(NodeId) -> String,
+        ) -> Result<Endpoint, tonic::transport::Error>,
     ) -> Result<Channel, tonic::transport::Error> {
         let endpoint = match &self.security {
             Security::Plaintext | Security::Through(_) => {
                 Endpoint::from_shared(format!("http://{address}"))?
             }
-            Security::Tls { config, name } => Endpoint::from_shared(format!("https://{address}"))?
-                .tls_config(secure(config.as_ref().clone(), *name))?,
+            Security::Tls { config, name } => {
+                let endpoint = Endpoint::from_shared(format!("https://{address}"))?;
+                secure(endpoint, config.as_ref().clone(), *name)?
+            }
         };
         let endpoint = endpoint
             .connect_timeout(CONNECT_TIMEOUT)
@@ -215,23 +251,32 @@ struct Inner {
     connected: RwLock<BTreeMap<NodeId, PeerChannels>>,
 }
 
+/// How far a node in the directory is believed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Trust {
+    /// It belongs to a centre.
+    Member,
+    /// It has yet to leave a Raft group, or this node's list of members is out of date.
+    Unlisted,
+    /// It stays in the directory so that it can be fenced and read. Its key may be in other hands.
+    Removed,
+}
+
 #[derive(Debug, Clone)]
 struct PeerChannels {
     peer: Peer,
-    /// Whether the node belongs to a centre. A retired node stays in the directory, so that its
-    /// data can be fetched.
-    member: bool,
+    trust: Trust,
     messages: Channel,
     files: Channel,
 }
 
 impl PeerChannels {
-    fn new(dialer: &Dialer, peer: Peer, member: bool) -> Result<Self, BadAddress> {
+    fn new(dialer: &Dialer, peer: Peer, trust: Trust) -> Result<Self, BadAddress> {
         Ok(Self {
             messages: dialer.channel(&peer)?,
             files: dialer.channel(&peer)?,
             peer,
-            member,
+            trust,
         })
     }
 }
@@ -269,22 +314,21 @@ impl Peers {
     /// `BadAddress` when the address is unusable. The directory is then unchanged.
     pub fn register(&self, peer: Peer) -> Result<(), BadAddress> {
         let dialer = lock(&self.inner.dialer);
-        let connected = PeerChannels::new(&dialer, peer, true)?;
+        let connected = PeerChannels::new(&dialer, peer, Trust::Member)?;
         write_lock(&self.inner.connected).insert(connected.peer.node, connected);
         Ok(())
     }
 
     /// Replaces the directory with these members and retired nodes. Keeps the channels of unchanged
     /// nodes, and skips any node whose address is unusable.
-    pub(crate) fn replace_all(&self, members: Vec<Peer>, retired: Vec<Peer>) {
+    pub(crate) fn replace_all(&self, nodes: Vec<(Peer, Trust)>) {
         let dialer = lock(&self.inner.dialer);
         let mut wanted = BTreeMap::new();
-        let retired = retired.into_iter().map(|peer| (peer, false));
-        for (peer, member) in retired.chain(members.into_iter().map(|peer| (peer, true))) {
+        for (peer, trust) in nodes {
             let known = read_lock(&self.inner.connected).get(&peer.node).cloned();
             let connected = match known.filter(|known| known.peer == peer) {
-                Some(known) => Ok(PeerChannels { member, ..known }),
-                None => PeerChannels::new(&dialer, peer, member),
+                Some(known) => Ok(PeerChannels { trust, ..known }),
+                None => PeerChannels::new(&dialer, peer, trust),
             };
             match connected {
                 Ok(connected) => drop(wanted.insert(connected.peer.node, connected)),
@@ -299,15 +343,45 @@ impl Peers {
     ///
     /// # Errors
     /// `BadAddress` when the settings are unusable; nothing is changed.
-    pub fn replace_tls(&self, tls: ClientTlsConfig) -> Result<(), BadAddress> {
+    pub fn replace_tls(
+        &self,
+        tls: ClientTlsConfig,
+        verifier: Arc<dyn ServerCertVerifier>,
+    ) -> Result<(), BadAddress> {
         let mut dialer = lock(&self.inner.dialer);
-        let mut next = dialer.clone();
+        let mut next = dialer.clone().with_verifier(verifier);
         if let Security::Tls { config, .. } = &mut next.security {
             **config = tls;
         }
+        self.redial(&mut dialer, next)
+    }
+
+    /// Makes later calls refuse a node that presents one of these keys.
+    pub(crate) fn refuse_keys(
+        &self,
+        refused: BTreeSet<KeyPin>,
+        read_key: KeyReader,
+    ) -> Result<(), BadAddress> {
+        let mut dialer = lock(&self.inner.dialer);
+        let Some(old) = dialer.filter.as_ref().filter(|old| old.refused != refused) else {
+            return Ok(());
+        };
+        let inner = Arc::clone(&old.inner);
+        let next = Dialer {
+            filter: Some(KeyFilter {
+                inner,
+                refused,
+                read_key,
+            }),
+            ..dialer.clone()
+        };
+        self.redial(&mut dialer, next)
+    }
+
+    fn redial(&self, dialer: &mut Dialer, next: Dialer) -> Result<(), BadAddress> {
         let mut renewed = read_lock(&self.inner.connected).clone();
         for known in renewed.values_mut() {
-            *known = PeerChannels::new(&next, known.peer.clone(), known.member)?;
+            *known = PeerChannels::new(&next, known.peer.clone(), known.trust)?;
         }
         *write_lock(&self.inner.connected) = renewed;
         *dialer = next;
@@ -343,9 +417,9 @@ impl Peers {
     /// # Errors
     /// If the address or the TLS settings are unusable.
     pub fn witness_channel(&self, witness: &Settings) -> Result<Channel, String> {
-        let secure = |config: ClientTlsConfig, _| {
+        let secure = |endpoint: Endpoint, config: ClientTlsConfig, _| {
             let config = config.trust_anchor(witness_anchor(witness.key));
-            config.domain_name(WITNESS_NAME)
+            endpoint.tls_config(config.domain_name(WITNESS_NAME))
         };
         let channel = lock(&self.inner.dialer).connect(&witness.address, secure);
         channel.map_err(|error| error.to_string())
@@ -367,7 +441,9 @@ impl Peers {
     #[must_use]
     pub fn all(&self) -> Vec<Peer> {
         let connected = read_lock(&self.inner.connected);
-        let members = connected.values().filter(|entry| entry.member);
+        let members = connected
+            .values()
+            .filter(|entry| entry.trust == Trust::Member);
         members.map(|entry| entry.peer.clone()).collect()
     }
 
@@ -380,9 +456,24 @@ impl Peers {
         others.cloned().collect()
     }
 
-    /// The ids of [`Self::others`].
-    pub(crate) fn other_ids(&self) -> impl Iterator<Item = NodeId> + use<> {
+    /// The ids of [`Self::others`]. Use a removed node's data only if a hash verifies it.
+    pub(crate) fn other_and_removed_ids(&self) -> impl Iterator<Item = NodeId> + use<> {
         self.others().into_iter().map(|peer| peer.node)
+    }
+
+    /// The ids of the other nodes whose word counts.
+    pub(crate) fn other_ids(&self) -> impl Iterator<Item = NodeId> + use<> {
+        let peers = self.clone();
+        self.other_and_removed_ids()
+            .filter(move |node| peers.is_trusted(*node))
+    }
+
+    /// Whether the node is in the directory, and not known to be removed.
+    pub(crate) fn is_trusted(&self, node: NodeId) -> bool {
+        let connected = read_lock(&self.inner.connected);
+        connected
+            .get(&node)
+            .is_some_and(|entry| entry.trust != Trust::Removed)
     }
 
     /// The nodes of a centre, in the order of their ids.

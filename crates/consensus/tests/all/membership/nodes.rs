@@ -494,3 +494,23 @@ async fn primary_that_is_not_fenced_refuses_to_list_writes_as_lost_in_a_promotio
         "{reported}"
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reports_from_the_addresses_of_removed_nodes_are_not_believed() {
+    let mut cluster = six(Mode::Sync).await;
+    submit_change(&cluster, 1, &change("west", &[], &[5, 6])).await;
+    submit_change(&cluster, 1, &change("east", &[], &[3])).await;
+    wait_for_members(&cluster, &[1, 2], &[4]).await;
+    cluster.stop(4).await;
+    // They are now a majority of the nodes that respond.
+    let later = cluster.node(1).base_time().plus(3_600_000);
+    for id in [3, 5, 6] {
+        cluster.clocks[&id].set_now(later);
+    }
+    until("node 1 has polled them several times", async || {
+        let report = cluster.node(1).monitor().statuses().latest(NodeId(5));
+        report.is_some_and(|(_, status)| status.clock_base_ms > later.0 + 3_000)
+    })
+    .await;
+    assert!(cluster.node(1).clock_verdict().is_good());
+}

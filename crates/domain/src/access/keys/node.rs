@@ -1,6 +1,8 @@
 //! The public keys with which single nodes sign their statements. All other keys are shared by the
 //! whole cluster, so they cannot show which node signed.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
@@ -12,6 +14,7 @@ use crate::primitives::id::NodeId;
 use crate::primitives::table::Record;
 use crate::primitives::time::UnixMs;
 use crate::state::State;
+use crate::topology::cluster::KeyPin;
 
 /// How many keys are kept for each node id. Older ones verify statements that were signed before
 /// the node lost its key.
@@ -127,4 +130,23 @@ pub(super) fn register(
     }
     state.node_keys.set(NodeKeyHistory { node, keys });
     Ok(())
+}
+
+/// Returns the TLS keys of replaced nodes whose successors have joined with another key. `read_key`
+/// takes a DER certificate.
+#[must_use]
+pub fn replaced_tls_keys(
+    state: &State,
+    read_key: &dyn Fn(&[u8]) -> Option<KeyPin>,
+) -> BTreeSet<KeyPin> {
+    let key_of = |id| read_key(state.node_key(id)?.endorsement.as_ref()?.chain.first()?);
+    let retired = state
+        .centres()
+        .into_iter()
+        .flat_map(|all| all.retired.keys());
+    let replaced = retired.filter_map(|old| {
+        let successor = key_of(state.centres()?.node_in_slot(*old)?.id)?;
+        key_of(*old).filter(|key| *key != successor)
+    });
+    replaced.collect()
 }

@@ -17,7 +17,7 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::{CertificateError, RootCertStore, ServerConfig};
-use tonic::transport::{Certificate, ClientTlsConfig, Identity};
+use tonic::transport::{ClientTlsConfig, Identity};
 use zeroize::Zeroizing;
 
 use super::{Error, expiries};
@@ -35,6 +35,7 @@ pub(crate) struct Credentials {
     operator: ListenerTls,
     peer: ListenerTls,
     client: ClientTlsConfig,
+    peer_verifier: Arc<WebPkiServerVerifier>,
     expiries: Vec<facts::CertificateExpiry>,
 }
 
@@ -98,8 +99,10 @@ impl Credentials {
         let operator = load(Listener::Operator)?;
         let credentials = Self {
             client: ClientTlsConfig::new()
-                .identity(Identity::from_pem(chain.to_pem(), key_pem.as_bytes()))
-                .ca_certificate(Certificate::from_pem(peer_anchors.to_pem())),
+                .identity(Identity::from_pem(chain.to_pem(), key_pem.as_bytes())),
+            peer_verifier: WebPkiServerVerifier::builder(Arc::clone(&peer.roots))
+                .build()
+                .map_err(|error| unusable(&config.anchors.peer, error))?,
             chain,
             key_pem,
             front,
@@ -221,6 +224,11 @@ impl Credentials {
     /// The TLS client configuration for connecting to peers.
     pub(crate) fn client(&self) -> ClientTlsConfig {
         self.client.clone()
+    }
+
+    /// Verifies the peers that this node calls.
+    pub(crate) fn peer_verifier(&self) -> Arc<WebPkiServerVerifier> {
+        Arc::clone(&self.peer_verifier)
     }
 
     /// Returns the expiry dates of the node's certificates and of its listeners' trust anchors.

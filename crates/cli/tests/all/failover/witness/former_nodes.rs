@@ -18,10 +18,10 @@ use tonic::Code;
 use tonic::transport::{ClientTlsConfig, Identity};
 
 use super::harness::{
-    EAST, WEST, Witness, as_bob, start, succeed, wait_for_epoch, wait_until_ready,
+    EAST, WEST, Witness, as_bob, create, start, succeed, wait_for, wait_for_epoch, wait_until_ready,
 };
-use crate::cluster::{Cluster, code_and_text, tidemark, until, until_ok, with};
-use crate::exit::DONE;
+use crate::cluster::{Cluster, code_and_text, repository, tidemark, until, until_ok, with};
+use crate::exit::{DONE, LOSS};
 
 /// A copy of a node's certificate and key.
 struct NodeCopy {
@@ -173,6 +173,54 @@ fn replaced_nodes_key_works_only_while_its_successor_uses_it() {
     copy.wait_for(Some(Refusal::NotMember));
     wait_until_ready(&cluster, WEST);
     copy.wait_for_proposal(&cluster, EAST, Code::PermissionDenied);
+
+    // The old key at the successor's address.
+    cluster.kill(&[WEST]);
+    fs::write(cluster.path("nodes/2/node.pem"), &copy.certificate).unwrap();
+    fs::write(cluster.path("nodes/2/node.key"), &copy.key).unwrap();
+    cluster.spawn(&[WEST]);
+    wait_for(&cluster, WEST, "it responds", |_| true);
+    wait_for(&cluster, EAST, "the primary degrades", |witness| {
+        witness["grant"] == "degrade"
+    });
+    cluster.expect(&create("C00081"), LOSS, &[]);
     cluster.kill(&[EAST, WEST]);
     copy.assert_refused_after_restart(&cluster, witness);
+}
+
+#[test]
+fn frozen_node_still_refuses_a_removed_one() {
+    let mut cluster = Cluster::start_nodes(&[1, 2, 3, 4], || {
+        Cluster::initialise_with(
+            &repository("deploy/london/timetable.toml"),
+            &["--nodes", "2"],
+        )
+    });
+    let copy = NodeCopy::new(&cluster, 4);
+    copy.wait_for_proposal(&cluster, 3, Code::InvalidArgument);
+    let remove = [
+        "node",
+        "remove",
+        "4",
+        "--confirm",
+        "4",
+        "--reason",
+        "stolen",
+    ];
+    succeed(&cluster, &remove);
+    succeed(&cluster, &as_bob(&remove));
+    copy.wait_for_proposal(&cluster, 3, Code::PermissionDenied);
+    cluster.kill(&[4]);
+    let promote = [
+        "centre",
+        "promote",
+        "--to",
+        "west",
+        "--confirm",
+        "west",
+        "--node",
+        "3",
+    ];
+    cluster.expect(&with(&promote, &["--reason", "test"]), DONE, &["1 of 2"]);
+    copy.wait_for_proposal(&cluster, 3, Code::PermissionDenied);
 }

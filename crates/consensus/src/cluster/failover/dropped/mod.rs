@@ -116,6 +116,26 @@ impl DroppedTails {
         Ok(main)
     }
 
+    /// Whether the node had left the cluster before the promotion that began `epoch`. It then has
+    /// nothing that the promotion dropped, and is not believed.
+    #[crate::boxed]
+    pub async fn was_removed_before(&self, node: NodeId, epoch: u64) -> bool {
+        let state = self.failover.initial_state(epoch).await;
+        state.is_ok_and(|state| {
+            state.centres().is_some_and(|old| {
+                // In a conflict between two promotions, the other line's nodes are retired on this one.
+                let mut order = state.promotion_order().into_iter();
+                let was_rival = order.any(|order| order.terms.left_out.contains(&node));
+                let has_nodes = |name| old.named(name).is_some_and(|one| !one.nodes.is_empty());
+                !was_rival
+                    && old
+                        .retired
+                        .get(&node)
+                        .is_some_and(|was| has_nodes(&was.centre))
+            })
+        })
+    }
+
     /// Finds the records that the old primary's nodes have and this node's main line lacks.
     ///
     /// # Errors

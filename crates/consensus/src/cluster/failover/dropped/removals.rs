@@ -66,7 +66,11 @@ pub(crate) async fn follow(node: &Node) {
 pub async fn record_before_wipe(node: &Node, change: &Change) -> Result<(), Error> {
     let state = node.main().state();
     let is_wiped = |old: &NodeId| change.add.iter().any(|new| new.id.slot() == old.slot());
-    let wiped: Vec<NodeId> = node.peers().other_ids().filter(is_wiped).collect();
+    let wiped: Vec<NodeId> = node
+        .peers()
+        .other_and_removed_ids()
+        .filter(is_wiped)
+        .collect();
     let histories: Vec<_> = unread(&state).collect();
     for (history, epoch) in histories {
         let mut reader = RemovalReader::new(node, history, epoch);
@@ -159,6 +163,12 @@ impl RemovalReader {
         let node = self.node.clone();
         let (tails, mut requests) = (node.dropped_tails(), FuturesUnordered::new());
         for id in peers {
+            if tails
+                .was_removed_before(id, self.epoch.saturating_add(1))
+                .await
+            {
+                continue;
+            }
             requests.push(async move { (id, tails.request_tail_with_retry(id).await) });
         }
         let mut result = Ok(());

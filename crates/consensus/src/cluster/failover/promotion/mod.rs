@@ -150,7 +150,7 @@ impl Failover {
         terms: &Terms,
     ) -> Result<State, Error> {
         let mut last = refused("no node of the new main line is reachable");
-        let others = self.local.peers().other_ids().filter(|other| {
+        let others = self.local.peers().other_and_removed_ids().filter(|other| {
             let mut lines = self.monitor.main_lines(*other);
             let has_it = lines.any(|status| status.epoch >= terms.epoch);
             has_it && !terms.voters.contains_key(other)

@@ -322,7 +322,7 @@ pub(super) async fn complete(node: &Node, plan: &Plan) -> Result<(), Error> {
         return Ok(());
     }
     let mut last = no_node_reachable(plan);
-    for peer in node.peers().other_ids() {
+    for peer in node.peers().other_and_removed_ids() {
         match node.audit().copy_audit(&branch, from, head, peer).await {
             Ok(()) => return Ok(()),
             Err(error) => last = error,
