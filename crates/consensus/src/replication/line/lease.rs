@@ -5,8 +5,8 @@
 //! `LEASE_WAIT` after the last message that it accepted. The two majorities overlap, so the old
 //! primary has stopped confirming reads before the new one serves.
 //!
-//! This assumes that the primary's monotonic clocks never stop, and run at least 86% as fast as the
-//! secondary's. Writes do not depend on it.
+//! This assumes that one of each primary node's two clocks, monotonic and wall, runs at least 86% as
+//! fast as the secondary's. Writes do not depend on it.
 
 use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
@@ -15,6 +15,8 @@ use domain::State;
 use domain::apply::planted::{self, Fault};
 use tokio::time::Instant;
 
+use crate::replication::line::Line;
+use crate::runtime::clock::Stamp;
 use crate::runtime::locks::lock;
 
 const READ_LEASE: Duration = Duration::from_secs(2);
@@ -25,6 +27,11 @@ const MARGIN: Duration = Duration::from_millis(500);
 const LEASE_WAIT: Duration = READ_LEASE
     .saturating_add(CACHED_READ_MAX)
     .saturating_add(MARGIN);
+
+/// Reads the clocks by which leases and cached reads expire.
+pub(super) fn now(line: &Line) -> Stamp {
+    Stamp::now(&*line.inner.last_good.base)
+}
 
 /// Returns how old the secondary's acknowledgement may be at the start of a read, or `None` if
 /// reads need none. `strict` mode has its own, stronger rule.

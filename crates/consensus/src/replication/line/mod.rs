@@ -208,7 +208,12 @@ impl Line {
         let stopped = watch::Sender::new(false);
         let lacks_quorum = Arc::new(AtomicBool::new(false));
         let (line, lacks) = (&start.reference.line, Arc::clone(&lacks_quorum));
-        let pacing = protection::heartbeat_pacing(line, Arc::clone(&shared), lacks);
+        let pacing = protection::heartbeat_pacing(
+            line,
+            Arc::clone(&shared),
+            lacks,
+            Arc::clone(&start.last_good.base),
+        );
         let network = Network::new(
             start.peers.clone(),
             wire::line_ref_with_digest(&start.reference, beginning),

@@ -23,6 +23,7 @@ use tokio::time::Instant;
 use crate::replication::line::{Error, Line, lease};
 use crate::replication::machine::Shared;
 use crate::replication::transport::heartbeat::{self, Pacing};
+use crate::runtime::clock::{Clock, Stamp};
 use crate::storage::raft;
 
 /// How often the leader checks the secondary's progress.
@@ -102,7 +103,7 @@ pub(crate) async fn protect(
 /// As `protect`.
 pub(crate) async fn followed_since(
     line: &Line,
-    since: raft::Instant,
+    since: Instant,
     term: u64,
     deadline: Instant,
 ) -> Result<(), Error> {
@@ -156,22 +157,21 @@ async fn probe_secondary(line: &Line, term: u64) -> Option<()> {
 /// Like `followed_since`, but uses only the responses to openraft's own heartbeats.
 async fn heartbeats_since(
     line: &Line,
-    since: raft::Instant,
+    since: Instant,
     term: u64,
     deadline: Instant,
 ) -> Result<(), Error> {
     let mut metrics = line.inner.raft.metrics();
     loop {
-        let acknowledged: Vec<(u64, u64)> = {
-            let metrics = metrics.borrow_and_update();
-            let sent = metrics.heartbeat.iter().flatten();
-            let sent = sent.filter_map(|(node, sent)| Some((*node, **sent.as_ref()?)));
-            sent.map(|(node, sent)| (node, u64::from(sent >= since)))
-                .collect()
-        };
+        drop(metrics.borrow_and_update());
         let state = line.state();
         let is_confirmed = match state.policy().protection {
-            Mode::Strict => confirmed(line, &acknowledged) > 0,
+            Mode::Strict => {
+                let responded = line.inner.pacing.responded().into_iter();
+                let later =
+                    responded.map(|(node, sent)| (node.0, u64::from(sent.monotonic > since)));
+                confirmed(line, &later.collect::<Vec<_>>()) > 0
+            }
             Mode::Sync | Mode::Async => {
                 lease::length(&state).is_none_or(|lease| secondary_silence(line) <= lease)
             }
@@ -191,8 +191,9 @@ async fn heartbeats_since(
 
 /// The age of the last heartbeat that a majority of the secondary has responded to.
 pub(super) fn secondary_silence(line: &Line) -> Duration {
-    let recency = |(node, sent): (NodeId, Instant)| {
-        let age_ms = u64::try_from(sent.elapsed().as_millis()).unwrap_or(u64::MAX);
+    let now = lease::now(line);
+    let recency = |(node, sent): (NodeId, Stamp)| {
+        let age_ms = u64::try_from(now.since(sent).as_millis()).unwrap_or(u64::MAX);
         (node.0, u64::MAX - age_ms)
     };
     let responded = line.inner.pacing.responded().into_iter();
@@ -209,6 +210,7 @@ pub(crate) fn heartbeat_pacing(
     line: &LineId,
     shared: Arc<Shared>,
     lacks_quorum: Arc<AtomicBool>,
+    clock: Arc<dyn Clock>,
 ) -> Pacing {
     let is_main = *line == LineId::Main;
     let watched = Arc::clone(&shared);
@@ -222,7 +224,7 @@ pub(crate) fn heartbeat_pacing(
             && state.centres().is_some_and(|all| all.switch.is_none())
             && state.secondary_nodes().any(|node| node == target)
     };
-    Pacing::new(move |target| {
+    Pacing::new(clock, move |target| {
         let state = shared.state();
         is_main
             && state.policy().protection != Mode::Strict

@@ -18,9 +18,10 @@ use proto::peer::v1 as peer;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
-use super::protection;
+use super::{lease, protection};
 use crate::replication::line::{DEFAULT_TIMEOUT, Error, Line};
 use crate::replication::transport::wire;
+use crate::runtime::clock::Stamp;
 use crate::runtime::locks::lock;
 use crate::storage::raft;
 
@@ -43,7 +44,7 @@ const REPLY_MARGIN: Duration = Duration::from_millis(400);
 
 /// A cached linearizable read, with the time at which it started.
 pub(crate) struct CachedRead {
-    started: Instant,
+    started: Stamp,
     state: Arc<State>,
 }
 
@@ -120,13 +121,13 @@ impl Line {
     #[crate::boxed]
     pub async fn read_recent(&self, age_max: Duration) -> Result<Arc<State>, Error> {
         let recent = self.recent().as_ref().and_then(|recent| {
-            let is_new = recent.started.elapsed() <= age_max;
+            let is_new = lease::now(self).since(recent.started) <= age_max;
             is_new.then(|| Arc::clone(&recent.state))
         });
         if let Some(state) = recent {
             return Ok(state);
         }
-        let started = Instant::now();
+        let started = lease::now(self);
         let state = self.read_state().await?;
         let latest = CachedRead {
             started,
@@ -166,7 +167,7 @@ impl Line {
     }
 
     async fn confirm(&self, deadline: Instant) -> Result<LogId, Error> {
-        let (term, started) = (self.term(), raft::now());
+        let (term, started) = (self.term(), Instant::now());
         // Apply up to the read index first, because those entries decide how much the secondary
         // must have.
         let at = self.lead_and_apply(deadline).await?;
@@ -281,7 +282,7 @@ async fn expire_cached_read(line: Line, age_max: Duration) {
         let mut recent = line.recent();
         if recent
             .as_ref()
-            .is_none_or(|recent| recent.started.elapsed() >= age_max)
+            .is_none_or(|recent| recent.started.monotonic.elapsed() >= age_max)
         {
             *recent = None;
             return;

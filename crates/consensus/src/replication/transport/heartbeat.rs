@@ -18,6 +18,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 use crate::replication::transport::peers::Client;
+use crate::runtime::clock::{Clock, Stamp};
 use crate::runtime::locks::lock;
 use crate::storage::raft::{TypeConfig, Vote};
 
@@ -31,16 +32,21 @@ const PACED_INTERVAL: Duration = Duration::from_millis(20);
 pub(crate) struct Pacing {
     applies_to: Arc<dyn Fn(NodeId) -> bool + Send + Sync>,
     withheld_from: Arc<dyn Fn(NodeId) -> bool + Send + Sync>,
-    last_sent: Option<Instant>,
+    clock: Arc<dyn Clock>,
+    last_sent: Option<Stamp>,
     /// Shared by all clones: when the last heartbeat that each member responded to was sent.
-    responded: Arc<Mutex<BTreeMap<NodeId, Instant>>>,
+    responded: Arc<Mutex<BTreeMap<NodeId, Stamp>>>,
 }
 
 impl Pacing {
-    pub(crate) fn new(applies_to: impl Fn(NodeId) -> bool + Send + Sync + 'static) -> Self {
+    pub(crate) fn new(
+        clock: Arc<dyn Clock>,
+        applies_to: impl Fn(NodeId) -> bool + Send + Sync + 'static,
+    ) -> Self {
         Self {
             applies_to: Arc::new(applies_to),
             withheld_from: Arc::new(|_| false),
+            clock,
             last_sent: None,
             responded: Arc::default(),
         }
@@ -61,7 +67,7 @@ impl Pacing {
 
     /// Returns the sending time of the last heartbeat that each member responded to. openraft's own
     /// times can be later: it credits a response to every request up to the same log index.
-    pub(crate) fn responded(&self) -> BTreeMap<NodeId, Instant> {
+    pub(crate) fn responded(&self) -> BTreeMap<NodeId, Stamp> {
         lock(&self.responded).clone()
     }
 
@@ -72,13 +78,13 @@ impl Pacing {
         while (self.withheld_from)(target) {
             tokio::time::sleep(PACED_INTERVAL).await;
         }
-        if let Some(due) = self.last_sent.map(|sent| sent + PACED_INTERVAL)
+        if let Some(due) = self.last_sent.map(|sent| sent.monotonic + PACED_INTERVAL)
             && Instant::now() < due
             && (self.applies_to)(target)
         {
             tokio::time::sleep_until(due).await;
         }
-        self.last_sent = Some(Instant::now());
+        self.last_sent = Some(Stamp::now(&*self.clock));
     }
 }
 
@@ -158,7 +164,9 @@ mod tests {
     use super::*;
 
     async fn time_of_three(target: NodeId, round_trip: Duration) -> Duration {
-        let mut pacing = Pacing::new(|node| node == NodeId(4));
+        let mut pacing = Pacing::new(Arc::new(crate::runtime::clock::WallClock), |node| {
+            node == NodeId(4)
+        });
         let began = Instant::now();
         for _ in 0..3 {
             pacing.wait(target).await;

@@ -561,7 +561,10 @@ mod tests {
             log,
             heartbeats_until: None,
             heartbeats: None,
-            pacing: Pacing::new(|_| false),
+            pacing: Pacing::new(
+                std::sync::Arc::new(crate::runtime::clock::WallClock),
+                |_| false,
+            ),
         };
         let began = Instant::now();
         let option = RPCOption::new(STREAM_SETUP_MAX);

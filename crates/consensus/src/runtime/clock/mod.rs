@@ -7,9 +7,11 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use domain::UnixMs;
 
 mod holdover;
+mod stamp;
 mod verdict;
 
 pub use holdover::{HOLD, HoldoverClock};
+pub(crate) use stamp::Stamp;
 pub use verdict::{AHEAD_MS_MAX, ClockVerdict, LastGoodReading};
 pub(crate) use verdict::{Reading, signed};
 
