@@ -8,6 +8,8 @@ use crate::operator::v1::{LineRole, LineStall, LineStatus, MailStatus, NodeStatu
 
 /// A node that is more entries behind than this is still catching up.
 pub const LAG_MAX: u64 = 1_000;
+/// The reason that a node with a hung disk gives its peers and its probes.
+pub const DISK_HUNG: &str = "the node's disk has not finished a write for 5 s; check its storage";
 /// A notice that has waited this long to be mailed is late.
 const MAIL_LATE_MS: u64 = 10 * 60_000;
 /// This many queued notices need attention, even if none is late.

@@ -83,6 +83,13 @@ impl LocalNode {
         self.disk.syncs()
     }
 
+    /// Whether a write to the log has hung. The node then acts as if it were down, until the write
+    /// ends.
+    #[must_use]
+    pub fn is_disk_hung(&self) -> bool {
+        self.disk.is_hung()
+    }
+
     /// The directory of nodes and their addresses.
     #[must_use]
     pub fn peers(&self) -> &Peers {

@@ -109,6 +109,8 @@ pub enum Fault {
     SkipLeaseWait = 44,
     /// A repeat for a suspended account answers its item, but removes nothing.
     RepeatSkipsSuspended = 45,
+    /// The log's fsync hangs while the data folder has a file named `hang`.
+    HungDisk = 46,
 }
 
 /// Turns on a fault by name, for tests that run a node as a separate process. In a release
@@ -122,6 +124,7 @@ pub fn plant_named(name: impl FnOnce() -> Option<String>) {
             Fault::UnloggedRolloverChange,
             Fault::ShadowEndsTokens,
             Fault::RepeatSkipsSuspended,
+            Fault::HungDisk,
         ];
         plant(faults.into_iter().find(|one| format!("{one:?}") == name));
     }

@@ -326,7 +326,7 @@ impl LineRouter {
     #[must_use]
     pub fn has_leader(&self, line: &Line) -> bool {
         let me = self.node.id();
-        if fault(line).is_some() {
+        if fault(line).is_some() || self.node.is_disk_hung() {
             return false;
         }
         match line.leader() {

@@ -24,6 +24,9 @@ pub enum NotServingReason {
         "this node's clock differs from its peers' or has not been compared yet; check time synchronisation"
     )]
     ClockOff,
+    /// A write to the log has hung.
+    #[error("{}", proto::health::DISK_HUNG)]
+    DiskHung,
     /// The node cannot reach the line's leader.
     #[error("this node cannot reach a leader; run tidemark status")]
     NoLeader,
@@ -156,6 +159,9 @@ pub fn readiness(edge: &Edge) -> Result<(), NotServingReason> {
 /// logins.
 fn check_node(edge: &Edge, line: &Line) -> Result<(), NotServingReason> {
     let node = edge.node();
+    if node.is_disk_hung() {
+        return Err(NotServingReason::DiskHung);
+    }
     let clock = node.clock_verdict();
     // Report causes before their effects: a wrong clock makes a certificate look expired, and an
     // expired certificate stops the node from comparing clocks.

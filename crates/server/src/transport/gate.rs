@@ -213,6 +213,15 @@ impl Gate {
             return Err(refused(refusal));
         }
         let rpc = self.table.get(request.uri().path());
+        // Refuse at once, so that the caller tries another node.
+        if matches!(self.listener, Listener::Front | Listener::Back)
+            && rpc.is_some()
+            && self.node.is_disk_hung()
+        {
+            return Err(refused(Refusal::Line(
+                consensus::replication::line::Error::NoLeader,
+            )));
+        }
         if let (Caller::Script(_), Some(rpc)) = (&caller, &rpc)
             && rpc.writes
             && !rpc.scripts

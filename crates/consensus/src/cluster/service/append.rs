@@ -7,7 +7,7 @@ use futures::stream::{self, StreamExt};
 use proto::peer::v1 as peer;
 use tonic::{Status, Streaming};
 
-use super::convert::{decoded, stopped};
+use super::convert::{check_disk, decoded, stopped};
 use crate::replication::Line;
 use crate::replication::transport::network::is_contiguous;
 use crate::runtime::locks::lock;
@@ -28,6 +28,7 @@ pub(super) fn append(
         .take_until(line.clone().stopped())
         .map(move |message| {
             let message = message?;
+            check_disk(receiver.inner.shared.log().is_hung())?;
             if message.line != expected {
                 let why = "the line changed within a stream";
                 return Err(Status::failed_precondition(why));

@@ -30,3 +30,11 @@ pub(super) fn freeze_id(bytes: &[u8]) -> Result<FreezeId, Status> {
 pub(super) fn precondition_failed(error: impl Display) -> Status {
     Status::failed_precondition(error.to_string())
 }
+
+/// Makes peers treat a node with a hung disk as down, and gives them the cause.
+pub(super) fn check_disk(is_hung: bool) -> Result<(), Status> {
+    match is_hung {
+        true => Err(Status::failed_precondition(proto::health::DISK_HUNG)),
+        false => Ok(()),
+    }
+}

@@ -19,7 +19,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Response, Status, Streaming};
 
 use self::append::append;
-use self::convert::{decoded, freeze_id, precondition_failed, stopped};
+use self::convert::{check_disk, decoded, freeze_id, precondition_failed, stopped};
 use crate::cluster::failover::promotion::OrderResponse;
 use crate::cluster::membership::{join, rollback};
 use crate::cluster::monitor::status;
@@ -60,6 +60,7 @@ impl Service {
     }
 
     fn check_cluster(&self, named: &[u8]) -> Result<(), Status> {
+        check_disk(self.node.is_disk_hung())?;
         let cluster = wire::read_cluster(named)?;
         if cluster == self.node.cluster() {
             return Ok(());
@@ -73,6 +74,7 @@ impl Service {
     /// Returns the line that a message is for. Fails if the message names another node or epoch, or
     /// a main line that a different promotion started.
     fn line(&self, named: Option<peer::LineRef>) -> Result<Line, Status> {
+        check_disk(self.node.is_disk_hung())?;
         let meant = named.as_ref().map_or(0, |named| named.node);
         if meant != 0 && NodeId(meant) != self.node.id() {
             return Err(Status::failed_precondition(format!(

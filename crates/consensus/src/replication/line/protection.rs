@@ -205,7 +205,8 @@ pub(super) fn secondary_silence(line: &Line) -> Duration {
 /// them. The `strict` replication mode has no limit, as its reads do wait (see `followed_since`).
 ///
 /// With a witness, a leader that `lacks_quorum` sends the secondary none. openraft's leader never
-/// steps down by itself, so its heartbeats would prevent an automatic promotion for ever.
+/// steps down by itself, so its heartbeats would prevent an automatic promotion for ever. A leader
+/// whose disk hangs sends none to anybody.
 pub(crate) fn heartbeat_pacing(
     line: &LineId,
     shared: Arc<Shared>,
@@ -215,6 +216,9 @@ pub(crate) fn heartbeat_pacing(
     let is_main = *line == LineId::Main;
     let watched = Arc::clone(&shared);
     let is_withheld = move |target: NodeId| {
+        if watched.log().is_hung() {
+            return true;
+        }
         if !is_main || !lacks_quorum.load(Ordering::SeqCst) {
             return false;
         }

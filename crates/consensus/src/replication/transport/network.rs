@@ -139,6 +139,9 @@ pub(crate) struct Link {
 
 impl Link {
     fn client(&self) -> RpcResult<Client> {
+        if self.log.is_hung() {
+            return Err(self.unreachable("the sender's disk hangs"));
+        }
         self.peers
             .client(self.target)
             .ok_or_else(|| self.unreachable("the node's address is unknown"))
@@ -417,10 +420,12 @@ fn until_deposed<S>(mut requests: S, log: Log, me: NodeId) -> impl Stream<Item =
 where
     S: Stream + Unpin,
 {
-    stream::poll_fn(move |context| match log.follows_another(me) {
-        true => Poll::Ready(None),
-        false => requests.poll_next_unpin(context),
-    })
+    stream::poll_fn(
+        move |context| match log.follows_another(me) || log.is_hung() {
+            true => Poll::Ready(None),
+            false => requests.poll_next_unpin(context),
+        },
+    )
 }
 
 /// Ends the request stream when the follower's next entry was purged. openraft would otherwise send

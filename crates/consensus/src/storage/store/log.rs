@@ -64,6 +64,11 @@ impl Log {
         vote.is_some_and(|vote| vote.leader_id.node_id != me.0)
     }
 
+    /// See `Disk::is_hung`.
+    pub(crate) fn is_hung(&self) -> bool {
+        self.disk.is_hung()
+    }
+
     /// The term and the node of the stored vote.
     pub(crate) fn voted_for(&self) -> Option<(u64, u64)> {
         let leader = self.line.index().vote?.leader_id;

@@ -138,6 +138,11 @@ impl Disk {
         self.0.batches_at_open.saturating_add(self.syncs())
     }
 
+    /// Whether a write has been in progress for so long that the node cannot do its job.
+    pub(crate) fn is_hung(&self) -> bool {
+        self.0.queue.is_hung()
+    }
+
     /// Whether the store held nothing when it was opened.
     pub(crate) fn opened_empty(&self) -> bool {
         self.0.batches_at_open == 0

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use openraft::storage::IOFlushed;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
+use tokio::time::Instant;
 
 use super::line::LineStore;
 use super::wal::{Change, Item};
@@ -25,6 +26,9 @@ const BATCH_TASKS_MAX: usize = 4096;
 /// A new commit index is normally saved with the next write. If the writer is idle for this long,
 /// it saves the index on its own.
 const IDLE: Duration = Duration::from_millis(100);
+
+/// A disk that takes this long for one batch counts as hung. Every caller has timed out by then.
+const HUNG_AFTER: Duration = Duration::from_secs(5);
 
 /// A request to the writer.
 pub(super) enum Task {
@@ -125,9 +129,23 @@ struct QueueState {
 pub(super) struct Queue {
     waiting: Mutex<QueueState>,
     arrived: Arrived,
+    /// When the writer began its current disk operation.
+    busy_since: Mutex<Option<Instant>>,
 }
 
 impl Queue {
+    /// Runs a disk operation of the writer, and times it for `is_hung`.
+    pub(super) async fn timed<T>(&self, work: impl Future<Output = T>) -> T {
+        *lock(&self.busy_since) = Some(Instant::now());
+        let result = work.await;
+        *lock(&self.busy_since) = None;
+        result
+    }
+
+    pub(super) fn is_hung(&self) -> bool {
+        lock(&self.busy_since).is_some_and(|since| since.elapsed() >= HUNG_AFTER)
+    }
+
     pub(super) fn push(&self, work: QueuedTask) {
         let mut waiting = lock(&self.waiting);
         if waiting.closed {

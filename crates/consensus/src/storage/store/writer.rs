@@ -90,8 +90,9 @@ impl Writer {
 
     async fn run(mut self) {
         let mut failure = Failure::default();
+        let queue = Arc::clone(&self.queue);
         loop {
-            let removal = async { self.wal.remove_unneeded_segment() };
+            let removal = queue.timed(async { self.wal.remove_unneeded_segment() });
             if failure.guard(removal).await.unwrap_or(false) && !self.queue.is_ready() {
                 continue;
             }
@@ -109,7 +110,7 @@ impl Writer {
             if planted::is(Fault::EarlyAcknowledgement) {
                 completions.drain(..).for_each(|done| done.notify(&Ok(())));
             }
-            let result = failure.guard(self.execute(tasks)).await;
+            let result = failure.guard(queue.timed(self.execute(tasks))).await;
             completions
                 .into_iter()
                 .for_each(|done| done.notify(&result));
@@ -191,6 +192,15 @@ impl Writer {
         // Let simulated time pass before the fsync, so that a power cut can happen here.
         #[cfg(feature = "simulation")]
         crate::simulated::files::sync_delay(&line.wal.path()).await;
+        while planted::is(Fault::HungDisk)
+            && line
+                .wal
+                .path()
+                .ancestors()
+                .any(|at| at.join("hang").exists())
+        {
+            std::thread::sleep(std::time::Duration::from_millis(50));
+        }
         self.wal.sync(record)?;
         self.acknowledged.write(batch)?;
         self.syncs.fetch_add(1, Ordering::Relaxed);

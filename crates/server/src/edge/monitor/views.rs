@@ -305,6 +305,7 @@ fn own_line(node: &consensus::Node, line: &Line) -> LineView {
     // A Raft engine that crashed still shows its last role.
     let role = match edge::fault(line) {
         Some(_) => Role::Stopped,
+        None if node.is_disk_hung() => Role::Stopped,
         None => line.role(),
     };
     let (role, running) = match role {

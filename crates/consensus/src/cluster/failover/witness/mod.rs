@@ -57,7 +57,7 @@ async fn remember_fence_hook(node: &Node) {
 
 /// Whether this node leads, and a quorum confirms that now.
 async fn has_quorum(main: &Line) -> bool {
-    main.is_leader() && {
+    main.is_leader() && !main.inner.shared.log().is_hung() && {
         let confirmed = main.lead_and_apply(Instant::now() + POLL_EVERY);
         matches!(tokio::time::timeout(POLL_EVERY, confirmed).await, Ok(Ok(_)))
     }

@@ -35,6 +35,7 @@ pub fn is_ready_to_promote(node: &Node) -> bool {
     witnessing.settings().mode != WitnessMode::Manual
         && main.inner.contact.silence() >= Duration::from_millis(LEADER_SILENCE_MS)
         && node.has_followed()
+        && !node.is_disk_hung()
         && state.secondary_nodes().any(|id| id == node.id())
         && tenure.epoch == epoch
         && standing.accepted_epoch() <= epoch

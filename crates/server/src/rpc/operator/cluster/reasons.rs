@@ -89,7 +89,9 @@ pub(super) fn all(
 fn check_this_node(edge: &Edge, reasons: &mut Vec<Reason>) {
     let node = edge.node();
     let is_frozen = node.failover().standing().releasable().is_some();
-    if let Some(text) = stopped_by_promotion(node) {
+    if node.is_disk_hung() {
+        reasons.push((Verdict::Error, health::DISK_HUNG.to_owned()));
+    } else if let Some(text) = stopped_by_promotion(node) {
         reasons.push((Verdict::Error, text));
     } else if let Some(promoted) = edge.router().superseded()
         && !is_frozen
