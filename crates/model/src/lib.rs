@@ -5,7 +5,8 @@
 //! messages. The real code in `domain` decides when a write must wait for the secondary, and
 //! estimates a promotion's data loss.
 //!
-//! The modules `unplanned`, `missed`, `shadow`, `logins` and `witness` are separate, smaller models.
+//! The modules `unplanned`, `missed`, `skipped`, `shadow`, `logins` and `witness` are separate,
+//! smaller models.
 //!
 //! Not modelled: time (any timeout may fire at any moment), the main line recording a session that
 //! was opened without the primary, membership changes, and two signed promotions for one epoch.
@@ -24,6 +25,7 @@ mod promotion;
 mod properties;
 mod session;
 pub mod shadow;
+pub mod skipped;
 pub mod state;
 pub mod unplanned;
 pub mod witness;

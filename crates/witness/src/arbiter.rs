@@ -2,11 +2,15 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Grant, Operation, Record, Request};
+use crate::{Grant, Operation, Position, Record, Request};
 
 /// The witness refuses automatic claims until the primary's leader has been silent for this long.
 /// It outlasts an election at the primary.
 pub const LEADER_SILENCE_MS: u64 = 3_000;
+
+/// The most reserved sessions that the witness remembers. A session is reserved only around its
+/// window, and windows do not overlap, so the oldest has long ended.
+const SESSIONS_MAX: usize = 256;
 
 /// The witness's state.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -15,6 +19,12 @@ pub struct Witness<C> {
     /// Set for good once a node has seen a higher sequence number. Otherwise the witness could catch
     /// up with another history, and be trusted again.
     went_back: bool,
+    /// The latest entry that the primary has reported as committed and on the secondary's disks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    protected: Option<Position>,
+    /// The reserved sessions and their centres, oldest first.
+    #[serde(default = "Vec::new", skip_serializing_if = "Vec::is_empty")]
+    sessions: Vec<(u64, C)>,
     /// The last request of the primary's leader. A restart counts as one.
     #[serde(skip)]
     leader_heard_ms: u64,
@@ -50,6 +60,14 @@ pub enum Refusal {
          node's, replace it"
     )]
     NotMember,
+    /// The sender's log ends before the protected position.
+    #[error(
+        "this centre lacks writes that it had acknowledged; it may run on an old copy of its data"
+    )]
+    Behind,
+    /// The other centre has reserved the session.
+    #[error("the witness has granted this session to the other centre")]
+    Reserved,
 }
 
 impl<C> Default for Witness<C> {
@@ -62,6 +80,8 @@ impl<C> Default for Witness<C> {
                 grant: None,
             },
             went_back: false,
+            protected: None,
+            sessions: Vec::new(),
             leader_heard_ms: 0,
         }
     }
@@ -97,6 +117,7 @@ impl<C: Clone + Eq> Witness<C> {
         let is_later = known.is_none_or(|known| known.is_before(&request.tenure));
         let (is_for_primary, next) = match request.operation {
             Operation::Read => return Ok(()),
+            Operation::Reserve(session) => return self.reserve(session, centre),
             Operation::Heartbeat | Operation::Clear => (true, None),
             Operation::Degrade => (true, Some(Grant::Degrade)),
             Operation::Claim { .. } => (false, Some(Grant::Promote)),
@@ -130,6 +151,44 @@ impl<C: Clone + Eq> Witness<C> {
         Ok(())
     }
 
+    /// Like `handle`. In a heartbeat, `position` is the primary's last protected entry. In any other
+    /// request, it is the end of the secondary's best log.
+    ///
+    /// # Errors
+    /// `Behind`, or as `handle`.
+    pub fn handle_at(
+        &mut self,
+        centre: &C,
+        request: &Request<C>,
+        position: Option<Position>,
+        uptime_ms: u64,
+    ) -> Result<(), Refusal> {
+        let is_heartbeat = request.operation == Operation::Heartbeat;
+        let is_behind = position
+            .zip(self.protected)
+            .is_some_and(|(own, protected)| own.epoch == protected.epoch && own < protected);
+        if is_behind && !is_heartbeat {
+            self.record()?;
+            return Err(Refusal::Behind);
+        }
+        self.handle(centre, request, uptime_ms)?;
+        if is_heartbeat {
+            self.protected = self.protected.max(position);
+        }
+        Ok(())
+    }
+
+    fn reserve(&mut self, session: u64, centre: &C) -> Result<(), Refusal> {
+        if let Some((_, holder)) = self.sessions.iter().find(|(known, _)| *known == session) {
+            return (holder == centre).then_some(()).ok_or(Refusal::Reserved);
+        }
+        if self.sessions.len() == SESSIONS_MAX {
+            self.sessions.remove(0);
+        }
+        self.sessions.push((session, centre.clone()));
+        Ok(())
+    }
+
     fn check_change(&self, operation: Operation, uptime_ms: u64) -> Result<(), Refusal> {
         let is_silent = uptime_ms.saturating_sub(self.leader_heard_ms) >= LEADER_SILENCE_MS;
         match (operation, self.record.grant) {
@@ -141,9 +200,14 @@ impl<C: Clone + Eq> Witness<C> {
             (Operation::Degrade | Operation::Claim { .. }, Some(grant)) => {
                 Err(Refusal::Granted(grant))
             }
-            (Operation::Clear | Operation::Release | Operation::Read | Operation::Heartbeat, _) => {
-                Err(Refusal::NotGranted)
-            }
+            (
+                Operation::Clear
+                | Operation::Release
+                | Operation::Read
+                | Operation::Heartbeat
+                | Operation::Reserve(_),
+                _,
+            ) => Err(Refusal::NotGranted),
         }
     }
 }
@@ -239,6 +303,39 @@ mod tests {
             let result = send(&mut witness, (centre, tenure.clone()), operation, 0);
             assert_eq!(result, expected, "{centre} {tenure:?} {operation:?}");
         }
+    }
+
+    #[test]
+    fn claim_below_the_protected_position_is_refused_even_with_a_longer_log() {
+        let at = |term, index| {
+            Some(Position {
+                epoch: 1,
+                leader: (term, 1),
+                index,
+            })
+        };
+        let request = |operation| Request {
+            tenure: EAST,
+            seen: 2,
+            operation,
+        };
+        let mut witness = in_sync();
+        for position in [at(3, 40), at(3, 30), None] {
+            assert_eq!(
+                witness.handle_at(&"east", &request(Operation::Heartbeat), position, 0),
+                Ok(())
+            );
+        }
+        for position in [at(3, 39), at(2, 90)] {
+            assert_eq!(
+                witness.handle_at(&"west", &request(MANUAL), position, 0),
+                Err(Refusal::Behind)
+            );
+        }
+        assert_eq!(
+            witness.handle_at(&"west", &request(MANUAL), at(3, 40), 0),
+            Ok(())
+        );
     }
 
     #[test]

@@ -36,6 +36,17 @@ impl<C> Tenure<C> {
     }
 }
 
+/// An entry of a main line. Later leaders' entries come later, whatever their index.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Position {
+    /// The line's epoch.
+    pub epoch: u64,
+    /// The term and the id of the leader that wrote the entry.
+    pub leader: (u64, u64),
+    /// The entry's index.
+    pub index: u64,
+}
+
 /// A permission that only one side can hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Grant {
@@ -93,6 +104,9 @@ pub enum Operation {
     },
     /// The secondary gives that grant back.
     Release,
+    /// Requests the session with this number for the sender's centre: the primary may then skip it,
+    /// or the secondary open it alone. The first request decides for good.
+    Reserve(u64),
 }
 
 /// A request to the witness.

@@ -1,5 +1,6 @@
 //! The witness never lets both centres serve, or certifies a promotion that loses a write.
 
+use model::skipped::{NEVER_BOTH, SkipFault, SkipModel};
 use model::witness::{NO_LOSS, ONE_PRIMARY, Restore, WitnessFault, WitnessModel};
 use stateright::{Checker, HasDiscoveries, Model};
 
@@ -80,5 +81,22 @@ fn model_checker_catches_faults_in_the_witness_and_in_both_clients() {
             ..PLAIN
         };
         assert!(violates(model, property), "{fault:?}");
+    }
+}
+
+#[test]
+fn session_is_skipped_or_opened_alone_and_never_both() {
+    let check = |fault| SkipModel(fault).checker().spawn_bfs().join();
+    check(None).assert_properties();
+    for fault in [
+        SkipFault::GrantNotStored,
+        SkipFault::OrderNotKnown,
+        SkipFault::OrderKnownLate,
+        SkipFault::AnnouncementIgnored,
+    ] {
+        assert!(
+            check(Some(fault)).discovery(NEVER_BOTH).is_some(),
+            "{fault:?}"
+        );
     }
 }
