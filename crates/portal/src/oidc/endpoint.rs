@@ -14,6 +14,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::any;
 use proto::oidc::v1::{CallEndpointRequest, CallEndpointResponse, Endpoint};
 use serde_json::json;
+use tokio::sync::Semaphore;
 use tonic::Code;
 
 use super::batcher::Batcher;
@@ -23,6 +24,8 @@ use crate::web::{Failure, Site, read_form};
 pub(super) const JSON: &str = "application/json";
 const FORM: &str = "application/x-www-form-urlencoded";
 const AUTHORIZATION_BYTES_MAX: usize = 4096;
+/// Bounds the requests that wait for the cluster, as during a takeover.
+static WAITING: Semaphore = Semaphore::const_new(4096);
 
 /// Each endpoint with its path and its name in the discovery document.
 pub(super) const ENDPOINTS: [(Endpoint, &str, &str); 4] = [
@@ -105,7 +108,11 @@ async fn serve(
         Ok(message) => message,
         Err(text) => return invalid(StatusCode::BAD_REQUEST, text),
     };
-    let (cluster, deadline) = (&site.config.cluster, Deadline::for_page());
+    let Ok(_waiting) = WAITING.try_acquire() else {
+        return failed(tonic::Status::unavailable("too many requests are waiting").into());
+    };
+    // Clients do not retry, so the wait must outlast a takeover.
+    let (cluster, deadline) = (&site.config.cluster, Deadline::for_write());
     let result = if endpoint == Endpoint::Token || message.parameters.contains("client_assertion") {
         cluster.call_without_hedging(message, deadline).await
     } else if endpoint != Endpoint::Revocation
