@@ -176,6 +176,7 @@ impl LoginModel {
             }),
             contested: false,
             claimed: false,
+            behind: false,
         };
         let is_lossless = evidence.claim().0 == Loss::None;
         let branch_may_have_served = state.drill_has_begun && !state.secondary.has_rollover;

@@ -306,6 +306,7 @@ fn claim(found: &SigningFacts, nodes: usize) -> Loss {
         }),
         contested: false,
         claimed: false,
+        behind: false,
     };
     match inputs.claim().0 {
         promotion::Loss::None => Loss::None,

@@ -35,6 +35,11 @@ impl Coordinator<'_> {
                 false => "a switchover or a change of the witness was in progress".to_owned(),
             }));
         };
+        if let Err(why) = secondary::check_log(self.node, settings, tenure, best.last).await
+            && !planted::is(Fault::RefusedClaimUsed)
+        {
+            return Some(Err(why));
+        }
         if terms.voters.len() <= terms.left_out.len() || tenure.primary == terms.centre {
             let why = "the witness supports only a majority of the secondary's nodes";
             return Some(Err(why.to_owned()));
@@ -156,6 +161,11 @@ impl Coordinator<'_> {
                 "the witness's grant does not cover this centre's log ({why}): assess again"
             )));
         }
+        if let Some(known) = best.witness.as_deref() {
+            let checked =
+                secondary::check_log(self.node, &known.settings, &known.tenure, best.last);
+            checked.await.map_err(not_promoted)?;
+        }
         Ok((reports, best, why))
     }
 
@@ -181,4 +191,9 @@ pub(super) fn decision(order: PromotionOrder, loss_reason: &'static str) -> Deci
         loss: Loss::None,
         loss_reason,
     }
+}
+
+/// Whether `claim_manually` found that the centre lacks protected writes.
+pub(super) fn is_behind(claimed: Option<&Result<SignedRecord, String>>) -> bool {
+    matches!(claimed, Some(Err(why)) if *why == witness::Refusal::Behind.to_string())
 }

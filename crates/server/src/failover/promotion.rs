@@ -147,6 +147,7 @@ impl Coordinator<'_> {
         let mut terms = self.terms(centre, &reports, &best, Loss::Unknown);
         let witness = self.claim_manually(&terms, &best, true).await;
         loss_evidence.claimed = matches!(witness, Some(Ok(_)));
+        loss_evidence.behind = claim::is_behind(witness.as_ref());
         let (loss, loss_reason) = loss_evidence.claim();
         terms.accepted_loss = loss;
         let state = self.final_state().await?;
@@ -231,7 +232,7 @@ impl Coordinator<'_> {
             needed: state.policy().approvals,
             decision: None,
         };
-        let new = match is_repeat {
+        let mut new = match is_repeat {
             true => None,
             false if progress.approvals < progress.needed => return Ok(progress),
             false => Some(self.reassess(&order.terms, &centre).await?),
@@ -242,6 +243,9 @@ impl Coordinator<'_> {
             }
             Some(_) | None => None,
         };
+        if let Some((evidence, _)) = &mut new {
+            evidence.behind = claim::is_behind(claimed.as_ref());
+        }
         let not_granted = match claimed {
             Some(Ok(grant)) => {
                 progress.decision = Some(self.decide_manually(order, &centre, grant).await?);
@@ -430,6 +434,7 @@ impl Coordinator<'_> {
             stopped: None,
             contested: rival_order(self.node).is_some(),
             claimed: false,
+            behind: false,
         };
         // A fence stops every node, so one that has kept running rules it out.
         let best = FreezeReport {

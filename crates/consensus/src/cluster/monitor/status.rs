@@ -1,5 +1,7 @@
 //! Builds the status report that a node sends to its peers.
 
+use std::sync::atomic::Ordering;
+
 use domain::LogId;
 use domain::primitives::encoding;
 use proto::peer::v1 as peer;
@@ -77,6 +79,7 @@ pub(crate) fn build(node: &Node) -> peer::GetNodeStatusResponse {
             .map(|contact| peer::WitnessContact {
                 problem: contact.err().unwrap_or_default(),
                 ready_to_promote: secondary::is_ready_to_promote(node),
+                claimed_sequence: Some(node.witness().claimed.load(Ordering::SeqCst)),
             }),
     }
 }

@@ -58,6 +58,8 @@ pub struct LossEvidence {
     pub contested: bool,
     /// Whether the witness has granted the promotion, so that the old primary cannot degrade.
     pub claimed: bool,
+    /// Whether the witness knows of a protected write that the frozen nodes lack.
+    pub behind: bool,
 }
 
 /// The report from a fenced majority of the old primary's nodes.
@@ -101,6 +103,12 @@ impl LossEvidence {
                 Loss::Unknown,
                 "too few of this centre's nodes are available: the others may hold acknowledged \
                  writes",
+            );
+        }
+        if self.behind {
+            return (
+                Loss::Unknown,
+                "the witness knows of acknowledged writes that this centre lacks",
             );
         }
         if self.degraded {

@@ -11,7 +11,7 @@ use std::fmt;
 use std::sync::Arc;
 
 pub use ::witness::{
-    Error as RecordError, Grant, LEADER_SILENCE_MS, Operation, Refusal, Replication,
+    Error as RecordError, Grant, LEADER_SILENCE_MS, Operation, Position, Refusal, Replication,
     release_request,
 };
 use serde::{Deserialize, Serialize};
@@ -25,6 +25,7 @@ use crate::apply::outcome::Rejection;
 use crate::apply::rules::V5;
 use crate::apply::{Context, Effect};
 use crate::audit::Kind;
+use crate::line::LogId;
 use crate::primitives::digest::Digest;
 use crate::primitives::id::CentreName;
 use crate::primitives::time::UnixMs;
@@ -263,6 +264,16 @@ pub fn tenure(state: &State) -> Option<Tenure> {
         generation: state.header.tenure_generation,
         primary: state.primary()?.name.clone(),
     })
+}
+
+/// Returns an entry of the main line of `epoch`, as the witness compares it.
+#[must_use]
+pub fn position(epoch: u64, at: LogId) -> Position {
+    Position {
+        epoch,
+        leader: (at.term, at.node),
+        index: at.index,
+    }
 }
 
 /// Ends the tenure, and with it the witness's grants. Call this only where the secondary cannot be

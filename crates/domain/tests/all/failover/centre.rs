@@ -254,6 +254,7 @@ fn promotion_reports_zero_data_loss_only_if_no_acknowledged_write_can_be_missing
         stopped: None,
         contested: false,
         claimed: false,
+        behind: false,
     };
     let loss = |found: LossEvidence| found.claim().0;
     assert_eq!(loss(found.clone()), Loss::None);

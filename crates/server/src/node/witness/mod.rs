@@ -212,7 +212,9 @@ fn probes(witness: Witness) -> axum::Router {
                 )
             };
             let response = match tokio::time::timeout(READY_TIMEOUT, witness.record()).await {
-                Ok(Ok(_)) => (StatusCode::OK, "ready\n".to_owned()),
+                Ok(Ok(_)) => witness
+                    .disk_problem()
+                    .map_or_else(|| (StatusCode::OK, "ready\n".to_owned()), unready),
                 Ok(Err(refusal)) => unready(refusal.to_string()),
                 Err(_) => unready("a write to the disk has not finished".to_owned()),
             };

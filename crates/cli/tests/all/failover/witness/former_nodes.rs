@@ -74,6 +74,7 @@ impl NodeCopy {
             .into(),
             dry_run: false,
             roster: encode(&roster).into(),
+            ..DecideRequest::default()
         };
         let response = tokio::runtime::Runtime::new().unwrap().block_on(async {
             let tls =

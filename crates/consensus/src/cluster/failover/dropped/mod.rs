@@ -22,6 +22,7 @@ use tonic::Status;
 use crate::cluster::audit::transfer::{TrailId, TrailSource};
 use crate::cluster::failover::promotion::client::await_promotion_response;
 use crate::cluster::failover::promotion::{FailoverClient, PROMOTION_RPC_TIMEOUT};
+use crate::cluster::failover::witness::protected;
 use crate::cluster::{AuditTrails, Error, Failover, LocalNode, await_response, blocking};
 use crate::replication::{Line, wire};
 use crate::storage::audit::Trail;
@@ -45,6 +46,7 @@ struct TailSummary {
     last: LogId,
     head: Head,
     uncommitted_from: u64,
+    protected: Option<LogId>,
 }
 
 /// The result of reading the old main line at the old primary's nodes.
@@ -55,6 +57,8 @@ pub struct FoundTail {
     pub tail: DroppedTail,
     /// The sequence number of the first record whose entry is not known to be committed.
     pub uncommitted_from: u64,
+    /// The latest entry that one of the nodes has stored as protected.
+    pub protected: Option<LogId>,
     /// The error for each node that could not be read.
     pub problems: BTreeMap<NodeId, String>,
 }
@@ -101,6 +105,9 @@ impl DroppedTails {
             last: Some(wire::log_id(tail.last)),
             head: Some(wire::audit_head(tail.head)),
             uncommitted_from: tail.uncommitted_from,
+            protected: protected::read(self.local.data(), epoch)
+                .await?
+                .map(wire::log_id),
         })
     }
 
@@ -181,6 +188,8 @@ impl DroppedTails {
         if planted::is(Fault::ForgetTail) {
             from += best.head.sequence.saturating_sub(from).div_ceil(2);
         }
+        let same_line = summaries.values().filter(|one| one.epoch == best.epoch);
+        let protected = same_line.filter_map(|one| one.protected).max();
         let tail = DroppedTail {
             epoch: best.epoch,
             node,
@@ -200,6 +209,7 @@ impl DroppedTails {
         Ok(FoundTail {
             tail,
             uncommitted_from: best.uncommitted_from,
+            protected,
             problems,
         })
     }
@@ -398,5 +408,6 @@ fn read(response: peer::GetTailResponse) -> Result<TailSummary, Status> {
             hash: Digest(hash),
         },
         uncommitted_from: response.uncommitted_from,
+        protected: response.protected.map(wire::read_log_id),
     })
 }

@@ -1,12 +1,13 @@
 //! A node's connection to the witness. It verifies and remembers every record.
 
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use domain::primitives::encoding;
 use domain::topology::witness::{
-    self, Grant, KeyReader, Operation, Refusal, Request, Roster, Settings, SignedRecord, Tenure,
-    WitnessKey,
+    self, Grant, KeyReader, Operation, Position, Refusal, Request, Roster, Settings, SignedRecord,
+    Tenure, WitnessKey,
 };
 use domain::{CentreName, ClusterId};
 use proto::peer::v1 as peer;
@@ -32,6 +33,8 @@ pub struct WitnessClient {
     failover: Failover,
     verifier: RecordVerifier,
     key_reader: KeyReader,
+    /// The sequence number of the last claim that this process made.
+    pub(crate) claimed: AtomicU64,
     /// Dropped after a failure, so that the next call uses the current certificates.
     channel: Mutex<Option<(Settings, Channel)>>,
     /// The result of the last call to this witness.
@@ -50,6 +53,7 @@ impl WitnessClient {
             failover: failover.clone(),
             verifier,
             key_reader,
+            claimed: AtomicU64::new(0),
             channel: Mutex::default(),
             contact: Mutex::default(),
         }
@@ -76,7 +80,7 @@ impl WitnessClient {
         let tenure = tenure.ok_or("the cluster is still initialising")?;
         let read = self.request(settings, &tenure, Operation::Read);
         let channel = self.local.peers().witness_channel(settings)?;
-        let reply = self.exchange(channel, settings, (&tenure.primary, &read), true);
+        let reply = self.exchange(channel, settings, (&tenure.primary, &read), None, true);
         Ok(reply.await?.0)
     }
 
@@ -113,11 +117,23 @@ impl WitnessClient {
         message: (&CentreName, &Request),
         dry_run: bool,
     ) -> Result<Reply, String> {
+        self.call_at(settings, message, None, dry_run).await
+    }
+
+    /// Like `call`, with a log position for `Arbiter::handle_at`.
+    pub(super) async fn call_at(
+        &self,
+        settings: &Settings,
+        message: (&CentreName, &Request),
+        position: Option<Position>,
+        dry_run: bool,
+    ) -> Result<Reply, String> {
         // Compare with the record from before the call: a concurrent call may return a later one.
         let before = self.known(settings.key);
         let reply = async {
             let channel = self.channel(settings)?;
-            let reply = Box::pin(self.exchange(channel, settings, message, dry_run)).await?;
+            let reply =
+                Box::pin(self.exchange(channel, settings, message, position, dry_run)).await?;
             let before = before.as_ref().map(|signed| &signed.record);
             let follows = reply.0.record.check_follows(before);
             follows.map_err(|_| Refusal::WentBack.to_string())?;
@@ -163,6 +179,7 @@ impl WitnessClient {
         channel: Channel,
         settings: &Settings,
         (centre, request): (&CentreName, &Request),
+        position: Option<Position>,
         dry_run: bool,
     ) -> Result<Reply, String> {
         let cluster = self.local.cluster();
@@ -174,6 +191,11 @@ impl WitnessClient {
             request: encoding::encode(request).into(),
             dry_run,
             roster: roster.unwrap_or_default().into(),
+            position: position
+                .as_ref()
+                .map(encoding::encode)
+                .unwrap_or_default()
+                .into(),
         };
         let mut client = WitnessServiceClient::new(channel);
         let response = tokio::time::timeout(CALL_TIMEOUT, client.decide(message)).await;

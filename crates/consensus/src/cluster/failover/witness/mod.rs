@@ -2,12 +2,14 @@
 
 mod client;
 pub(crate) mod primary;
+pub(crate) mod protected;
 pub mod secondary;
 pub mod service;
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use domain::topology::witness::{self, Operation};
+use domain::topology::witness::{self, Operation, Position};
 use tokio::time::{Instant, MissedTickBehavior};
 
 pub use self::client::{RecordVerifier, WitnessClient};
@@ -18,22 +20,27 @@ use crate::replication::Line;
 const POLL_EVERY: Duration = Duration::from_millis(500);
 /// A claim that no order has used for this long is given back, because its coordinator has failed.
 const CLAIM_IDLE_MAX: Duration = Duration::from_secs(15);
+/// It is given back sooner if no node has reported it as its own for this long: two status polls.
+const CLAIMANT_SILENCE: Duration = Duration::from_secs(2);
 
 /// Background task of every node. It reads the witness's record, and gives an abandoned claim back.
 pub(crate) async fn poll(node: Node) {
     let mut clock = tokio::time::interval(POLL_EVERY);
     clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut stored = None;
     let mut idle: Option<(u64, Instant)> = None;
     loop {
         clock.tick().await;
-        contact(&node).await;
+        contact(&node, &mut stored).await;
         remember_fence_hook(&node).await;
         let Some(claim) = secondary::unused_claim(&node) else {
             continue;
         };
         match idle {
             Some((sequence, since)) if sequence == claim.record.sequence => {
-                if since.elapsed() >= CLAIM_IDLE_MAX {
+                let is_orphan =
+                    since.elapsed() >= CLAIMANT_SILENCE && !has_claimant(&node, sequence);
+                if is_orphan || since.elapsed() >= CLAIM_IDLE_MAX {
                     secondary::give_back(&node, &claim).await;
                     idle = None;
                 }
@@ -64,7 +71,7 @@ async fn has_quorum(main: &Line) -> bool {
 }
 
 /// Calls the witness once. The call of a leader with a quorum also defers automatic claims.
-async fn contact(node: &Node) -> Option<()> {
+async fn contact(node: &Node, stored: &mut Option<Position>) -> Option<()> {
     let main = node.main();
     let state = main.state();
     let (settings, tenure) = (state.witness()?.settings(), witness::tenure(&state)?);
@@ -73,8 +80,28 @@ async fn contact(node: &Node) -> Option<()> {
         false => Operation::Read,
     };
     let request = node.witness().request(settings, &tenure, operation);
+    let at = protected::latest(&main).filter(|_| operation == Operation::Heartbeat);
+    let position = at.map(|at| witness::position(tenure.epoch, at));
     let reply = node
         .witness()
-        .call(settings, (&tenure.primary, &request), false);
-    reply.await.ok().map(drop)
+        .call_at(settings, (&tenure.primary, &request), position, false);
+    if !matches!(reply.await, Ok((_, None))) && position > *stored {
+        protected::store(node.data(), tenure.epoch, at?)
+            .await
+            .ok()?;
+        *stored = position;
+    }
+    Some(())
+}
+
+/// Whether the process that made the claim may still be running.
+fn has_claimant(node: &Node, sequence: u64) -> bool {
+    let state = node.main().state();
+    let reports = state
+        .secondary_nodes()
+        .filter_map(|id| node.monitor().statuses().latest(id));
+    let mut contacts =
+        reports.filter_map(|(ago, report)| report.witness.filter(|_| ago < CLAIMANT_SILENCE));
+    node.witness().claimed.load(Ordering::SeqCst) == sequence
+        || contacts.any(|contact| contact.claimed_sequence.is_none_or(|own| own == sequence))
 }

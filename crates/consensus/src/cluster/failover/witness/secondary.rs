@@ -2,12 +2,13 @@
 //! gives an unused claim back.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use domain::topology::witness::{
     self, Grant, LEADER_SILENCE_MS, Operation, Settings, SignedRecord, Tenure, Voter, WitnessMode,
 };
-use domain::{LineId, NodeId, State};
+use domain::{LineId, LogId, NodeId, State};
 use futures::future::join_all;
 use proto::peer::v1 as peer;
 
@@ -111,6 +112,12 @@ pub async fn claim(
 ) -> Result<SignedRecord, String> {
     let centre = node.centre().ok_or("this node is in no centre")?.name;
     let client = node.witness();
+    let own = |signed: SignedRecord| {
+        client
+            .claimed
+            .store(signed.record.sequence, Ordering::SeqCst);
+        Ok(signed)
+    };
     let unusable = |error| format!("the witness cannot be used: {error}");
     let read = client.request(settings, tenure, Operation::Read);
     let read = client.call(settings, (&centre, &read), false).await;
@@ -120,7 +127,7 @@ pub async fn claim(
             true => {
                 Err("another promotion of this centre has claimed it in the last 15 s".to_owned())
             }
-            false => Ok(signed),
+            false => own(signed),
         };
     }
     let mut voter = Voter::default();
@@ -131,8 +138,31 @@ pub async fn claim(
     )?;
     let reply = client.call(settings, (&centre, &request), options.dry_run);
     match reply.await.map_err(unusable)? {
-        (signed, None) => Ok(signed),
+        (signed, None) => own(signed),
         (_, Some(refusal)) => Err(refusal.to_string()),
+    }
+}
+
+/// Checks with the witness that a log which ends at `last` has the protected position. Only frozen
+/// nodes can report their logs, so this is a step of its own.
+///
+/// # Errors
+/// The reason, for an operator. It is `Refusal::Behind` if the log is too old.
+#[crate::boxed]
+pub async fn check_log(
+    node: &Node,
+    settings: &Settings,
+    tenure: &Tenure,
+    last: LogId,
+) -> Result<(), String> {
+    let (client, position) = (node.witness(), witness::position(tenure.epoch, last));
+    let read = client.request(settings, tenure, Operation::Read);
+    match client
+        .call_at(settings, (&tenure.primary, &read), Some(position), false)
+        .await
+    {
+        Ok((_, refusal)) => refusal.map_or(Ok(()), |refusal| Err(refusal.to_string())),
+        Err(error) => Err(format!("the witness cannot be used: {error}")),
     }
 }
 

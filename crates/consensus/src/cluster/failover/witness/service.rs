@@ -4,13 +4,14 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use domain::apply::planted::{self, Fault};
 use domain::primitives::encoding;
 use domain::topology::cluster::KeyPin;
 use domain::topology::witness::{
-    Arbiter, Grant, NodeCertificate, Operation, Record, Refusal, Request, Roster, SignedRecord,
-    WitnessKey,
+    Arbiter, Grant, NodeCertificate, Operation, Position, Record, Refusal, Request, Roster,
+    SignedRecord, WitnessKey,
 };
 use domain::{CentreName, ClusterId, NodeId};
 use proto::peer::v1 as peer;
@@ -23,11 +24,14 @@ use tonic::{Response, Status};
 use crate::cluster::{Error, blocking};
 use crate::replication::wire;
 use crate::runtime::blocking::run_to_completion;
+use crate::runtime::locks::lock;
 use crate::storage::identity;
 
 const FILE: &str = "record";
 const CONTEXT: &[u8] = b"witness";
 const REQUEST_BYTES_MAX: usize = 4 * 1024;
+/// How often the file is written without need, so that a failed disk shows before a grant needs it.
+const REWRITE_EVERY: Duration = Duration::from_secs(2);
 
 /// Signs a record with the witness's key.
 pub type RecordSigner = Box<dyn Fn(&Record) -> SignedRecord + Send + Sync>;
@@ -69,6 +73,7 @@ impl Stored {
 struct Sender {
     /// `None` on a listener without TLS, as in the simulation.
     certificate: Option<NodeCertificate>,
+    position: Option<Position>,
     roster: Option<Roster>,
 }
 
@@ -82,6 +87,8 @@ struct Inner {
     signer: RecordSigner,
     started: Instant,
     stored: Mutex<Stored>,
+    /// The time of the last write, or its error.
+    written: std::sync::Mutex<Result<Instant, String>>,
 }
 
 impl Witness {
@@ -123,6 +130,7 @@ impl Witness {
             signer,
             stored: Mutex::new(stored.await?),
             started: Instant::now(),
+            written: Ok(Instant::now()).into(),
         })))
     }
 
@@ -141,6 +149,12 @@ impl Witness {
         self.0.stored.lock().await.arbiter.record().cloned()
     }
 
+    /// Returns the error of the last write, if it failed.
+    #[must_use]
+    pub fn disk_problem(&self) -> Option<String> {
+        lock(&self.0.written).clone().err()
+    }
+
     async fn handle(
         self,
         sender: Sender,
@@ -154,15 +168,33 @@ impl Witness {
         if planted::is(Fault::WitnessClearsDegrade) {
             clear_unasked(&mut next.arbiter, &request, uptime_ms);
         }
+        let position = sender.position;
         let admitted = next.admit(sender);
-        let result = admitted.and_then(|()| next.arbiter.handle(&centre, &request, uptime_ms));
+        let result = admitted.and_then(|()| {
+            next.arbiter
+                .handle_at(&centre, &request, position, uptime_ms)
+        });
         if !dry_run {
             let record = next.arbiter.record();
             let is_new_record = record != stored.arbiter.record();
             let new_members = next.members().filter(|new| Some(*new) != stored.members());
-            if is_new_record || new_members.is_some() {
+            let is_fresh = lock(&self.0.written)
+                .as_ref()
+                .is_ok_and(|at| at.elapsed() < REWRITE_EVERY);
+            let is_changed = encoding::encode(&next.arbiter) != encoding::encode(&stored.arbiter);
+            if is_changed || new_members.is_some() || !is_fresh {
                 let (file, written) = (self.0.file.clone(), next.clone());
-                blocking(move || Ok(identity::write_record(&file, CONTEXT, &written)?)).await?;
+                let wrote =
+                    blocking(move || Ok(identity::write_record(&file, CONTEXT, &written)?)).await;
+                let outcome = wrote
+                    .as_ref()
+                    .map(|()| Instant::now())
+                    .map_err(Error::to_string);
+                let before = std::mem::replace(&mut *lock(&self.0.written), outcome);
+                if let (Ok(_), Err(error)) = (before, &wrote) {
+                    tracing::error!(%error, "cannot store the witness's record");
+                }
+                wrote?;
             }
             if let Some((slots, keys)) = new_members {
                 let (nodes, retired_keys) = (slots.len(), keys.len());
@@ -243,8 +275,10 @@ impl WitnessService for Witness {
         let request = encoding::decode(&message.request).map_err(|error| malformed(&error))?;
         let roster = (!message.roster.is_empty()).then(|| encoding::decode(&message.roster));
         let roster = roster.transpose().map_err(|error| malformed(&error))?;
+        let position = (!message.position.is_empty()).then(|| encoding::decode(&message.position));
         let sender = Sender {
             certificate,
+            position: position.transpose().map_err(|error| malformed(&error))?,
             roster,
         };
         // A cancelled call must not leave the disk ahead of the memory.
@@ -254,7 +288,6 @@ impl WitnessService for Witness {
                     .handle(sender, centre, request, message.dry_run),
             );
         handled.await.map(Response::new).map_err(|error| {
-            tracing::error!(%error, "cannot store the witness's record");
             Status::unavailable(format!("the witness cannot store its record: {error}"))
         })
     }

@@ -38,6 +38,7 @@ pub(super) fn estimate(
         stopped: None,
         contested: is_contested,
         claimed: would_grant,
+        behind: false,
     };
     let (claim, reason) = loss_evidence.claim();
     // Frozen nodes acknowledge nothing, and do not learn that the primary has degraded.
