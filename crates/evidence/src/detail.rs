@@ -34,6 +34,11 @@ pub(crate) fn witness_claim(row: &Row) -> Option<&Claim> {
     claim.as_deref().filter(|_| row.kind == Kind::Promoted)
 }
 
+/// The last sign of service before a witnessed promotion, if the record has one.
+pub(crate) fn served_until(row: &Row) -> Option<domain::UnixMs> {
+    witness_claim(row)?.served_until
+}
+
 /// The standing order, if the record is an automatic promotion.
 pub(crate) fn standing_order(row: &Row) -> Option<&Settings> {
     witness_claim(row)?.standing_order.as_ref()

@@ -23,6 +23,7 @@ use crate::auth::{change, initiation, login, token};
 use crate::auth::{migration, revocation};
 use crate::directory::participant;
 use crate::directory::{account, change_request, notice};
+use crate::drill::keeping_missed;
 use crate::line::{LineId, LogId};
 use crate::primitives::digest::Digest;
 use crate::primitives::time::UnixMs;
@@ -313,7 +314,9 @@ fn execute(
     match command {
         Command::Cluster(command) => cluster::apply(state, context, command),
         Command::Session(command) => session::apply(state, line, context, command),
-        Command::SetCalendar(calendar) => calendar::set(state, context, calendar),
+        Command::SetCalendar(calendar) => keeping_missed(state, context, |state| {
+            calendar::set(state, context, calendar)
+        }),
         Command::SetPolicy { policy, seen } => {
             cluster::set_policy(state, context, policy, seen.as_ref())
         }
@@ -333,11 +336,15 @@ fn execute(
         Command::Signed(_) => Effect::rejected(Rejection::NotAllowed, Event::new(descriptor.kind)),
         Command::Keys(command) => keys::apply(state, context, command),
         Command::Protection(command) => protection::apply(state, context, *command),
-        Command::Centre(command) => centre::apply(state, context, command),
+        Command::Centre(command) => keeping_missed(state, context, |state| {
+            centre::apply(state, context, command)
+        }),
         Command::Sso(command) => sso::apply(state, context, command),
         Command::Witness(command) => witness::apply(state, context, command),
         Command::Removal(command) => removal::apply(state, context, command),
-        Command::Promote(begin) => promotion::begin(state, context, begin),
+        Command::Promote(begin) => keeping_missed(state, context, |state| {
+            promotion::begin(state, context, begin)
+        }),
     }
 }
 

@@ -5,12 +5,14 @@ pub mod checks;
 pub mod repeats;
 pub mod statement;
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use crate::access::script::{self, ScriptOperation};
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
-use crate::apply::{Context, Effect};
+use crate::apply::{Context, Effect, rules};
 use crate::audit::{Event, Kind};
 use crate::line::LineId;
 use crate::primitives::digest::Digest;
@@ -23,6 +25,8 @@ use crate::state::State;
 
 /// Maximum number of drill records. The oldest is dropped first.
 pub const RECORDS_MAX: usize = 400;
+/// The detail of a drill that `never_opened` finds.
+pub const NEVER_OPENED: &str = "missed: the main line has no record of its opening";
 
 /// The scenario that a drill rehearses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -95,6 +99,9 @@ pub struct DrillRecord {
     /// Whether the drill was scheduled but never opened. Such a drill has no evidence bundle.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub missed: bool,
+    /// When a missed drill should have opened. Recorded from rules version 6 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub due: Option<UnixMs>,
 }
 
 impl Record for DrillRecord {
@@ -147,23 +154,75 @@ pub(crate) fn record(state: &mut State, context: &Context<'_>, result: &DrillRes
         Ok(at) => at,
         Err(rejection) => return Effect::rejected(rejection, event),
     };
-    append(state, context, at, result.clone(), false);
+    append(state, context, at, result.clone(), None);
     Effect::done(Answer::Nothing, event)
 }
 
 /// Records that nobody opened the scheduled session.
-pub(crate) fn record_missed(state: &mut State, context: &Context<'_>, id: &SessionId, why: &str) {
+pub(crate) fn record_missed(
+    state: &mut State,
+    context: &Context<'_>,
+    session: &Session,
+    (at, why): (UnixMs, &str),
+) {
     let result = DrillResult {
         kind: DrillKind::Planned,
-        session: Some(id.clone()),
+        session: Some(session.id.clone()),
         passed: false,
         bundle: Digest::ZERO,
         detail: why.to_owned(),
     };
-    append(state, context, context.now, result, true);
+    append(state, context, at, result, Some(session.opens));
 }
 
-fn append(state: &mut State, context: &Context<'_>, at: UnixMs, result: DrillResult, missed: bool) {
+/// Runs a change of the timetable or of the roles, and records each missed drill that
+/// `never_opened` no longer finds afterwards.
+pub(crate) fn keeping_missed<T>(
+    state: &mut State,
+    context: &Context<'_>,
+    change: impl FnOnce(&mut State) -> T,
+) -> T {
+    let missed = |state: &State| -> BTreeMap<(UnixMs, SessionId), Session> {
+        let all = never_opened(state, context.now).filter(|_| state.has_rules(rules::V6));
+        all.map(|(one, at)| ((at, one.id.clone()), one.clone()))
+            .collect()
+    };
+    let before = missed(state);
+    let result = change(state);
+    let after = missed(state);
+    for (key, session) in before {
+        if !after.contains_key(&key) && !has_record(state, &session) {
+            record_missed(state, context, &session, (key.0, NEVER_OPENED));
+        }
+    }
+    result
+}
+
+/// Whether the drill has a record. A missed drill's id can be scheduled again for another time.
+#[must_use]
+pub fn has_record(state: &State, session: &Session) -> bool {
+    let mut same = records(state).filter(|one| one.result.session.as_ref() == Some(&session.id));
+    same.any(|one| one.due.is_none_or(|due| due == session.opens))
+}
+
+/// Corrects the record of a drill that turns out to have run without the primary.
+pub(crate) fn forget_missed(state: &mut State, session: &Session) {
+    let is_its = |one: &&DrillRecord| {
+        one.due == Some(session.opens) && one.result.session.as_ref() == Some(&session.id)
+    };
+    let number = records(state).find(is_its).map(|one| one.number);
+    if let Some(number) = number {
+        state.drills.remove(&number);
+    }
+}
+
+fn append(
+    state: &mut State,
+    context: &Context<'_>,
+    at: UnixMs,
+    result: DrillResult,
+    due: Option<UnixMs>,
+) {
     let last = records(state).last().map_or(0, |last| last.number);
     let number = last.saturating_add(1);
     state.drills.set(DrillRecord {
@@ -171,7 +230,8 @@ fn append(state: &mut State, context: &Context<'_>, at: UnixMs, result: DrillRes
         at,
         by: context.actor.to_string(),
         result,
-        missed,
+        missed: due.is_some(),
+        due: due.filter(|_| state.has_rules(rules::V6)),
     });
     state
         .drills

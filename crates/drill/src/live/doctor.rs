@@ -46,6 +46,13 @@ impl Findings {
 /// its evidence and lets its proofs decide. Diverged replicas stop every drill.
 pub(super) async fn check(runner: &mut Runner<'_>) -> Result<(), Failure> {
     let step = runner.begin("Check the cluster");
+    let witness = runner.status().await?.and_then(|status| status.witness);
+    let blocker = witness
+        .map(|witness| witness.automatic_blocker)
+        .unwrap_or_default();
+    if !blocker.is_empty() && runner.kind() == DrillKind::Shadow {
+        runner.note(format!("automatic promotion is off: {blocker}"));
+    }
     let connection = &runner.flags.connection;
     let binary = std::env::current_exe().map_err(|error| {
         Failure::internal(format!("cannot locate the tidemark binary: {error}"))

@@ -50,6 +50,7 @@ fn witnessed(change: fn(&mut Claim, &mut Loss)) -> Drill {
     let mut claim = Claim {
         grant: signer().sign(CLUSTER, &record),
         standing_order: Some(standing_order()),
+        served_until: None,
     };
     let (mut loss, act) = (Loss::None, standing_order().act());
     change(&mut claim, &mut loss);

@@ -12,7 +12,7 @@ use super::contents::LocalTime;
 use super::extracts::AuditSummary;
 use super::recovery::duration;
 use crate::bundle::{BundleSubject, ClusterFacts, Extract, ServiceFacts};
-use crate::detail::is_step_of;
+use crate::detail::{is_step_of, served_until};
 use crate::periods::Periods;
 use crate::run::{PAUSE_MS_MAX, Probe, Sample};
 
@@ -208,6 +208,10 @@ impl<'a> Event<'a> {
         self.audit.fork.as_ref().filter(|_| is_lost)
     }
 
+    fn served_until(&self) -> Option<UnixMs> {
+        served_until(self.promotion?)
+    }
+
     /// Whether the records were written under rules that record disruptions.
     fn has_facts(&self) -> bool {
         match self.promotion {
@@ -234,7 +238,7 @@ impl<'a> Event<'a> {
             }
             // The records of an abandoned branch do not show when people lost access to it.
             Some(plan) => served.extend(probed_service(samples, plan.session.centre.as_str())),
-            None => {}
+            None => served.extend(self.served_until().map(|until| (UnixMs(0), until))),
         }
         let gaps = Periods::from_iter(served).gaps();
         gaps.iter()
@@ -266,7 +270,12 @@ impl<'a> Event<'a> {
         let plan = self.pausing_plan();
         let all = [
             (
-                self.last_contact().is_some(),
+                self.served_until().is_some(),
+                "The outage is counted from the primary's last heartbeat, or from the end of a drill's \
+                 branch. A primary whose disk hangs sends heartbeats for five more seconds.",
+            ),
+            (
+                self.last_contact().is_some() && self.served_until().is_none(),
                 "The outage is counted from the primary's last replicated record, so it includes \
                  any idle time before the primary stopped serving.",
             ),

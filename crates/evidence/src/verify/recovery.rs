@@ -168,7 +168,14 @@ impl Objective {
                 "the pause from the start of the switchover to its completion",
             ),
         };
-        let took = from.map(|from| change.at.since(from.at));
+        let (from, method) = match crate::detail::served_until(change) {
+            Some(until) => (
+                Some(until),
+                "from the last sign of service to the promotion",
+            ),
+            None => (from.map(|row| row.at), method),
+        };
+        let took = from.map(|from| change.at.since(from));
         match impact {
             None => Self::new(took, Basis::Recomputed, method),
             Some(impact) if impact.was_due => Self::total_outage(impact),

@@ -6,7 +6,7 @@ use domain::audit::{Kind, Row};
 use domain::schedule::session::Ending;
 
 use super::extracts::{AuditSummary, milestone};
-use crate::detail::{is_shadow_step, new_primary};
+use crate::detail::{is_shadow_step, new_primary, served_until};
 use crate::run::RunRecord;
 
 /// The state of a centre.
@@ -130,7 +130,12 @@ impl Timeline {
                     .as_ref()
                     .filter(|last| last.sequence + 1 == row.sequence);
                 primary.states.push(match row.kind == Kind::Promoted {
-                    true => (last.map_or(row.at, |last| last.at), Unreachable),
+                    true => (
+                        served_until(row)
+                            .max(last.map(|last| last.at))
+                            .unwrap_or(row.at),
+                        Unreachable,
+                    ),
                     false => (row.at, Standby),
                 });
                 secondary.states.push((row.at, Primary));

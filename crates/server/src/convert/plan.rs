@@ -49,10 +49,8 @@ pub(crate) fn session(
     let ran_at = plan.map_or(&session.centre, |plan| &plan.session.centre);
     let centre = primary.filter(|_| follows_primary).unwrap_or(ran_at);
     let shadow = plan.is_some_and(|plan| plan.shadow.is_some());
-    // Shadow drills (which run beside production) and sessions abandoned before opening belong to
-    // the secondary. Report that role even if their centre has become the primary.
-    let was_at_secondary = shadow || plan.is_some_and(Plan::was_never_opened);
-    let is_primary = primary == Some(centre) && !was_at_secondary;
+    // The roles may have changed since, so the plan decides if there is one.
+    let is_primary = plan.map_or(primary == Some(centre), Plan::served_on_main_line);
     let abandoned = plan.filter(|plan| plan.phase == Phase::Abandoned);
     let ending_reason = abandoned.and_then(|plan| plan.sealed.as_ref()?.gap_accepted.clone());
     let on_branch = branch.and_then(|branch| branch.plan(&session.id));

@@ -91,6 +91,7 @@ impl Coordinator<'_> {
         order.claim = Some(Box::new(Claim {
             grant,
             standing_order: None,
+            served_until: secondary::served_until(self.node),
         }));
         Ok(decision(order, why))
     }
@@ -129,6 +130,7 @@ impl Coordinator<'_> {
                 claim: Some(Box::new(Claim {
                     grant: grant.clone(),
                     standing_order: Some(order.settings),
+                    served_until: secondary::served_until(self.node),
                 })),
             };
             Ok(decision(order, why))

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, RwLock};
 use std::time::Duration;
 
-use domain::{ClusterId, Digest, LineId, NodeId};
+use domain::{ClusterId, Digest, LineId, NodeId, UnixMs};
 use proto::peer::v1 as peer;
 
 use self::canary::LeaderCanaries;
@@ -123,6 +123,25 @@ impl PeerMonitor {
         reachable.retain(|node| self.recent_report(*node).is_some());
         let is_majority = reachable.len() > primary.nodes.len() / 2;
         (reachable, is_majority)
+    }
+
+    /// Since when replication is degraded. A secondary that the primary cannot call lacks that entry,
+    /// so a peer that has applied more is believed too.
+    #[must_use]
+    pub fn degraded_since(&self) -> Option<UnixMs> {
+        let main = self.local.main();
+        let (own, applied) = (Some(main.wire_ref()), *main.applied().borrow());
+        let reported = self.local.peers().other_ids().filter_map(|peer| {
+            let report = self.recent_report(peer)?;
+            let line = report.lines.iter().find(|line| line.line == own)?;
+            Some((
+                line.applied.map(wire::read_log_id),
+                report.degraded_since_ms,
+            ))
+        });
+        let latest = reported.max().filter(|(theirs, _)| *theirs > applied);
+        let known = main.state().header().protection.degraded_since;
+        known.or(latest.and_then(|(_, since)| since).map(UnixMs))
     }
 
     /// Whether a peer runs a main line of this epoch or later.

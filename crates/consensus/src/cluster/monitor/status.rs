@@ -69,6 +69,13 @@ pub(crate) fn build(node: &Node) -> peer::GetNodeStatusResponse {
             .collect(),
         canaries: node.monitor().canary_report(),
         fenced: node.failover().is_fenced(),
+        degraded_since_ms: node
+            .main()
+            .state()
+            .header()
+            .protection
+            .degraded_since
+            .map(|at| at.0),
         frozen: Some(node.failover().standing().releasable().is_some()),
         clock_step_held_ms: node.clock_step_held_ms(),
         store_batches: node.disk.batches(),

@@ -81,6 +81,11 @@ impl LeaderContact {
         self.first_commit.get().is_some_and(|at| *at <= applied)
     }
 
+    /// The time since the last contact, if there was one.
+    pub(crate) fn age(&self) -> Option<Duration> {
+        lock(&self.last).map(|at| at.elapsed())
+    }
+
     /// The time since the last contact, or since the line started.
     pub(crate) fn silence(&self) -> Duration {
         lock(&self.last).unwrap_or(self.started).elapsed()

@@ -257,6 +257,7 @@ async fn lost_primary_is_replaced_without_loss_by_one_coordinator() {
     order.claim = Some(Box::new(Claim {
         grant,
         standing_order: None,
+        served_until: None,
     }));
     send_order(&cluster, 4, &order).await;
     wait_for_epoch(&cluster, &[4, 5, 6], 2).await;
@@ -344,6 +345,7 @@ async fn abandoned_claim_is_given_back_and_its_order_is_void() {
     order.claim = Some(Box::new(Claim {
         grant,
         standing_order: None,
+        served_until: None,
     }));
     until("the west has left its freeze", async || {
         (4..=6).all(|id| cluster.node(id).failover().standing().sealed.is_none())

@@ -115,8 +115,8 @@ pub(super) fn miss(
     if !has_promises(state, &session, refused) {
         return Err(Rejection::EvidenceDiffers);
     }
+    drill::record_missed(state, context, &session, (context.now, MISSED));
     end_unopened(state, context, session, MISSED, Ending::Missed);
-    drill::record_missed(state, context, id, MISSED);
     plan_answer(id, Phase::Abandoned)
 }
 

@@ -359,6 +359,7 @@ pub(super) fn adopt(
     found: BoundaryOutcome,
 ) -> TransitionResult {
     let moved = take_over(state, context, order, found)?;
+    crate::drill::forget_missed(state, &order.session);
     let session = Some(&order.session.id);
     script::use_run(
         state,

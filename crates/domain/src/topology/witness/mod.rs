@@ -140,6 +140,10 @@ pub struct Claim {
     pub grant: SignedRecord,
     /// Set for an automatic promotion. The order's approvals are then of these settings.
     pub standing_order: Option<Settings>,
+    /// The last time at which the coordinating node heard from the primary's leader, or ran a
+    /// serving branch. Recorded from rules version 6 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub served_until: Option<UnixMs>,
 }
 
 impl Claim {

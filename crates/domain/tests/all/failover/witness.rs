@@ -116,6 +116,7 @@ fn automatic_order(world: &World) -> PromotionOrder {
         claim: Some(Box::new(Claim {
             grant: record(world, 3, Some(Grant::Promote)),
             standing_order: Some(standing.settings),
+            served_until: None,
         })),
     }
 }
@@ -384,6 +385,7 @@ fn manual_order_may_carry_only_the_current_witnesss_grant() {
     order.claim = Some(Box::new(Claim {
         grant: record(&world, 3, Some(Grant::Promote)),
         standing_order: None,
+        served_until: None,
     }));
     world.clone().done(&node(), begin(order.clone()));
     claim(&mut order).grant.witness = WitnessKey([2; 32]);

@@ -5,10 +5,12 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use domain::apply::rules;
+use domain::schedule::session::shadow;
 use domain::topology::witness::{
     self, Grant, LEADER_SILENCE_MS, Operation, Settings, SignedRecord, Tenure, Voter, WitnessMode,
 };
-use domain::{LineId, LogId, NodeId, State};
+use domain::{LineId, LogId, NodeId, State, UnixMs};
 use futures::future::join_all;
 use proto::peer::v1 as peer;
 
@@ -84,6 +86,18 @@ pub async fn should_coordinate(node: &Node) -> bool {
     let mut ready: BTreeSet<NodeId> = join_all(polls).await.into_iter().flatten().collect();
     ready.insert(node.id());
     ready.len() > members.len() / 2 && ready.first() == Some(&node.id())
+}
+
+/// Returns `Claim::served_until`. An idle primary writes nothing, so its log cannot show that time.
+#[must_use]
+pub fn served_until(node: &Node) -> Option<UnixMs> {
+    let (main, now) = (node.main(), node.time());
+    main.state().has_rules(rules::V6).then_some(())?;
+    let branch = node.branch().map(|branch| branch.state());
+    if branch.is_some_and(|state| !shadow::is_branch(&state) && state.open_session(now).is_ok()) {
+        return Some(now);
+    }
+    Some(now.minus(main.inner.contact.age()?.as_millis().try_into().ok()?))
 }
 
 /// The authority for a claim, and whether to make it.

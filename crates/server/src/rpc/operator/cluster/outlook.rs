@@ -19,6 +19,7 @@ pub(super) fn estimate(
     views: &[NodeView],
     is_contested: bool,
     would_grant: bool,
+    degraded: bool,
 ) -> Option<operator::PromotionOutlook> {
     if centres.switch.is_some() {
         return None;
@@ -34,7 +35,7 @@ pub(super) fn estimate(
         nodes,
         frozen: reachable,
         mode: state.policy().protection,
-        degraded: state.header().protection.degraded_since.is_some(),
+        degraded,
         stopped: None,
         contested: is_contested,
         claimed: would_grant,
@@ -125,8 +126,10 @@ mod tests {
                 .map(|(id, last_contact)| node(id, "east", last_contact));
             let west = (4..=6).map(|id| node(id, "west", Some(0)));
             let views: Vec<NodeView> = east.chain(west).collect();
-            let outlook = estimate(&centres, &State::default(), &views, false, false).unwrap();
-            let witnessed = estimate(&centres, &State::default(), &views, false, true).unwrap();
+            let outlook =
+                estimate(&centres, &State::default(), &views, false, false, false).unwrap();
+            let witnessed =
+                estimate(&centres, &State::default(), &views, false, true, false).unwrap();
             assert!(witnessed.loses_nothing && witnessed.loses_nothing_if_fenced);
             assert!(witnessed.reason.ends_with("no fence is needed"));
             assert!(outlook.ready && !outlook.loses_nothing);

@@ -58,7 +58,7 @@ pub(super) fn all(
     reasons.extend(mail.map(node_faults::reason));
     check_logouts(edge, &mut reasons);
     reasons.extend(session::unplanned::reasons(edge, state));
-    check_protection(state, &mut reasons);
+    check_protection(edge, state, &mut reasons);
     check_witness(edge, state, views, service, &mut reasons);
     reasons.extend(super::removals::reasons(state));
     // Removals of access often await review, so this is no warning. `tidemark doctor` warns if they
@@ -317,8 +317,8 @@ fn check_logouts(edge: &Edge, reasons: &mut Vec<Reason>) {
 }
 
 /// Reports that the secondary is not acknowledging writes.
-fn check_protection(state: &State, reasons: &mut Vec<Reason>) {
-    let Some(since) = state.header().protection.degraded_since else {
+fn check_protection(edge: &Edge, state: &State, reasons: &mut Vec<Reason>) {
+    let Some(since) = edge.node().monitor().degraded_since() else {
         return;
     };
     let text = match state.policy().protection {

@@ -120,7 +120,14 @@ pub(super) async fn status(
         // A node whose main line is obsolete has no current data from which to estimate a
         // promotion's loss.
         promotion: match &superseded {
-            None => outlook::estimate(&centres, &state, &known, is_contested(node), would_grant),
+            None => outlook::estimate(
+                &centres,
+                &state,
+                &known,
+                is_contested(node),
+                would_grant,
+                node.monitor().degraded_since().is_some(),
+            ),
             Some(_) => None,
         },
         promoted_centre: superseded.map_or_else(String::new, |centre| centre.to_string()),
@@ -193,7 +200,7 @@ fn protection(edge: &Edge, state: &State, now: UnixMs) -> Option<operator::Prote
     let last = main.last_log_index().unwrap_or(0);
     Some(operator::ProtectionStatus {
         mode: mode.into(),
-        degraded_time: protection.degraded_since.map(convert::time),
+        degraded_time: edge.node().monitor().degraded_since().map(convert::time),
         degraded_count: protection.degraded_count,
         degraded_ms: protection.degraded_ms_at(now),
         unconfirmed_count: main

@@ -186,7 +186,7 @@ pub(in crate::rpc) fn missed_drills(
     let recorded = records.filter_map(|record| {
         let id = record.result.session.clone()?;
         let opens = find_session(state, &id).map_or(record.at, |session| session.opens);
-        Some((id, opens))
+        Some((id, record.due.unwrap_or(opens)))
     });
     let others = missed_without_record(edge, state, until).into_iter();
     let others = others.map(|(session, _)| (session.id.clone(), session.opens));
@@ -202,13 +202,12 @@ fn missed_without_record<'a>(
     state: &'a State,
     until: UnixMs,
 ) -> Vec<(&'a Session, UnixMs)> {
-    let is_known = |id: &SessionId| {
+    let is_known = |session: &Session| {
         // The secondary may have opened the drill's session without the primary.
-        edge.node().order_store().order(id).is_some()
-            || drill::records(state).any(|record| record.result.session.as_ref() == Some(id))
+        edge.node().order_store().order(&session.id).is_some() || drill::has_record(state, session)
     };
     let mut missed: Vec<(&Session, UnixMs)> = drill::never_opened(state, until)
-        .filter(|(session, at)| *at <= until && !is_known(&session.id))
+        .filter(|(session, at)| *at <= until && !is_known(session))
         .collect();
     missed.sort_by_key(|(_, at)| *at);
     missed
@@ -230,7 +229,7 @@ fn unrecorded(edge: &Edge, state: &State) -> Vec<(ListPosition, operator::Drill)
                 session: session.id.to_string(),
                 passed: false,
                 bundle_digest: String::new(),
-                detail: "missed: the main line has no record of its opening".to_owned(),
+                detail: drill::NEVER_OPENED.to_owned(),
             }),
             end_time: Some(convert::time(at)),
             actor: String::new(),
