@@ -39,8 +39,13 @@ pub(crate) fn served_until(row: &Row) -> Option<domain::UnixMs> {
     witness_claim(row)?.served_until
 }
 
-/// The standing order, if the record is an automatic promotion.
+/// The standing order, if the record is an automatic promotion or reinstatement.
 pub(crate) fn standing_order(row: &Row) -> Option<&Settings> {
+    if let (Kind::NodesChanged, Facts::Reinstatement { standing_order, .. }) =
+        (row.kind, row.facts.as_deref()?)
+    {
+        return standing_order.as_deref();
+    }
     witness_claim(row)?.standing_order.as_ref()
 }
 
@@ -130,6 +135,7 @@ fn parse_released(kind: Kind, text: &str) -> Option<Facts> {
             let (_, tail) = text.rsplit_once("; dropped, and kept apart: ")?;
             let (before_count, _) = tail.split_once(" audit records ")?;
             Facts::Reinstatement {
+                standing_order: None,
                 epoch: between(tail, "epoch ", ",")?.parse().ok()?,
                 records: before_count.rsplit(' ').next()?.parse().ok()?,
                 head: between(tail, " head ", ",")?.parse().ok()?,
@@ -167,6 +173,7 @@ mod tests {
              audit records from 40 on, head {head}, of node 1"
         );
         let reinstatement = |complete| Facts::Reinstatement {
+            standing_order: None,
             epoch: 1,
             records: 3,
             head,

@@ -50,6 +50,7 @@ fn session(name: &str, day: u64, hour: u64) -> Option<Session> {
         not_enrolled_text: None,
         not_enrolled_text_zh_hant: None,
         initiation: Initiation::Allow,
+        role: None,
     })
 }
 

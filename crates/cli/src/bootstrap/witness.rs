@@ -54,6 +54,7 @@ impl NewWitness {
             key: identity.key(),
             address: address.to_string(),
             mode: planned.mode,
+            unattended: planned.mode == WitnessMode::Automatic,
         };
         Ok(Self {
             settings,

@@ -50,7 +50,11 @@ pub(super) fn session_event(command: &session::Command) -> Option<(&SessionId, &
         C::OpenShadow { session, .. } => (session, "shadow drill opening: boundary set"),
         C::CancelShadow { session, .. } => (session, "shadow drill cancelled"),
         C::Miss { session, .. } => (session, "session missed: the primary resumes"),
-        C::Resume { session, .. } => (session, "session abandoned without the secondary"),
+        C::Skip { session, .. } => (session, "session skipped"),
+        C::AnnouncePrimaryOff { session } => (session, "the primary will be off for a session"),
+        C::Resume { session, .. } | C::AbandonLost { session } => {
+            (session, "session abandoned without the secondary")
+        }
         C::Approve { .. } | C::AnswerHolds { .. } | C::DeferResume { .. } => return None,
     })
 }

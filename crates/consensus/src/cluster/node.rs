@@ -100,7 +100,7 @@ struct Components {
     mail: BranchMail,
     failover: Failover,
     client: Arc<FailoverClient>,
-    witness: WitnessClient,
+    witness: Arc<WitnessClient>,
     dropped: DroppedTails,
     membership: Membership,
     unplanned: UnplannedOpen,
@@ -215,17 +215,20 @@ impl Node {
         let audit = Arc::new(AuditTrails::new(&local, &monitor, &orders, &branches));
         let failover = Failover::new(&local, &monitor, standing, config.order_verifier);
         let client = Arc::new(FailoverClient::new(&local, &monitor, &failover));
+        let witness = Arc::new(WitnessClient::new(
+            &local,
+            &failover,
+            config.record_verifier,
+            config.key_reader,
+        ));
         let inner = Arc::new(Components {
             mail: BranchMail::new(&local, &monitor, config.mails_notices),
-            witness: WitnessClient::new(
-                &local,
-                &failover,
-                config.record_verifier,
-                config.key_reader,
-            ),
             dropped: DroppedTails::new(&local, &failover, &client, &audit),
             membership: Membership::new(&local, &monitor, &failover, seen, config.key_reader),
-            unplanned: UnplannedOpen::new(&local, &monitor, &orders, &branches, &failover),
+            unplanned: UnplannedOpen::new(
+                &local, &monitor, &orders, &branches, &failover, &witness,
+            ),
+            witness,
             evidence: EvidenceCollector::new(&local, &monitor, &branches, &audit),
             local,
             monitor,

@@ -144,6 +144,7 @@ pub(crate) fn admitting_session<'a>(
         business_functions_open: false,
         enrolled_only: false,
         initiation: Initiation::Allow,
+        role: None,
         ..session
     }))
 }

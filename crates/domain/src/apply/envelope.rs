@@ -141,7 +141,8 @@ impl Command {
             Self::SetCalendar(calendar) => {
                 let rules = needed_if(calendar.needs_rules_v2(), V2)
                     .max(needed_if(calendar.needs_rules_v3(), V3))
-                    .max(needed_if(calendar.roles_undecided, V5));
+                    .max(needed_if(calendar.roles_undecided, V5))
+                    .max(needed_if(calendar.needs_rules_v6(), super::rules::V6));
                 declare("SetCalendar", Kind::CalendarSet, rules, Removes::Nothing).plain()
             }
             Self::SetPolicy { policy, .. } => {

@@ -9,7 +9,7 @@ use crate::primitives::digest::Digest;
 use crate::sso::role::Role;
 use crate::topology::cluster::KeyPin;
 use crate::topology::promotion::Loss;
-use crate::topology::witness::{Change, Claim, SignedRecord};
+use crate::topology::witness::{Change, Claim, Settings, SignedRecord};
 
 /// The structured data of one audit record. It is written from rules version 5 on (see
 /// `apply::rules`).
@@ -46,6 +46,9 @@ pub enum Facts {
         /// Whether the list of lost records is known to be complete, because a majority of the old
         /// primary's nodes were read.
         complete: bool,
+        /// Set for an automatic reinstatement. The approvals are then of these settings.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        standing_order: Option<Box<Settings>>,
     },
     /// A change request was made or decided.
     ChangeRequest {

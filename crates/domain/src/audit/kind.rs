@@ -39,6 +39,10 @@ pub enum Kind {
     WitnessRecorded,
     /// In observe mode, the secondary would have promoted itself.
     PromotionObserved,
+    /// The old primary will not be reinstated automatically.
+    ReinstatementPaused,
+    /// An operator announced that the primary will be off for a session.
+    PrimaryOffAnnounced,
     /// A centre's set of nodes was changed.
     NodesChanged,
     /// A change of nodes completed: only the secondary's new nodes now count towards protection.
@@ -330,6 +334,8 @@ impl Kind {
             | Self::WitnessChanged
             | Self::WitnessRecorded
             | Self::PromotionObserved
+            | Self::ReinstatementPaused
+            | Self::PrimaryOffAnnounced
             | Self::NodesChanged
             | Self::NodesSettled
             | Self::SwitchStarted

@@ -319,6 +319,16 @@ impl Tokens {
         self.live.change(id, |token| token.idle_until = idle_until);
     }
 
+    /// Gives the tokens that the session's close at `from` had cut short the rest of their life.
+    pub(crate) fn extend(&mut self, from: UnixMs, closes: UnixMs, life_ms: u64) {
+        let cut = self.live.iter().filter(|token| token.ends_at == from);
+        for id in cut.map(|token| token.id).collect::<Vec<_>>() {
+            self.live.change(&id, |token| {
+                token.ends_at = closes.min(token.issued_at.plus(life_ms))
+            });
+        }
+    }
+
     /// Ends one token. Returns whether it existed.
     pub(crate) fn end(&mut self, id: &TokenId) -> bool {
         let Some(token) = self.live.remove(id) else {

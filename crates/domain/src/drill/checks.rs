@@ -112,6 +112,8 @@ const NOT_CHANGES: &[Kind] = &[
     Kind::WitnessChanged,
     Kind::WitnessRecorded,
     Kind::PromotionObserved,
+    Kind::ReinstatementPaused,
+    Kind::PrimaryOffAnnounced,
     Kind::NodesChanged,
     Kind::NodesSettled,
     Kind::SwitchStarted,

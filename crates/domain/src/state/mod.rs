@@ -108,6 +108,16 @@ pub struct Header {
     /// the primary must not record that session as missed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resume_deferred: Option<(SessionId, UnixMs)>,
+    /// The sessions for which operators have announced that the primary will be off, with their
+    /// closing times.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub primary_off: Vec<(SessionId, UnixMs)>,
+    /// The last automatic reinstatement.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reinstated_at: Option<UnixMs>,
+    /// The reason why this epoch's old primary is not reinstated automatically.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reinstatement_paused: Option<String>,
     /// Set if tokens stayed valid across the last promotion.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kept_tokens: Option<KeptTokens>,
@@ -254,6 +264,9 @@ impl State {
                 clock_repaired_from: None,
                 shadow: None,
                 resume_deferred: None,
+                primary_off: Vec::new(),
+                reinstated_at: None,
+                reinstatement_paused: None,
                 kept_tokens: None,
                 first_cluster: None,
                 recovery_generation: 0,

@@ -219,6 +219,20 @@ async fn until_primary_off(
             Err(failure) => Err(failure),
         };
     };
+    let node = Operator::connect(&runner.flags.connection).await?;
+    let settings = node
+        .status()
+        .await?
+        .witness
+        .and_then(|witness| witness.settings);
+    if settings.is_some_and(|settings| settings.unattended) {
+        let message = DeferResumeRequest {
+            session: session.session.clone(),
+            announce: true,
+            ..Default::default()
+        };
+        node.submit(message, &change(false, None)).await?;
+    }
     Box::pin(prepare(runner, probing, schedule)).await?;
     runner.report("switch the primary off now");
     let (mut poller, mut last) = (runner.poller(limit), None);
@@ -263,6 +277,7 @@ async fn defer_if_due(connection: &Connection, session: &Session) -> Result<bool
         request_id: node.request_id(&change(false, None)).to_string(),
         session: session.session.clone(),
         validate_only: false,
+        announce: false,
     };
     let request = node.request(message, None);
     write_response(node.session().defer_resume(request).await).map(|_| true)

@@ -116,6 +116,7 @@ impl WitnessVerifier {
                 return Err("replication degraded without the witness's grant or an override");
             }
             (Kind::Promoted, _) => self.verify_promotion(row)?,
+            (Kind::NodesChanged, _) => self.verify_reinstatement(row)?,
             _ => {}
         }
         Ok(())
@@ -175,6 +176,19 @@ impl WitnessVerifier {
         }
         witness.last = Some(record.clone());
         Ok(())
+    }
+
+    fn verify_reinstatement(&self, row: &Row) -> Result<(), &'static str> {
+        let Some(order) = detail::standing_order(row) else {
+            return Ok(());
+        };
+        let is_in_force = self.current.as_ref().map_or(!self.is_known, |witness| {
+            witness.key == order.key && witness.settings.as_ref().is_none_or(|known| known == order)
+        });
+        match order.unattended && is_in_force && is_approved(row, &order.act()) {
+            true => Ok(()),
+            false => Err("no standing order in force allows its reinstatement"),
+        }
     }
 
     fn verify_promotion(&mut self, row: &Row) -> Result<(), &'static str> {

@@ -25,6 +25,7 @@ fn standing_order() -> Settings {
         key: signer().key(),
         address: "witness.example:7400".to_owned(),
         mode: WitnessMode::Automatic,
+        unattended: false,
     }
 }
 
@@ -170,6 +171,7 @@ fn old_primary_that_degraded_despite_the_grant_withdraws_the_claim_of_no_loss() 
 
     let mut reinstated = row(50, Kind::NodesChanged, None);
     reinstated.facts = Some(Box::new(Facts::Reinstatement {
+        standing_order: None,
         epoch: 3,
         records: 2,
         head: drill.dropped[1].hash(),

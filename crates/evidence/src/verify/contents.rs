@@ -275,7 +275,9 @@ impl Contents {
         let reasons = sealed.gap_accepted.iter();
         self.notes
             .extend(reasons.map(|why| format!("{label}: {why}")));
-        if matches!(sealed.ending, Some(Ending::Forced(_))) && sealed.evidence.is_none() {
+        if matches!(sealed.ending, Some(Ending::Forced(_) | Ending::Lost))
+            && sealed.evidence.is_none()
+        {
             let note = "Suspensions that were made on the branch are unknown.";
             self.notes.push(note.to_owned());
         }

@@ -317,7 +317,7 @@ impl Assessment {
                 match self.facts.plan().and_then(Plan::ending) {
                     Some(Ending::Missed) => ("fail", "Missed"),
                     Some(Ending::Cancelled) => ("fail", "Cancelled"),
-                    Some(Ending::Forced(_)) => ("fail", "Abandoned"),
+                    Some(Ending::Forced(_) | Ending::Lost) => ("fail", "Abandoned"),
                     None => ("fail", "Not completed"),
                 }
             }

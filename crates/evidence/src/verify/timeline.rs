@@ -3,7 +3,7 @@
 use crate::bundle::{BundleSubject, ClusterFacts, Extract};
 use domain::UnixMs;
 use domain::audit::{Kind, Row};
-use domain::schedule::session::Ending;
+use domain::schedule::session::Plan;
 
 use super::extracts::{AuditSummary, milestone};
 use crate::detail::{is_shadow_step, new_primary, served_until};
@@ -83,7 +83,7 @@ impl Timeline {
         let mut swapped = false;
         let plan = facts.plan();
         let is_unplanned = plan.is_some_and(|plan| plan.unplanned.is_some());
-        let is_forced = plan.is_some_and(|plan| matches!(plan.ending(), Some(Ending::Forced(_))));
+        let is_forced = plan.is_some_and(Plan::ended_without_secondary);
         for (extract, row) in &rows {
             use CentreState::{Branch, Closed, Paused, Primary, Standby, Unreachable};
             let on_branch = *extract == Extract::Branch;

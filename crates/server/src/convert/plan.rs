@@ -22,6 +22,7 @@ pub(crate) fn stage(phase: Phase) -> operator::PlanStage {
 fn ending(ending: Ending) -> &'static str {
     match ending {
         Ending::Missed => "missed",
+        Ending::Lost => "lost",
         Ending::Cancelled => "cancelled",
         Ending::Forced(Fencing::Hook) => "fenced",
         Ending::Forced(Fencing::SplitBrainAccepted) => "split-brain",

@@ -18,6 +18,7 @@ pub fn settings(settings: &Settings) -> operator::WitnessSettings {
         key: settings.key.to_string(),
         address: settings.address.clone(),
         mode: mode.into(),
+        unattended: settings.unattended,
     }
 }
 
@@ -41,6 +42,7 @@ pub fn read_settings(message: &operator::WitnessSettings) -> Result<Settings, Re
         key,
         address: message.address.clone(),
         mode,
+        unattended: message.unattended,
     })
 }
 
@@ -50,7 +52,9 @@ pub fn command(change: &Change, current: Option<&Settings>) -> String {
     let action = match change {
         Change::Remove(_) => "remove".to_owned(),
         Change::Override(_) => "override".to_owned(),
-        Change::Set(Settings { key, address, mode }) => {
+        Change::Set(Settings {
+            key, address, mode, ..
+        }) => {
             let mode = mode.name();
             let flags = format!("--address {address} --key {key} --mode {mode}");
             match current {
@@ -80,6 +84,7 @@ mod tests {
             key: WitnessKey([key; 32]),
             address: "witness.example.net:7450".to_owned(),
             mode,
+            unattended: false,
         }
     }
 

@@ -15,6 +15,11 @@ const IDLE_CHECK_EVERY: Duration = Duration::from_secs(1);
 
 /// Runs for as long as the node does. Calls `on_decision` just before it starts a new main line.
 pub async fn run(coordinator: Coordinator<'_>, on_decision: impl Fn(&Decision)) {
+    let reinstater = Box::pin(super::reinstater::run(coordinator.node));
+    futures::future::join(reinstater, promote(coordinator, on_decision)).await;
+}
+
+async fn promote(coordinator: Coordinator<'_>, on_decision: impl Fn(&Decision)) {
     let node = coordinator.node;
     let mut observer = Observer::default();
     let mut last_refusal = String::new();

@@ -8,7 +8,8 @@ use std::collections::BTreeSet;
 
 use consensus::Node;
 use consensus::cluster::failover::dropped::{FoundTail, removals};
-use domain::audit::Row;
+use consensus::cluster::monitor::facts::HostFacts;
+use domain::audit::{Kind, Row, Verdict};
 use domain::topology::centre::Centres;
 use domain::topology::centre::nodes::{Change, DroppedTail};
 use domain::topology::cluster;
@@ -17,6 +18,10 @@ use domain::{CentreName, NodeId, Rejection, State};
 use super::{join_ids, rejected};
 use crate::config::address::HostPort;
 use crate::convert::status::Refusal;
+use crate::health::certificates::expired_anchors;
+
+/// The number of dropped records that are read at once.
+const PAGE: usize = 4096;
 
 /// The plan for reinstating an old primary, as shown to the operators.
 pub struct Reinstatement {
@@ -29,6 +34,8 @@ pub struct Reinstatement {
     pub kept_at: Vec<NodeId>,
     /// The first audit records of the entries in `found`.
     pub records: Vec<Row>,
+    /// Whether the old primary had acknowledged any of them, if a witnessed promotion shows that.
+    pub acknowledged: Option<bool>,
 }
 
 pub(crate) fn centres<'a>(node: &Node, state: &'a State) -> Result<&'a Centres, Refusal> {
@@ -205,8 +212,10 @@ pub async fn assess_reinstatement(
         moved: None,
     };
     hold_removals(node, state, &change).await?;
+    check_returning(node, state, &change)?;
     Ok(Reinstatement {
         add: change.add,
+        acknowledged: was_acknowledged(node, state, &found).await?,
         found,
         kept_at,
         records,
@@ -244,4 +253,76 @@ fn lost_nodes(
         problems.join("; "),
         join_ids(&lost, ",")
     )))
+}
+
+/// Under the witness's grant, the old primary acknowledged a dropped write only if it degraded
+/// anyway, as after an override, or if the secondary had lost a protected entry.
+async fn was_acknowledged(
+    node: &Node,
+    state: &State,
+    found: &FoundTail,
+) -> Result<Option<bool>, Refusal> {
+    let (tail, order) = (&found.tail, state.promotion_order());
+    let Some(order) = order.filter(|one| one.claim.is_some() && one.terms.epoch == tail.epoch + 1)
+    else {
+        return Ok(None);
+    };
+    let mut is_lost = found.protected > Some(order.terms.boundary);
+    for from in (tail.from..tail.head.sequence).step_by(PAGE) {
+        let rows = node.dropped_tails().kept_tail(tail, from, PAGE).await;
+        let mut rows = rows.map_err(not_reinstated)?.into_iter();
+        is_lost |=
+            rows.any(|row| row.kind == Kind::ProtectionDegraded && row.verdict == Verdict::Done);
+    }
+    Ok((is_lost || tail.lost.is_empty()).then_some(is_lost))
+}
+
+/// Refuses to wipe a retired node that could not run afterwards.
+///
+/// # Errors
+/// `NOT_REINSTATED`, with each node's problem.
+pub fn check_returning(node: &Node, state: &State, change: &Change) -> Result<(), Refusal> {
+    let retired = centres(node, state)?.retired.keys();
+    let returning = retired.filter(|old| {
+        change
+            .add
+            .iter()
+            .any(|new| new.id == old.next_incarnation())
+    });
+    let problems: Vec<String> = returning
+        .filter_map(|id| returning_problem(node, state, *id))
+        .collect();
+    match problems.is_empty() {
+        true => Ok(()),
+        false => Err(not_reinstated(problems.join("; "))),
+    }
+}
+
+/// Returns why a retired node could not run on this main line, by its latest report. To respond, it
+/// has already shown a valid peer certificate.
+pub(crate) fn returning_problem(node: &Node, state: &State, id: NodeId) -> Option<String> {
+    let report = node.monitor().recent_report(id)?;
+    let facts = HostFacts::read(report.facts?);
+    let mut needed = state
+        .keys()
+        .filter(|key| key.needed() && !facts.key_proofs.is_empty());
+    let missing = needed.find(|key| !facts.key_proofs.contains(&key.reference().code));
+    let wrapping = facts
+        .key_wrapping
+        .as_ref()
+        .filter(|one| !one.problem.is_empty());
+    let problem = if let Some(key) = missing {
+        format!(
+            "lacks key {}: copy the key file from a node of the primary",
+            key.id
+        )
+    } else if let Some(wrapping) = wrapping {
+        format!("cannot unwrap its key file: {}", wrapping.problem)
+    } else if report.rules < state.header().rules_version {
+        format!("runs version {}: upgrade it", report.version)
+    } else {
+        let (file, _) = expired_anchors(&facts.certificates, node.base_time()).next()?;
+        format!("trusts only expired certificates in {file}: replace them")
+    };
+    Some(format!("node {id} {problem}"))
 }

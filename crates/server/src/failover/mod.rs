@@ -14,6 +14,7 @@ mod fence;
 mod freeze;
 pub mod membership;
 mod promotion;
+mod reinstater;
 mod terms;
 pub(crate) mod verify;
 

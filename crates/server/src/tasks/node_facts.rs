@@ -36,6 +36,12 @@ pub(crate) async fn run(
             disk: disk_space,
             certificates,
             key_problem: edge.keys().problem(),
+            key_proofs: edge
+                .keyring()
+                .proofs(edge.node().cluster())
+                .iter()
+                .map(|proof| proof.code)
+                .collect(),
             key_wrapping: edge.keys().wrapping(),
             fence_hook,
         });

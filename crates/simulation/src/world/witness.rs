@@ -27,6 +27,7 @@ pub(crate) fn settings(disks_lost: u8, mode: WitnessMode) -> Option<Settings> {
         key: signer(disks_lost)?.key(),
         address: format!("{}:{}", host(WITNESS), port(disks_lost)),
         mode,
+        unattended: mode == WitnessMode::Automatic,
     })
 }
 

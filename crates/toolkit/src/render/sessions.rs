@@ -25,6 +25,7 @@ pub fn stage_text(session: &Session) -> String {
         "missed" => "missed",
         "cancelled" => "cancelled",
         "fenced" => "abandoned (secondary fenced)",
+        "lost" => "abandoned (the secondary was lost)",
         "split-brain" => "abandoned (split brain accepted)",
         _ => wire::stage(session.stage),
     };

@@ -178,6 +178,7 @@ async fn always_open_service_resumes_after_an_unopened_drill_but_not_while_defer
     let stopped = local("2023-06-10 22:00");
     cluster.until(stopped.plus(20_000)).await;
     let message = DeferResumeRequest {
+        announce: false,
         request_id: cluster.id(),
         session: S2.to_owned(),
         validate_only: false,

@@ -154,6 +154,7 @@ fn require_dialable(address: &HostPort) -> Result<(), Failure> {
         key: WitnessKey([0; 32]),
         address: address.to_string(),
         mode: WitnessMode::Manual,
+        unattended: false,
     };
     let problem = settings.problem(true, Mode::Sync);
     problem.map_or(Ok(()), |problem| Err(Failure::usage(problem)))

@@ -2,7 +2,7 @@
 //! problems with its key file or fencing program. The code that reads a report decides when to
 //! warn.
 
-use domain::UnixMs;
+use domain::{Digest, UnixMs};
 use proto::operator::v1::KeyWrapping;
 use proto::peer::v1 as peer;
 
@@ -50,6 +50,8 @@ pub struct HostFacts {
     pub certificates: Vec<CertificateExpiry>,
     /// The problem with the node's key file, if any.
     pub key_problem: Option<String>,
+    /// The fingerprint of each key in the key file; empty if unknown.
+    pub key_proofs: Vec<Digest>,
     /// The state of the node's key file, if it is wrapped.
     pub key_wrapping: Option<KeyWrapping>,
     /// The state of the program that stops the other centre in a promotion.
@@ -74,6 +76,11 @@ impl HostFacts {
                 .collect(),
             key_problem: Some(message.key_problem).filter(|problem| !problem.is_empty()),
             key_wrapping: message.key_wrapping,
+            key_proofs: message
+                .key_proofs
+                .iter()
+                .filter_map(|code| code.as_ref().try_into().ok().map(Digest))
+                .collect(),
             fence_hook: match (message.fence_hook, message.fence_hook_problem) {
                 (false, _) => FenceHook::None,
                 (true, problem) if problem.is_empty() => FenceHook::Ok,
@@ -99,6 +106,11 @@ impl HostFacts {
                 .collect(),
             key_problem: self.key_problem.unwrap_or_default(),
             key_wrapping: self.key_wrapping,
+            key_proofs: self
+                .key_proofs
+                .iter()
+                .map(|code| code.0.to_vec().into())
+                .collect(),
             fence_hook,
             fence_hook_problem,
         }
@@ -135,6 +147,7 @@ mod tests {
             }],
             key_problem: Some("gone".to_owned()),
             key_wrapping: Some(KeyWrapping::default()),
+            key_proofs: vec![Digest::ZERO],
             fence_hook: FenceHook::Problem("gone too".to_owned()),
         };
         assert_eq!(HostFacts::read(facts.clone().message()), facts);

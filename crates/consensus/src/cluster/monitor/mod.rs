@@ -64,7 +64,8 @@ impl PeerMonitor {
     }
 
     /// A peer's latest status report, unless it is older than `STATUS_AGE_MAX`.
-    pub(crate) fn recent_report(&self, node: NodeId) -> Option<peer::GetNodeStatusResponse> {
+    #[must_use]
+    pub fn recent_report(&self, node: NodeId) -> Option<peer::GetNodeStatusResponse> {
         let (ago, status) = self.statuses.latest(node)?;
         (ago <= STATUS_AGE_MAX).then_some(status)
     }

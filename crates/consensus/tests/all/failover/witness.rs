@@ -103,6 +103,7 @@ async fn witnessed(degrade_after_ms: u64) -> (Cluster, Site) {
             key: KEY,
             address: site.address.clone(),
             mode: WitnessMode::Automatic,
+            unattended: false,
         },
         by: BTreeMap::new(),
     }));

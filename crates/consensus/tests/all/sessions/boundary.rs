@@ -29,6 +29,7 @@ fn evening_session() -> Session {
         not_enrolled_text: None,
         not_enrolled_text_zh_hant: None,
         initiation: Initiation::Allow,
+        role: None,
     }
 }
 

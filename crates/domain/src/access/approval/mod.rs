@@ -269,7 +269,11 @@ impl Act {
             }) => Some(Self::Application(settings.clone(), *new_secret)),
             Command::Witness(command) => match &**command {
                 witness::Command::Change { change, .. } => Some(Self::Witness(change.clone())),
-                witness::Command::Record(..) | witness::Command::WouldHavePromoted { .. } => None,
+                witness::Command::Record(..)
+                | witness::Command::OrderKnown(_)
+                | witness::Command::Reinstate(_)
+                | witness::Command::PauseReinstatement(_)
+                | witness::Command::WouldHavePromoted { .. } => None,
             },
             Command::Removal(removal::Command::Waive { waiver, .. }) => {
                 Some(Self::Waiver(waiver.clone()))

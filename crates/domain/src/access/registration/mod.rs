@@ -365,6 +365,7 @@ fn is_grantable(command: &AnyCommand) -> bool {
             | session::Command::Close { .. }
             | session::Command::OpenShadow { .. }
             | session::Command::CancelShadow { .. }
+            | session::Command::AnnouncePrimaryOff { .. }
             | session::Command::DeferResume { .. } => true,
             // Only a person may resolve must-repeat items or accept a gap in the audit trail.
             session::Command::RollOver {
@@ -380,6 +381,8 @@ fn is_grantable(command: &AnyCommand) -> bool {
             | session::Command::Start { .. }
             | session::Command::Abandon { .. }
             | session::Command::Miss { .. }
+            | session::Command::Skip { .. }
+            | session::Command::AbandonLost { .. }
             | session::Command::Resume { .. }
             | session::Command::AnswerHolds { .. } => false,
         },

@@ -82,7 +82,10 @@ fn session(session: &Session, zone: &Zone) -> Value {
     if let Some(title) = &session.title {
         set(&mut table, "title", title.as_str());
     }
-    set(&mut table, "centre", session.centre.as_str());
+    match session.role {
+        Some(role) => set(&mut table, "role", role.keyword()),
+        None => set(&mut table, "centre", session.centre.as_str()),
+    }
     set(&mut table, "opens", zone.time_of(session.opens));
     set(&mut table, "closes", zone.time_of(session.closes));
     if session.is_overnight(zone) {

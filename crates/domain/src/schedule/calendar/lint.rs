@@ -356,7 +356,23 @@ pub fn lint_for_cluster(state: &State, calendar: &Calendar, now: UnixMs) -> Vec<
     // Skip sessions that have started: they cannot move.
     let upcoming = calendar.timetable.iter();
     let upcoming = upcoming.filter(|one| one.closes > now && state.plan(&one.id).is_none());
-    let upcoming: Vec<&Session> = upcoming.collect();
+    let is_displaced =
+        |one: &&Session| calendar.displaced.contains(&one.id) && one.centre == centres.primary.name;
+    let (displaced, mut upcoming): (Vec<&Session>, Vec<&Session>) =
+        upcoming.partition(is_displaced);
+    findings.extend(join_ids(displaced.iter().map(|one| &one.id)).map(|ids| {
+        let what = format!(
+            "{ids}: will be skipped, because its centre has become the primary; in the timetable, \
+             replace centre with role = \"secondary\""
+        );
+        Finding::new(Severity::Warning, "SESSION_DISPLACED", what)
+    }));
+    findings.extend(
+        upcoming
+            .iter()
+            .filter_map(|one| lacks_secondary(state, one, now)),
+    );
+    upcoming.retain(|one| one.role.is_none());
     // Warn that the primary has moved only for the calendar in force, not for a proposed one.
     let roles_swapped = centres.timetable_of.is_some() && *calendar == *state.calendar;
     for centre in centres.all() {
@@ -376,6 +392,23 @@ pub fn lint_for_cluster(state: &State, calendar: &Calendar, now: UnixMs) -> Vec<
     }
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
     findings
+}
+
+/// Reports a session of the next 24 hours whose centre, the secondary, is not responding.
+fn lacks_secondary(state: &State, session: &Session, now: UnixMs) -> Option<Finding> {
+    state.header.protection.degraded_since?;
+    let (id, centre) = (&session.id, &session.centre);
+    (*centre != state.primary()?.name && session.opens.since(now) < 24 * 3_600_000).then_some(())?;
+    let is_skipped = match state.nodes_of(centre).next() {
+        Some(_) => crate::schedule::session::unattended::may_skip(state, session),
+        None => session.role.is_some().then_some(true)?,
+    };
+    let outcome = match is_skipped {
+        true => "it will be skipped",
+        false => "no centre will serve during it",
+    };
+    let what = format!("{id}: unless {centre} is back by then, {outcome}");
+    Some(Finding::new(Severity::Warning, "SECONDARY_MISSING", what))
 }
 
 /// Joins the session ids into a truncated list. Returns `None` if there are none.

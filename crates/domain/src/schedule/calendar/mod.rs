@@ -16,6 +16,7 @@ mod file;
 mod interrupted;
 mod link;
 mod lint;
+mod role;
 mod session;
 mod set;
 mod timetable;
@@ -28,6 +29,7 @@ pub use day::{DateTimeError, Day, TimeOfDay, Weekday};
 pub use interrupted::interrupts_business;
 pub use link::{LINKS_MAX, Link, URL_BYTES_MAX, Url};
 pub use lint::{Finding, Severity, lint_for_cluster};
+pub use role::Role;
 pub use session::{Initiation, Purpose, Session, SessionChange};
 pub use set::calendar_refusals;
 pub(crate) use set::set;
@@ -84,6 +86,10 @@ pub struct Calendar {
     /// command, and is always false in the stored calendar.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub roles_undecided: bool,
+    /// The tests and drills that were scheduled at the secondary, whose centre has since become the
+    /// primary. They are skipped while it is.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub displaced: BTreeSet<SessionId>,
 }
 
 impl Calendar {
@@ -112,6 +118,7 @@ impl Calendar {
             always_open,
             reopen: false,
             roles_undecided: false,
+            displaced: BTreeSet::new(),
         };
         calendar.weekend_rules = calendar.has_weekend_rule();
         calendar

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Day, Zone};
+use super::{Day, Role, Zone};
 use crate::UnixMs;
 use crate::primitives::id::{CentreName, SessionId};
 
@@ -52,6 +52,9 @@ pub struct Session {
     pub id: SessionId,
     /// The centre that serves.
     pub centre: CentreName,
+    /// Set if the timetable names a role, so that `centre` follows that role.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub role: Option<Role>,
     /// The local day on which the session opens. If a weekly session is split into parts, every
     /// part has the day on which the whole session opens.
     pub day: Day,
@@ -99,6 +102,7 @@ impl Session {
         Self {
             id,
             centre,
+            role: None,
             day,
             opens: window.start,
             closes: window.end,

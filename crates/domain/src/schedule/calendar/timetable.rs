@@ -21,7 +21,7 @@
 //!
 //! [[day.session]]
 //! id = "S1-2023-06-10"
-//! centre = "east"
+//! centre = "east"                        # or: role = "primary", "secondary"
 //! opens = "18:00"
 //! closes = "20:00"
 //! purpose = "connectivity-test"          # or "business", "drill"
@@ -45,7 +45,7 @@ use super::day::{Day, TimeOfDay, Weekday};
 use super::link::{self, Link};
 use super::session::{Initiation, Purpose, Session};
 use super::weekly::WeeklyRule;
-use super::{Calendar, SESSIONS_MAX, Zone};
+use super::{Calendar, Role, SESSIONS_MAX, Zone};
 use crate::UnixMs;
 
 /// Maximum length of a user-facing text, in bytes. Such a text must fit in a gRPC status.
@@ -225,7 +225,19 @@ fn session(
 ) -> Option<Session> {
     let mut fields = FieldReader::new(at, table, problems);
     let id = fields.parsed("id", Presence::Required);
-    let centre = fields.parsed("centre", Presence::Required);
+    let role = fields.word(
+        "role",
+        &[Role::Primary, Role::Secondary].map(|one| (one.keyword(), one)),
+    );
+    let centre = match table.contains_key("role") {
+        false => fields.parsed("centre", Presence::Required),
+        true => {
+            if fields.value("centre", Presence::Optional).is_some() {
+                fields.report("role", "replaces centre; remove one of them");
+            }
+            role.and_then(|role| role.keyword().parse().ok())
+        }
+    };
     let opens: Option<TimeOfDay> = fields.parsed("opens", Presence::Required);
     let closes: Option<TimeOfDay> = fields.parsed("closes", Presence::Required);
     let overnight = overnight(&mut fields, opens, closes);
@@ -275,6 +287,7 @@ fn session(
     Some(Session {
         id: id?,
         centre: centre?,
+        role,
         day: *day,
         opens: opens?,
         closes: closes?,

@@ -10,6 +10,7 @@ use crate::apply::rules::{V1, V5, V6, needed_if};
 use crate::audit;
 use crate::primitives::digest::Digest;
 use crate::primitives::id::{NodeId, SessionId};
+use crate::topology::witness::WitnessKey;
 
 /// A command that takes a session to the next step of its life cycle.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -137,6 +138,23 @@ pub enum Command {
         /// The operator's reason.
         reason: String,
     },
+    /// Announces that the primary will be off for the session, which forbids skipping and takeover.
+    AnnouncePrimaryOff {
+        /// The session's id.
+        session: SessionId,
+    },
+    /// Records a session as missed, if possible before the primary stops for it. Sent by the leader.
+    Skip {
+        /// The session's id.
+        session: SessionId,
+        /// The witness that has reserved the session for the primary.
+        granted_by: Option<WitnessKey>,
+    },
+    /// Abandons a session after its window, because the secondary is lost. Sent by the leader.
+    AbandonLost {
+        /// The session's id.
+        session: SessionId,
+    },
 }
 
 impl Command {
@@ -188,6 +206,19 @@ impl Command {
             Self::DeferResume { .. } => {
                 declare("DeferResume", audit::Kind::ResumeDeferred, V5, Nothing).plain()
             }
+            Self::AnnouncePrimaryOff { .. } => declare(
+                "AnnouncePrimaryOff",
+                audit::Kind::PrimaryOffAnnounced,
+                V6,
+                Nothing,
+            )
+            .plain(),
+            Self::Skip { .. } => {
+                declare("SkipSession", audit::Kind::SessionMissed, V6, Nothing).plain()
+            }
+            Self::AbandonLost { .. } => {
+                declare("AbandonLost", audit::Kind::SessionAbandoned, V6, Nothing).plain()
+            }
             Self::Miss { .. } => {
                 declare("MissSession", audit::Kind::SessionMissed, V5, Nothing).plain()
             }
@@ -213,6 +244,9 @@ impl Command {
             | Self::OpenShadow { session, .. }
             | Self::CancelShadow { session, .. }
             | Self::Miss { session, .. }
+            | Self::AnnouncePrimaryOff { session }
+            | Self::Skip { session, .. }
+            | Self::AbandonLost { session }
             | Self::Resume { session, .. }
             | Self::DeferResume { session }
             | Self::AnswerHolds { session, .. } => session,

@@ -15,6 +15,7 @@ mod reschedule;
 pub mod resume;
 mod rollover;
 pub mod shadow;
+pub mod unattended;
 pub mod unplanned;
 
 pub(crate) use agreed::operator;
@@ -139,6 +140,12 @@ impl Plan {
         self.sealed.as_ref()?.ending
     }
 
+    /// Whether the primary resumed while the secondary could not be reached.
+    #[must_use]
+    pub fn ended_without_secondary(&self) -> bool {
+        matches!(self.ending(), Some(Ending::Forced(_) | Ending::Lost))
+    }
+
     /// Whether this session at the secondary was missed or abandoned before the main line opened
     /// it.
     #[must_use]
@@ -250,7 +257,7 @@ pub enum Fencing {
 /// The way in which a session ended, other than by rollover or an ordinary abandonment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Ending {
-    /// Nobody opened the session, and the secondary's nodes promised never to open it.
+    /// Nobody opened the session, and the secondary's promises or the witness rule that out.
     Missed,
     /// Operators abandoned the session while the secondary was unreachable, so that the primary
     /// could serve again.
@@ -258,6 +265,8 @@ pub enum Ending {
     /// The session was a shadow drill (a branch that does not pause the main line), and was
     /// cancelled.
     Cancelled,
+    /// The secondary was lost, and the primary resumed after the window under the standing order.
+    Lost,
 }
 
 /// The approvals collected for a session operation.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::agreed::{approve, approved, authorise, operator, operator_or_node};
 use super::rollover::{abandon, answer_holds, refuse_unrecorded_codes, roll_over};
 use super::unplanned::{self, BoundaryOutcome};
-use super::{Act, Boundary, Command, Fencing, PLANS_MAX, Phase, Plan, resume, shadow};
+use super::{Act, Boundary, Command, Fencing, PLANS_MAX, Phase, Plan, resume, shadow, unattended};
 use crate::access::approval;
 use crate::access::script::{self, ScriptOperation};
 use crate::apply::envelope::Actor;
@@ -75,6 +75,12 @@ pub(crate) fn apply(
         }
         Command::DeferResume { session } => resume::defer(state, context, session),
         Command::Miss { session, refused } => resume::miss(state, context, session, refused),
+        Command::AnnouncePrimaryOff { session } => unattended::announce(state, context, session),
+        Command::Skip {
+            session,
+            granted_by,
+        } => unattended::skip(state, context, session, *granted_by),
+        Command::AbandonLost { session } => unattended::abandon_lost(state, context, session),
         Command::Resume {
             session,
             fencing,
@@ -141,6 +147,9 @@ fn with_approvals(state: &State, command: &Command, event: Event) -> Event {
         | Command::CancelShadow { .. }
         | Command::DeferResume { .. }
         | Command::Miss { .. }
+        | Command::AnnouncePrimaryOff { .. }
+        | Command::Skip { .. }
+        | Command::AbandonLost { .. }
         | Command::AnswerHolds { .. } => event,
     }
 }
@@ -162,6 +171,9 @@ fn script_operation(command: &Command) -> Option<ScriptOperation> {
         | Command::CancelShadow { .. }
         | Command::DeferResume { .. }
         | Command::Miss { .. }
+        | Command::AnnouncePrimaryOff { .. }
+        | Command::Skip { .. }
+        | Command::AbandonLost { .. }
         | Command::Resume { .. }
         | Command::AnswerHolds { .. } => None,
     }
@@ -207,6 +219,9 @@ fn detail(command: &Command) -> String {
         | Command::OpenShadow { .. }
         | Command::DeferResume { .. }
         | Command::Miss { .. }
+        | Command::AnnouncePrimaryOff { .. }
+        | Command::Skip { .. }
+        | Command::AbandonLost { .. }
         | Command::AnswerHolds { .. } => session.to_string(),
     }
 }
@@ -524,6 +539,9 @@ fn new_primary_plan(
         return Err(Rejection::CentreNotServing {
             serving: session.centre,
         });
+    }
+    if state.calendar.displaced.contains(id) {
+        return Err(Rejection::NotAllowed);
     }
     Ok(Plan::opening(session, context.now))
 }

@@ -54,6 +54,11 @@ pub(crate) fn reschedule(
     Ok(())
 }
 
+/// Continues the open session under another calendar entry, and logs nobody out.
+pub(super) fn continue_as(state: &mut State, open: Plan, session: Session, now: UnixMs) {
+    PlanUpdate::Continue(Box::new(session)).apply(state, open, now);
+}
+
 enum PlanUpdate {
     /// The open session continues with this calendar entry, possibly under another id.
     Continue(Box<Session>),

@@ -129,7 +129,7 @@ pub fn has_promises(state: &State, session: &Session, refused: &[NodeId]) -> boo
         || planted::is(Fault::MissedWithoutPromises)
 }
 
-fn end_unopened(
+pub(super) fn end_unopened(
     state: &mut State,
     context: &Context<'_>,
     session: Session,

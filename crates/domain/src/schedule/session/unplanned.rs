@@ -418,6 +418,9 @@ fn take_over(
     state.approvals.remove(&Act::Open(id.clone()));
     evict_finished_plans(state);
     if let Some(why) = dropped {
+        if state.calendar.displaced.contains(&id) {
+            plan.closed_at = plan.closed_at.or(Some(context.now));
+        }
         end_without_evidence(state, context, plan, why);
         return plan_answer(&id, Phase::Abandoned);
     }

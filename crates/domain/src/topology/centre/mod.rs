@@ -326,12 +326,14 @@ pub(crate) fn move_business_sessions(
     to: &CentreName,
     now: UnixMs,
 ) -> String {
-    let (calendar, changed) = state
+    let (mut calendar, changed) = state
         .calendar
         .moved(from, to, now, SessionsToMove::Business);
+    calendar.follow_roles(state, (from, to), now);
+    state.calendar = Digested::new(calendar);
     if changed == 0 {
         return String::new();
     }
-    state.calendar = Digested::new(calendar);
+
     format!("; entries of the timetable that go with the role: {changed}")
 }

@@ -301,15 +301,7 @@ pub(super) fn change(
     change: &Change,
     reason: &str,
 ) -> Effect {
-    let mut parts = Vec::new();
-    if !change.add.is_empty() {
-        parts.push(format!("add {}", change.added()));
-    }
-    if !change.remove.is_empty() {
-        parts.push(format!("remove {}", join_ids(change.remove.iter())));
-    }
-    parts.extend(change.movement().map(|text| format!("move {text}")));
-    let detail = format!("{}: {}: {reason}", change.centre, parts.join("; "));
+    let detail = describe(change, reason);
     let event = Event::new(Kind::ActApproved).detail(format!("centre.nodes: {detail}"));
     let checked = cluster::may_set(state, context)
         .and_then(|()| validate_reason(reason))
@@ -330,6 +322,32 @@ pub(super) fn change(
     if have < need {
         return effect;
     }
+    let done = execute(state, context, change, reason, None);
+    effect.events.push(done.approved(counted.act));
+    effect
+}
+
+fn describe(change: &Change, reason: &str) -> String {
+    let mut parts = Vec::new();
+    if !change.add.is_empty() {
+        parts.push(format!("add {}", change.added()));
+    }
+    if !change.remove.is_empty() {
+        parts.push(format!("remove {}", join_ids(change.remove.iter())));
+    }
+    parts.extend(change.movement().map(|text| format!("move {text}")));
+    format!("{}: {}: {reason}", change.centre, parts.join("; "))
+}
+
+/// Applies an authorised change, and returns its audit event.
+pub(crate) fn execute(
+    state: &mut State,
+    context: &Context<'_>,
+    change: &Change,
+    reason: &str,
+    standing_order: Option<Box<witness::Settings>>,
+) -> Event {
+    let detail = describe(change, reason);
     let degraded = state.header.protection.degraded_since.is_some();
     if let Some(centres) = state.centres() {
         let centres = centres.after(change, context.at.index, degraded);
@@ -343,17 +361,15 @@ pub(super) fn change(
     let dropped = change.tail.as_ref().map_or_else(String::new, |tail| {
         format!("; dropped, and kept apart: {}", tail.describe())
     });
-    let mut done = Event::new(Kind::NodesChanged)
-        .detail(format!("{detail}{dropped}"))
-        .approved(counted.act);
+    let mut done = Event::new(Kind::NodesChanged).detail(format!("{detail}{dropped}"));
     done.facts = change.tail.as_ref().map(|tail| Facts::Reinstatement {
         epoch: tail.epoch,
         records: tail.records(),
         head: tail.head.hash,
         complete: tail.lost.is_empty(),
+        standing_order,
     });
-    effect.events.push(done);
-    effect
+    done
 }
 
 /// Completes a membership change at the secondary, once its old and new members both have the

@@ -438,7 +438,14 @@ fn apply_promotion(
         let event =
             Event::new(Kind::SessionAbandoned).detail(format!("{id}: {}", session::DROPPED));
         effect.events.push(event);
-        session::end_without_evidence(state, context, plan, session::DROPPED);
+        // Nobody is there to close the drill, and business must not wait for its end.
+        match certificate
+            .standing_order()
+            .is_some_and(|order| order.unattended)
+        {
+            true => session::close_and_abandon(state, context, plan, session::DROPPED),
+            false => session::end_without_evidence(state, context, plan, session::DROPPED),
+        }
     }
     state.header.kept_tokens = keeps_logins.then_some(KeptTokens {
         epoch: state.header.epoch,

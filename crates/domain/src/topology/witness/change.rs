@@ -52,11 +52,18 @@ impl Change {
     #[must_use]
     pub fn arguments(&self) -> Vec<(&'static str, String)> {
         if let Self::Set(settings) = self {
-            return vec![
+            let mut arguments = vec![
                 ("key", settings.key.to_string()),
                 ("address", settings.address.clone()),
                 ("mode", settings.mode.name().to_owned()),
             ];
+            let powers = "skip or end a drill; take over in a drill or switchover; reinstate";
+            arguments.extend(
+                settings
+                    .unattended
+                    .then(|| ("nodes may also", powers.to_owned())),
+            );
+            return arguments;
         }
         let (name, value) = match self.fencing() {
             None => ("override", "no"),
@@ -75,6 +82,8 @@ impl Settings {
             Some("a witness needs two centres".to_owned())
         } else if protection == Mode::Async {
             Some("a witness needs the policy's protection to be sync or strict".to_owned())
+        } else if self.unattended && self.mode != WitnessMode::Automatic {
+            Some("only automatic mode can be unattended".to_owned())
         } else if !can_be_dialled(&self.address) {
             let address = &self.address;
             Some(format!(
@@ -187,13 +196,25 @@ fn appoint(state: &mut State, context: &Context<'_>, settings: &Settings, mut by
         by.clear();
     }
     let settings = settings.clone();
+    let order_pending_at = if settings.unattended {
+        context.at.index
+    } else {
+        0
+    };
     let is_kept = |witness: &&mut Arc<Witnessing>| witness.settings().key == settings.key;
     if let Some(witness) = state.header.witness.as_mut().filter(is_kept) {
-        Arc::make_mut(witness).appointment = Appointment { settings, by };
+        let witness = Arc::make_mut(witness);
+        if witness.settings().unattended != settings.unattended {
+            witness.order_pending_at = order_pending_at;
+        }
+        witness.appointment = Appointment { settings, by };
         return;
     }
     dismiss(state, context);
-    state.header.witness = Some(Arc::new(Witnessing::new(Appointment { settings, by })));
+    state.header.witness = Some(Arc::new(Witnessing {
+        order_pending_at,
+        ..Witnessing::new(Appointment { settings, by })
+    }));
     end_tenure(state);
 }
 

@@ -114,3 +114,19 @@ pub(super) fn observe(
     let event = Event::new(Kind::PromotionObserved).detail(detail);
     Ok(Effect::done(Answer::Nothing, event))
 }
+
+pub(super) fn confirm_order(
+    state: &mut State,
+    context: &Context<'_>,
+    index: u64,
+) -> Result<Effect, Rejection> {
+    let mut witness = witness_for_node(state, context)?;
+    if !(1..=index).contains(&witness.order_pending_at) {
+        return Err(Rejection::AlreadySo);
+    }
+    (witness.order_pending_at, witness.order_known_since) = (0, Some(context.now));
+    state.header.witness = Some(Arc::new(witness));
+    let event =
+        Event::new(Kind::ProtectionConfirmed).detail("the secondary has the standing order");
+    Ok(Effect::done(Answer::Nothing, event))
+}

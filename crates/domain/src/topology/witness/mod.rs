@@ -5,6 +5,7 @@
 
 mod change;
 mod ledger;
+pub mod reinstatement;
 mod roster;
 
 use std::fmt;
@@ -22,7 +23,7 @@ pub use self::roster::{KeyReader, NodeCertificate, Roster};
 use crate::access::approval::{self, Act, ApprovalMap};
 use crate::apply::descriptor::{Descriptor, Removes::Nothing, declare};
 use crate::apply::outcome::Rejection;
-use crate::apply::rules::V5;
+use crate::apply::rules::{V5, V6, needed_if};
 use crate::apply::{Context, Effect};
 use crate::audit::Kind;
 use crate::line::LogId;
@@ -30,7 +31,9 @@ use crate::primitives::digest::Digest;
 use crate::primitives::id::CentreName;
 use crate::primitives::time::UnixMs;
 use crate::schedule::calendar;
+use crate::schedule::session::unattended::is_announced;
 use crate::state::State;
+use crate::topology::centre::nodes;
 
 /// The state machine of the witness itself.
 pub type Arbiter = ::witness::Witness<CentreName>;
@@ -102,6 +105,10 @@ pub struct Settings {
     pub address: String,
     /// Who promotes.
     pub mode: WitnessMode,
+    /// Whether the standing order also lets nodes skip or end a drill, take over in a drill or a
+    /// switchover, and reinstate an old primary. Orders of release 0.3.0 do not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unattended: bool,
 }
 
 impl Settings {
@@ -176,6 +183,12 @@ pub struct Witnessing {
     pub is_overridden: bool,
     /// In observe mode, when the secondary would last have promoted itself.
     pub would_have_promoted: Option<UnixMs>,
+    /// The log index of an unattended order that the secondary is not known to have, or 0.
+    #[serde(default, skip_serializing_if = "crate::access::policy::is_zero")]
+    pub order_pending_at: u64,
+    /// Since when the secondary is known to have that order; `None` if it has had it from the start.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub order_known_since: Option<UnixMs>,
 }
 
 impl Witnessing {
@@ -187,6 +200,8 @@ impl Witnessing {
             settled_at: 0,
             is_overridden: false,
             would_have_promoted: None,
+            order_pending_at: 0,
+            order_known_since: None,
         }
     }
 
@@ -213,7 +228,9 @@ pub enum Blocker {
     #[error("a switchover is in progress")]
     Switchover,
     /// The primary may be switched off on purpose.
-    #[error("a session at the secondary is next, due or not yet rolled over")]
+    #[error(
+        "a session at the secondary is next, due or not yet rolled over, and the primary may be off for it"
+    )]
     Drill,
 }
 
@@ -226,6 +243,8 @@ pub fn blocker(state: &State) -> Option<Blocker> {
         Some(Blocker::Overridden)
     } else if state.header.protection.degraded_since.is_some() {
         Some(Blocker::Degraded)
+    } else if is_unattended(state) {
+        None
     } else if state.centres().is_some_and(|all| all.switch.is_some()) {
         Some(Blocker::Switchover)
     } else {
@@ -234,15 +253,21 @@ pub fn blocker(state: &State) -> Option<Blocker> {
 }
 
 /// Like `blocker`, with the timetable. A drill may switch the primary off once the last session
-/// before it has closed.
+/// before it has closed. Under an unattended order, only an announced drill may.
 #[must_use]
 pub fn blocker_at(state: &State, now: UnixMs) -> Option<Blocker> {
     blocker(state).or_else(|| {
         let primary = &state.primary()?.name;
         let due = calendar::due_session(state, now);
-        let session = due.or_else(|| state.calendar().next_session(now, primary))?;
-        let is_drill = session.centre != *primary && state.plan(&session.id).is_none();
-        is_drill.then_some(Blocker::Drill)
+        let next = due.or_else(|| state.calendar().next_session(now, primary));
+        let next = next.filter(|one| one.centre != *primary && state.plan(&one.id).is_none());
+        let next = next.filter(|one| !is_unattended(state) || is_announced(state, one));
+        let running = state.active_branch().and_then(|id| state.plan(id));
+        let running = running.filter(|plan| {
+            now < plan.session.closes.plus(state.policy.clock_skew_ms)
+                && (plan.unplanned.is_some() || is_announced(state, &plan.session))
+        });
+        (next.is_some() || running.is_some()).then_some(Blocker::Drill)
     })
 }
 
@@ -258,6 +283,21 @@ pub fn standing_order(state: &State) -> Option<Appointment> {
     let is_valid = order.settings.mode == WitnessMode::Automatic
         && approval::require_enough(state, &order.by).is_ok();
     is_valid.then_some(order)
+}
+
+/// Whether the witness's settings have `Settings::unattended`.
+#[must_use]
+pub fn is_unattended(state: &State) -> bool {
+    state
+        .witness()
+        .is_some_and(|witness| witness.settings().unattended)
+}
+
+/// Returns the standing order, if it is an unattended one that the secondary has.
+#[must_use]
+pub fn unattended_order(state: &State) -> Option<Appointment> {
+    (is_unattended(state) && state.witness()?.order_pending_at == 0)
+        .then(|| standing_order(state))?
 }
 
 /// Returns the main line's tenure, or `None` before bootstrap.
@@ -290,8 +330,10 @@ pub(crate) fn end_tenure(state: &mut State) {
 
 /// Updates the witness's state for the first entry of a new epoch, whose log restarts at 0.
 pub(crate) fn begin_epoch(state: &mut State) {
+    state.header.reinstatement_paused = None;
     if let Some(witness) = state.header.witness.as_mut().map(Arc::make_mut) {
         witness.settled_at = 0;
+        witness.order_pending_at = witness.order_pending_at.min(1);
         witness.is_overridden = false;
     }
 }
@@ -315,6 +357,12 @@ pub enum Command {
         /// The time at which the witness would have granted the claim.
         at: UnixMs,
     },
+    /// The leader reports that the secondary has the log up to this index, and so the standing order.
+    OrderKnown(u64),
+    /// The leader reinstates the old primary under the standing order.
+    Reinstate(Box<nodes::Change>),
+    /// An operator or the leader leaves this epoch's reinstatement to two operators, for this reason.
+    PauseReinstatement(String),
 }
 
 impl Command {
@@ -324,14 +372,30 @@ impl Command {
     pub fn waits_for_secondary(&self) -> bool {
         match self {
             Self::Change { change, .. } => change.fencing().is_none(),
-            Self::Record(..) => false,
-            Self::WouldHavePromoted { .. } => true,
+            Self::Record(..) | Self::OrderKnown(_) | Self::Reinstate(_) => false,
+            Self::WouldHavePromoted { .. } | Self::PauseReinstatement(_) => true,
         }
     }
 
     pub(crate) fn descriptor(&self) -> Descriptor<'_> {
         match self {
-            Self::Change { .. } => declare("ChangeWitness", Kind::ActApproved, V5, Nothing).plain(),
+            Self::Change { change, .. } => {
+                let is_new = matches!(change, Change::Set(settings) if settings.unattended);
+                declare(
+                    "ChangeWitness",
+                    Kind::ActApproved,
+                    needed_if(is_new, V6).max(V5),
+                    Nothing,
+                )
+                .plain()
+            }
+            Self::OrderKnown(_) => {
+                declare("ConfirmOrder", Kind::ProtectionConfirmed, V6, Nothing).plain()
+            }
+            Self::Reinstate(_) => declare("Reinstate", Kind::NodesChanged, V6, Nothing).plain(),
+            Self::PauseReinstatement(_) => {
+                declare("PauseReinstatement", Kind::ReinstatementPaused, V6, Nothing).plain()
+            }
             Self::Record(usage, _) => {
                 let kind = match usage {
                     RecordUse::Degrade => Kind::ProtectionDegraded,
@@ -355,6 +419,9 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
         } => change::approve(state, context, change, reason, *is_fenced),
         Command::Record(usage, signed) => ledger::record(state, context, *usage, signed),
         Command::WouldHavePromoted { at } => ledger::observe(state, context, *at),
+        Command::OrderKnown(index) => ledger::confirm_order(state, context, *index),
+        Command::Reinstate(change) => reinstatement::reinstate(state, context, change),
+        Command::PauseReinstatement(reason) => reinstatement::pause(state, context, reason),
     };
     applied.unwrap_or_else(|rejection| {
         Effect::rejected(

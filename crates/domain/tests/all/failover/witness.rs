@@ -26,6 +26,7 @@ fn settings(key: u8, mode: WitnessMode) -> Settings {
         key: WitnessKey([key; 32]),
         address: "witness.example:7443".to_owned(),
         mode,
+        unattended: false,
     }
 }
 

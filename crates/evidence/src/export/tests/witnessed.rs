@@ -26,6 +26,7 @@ fn settings(seed: u8, mode: WitnessMode) -> Settings {
         key: signer(seed).key(),
         address: "witness.example:7400".to_owned(),
         mode,
+        unattended: false,
     }
 }
 

@@ -94,6 +94,7 @@ impl Caller {
                 key: witness.key(),
                 address: witness.address().to_string(),
                 mode: WitnessMode::Manual,
+                unattended: false,
             },
         }
     }

@@ -110,7 +110,14 @@ fn read(state: &State, text: &str) -> Result<Calendar, Vec<calendar::Problem>> {
             what: format!("zone: is missing; add zone = \"{zone}\" as the first line"),
         }]);
     }
-    Ok(Calendar::new(timetable, state.calendar().holidays.clone()))
+    let calendar = Calendar::new(timetable, state.calendar().holidays.clone());
+    Ok(match state.centres() {
+        Some(all) => calendar.with_centres(
+            &all.primary.name,
+            all.secondary.as_ref().map(|one| &one.name),
+        ),
+        None => calendar,
+    })
 }
 
 /// Builds the calendar that the request describes. Parts that it omits keep their current values.
@@ -190,6 +197,10 @@ fn moved(
         let has_ended = matches!(phase, Some(Phase::RolledOver | Phase::Abandoned));
         if has_ended || (Some(&session.id) == open && is_from_primary) {
             session.centre = before.centre.clone();
+        }
+        if session.centre != before.centre {
+            session.role = None;
+            moved.displaced.remove(&session.id);
         }
     }
     Ok(moved)

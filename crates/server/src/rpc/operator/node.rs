@@ -134,6 +134,7 @@ async fn change(
     let (line, state) = edge.router().read_latest(&call).await?;
     membership::check_quorum(edge.node(), &state, &change)?;
     membership::check_new_address(edge.node(), &state, &change).await?;
+    membership::check_returning(edge.node(), &state, &change)?;
     if body.dry_run {
         let validated = domain::topology::centre::may_change_nodes(&state, &change);
         validated.map_err(|rejection| Refusal::rejected(rejection, edge.now(&state)))?;
@@ -194,6 +195,7 @@ async fn assess(
         }),
         records: records.iter().map(crate::rpc::audit::event).collect(),
         record_count: found.tail.records(),
+        acknowledged: plan.acknowledged,
         uncommitted_from: found.uncommitted_from,
         kept_node_ids: plan.kept_at.iter().map(|node| node.0).collect(),
         problems: found

@@ -343,7 +343,7 @@ impl ScheduledDrill {
 fn outcome(plan: &Plan) -> &'static str {
     match plan.ending() {
         Some(Ending::Missed) => "missed",
-        Some(Ending::Forced(_)) => "forced",
+        Some(Ending::Forced(_) | Ending::Lost) => "forced",
         Some(Ending::Cancelled) => "cancelled",
         None if plan.unplanned.is_some() => "opened late",
         None => "opened on time",

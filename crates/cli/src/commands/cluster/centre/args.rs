@@ -71,6 +71,9 @@ pub struct Reinstate {
     /// back, and writes that only they held cannot be listed.
     #[arg(long, value_name = "NUMBER,…", value_delimiter = ',', value_parser = crate::value::node)]
     pub name_dead: Vec<u64>,
+    /// Only stop the automatic reinstatement, to preserve the centre's disks. Needs one operator.
+    #[arg(long, conflicts_with_all = ["name_dead", "out"])]
+    pub pause: bool,
     /// Save the audit records of the lost writes to this JSON file.
     #[arg(long, value_name = "FILE")]
     pub out: Option<std::path::PathBuf>,

@@ -3,13 +3,16 @@
 
 use std::time::{Duration, Instant};
 
-use proto::operator::v1::{AssessReinstatementRequest, NodeStatus};
+use proto::operator::v1::{
+    AssessReinstatementRequest, CentreRole, CentreStatus, ChangeWitnessRequest, NodeStatus,
+    WitnessAction,
+};
 
 use super::args::Reinstate;
 use crate::commands::cluster::format::listed;
 use crate::commands::cluster::node;
-use crate::commands::confirmed;
 use crate::commands::sessions::session::held;
+use crate::commands::{already, confirmed, would};
 use crate::exit::{Exit, Failure};
 use crate::operator::{Operator, read_response};
 use crate::poll::Poller;
@@ -30,6 +33,18 @@ pub(super) async fn run(flags: &Reinstate, output: Output) -> Result<(), Failure
     let operator = Operator::connect(&flags.connection).await?;
     let status = operator.status().await?;
     output.note(&super::topology(&status));
+    if flags.pause {
+        let is_named =
+            |one: &CentreStatus| one.centre == flags.centre && one.role() != CentreRole::Primary;
+        if !status.centres.iter().any(is_named) {
+            let what = format!(
+                "{} is not the former primary; nothing was changed",
+                flags.centre
+            );
+            return Err(Failure::pre_check(what).next("tidemark status"));
+        }
+        return already(&flags.change, pause(&operator, flags, output).await, output);
+    }
     let message = AssessReinstatementRequest {
         centre: flags.centre.clone(),
         dead_node_ids: flags.name_dead.clone(),
@@ -62,11 +77,14 @@ pub(super) async fn run(flags: &Reinstate, output: Output) -> Result<(), Failure
             listed(&lost)
         ));
     }
-    if status.witness.is_some() && (found.record_count > 0 || !lost.is_empty()) {
-        output.note(
-            "look for WitnessChanged in this list: after an override, writes were acknowledged, and \
-             are lost. Without one, a promotion that the witness granted lost no acknowledged write",
-        );
+    match found.acknowledged.filter(|_| found.record_count > 0) {
+        Some(true) => {
+            output.note("the old primary had acknowledged writes in this list; they are lost")
+        }
+        Some(false) => {
+            output.note("no acknowledged write was lost: no caller was told that these succeeded")
+        }
+        None => {}
     }
     let rejoining: Vec<u64> = change.add.iter().map(|node| node.node_id).collect();
     if !flags.change.dry_run {
@@ -94,6 +112,25 @@ pub(super) async fn run(flags: &Reinstate, output: Output) -> Result<(), Failure
         }
     }
     Ok(())
+}
+
+async fn pause(operator: &Operator, flags: &Reinstate, output: Output) -> Result<(), Failure> {
+    let message = ChangeWitnessRequest {
+        action: WitnessAction::PauseReinstatement.into(),
+        reason: flags.change.required_reason()?,
+        ..Default::default()
+    };
+    operator.submit(message, &flags.change).await?;
+    if flags.change.dry_run {
+        return would(output, "pause the automatic reinstatement");
+    }
+    let document = serde_json::json!({"centre": flags.centre, "paused": true});
+    output.data(&document, || {
+        format!(
+            "{} keeps its data until two operators reinstate it",
+            flags.centre
+        )
+    })
 }
 
 /// How far a node has applied its main line: the epoch, and the index.

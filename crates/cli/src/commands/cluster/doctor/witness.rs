@@ -26,18 +26,22 @@ pub(super) fn check(status: &GetStatusResponse, nodes: &[&NodeStatus]) -> Vec<Ch
         checks.push(Check::ok(NAME, found));
     }
     if settings.mode() == WitnessMode::Automatic {
-        checks.push(standing_order(&witness.standing_order_signers));
+        let is_outdated = !settings.unattended && status.rules_version >= domain::apply::rules::V6;
+        checks.push(standing_order(&witness.standing_order_signers, is_outdated));
     }
     checks.extend(shared_host(&settings.address, &status.nodes));
     checks
 }
 
-fn standing_order(signers: &[String]) -> Check {
+fn standing_order(signers: &[String], is_outdated: bool) -> Check {
     const NAME: &str = "standing order";
-    if !signers.is_empty() {
+    if !signers.is_empty() && !is_outdated {
         return Check::ok(NAME, format!("signed by {}", listed(signers)));
     }
-    let found = "none is valid, so the secondary does not promote itself";
+    let found = match signers.is_empty() {
+        true => "none is valid, so the secondary does not promote itself",
+        false => "it covers neither a disaster in a drill or a switchover, nor reinstatement",
+    };
     let next = "two operators run tidemark witness mode automatic --reason TEXT";
     Check::problem(Level::Warning, NAME, found, next)
 }

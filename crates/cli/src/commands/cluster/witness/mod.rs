@@ -3,6 +3,7 @@
 //! The commands read only a node's status, which is available while the primary has stopped.
 
 use domain::access::approval::Act;
+use domain::apply::rules;
 use domain::schedule::session::Fencing;
 use domain::topology::witness::{Change, Settings, WitnessKey, WitnessMode};
 use proto::operator::v1::{CentreRole, ChangeWitnessRequest, GetStatusResponse, WitnessAction};
@@ -42,6 +43,7 @@ pub async fn run(flags: Witness, output: Output) -> Result<(), Failure> {
                 key: flags.key,
                 address: flags.address.to_string(),
                 mode: flags.mode.into(),
+                unattended: false,
             });
             (intent, flags.connection, flags.change)
         }
@@ -75,16 +77,25 @@ impl Intent {
     fn into_change(self, current: Option<Settings>) -> Result<Change, Failure> {
         match (self, current) {
             (Self::Complete(change), _) => Ok(change),
-            (Self::Add(new), Some(old)) if new != old => Err(Failure::pre_check(format!(
-                "the cluster already has a witness, at {} in {} mode; nothing was changed",
-                old.address,
-                old.mode.name()
-            ))
-            .next("use tidemark witness replace, or tidemark witness mode")),
+            (Self::Add(new), Some(old))
+                if (new.key, &new.address, new.mode) != (old.key, &old.address, old.mode) =>
+            {
+                Err(Failure::pre_check(format!(
+                    "the cluster already has a witness, at {} in {} mode; nothing was changed",
+                    old.address,
+                    old.mode.name()
+                ))
+                .next("use tidemark witness replace, or tidemark witness mode"))
+            }
             (Self::Add(new), _) => Ok(Change::Set(new)),
             (Self::Replace(key, address, mode), Some(old)) => {
                 let mode = mode.unwrap_or(old.mode);
-                Ok(Change::Set(Settings { key, address, mode }))
+                Ok(Change::Set(Settings {
+                    key,
+                    address,
+                    mode,
+                    ..old
+                }))
             }
             (Self::Mode(mode), Some(old)) => Ok(Change::Set(Settings { mode, ..old })),
             (Self::Replace(..) | Self::Mode(_), None) => Err(Failure::pre_check(
@@ -126,7 +137,11 @@ async fn submit(
         .as_ref()
         .map(server::convert::witness::read_settings);
     let current = current.transpose().map_err(|_| malformed("witness"))?;
-    let change = intent.into_change(current)?;
+    let mut change = intent.into_change(current)?;
+    if let Change::Set(settings) = &mut change {
+        settings.unattended =
+            settings.mode == WitnessMode::Automatic && status.rules_version >= rules::V6;
+    }
     let (action, settings) = match &change {
         Change::Set(settings) => (WitnessAction::Set, Some(settings)),
         Change::Remove(_) => (WitnessAction::Remove, None),
@@ -168,6 +183,7 @@ mod tests {
             key: WitnessKey([key; 32]),
             address: format!("witness-{key}:7450"),
             mode,
+            unattended: false,
         }
     }
 

@@ -56,6 +56,10 @@ pub struct Approve {
     /// The operation to approve.
     #[arg(long, value_enum, default_value_t)]
     pub act: ApprovedOperation,
+    /// Announce that the primary will be switched off for this session. Until the session ends, it is
+    /// not skipped, and the secondary does not promote itself.
+    #[arg(long, conflicts_with = "act")]
+    pub primary_off: bool,
     #[command(flatten)]
     pub connection: Connection,
     #[command(flatten)]

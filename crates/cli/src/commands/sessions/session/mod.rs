@@ -2,8 +2,8 @@
 //! the session id as confirmation.
 
 use proto::operator::v1::{
-    ApprovePlanRequest, CentreRole, CloseSessionRequest, OpenSessionRequest, PlanAct, PlanStage,
-    SessionEntry,
+    ApprovePlanRequest, CentreRole, CloseSessionRequest, DeferResumeRequest, OpenSessionRequest,
+    PlanAct, PlanStage, SessionEntry,
 };
 
 use self::args::{Approve, ApprovedOperation, Close, List, Open, Session};
@@ -132,6 +132,14 @@ async fn approve(flags: &Approve, output: Output) -> Result<(), Failure> {
     let answer = node
         .approve(message, (&signed, &seen), &flags.change, output)
         .await?;
+    if flags.primary_off {
+        let message = DeferResumeRequest {
+            session: flags.session.clone(),
+            announce: true,
+            ..Default::default()
+        };
+        node.submit(message, &flags.change).await?;
+    }
     if flags.change.dry_run {
         return would(output, &format!("approve the plan of {}", flags.session));
     }

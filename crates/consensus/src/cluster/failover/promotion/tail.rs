@@ -6,6 +6,7 @@ use domain::apply::planted::{self, Fault};
 use domain::schedule::session::unplanned::{UNCOMMITTED_LISTED_MAX, UncommittedChange};
 use domain::state::State;
 use domain::topology::protection::Mode;
+use domain::topology::witness::is_unattended;
 use domain::{Digest, LineId, LineRef, LogId, audit};
 use openraft::EntryPayload;
 
@@ -29,7 +30,7 @@ pub(crate) struct ReplayedLog {
     pub(crate) rows: Vec<audit::Row>,
     /// The weakest replication mode since the last entry that is known to be committed.
     pub(crate) mode: Mode,
-    /// Whether the witness and its tenure are the same since that entry, without a switchover.
+    /// Whether the witness and its tenure are the same since that entry.
     pub(crate) is_witness_settled: bool,
 }
 
@@ -198,7 +199,9 @@ fn replay_any(shared: &Shared) -> Result<ReplayedLog, Error> {
     // stronger one.
     let mut mode = state.policy().protection;
     let witness_of = |state: &State| {
-        let is_settled = state.centres()?.switch.is_none();
+        // Until a switchover is done, writes wait for the secondary as usual. The entry that completes
+        // it needs a majority there, and begins another tenure.
+        let is_settled = state.centres()?.switch.is_none() || is_unattended(state);
         is_settled.then_some((
             state.witness()?.settings().key,
             state.header().tenure_generation,

@@ -5,11 +5,12 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use domain::primitives::encoding;
+use domain::schedule::session::unattended;
 use domain::topology::witness::{
     self, Grant, KeyReader, Operation, Position, Refusal, Request, Roster, Settings, SignedRecord,
     Tenure, WitnessKey,
 };
-use domain::{CentreName, ClusterId};
+use domain::{CentreName, ClusterId, SessionId, State};
 use proto::peer::v1 as peer;
 use proto::peer::v1::witness_service_client::WitnessServiceClient;
 use tonic::transport::Channel;
@@ -82,6 +83,25 @@ impl WitnessClient {
         let channel = self.local.peers().witness_channel(settings)?;
         let reply = self.exchange(channel, settings, (&tenure.primary, &read), None, true);
         Ok(reply.await?.0)
+    }
+
+    /// Reserves a session for this node's centre, at the witness that `state` names. Returns that
+    /// witness, or the reason why it gave no grant.
+    pub(crate) async fn reserve(
+        &self,
+        state: &State,
+        session: &SessionId,
+    ) -> Result<WitnessKey, String> {
+        let settings = state.witness().map(|witness| witness.settings());
+        let (settings, tenure) = settings
+            .zip(witness::tenure(state))
+            .ok_or("there is no witness")?;
+        let centre = self.local.centre().ok_or("this node is in no centre")?.name;
+        let request = self.request(settings, &tenure, unattended::reservation(session));
+        match self.call(settings, (&centre, &request), false).await? {
+            (_, None) => Ok(settings.key),
+            (_, Some(refusal)) => Err(refusal.to_string()),
+        }
     }
 
     /// Builds a request that carries the highest sequence number that this node has seen.

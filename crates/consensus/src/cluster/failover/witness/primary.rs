@@ -40,6 +40,11 @@ async fn next_command(node: &Node, main: &Line) -> Option<domain::Command> {
     if tenure.epoch != main.reference().epoch {
         return None;
     }
+    if (1..=persisted).contains(&witnessing.order_pending_at) {
+        return Some(domain::Command::Witness(Box::new(Command::OrderKnown(
+            witnessing.order_pending_at,
+        ))));
+    }
     let is_degraded = state.header().protection.degraded_since.is_some();
     let due = *main.inner.due.borrow();
     let secondary = match (is_degraded, due) {

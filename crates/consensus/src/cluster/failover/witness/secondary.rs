@@ -15,6 +15,7 @@ use futures::future::join_all;
 use proto::peer::v1 as peer;
 
 use crate::cluster::Node;
+use crate::cluster::session::reconcile::has_ended;
 
 const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -55,10 +56,17 @@ pub fn is_ready_to_promote(node: &Node) -> bool {
 }
 
 /// Whether this node has the branch of an unfinished session. The main line may not know of it.
+/// Under an unattended order, only a session opened without the primary counts, within its window.
 fn runs_session(node: &Node, main: &State) -> bool {
     node.branch()
         .is_some_and(|branch| match branch.reference().line {
             LineId::Main => false,
+            LineId::Branch { session, .. } if witness::is_unattended(main) => {
+                let order = node.order_store().order(&session);
+                let ends =
+                    order.map(|order| order.session.closes.plus(main.policy().clock_skew_ms));
+                Some(node.time()) < ends && !has_ended(main, &session)
+            }
             LineId::Branch { session, .. } => main
                 .plan(&session)
                 .is_none_or(|plan| plan.shadow.is_none() && !plan.branch_is_over()),

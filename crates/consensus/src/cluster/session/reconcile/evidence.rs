@@ -343,6 +343,12 @@ async fn copy(node: &Node, branch: &LineRef, from: NodeId) -> Result<Evidence, E
 
 /// Gets the evidence from the local branch, or else from one of the branch's voters.
 async fn fetch(collector: &EvidenceCollector, plan: &Plan) -> Result<Evidence, Error> {
+    // A secondary that was lost after the close has already given it.
+    if plan.ended_without_secondary()
+        && let Some(copied) = collector.copied.get(&plan.session.id)
+    {
+        return Ok(copied);
+    }
     let mut last = no_node_reachable(plan);
     let branch = match collector.local.branch_of(&plan.session.id) {
         Some(own) => {

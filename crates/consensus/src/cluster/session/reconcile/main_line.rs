@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use domain::schedule::calendar::Session;
 use domain::schedule::session::{Command, Ending, Phase, Plan, resume, shadow};
+use domain::topology::witness;
 use domain::{Digest, NodeId, SessionId, State, UnixMs};
 
 use super::plans::{awaiting_evidence, current_plan, verified_by, voters};
@@ -13,8 +14,11 @@ use crate::cluster::session::unplanned;
 use crate::cluster::{Error, Node};
 use crate::replication::Line;
 
+/// How long business waits for the holds of a branch that a takeover has dropped.
+const HOLDS_WAIT_MS: u64 = 8_000;
+
 /// Returns the current time, if this node leads the main line and may propose session commands.
-fn leading_at(node: &Node, main: &Line, state: &State) -> Option<UnixMs> {
+pub(super) fn leading_at(node: &Node, main: &Line, state: &State) -> Option<UnixMs> {
     let now = node.time().max(state.header().clock);
     // Check the clock after reading it, so that a clock jump cannot start or close a session.
     let leads = main.is_leader() && main.clock_is_ok();
@@ -41,7 +45,7 @@ pub(super) async fn round_beside_service(node: &Node) -> Result<(), Error> {
     }
     // The branch may have suspended accounts. Recording its evidence puts them on hold on the main
     // line.
-    let is_forced = |plan: &Plan| matches!(plan.ending(), Some(Ending::Forced(_)));
+    let is_forced = Plan::ended_without_secondary;
     match awaiting_evidence(&state).filter(is_forced) {
         Some(plan) if node.evidence().copied().get(&plan.session.id).is_some() => {
             roll_over(node, &main, &plan.session.id).await
@@ -117,7 +121,9 @@ async fn start_due_session(
     let due = state.primary().and_then(|primary| {
         let session = domain::schedule::calendar::due_session(state, now)?;
         let plan = state.plan(&session.id);
-        let is_due = plan.is_none_or(Plan::continues_without_branch);
+        let is_due = plan.is_none_or(Plan::continues_without_branch)
+            && !state.calendar().displaced.contains(&session.id)
+            && !awaits_holds(state, now);
         (session.centre == primary.name && is_due).then_some(session)
     });
     match due {
@@ -268,4 +274,16 @@ pub(super) async fn roll_over(node: &Node, main: &Line, session: &SessionId) -> 
         gap_accepted: None,
     };
     step(node, main, command).await
+}
+
+/// Whether a takeover has just dropped a branch whose removals of access are not on hold yet (I13).
+fn awaits_holds(state: &State, now: UnixMs) -> bool {
+    witness::is_unattended(state)
+        && awaiting_evidence(state).is_some_and(|plan| {
+            let dropped = plan
+                .sealed
+                .as_ref()
+                .map(|sealed| sealed.at.plus(HOLDS_WAIT_MS));
+            plan.awaits_evidence_of_dropped(state) && Some(now) < dropped
+        })
 }

@@ -18,6 +18,7 @@ mod main_line;
 pub(crate) mod notices;
 mod plans;
 mod step;
+mod unattended;
 
 pub use evidence::{EvidenceCollector, EvidenceGoal, GatheredEvidence};
 pub use main_line::rollover_due;
@@ -41,6 +42,8 @@ enum ReconcileLoop {
     /// Runs drills during which the primary keeps serving, and records late evidence. Both may wait
     /// for the secondary, so they must not share a loop with the timetable.
     BesideService,
+    /// Skips and ends sessions. It may wait for the witness.
+    Unattended,
 }
 
 impl ReconcileLoop {
@@ -75,6 +78,7 @@ impl ReconcileLoop {
             Self::Ended => "clean-up",
             Self::Evidence => "evidence",
             Self::Notices => "notices",
+            Self::Unattended => "lost sessions",
             Self::BesideService => "shadow drills and late evidence",
         }
     }
@@ -82,9 +86,12 @@ impl ReconcileLoop {
     fn needs_main(self) -> bool {
         match self {
             Self::Branch => false,
-            Self::MainLine | Self::Ended | Self::Evidence | Self::Notices | Self::BesideService => {
-                true
-            }
+            Self::MainLine
+            | Self::Ended
+            | Self::Evidence
+            | Self::Notices
+            | Self::BesideService
+            | Self::Unattended => true,
         }
     }
 
@@ -98,6 +105,7 @@ impl ReconcileLoop {
             }
             Self::Evidence => evidence::round(node).await,
             Self::Notices => notices::round(node).await,
+            Self::Unattended => Box::pin(unattended::round(node)).await,
             Self::BesideService => main_line::round_beside_service(node).await,
         }
     }
@@ -112,6 +120,7 @@ pub(crate) async fn follow(node: Node) {
         ReconcileLoop::Evidence,
         ReconcileLoop::Notices,
         ReconcileLoop::BesideService,
+        ReconcileLoop::Unattended,
     ];
     let start = Instant::now();
     let loops = join_all(loops.map(|task| task.follow(&node, start)));

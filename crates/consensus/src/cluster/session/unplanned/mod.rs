@@ -12,12 +12,15 @@
 
 use std::sync::{Arc, Mutex};
 
+use domain::schedule::session::unattended;
 use domain::schedule::session::unplanned::Order;
+use domain::topology::witness;
 use domain::{Actor, LineId, LogId, NodeId, SessionId, UnixMs};
 use paxos::Refusal;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::failover::promotion::{self, ReplayedLog};
+use crate::cluster::failover::witness::WitnessClient;
 use crate::cluster::session::branches::BoundaryState;
 use crate::cluster::session::reconcile;
 use crate::cluster::{Branches, Error, Failover, LocalNode, OrderStore, PeerMonitor, blocking};
@@ -60,6 +63,7 @@ pub struct UnplannedOpen {
     orders: Arc<OrderStore>,
     branches: Branches,
     failover: Failover,
+    witness: Arc<WitnessClient>,
     /// The state at the end of the main line's log, as last replayed. It may become the genesis.
     tail: Arc<Mutex<Option<BoundaryState>>>,
 }
@@ -71,6 +75,7 @@ impl UnplannedOpen {
         orders: &Arc<OrderStore>,
         branches: &Branches,
         failover: &Failover,
+        witness: &Arc<WitnessClient>,
     ) -> Self {
         Self {
             local: Arc::clone(local),
@@ -78,6 +83,7 @@ impl UnplannedOpen {
             orders: Arc::clone(orders),
             branches: branches.clone(),
             failover: failover.clone(),
+            witness: Arc::clone(witness),
             tail: Arc::default(),
         }
     }
@@ -176,12 +182,32 @@ impl UnplannedOpen {
             Ok(order) => order,
             Err(error) => return Ok(Promise::Unable(tail.last, error.to_string())),
         };
+        Box::pin(self.reserve(&tail, &order)).await?;
         *lock(&self.tail) = Some(BoundaryState {
             at: tail.last,
             state: tail.state,
             digest: tail.digest,
         });
         Ok(Promise::Free(Box::new(order)))
+    }
+
+    /// Gets the witness's grant, if the primary may skip the session. An uncommitted entry can add
+    /// that need, but cannot remove it.
+    async fn reserve(&self, tail: &ReplayedLog, order: &Order) -> Result<(), Error> {
+        let (committed, id) = (self.local.main().state(), &order.session.id);
+        if unattended::is_announced(&committed, &order.session) {
+            return Ok(());
+        }
+        for state in [&*committed, &tail.state] {
+            if witness::is_unattended(state)
+                && let Err(why) = self.witness.reserve(state, id).await
+            {
+                return Err(refused(format!(
+                    "{id} was not approved with --primary-off, so it needs the witness's grant: {why}"
+                )));
+            }
+        }
+        Ok(())
     }
 
     /// Replays the main line's log while the line is running. Only a leader of a later term can

@@ -30,6 +30,9 @@ pub(super) async fn change(
     edge: &Edge,
     call: RpcCall<operator::ChangeWitnessRequest>,
 ) -> Result<operator::ChangeWitnessResponse, Refusal> {
+    if call.body.action() == WitnessAction::PauseReinstatement {
+        return Box::pin(pause_reinstatement(edge, &call)).await;
+    }
     let request = WitnessChange {
         edge,
         call: &call,
@@ -55,6 +58,24 @@ pub(super) async fn change(
     })
 }
 
+async fn pause_reinstatement(
+    edge: &Edge,
+    call: &RpcCall<operator::ChangeWitnessRequest>,
+) -> Result<operator::ChangeWitnessResponse, Refusal> {
+    let key = call.key(&call.body.request_id, edge.keyring())?;
+    let command = witness::Command::PauseReinstatement(call.reason(&call.body.reason)?);
+    let request = (Some(key), WriteMode::from_flag(call.body.validate_only));
+    let line = edge.router().line(call)?;
+    edge.propose_or_validate(
+        call,
+        &line,
+        request,
+        domain::Command::Witness(Box::new(command)),
+    )
+    .await?;
+    Ok(operator::ChangeWitnessResponse::default())
+}
+
 fn read_change(body: &operator::ChangeWitnessRequest) -> Result<Change, Refusal> {
     let fencing = fence::read_fencing(body.fence, body.accept_split_brain)?;
     let (field, should_be) = match (body.action(), &body.settings, fencing) {
@@ -63,7 +84,9 @@ fn read_change(body: &operator::ChangeWitnessRequest) -> Result<Change, Refusal>
         }
         (WitnessAction::Remove, None, _) => return Ok(Change::Remove(fencing)),
         (WitnessAction::Override, None, Some(fencing)) => return Ok(Change::Override(fencing)),
-        (WitnessAction::Unspecified, ..) => (Field::Required("action"), "set"),
+        (WitnessAction::Unspecified | WitnessAction::PauseReinstatement, ..) => {
+            (Field::Required("action"), "set")
+        }
         (WitnessAction::Set, None, _) => (Field::Required("settings"), "set"),
         (WitnessAction::Set, Some(_), Some(_)) => (
             Field::Other("action"),

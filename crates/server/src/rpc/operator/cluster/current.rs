@@ -223,7 +223,7 @@ fn forced_without_evidence<'a>(
     views: &[NodeView],
     now: UnixMs,
 ) -> Option<&'a Session> {
-    let is_forced = |plan: &Plan| matches!(plan.ending(), Some(Ending::Forced(_)));
+    let is_forced = Plan::ended_without_secondary;
     let pausing = state
         .plans()
         .filter(|plan| plan.shadow.is_none() && (plan.boundary.is_some() || is_forced(plan)));

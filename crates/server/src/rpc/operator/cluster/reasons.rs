@@ -60,6 +60,7 @@ pub(super) fn all(
     reasons.extend(session::unplanned::reasons(edge, state));
     check_protection(edge, state, &mut reasons);
     check_witness(edge, state, views, service, &mut reasons);
+    reasons.extend(witness::pending_reinstatement(edge, state));
     reasons.extend(super::removals::reasons(state));
     // Removals of access often await review, so this is no warning. `tidemark doctor` warns if they
     // wait too long.

@@ -1,7 +1,7 @@
 //! Builds the witness's part of the status: its message, its reasons, and the next steps when a
 //! centre is lost.
 
-use domain::topology::witness::{self, Blocker, Grant, WitnessMode};
+use domain::topology::witness::{self, Blocker, Grant, WitnessMode, reinstatement};
 use domain::{CentreName, State};
 use proto::health;
 use proto::operator::v1::{self as operator, Verdict, WitnessGrant};
@@ -13,6 +13,7 @@ use crate::edge::Edge;
 use crate::edge::monitor::halt::Halt;
 use crate::edge::monitor::views::NodeView;
 use crate::edge::monitor::witness::{Obstacle, WitnessView, awaits_reinstatement};
+use crate::failover::membership::returning_problem;
 
 pub(super) const STRICT_OUTAGE: &str = "strict replication refuses every login without the \
     secondary: restore the nodes that tidemark doctor reports";
@@ -83,7 +84,7 @@ pub(super) fn reasons(state: &State, view: &WitnessView<'_>) -> Vec<Reason> {
              that loses writes: do not promote {secondary} until it and the witness are back"
         ));
     }
-    if awaits_reinstatement(state) {
+    if awaits_reinstatement(state) && !witness::is_unattended(state) {
         warn(format!(
             "PROMOTED_AUTOMATICALLY: {primary} was promoted under the standing order, without data \
              loss: once {secondary} is repaired, run tidemark centre reinstate --centre \
@@ -92,6 +93,34 @@ pub(super) fn reasons(state: &State, view: &WitnessView<'_>) -> Vec<Reason> {
     }
     reasons.extend(automatic_promotion_off(view));
     reasons
+}
+
+/// Under an unattended order, reports what the old primary's reinstatement waits for.
+pub(super) fn pending_reinstatement(edge: &Edge, state: &State) -> Option<Reason> {
+    let old = &reinstatement::awaited(state)
+        .filter(|_| witness::is_unattended(state))?
+        .name;
+    let mut retired = state.centres()?.retired.keys();
+    let problem = retired.find_map(|id| returning_problem(edge.node(), state, *id));
+    let next = match (reinstatement::authority(state, edge.now(state)), problem) {
+        (Err(obstacle), _) => format!(
+            "{old} is not reinstated automatically, because {obstacle}; two operators run tidemark \
+             centre reinstate --centre {old} --reason TEXT"
+        ),
+        (Ok(_), Some(problem)) => format!("{old} cannot be reinstated yet, because {problem}"),
+        (Ok(_), None) => format!(
+            "{old} is wiped and reinstated a minute after most of its nodes return; to preserve its \
+             disks, run tidemark centre reinstate --centre {old} --pause --reason TEXT"
+        ),
+    };
+    let text = match awaits_reinstatement(state) {
+        true => format!(
+            "PROMOTED_AUTOMATICALLY: {} was promoted under the standing order: {next}",
+            state.primary()?.name
+        ),
+        false => next,
+    };
+    Some((Verdict::Warning, text))
 }
 
 fn automatic_promotion_off(view: &WitnessView<'_>) -> Option<Reason> {

@@ -143,6 +143,10 @@ pub(super) fn for_abandoned(edge: &Edge, id: &SessionId, refusal: Refusal) -> Re
     let at = plan.closed_at.unwrap_or(plan.opened_at);
     let schedule = "schedule a session with a new id: tidemark calendar set FILE";
     let (message, next) = match plan.ending() {
+        Some(Ending::Missed) if at < plan.session.opens => (
+            format!("{id} was skipped at {at}; tidemark drill list has the reason"),
+            schedule.to_owned(),
+        ),
         Some(Ending::Missed) => (
             format!("{id} was missed: nobody opened it in time, so the primary resumed at {at}"),
             schedule.to_owned(),
@@ -155,7 +159,7 @@ pub(super) fn for_abandoned(edge: &Edge, id: &SessionId, refusal: Refusal) -> Re
             format!("shadow drill {id} was cancelled"),
             format!("see the reason: tidemark session show {id}"),
         ),
-        Some(Ending::Forced(_)) | None => return refusal,
+        Some(Ending::Forced(_) | Ending::Lost) | None => return refusal,
     };
     refusal.explained(Some(message), next)
 }

@@ -78,8 +78,10 @@ pub(super) async fn defer_resume(
     let key = call.key(&call.body.request_id, edge.keyring())?;
     let session = read_session(&call.body.session)?;
     let line = edge.router().line(&call)?;
-    let command = domain::Command::Session(Command::DeferResume {
-        session: session.clone(),
+    let id = session.clone();
+    let command = domain::Command::Session(match call.body.announce {
+        true => Command::AnnouncePrimaryOff { session: id },
+        false => Command::DeferResume { session: id },
     });
     let request = (Some(key), WriteMode::from_flag(call.body.validate_only));
     edge.propose_or_validate(&call, &line, request, command)

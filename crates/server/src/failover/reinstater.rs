@@ -1,0 +1,92 @@
+//! The leader reinstates the old primary under the standing order, once its nodes are back.
+
+use std::collections::BTreeSet;
+
+use consensus::{Node, Proposal};
+use domain::topology::centre::nodes::Change;
+use domain::topology::witness::{Command, reinstatement};
+use domain::{Actor, CentreName, State, UnixMs};
+use tokio::time::{Duration, sleep};
+
+use super::membership::assess_reinstatement;
+use crate::convert::status::Refusal;
+
+/// A majority of the old nodes must stay reachable and fenced for this long.
+const STEADY_MS: u64 = 60_000;
+const CHECK_EVERY: Duration = Duration::from_millis(500);
+const RETRY_AFTER: Duration = Duration::from_secs(3);
+
+/// Runs for as long as the node does.
+pub(super) async fn run(node: &Node) {
+    let (mut back_since, mut last_refusal) = (None::<UnixMs>, String::new());
+    loop {
+        sleep(CHECK_EVERY).await;
+        let (state, now) = (node.main().state(), node.time());
+        let Some(centre) = returned(node, &state).await else {
+            back_since = None;
+            continue;
+        };
+        if now.since(*back_since.get_or_insert(now)) < STEADY_MS
+            || reinstatement::authority(&state, now).is_err()
+        {
+            continue;
+        }
+        if let Err(refusal) = Box::pin(reinstate(node, &state, centre)).await
+            && refusal.message() != last_refusal
+        {
+            last_refusal = refusal.message();
+            tracing::warn!(reason = last_refusal, "no automatic reinstatement");
+        }
+        sleep(RETRY_AFTER).await;
+    }
+}
+
+/// Returns the old primary, if this node leads and a majority of the old nodes reports as fenced.
+async fn returned(node: &Node, state: &State) -> Option<CentreName> {
+    let centre = &reinstatement::awaited(state)
+        .filter(|_| node.main().is_leader())?
+        .name;
+    let (mut members, mut fenced) = (0, 0);
+    for (id, was) in &state.centres()?.retired {
+        if was.centre == *centre
+            && !node
+                .dropped_tails()
+                .was_removed_before(*id, state.header().epoch)
+                .await
+        {
+            members += 1;
+            fenced += usize::from(
+                node.monitor()
+                    .recent_report(*id)
+                    .is_some_and(|one| one.fenced),
+            );
+        }
+    }
+    (fenced > members / 2).then(|| centre.clone())
+}
+
+async fn reinstate(node: &Node, state: &State, centre: CentreName) -> Result<(), Refusal> {
+    let plan = assess_reinstatement(node, state, &centre, &BTreeSet::new(), 1).await?;
+    let command = if plan.acknowledged == Some(false) {
+        tracing::warn!(%centre, "reinstating the old primary under the standing order");
+        Command::Reinstate(Box::new(Change {
+            centre,
+            add: plan.add,
+            remove: BTreeSet::new(),
+            tail: Some(Box::new(plan.found.tail)),
+            moved: None,
+        }))
+    } else {
+        Command::PauseReinstatement(format!(
+            "{centre} holds acknowledged writes that the main line lacks"
+        ))
+    };
+    let proposal = Proposal {
+        actor: Actor::Node(node.id()),
+        request: None,
+        command: domain::Command::Witness(Box::new(command)),
+        address: None,
+    };
+    node.main().propose(proposal).await?;
+    Ok(())
+}
