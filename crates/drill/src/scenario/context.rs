@@ -87,10 +87,12 @@ impl DrillContext {
     pub(super) fn centre_of(&self, session: &SessionId) -> Result<CentreName, Failure> {
         let mut sessions = self.timetable.sessions.iter();
         sessions
-            .find(|planned| planned.id == *session)
+            .find(|planned| planned.id == *session && planned.role.is_none())
             .map(|planned| planned.centre.clone())
             .ok_or_else(|| {
-                Failure::pre_check(format!("the drill's timetable has no session {session}"))
+                Failure::pre_check(format!(
+                    "the drill's timetable has no session {session} that names its centre"
+                ))
             })
     }
 }

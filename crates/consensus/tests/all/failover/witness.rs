@@ -103,7 +103,7 @@ async fn witnessed(degrade_after_ms: u64) -> (Cluster, Site) {
             key: KEY,
             address: site.address.clone(),
             mode: WitnessMode::Automatic,
-            unattended: false,
+            unattended: true,
         },
         by: BTreeMap::new(),
     }));
@@ -376,4 +376,47 @@ async fn new_leader_degrades_after_strict_mode_has_ended() {
     let leader = cluster.wait_leader().await;
     write(&cluster, leader, 1).await;
     assert!(is_degraded(&cluster, leader));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn claim_of_a_dead_coordinator_is_given_back_well_before_it_times_out() {
+    let (mut cluster, site) = witnessed(PATIENT_MS).await;
+    claim(&cluster, 4, false).await.unwrap();
+    let claimed = Instant::now();
+    cluster.stop(4).await;
+    until("the claim is released", async || {
+        site.record().await.unwrap().grant.is_none()
+    })
+    .await;
+    assert!(claimed.elapsed() < Duration::from_secs(14));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn witness_covers_a_primary_that_dies_as_a_switchover_starts() {
+    let (mut cluster, _site) = witnessed(PATIENT_MS).await;
+
+    let main = cluster.main(cluster.wait_leader().await);
+    for id in 1..=3 {
+        // Nothing then moves the switchover on.
+        cluster.node(id).tasks().abort();
+    }
+    let start = domain::topology::centre::Command::SwitchStart {
+        to: "west".parse().unwrap(),
+        reason: "a test".to_owned(),
+    };
+    main.propose(operator_proposal(&main, "op1", Command::Centre(start)))
+        .await
+        .unwrap();
+    drop(main);
+    for id in 1..=3 {
+        cluster.stop(id).await;
+    }
+    let grant = wait_for_automatic_claim(&cluster).await;
+    let reports = freeze_under(&cluster, &grant).await;
+    let best = consensus::cluster::failover::promotion::best(reports.values()).unwrap();
+    assert!(best.switching);
+    assert_eq!(
+        best.witness.as_ref().map(|known| &known.tenure),
+        grant.record.tenure.as_ref()
+    );
 }

@@ -24,6 +24,7 @@ use crate::primitives::encoding;
 use crate::primitives::id::{CentreName, NodeId};
 use crate::primitives::time::UnixMs;
 use crate::removal::ledger::{self, Cause, Gap};
+use crate::schedule::calendar::Purpose;
 use crate::schedule::session::{self, Plan};
 use crate::state::{Digested, State};
 use crate::topology::centre::{self, Centres, RetiredNode};
@@ -439,9 +440,11 @@ fn apply_promotion(
             Event::new(Kind::SessionAbandoned).detail(format!("{id}: {}", session::DROPPED));
         effect.events.push(event);
         // Nobody is there to close the drill, and business must not wait for its end.
+        let is_test = plan.session.purpose != Purpose::Business;
         match certificate
             .standing_order()
             .is_some_and(|order| order.unattended)
+            && is_test
         {
             true => session::close_and_abandon(state, context, plan, session::DROPPED),
             false => session::end_without_evidence(state, context, plan, session::DROPPED),

@@ -5,4 +5,5 @@ pub(crate) mod centre;
 pub(crate) mod disaster;
 pub(crate) mod node_move;
 pub(crate) mod promotion_logins;
+mod unattended;
 pub(crate) mod witness;

@@ -21,7 +21,7 @@ use domain::{CentreName, Command, NodeId, OperatorId, Rejection};
 
 const OVERRIDE: Change = Change::Override(Fencing::SplitBrainAccepted);
 
-fn settings(key: u8, mode: WitnessMode) -> Settings {
+pub(super) fn settings(key: u8, mode: WitnessMode) -> Settings {
     Settings {
         key: WitnessKey([key; 32]),
         address: "witness.example:7443".to_owned(),
@@ -42,7 +42,7 @@ fn command(change: Change, is_fenced: bool) -> Command {
     }))
 }
 
-fn change(world: &mut World, change: &Change) {
+pub(super) fn change(world: &mut World, change: &Change) {
     for who in ["ann", "ben"] {
         world.done(&operator(who), command(change.clone(), false));
     }
@@ -64,7 +64,7 @@ fn witnessed() -> World {
     world
 }
 
-fn policy(protection: Mode) -> Policy {
+pub(super) fn policy(protection: Mode) -> Policy {
     Policy {
         protection,
         ..Policy::default()
@@ -97,7 +97,7 @@ fn using(usage: RecordUse, signed: &SignedRecord) -> Command {
 }
 
 /// Uses the grant to degrade that has this sequence number.
-fn use_grant(world: &mut World, usage: RecordUse, sequence: u64) {
+pub(super) fn use_grant(world: &mut World, usage: RecordUse, sequence: u64) {
     let grant = record(world, sequence, Some(Grant::Degrade));
     world.done(&node(), using(usage, &grant));
 }
@@ -109,7 +109,7 @@ fn lossless(world: &World) -> Terms {
     }
 }
 
-fn automatic_order(world: &World) -> PromotionOrder {
+pub(super) fn automatic_order(world: &World) -> PromotionOrder {
     let standing = witness::standing_order(&world.state).unwrap();
     PromotionOrder {
         terms: lossless(world),

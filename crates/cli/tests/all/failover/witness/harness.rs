@@ -1,6 +1,8 @@
 //! Starts a witnessed cluster, and reads the witness's state from `status`.
 
 use std::fs::File;
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
@@ -8,7 +10,7 @@ use serde_json::Value;
 use testkit::ports::free_address;
 
 use crate::cluster::{Cluster, TIDEMARK, repository, until_ok, with};
-use crate::exit::{DONE, LOSS};
+use crate::exit::{ALREADY, DONE, LOSS};
 
 /// The only node of east, which is the first primary.
 pub(super) const EAST: u64 = 1;
@@ -34,6 +36,10 @@ impl Witness {
             .spawn();
         Self(child.unwrap())
     }
+
+    pub(super) fn process(&self) -> u32 {
+        self.0.id()
+    }
 }
 
 impl Drop for Witness {
@@ -51,7 +57,7 @@ pub(super) fn initialise(flags: &[&str]) -> Cluster {
 }
 
 /// Starts a cluster from `init --witness MODE`, and waits until it is ready for a disaster.
-/// `configure` runs before any process starts.
+/// `configure` runs before any process starts. A node's disk hangs while it has `data/hang`.
 pub(super) fn start(mode: &str, configure: fn(&Cluster)) -> (Cluster, Witness) {
     // Retry, because another test may bind a free port first.
     for _ in 0..5 {
@@ -59,7 +65,10 @@ pub(super) fn start(mode: &str, configure: fn(&Cluster)) -> (Cluster, Witness) {
         let mut cluster = initialise(&["--witness", mode, "--witness-address", &address]);
         configure(&cluster);
         let witness = Witness::start(&cluster.path("witness"));
-        cluster.spawn(&[EAST, WEST]);
+        cluster.spawn_in(
+            &[EAST, WEST],
+            &[("TIDEMARK_PLANTED_FAULT", Path::new("HungDisk"))],
+        );
         if cluster.ready() {
             wait_until_ready(&cluster, WEST);
             return (cluster, witness);
@@ -134,4 +143,68 @@ pub(super) fn wait_for_epoch(cluster: &Cluster, node: u64, epoch: u64) {
         let is_running = text.contains(&format!("main, epoch {epoch}"));
         is_running.then_some(()).ok_or(text)
     });
+}
+
+/// The id of the drill that `schedule_drill` adds.
+pub(super) const DRILL: &str = "D";
+
+/// Schedules a drill at west, from 19:00 to 20:00 on the cluster's first day.
+pub(super) fn schedule_drill(cluster: &Cluster) {
+    let text = "zone = 'Europe/London'\nalways_open = true\n[[day]]\ndate = 2023-06-10\n\
+        [[day.session]]\nid = 'D'\ncentre = 'west'\npurpose = 'drill'\nopens = '19:00'\ncloses = '20:00'\n";
+    let file = cluster.path("drill.toml");
+    std::fs::write(&file, text).unwrap();
+    succeed(
+        cluster,
+        &["calendar", "set", file.to_str().unwrap(), "--yes"],
+    );
+}
+
+/// Repeats a command at a node until it succeeds.
+pub(super) fn until_done(cluster: &Cluster, node: u64, args: &[&str]) {
+    let node = node.to_string();
+    until_ok(&args.join(" "), || {
+        let (code, text) = cluster.operator(&with(args, &["--node", &node]));
+        [DONE, LOSS, ALREADY]
+            .contains(&code)
+            .then_some(())
+            .ok_or(text)
+    });
+}
+
+/// Advances the simulated clock to this time of the first day.
+pub(super) fn advance(cluster: &Cluster, node: u64, time: &str) {
+    until_done(
+        cluster,
+        node,
+        &["clock", "advance", "--to", &format!("2023-06-10T{time}")],
+    );
+}
+
+/// Waits until a node's status contains the text.
+pub(super) fn wait_for_text(cluster: &Cluster, node: u64, wanted: &str) {
+    until_ok(wanted, || {
+        let (_, text) = cluster.operator(&["status", "--node", &node.to_string()]);
+        text.contains(wanted).then_some(()).ok_or(text)
+    });
+}
+
+/// Advances the simulated clock by a minute at a time, until the primary's status meets the condition.
+pub(super) fn pass_minutes_until(cluster: &Cluster, primary: u64, holds: impl Fn(&str) -> bool) {
+    until_ok("minutes have passed", || {
+        until_done(cluster, primary, &["clock", "advance", "--by", "1m"]);
+        std::thread::sleep(std::time::Duration::from_secs(1));
+        let (_, text) = cluster.operator(&["status", "--node", &primary.to_string()]);
+        holds(&text).then_some(()).ok_or(text)
+    });
+}
+
+/// Whether a node's `/serving` probe responds with 200.
+pub(super) fn is_serving(cluster: &Cluster, node: u64) -> bool {
+    let config = server::Config::read(&cluster.path(&format!("nodes/{node}/node.toml"))).unwrap();
+    let mut stream = TcpStream::connect(config.listen.health.unwrap().to_string()).unwrap();
+    stream.write_all(b"GET /serving HTTP/1.0\r\n\r\n").unwrap();
+    let mut head = [0; 12];
+    stream.read_exact(&mut head).unwrap();
+    head.ends_with(b"200")
 }

@@ -2,6 +2,8 @@
 
 mod former_nodes;
 mod harness;
+mod matrix;
 mod membership;
 mod overrides;
 mod promotion;
+mod unattended;

@@ -1,0 +1,192 @@
+//! Disasters that need more than one fault, or an operator's step before them.
+
+use std::fs;
+use std::process::Command;
+use std::time::Duration;
+
+use super::harness::{
+    DRILL, EAST, WEST, advance, as_bob, create, is_serving, pass_minutes_until, schedule_drill,
+    start, succeed, until_done, wait_for_epoch, wait_for_firm, wait_for_text, wait_until_ready,
+};
+use crate::cluster::{tidemark, until, with};
+use crate::drill_runs::evidence::centre_report;
+use crate::exit::{DONE, LOSS, PRE_CHECK};
+
+const REINSTATE: [&str; 8] = [
+    "centre",
+    "reinstate",
+    "--centre",
+    "east",
+    "--node",
+    "2",
+    "--reason",
+    "a test",
+];
+const OPEN_ALONE: [&str; 8] = [
+    "session",
+    "open",
+    DRILL,
+    "--unplanned",
+    "--confirm",
+    "west",
+    "--reason",
+    "a test",
+];
+
+#[test]
+fn both_centres_are_lost_in_turn_and_reinstatement_waits_for_a_rotated_key_i14() {
+    let (mut cluster, _witness) = start("automatic", |_| ());
+    cluster.expect(&create("C00081"), DONE, &[]);
+    cluster.kill(&[EAST]);
+    wait_for_epoch(&cluster, WEST, 2);
+    let keys = [EAST, WEST].map(|node| cluster.path(&format!("nodes/{node}/keys.toml")));
+    assert!(
+        tidemark(&["key", "add", keys[1].to_str().unwrap()])
+            .status
+            .success()
+    );
+    until_done(&cluster, WEST, &["key", "announce", "3"]);
+    until_done(&cluster, WEST, &["key", "use", "3"]);
+    cluster.spawn(&[EAST]);
+    pass_minutes_until(&cluster, WEST, |text| text.contains("node 1 lacks key 3"));
+    cluster.expect(
+        &with(&REINSTATE, &["--dry-run"]),
+        PRE_CHECK,
+        &["node 1 lacks key 3"],
+    );
+    fs::copy(&keys[1], &keys[0]).unwrap();
+    pass_minutes_until(&cluster, WEST, |text| !text.contains("degraded since"));
+    wait_until_ready(&cluster, EAST);
+    cluster.expect(&create("C00082"), DONE, &[]);
+
+    cluster.kill(&[WEST]);
+    wait_for_epoch(&cluster, EAST, 3);
+    for firm in ["C00081", "C00082"] {
+        wait_for_firm(&cluster, EAST, firm);
+    }
+    wait_for_text(&cluster, EAST, "once a day");
+}
+
+#[test]
+fn idle_time_is_no_outage_and_one_operator_pauses_the_reinstatement() {
+    let (mut cluster, _witness) = start("automatic", |_| ());
+    std::thread::sleep(Duration::from_secs(8));
+    let lost = std::time::Instant::now();
+    cluster.kill(&[EAST]);
+    until("west serves", || is_serving(&cluster, WEST));
+    let outage_ms = lost.elapsed().as_millis();
+    let report = centre_report(&cluster, &["--node", "2"], DONE);
+    let signed = u128::from(report["rto"]["measured_ms"].as_u64().unwrap());
+    assert!(
+        (3_000..outage_ms + 2_000).contains(&signed),
+        "{signed} of {outage_ms}"
+    );
+    cluster.expect(&with(&REINSTATE, &["--pause"]), LOSS, &["keeps its data"]);
+    wait_for_text(&cluster, WEST, "it is paused: operator/alice: a test");
+}
+
+#[test]
+fn secondary_from_a_disk_snapshot_is_not_certified_as_lossless_i12() {
+    let (mut cluster, _witness) = start("manual", |_| ());
+    let (data, copy) = (cluster.path("nodes/2/data"), cluster.path("snapshot"));
+    cluster.pause(&[WEST]);
+    assert!(
+        Command::new("cp")
+            .arg("-a")
+            .args([&data, &copy])
+            .status()
+            .unwrap()
+            .success()
+    );
+    cluster.kill_and_start(&[WEST]);
+    assert!(cluster.ready());
+    wait_until_ready(&cluster, WEST);
+    cluster.expect(&create("C00081"), DONE, &[]);
+    // The leader reports the position twice a second.
+    std::thread::sleep(Duration::from_secs(2));
+    cluster.kill(&[EAST, WEST]);
+    fs::remove_dir_all(&data).unwrap();
+    fs::rename(&copy, &data).unwrap();
+    cluster.spawn(&[WEST]);
+    wait_for_epoch(&cluster, WEST, 1);
+    let promote = [
+        "centre",
+        "promote",
+        "--to",
+        "west",
+        "--confirm",
+        "west",
+        "--reason",
+        "lost",
+    ];
+    cluster.expect(
+        &promote,
+        PRE_CHECK,
+        &["acknowledged writes that this centre lacks"],
+    );
+    let risky = with(
+        &promote,
+        &["--accept-loss", "unknown", "--accept-split-brain"],
+    );
+    succeed(&cluster, &risky);
+    succeed(&cluster, &as_bob(&risky));
+    wait_for_epoch(&cluster, WEST, 2);
+}
+
+#[test]
+fn announced_drill_opens_without_the_primary_and_the_witness_r41() {
+    let (mut cluster, witness) = start("automatic", |_| ());
+    schedule_drill(&cluster);
+    advance(&cluster, EAST, "18:55");
+    let approve = ["session", "approve", DRILL, "--primary-off"];
+    succeed(&cluster, &approve);
+    succeed(&cluster, &as_bob(&approve));
+    advance(&cluster, EAST, "19:00");
+    wait_for_text(&cluster, WEST, "automatic promotion is off");
+    cluster.kill(&[EAST]);
+    wait_for_text(&cluster, WEST, "cannot be reached");
+    drop(witness);
+    until_done(&cluster, WEST, &OPEN_ALONE);
+    until("the branch serves", || is_serving(&cluster, WEST));
+    wait_for_epoch(&cluster, WEST, 1);
+}
+
+#[test]
+fn secondary_cannot_open_a_session_that_the_primary_has_skipped_r18() {
+    let (mut cluster, _witness) = start("automatic", |_| ());
+    schedule_drill(&cluster);
+    advance(&cluster, EAST, "18:55");
+    let approve = ["session", "approve", DRILL];
+    succeed(&cluster, &approve);
+    succeed(&cluster, &as_bob(&approve));
+    advance(&cluster, EAST, "19:00");
+    wait_for_text(&cluster, WEST, "is due, but not open");
+    cluster.kill(&[WEST]);
+    until("the primary resumes", || is_serving(&cluster, EAST));
+    cluster.kill(&[EAST]);
+    cluster.spawn(&[WEST]);
+    wait_for_text(&cluster, WEST, "is due, but not open");
+    cluster.expect(
+        &with(&OPEN_ALONE, &["--node", "2"]),
+        PRE_CHECK,
+        &["granted this session to the other centre"],
+    );
+}
+
+#[test]
+fn secondary_that_the_primary_cannot_call_reports_the_degradation() {
+    let (mut cluster, _witness) = start("manual", |_| ());
+    let file = cluster.path("nodes/1/node.toml");
+    let (text, nowhere) = (
+        fs::read_to_string(&file).unwrap(),
+        testkit::ports::free_address(),
+    );
+    fs::write(
+        &file,
+        format!("{text}\n[peer_addresses]\n2 = \"{nowhere}\"\n"),
+    )
+    .unwrap();
+    cluster.kill_and_start(&[EAST]);
+    wait_for_text(&cluster, WEST, "degraded since");
+    wait_for_text(&cluster, WEST, "data loss unknown");
+}
