@@ -6,8 +6,14 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
+use domain::UnixMs;
+use domain::schedule::calendar::Zone;
+use proto::operator::v1::AdvanceClockRequest;
 use serde_json::Value;
 use testkit::ports::free_address;
+use toolkit::args::{Change, Connection};
+use toolkit::operator::Operator;
+use toolkit::render::wire;
 
 use crate::cluster::{Cluster, TIDEMARK, repository, until_ok, with};
 use crate::exit::{ALREADY, DONE, LOSS};
@@ -154,10 +160,7 @@ pub(super) fn schedule_drill(cluster: &Cluster) {
         [[day.session]]\nid = 'D'\ncentre = 'west'\npurpose = 'drill'\nopens = '19:00'\ncloses = '20:00'\n";
     let file = cluster.path("drill.toml");
     std::fs::write(&file, text).unwrap();
-    succeed(
-        cluster,
-        &["calendar", "set", file.to_str().unwrap(), "--yes"],
-    );
+    succeed(cluster, &["calendar", "set", file.to_str().unwrap()]);
 }
 
 /// Repeats a command at a node until it succeeds.
@@ -174,11 +177,47 @@ pub(super) fn until_done(cluster: &Cluster, node: u64, args: &[&str]) {
 
 /// Advances the simulated clock to this time of the first day.
 pub(super) fn advance(cluster: &Cluster, node: u64, time: &str) {
-    until_done(
-        cluster,
-        node,
-        &["clock", "advance", "--to", &format!("2023-06-10T{time}")],
-    );
+    let zone: Zone = "Europe/London".parse().unwrap();
+    let at = zone
+        .at("2023-06-10".parse().unwrap(), time.parse().unwrap())
+        .unwrap();
+    until_ok("the clock advances", || {
+        set_clock(cluster, node, |now| at.max(now.plus(1_000)))
+    });
+}
+
+/// Makes one attempt to set the simulated clock, given its time.
+pub(super) fn set_clock(
+    cluster: &Cluster,
+    node: u64,
+    to: impl Fn(UnixMs) -> UnixMs,
+) -> Result<(), String> {
+    #[derive(clap::Parser)]
+    struct Flags {
+        #[command(flatten)]
+        connection: Connection,
+        #[command(flatten)]
+        change: Change,
+    }
+    let (profile, node) = (cluster.profile(), node.to_string());
+    let flags: Flags = clap::Parser::parse_from([
+        "",
+        "--profile",
+        &profile,
+        "--node",
+        &node,
+        "--timeout",
+        "2s",
+    ]);
+    let sent = tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let operator = Operator::connect(&flags.connection).await?;
+        let message = AdvanceClockRequest {
+            clock_time: Some(wire::timestamp(to(operator.now()))),
+            ..Default::default()
+        };
+        operator.submit(message, &flags.change).await
+    });
+    sent.map(drop).map_err(|failure| failure.what)
 }
 
 /// Waits until a node's status contains the text.
@@ -192,7 +231,7 @@ pub(super) fn wait_for_text(cluster: &Cluster, node: u64, wanted: &str) {
 /// Advances the simulated clock by a minute at a time, until the primary's status meets the condition.
 pub(super) fn pass_minutes_until(cluster: &Cluster, primary: u64, holds: impl Fn(&str) -> bool) {
     until_ok("minutes have passed", || {
-        until_done(cluster, primary, &["clock", "advance", "--by", "1m"]);
+        set_clock(cluster, primary, |now| now.plus(60_000))?;
         std::thread::sleep(std::time::Duration::from_secs(1));
         let (_, text) = cluster.operator(&["status", "--node", &primary.to_string()]);
         holds(&text).then_some(()).ok_or(text)

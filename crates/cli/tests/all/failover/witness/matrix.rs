@@ -6,7 +6,7 @@ use std::process::Command;
 
 use super::harness::{
     DRILL, EAST, WEST, Witness, advance, as_bob, create, is_serving, pass_minutes_until,
-    schedule_drill, start, succeed, until_done, wait_for, wait_for_epoch, wait_for_firm,
+    schedule_drill, set_clock, start, succeed, until_done, wait_for, wait_for_epoch, wait_for_firm,
     wait_for_text, wait_until_ready,
 };
 use crate::cluster::{Cluster, until, until_ok, with};
@@ -78,17 +78,7 @@ impl Cell {
                 };
                 until("the disk has changed", || change(&path).is_ok());
                 // Only a write shows that a disk hangs.
-                let tick = [
-                    "clock",
-                    "advance",
-                    "--by",
-                    "1s",
-                    "--node",
-                    "1",
-                    "--timeout",
-                    "1s",
-                ];
-                let _any_outcome = cluster.operator(&tick);
+                let _any_outcome = set_clock(cluster, EAST, |now| now.plus(2_000));
             }
         }
     }
@@ -183,7 +173,12 @@ fn run(state: State, site: Site, fault: Fault) {
     }
     assert!(!is_serving(cluster, secondary));
     if state >= State::InDrill {
-        expect_output(cluster, primary, &["session", "holds", DRILL], "C00080");
+        expect_output(
+            cluster,
+            primary,
+            &["session", "answer-holds", DRILL, "--list"],
+            "C00080",
+        );
     }
     until_ok("the audit trail verifies", || {
         let (code, text) = cluster.operator(&["audit", "verify", "--all-nodes"]);
