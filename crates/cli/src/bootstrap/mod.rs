@@ -322,10 +322,10 @@ fn record(plan: &Plan, cluster: ClusterId) -> Result<Founding, Failure> {
             passkeys: plan.passkeys.clone(),
             ..Policy::for_new_cluster()
         },
-        calendar: plan.calendar.clone().with_centres(
-            &plan.primary.name,
-            plan.secondary.as_ref().map(|one| &one.name),
-        ),
+        calendar: plan
+            .calendar
+            .clone()
+            .with_centres(&plan.primary, plan.secondary.as_ref()),
         simulated_clock: plan.simulated.is_some(),
         clock_offset_ms,
         keys: Vec::new(),

@@ -35,7 +35,7 @@ use crate::topology::promotion::PromotionOrder;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Row {
     /// The line's metadata.
-    Header(Header),
+    Header(Box<Header>),
     /// The configuration with which the cluster was initialised.
     Founding(Box<Founding>),
     /// The current centres and their nodes.
@@ -184,7 +184,7 @@ impl State {
             mailed,
             challenges,
         } = short_lived;
-        std::iter::once(Row::Header(header.clone()))
+        std::iter::once(Row::Header(Box::new(header.clone())))
             .chain(boxed(founding.as_deref().into_iter(), Row::Founding))
             .chain(boxed(centres.as_deref().into_iter(), Row::Centres))
             .chain(boxed(
@@ -240,7 +240,7 @@ impl State {
         let mut header = None;
         for row in rows {
             match row {
-                Row::Header(found) => header = Some(found),
+                Row::Header(found) => header = Some(*found),
                 Row::Founding(founding) => state.founding = Some(Digested::new(*founding)),
                 Row::Centres(centres) => state.centres = Some(Digested::new(*centres)),
                 Row::Certificate(order) => {

@@ -32,9 +32,10 @@ pub(super) async fn run(node: &Node) {
             continue;
         }
         if let Err(refusal) = Box::pin(reinstate(node, &state, centre)).await
-            && refusal.message() != last_refusal
+            && let reason = refusal.message()
+            && reason != last_refusal
         {
-            last_refusal = refusal.message();
+            last_refusal = reason;
             tracing::warn!(reason = last_refusal, "no automatic reinstatement");
         }
         sleep(RETRY_AFTER).await;

@@ -242,6 +242,7 @@ mod tests {
                 key: witness::WitnessKey([7; 32]),
                 address: "witness.example.net:7450".to_owned(),
                 mode,
+                unattended: false,
             };
             consequence(&settings.act())
         };

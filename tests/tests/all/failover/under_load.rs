@@ -150,6 +150,7 @@ async fn strict_mode_switchovers_lose_no_write_and_never_let_both_centres_serve_
 /// The arguments of `centre reinstate`, run as `operator`.
 pub(crate) fn reinstate(cluster: &Cluster, operator: &str, out: &Path, dry_run: bool) -> Centre {
     Centre::Reinstate(Reinstate {
+        pause: false,
         centre: EAST.to_owned(),
         name_dead: Vec::new(),
         out: Some(out.to_owned()),

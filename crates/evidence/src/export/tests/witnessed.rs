@@ -102,6 +102,7 @@ impl Operators {
             claim: Some(Box::new(WitnessClaim {
                 grant,
                 standing_order: Some(order),
+                served_until: None,
             })),
         };
         self.approve(&act, event(Kind::Promoted, Some(facts)))

@@ -34,7 +34,7 @@ fn state(variant: u64) -> State {
             roles: Default::default(),
         }))
     };
-    let header = Row::Header(State::unfounded().header().clone());
+    let header = Row::Header(Box::new(State::unfounded().header().clone()));
     let accounts = (variant * 5..variant * 5 + 300).map(account);
     State::from_rows(accounts.chain([header])).unwrap()
 }
@@ -59,7 +59,7 @@ fn search_selects_accounts_with_a_passkey_or_without() {
         otp: None,
         ..holder.clone()
     };
-    let header = Row::Header(State::unfounded().header().clone());
+    let header = Row::Header(Box::new(State::unfounded().header().clone()));
     let accounts = [holder, other].map(|one| Row::Account(Box::new(one)));
     let state = State::from_rows(accounts.into_iter().chain([header])).unwrap();
     let roster = Roster::build(&state, &firm(1));

@@ -232,7 +232,10 @@ fn witness_subject(command: &witness::Command) -> Option<String> {
             };
             Some(format!("record {} {usage}", signed.record.sequence))
         }
-        witness::Command::WouldHavePromoted { .. } => None,
+        witness::Command::Reinstate(change) => Some(change.centre.to_string()),
+        witness::Command::WouldHavePromoted { .. }
+        | witness::Command::OrderKnown(_)
+        | witness::Command::PauseReinstatement(_) => None,
     }
 }
 

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use domain::schedule::calendar::Session;
-use domain::schedule::session::{Command, Ending, Phase, Plan, resume, shadow};
+use domain::schedule::session::{Command, Phase, Plan, resume, shadow};
 use domain::topology::witness;
 use domain::{Digest, NodeId, SessionId, State, UnixMs};
 

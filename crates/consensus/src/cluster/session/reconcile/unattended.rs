@@ -1,11 +1,8 @@
 //! The leader skips a session that cannot run, and ends one whose centre is lost (I14).
 
 use domain::schedule::session::{Command, unattended};
-use domain::topology::witness;
-use domain::{State, UnixMs};
 
 use super::main_line::{leading_at, rollover_due};
-use super::plans::awaiting_evidence;
 use super::step::step;
 use crate::cluster::{Error, Node};
 

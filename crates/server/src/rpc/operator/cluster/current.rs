@@ -4,7 +4,7 @@
 use domain::apply::rules;
 use domain::auth::used_steps;
 use domain::schedule::calendar::{Session, interrupts_business};
-use domain::schedule::session::{Ending, Phase, Plan, resume, shadow};
+use domain::schedule::session::{Phase, Plan, resume, shadow};
 use domain::{CentreName, SessionId, State, UnixMs};
 use proto::operator::v1::Verdict;
 

@@ -306,7 +306,7 @@ mod tests {
     fn item_names_the_authenticator_and_the_command_until_the_main_line_has_none() {
         let account = convert::authenticator::tests::account_with_passkey();
         let of = AccessTarget::Account(account.id.clone());
-        let header = domain::Row::Header(State::unfounded().header().clone());
+        let header = domain::Row::Header(Box::new(State::unfounded().header().clone()));
         let main = State::from_rows([header, domain::Row::Account(Box::new(account))]).unwrap();
         let reason = |id: u64| {
             let removal = MustRepeat {
