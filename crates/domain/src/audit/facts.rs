@@ -50,6 +50,11 @@ pub enum Facts {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         standing_order: Option<Box<Settings>>,
     },
+    /// A witnessed promotion turned out to have lost acknowledged writes.
+    Loss {
+        /// The old main line's epoch.
+        epoch: u64,
+    },
     /// A change request was made or decided.
     ChangeRequest {
         /// The request's id.

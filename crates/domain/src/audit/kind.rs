@@ -39,6 +39,8 @@ pub enum Kind {
     WitnessRecorded,
     /// In observe mode, the secondary would have promoted itself.
     PromotionObserved,
+    /// The old primary has acknowledged writes that a witnessed promotion lost.
+    LossFound,
     /// The old primary will not be reinstated automatically.
     ReinstatementPaused,
     /// An operator announced that the primary will be off for a session.
@@ -334,6 +336,7 @@ impl Kind {
             | Self::WitnessChanged
             | Self::WitnessRecorded
             | Self::PromotionObserved
+            | Self::LossFound
             | Self::ReinstatementPaused
             | Self::PrimaryOffAnnounced
             | Self::NodesChanged

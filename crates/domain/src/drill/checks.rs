@@ -112,6 +112,7 @@ const NOT_CHANGES: &[Kind] = &[
     Kind::WitnessChanged,
     Kind::WitnessRecorded,
     Kind::PromotionObserved,
+    Kind::LossFound,
     Kind::ReinstatementPaused,
     Kind::PrimaryOffAnnounced,
     Kind::NodesChanged,

@@ -480,10 +480,12 @@ impl LossList {
             }
             Some(_) | None => false,
         };
+        let disproves = |row: &Row| detail::facts(row) == epoch.map(|epoch| Facts::Loss { epoch });
+        let is_disproved = audit.dropped_degrade || audit.on_main(Kind::LossFound).any(disproves);
         let is_lossless = match detail::facts(promoted) {
             // A grant proves this, even if the operators would have accepted a loss. The proof fails
-            // if the old primary degraded anyway, as after an override.
-            Some(Facts::Promotion { claim: Some(_), .. }) => !audit.dropped_degrade,
+            // if the old primary degraded anyway, as after an override, or the secondary had lost data.
+            Some(Facts::Promotion { claim: Some(_), .. }) => !is_disproved,
             Some(Facts::Promotion { loss, .. }) => loss == Loss::None,
             Some(_) | None => false,
         };

@@ -11,7 +11,7 @@ use domain::{AccountId, ParticipantId, UnixMs};
 use crate::detail::{is_shadow_step, standing_order};
 
 /// The events that a timeline shows.
-const MILESTONES: [(Kind, &str); 18] = [
+const MILESTONES: [(Kind, &str); 19] = [
     (Kind::SessionOpened, "Boundary fixed; main line paused"),
     (Kind::SessionAdopted, "Main line adopted the session"),
     (Kind::BranchStarted, "Branch started"),
@@ -28,6 +28,10 @@ const MILESTONES: [(Kind, &str); 18] = [
     (Kind::Promoted, "Promotion"),
     (Kind::ProtectionDegraded, "Replication became asynchronous"),
     (Kind::ProtectionRecovered, "Replication synchronous again"),
+    (
+        Kind::LossFound,
+        "Acknowledged writes found at the old primary",
+    ),
     (Kind::NodesChanged, "Nodes changed"),
     (Kind::WitnessChanged, "Witness changed"),
 ];
@@ -45,7 +49,7 @@ pub(crate) fn milestone(row: &Row) -> Option<&'static str> {
     if row.kind == Kind::SessionOpened && is_shadow_step(row) {
         return Some("Boundary of a shadow drill fixed");
     }
-    if standing_order(row).is_some() {
+    if row.kind == Kind::Promoted && standing_order(row).is_some() {
         return Some("Automatic promotion");
     }
     let found = MILESTONES.iter().find(|(listed, _)| *listed == row.kind);

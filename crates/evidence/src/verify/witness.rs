@@ -58,7 +58,8 @@ impl WitnessedPromotion {
             (None, LossList::NothingLost) => "No acknowledged write was lost",
             (Some(_), _) => "The grant proves nothing about the loss",
             (None, LossList::NotListed | LossList::Provisional | LossList::Final) => {
-                "The old primary degraded despite the grant, so it may have acknowledged writes alone"
+                "The old primary degraded despite the grant, or the secondary had lost data, so \
+                 acknowledged writes may be missing"
             }
         };
         let tokens = match promoted.disruption().map_or(0, |one| one.tokens_ended) {

@@ -6,13 +6,14 @@
 
 use std::collections::BTreeSet;
 
-use consensus::Node;
 use consensus::cluster::failover::dropped::{FoundTail, removals};
 use consensus::cluster::monitor::facts::HostFacts;
+use consensus::{Node, Proposal};
+use domain::apply::rules;
 use domain::audit::{Kind, Row, Verdict};
 use domain::topology::centre::Centres;
 use domain::topology::centre::nodes::{Change, DroppedTail};
-use domain::topology::cluster;
+use domain::topology::{cluster, witness};
 use domain::{CentreName, NodeId, Rejection, State};
 
 use super::{join_ids, rejected};
@@ -212,10 +213,20 @@ pub async fn assess_reinstatement(
         moved: None,
     };
     hold_removals(node, state, &change).await?;
+    let acknowledged = was_acknowledged(node, state, &found).await?;
+    if acknowledged == Some(true)
+        && state.has_rules(rules::V6)
+        && !witness::reinstatement::is_loss_recorded(state)
+    {
+        let command = domain::Command::Witness(Box::new(witness::Command::LossFound));
+        node.main()
+            .propose(Proposal::by_node(node.id(), command))
+            .await?;
+    }
     check_returning(node, state, &change)?;
     Ok(Reinstatement {
         add: change.add,
-        acknowledged: was_acknowledged(node, state, &found).await?,
+        acknowledged,
         found,
         kept_at,
         records,

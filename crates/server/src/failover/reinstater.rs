@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use consensus::{Node, Proposal};
 use domain::topology::centre::nodes::Change;
 use domain::topology::witness::{Command, reinstatement};
-use domain::{Actor, CentreName, State, UnixMs};
+use domain::{CentreName, State, UnixMs};
 use tokio::time::{Duration, sleep};
 
 use super::membership::assess_reinstatement;
@@ -68,26 +68,18 @@ async fn returned(node: &Node, state: &State) -> Option<CentreName> {
 
 async fn reinstate(node: &Node, state: &State, centre: CentreName) -> Result<(), Refusal> {
     let plan = assess_reinstatement(node, state, &centre, &BTreeSet::new(), 1).await?;
-    let command = if plan.acknowledged == Some(false) {
-        tracing::warn!(%centre, "reinstating the old primary under the standing order");
-        Command::Reinstate(Box::new(Change {
-            centre,
-            add: plan.add,
-            remove: BTreeSet::new(),
-            tail: Some(Box::new(plan.found.tail)),
-            moved: None,
-        }))
-    } else {
-        Command::PauseReinstatement(format!(
-            "{centre} holds acknowledged writes that the main line lacks"
-        ))
-    };
-    let proposal = Proposal {
-        actor: Actor::Node(node.id()),
-        request: None,
-        command: domain::Command::Witness(Box::new(command)),
-        address: None,
-    };
+    if plan.acknowledged != Some(false) {
+        return Ok(());
+    }
+    tracing::warn!(%centre, "reinstating the old primary under the standing order");
+    let command = Command::Reinstate(Box::new(Change {
+        centre,
+        add: plan.add,
+        remove: BTreeSet::new(),
+        tail: Some(Box::new(plan.found.tail)),
+        moved: None,
+    }));
+    let proposal = Proposal::by_node(node.id(), domain::Command::Witness(Box::new(command)));
     node.main().propose(proposal).await?;
     Ok(())
 }

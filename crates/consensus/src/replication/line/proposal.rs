@@ -22,7 +22,8 @@ pub struct Proposal {
 
 impl Proposal {
     /// A command that a node proposes on its own behalf.
-    pub(crate) fn by_node(node: NodeId, command: Command) -> Self {
+    #[must_use]
+    pub fn by_node(node: NodeId, command: Command) -> Self {
         Self {
             actor: Actor::Node(node),
             request: None,

@@ -271,6 +271,7 @@ impl Act {
                 witness::Command::Change { change, .. } => Some(Self::Witness(change.clone())),
                 witness::Command::Record(..)
                 | witness::Command::OrderKnown(_)
+                | witness::Command::LossFound
                 | witness::Command::Reinstate(_)
                 | witness::Command::PauseReinstatement(_)
                 | witness::Command::WouldHavePromoted { .. } => None,

@@ -361,8 +361,10 @@ pub enum Command {
     OrderKnown(u64),
     /// The leader reinstates the old primary under the standing order.
     Reinstate(Box<nodes::Change>),
-    /// An operator or the leader leaves this epoch's reinstatement to two operators, for this reason.
+    /// An operator leaves this epoch's reinstatement to two operators, for this reason.
     PauseReinstatement(String),
+    /// A node has found acknowledged writes at the old primary that this epoch's promotion lost.
+    LossFound,
 }
 
 impl Command {
@@ -372,7 +374,7 @@ impl Command {
     pub fn waits_for_secondary(&self) -> bool {
         match self {
             Self::Change { change, .. } => change.fencing().is_none(),
-            Self::Record(..) | Self::OrderKnown(_) | Self::Reinstate(_) => false,
+            Self::Record(..) | Self::OrderKnown(_) | Self::Reinstate(_) | Self::LossFound => false,
             Self::WouldHavePromoted { .. } | Self::PauseReinstatement(_) => true,
         }
     }
@@ -392,6 +394,7 @@ impl Command {
             Self::OrderKnown(_) => {
                 declare("ConfirmOrder", Kind::ProtectionConfirmed, V6, Nothing).plain()
             }
+            Self::LossFound => declare("RecordLoss", Kind::LossFound, V6, Nothing).plain(),
             Self::Reinstate(_) => declare("Reinstate", Kind::NodesChanged, V6, Nothing).plain(),
             Self::PauseReinstatement(_) => {
                 declare("PauseReinstatement", Kind::ReinstatementPaused, V6, Nothing).plain()
@@ -420,6 +423,7 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
         Command::Record(usage, signed) => ledger::record(state, context, *usage, signed),
         Command::WouldHavePromoted { at } => ledger::observe(state, context, *at),
         Command::OrderKnown(index) => ledger::confirm_order(state, context, *index),
+        Command::LossFound => reinstatement::record_loss(state, context),
         Command::Reinstate(change) => reinstatement::reinstate(state, context, change),
         Command::PauseReinstatement(reason) => reinstatement::pause(state, context, reason),
     };

@@ -5,7 +5,7 @@ use crate::access::registration::validate_reason;
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
-use crate::audit::{Event, Kind};
+use crate::audit::{Event, Facts, Kind};
 use crate::line::LineId;
 use crate::primitives::time::UnixMs;
 use crate::state::State;
@@ -15,6 +15,7 @@ use crate::topology::promotion::Loss;
 
 /// A site that fails twice within this time needs a person.
 const CYCLE_MS: u64 = 24 * 3_600_000;
+const LOSS_FOUND: &str = "the old primary holds acknowledged writes that the main line lacks";
 
 /// The reason why an old primary waits for two operators.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -105,7 +106,7 @@ pub(super) fn pause(
     context: &Context<'_>,
     reason: &str,
 ) -> Result<Effect, Rejection> {
-    if !matches!(context.actor, Actor::Node(_) | Actor::Operator(_)) {
+    if !matches!(context.actor, Actor::Operator(_)) {
         return Err(Rejection::NotAllowed);
     }
     validate_reason(reason)?;
@@ -117,5 +118,28 @@ pub(super) fn pause(
     Ok(Effect::done(
         Answer::Nothing,
         Event::new(Kind::ReinstatementPaused).detail(reason),
+    ))
+}
+
+/// Whether `Command::LossFound` was applied in this epoch.
+#[must_use]
+pub fn is_loss_recorded(state: &State) -> bool {
+    state.header.reinstatement_paused.as_deref() == Some(LOSS_FOUND)
+}
+
+/// Withdraws the promotion's proof of no loss, and leaves the reinstatement to two operators.
+pub(super) fn record_loss(state: &mut State, context: &Context<'_>) -> Result<Effect, Rejection> {
+    if !matches!(context.actor, Actor::Node(_)) || state.promotion_order().is_none() {
+        return Err(Rejection::NotAllowed);
+    }
+    if is_loss_recorded(state) {
+        return Err(Rejection::AlreadySo);
+    }
+    state.header.reinstatement_paused = Some(LOSS_FOUND.to_owned());
+    let epoch = state.header.epoch.saturating_sub(1);
+    let event = Event::new(Kind::LossFound).detail(LOSS_FOUND);
+    Ok(Effect::done(
+        Answer::Nothing,
+        event.facts(Facts::Loss { epoch }),
     ))
 }

@@ -49,7 +49,7 @@ struct RowRange {
     extract: Extract,
     source: Source,
     rows: Range<u64>,
-    /// If set, only successful rows of this kind are copied.
+    /// If set, only successful rows of this kind and `LossFound` are copied.
     only: Option<Kind>,
 }
 
@@ -499,7 +499,8 @@ impl BundleExport {
         };
         rows.retain(|row| row.sequence < range.rows.end);
         for row in &rows {
-            let is_kept = |kind| row.kind == kind && row.verdict == Verdict::Done;
+            let is_kept =
+                |kind| [kind, Kind::LossFound].contains(&row.kind) && row.verdict == Verdict::Done;
             if range.only.is_none_or(is_kept) {
                 writer.row(range.extract, row);
                 self.watch.count(1);

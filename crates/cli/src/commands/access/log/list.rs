@@ -235,6 +235,7 @@ fn witness_subject(command: &witness::Command) -> Option<String> {
         witness::Command::Reinstate(change) => Some(change.centre.to_string()),
         witness::Command::WouldHavePromoted { .. }
         | witness::Command::OrderKnown(_)
+        | witness::Command::LossFound
         | witness::Command::PauseReinstatement(_) => None,
     }
 }

@@ -5,10 +5,11 @@ use std::process::Command;
 use std::time::Duration;
 
 use super::harness::{
-    DRILL, EAST, WEST, advance, as_bob, create, is_serving, pass_minutes_until, schedule_drill,
-    start, succeed, until_done, wait_for_epoch, wait_for_firm, wait_for_text, wait_until_ready,
+    DRILL, EAST, WEST, Witness, advance, as_bob, create, is_serving, pass_minutes_until,
+    schedule_drill, start, succeed, until_done, wait_for_epoch, wait_for_firm, wait_for_text,
+    wait_until_ready,
 };
-use crate::cluster::{tidemark, until, with};
+use crate::cluster::{Cluster, tidemark, until, with};
 use crate::drill_runs::evidence::centre_report;
 use crate::exit::{DONE, LOSS, PRE_CHECK};
 
@@ -21,6 +22,16 @@ const REINSTATE: [&str; 8] = [
     "2",
     "--reason",
     "a test",
+];
+const PROMOTE: [&str; 8] = [
+    "centre",
+    "promote",
+    "--to",
+    "west",
+    "--confirm",
+    "west",
+    "--reason",
+    "lost",
 ];
 const OPEN_ALONE: [&str; 8] = [
     "session",
@@ -85,9 +96,8 @@ fn idle_time_is_no_outage_and_one_operator_pauses_the_reinstatement() {
     wait_for_text(&cluster, WEST, "it is paused: operator/alice: a test");
 }
 
-#[test]
-fn secondary_from_a_disk_snapshot_is_not_certified_as_lossless_i12() {
-    let (mut cluster, _witness) = start("manual", |_| ());
+/// Loses both centres, and starts west from a copy of its disk that lacks an acknowledged write.
+fn restore_stale_secondary(cluster: &mut Cluster, before_write: impl FnOnce()) {
     let (data, copy) = (cluster.path("nodes/2/data"), cluster.path("snapshot"));
     cluster.pause(&[WEST]);
     assert!(
@@ -100,7 +110,8 @@ fn secondary_from_a_disk_snapshot_is_not_certified_as_lossless_i12() {
     );
     cluster.kill_and_start(&[WEST]);
     assert!(cluster.ready());
-    wait_until_ready(&cluster, WEST);
+    wait_until_ready(cluster, WEST);
+    before_write();
     cluster.expect(&create("C00081"), DONE, &[]);
     // The leader reports the position twice a second.
     std::thread::sleep(Duration::from_secs(2));
@@ -108,24 +119,37 @@ fn secondary_from_a_disk_snapshot_is_not_certified_as_lossless_i12() {
     fs::remove_dir_all(&data).unwrap();
     fs::rename(&copy, &data).unwrap();
     cluster.spawn(&[WEST]);
-    wait_for_epoch(&cluster, WEST, 1);
-    let promote = [
-        "centre",
-        "promote",
-        "--to",
-        "west",
-        "--confirm",
-        "west",
-        "--reason",
-        "lost",
-    ];
+    wait_for_epoch(cluster, WEST, 1);
+}
+
+#[test]
+fn loss_that_the_witness_could_not_see_is_withdrawn_from_the_signed_report_i12() {
+    let (mut cluster, witness) = start("manual", |_| ());
+    restore_stale_secondary(&mut cluster, || drop(witness));
+    let _witness = Witness::start(&cluster.path("witness"));
+    wait_until_ready(&cluster, WEST);
+    succeed(&cluster, &PROMOTE);
+    succeed(&cluster, &as_bob(&PROMOTE));
+    cluster.spawn(&[EAST]);
+    let assess = with(&REINSTATE, &["--dry-run"]);
+    until("the loss is found", || {
+        cluster.operator(&assess).1.contains("they are lost")
+    });
+    let report = centre_report(&cluster, &["--node", "2"], LOSS);
+    assert_eq!(report["loss_list"], "provisional");
+}
+
+#[test]
+fn secondary_from_a_disk_snapshot_is_not_certified_as_lossless_i12() {
+    let (mut cluster, _witness) = start("manual", |_| ());
+    restore_stale_secondary(&mut cluster, || ());
     cluster.expect(
-        &promote,
+        &PROMOTE,
         PRE_CHECK,
         &["acknowledged writes that this centre lacks"],
     );
     let risky = with(
-        &promote,
+        &PROMOTE,
         &["--accept-loss", "unknown", "--accept-split-brain"],
     );
     succeed(&cluster, &risky);
