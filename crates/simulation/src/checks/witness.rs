@@ -21,6 +21,7 @@ pub(crate) const SERVES_WITHIN_MS: u64 = 10_000;
 pub(super) struct WitnessWatch {
     last: Option<SignedRecord>,
     would_have_promoted: Option<UnixMs>,
+    reinstated_at: Option<UnixMs>,
 }
 
 impl WitnessWatch {
@@ -40,6 +41,15 @@ impl WitnessWatch {
             if observed > self.would_have_promoted {
                 self.would_have_promoted = observed;
                 shared.count("witness:would have promoted");
+            }
+            if state.header().reinstated_at > self.reinstated_at {
+                self.reinstated_at = state.header().reinstated_at;
+                shared
+                    .operators()
+                    .witness
+                    .reinstated
+                    .insert(state.header().epoch);
+                shared.count("witness:automatic reinstatements");
             }
             if let Some(order) = state.promotion_order() {
                 check_new_epoch(shared, &state, order)?;

@@ -49,7 +49,7 @@ pub(crate) struct WitnessState {
     pub(crate) begun: BTreeMap<u64, Terms>,
     /// The epochs in which the mode is certainly not automatic.
     pub(crate) without_standing_order: BTreeSet<u64>,
-    /// The epochs in which operators have tried to reinstate the old primary.
+    /// The epochs in which the leader has reinstated the old primary, or operators have tried to.
     pub(crate) reinstated: BTreeSet<u64>,
     /// The epochs in which operators have accepted a split brain to override the witness. An epoch
     /// is removed once the cluster is in sync again.
@@ -116,6 +116,7 @@ async fn change_mode(node: &Node, shared: &Shared, state: &State) -> ActionResul
     ];
     others.retain(|mode| *mode != settings.mode);
     settings.mode = one_of(&others).unwrap_or(settings.mode);
+    settings.unattended = settings.mode == WitnessMode::Automatic;
     set(node, shared, state, settings).await?;
     Ok(Some("changed the mode of the witness"))
 }
