@@ -11,8 +11,6 @@ use tokio::time::{Duration, sleep};
 use super::membership::assess_reinstatement;
 use crate::convert::status::Refusal;
 
-/// A majority of the old nodes must stay reachable and fenced for this long.
-const STEADY_MS: u64 = 60_000;
 const CHECK_EVERY: Duration = Duration::from_millis(500);
 const RETRY_AFTER: Duration = Duration::from_secs(3);
 
@@ -26,7 +24,7 @@ pub(super) async fn run(node: &Node) {
             back_since = None;
             continue;
         };
-        if now.since(*back_since.get_or_insert(now)) < STEADY_MS
+        if now.since(*back_since.get_or_insert(now)) < reinstatement::STEADY_MS
             || reinstatement::authority(&state, now).is_err()
         {
             continue;

@@ -86,7 +86,16 @@ fn the_disaster_demo_loses_nothing_and_leaves_only_its_verifiable_evidence() {
     let proofs = document["proofs"].as_array().unwrap();
     let passed = proofs.iter().filter(|proof| proof["result"] == "PASS");
     let passed: Vec<&str> = passed.map(|it| it["id"].as_str().unwrap()).collect();
-    assert_eq!(passed, ["first-login", "writes", "tokens", "unattended"]);
+    assert_eq!(
+        passed,
+        [
+            "first-login",
+            "second-loss",
+            "writes",
+            "tokens",
+            "unattended"
+        ]
+    );
     assert!(text.contains("0 of 4 tokens ended"), "{text}");
     assert!(text.contains("signed by alice and bob"), "{text}");
     assert_eq!(document["evidence"]["loss_list"], "nothing-lost", "{text}");

@@ -13,6 +13,8 @@ use crate::topology::centre::nodes::{self, Change};
 use crate::topology::cluster::Centre;
 use crate::topology::promotion::Loss;
 
+/// A majority of the old nodes must stay reachable and fenced for this long.
+pub const STEADY_MS: u64 = 60_000;
 /// A site that fails twice within this time needs a person.
 const CYCLE_MS: u64 = 24 * 3_600_000;
 const LOSS_FOUND: &str = "the old primary holds acknowledged writes that the main line lacks";

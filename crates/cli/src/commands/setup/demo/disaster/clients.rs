@@ -23,7 +23,7 @@ use crate::profile::Profile;
 
 pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 /// The pause between two calls of one client.
-const PAUSE: Duration = Duration::from_millis(50);
+const PAUSE: Duration = Duration::from_millis(100);
 const ADDRESS: &str = "192.0.2.10";
 
 /// A participant's resource name, and when its creation was acknowledged.
@@ -66,7 +66,7 @@ impl Clients {
             tokens: Vec::new(),
             latecomer: users.pop().ok_or(Failure::internal("no sample user"))?,
         };
-        clients.wait_until_ready().await?;
+        clients.wait_until_ready(SECONDARY).await?;
         Box::pin(scenario::import_rows(&all, &clients.clock, None, rows)).await?;
         for user in &users {
             let token = retry("a login", || clients.card_login(user, PRIMARY)).await?;
@@ -75,17 +75,17 @@ impl Clients {
         Ok(clients)
     }
 
-    /// Waits until every node of the secondary would support an automatic promotion.
-    pub(super) async fn wait_until_ready(&self) -> Result<(), Failure> {
-        let secondary = self.operator.in_centre(SECONDARY);
+    /// Waits until every node of the centre would support an automatic promotion.
+    pub(super) async fn wait_until_ready(&self, centre: &str) -> Result<(), Failure> {
+        let secondary = self.operator.in_centre(centre);
         for node in secondary.endpoints() {
             retry("the cluster and its witness", || check_ready(node)).await?;
         }
         Ok(())
     }
 
-    pub(super) async fn log_in_at_secondary(&self) -> Result<(), Failure> {
-        let attempt = || self.card_login(&self.latecomer, SECONDARY);
+    pub(super) async fn log_in_at(&self, centre: &str) -> Result<(), Failure> {
+        let attempt = || self.card_login(&self.latecomer, centre);
         retry("a login at the secondary", attempt).await.map(drop)
     }
 
@@ -161,13 +161,13 @@ impl Clients {
         }
     }
 
-    /// Reads every acknowledged write at the secondary.
+    /// Reads every acknowledged write, after both takeovers.
     pub(super) async fn verify_writes(
         &self,
         writes: &[AcknowledgedWrite],
         killed: Instant,
     ) -> Result<Proof, StepError> {
-        let (nodes, mut lost) = (self.operator.in_centre(SECONDARY), 0_usize);
+        let (nodes, mut lost) = (self.operator.in_centre(PRIMARY), 0_usize);
         for (name, _) in writes {
             let message = admin::GetParticipantRequest { name: name.clone() };
             let get = rpc!(ParticipantServiceClient::get_participant);
@@ -182,9 +182,9 @@ impl Clients {
         Ok(Proof::from_check("writes", &text, holds))
     }
 
-    /// Checks every token of the primary at the secondary.
+    /// Checks every token, after both takeovers.
     pub(super) async fn verify_tokens(&self, checks: &[bool]) -> Result<Proof, StepError> {
-        let (nodes, mut ended) = (self.back.in_centre(SECONDARY), 0_usize);
+        let (nodes, mut ended) = (self.back.in_centre(PRIMARY), 0_usize);
         for token in &self.tokens {
             ended += usize::from(!is_active(&nodes, token).await?);
         }
@@ -207,7 +207,10 @@ async fn check_ready(node: &Endpoint) -> Result<(), StepError> {
     let get = rpc!(ClusterServiceClient::get_status);
     let status = node.send(operator::GetStatusRequest {}, get).await?;
     let witness = status.witness.unwrap_or_default();
-    match witness.grant() == operator::WitnessGrant::None && witness.automatic_blocker.is_empty() {
+    match witness.grant() == operator::WitnessGrant::None
+        && status.promoted_centre.is_empty()
+        && witness.automatic_blocker.is_empty()
+    {
         true => Ok(()),
         false => Err(Failure::internal(status.summary).into()),
     }

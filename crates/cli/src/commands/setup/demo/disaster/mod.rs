@@ -1,4 +1,4 @@
-//! `demo --disaster`: destroys the primary of a witnessed cluster while clients use it.
+//! `demo --disaster`: loses each centre of a witnessed cluster in turn, while clients use it.
 //!
 //! The nodes are child processes, so that SIGKILL ends the primary without any handover.
 
@@ -6,11 +6,11 @@ mod clients;
 
 use std::fs::{self, File};
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
-use domain::topology::witness::WitnessMode;
+use domain::topology::witness::{WitnessMode, reinstatement};
 use drill::report::{self, BUNDLE_FILE, Subject};
 use drill::scenario::Drill;
 use evidence::run::RunRecord;
@@ -19,6 +19,7 @@ use tokio::process::{Child, Command};
 use tokio::time::{Instant, sleep};
 
 use self::clients::{Clients, TIMEOUT, retry};
+use super::cluster::{PRIMARY, SECONDARY};
 use super::{Demo, EvidenceFolder, cluster, connection_help};
 use crate::args::Connection;
 use crate::bootstrap::{self, PlannedWitness};
@@ -30,6 +31,9 @@ use crate::render::Output;
 const GOAL: Duration = Duration::from_secs(10);
 /// How long the clients work before the kill, and again after the first login.
 const TRAFFIC: Duration = Duration::from_secs(2);
+
+/// The time for which the returned nodes must run before the leader reinstates them.
+const PROBATION: Duration = Duration::from_millis(reinstatement::STEADY_MS);
 
 /// Runs the demo. The people come from the drill in `file`.
 pub(super) async fn run(
@@ -54,33 +58,24 @@ pub(super) async fn run(
     report::make_room(&bundle_folder)?;
 
     output.note(&format!("six nodes and a witness in {}", folder.display()));
-    let mut others = vec![spawn(
-        &["witness", "serve"],
-        &folder.join("witness/witness.toml"),
-    )?];
-    let (mut primary, mut primary_data) = (Vec::new(), Vec::new());
-    for node in &plan.nodes {
-        let home = folder.join(format!("nodes/{}", node.id));
-        let process = spawn(&["serve"], &home.join("node.toml"))?;
-        if node.centre == plan.primary {
-            primary.push(process);
-            primary_data.push(home.join("data"));
-        } else {
-            others.push(process);
+    let witness = spawn(&["witness", "serve"], &folder.join("witness/witness.toml"))?;
+    let mut sites = [PRIMARY, SECONDARY].map(|name| {
+        let nodes = plan
+            .nodes
+            .iter()
+            .filter(|node| node.centre.as_str() == name);
+        let homes = nodes.map(|node| folder.join(format!("nodes/{}", node.id)));
+        Site {
+            name,
+            homes: homes.collect(),
+            processes: Vec::new(),
         }
-    }
-    let destroy = async {
-        output.note("destroying the primary: kill -9, then its data folders");
-        kill(&mut primary).await;
-        for data in &primary_data {
-            fs::remove_dir_all(data).map_err(|error| file_failure("remove", data, &error))?;
-        }
-        Ok::<_, Failure>(())
-    };
+    });
+    sites.iter_mut().try_for_each(Site::start)?;
     let demo = async {
         let clients = Box::pin(Clients::log_in(&plan, folder, &drill, file)).await?;
         output.note("people are logged in; clients are writing and checking tokens");
-        let proofs = Box::pin(play(&clients, destroy)).await?;
+        let proofs = Box::pin(play(&clients, &mut sites, output)).await?;
         let assessment = Box::pin(publish(folder, &proofs, &bundle_folder)).await?;
         Ok::<_, Failure>((proofs, assessment))
     };
@@ -92,21 +87,39 @@ pub(super) async fn run(
     let has_report = played.is_ok();
     let result = played.and_then(|(proofs, signed)| show(proofs, &signed, &bundle_folder, output));
     if flags.keep && has_report {
-        plan.nodes.retain(|node| node.centre != plan.primary);
+        plan.nodes.retain(|node| node.centre == plan.primary);
         // The drill's passwords were never set.
         drill.person.clear();
         output.note(&connection_help(&plan, &drill, folder, &["audit verify"]));
         interrupts.recv().await;
     }
-    others.append(&mut primary);
-    kill(&mut others).await;
+    let nodes = sites.into_iter().flat_map(|site| site.processes);
+    kill(&mut nodes.chain([witness]).collect::<Vec<_>>()).await;
     result
+}
+
+/// One centre's nodes.
+struct Site {
+    name: &'static str,
+    homes: Vec<PathBuf>,
+    processes: Vec<Child>,
+}
+
+impl Site {
+    fn start(&mut self) -> Result<(), Failure> {
+        let start = |home: &PathBuf| spawn(&["serve"], &home.join("node.toml"));
+        self.processes = self.homes.iter().map(start).collect::<Result<_, _>>()?;
+        Ok(())
+    }
 }
 
 /// Starts a server. Its log is beside its configuration file.
 fn spawn(command: &[&str], config: &Path) -> Result<Child, Failure> {
     let start = || -> io::Result<Child> {
-        let log = File::create(config.with_extension("log"))?;
+        let log = File::options()
+            .create(true)
+            .append(true)
+            .open(config.with_extension("log"))?;
         let mut child = Command::new(std::env::current_exe()?);
         child.args(command).arg("--config").arg(config);
         child.stdout(Stdio::null()).stderr(log);
@@ -119,31 +132,57 @@ async fn kill(processes: &mut [Child]) {
     let _already_ended = futures::future::join_all(processes.iter_mut().map(Child::kill)).await;
 }
 
-/// Destroys the primary under load, and checks the clients' record against the secondary.
+/// Kills the primary, and returns that time and the proof of a timely login at the other centre.
+async fn lose(
+    clients: &Clients,
+    (lost, other): (&mut Site, &str),
+    id: &'static str,
+    output: Output,
+) -> Result<(Instant, Proof), Failure> {
+    clients.wait_until_ready(other).await?;
+    output.note(&format!(
+        "{} is the primary, and loses its nodes: kill -9",
+        lost.name
+    ));
+    let killed = Instant::now();
+    kill(&mut lost.processes).await;
+    clients.log_in_at(other).await?;
+    let outage = killed.elapsed();
+    let (seconds, goal) = (outage.as_secs_f64(), GOAL.as_secs());
+    let text = format!("first login at {other} {seconds:.2} s after the kill; goal {goal} s");
+    sleep(TRAFFIC).await;
+    Ok((killed, Proof::from_check(id, &text, outage <= GOAL)))
+}
+
+/// Loses both centres in turn under load, and checks the clients' record against the survivor.
 async fn play(
     clients: &Clients,
-    destroy: impl Future<Output = Result<(), Failure>>,
+    [first, second]: &mut [Site; 2],
+    output: Output,
 ) -> Result<Vec<Proof>, Failure> {
     let (mut writes, mut checks) = (Vec::new(), Vec::new());
-    let disaster = async {
+    let disasters = async {
         sleep(TRAFFIC).await;
-        clients.wait_until_ready().await?;
-        let killed = Instant::now();
-        destroy.await?;
-        clients.log_in_at_secondary().await?;
-        let outage = killed.elapsed();
-        sleep(TRAFFIC).await;
-        Ok::<_, Failure>((killed, outage))
+        let (killed, there) = lose(clients, (first, second.name), "first-login", output).await?;
+        output.note(&format!(
+            "{PRIMARY} returns; it is reinstated after a minute"
+        ));
+        first.start()?;
+        sleep(PROBATION).await;
+        let (_, back) = lose(clients, (second, first.name), "second-loss", output).await?;
+        for data in second.homes.iter().map(|home| home.join("data")) {
+            fs::remove_dir_all(&data).map_err(|error| file_failure("remove", &data, &error))?;
+        }
+        Ok::<_, Failure>((killed, there, back))
     };
-    let (killed, outage) = tokio::select! {
-        times = Box::pin(disaster) => times?,
+    let (killed, there, back) = tokio::select! {
+        played = Box::pin(disasters) => played?,
         never = Box::pin(clients.keep_writing(&mut writes)) => match never {},
         never = Box::pin(clients.keep_checking(&mut checks)) => match never {},
     };
-    let (seconds, goal) = (outage.as_secs_f64(), GOAL.as_secs());
-    let text = format!("first login at the secondary {seconds:.2} s after the kill; goal {goal} s");
     Ok(vec![
-        Proof::from_check("first-login", &text, outage <= GOAL),
+        there,
+        back,
         clients.verify_writes(&writes, killed).await?,
         clients.verify_tokens(&checks).await?,
     ])
@@ -179,7 +218,7 @@ fn show(
 
     let passed = proofs.iter().all(Proof::holds) && evidence.passed();
     let (result, bundle) = (Verdict::of(passed), folder.join(BUNDLE_FILE));
-    let mut text = format!("\n{}  the primary was destroyed\n", result.word());
+    let mut text = format!("\n{}  each centre was lost in turn\n", result.word());
     for proof in &proofs {
         text.push_str(&format!("  {}  {}\n", proof.result.word(), proof.what));
     }
