@@ -92,6 +92,7 @@ impl Facts {
             Self::Promotion { disruption, .. } => *disruption,
             Self::Switchover { .. }
             | Self::Reinstatement { .. }
+            | Self::Loss { .. }
             | Self::ChangeRequest { .. }
             | Self::Role(_)
             | Self::WitnessChange(_)

@@ -55,7 +55,7 @@ pub struct Demo {
     /// Another redirect URI for the OpenID Connect client `demo-app`. Repeat for each.
     #[arg(long, value_name = "URL", requires = "serve")]
     pub redirect_uri: Vec<String>,
-    /// Destroy the primary of a cluster that has a witness, instead of running the drill.
+    /// Lose each centre of a cluster that has a witness in turn, instead of running the drill.
     #[arg(long, conflicts_with_all = ["drill", "serve", "port", "redirect_uri"])]
     pub disaster: bool,
 }
