@@ -1,5 +1,15 @@
 //! Property test of I13: a thief keeps everything that it ever saw, and tries it after every step.
 //!
+//! A thief keeps every credential, token and role of one account, and a client's secrets and a
+//! script's keys and grant. After each step, it makes every attempt that uses something removed:
+//! logins with and without a password, step-ups, recoveries and set-ups. These go through `apply`
+//! on a copy of the state. Roles, secrets and keys go through the queries that the server uses.
+//!
+//! The oracle knows only which steps succeeded, and reads no audit record or hold. It also requires
+//! that a hold on one authenticator or role blocks no other. A run fails if any kind of event is
+//! too rare. Under rules version 5, the same generator finds the reset that release 0.3.0 skips
+//! after a suspension.
+//!
 //! `step` generates histories, `changes` and `lines` play them, `attempt` is the thief, and `oracle`
 //! decides which access is removed.
 #![allow(
