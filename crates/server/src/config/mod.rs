@@ -6,6 +6,7 @@
 pub mod address;
 pub mod authenticator;
 pub mod card_login;
+pub(crate) mod certificates;
 pub mod deployment;
 pub mod reloadable;
 pub mod revocation_lists;

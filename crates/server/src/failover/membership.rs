@@ -18,8 +18,8 @@ use domain::{CentreName, NodeId, Rejection, State};
 
 use super::{join_ids, rejected};
 use crate::config::address::HostPort;
+use crate::config::certificates::expired_anchors;
 use crate::convert::status::Refusal;
-use crate::health::certificates::expired_anchors;
 
 /// The number of dropped records that are read at once.
 const PAGE: usize = 4096;

@@ -17,7 +17,8 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::Registry;
 
-use super::{certificates, probes, rules};
+use super::{probes, rules};
+use crate::config::certificates;
 use crate::edge::Edge;
 use crate::edge::monitor::halt;
 use crate::edge::monitor::logouts::backlogs;

@@ -15,7 +15,6 @@ use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_server::{Health, HealthServer};
 use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
-pub(crate) mod certificates;
 pub mod metrics;
 pub mod probes;
 pub mod rules;

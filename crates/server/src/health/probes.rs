@@ -10,7 +10,7 @@ use domain::{CentreName, LineId, Rejection, SessionId, UnixMs};
 use http::StatusCode;
 use proto::health::LAG_MAX;
 
-use super::certificates;
+use crate::config::certificates;
 use crate::edge::Edge;
 use crate::edge::monitor::halt::{self, Halt};
 use crate::edge::monitor::service::Service;

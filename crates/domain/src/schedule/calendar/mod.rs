@@ -30,6 +30,7 @@ pub use interrupted::interrupts_business;
 pub use link::{LINKS_MAX, Link, URL_BYTES_MAX, Url};
 pub use lint::{Finding, Severity, lint_for_cluster};
 pub use role::Role;
+pub(crate) use role::follow_roles;
 pub use session::{Initiation, Purpose, Session, SessionChange};
 pub use set::calendar_refusals;
 pub(crate) use set::set;
@@ -122,6 +123,26 @@ impl Calendar {
         };
         calendar.weekend_rules = calendar.has_weekend_rule();
         calendar
+    }
+
+    /// Gives each session that names a role its centre. Until then, a parsed session has the role's
+    /// keyword as its centre.
+    #[must_use]
+    pub fn with_centres(mut self, primary: &CentreName, secondary: Option<&CentreName>) -> Self {
+        for session in &mut self.timetable {
+            if let Some(centre) = session
+                .role
+                .and_then(|role| role.pick(Some(primary), secondary))
+            {
+                session.centre = centre.clone();
+            }
+        }
+        self
+    }
+
+    /// Whether older nodes would misread this calendar.
+    pub(crate) fn needs_rules_v6(&self) -> bool {
+        !self.displaced.is_empty() || self.timetable.iter().any(|one| one.role.is_some())
     }
 
     fn is_weekend(&self, weekday: Weekday) -> bool {

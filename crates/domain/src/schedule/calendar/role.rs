@@ -29,7 +29,7 @@ impl Role {
         }
     }
 
-    fn pick<T>(self, primary: T, secondary: T) -> T {
+    pub(super) fn pick<T>(self, primary: T, secondary: T) -> T {
         match self {
             Self::Primary => primary,
             Self::Secondary => secondary,
@@ -37,51 +37,30 @@ impl Role {
     }
 }
 
-impl Calendar {
-    /// Gives each session that names a role its centre. Until then, a parsed session has the role's
-    /// keyword as its centre.
-    #[must_use]
-    pub fn with_centres(mut self, primary: &CentreName, secondary: Option<&CentreName>) -> Self {
-        for session in &mut self.timetable {
-            if let Some(centre) = session
-                .role
-                .and_then(|role| role.pick(Some(primary), secondary))
-            {
-                session.centre = centre.clone();
-            }
+/// Updates the upcoming sessions after the primary role has moved.
+///
+/// In automatic mode, no operator may be there to decide on tests and drills that name a centre.
+/// The old primary's then follow the role, and the old secondary's are displaced.
+pub(crate) fn follow_roles(
+    calendar: &mut Calendar,
+    state: &State,
+    (from, to): (&CentreName, &CentreName),
+    now: UnixMs,
+) {
+    let mode = state.witness().map(|witness| witness.settings().mode);
+    let is_automatic = state.has_rules(rules::V6) && mode == Some(WitnessMode::Automatic);
+    let listed = calendar.timetable.iter_mut();
+    for session in listed.filter(|one| one.closes > now && state.plan(&one.id).is_none()) {
+        if let Some(role) = session.role {
+            session.centre = role.pick(to, from).clone();
+            continue;
         }
-        self
-    }
-
-    /// Whether older nodes would misread this calendar.
-    pub(crate) fn needs_rules_v6(&self) -> bool {
-        !self.displaced.is_empty() || self.timetable.iter().any(|one| one.role.is_some())
-    }
-
-    /// Updates the upcoming sessions after the primary role has moved.
-    ///
-    /// In automatic mode, no operator may be there to decide on tests and drills that name a centre.
-    /// The old primary's then follow the role, and the old secondary's are displaced.
-    pub(crate) fn follow_roles(
-        &mut self,
-        state: &State,
-        (from, to): (&CentreName, &CentreName),
-        now: UnixMs,
-    ) {
-        let mode = state.witness().map(|witness| witness.settings().mode);
-        let is_automatic = state.has_rules(rules::V6) && mode == Some(WitnessMode::Automatic);
-        let listed = self.timetable.iter_mut();
-        for session in listed.filter(|one| one.closes > now && state.plan(&one.id).is_none()) {
-            if let Some(role) = session.role {
-                session.centre = role.pick(to, from).clone();
-                continue;
-            }
-            let is_back = self.displaced.remove(&session.id) && session.centre == *from;
-            if is_automatic && !is_back && session.purpose != Purpose::Business {
-                self.displaced
-                    .extend((session.centre == *to).then(|| session.id.clone()));
-                session.centre = to.clone();
-            }
+        let is_back = calendar.displaced.remove(&session.id) && session.centre == *from;
+        if is_automatic && !is_back && session.purpose != Purpose::Business {
+            calendar
+                .displaced
+                .extend((session.centre == *to).then(|| session.id.clone()));
+            session.centre = to.clone();
         }
     }
 }

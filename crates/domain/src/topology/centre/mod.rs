@@ -329,7 +329,7 @@ pub(crate) fn move_business_sessions(
     let (mut calendar, changed) = state
         .calendar
         .moved(from, to, now, SessionsToMove::Business);
-    calendar.follow_roles(state, (from, to), now);
+    crate::schedule::calendar::follow_roles(&mut calendar, state, (from, to), now);
     state.calendar = Digested::new(calendar);
     if changed == 0 {
         return String::new();

@@ -215,6 +215,7 @@ fn frozen_node_still_refuses_a_removed_one() {
     let promote = [
         "centre",
         "promote",
+        "--accept-loss=0",
         "--to",
         "west",
         "--confirm",

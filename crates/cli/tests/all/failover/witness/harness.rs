@@ -70,6 +70,14 @@ pub(super) fn start(mode: &str, configure: fn(&Cluster)) -> (Cluster, Witness) {
         let address = free_address().to_string();
         let mut cluster = initialise(&["--witness", mode, "--witness-address", &address]);
         configure(&cluster);
+        for node in [EAST, WEST] {
+            let file = cluster.path(&format!("nodes/{node}/node.toml"));
+            let (text, probe) = (
+                std::fs::read_to_string(&file).unwrap(),
+                format!("[listen]\nhealth = \"{}\"\n", free_address()),
+            );
+            std::fs::write(&file, text.replace("[listen]\n", &probe)).unwrap();
+        }
         let witness = Witness::start(&cluster.path("witness"));
         cluster.spawn_in(
             &[EAST, WEST],

@@ -96,7 +96,11 @@ impl Cell {
             succeed(cluster, &approve);
             succeed(cluster, &as_bob(&approve));
             advance(cluster, EAST, "19:00");
-            until_done(cluster, EAST, &["session", "open", DRILL]);
+            until_done(
+                cluster,
+                EAST,
+                &["session", "open", DRILL, "--confirm", DRILL],
+            );
             until("the branch serves", || is_serving(cluster, WEST));
             until_done(
                 cluster,

@@ -11,7 +11,7 @@ use super::harness::{
 };
 use crate::cluster::{Cluster, tidemark, until, with};
 use crate::drill_runs::evidence::centre_report;
-use crate::exit::{DONE, LOSS, PRE_CHECK};
+use crate::exit::{DONE, LOSS, PRE_CHECK, USAGE};
 
 const REINSTATE: [&str; 8] = [
     "centre",
@@ -145,7 +145,7 @@ fn secondary_from_a_disk_snapshot_is_not_certified_as_lossless_i12() {
     restore_stale_secondary(&mut cluster, || ());
     cluster.expect(
         &PROMOTE,
-        PRE_CHECK,
+        USAGE,
         &["acknowledged writes that this centre lacks"],
     );
     let risky = with(

@@ -7,9 +7,9 @@ use proto::health::{self, Fault, Impact};
 use proto::operator::v1::Verdict;
 
 use super::reasons::Reason;
+use crate::config::certificates;
 use crate::edge::monitor::progress::Lag;
 use crate::edge::monitor::views::NodeView;
-use crate::health::certificates;
 
 /// Lists the faults of all reachable nodes, as seen by node `own`. `machine_time` is the real time,
 /// against which TLS checks certificate expiry.

@@ -13,9 +13,9 @@ use domain::drill::statement::{BranchFiles, Readiness, Tally};
 use domain::{SessionId, State, UnixMs};
 
 use super::attest::{finalised, off_runtime, registered_nodes, unavailable};
+use crate::config::certificates;
 use crate::convert::status::Refusal;
 use crate::edge::Edge;
-use crate::health::certificates;
 
 const CARD_ANCHORS: &str = "anchor/cards";
 
