@@ -5,8 +5,8 @@
 //! messages. The real code in `domain` decides when a write must wait for the secondary, and
 //! estimates a promotion's data loss.
 //!
-//! The modules `unplanned`, `missed`, `skipped`, `shadow`, `logins` and `witness` are separate,
-//! smaller models.
+//! The modules `unplanned`, `missed`, `skipped`, `shadow`, `logins`, `witness` and `protected` are
+//! separate, smaller models.
 //!
 //! Not modelled: time (any timeout may fire at any moment), the main line recording a session that
 //! was opened without the primary, membership changes, and two signed promotions for one epoch.
@@ -23,6 +23,7 @@ pub mod logins;
 pub mod missed;
 mod promotion;
 mod properties;
+pub mod protected;
 mod session;
 pub mod shadow;
 pub mod skipped;

@@ -1,5 +1,6 @@
 //! The witness never lets both centres serve, or certifies a promotion that loses a write.
 
+use model::protected::{HAS_REPORTED, ProtectedModel};
 use model::skipped::{NEVER_BOTH, SkipFault, SkipModel};
 use model::witness::{NO_LOSS, ONE_PRIMARY, Restore, WitnessFault, WitnessModel};
 use stateright::{Checker, HasDiscoveries, Model};
@@ -99,4 +100,16 @@ fn session_is_skipped_or_opened_alone_and_never_both() {
             "{fault:?}"
         );
     }
+}
+
+#[test]
+fn disk_snapshot_below_the_protected_position_gets_no_grant() {
+    let check = |ignores_terms| {
+        ProtectedModel { ignores_terms }
+            .checker()
+            .spawn_bfs()
+            .join()
+    };
+    check(false).assert_properties();
+    assert!(check(true).discovery(HAS_REPORTED).is_some());
 }
