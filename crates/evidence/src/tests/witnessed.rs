@@ -147,7 +147,7 @@ fn grant_proves_no_loss_even_if_the_operators_accepted_one() {
     let html = view::html(&drill.assess()).unwrap();
     for part in [
         "operators alice, bob",
-        "No acknowledged write was lost. The promotion ended 12 tokens.",
+        "No acknowledged write was lost. The promotion ended every token: 12 on the main line, and any of a branch.",
     ] {
         assert!(html.contains(part), "{part} is not in {html}");
     }

@@ -103,7 +103,8 @@ impl Impact {
             is_over: after.total_ms() == 0,
             tokens_ended: event
                 .has_facts()
-                .then(|| tokens.fold(0, u64::saturating_add)),
+                .then(|| tokens.fold(0, u64::saturating_add))
+                .filter(|count| *count > 0 || !event.ends_unknown_tokens()),
             refused_logins_at_least: refusals.count() as u64,
             refused_calls_at_least: service.refused_calls,
             discarded_changes: (audit.branch.count > 0).then_some(audit.discarded.len()),
@@ -208,6 +209,11 @@ impl<'a> Event<'a> {
         self.audit.fork.as_ref().filter(|_| is_lost)
     }
 
+    /// Whether a promotion lacked history, and so ended tokens that it could not count.
+    fn ends_unknown_tokens(&self) -> bool {
+        self.promotion.is_some_and(|row| row.disruption().is_some())
+    }
+
     fn served_until(&self) -> Option<UnixMs> {
         served_until(self.promotion?)
     }
@@ -278,6 +284,10 @@ impl<'a> Event<'a> {
                 self.last_contact().is_some() && self.served_until().is_none(),
                 "The outage is counted from the primary's last replicated record, so it includes \
                  any idle time before the primary stopped serving.",
+            ),
+            (
+                self.ends_unknown_tokens(),
+                "Tokens from a branch or from lost writes ended too, and are not counted.",
             ),
             (
                 self.promotion.is_some(),

@@ -62,10 +62,15 @@ impl WitnessedPromotion {
                  acknowledged writes may be missing"
             }
         };
-        let tokens = match promoted.disruption().map_or(0, |one| one.tokens_ended) {
-            0 => "no token".to_owned(),
-            count => crate::counted(count, "token"),
-        };
+        let tokens = promoted.disruption().map_or_else(
+            || "no token".to_owned(),
+            |one| {
+                format!(
+                    "every token: {} on the main line, and any of a branch",
+                    one.tokens_ended
+                )
+            },
+        );
         let approvals = promoted.approved.iter().flat_map(|approved| &approved.by);
         let signers = approvals.filter_map(|signed| signer(cluster, signed).ok());
         Some(Self {
