@@ -133,3 +133,15 @@ pub async fn call_as<M: proto::Rpc>(
     };
     proto::Wire::from_wire(run(edge, request)?.await?.into())
 }
+
+/// Returns the page of the metrics listener.
+///
+/// # Errors
+/// If it cannot be encoded.
+pub fn metrics(edge: &Edge) -> Result<String, std::fmt::Error> {
+    let (mut text, registry) = (
+        String::new(),
+        crate::health::metrics::registry(edge, &Default::default()),
+    );
+    prometheus_client::encoding::text::encode(&mut text, &registry).map(|()| text)
+}

@@ -138,7 +138,7 @@ pub(crate) async fn serve(edge: &Edge, scenario: Option<Scenario>) -> Result<(),
         RESTORED
     };
     let mut listeners = vec![serve_callers(edge, callers, (FRONT, BACK))];
-    if scenario == Some(Scenario::Shadow) {
+    if scenario.is_some_and(Scenario::has_shadow_drills) {
         listeners.push(serve_callers(edge, DRILL, (DRILL_FRONT, DRILL_BACK)));
     }
     try_join_all(listeners).await.map(drop)

@@ -8,7 +8,7 @@ use consensus::cluster::node::FIRST_EPOCH;
 use consensus::simulated::dice;
 use domain::access::approval::{Approval, ApprovalMap, TTL_MS_MAX};
 use domain::access::policy::Policy;
-use domain::schedule::calendar::{Calendar, Day, Initiation, Purpose, Session, Timetable};
+use domain::schedule::calendar::{Calendar, Day, Initiation, Purpose, Role, Session, Timetable};
 use domain::topology::backup::{self, Restored};
 use domain::topology::cluster::{self, Centre, Founding, KeyPin, Operator};
 use domain::topology::protection::Mode;
@@ -16,6 +16,7 @@ use domain::topology::witness::{Appointment, WitnessMode};
 use domain::{CentreName, ClusterId, NodeId, OperatorId, SessionId, UnixMs};
 
 use crate::edge::{self, Callers};
+use crate::matrix::Cell;
 use crate::operator::StoredBackup;
 use crate::world::net;
 use crate::world::{EAST, EPOCH_MS, Scenario, WEST, host, witness};
@@ -30,11 +31,18 @@ const BEGINS_AT: u64 = 16;
 /// Each operator's name, and a byte that is repeated to form the fingerprint of their key.
 pub(crate) const OPERATORS: [(&str, u8); 2] = [("op1", 1), ("op2", 2)];
 
-fn session(name: &str, day: u64, hour: u64) -> Option<Session> {
-    let midnight = UnixMs(EPOCH_MS)
+/// The hours at which a cell's drill opens and closes.
+pub(crate) const DRILL_HOURS: [u64; 2] = [18, 19];
+
+/// The time this many hours after the first day's local midnight.
+pub(crate) fn local_hour(hour: u64) -> UnixMs {
+    UnixMs(EPOCH_MS)
         .minus(BEGINS_AT * HOUR_MS)
-        .plus(day * 24 * HOUR_MS);
-    let opens = midnight.plus(hour * HOUR_MS);
+        .plus(hour * HOUR_MS)
+}
+
+fn session(name: &str, day: u64, hour: u64) -> Option<Session> {
+    let opens = local_hour(day * 24 + hour);
     Some(Session {
         id: SessionId::parse(&format!("{name}-{day}")).ok()?,
         centre: CentreName::parse(name).ok()?,
@@ -52,6 +60,19 @@ fn session(name: &str, day: u64, hour: u64) -> Option<Session> {
         initiation: Initiation::Allow,
         role: None,
     })
+}
+
+fn cell_calendar(cell: Cell) -> Option<Calendar> {
+    let text = cell.closes_at.map_or_else(|| "always_open = true".to_owned(), |hour| {
+        format!("[[weekly]]\nid = 'day'\nweekdays = ['Mon', 'Fri']\nopens = '08:00'\ncloses = '{hour}:00'")
+    });
+    let mut timetable = Timetable::parse(&text).ok()?;
+    let drill = Session {
+        role: cell.has_role.then_some(Role::Secondary),
+        ..session("west", 0, DRILL_HOURS[0])?
+    };
+    timetable.sessions.extend(cell.drill().map(|_| drill));
+    Some(Calendar::new(timetable, BTreeSet::new()))
 }
 
 fn calendar(scenario: Option<Scenario>) -> Calendar {
@@ -77,6 +98,9 @@ fn calendar(scenario: Option<Scenario>) -> Calendar {
 /// Picks the initial replication mode: sometimes `strict`, otherwise `sync`. Scheduled drills need
 /// `sync`, because under `strict` a primary that is cut off can do nothing.
 fn protection(scenario: Option<Scenario>) -> Mode {
+    if let Some(Scenario::Cell(cell)) = scenario {
+        return cell.protection;
+    }
     let is_strict = match scenario.and_then(Scenario::witness_plan) {
         Some(plan) => plan.is_strict,
         None => !scenario.is_some_and(Scenario::has_scheduled_drills) && dice::once_in(3),
@@ -85,8 +109,8 @@ fn protection(scenario: Option<Scenario>) -> Mode {
 }
 
 /// Returns the first witness. In automatic mode, it has a standing order without signatures.
-fn appointment(cluster: ClusterId, mode: WitnessMode) -> Option<Appointment> {
-    let settings = witness::settings(0, mode)?;
+fn appointment(cluster: ClusterId, mode: WitnessMode, rules: u32) -> Option<Appointment> {
+    let settings = witness::settings(0, mode, rules)?;
     let (act, expires_at) = (settings.act(), UnixMs(EPOCH_MS).plus(TTL_MS_MAX));
     let mut by = ApprovalMap::new();
     if mode == WitnessMode::Automatic {
@@ -132,7 +156,11 @@ pub(crate) fn founding(callers: &Callers, scenario: Option<Scenario>) -> Option<
         })
     });
     let witness = match scenario.and_then(Scenario::witness_plan) {
-        Some(plan) => Some(Box::new(appointment(callers.cluster, plan.mode)?)),
+        Some(plan) => Some(Box::new(appointment(
+            callers.cluster,
+            plan.mode,
+            Scenario::rules(scenario),
+        )?)),
         None => None,
     };
     Some(Founding {
@@ -148,12 +176,15 @@ pub(crate) fn founding(callers: &Callers, scenario: Option<Scenario>) -> Option<
             request_life_ms: request_life_ms(),
             ..Policy::default()
         },
-        calendar: calendar(scenario),
+        calendar: match scenario.and_then(Scenario::cell) {
+            Some(cell) => cell_calendar(cell)?,
+            None => calendar(scenario),
+        },
         simulated_clock: false,
         clock_offset_ms: 0,
         keys: Vec::new(),
         restored: None,
-        rules_version: Some(domain::state::RULES_VERSION),
+        rules_version: Some(Scenario::rules(scenario)),
         witness,
     })
 }

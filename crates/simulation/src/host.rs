@@ -14,8 +14,9 @@ use consensus::{Line, Node};
 use domain::{NodeId, UnixMs};
 
 use crate::client::{self, registers};
+use crate::matrix::statements;
 use crate::world::net;
-use crate::world::{Shared, base_file, data};
+use crate::world::{EAST, Scenario, Shared, base_file, data};
 use crate::{edge, operator, people};
 
 /// A machine's clock. It includes any injected error, but excludes the simulation's jumps forward.
@@ -71,16 +72,20 @@ async fn run_node(id: u64, shared: &Arc<Shared>) -> Result<String, String> {
     };
     let founding = shared.founding();
     let base = base::read(&base_file(), &founding).map_err(|error| error.to_string())?;
+    let mut versions = Versions::default();
+    if EAST.contains(&id) && !shared.operators().scenario.is_upgraded {
+        versions.rules = Scenario::rules(shared.scenario());
+    }
     let config = Config {
         data: data(id),
         node: NodeId(id),
         others: Vec::new(),
         founding,
         base,
-        dialer: net::dialer(),
+        dialer: net::dialer(id),
         base_clock: Arc::new(clock),
         mails_notices: false,
-        versions: Versions::default(),
+        versions,
         // Simulated operators do not sign their approvals, so skip the verification.
         order_verifier: Arc::new(|_, _| Ok(())),
         record_verifier: credential::witness::verify,
@@ -95,7 +100,7 @@ async fn run_node(id: u64, shared: &Arc<Shared>) -> Result<String, String> {
     shared.begin(id, node.clone());
     shared.note(&format!("node {id} is running"));
     if shared.witness_plan().is_some() {
-        // One client and no drills keep a witness seed cheap.
+        // One client keeps a witness seed cheap.
         tokio::spawn(client::on_main(id, node.clone(), Arc::clone(shared)));
         let promoter = operator::promote_automatically(edge.clone(), Arc::clone(shared));
         tokio::task::spawn_local(promoter);
@@ -103,7 +108,10 @@ async fn run_node(id: u64, shared: &Arc<Shared>) -> Result<String, String> {
         for _ in 0..client::CLIENTS_PER_NODE {
             tokio::spawn(client::on_main(id, node.clone(), Arc::clone(shared)));
         }
-        tokio::spawn(client::on_branch(id, node.clone(), Arc::clone(shared)));
+    }
+    tokio::spawn(client::on_branch(id, node.clone(), Arc::clone(shared)));
+    if shared.cell().is_some() {
+        tokio::spawn(statements::observe(id, edge.clone(), Arc::clone(shared)));
     }
     tokio::spawn(registers::run(id, node.clone(), Arc::clone(shared)));
     tokio::spawn(people::openid::run(node.clone(), Arc::clone(shared)));

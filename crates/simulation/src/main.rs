@@ -4,7 +4,7 @@
 //! and time, and `consensus::simulated` the disks. One seed determines the whole trace.
 //!
 //! Not simulated: TLS, and the server's tasks other than serving requests and automatic promotion
-//! (docs/develop/testing.md).
+//! (README.md).
 
 #![allow(
     clippy::print_stdout,
@@ -17,6 +17,7 @@ mod client;
 mod edge;
 mod founding;
 mod host;
+mod matrix;
 mod operator;
 mod people;
 mod planted;

@@ -43,7 +43,7 @@ const fn planted(
     }
 }
 
-pub(crate) static ALL: [PlantedBug; 35] = [
+pub(crate) static ALL: [PlantedBug; 36] = [
     planted(
         "early-acknowledgement",
         Fault::EarlyAcknowledgement,
@@ -158,6 +158,11 @@ pub(crate) static ALL: [PlantedBug; 35] = [
         "repeat-skips-suspended",
         Fault::RepeatSkipsSuspended,
         &["I13"],
+    ),
+    planted(
+        "snapshot-before-truncation",
+        Fault::SnapshotBeforeTruncation,
+        &["inverted log order"],
     ),
 ];
 

@@ -13,6 +13,7 @@ use rand::rngs::StdRng;
 use crate::chaos::{Chaos, one_of};
 use crate::checks::{self, Observations};
 use crate::client::registers::KEYS;
+use crate::matrix::CellRun;
 use crate::operator::{ClockIncident, OperatorMode, StoredBackup};
 use crate::people;
 use crate::planted::{self, PlantedBug};
@@ -136,6 +137,9 @@ pub(crate) fn main() -> ExitCode {
             ExitCode::SUCCESS
         }
         Err(why) => {
+            if let Some(cell) = run.world.shared.cell() {
+                println!("seed {seed}: {cell:?}");
+            }
             report(seed, planted, &why);
             println!("seed {seed}: violated; {summary_line}");
             ExitCode::FAILURE
@@ -159,10 +163,10 @@ fn report(seed: u64, planted: Option<&PlantedBug>, why: &str) {
     println!("replay: scripts/sim {seed}{plant} --trace");
 }
 
-struct Run {
-    world: World,
+pub(crate) struct Run {
+    pub(crate) world: World,
     observations: Observations,
-    chaos: Chaos,
+    pub(crate) chaos: Chaos,
 }
 
 impl Run {
@@ -195,7 +199,7 @@ impl Run {
 
     /// Advances the simulation until `holds` succeeds. On timeout, reports the last error from
     /// `holds`.
-    fn until(
+    pub(crate) fn until(
         &mut self,
         what: &str,
         within_ms: u64,
@@ -213,7 +217,7 @@ impl Run {
         Ok(())
     }
 
-    fn pass(&mut self, ms: u64) -> Result<(), String> {
+    pub(crate) fn pass(&mut self, ms: u64) -> Result<(), String> {
         let end = self.world.shared.now_ms() + ms;
         while self.world.shared.now_ms() < end {
             self.step()?;
@@ -327,12 +331,16 @@ impl Run {
         people::skip_to_login_window(&self.world);
         self.world.set_quiet(false);
         self.world.set_operator_mode(OperatorMode::Busy);
-        let end = self.world.shared.now_ms() + dice::between(least_ms, most_ms);
-        while self.world.shared.now_ms() < end || self.chaos.is_in_episode() {
-            self.chaos.step(&mut self.world);
-            self.step()?;
+        if let Some(cell) = self.world.shared.cell() {
+            CellRun::new(self, cell).play()?;
+        } else {
+            let end = self.world.shared.now_ms() + dice::between(least_ms, most_ms);
+            while self.world.shared.now_ms() < end || self.chaos.is_in_episode() {
+                self.chaos.step(&mut self.world);
+                self.step()?;
+            }
+            self.chaos.heal(&mut self.world);
         }
-        self.chaos.heal(&mut self.world);
         self.recover()?;
         self.final_checks()
     }

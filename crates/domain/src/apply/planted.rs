@@ -111,6 +111,8 @@ pub enum Fault {
     RepeatSkipsSuspended = 45,
     /// The log's fsync hangs while the data folder has a file named `hang`.
     HungDisk = 46,
+    /// A received snapshot becomes durable before the log truncation that precedes it.
+    SnapshotBeforeTruncation = 47,
 }
 
 /// Turns on a fault by name, for tests that run a node as a separate process. In a release

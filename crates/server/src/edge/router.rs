@@ -423,6 +423,34 @@ impl LineRouter {
     /// centre; operators, scripts and back ends are also served between sessions. Every call is
     /// refused if this node's clock is wrong or the main line is paused.
     fn admit(&self, state: &State, call: &CallHead) -> Result<(), Refusal> {
+        self.admit_by(state, call).map_err(|refusal| {
+            let is_main = state.header().line == LineId::Main;
+            match self
+                .primary_ahead_of(state)
+                .filter(|centre| is_main && !self.is_here(centre))
+            {
+                Some(serving) => self.rejected(Rejection::CentreNotServing { serving }, state),
+                None => refusal,
+            }
+        })
+    }
+
+    /// Returns the primary, if this main-line state is known to be out of date. A pause or a closed
+    /// session in it would turn people away, although that centre may serve them.
+    fn primary_ahead_of(&self, main: &State) -> Option<CentreName> {
+        let order = self.node.failover().standing().accepted;
+        match order.filter(|order| main.header().epoch < order.terms.epoch) {
+            Some(order) => Some(order.terms.centre),
+            None => self
+                .node
+                .monitor()
+                .session_ahead()
+                .and(main.primary())
+                .map(|centre| centre.name.clone()),
+        }
+    }
+
+    fn admit_by(&self, state: &State, call: &CallHead) -> Result<(), Refusal> {
         if !self.node.clock_verdict().is_good() {
             return Err(Refusal::Line(line::Error::ClockOff));
         }

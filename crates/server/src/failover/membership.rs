@@ -223,6 +223,8 @@ pub async fn assess_reinstatement(
             .propose(Proposal::by_node(node.id(), command))
             .await?;
     }
+    // A node that has only just returned has sent no report yet.
+    node.monitor().poll_peers().await;
     check_returning(node, state, &change)?;
     Ok(Reinstatement {
         add: change.add,

@@ -71,7 +71,7 @@ fn signed(value: u64) -> i64 {
     i64::try_from(value).unwrap_or(i64::MAX)
 }
 
-fn registry(edge: &Edge, rpc_metrics: &RpcMetrics) -> Registry {
+pub(crate) fn registry(edge: &Edge, rpc_metrics: &RpcMetrics) -> Registry {
     let mut metrics = Registry::with_prefix("tidemark");
     let node = edge.node();
     let state = node.main().state();
@@ -106,7 +106,7 @@ fn registry(edge: &Edge, rpc_metrics: &RpcMetrics) -> Registry {
     }
     faults(&mut metrics, edge);
     let (now, plan) = (edge.now(&state), current_branch_plan(&state));
-    protection(&mut metrics, &state, now);
+    protection(&mut metrics, edge, &state, now);
     witness(&mut metrics, edge, &state);
     gauge(
         &mut metrics,
@@ -166,13 +166,13 @@ fn faults(metrics: &mut Registry, edge: &Edge) {
 }
 
 /// Registers the replication mode, and how often and how long replication has degraded.
-fn protection(metrics: &mut Registry, state: &domain::State, now: UnixMs) {
+fn protection(metrics: &mut Registry, edge: &Edge, state: &domain::State, now: UnixMs) {
     let protection = state.header().protection;
     gauge(
         metrics,
         "protection_degraded",
         "1 while replication is degraded to asynchronous",
-        i64::from(protection.degraded_since.is_some()),
+        i64::from(edge.node().monitor().degraded_since().is_some()),
     );
     metrics.register(
         "protection_degradations",

@@ -9,10 +9,12 @@ use domain::topology::cluster::Centre;
 use domain::{NodeId, SessionId};
 
 use crate::operator::SecondaryOutage;
-use crate::world::{EAST, Scenario, Theme, WEST, World, all};
+use crate::world::{EAST, Scenario, Theme, WEST, WITNESS, World, all};
 
 mod episodes;
 mod witness;
+
+pub(crate) use witness::claimant;
 
 /// The range of the pause between two faults, for each `Theme`.
 const CALM_MS: (u64, u64) = (100, 2_500);
@@ -487,8 +489,12 @@ impl Chaos {
         self.disks_recover_at_ms = None;
         self.alarms_at_ms = None;
         self.links.clear();
+        world.set_fault(WITNESS, None);
         for id in all() {
             world.set_offset(id, 0);
+            if world.shared.cell().is_some() {
+                world.clear_stall(id);
+            }
             if world.is_faulty(id) || world.shared.ended().contains_key(&id) {
                 world.crash(id, false);
             }
@@ -500,13 +506,13 @@ impl Chaos {
     }
 }
 
-fn isolate(world: &World, nodes: &[u64]) {
+pub(crate) fn isolate(world: &World, nodes: &[u64]) {
     let rest: Vec<u64> = all().filter(|id| !nodes.contains(id)).collect();
     world.partition(nodes, &rest, true);
 }
 
 /// Returns a node that believes it leads the main line, preferring the latest epoch and log.
-fn leader(world: &World) -> Option<u64> {
+pub(crate) fn leader(world: &World) -> Option<u64> {
     let nodes = world.shared.nodes().into_iter();
     let lines = nodes.map(|(id, node)| (id, node.main()));
     let leads = lines.filter(|(_, main)| main.is_leader());

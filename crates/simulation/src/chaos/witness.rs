@@ -149,15 +149,20 @@ impl EpisodeRunner {
     fn has_reached(&self, world: &World, milestone: Milestone) -> bool {
         let shared = &world.shared;
         match milestone {
-            Milestone::Claim => shared.nodes().values().any(|node| {
-                let memory = node.failover().standing().witness;
-                memory.is_some_and(|memory| memory.last.record.grant == Some(Grant::Promote))
-            }),
+            Milestone::Claim => claimant(world).is_some(),
             Milestone::Decision => shared.operators().promotions.claims.len() > self.decisions,
             Milestone::Service => shared.record().has_served(self.epoch + 1),
             Milestone::Task => shared.operators().witness.task.is_none(),
         }
     }
+}
+
+/// A node that knows of the witness's grant to promote. The coordinator is the first to know.
+pub(crate) fn claimant(world: &World) -> Option<u64> {
+    world.shared.nodes().into_iter().find_map(|(id, node)| {
+        let memory = node.failover().standing().witness?;
+        (memory.last.record.grant == Some(Grant::Promote)).then_some(id)
+    })
 }
 
 impl Chaos {

@@ -38,7 +38,7 @@ pub(crate) use drill::must_open;
 use promotion::Promotions;
 pub(crate) use promotion::{Claim, promote_automatically};
 use scenario::ScenarioState;
-pub(crate) use scenario::{SecondaryOutage, served_session};
+pub(crate) use scenario::{DrillStep, SecondaryOutage, served_session};
 pub(crate) use witness::{Expectation, WitnessState, WitnessTask, follows_dead_order};
 
 /// The maximum pause between an operator's actions: normally, and in `OperatorMode::Ending`.
@@ -140,7 +140,7 @@ fn failed(status: Status) -> ActionError {
 }
 
 /// Prepares an operator's call to one of the node's gRPC handlers.
-fn request<M: proto::Rpc>(
+pub(crate) fn request<M: proto::Rpc>(
     edge: &Edge,
     body: M,
 ) -> Result<impl Future<Output = Result<M::Item, tonic::Status>>, ActionError> {
@@ -204,7 +204,11 @@ async fn turn(edge: &Edge, shared: &Shared, mode: OperatorMode) -> ActionResult 
     if let Some(incident) = incident {
         return clock::turn(node, shared, incident).await;
     }
-    if let Some(result) = promotion::turn(edge, shared, mode).await {
+    let is_away = shared
+        .cell()
+        .is_some_and(crate::matrix::Cell::is_unattended)
+        && shared.operators().witness.is_in_episode;
+    if !is_away && let Some(result) = promotion::turn(edge, shared, mode).await {
         return result;
     }
     let main = node.main();

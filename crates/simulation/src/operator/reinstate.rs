@@ -57,6 +57,7 @@ pub(super) async fn reinstate(node: &Node, shared: &Shared, state: &State) -> Ac
     Box::pin(membership::hold_removals(node, state, &change))
         .await
         .map_err(refused)?;
+    membership::check_returning(node, &node.main().state(), &change).map_err(refused)?;
     let reason = "chance".to_owned();
     let change = Box::new(change);
     let command = domain::Command::Centre(Command::ChangeNodes { change, reason });

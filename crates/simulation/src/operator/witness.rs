@@ -22,6 +22,7 @@ pub(crate) enum WitnessTask {
     Switchover,
     ChangeMode,
     Override,
+    ReplaceNode,
 }
 
 /// The behaviour that the current faults require of automatic promotion.
@@ -67,7 +68,7 @@ pub(super) async fn turn(
     edge: &Edge,
     shared: &Shared,
     state: &State,
-    (plan, mode): (WitnessPlan, OperatorMode),
+    (plan, mode): (Option<WitnessPlan>, OperatorMode),
 ) -> ActionResult {
     let node = edge.node();
     let is_at_primary = state.primary().is_some_and(|one| node.is_at(&one.name));
@@ -76,6 +77,7 @@ pub(super) async fn turn(
         Some(WitnessTask::Switchover) => return centre::switch(edge, state).await,
         Some(WitnessTask::ChangeMode) => return change_mode(node, shared, state).await,
         Some(WitnessTask::Override) => return override_grant(node, shared, state).await,
+        Some(WitnessTask::ReplaceNode) => return centre::replace_any(node, state).await,
         None => {}
     }
     if shared.operators().witness.is_in_episode {
@@ -84,8 +86,13 @@ pub(super) async fn turn(
     if let Some(result) = repair(node, shared, state).await {
         return result;
     }
+    let Some(plan) = plan else { return Ok(None) };
     let registered = registered(state)?;
-    let running = witness::settings(shared.witness_disks_lost(), registered.mode);
+    let running = witness::settings(
+        shared.witness_disks_lost(),
+        registered.mode,
+        state.header().rules_version,
+    );
     if let Some(running) = running.filter(|running| running != registered) {
         set(node, shared, state, running).await?;
         return Ok(Some("replaced the witness"));
@@ -116,7 +123,8 @@ async fn change_mode(node: &Node, shared: &Shared, state: &State) -> ActionResul
     ];
     others.retain(|mode| *mode != settings.mode);
     settings.mode = one_of(&others).unwrap_or(settings.mode);
-    settings.unattended = settings.mode == WitnessMode::Automatic;
+    settings.unattended =
+        settings.mode == WitnessMode::Automatic && state.has_rules(domain::apply::rules::V6);
     set(node, shared, state, settings).await?;
     Ok(Some("changed the mode of the witness"))
 }

@@ -119,7 +119,7 @@ pub(crate) fn is_time_to_suspend(shared: &Shared) -> bool {
     shared.scenario() != Some(Scenario::Shadow) || shared.people().has_joined_a_drill(SUSPENDED)
 }
 
-fn slots(centre: &str) -> [u64; 3] {
+pub(crate) fn slots(centre: &str) -> [u64; 3] {
     match centre {
         "east" => EAST,
         _ => WEST,

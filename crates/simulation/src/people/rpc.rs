@@ -81,7 +81,7 @@ where
         }
         // Open a new connection for each attempt, because an old one is useless once its node has
         // crashed.
-        let channel = net::connect(&endpoint);
+        let channel = net::connect(None, &endpoint);
         let pending = call(channel, request(message.clone(), token));
         match tokio::time::timeout(ATTEMPT_TIMEOUT, pending).await {
             Ok(Ok(response)) => return CallResult::Responded(node, response.into_inner()),

@@ -119,7 +119,11 @@ impl World {
             _ => Theme::Everything,
         };
         let founding = founding(&edge::FIRST, scenario)?;
-        let has_leavers = seed >= scenario::FIRST_REMOVAL_SEED;
+        let has_leavers = scenario
+            .and_then(Scenario::cell)
+            .map_or(seed >= scenario::FIRST_REMOVAL_SEED, |cell| {
+                cell.has_leavers
+            });
         let shared = Arc::new(Shared::new(founding, theme, scenario, has_leavers, trace));
         let mut world = Self {
             sim: builder.build(),
@@ -163,7 +167,7 @@ impl World {
     }
 
     /// Returns the nodes' machine numbers, and the witness's if there is one.
-    fn machines(&self) -> Vec<u64> {
+    pub(crate) fn machines(&self) -> Vec<u64> {
         let witness = self.shared.witness_plan().map(|_| WITNESS);
         all().chain(witness).collect()
     }
@@ -336,7 +340,10 @@ impl World {
         if fault.is_some() || self.faulty.contains_key(&id) {
             self.shared.note(&format!("disk of node {id}: {fault:?}"));
         }
-        if !matches!(fault, None | Some(files::Fault::Stalling(_))) {
+        if !matches!(
+            fault,
+            None | Some(files::Fault::Stalling(_) | files::Fault::Hung)
+        ) {
             self.failed_disks.insert(id);
         }
         match fault {
@@ -346,9 +353,9 @@ impl World {
         files::set_fault(&data(id), fault);
     }
 
-    /// Clears a node's disk fault if the disk is only slow, and not failing or full.
+    /// Clears a node's disk fault if the disk is only slow or hung, and not failing or full.
     pub(crate) fn clear_stall(&mut self, id: u64) {
-        if let Some(files::Fault::Stalling(_)) = self.faulty.get(&id) {
+        if let Some(files::Fault::Stalling(_) | files::Fault::Hung) = self.faulty.get(&id) {
             self.set_fault(id, None);
         }
     }
@@ -409,6 +416,7 @@ impl World {
     /// Repairs all links between running machines.
     pub(crate) fn repair_links(&self) {
         self.shared.note("all links are repaired");
+        net::unblock();
         self.set_inter_centre_latency(BETWEEN_MS_MAX);
         let mut up = self.machines();
         up.retain(|id| !self.down.contains(id));

@@ -1,7 +1,9 @@
-//! Scenarios are runs that repeat one kind of drill or failover. Their timetable allows logins at
-//! all hours.
+//! Scenarios are runs that repeat one kind of drill or failover. Outside the matrix, their timetable
+//! allows logins at all hours.
 
 use domain::topology::witness::WitnessMode;
+
+use crate::matrix::{Cell, Situation};
 
 /// The first seed that runs a scenario. Lower seeds mix all operations at random.
 const FIRST_SEED: u64 = 100_000;
@@ -9,6 +11,8 @@ const FIRST_SEED: u64 = 100_000;
 const FIRST_WITNESS_SEED: u64 = 200_000;
 /// The first seed in which operators remove leavers' access.
 pub(super) const FIRST_REMOVAL_SEED: u64 = 300_000;
+/// The first seed of the generator that mixes all features.
+const FIRST_CELL_SEED: u64 = 400_000;
 
 /// The operation that a run repeats.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,6 +31,8 @@ pub(crate) enum Scenario {
     Promotion,
     /// A cluster with a witness loses centres, links and the witness.
     Witness(WitnessPlan),
+    /// One state meets one fault of a site, in any kind of cluster.
+    Cell(Cell),
 }
 
 /// The choices that a witness seed makes by its number.
@@ -59,6 +65,9 @@ impl Scenario {
     /// Returns the seed's scenario, if any. Below the witness seeds, consecutive seeds cycle
     /// through the scenarios, and `scripts/sim` relies on there being five.
     pub(crate) fn from_seed(seed: u64) -> Option<Self> {
+        if let Some(number) = seed.checked_sub(FIRST_CELL_SEED) {
+            return Cell::draw(number).map(Self::Cell);
+        }
         if let Some(number) = seed.checked_sub(FIRST_REMOVAL_SEED) {
             return match number % 4 {
                 0 => Some(Self::Rollover),
@@ -79,17 +88,39 @@ impl Scenario {
         })
     }
 
-    /// Whether the timetable lists drills. The primary role never moves in these scenarios.
+    /// Whether the timetable lists drills.
     pub(crate) fn has_scheduled_drills(self) -> bool {
         match self {
             Self::Missed | Self::Rollover | Self::Resume => true,
+            Self::Cell(cell) => cell.drill().is_some(),
             Self::Shadow | Self::Promotion | Self::Witness(_) => false,
         }
+    }
+
+    pub(crate) fn cell(self) -> Option<Cell> {
+        let Self::Cell(cell) = self else { return None };
+        Some(cell)
+    }
+
+    pub(crate) fn has_shadow_drills(self) -> bool {
+        self == Self::Shadow
+            || self
+                .cell()
+                .is_some_and(|cell| matches!(cell.situation, Situation::Shadow(_)))
+    }
+
+    /// The rules version of the first primary's nodes, and so of the cluster.
+    pub(crate) fn rules(scenario: Option<Self>) -> u32 {
+        let is_upgrade = scenario
+            .and_then(Self::cell)
+            .is_some_and(|cell| cell.situation == Situation::Upgrade);
+        domain::state::RULES_VERSION - u32::from(is_upgrade)
     }
 
     pub(crate) fn witness_plan(self) -> Option<WitnessPlan> {
         match self {
             Self::Witness(plan) => Some(plan),
+            Self::Cell(cell) => cell.witness_plan(),
             Self::Shadow | Self::Missed | Self::Rollover | Self::Resume | Self::Promotion => None,
         }
     }

@@ -12,6 +12,8 @@ use domain::{State, UnixMs};
 
 use super::{EPOCH_MS, Scenario, Theme, WitnessPlan, all};
 use crate::client::ClientRecord;
+use crate::matrix::Cell;
+use crate::matrix::statements::Statement;
 use crate::operator::OperatorState;
 use crate::people;
 use crate::summary::Summary;
@@ -37,6 +39,7 @@ pub(crate) struct Shared {
     record: Mutex<ClientRecord>,
     operators: Mutex<OperatorState>,
     people: Mutex<people::PeopleRecord>,
+    statements: Mutex<BTreeMap<u64, Statement>>,
     trace: Mutex<Trace>,
     summary: Mutex<Summary>,
     pub(super) quiet: AtomicBool,
@@ -81,6 +84,7 @@ impl Shared {
             record: Mutex::default(),
             operators: Mutex::new(operators),
             people: Mutex::default(),
+            statements: Mutex::default(),
             trace: Mutex::new(trace),
             summary: Mutex::default(),
             quiet: AtomicBool::new(true),
@@ -135,6 +139,14 @@ impl Shared {
 
     pub(crate) fn scenario(&self) -> Option<Scenario> {
         self.scenario
+    }
+
+    pub(crate) fn cell(&self) -> Option<Cell> {
+        self.scenario.and_then(Scenario::cell)
+    }
+
+    pub(crate) fn statements(&self) -> MutexGuard<'_, BTreeMap<u64, Statement>> {
+        lock(&self.statements)
     }
 
     pub(crate) fn witness_plan(&self) -> Option<WitnessPlan> {

@@ -18,7 +18,7 @@ use crate::replication::{DEFAULT_TIMEOUT, Line, Proposal};
 /// How long the target centre has to catch up before the switchover is cancelled. Neither centre
 /// serves during that time.
 const CATCH_UP_MAX: Duration = Duration::from_secs(5);
-/// A node this many entries behind still counts as caught up. Raft's joint consensus then waits for
+/// A new node this many entries behind still counts as caught up. Raft's joint consensus then waits for
 /// the remaining entries.
 const LAG_MAX: u64 = 64;
 const POLL_EVERY: Duration = Duration::from_millis(20);
@@ -80,12 +80,14 @@ pub(crate) async fn drive(node: &Node, main: &Line) -> Result<(), Error> {
 async fn caught_up(main: &Line, centres: &Centres, wanted: &BTreeSet<NodeId>) -> bool {
     let deadline = Instant::now() + CATCH_UP_MAX;
     let needed = wanted.len() / 2 + 1;
+    // No lag is allowed: a centre that died just before the start is only one entry behind, and joint
+    // consensus would wait for it for ever.
+    let last = main.last_log_index().unwrap_or(0);
     loop {
-        let last = main.last_log_index().unwrap_or(0);
         let replication = main.group().replication();
         let up_to_date = wanted.iter().filter(|node| {
             let reached = replication.get(node).copied().flatten();
-            reached.is_some_and(|reached| reached.index.saturating_add(LAG_MAX) >= last)
+            reached.is_some_and(|reached| reached.index >= last)
         });
         if up_to_date.count() >= needed {
             return true;

@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, RwLock};
 use std::time::Duration;
 
+use domain::schedule::calendar::Session;
 use domain::{ClusterId, Digest, LineId, NodeId, UnixMs};
 use proto::peer::v1 as peer;
 
@@ -130,19 +131,26 @@ impl PeerMonitor {
     /// so a peer that has applied more is believed too.
     #[must_use]
     pub fn degraded_since(&self) -> Option<UnixMs> {
+        let known = self.local.main().state().header().protection.degraded_since;
+        known.or_else(|| self.report_ahead()?.degraded_since_ms.map(UnixMs))
+    }
+
+    /// The session that a degraded main line serves, according to a peer that has applied more.
+    #[must_use]
+    pub fn session_ahead(&self) -> Option<Session> {
+        domain::primitives::encoding::decode(&self.report_ahead()?.open_session).ok()
+    }
+
+    fn report_ahead(&self) -> Option<peer::GetNodeStatusResponse> {
         let main = self.local.main();
         let (own, applied) = (Some(main.wire_ref()), *main.applied().borrow());
         let reported = self.local.peers().other_ids().filter_map(|peer| {
             let report = self.recent_report(peer)?;
             let line = report.lines.iter().find(|line| line.line == own)?;
-            Some((
-                line.applied.map(wire::read_log_id),
-                report.degraded_since_ms,
-            ))
+            Some((line.applied.map(wire::read_log_id), report))
         });
-        let latest = reported.max().filter(|(theirs, _)| *theirs > applied);
-        let known = main.state().header().protection.degraded_since;
-        known.or(latest.and_then(|(_, since)| since).map(UnixMs))
+        let (theirs, report) = reported.max_by_key(|(theirs, _)| *theirs)?;
+        (theirs > applied).then_some(report)
     }
 
     /// Whether a peer runs a main line of this epoch or later.

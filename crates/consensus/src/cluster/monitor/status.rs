@@ -69,6 +69,7 @@ pub(crate) fn build(node: &Node) -> peer::GetNodeStatusResponse {
             .collect(),
         canaries: node.monitor().canary_report(),
         fenced: node.failover().is_fenced(),
+        open_session: open_session(node).unwrap_or_default().into(),
         degraded_since_ms: node
             .main()
             .state()
@@ -131,4 +132,12 @@ fn line_status(node: &Node, line: &Line) -> peer::LineStatus {
         clock_ahead_ms: node.line_clock_ahead_ms(line),
         acknowledged: rollback::acknowledged(line),
     }
+}
+
+/// A secondary that gets no entries can learn of the primary's session only in this way.
+fn open_session(node: &Node) -> Option<Vec<u8>> {
+    let state = node.main().state();
+    state.header().protection.degraded_since?;
+    let plan = state.open_session(node.time()).ok()?;
+    Some(domain::primitives::encoding::encode(&plan.session))
 }

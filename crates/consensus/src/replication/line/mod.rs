@@ -180,6 +180,8 @@ pub(crate) struct Inner {
     /// On the leader of a witnessed line: the change of replication status that is due.
     pub(crate) due: watch::Sender<Option<domain::topology::protection::Command>>,
     pub(crate) contact: LeaderContact,
+    /// Whether this leader acts as if it had no quorum, so that the secondary takes over.
+    pub(crate) steps_aside: AtomicBool,
     pacing: Pacing,
     clock_is_ok: AtomicBool,
     last_good: LastGoodReading,
@@ -254,6 +256,7 @@ impl Line {
                 persisted: persisted.clone(),
                 due: watch::Sender::default(),
                 contact: LeaderContact::new(),
+                steps_aside: AtomicBool::new(false),
                 pacing,
                 clock_is_ok: AtomicBool::new(start.clock_is_ok),
                 last_good: start.last_good,
@@ -311,6 +314,12 @@ impl Line {
     pub fn persisted_by_secondary(&self) -> Option<u64> {
         let known = *self.inner.persisted.borrow();
         (self.is_leader() && known.term == self.term()).then_some(known.index)
+    }
+
+    fn steps_aside(&self) -> bool {
+        self.inner
+            .steps_aside
+            .load(std::sync::atomic::Ordering::SeqCst)
     }
 
     /// Call this before the Raft engine gets a message that could renew a leader's read lease.

@@ -135,6 +135,9 @@ impl Line {
         if let Err(error) = self.running() {
             return Attempt::Refused(error);
         }
+        if self.steps_aside() {
+            return Attempt::Refused(Error::NoLeader);
+        }
         if !self.has_begun() && !matches!(proposal.command, Command::Promote(_)) {
             return Attempt::Retry;
         }

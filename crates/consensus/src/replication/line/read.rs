@@ -204,6 +204,9 @@ impl Line {
     }
 
     async fn leading_at(&self) -> Result<LogId, Error> {
+        if self.steps_aside() {
+            return Err(Error::NoLeader);
+        }
         let read = self.inner.raft.get_read_linearizer(ReadPolicy::ReadIndex);
         match self.unless_stopped(read).await.ok_or(Error::Stopped)? {
             Ok(linearizer) => Ok(raft::log_id(linearizer.read_log_id().log_id())),

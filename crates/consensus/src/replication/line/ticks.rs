@@ -27,7 +27,10 @@ pub(super) async fn send_heartbeats(line: Line, lacks_quorum: Arc<AtomicBool>) {
     let trigger = line.inner.raft.trigger();
     loop {
         line.until_leader().await;
-        lacks_quorum.store(has_lost_quorum(&line), Ordering::SeqCst);
+        lacks_quorum.store(
+            has_lost_quorum(&line) || line.steps_aside(),
+            Ordering::SeqCst,
+        );
         // A failed engine is reported by `Line::failed`.
         let _failed = line.unless_stopped(trigger.heartbeat()).await;
         tokio::time::sleep(Duration::from_millis(HEARTBEAT_MS)).await;

@@ -348,7 +348,9 @@ impl RaftStateMachine<TypeConfig> for Machine {
     ) -> Result<(), io::Error> {
         // openraft queues a truncation first. A snapshot that survived a power cut without it would
         // be followed by the entries of a deposed leader.
-        self.shared.log.barrier().await?;
+        if !planted::is(Fault::SnapshotBeforeTruncation) {
+            self.shared.log.barrier().await?;
+        }
         let shared = self.shared();
         let announced = meta.clone();
         let image = blocking(move || {

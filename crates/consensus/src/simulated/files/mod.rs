@@ -26,6 +26,8 @@ pub enum Fault {
     Full,
     /// A sync takes up to this many extra milliseconds.
     Stalling(u64),
+    /// No sync of the log or of the witness's record ends.
+    Hung,
 }
 
 /// The kind of disk operation, which decides whether a fault affects it.
@@ -130,10 +132,13 @@ pub fn set_fault(folder: &Path, fault: Option<Fault>) {
 
 /// Waits for the simulated duration of a sync under this folder.
 pub(crate) async fn sync_delay(folder: &Path) {
+    while disks().fault(folder) == Some(Fault::Hung) {
+        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+    }
     let fault = disks().fault(folder);
     let stall_ms = match fault {
         Some(Fault::Stalling(ms)) if ms > 0 => dice::below(ms),
-        Some(Fault::Stalling(_) | Fault::Failing | Fault::Full) | None => 0,
+        Some(Fault::Stalling(_) | Fault::Hung | Fault::Failing | Fault::Full) | None => 0,
     };
     let ms = dice::between(1, 4) + stall_ms;
     tokio::time::sleep(std::time::Duration::from_millis(ms)).await;

@@ -61,6 +61,9 @@ impl Service {
         let main = edge.node().main().state();
         let serving = edge.router().serving_line().state();
         let now = edge.now(&serving);
+        if let Some(session) = served_unseen(edge, &main, views).filter(|one| one.holds(now)) {
+            return Self::Served(session);
+        }
         let session = current_session(&serving, now).or_else(|| due(edge.router(), &main, now));
         let Some(session) = session else {
             return Self::Closed(next_session(&main, now));
@@ -104,6 +107,20 @@ pub(in crate::edge) fn next_opening(
 ) -> Option<(SessionId, UnixMs)> {
     let session = due(router, main, now).or_else(|| next_session(main, now))?;
     Some((session.id, session.opens))
+}
+
+/// Returns the primary's session, at a secondary that the primary cannot call. The local state is
+/// then out of date, and would show an outage at the next change of session.
+fn served_unseen(edge: &Edge, main: &State, views: &[NodeView]) -> Option<Session> {
+    let (node, centre) = (edge.node(), main.primary()?.name.clone());
+    let branch = edge.router().pausing_branch();
+    if node.is_at(&centre)
+        || branch.is_some_and(|line| line.state().open_session(node.time()).is_ok())
+    {
+        return None;
+    }
+    let (session, own) = (node.monitor().session_ahead()?, node.main().reference());
+    is_led(views, |line| *line == own).then_some(Session { centre, ..session })
 }
 
 /// The session that has started on this line, and has not reached its closing time.

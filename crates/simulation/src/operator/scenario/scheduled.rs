@@ -34,11 +34,13 @@ const RACING_OUTAGE_MS: (u64, u64) = (2_000, 7_000);
 const BEFORE_OVERDUE_MS: u64 = 3_000;
 
 #[derive(Debug, Clone, Copy)]
-enum Step {
+pub(crate) enum Step {
     Wait(u64),
     SkipTo(UnixMs),
     SkipToNextCode,
     Outage(SecondaryOutage),
+    /// Announces that the primary will be off.
+    Announce,
     Approve,
     /// Waits until the primary has stopped serving logins because the drill is due.
     AwaitStop,
@@ -64,7 +66,8 @@ impl Step {
             | Self::Outage(_)
             | Self::AwaitBranch => true,
             Self::OpenLate => !is_at_primary,
-            Self::Approve
+            Self::Announce
+            | Self::Approve
             | Self::AwaitStop
             | Self::Open
             | Self::Resume(_)
@@ -141,17 +144,14 @@ fn plan_next(shared: &Shared, state: &State, scenario: Scenario) {
     steps.extend(match scenario {
         Scenario::Missed => unopened(&session, operators.scenario.drills_planned == 1),
         Scenario::Resume => forced(),
-        Scenario::Rollover | Scenario::Shadow | Scenario::Promotion | Scenario::Witness(_) => {
-            opened()
-        }
+        Scenario::Rollover
+        | Scenario::Shadow
+        | Scenario::Promotion
+        | Scenario::Witness(_)
+        | Scenario::Cell(_) => opened(),
     });
     steps.extend([Step::Finish, Step::AwaitService]);
-    operators.scenario.drill = Some(ScheduledDrill {
-        session,
-        steps,
-        waits_until_ms: 0,
-        has_served: false,
-    });
+    operators.scenario.drill = Some(ScheduledDrill::new(session, steps));
 }
 
 fn outage(is_power_cut: bool, (least, most): (u64, u64)) -> Step {
@@ -228,6 +228,15 @@ fn forced() -> Vec<Step> {
 }
 
 impl ScheduledDrill {
+    pub(super) fn new(session: Session, steps: VecDeque<Step>) -> Self {
+        Self {
+            session,
+            steps,
+            waits_until_ms: 0,
+            has_served: false,
+        }
+    }
+
     /// Tries a step at this node. Returns whether it is done.
     async fn run(
         &mut self,
@@ -260,6 +269,7 @@ impl ScheduledDrill {
                 return opened.transpose().map(|opened| opened.is_some());
             }
             Step::Approve | Step::AwaitStop | Step::Open if plan.is_some() => {}
+            Step::Announce => propose(node, Command::AnnouncePrimaryOff { session: id }).await?,
             Step::Approve => self.approve(node, Act::Open(id)).await?,
             Step::AwaitStop => {
                 return Ok(self.session.opens <= shared.time() && state.header().current.is_none());

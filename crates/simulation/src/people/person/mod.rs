@@ -562,7 +562,9 @@ impl Person {
             true => "people:drill-logins",
             false => "people:logins",
         });
-        people.served_at.insert(node, at_ms);
+        if !on.is_shadow() {
+            people.served_at.insert(node, at_ms);
+        }
         let event = Event::LoggedIn {
             on: on.clone(),
             secrets: secrets.clone(),

@@ -98,7 +98,12 @@ async fn calendar(node: &Operator, now: UnixMs) -> Result<Vec<Check>, Failure> {
     let found = read_response(node.calendar().lint_calendar(request).await)?.findings;
     checks.extend(found.iter().map(|finding| {
         let level = finding.verdict().into();
-        Check::problem(level, NAME, finding.text.clone(), "tidemark calendar set")
+        Check::problem(
+            level,
+            NAME,
+            finding.text.clone(),
+            "to change the timetable, run tidemark calendar set FILE",
+        )
     }));
     if found.is_empty() {
         let next = match calendar.next_business_day.as_str() {

@@ -5,6 +5,7 @@ pub(crate) mod primary;
 pub(crate) mod protected;
 pub mod secondary;
 pub mod service;
+mod unfit;
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -31,6 +32,18 @@ pub(crate) async fn poll(node: Node) {
     let mut idle: Option<(u64, Instant)> = None;
     loop {
         clock.tick().await;
+        let steps_aside = unfit::should_step_aside(&node);
+        if !node
+            .main()
+            .inner
+            .steps_aside
+            .swap(steps_aside, Ordering::SeqCst)
+            && steps_aside
+        {
+            tracing::error!(
+                "every node of the primary has a wrong clock or an expired certificate; letting the secondary take over"
+            );
+        }
         contact(&node, &mut stored).await;
         remember_fence_hook(&node).await;
         let Some(claim) = secondary::unused_claim(&node) else {

@@ -184,6 +184,8 @@ impl Witness {
             let is_changed = encoding::encode(&next.arbiter) != encoding::encode(&stored.arbiter);
             if is_changed || new_members.is_some() || !is_fresh {
                 let (file, written) = (self.0.file.clone(), next.clone());
+                #[cfg(feature = "simulation")]
+                crate::simulated::files::sync_delay(&file).await;
                 let wrote =
                     blocking(move || Ok(identity::write_record(&file, CONTEXT, &written)?)).await;
                 let outcome = wrote

@@ -107,7 +107,12 @@ pub(super) fn outage(
         OutageCause::NoLeader => (
             format!(
                 "the branch of {id} has no working leader at {centre}: restore its nodes; if they \
-                 are lost, {}",
+                 are lost, {}{}",
+                match domain::topology::witness::unattended_order(state) {
+                    Some(_) =>
+                        "the primary resumes by itself after the session; to resume sooner, ",
+                    None => "",
+                },
                 forced_resume(id)
             ),
             "abandon.md",

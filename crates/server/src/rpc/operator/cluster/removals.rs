@@ -89,7 +89,7 @@ fn gap(state: &State, history: &DroppedHistory) -> Option<Reason> {
             "pass the branch's export or the feed to the restore's --audit".to_owned()
         }
         Cause::Branch => format!(
-            "bring back the branch's nodes and run tidemark session rollover {id}, or supply its records with tidemark session answer-holds {id} --audit FILE"
+            "bring back the branch's nodes and, if the gap remains, run tidemark session rollover {id}; or supply its records with tidemark session answer-holds {id} --audit FILE"
         ),
         Cause::Promotion { .. } => format!(
             "start the old primary's nodes, or supply its records with tidemark session answer-holds {id} --audit FILE"
