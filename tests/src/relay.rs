@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use std::io::Write as _;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -24,12 +25,30 @@ const CHUNKS_MAX: usize = 4_096;
 #[derive(Debug, Clone, Default)]
 pub struct Relay {
     round_trip: Arc<Mutex<Duration>>,
+    is_cut: Arc<AtomicBool>,
 }
 
 impl Relay {
     /// Sets the round-trip delay for later bytes. Each direction gets half of it.
     pub fn set_round_trip(&self, round_trip: Duration) {
         *self.round_trip.lock().unwrap() = round_trip;
+    }
+
+    /// Holds all bytes back, or lets them pass again.
+    pub fn set_cut(&self, is_cut: bool) {
+        self.is_cut.store(is_cut, Ordering::SeqCst);
+    }
+
+    /// Sends the calls of node `from` to the nodes `to` through this relay, from its next start.
+    pub async fn route(&self, folder: &Path, from: u64, to: impl IntoIterator<Item = u64>) {
+        let config = |id: u64| folder.join(format!("nodes/{id}/node.toml"));
+        let mut table = "\n[peer_addresses]\n".to_owned();
+        for far in to {
+            let address = self.forward_to(peer_address(&config(far))).await;
+            writeln!(table, "{far} = \"{address}\"").unwrap();
+        }
+        let file = std::fs::File::options().append(true).open(config(from));
+        file.unwrap().write_all(table.as_bytes()).unwrap();
     }
 
     /// Returns a new address whose connections are forwarded to `target`.
@@ -57,6 +76,9 @@ impl Relay {
         let read = async move {
             let mut buffer = vec![0; 64 * 1024];
             while let Ok(length @ 1..) = from.read(&mut buffer).await {
+                while self.is_cut.load(Ordering::SeqCst) {
+                    tokio::time::sleep(Duration::from_millis(50)).await;
+                }
                 let due = Instant::now() + *self.round_trip.lock().unwrap() / 2;
                 if sender.send((due, buffer[..length].to_vec())).await.is_err() {
                     break;
@@ -80,19 +102,14 @@ pub async fn distant_cluster() -> (Cluster, Relay) {
     let folder = tempfile::tempdir().unwrap();
     let profile = found(folder.path(), TIMETABLE);
     let relay = Relay::default();
-    let config = |id: u64| folder.path().join(format!("nodes/{id}/node.toml"));
     for node in profile.nodes() {
-        let mut table = "\n[peer_addresses]\n".to_owned();
-        for far in profile
+        let far = profile
             .nodes()
             .iter()
-            .filter(|far| far.centre != node.centre)
-        {
-            let address = relay.forward_to(peer_address(&config(far.id))).await;
-            writeln!(table, "{} = \"{address}\"", far.id).unwrap();
-        }
-        let file = std::fs::File::options().append(true).open(config(node.id));
-        file.unwrap().write_all(table.as_bytes()).unwrap();
+            .filter(|far| far.centre != node.centre);
+        relay
+            .route(folder.path(), node.id, far.map(|far| far.id))
+            .await;
     }
     let authenticators = Authenticators::with_cards(&profile, BEGINS);
     let cluster = Box::pin(Cluster::in_folder(folder, authenticators)).await;

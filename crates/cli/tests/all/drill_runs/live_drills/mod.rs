@@ -3,7 +3,7 @@
 mod always_open;
 mod proofs;
 mod real_clock;
-mod shadow;
+pub(crate) mod shadow;
 
 use std::process::Command;
 

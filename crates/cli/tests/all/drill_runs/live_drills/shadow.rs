@@ -42,7 +42,7 @@ fn prepare(cluster: Cluster) -> (Cluster, GrpcClients) {
     (cluster, grpc)
 }
 
-fn grant(cluster: &Cluster) {
+pub(crate) fn grant(cluster: &Cluster) {
     let grant = [
         "script", "grant", "saturday", "--shadow", "--reason", "daily",
     ];
@@ -51,7 +51,7 @@ fn grant(cluster: &Cluster) {
     cluster.expect(&with(&grant, &["--as", "bob"]), DONE, &["2 of 2"]);
 }
 
-fn begin(cluster: &Cluster, flags: &[&str]) -> RunningCommand {
+pub(crate) fn begin(cluster: &Cluster, flags: &[&str]) -> RunningCommand {
     RunningCommand::start(start(cluster, &with(&SHADOW, flags)))
 }
 

@@ -22,6 +22,7 @@ use crate::exit::{ALREADY, DONE, LOSS};
 pub(super) const EAST: u64 = 1;
 /// The only node of west.
 pub(super) const WEST: u64 = 2;
+const TIMETABLE: &str = "deploy/london/timetable.toml";
 
 /// A `witness serve` process. Dropping it sends SIGKILL.
 pub(super) struct Witness(Child);
@@ -58,17 +59,34 @@ impl Drop for Witness {
 /// Initialises an always-open service with one node per centre. Its timetable has no drill for
 /// years, so nothing blocks an automatic promotion.
 pub(super) fn initialise(flags: &[&str]) -> Cluster {
-    let timetable = repository("deploy/london/timetable.toml");
+    let timetable = repository(TIMETABLE);
     Cluster::initialise_with(&timetable, &with(&["--nodes", "1"], flags))
 }
 
 /// Starts a cluster from `init --witness MODE`, and waits until it is ready for a disaster.
 /// `configure` runs before any process starts. A node's disk hangs while it has `data/hang`.
-pub(super) fn start(mode: &str, configure: fn(&Cluster)) -> (Cluster, Witness) {
+pub(super) fn start(mode: &str, configure: impl Fn(&Cluster)) -> (Cluster, Witness) {
+    start_with(Path::new(TIDEMARK), mode, configure)
+}
+
+/// Like `start`, with the nodes of another release.
+pub(super) fn start_with(
+    binary: &Path,
+    mode: &str,
+    configure: impl Fn(&Cluster),
+) -> (Cluster, Witness) {
     // Retry, because another test may bind a free port first.
     for _ in 0..5 {
         let address = free_address().to_string();
-        let mut cluster = initialise(&["--witness", mode, "--witness-address", &address]);
+        let flags = [
+            "--nodes",
+            "1",
+            "--witness",
+            mode,
+            "--witness-address",
+            &address,
+        ];
+        let mut cluster = Cluster::initialise_with_binary(binary, &repository(TIMETABLE), &flags);
         configure(&cluster);
         for node in [EAST, WEST] {
             let file = cluster.path(&format!("nodes/{node}/node.toml"));
@@ -79,10 +97,7 @@ pub(super) fn start(mode: &str, configure: fn(&Cluster)) -> (Cluster, Witness) {
             std::fs::write(&file, text.replace("[listen]\n", &probe)).unwrap();
         }
         let witness = Witness::start(&cluster.path("witness"));
-        cluster.spawn_in(
-            &[EAST, WEST],
-            &[("TIDEMARK_PLANTED_FAULT", Path::new("HungDisk"))],
-        );
+        spawn(&mut cluster, &[EAST, WEST]);
         if cluster.ready() {
             wait_until_ready(&cluster, WEST);
             return (cluster, witness);
@@ -166,6 +181,10 @@ pub(super) const DRILL: &str = "D";
 pub(super) fn schedule_drill(cluster: &Cluster) {
     let text = "zone = 'Europe/London'\nalways_open = true\n[[day]]\ndate = 2023-06-10\n\
         [[day.session]]\nid = 'D'\ncentre = 'west'\npurpose = 'drill'\nopens = '19:00'\ncloses = '20:00'\n";
+    set_timetable(cluster, text);
+}
+
+pub(super) fn set_timetable(cluster: &Cluster, text: &str) {
     let file = cluster.path("drill.toml");
     std::fs::write(&file, text).unwrap();
     succeed(cluster, &["calendar", "set", file.to_str().unwrap()]);
@@ -254,4 +273,9 @@ pub(super) fn is_serving(cluster: &Cluster, node: u64) -> bool {
     let mut head = [0; 12];
     stream.read_exact(&mut head).unwrap();
     head.ends_with(b"200")
+}
+
+/// Starts nodes whose disks can hang.
+pub(super) fn spawn(cluster: &mut Cluster, nodes: &[u64]) {
+    cluster.spawn_in(nodes, &[("TIDEMARK_PLANTED_FAULT", Path::new("HungDisk"))]);
 }

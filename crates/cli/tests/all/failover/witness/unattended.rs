@@ -4,14 +4,21 @@ use std::fs;
 use std::process::Command;
 use std::time::Duration;
 
+use consensus::runtime::clock::{Clock as _, WallClock};
+use credential::pki::authority::{Authority, Validity};
+
 use super::harness::{
     DRILL, EAST, WEST, Witness, advance, as_bob, create, is_serving, pass_minutes_until,
     schedule_drill, start, succeed, until_done, wait_for_epoch, wait_for_firm, wait_for_text,
     wait_until_ready,
 };
+
 use crate::cluster::{Cluster, tidemark, until, with};
 use crate::drill_runs::evidence::centre_report;
+use crate::drill_runs::live_drills::shadow;
+use crate::drill_runs::scripts::register_script;
 use crate::exit::{DONE, LOSS, PRE_CHECK, USAGE};
+use crate::portal::http::{Server, connect, exchange, status_code};
 
 const REINSTATE: [&str; 8] = [
     "centre",
@@ -213,4 +220,116 @@ fn secondary_that_the_primary_cannot_call_reports_the_degradation() {
     cluster.kill_and_start(&[EAST]);
     wait_for_text(&cluster, WEST, "degraded since");
     wait_for_text(&cluster, WEST, "data loss unknown");
+}
+
+#[test]
+fn openid_connect_call_waits_through_a_takeover() {
+    let (mut cluster, _witness) = start("automatic", |_| ());
+    let config = "listen = '127.0.0.1:0'\npublic_url = 'http://localhost'\nprofile = 'profile.toml'\ncookie_key = 'portal.key'";
+    fs::write(cluster.path("portal.toml"), config).unwrap();
+    fs::write(cluster.path("portal.key"), "ab".repeat(32)).unwrap();
+    let portal = Server::start(&cluster.path(""), &["portal", "--config", "portal.toml"]);
+    let port = portal.port("portal listening on 127.0.0.1:", ";");
+    let call = || {
+        let request = "GET /oauth2/userinfo HTTP/1.0\r\nAuthorization: Bearer unknown\r\n\r\n";
+        status_code(&exchange(connect(port), request).unwrap()).to_owned()
+    };
+    let usual = call();
+    assert_ne!(usual, "503");
+    cluster.kill(&[EAST]);
+    assert_eq!(call(), usual);
+    assert!(
+        cluster.log(WEST).contains("promoting this centre"),
+        "the call needed no node"
+    );
+}
+
+#[test]
+fn shadow_drill_reports_that_automatic_promotion_is_off() {
+    let (cluster, witness) = start("automatic", |_| ());
+    register_script(&cluster);
+    shadow::grant(&cluster);
+    drop(witness);
+    wait_for_text(&cluster, EAST, "automatic promotion is off");
+    shadow::begin(&cluster, &[]).until("automatic promotion is off");
+}
+
+#[test]
+fn switchover_keeps_the_role_of_a_past_session() {
+    let (cluster, _witness) = start("automatic", |_| ());
+    schedule_drill(&cluster);
+    advance(&cluster, EAST, "18:55");
+    let approve = ["session", "approve", DRILL];
+    succeed(&cluster, &approve);
+    succeed(&cluster, &as_bob(&approve));
+    advance(&cluster, EAST, "19:00");
+    until_done(
+        &cluster,
+        EAST,
+        &["session", "open", DRILL, "--confirm", DRILL],
+    );
+    advance(&cluster, EAST, "20:01");
+    until_done(
+        &cluster,
+        EAST,
+        &[
+            "centre",
+            "switchover",
+            "--to",
+            "west",
+            "--confirm",
+            "west",
+            "--reason",
+            "a test",
+        ],
+    );
+    cluster.expect(&["session", "show", DRILL], DONE, &["west (secondary)"]);
+}
+
+#[test]
+fn primary_whose_certificate_expires_is_replaced() {
+    let (cluster, _witness) = start("automatic", |cluster| {
+        let now = WallClock.now();
+        let validity = Validity {
+            not_before: now,
+            not_after: now.plus(20_000),
+        };
+        let (file, brief) = (
+            cluster.path("nodes/1/node.pem"),
+            Authority::create("brief", validity).unwrap(),
+        );
+        fs::write(
+            &file,
+            fs::read_to_string(&file).unwrap() + brief.certificate_pem(),
+        )
+        .unwrap();
+    });
+    until("west serves", || is_serving(&cluster, WEST));
+    assert!(
+        cluster
+            .log(EAST)
+            .contains("letting the secondary take over")
+    );
+}
+
+mod flood {
+    use std::time::Instant;
+
+    use super::*;
+
+    #[test]
+    fn full_cpu_load_causes_no_promotion() {
+        let (cluster, _witness) = start("automatic", |_| ());
+        let end = Instant::now() + Duration::from_secs(20);
+        std::thread::scope(|scope| {
+            for _ in 0..4 * std::thread::available_parallelism().unwrap().get() {
+                scope.spawn(|| while Instant::now() < end {});
+            }
+            for number in (100..).take_while(|_| Instant::now() < end) {
+                succeed(&cluster, &create(&format!("C{number:05}")));
+            }
+        });
+        wait_until_ready(&cluster, WEST);
+        wait_for_epoch(&cluster, WEST, 1);
+    }
 }
