@@ -11,6 +11,7 @@ pub mod directory;
 pub mod drill;
 pub mod line;
 pub mod primitives;
+pub mod recovery;
 pub mod removal;
 pub mod schedule;
 pub mod sso;

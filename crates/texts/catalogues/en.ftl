@@ -997,6 +997,8 @@ did-ParticipantSet = registered or renamed your firm
 did-ParticipantSuspended = suspended your firm
 did-ParticipantResumed = lifted your firm's suspension
 did-ParticipantDeleted = deleted your firm
+did-ParticipantRecovered = recovered your firm from a backup
+did-AccountRecovered = recovered { $user } from a backup
 did-EnrolmentSet = changed your firm's enrolment for a session
 did-ChangeRequested = asked for approval to { $change }
 did-ChangeApproved = approved the request to { $change }
@@ -1064,6 +1066,8 @@ do-ParticipantSet = register or rename your firm
 do-ParticipantSuspended = suspend your firm
 do-ParticipantResumed = lift your firm's suspension
 do-ParticipantDeleted = delete your firm
+do-ParticipantRecovered = recover your firm from a backup
+do-AccountRecovered = recover { $user } from a backup
 do-EnrolmentSet = change your firm's enrolment for a session
 do-ChangeRequested = ask for approval to { $change }
 do-ChangeApproved = approve the request to { $change }
@@ -1235,6 +1239,9 @@ notice-reported-stolen =
 notice-suspended = Your account was suspended.
 notice-resumed = Your account was reactivated. You can log in again.
 notice-deleted = Your account was deleted.
+notice-recovered =
+    Your deleted account was recovered from a backup. Log in as before, and create new recovery codes if you had any: the old ones no longer work.
+    If you cannot log in, speak to your administrator or support. A password or authenticator that you changed recently must be set up again, and a suspension still applies.
 notice-card-registered = A smartcard was registered for your account.
 notice-card-revoked = The smartcard of your account was revoked.
 notice-unlocked-otp = Your password was unlocked. You can use it again.

@@ -979,6 +979,8 @@ did-ParticipantSet = 登記貴公司或更改其名稱
 did-ParticipantSuspended = 暫停貴公司的所有帳戶
 did-ParticipantResumed = 恢復貴公司的帳戶
 did-ParticipantDeleted = 刪除貴公司
+did-ParticipantRecovered = 從備份復原貴公司
+did-AccountRecovered = 從備份復原 { $user } 的帳戶
 did-EnrolmentSet = 更改貴公司的時段報名
 did-ChangeRequested = 申請「{ $change }」
 did-ChangeApproved = 批准「{ $change }」的申請
@@ -1046,6 +1048,8 @@ do-ParticipantSet = 登記貴公司或更改其名稱
 do-ParticipantSuspended = 暫停貴公司的所有帳戶
 do-ParticipantResumed = 恢復貴公司的帳戶
 do-ParticipantDeleted = 刪除貴公司
+do-ParticipantRecovered = 從備份復原貴公司
+do-AccountRecovered = 從備份復原 { $user } 的帳戶
 do-EnrolmentSet = 更改貴公司的時段報名
 do-ChangeRequested = 申請「{ $change }」
 do-ChangeApproved = 批准「{ $change }」的申請
@@ -1202,6 +1206,9 @@ notice-reported-stolen =
 notice-suspended = 你的帳戶已被暫停使用。
 notice-resumed = 你的帳戶已恢復使用。
 notice-deleted = 你的帳戶已被刪除。
+notice-recovered =
+    你已被刪除的帳戶已從備份復原。請照常登入；舊的復原碼已失效，如曾建立，請重新建立。
+    如未能登入，請聯絡你的管理員或支援人員。最近更改過的密碼或驗證器須重新設定，暫停的帳戶仍然暫停。
 notice-card-registered = 你的帳戶已登記聰明卡。
 notice-card-revoked = 你的帳戶聰明卡已被撤銷。
 notice-unlocked-otp = 你的帳戶密碼已解鎖，可再次使用。

@@ -120,7 +120,7 @@ pub enum Command {
     /// List and rotate encryption and signing keys.
     #[command(subcommand)]
     Key(key::args::Key),
-    /// Take, verify or restore backups.
+    /// Take, verify, compare or restore backups.
     #[command(subcommand)]
     Backup(backup::args::Backup),
     /// Measure throughput and latency, or password hashing speed.

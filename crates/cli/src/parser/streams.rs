@@ -22,6 +22,8 @@ const INPUTS: &[(&str, &str)] = &[
     ("application register", "public_key"),
     ("application update", "public_key"),
     ("audit verify", "file"),
+    ("backup diff", "file"),
+    ("backup recover", "file"),
     ("backup restore", "audit"),
     ("backup restore", "card_anchors"),
     ("backup restore", "file"),

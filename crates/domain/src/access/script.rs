@@ -2,7 +2,7 @@
 //! a session.
 //!
 //! A grant names the script, a session and the hash of its settings, the operations, a time window
-//! and a number of uses. A standing grant names no session. It allows only switchovers, or shadow
+//! and a number of uses. A standing grant names no session. It allows only switchovers, backups or shadow
 //! drills (in which a branch runs while the primary keeps serving). No grant can cover promotion,
 //! policy, keys, real accounts or approvals.
 
@@ -19,7 +19,7 @@ use crate::apply::descriptor::{
 };
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
-use crate::apply::rules::{V1, V3, V5, needed_if};
+use crate::apply::rules::{V1, V3, V5, V6, needed_if};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
 use crate::auth::factor::Sealed;
@@ -37,8 +37,8 @@ use crate::topology::cluster::may_set;
 
 /// Maximum length of a grant's time window: 31 days.
 pub const WINDOW_MS_MAX: u64 = 31 * 24 * 3_600_000;
-/// A grant's time window may last a year if it allows only shadow drills (drills that leave the
-/// primary serving) and only canaries log in.
+/// A grant's time window may last a year if it allows only backups, or only shadow drills in which
+/// only canaries log in.
 pub const SHADOW_WINDOW_MS_MAX: u64 = 366 * 24 * 3_600_000;
 /// Maximum number of participants in a grant.
 pub const PARTICIPANTS_MAX: usize = 1_000;
@@ -70,6 +70,8 @@ pub enum ScriptOperation {
     /// Running shadow drills, which leave the primary serving: open, close and rollover. These do
     /// not count towards the grant's `runs` limit.
     Shadow,
+    /// Taking backups, and having a node verify them. These do not count towards the `runs` limit.
+    Backup,
 }
 
 impl ScriptOperation {
@@ -84,6 +86,7 @@ impl ScriptOperation {
             Self::SwitchOver => "switchover",
             Self::Canary => "canary",
             Self::Shadow => "shadow",
+            Self::Backup => "backup",
         }
     }
 }
@@ -115,7 +118,7 @@ impl Terms {
     /// Returns the arguments that operators see and sign.
     pub(crate) fn arguments(&self) -> Vec<(&'static str, String)> {
         let deeds: Vec<&str> = self.deeds.iter().map(|deed| deed.name()).collect();
-        let runs = match self.is_shadow() {
+        let runs = match self.is_unlimited() {
             true => "unlimited".to_owned(),
             false => self.runs.to_string(),
         };
@@ -152,6 +155,14 @@ impl Terms {
         self.deeds.contains(&ScriptOperation::Shadow)
     }
 
+    fn is_backup(&self) -> bool {
+        self.deeds.contains(&ScriptOperation::Backup)
+    }
+
+    fn is_unlimited(&self) -> bool {
+        self.is_shadow() || self.is_backup()
+    }
+
     pub(crate) fn needs_rules_v5(&self) -> bool {
         self.is_standing() || self.is_shadow() || !self.participants.is_empty()
     }
@@ -161,9 +172,11 @@ impl Terms {
             let mut deeds = self.deeds.iter();
             deeds.all(|deed| [main, ScriptOperation::Canary].contains(deed))
         };
-        if self.is_shadow() && !(self.is_standing() && only(ScriptOperation::Shadow)) {
+        if self.is_backup() && !(self.is_standing() && self.deeds.len() == 1) {
+            Some("a grant for backups names no session, and no other act")
+        } else if self.is_shadow() && !(self.is_standing() && only(ScriptOperation::Shadow)) {
             Some("a grant for shadow drills names no session, and no other act than canary")
-        } else if self.is_standing() && !self.is_shadow() && !only(ScriptOperation::SwitchOver) {
+        } else if self.is_standing() && !self.is_unlimited() && !only(ScriptOperation::SwitchOver) {
             Some("a grant to open, close or roll over must name its session")
         } else if !self.participants.is_empty() && !self.is_shadow() {
             Some("only a grant for shadow drills names participants")
@@ -188,7 +201,7 @@ impl Terms {
         if self.from >= self.until || self.until <= now {
             problems.push("the window ends after it begins, and after now".to_owned());
         }
-        let window_ms = match self.is_shadow() && self.participants.is_empty() {
+        let window_ms = match self.is_unlimited() && self.participants.is_empty() {
             true => SHADOW_WINDOW_MS_MAX,
             false => WINDOW_MS_MAX,
         };
@@ -282,6 +295,7 @@ impl Command {
                     terms.deeds.contains(&ScriptOperation::Canary),
                     V3,
                 ));
+                let rules = rules.max(needed_if(terms.is_backup(), V6));
                 declare("GrantScript", Kind::ScriptGrantApproved, rules, Nothing).plain()
             }
             Self::Withdraw { grant, .. } => declare(

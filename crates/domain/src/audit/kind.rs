@@ -273,6 +273,14 @@ pub enum Kind {
     RemovalRepeated,
     /// Two operators waived must-repeat items, or accepted a gap.
     RemovalsWaived,
+    /// A node decrypted and checked a stored backup.
+    BackupVerified,
+    /// Enough operators approved a recovery from a backup.
+    BackupRecoveryBegun,
+    /// A deleted participant was recovered from a backup.
+    ParticipantRecovered,
+    /// A deleted account was recovered from a backup.
+    AccountRecovered,
 }
 
 impl fmt::Display for Kind {
@@ -307,6 +315,8 @@ impl Kind {
             | Self::ParticipantSuspended
             | Self::ParticipantResumed
             | Self::ParticipantDeleted
+            | Self::ParticipantRecovered
+            | Self::AccountRecovered
             | Self::ChangeRequested
             | Self::ChangeRejected
             | Self::ChangeWithdrawn
@@ -404,6 +414,8 @@ impl Kind {
             | Self::KeyRetired
             | Self::NodeKeyRegistered
             | Self::BackupTaken
+            | Self::BackupVerified
+            | Self::BackupRecoveryBegun
             | Self::Restored
             | Self::ApplicationRegistered
             | Self::ClientRetired

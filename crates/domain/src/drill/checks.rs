@@ -33,6 +33,7 @@ impl InitiationCheck {
             Kind::OtpRevoked
                 | Kind::AccountReportedStolen
                 | Kind::AccountDeleted
+                | Kind::AccountRecovered
                 | Kind::PasswordReset
                 | Kind::ChannelReset
         );
@@ -180,6 +181,8 @@ const NOT_CHANGES: &[Kind] = &[
     Kind::KeyRetired,
     Kind::NodeKeyRegistered,
     Kind::BackupTaken,
+    Kind::BackupVerified,
+    Kind::BackupRecoveryBegun,
     Kind::Restored,
     Kind::ApplicationRegistered,
     Kind::ClientRetired,
@@ -268,6 +271,7 @@ fn stable_fields(account: &Account) -> impl PartialEq + '_ {
         passwords_set: _, // Reflected in the passwords' versions.
         last_login: _,    // A login changes it.
         taken_at: _,      // Only the time of another change.
+        last_counters: _, // Set only by a deletion.
         subject,
         roles,
         methods,

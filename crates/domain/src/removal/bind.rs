@@ -239,7 +239,7 @@ fn switch(state: &State, of: &AccessTarget, method: Method) -> Option<Switch> {
 }
 
 /// Returns a switch that is off, from `now` on, whenever either of the two is.
-pub(super) fn stricter(own: Switch, removed: Switch, now: UnixMs) -> Switch {
+pub(crate) fn stricter(own: Switch, removed: Switch, now: UnixMs) -> Switch {
     let is_on = |switch: Switch| switch.already_equals(Switch::On, now);
     match (own, removed) {
         _ if is_on(removed) || own.already_equals(Switch::Off, now) => own,

@@ -82,6 +82,13 @@ impl ItemCollector {
     }
 }
 
+/// Returns the removal that a main-line record shows, if any.
+pub(crate) fn item_of(row: &Row) -> Option<MustRepeat> {
+    let mut collector = ItemCollector::default();
+    collector.add(row);
+    collector.finish().pop()
+}
+
 /// Splits items into commands that each fit a log entry. Only the last one narrows the gap, so
 /// propose them in order. Proposing them again changes nothing.
 #[must_use]

@@ -8,8 +8,15 @@ use crate::primitives::time::UnixMs;
 use crate::schedule::session::{AccessTarget, MustRepeat};
 use crate::state::State;
 
+/// Returns the access on this line that the item covers, and that a thief could have gained with it.
+pub(crate) fn covered(state: &State, item: &MustRepeat) -> Vec<Removal> {
+    let mut held = bind::bind(state, item);
+    widen(state, item, &mut held);
+    held
+}
+
 /// Adds that access to `held`, the access that the item itself covers.
-pub(super) fn widen(state: &State, item: &MustRepeat, held: &mut Vec<Removal>) {
+fn widen(state: &State, item: &MustRepeat, held: &mut Vec<Removal>) {
     let AccessTarget::Account(id) = &item.of else {
         return;
     };

@@ -325,6 +325,20 @@ pub(crate) fn begin_restore(state: &mut State, backup: &Backup) -> Vec<Event> {
         .collect()
 }
 
+/// Holds recovered accounts whose later records could not all be read.
+pub(crate) fn hold_recovered(
+    state: &mut State,
+    id: &SessionId,
+    changes: &[MustRepeat],
+) -> Vec<Event> {
+    if state.dropped.get(id).is_none() {
+        state
+            .dropped
+            .set(new_history(state, id.clone(), Cause::Restore, None));
+    }
+    record(state, id, changes)
+}
+
 fn evict(state: &mut State) {
     // `mirror` would copy an evicted history to a branch again.
     if state.header.line != LineId::Main {
@@ -390,8 +404,7 @@ pub(super) fn record(state: &mut State, id: &SessionId, changes: &[MustRepeat]) 
             continue;
         };
         let (of, removals) = (&change.of, legacy::removals(change));
-        item.held = bind::bind(state, change);
-        exposure::widen(state, change, &mut item.held);
+        item.held = exposure::covered(state, change);
         let last_login = bind::account(state, of).and_then(|account| account.last_login);
         item.later_login = last_login.filter(|at| *at > change.at);
         let mut per_event = usize::MAX;

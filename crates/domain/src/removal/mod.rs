@@ -30,8 +30,12 @@ pub(crate) use answer::apply;
 pub use answer::{BATCH_MAX, Command, Selection, Waiver, repeat_refusal};
 pub use application_rule::ApplicationRule;
 pub use bind::is_gone;
+pub(crate) use bind::stricter;
+pub(crate) use collect::item_of;
 pub use collect::{ItemCollector, record_commands};
+pub(crate) use exposure::covered;
 pub use policy_rule::{PolicyLimit, PolicyRule};
+pub(crate) use repeat::{reject_waiting, remove_from};
 
 use crate::auth::authenticator::AuthenticatorId;
 use crate::auth::factor::{ChannelKind, Method};

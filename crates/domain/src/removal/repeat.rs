@@ -120,7 +120,12 @@ pub(super) fn waiting<'a>(
     })
 }
 
-fn reject_waiting(state: &mut State, of: &AccessTarget, until: UnixMs, repeat: &Retired) -> Kind {
+pub(crate) fn reject_waiting(
+    state: &mut State,
+    of: &AccessTarget,
+    until: UnixMs,
+    repeat: &Retired,
+) -> Kind {
     for mut request in waiting(state, of, until).cloned().collect::<Vec<_>>() {
         let (reason, by) = (repeat.reason.clone(), By::Operator(repeat.by.clone()));
         request.decided = Some((Decision::Rejected { reason }, by, repeat.at));
@@ -129,14 +134,14 @@ fn reject_waiting(state: &mut State, of: &AccessTarget, until: UnixMs, repeat: &
     Kind::RemovalRepeated
 }
 
-fn from_account(
-    state: &mut State,
-    mut account: Account,
+/// Takes one credential or right from an account. Returns the kind of that change.
+pub(crate) fn remove_from(
+    account: &mut Account,
     removal: &Removal,
-    repeat: &Retired,
+    at: UnixMs,
+    by: By,
 ) -> Option<Kind> {
-    let (at, by) = (repeat.at, By::Operator(repeat.by.clone()));
-    let kind = match (removal, &mut account.otp) {
+    Some(match (removal, &mut account.otp) {
         (Removal::Suspension, _) => {
             account.status = Status::Suspended { at, by };
             Kind::AccountSuspended
@@ -165,7 +170,6 @@ fn from_account(
         }
         (Removal::Role(role), _) => {
             account.roles.remove(role);
-            change_request::outdate_grants(state, at, &account, role);
             Kind::RoleRemoved
         }
         (Removal::PasskeyAlone(id), Some(otp)) => {
@@ -179,8 +183,20 @@ fn from_account(
             Kind::RemovalRepeated
         }
         _ => return None,
-    };
-    if kind != Kind::RoleRemoved {
+    })
+}
+
+fn from_account(
+    state: &mut State,
+    mut account: Account,
+    removal: &Removal,
+    repeat: &Retired,
+) -> Option<Kind> {
+    let (at, by) = (repeat.at, By::Operator(repeat.by.clone()));
+    let kind = remove_from(&mut account, removal, at, by)?;
+    if let Removal::Role(role) = removal {
+        change_request::outdate_grants(state, at, &account, role);
+    } else {
         account.taken_at = Some(at);
     }
     // A substitute removes more than the hold blocked.

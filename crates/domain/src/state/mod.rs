@@ -118,6 +118,12 @@ pub struct Header {
     /// The reason why this epoch's old primary is not reinstated automatically.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reinstatement_paused: Option<String>,
+    /// When the last backup was taken. Recorded from rules version 6 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_backup: Option<UnixMs>,
+    /// When the newest backup that a node has verified was taken.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub verified_backup: Option<UnixMs>,
     /// Set if tokens stayed valid across the last promotion.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kept_tokens: Option<KeptTokens>,
@@ -267,6 +273,8 @@ impl State {
                 primary_off: Vec::new(),
                 reinstated_at: None,
                 reinstatement_paused: None,
+                last_backup: None,
+                verified_backup: None,
                 kept_tokens: None,
                 first_cluster: None,
                 recovery_generation: 0,

@@ -296,9 +296,13 @@ impl State {
         if self.header.line != LineId::Main || self.outbox.len() > REMINDERS_ROOM {
             return;
         }
-        let Some(id) = self.erasing.get_min().cloned() else {
-            return;
-        };
+        if let Some(id) = self.erasing.get_min().cloned() {
+            self.erase_some_of(id);
+        }
+    }
+
+    /// Erases up to `ERASED_PER_ENTRY` accounts of this participant, if it is deleted.
+    pub(crate) fn erase_some_of(&mut self, id: ParticipantId) {
         let status = self.participants.get(&id).map(|firm| firm.status.clone());
         let Some(Status::Deleted { at, by }) = status else {
             return;
@@ -307,7 +311,7 @@ impl State {
         let left = self.accounts_of(&id, &first).take(ERASED_PER_ENTRY);
         let left: Vec<Account> = left.cloned().collect();
         for mut account in left {
-            account.delete(at, by.clone());
+            account.delete(self, at, by.clone());
             self.short_lived.activations.remove(&account.id);
             self.holds
                 .remove(&AccessTarget::Account(account.id.clone()));

@@ -7,9 +7,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::access::keys::Stage;
 use crate::access::registration::{self, validate_reason};
+use crate::access::script::{self, ScriptOperation};
+use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::request::Requests;
-use crate::apply::{Context, Effect};
+use crate::apply::{Context, Effect, rules};
 use crate::audit::{self, Event, Kind};
 use crate::line::{self, LineId, LogId};
 use crate::primitives::digest::Digest;
@@ -56,8 +58,8 @@ pub struct Backup {
     pub taken_at: UnixMs,
     /// The node that took the backup.
     pub node: NodeId,
-    /// The operator who requested the backup.
-    pub by: OperatorId,
+    /// The operator who requested the backup, or `script/ID`.
+    pub by: String,
     /// The ids of the keys needed to restore. The first encrypts the backup file.
     pub keys: Vec<u32>,
 }
@@ -98,8 +100,8 @@ pub struct BackupOrigin {
     pub at: UnixMs,
     /// The node that takes the backup.
     pub node: NodeId,
-    /// The operator who requested the backup.
-    pub by: OperatorId,
+    /// The operator who requested the backup, or `script/ID`.
+    pub by: String,
 }
 
 /// Records that a cluster was restored from a backup.
@@ -130,29 +132,68 @@ pub fn base(backup: &State) -> State {
     base.header.epoch = 1;
     // A witness belongs to one cluster.
     base.header.witness = None;
+    // So does a backup.
+    (base.header.last_backup, base.header.verified_backup) = (None, None);
     base
 }
 
 /// Records a backup in the audit trail. The backup file includes this entry.
 pub(crate) fn record_backup(
-    state: &State,
+    state: &mut State,
     context: &Context<'_>,
     id: BackupId,
     reason: &str,
 ) -> Effect {
     let event = Event::new(Kind::BackupTaken).detail(format!("{id}: {reason}"));
-    let allowed = session::operator(context).and_then(|_| {
-        // Only the main line is backed up: a branch is temporary.
-        if state.header.line == LineId::Main {
-            validate_reason(reason)
-        } else {
-            Err(Rejection::MainLineOnly)
-        }
-    });
-    match allowed {
-        Ok(()) => Effect::done(Answer::Nothing, event),
-        Err(rejection) => Effect::rejected(rejection, event),
+    if let Err(rejection) =
+        authorise(state, context.actor, context.now).and_then(|()| validate_reason(reason))
+    {
+        return Effect::rejected(rejection, event);
     }
+    if state.has_rules(rules::V6) {
+        state.header.last_backup = Some(context.now);
+    }
+    Effect::done(Answer::Nothing, event)
+}
+
+/// Records that a node has decrypted and checked a stored backup.
+pub(crate) fn record_verified(
+    state: &mut State,
+    context: &Context<'_>,
+    id: BackupId,
+    taken_at: UnixMs,
+    node: NodeId,
+) -> Effect {
+    let taken = state.calendar.zone.format(taken_at);
+    let event =
+        Event::new(Kind::BackupVerified).detail(format!("{id}, taken {taken}, by node {node}"));
+    if let Err(rejection) = authorise(state, context.actor, context.now) {
+        return Effect::rejected(rejection, event);
+    }
+    // A time ahead of the clock dates from before a clock repair.
+    let times = state.header.verified_backup.into_iter().chain([taken_at]);
+    state.header.verified_backup = times.filter(|at| *at <= context.now).max();
+    Effect::done(Answer::Nothing, event)
+}
+
+/// Checks that the actor may take and verify backups.
+///
+/// # Errors
+/// Unless it is an operator or a script with a grant, on the main line.
+pub fn authorise(state: &State, actor: &Actor, now: UnixMs) -> Result<(), Rejection> {
+    match actor {
+        Actor::Operator(_) => {}
+        Actor::Script(_) if !state.has_rules(rules::V6) => return Err(Rejection::ScriptMayNot),
+        Actor::Script(id) => {
+            script::granted(state, now, id, None, ScriptOperation::Backup)?;
+        }
+        Actor::FrontEnd(_) | Actor::BackEnd(_) | Actor::Node(_) => {
+            return Err(Rejection::NotAllowed);
+        }
+    }
+    (state.header.line == LineId::Main)
+        .then_some(())
+        .ok_or(Rejection::MainLineOnly)
 }
 
 /// Checks that the line starts from the state that its initial configuration (`founding`) expects:
@@ -235,7 +276,7 @@ pub(crate) fn begin(
     registration::retain_only_deleted(state);
     registration::register_initial_callers(state, founding, context.now);
     replace_key_proofs(state, founding);
-    if state.has_rules(crate::apply::rules::V6) {
+    if state.has_rules(rules::V6) {
         effect
             .events
             .extend(crate::removal::ledger::begin_restore(state, backup));

@@ -13,7 +13,7 @@ use crate::apply::descriptor::{Descriptor, Removes::Nothing, declare};
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::rules;
-use crate::apply::rules::{V1, V2};
+use crate::apply::rules::{V1, V2, V6};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Facts, Kind};
 use crate::auth::authenticator::{allow_list, passkey};
@@ -25,6 +25,7 @@ use crate::primitives::id::{
     BackEndId, CentreName, ClusterId, FrontEndId, NODE_SLOTS, NodeId, OperatorId,
 };
 use crate::primitives::time::UnixMs;
+use crate::recovery;
 use crate::schedule::calendar::Calendar;
 use crate::schedule::clock_repair::ClockRepair;
 use crate::state::{Digested, RULES_VERSION, State};
@@ -252,7 +253,7 @@ pub enum Command {
         /// If the clock is simulated, how far it will be ahead of the machine's clock.
         offset_ms: Option<i64>,
     },
-    /// Records that an operator takes a backup of the main line.
+    /// Records that an operator or a script takes a backup of the main line.
     BackUp {
         /// The backup's id.
         id: BackupId,
@@ -268,6 +269,24 @@ pub enum Command {
     /// Sets the line's clock back after wrong machine clocks have moved it ahead. Sent by an
     /// operator.
     RepairClock(ClockRepair),
+    /// Records that a node has verified a stored backup.
+    BackupVerified {
+        /// The backup's id.
+        id: BackupId,
+        /// The line's clock in the backup.
+        taken_at: UnixMs,
+        /// The node that verified it.
+        node: NodeId,
+    },
+    /// An operator's approval of a recovery from a backup.
+    ApproveRecovery {
+        /// The signed terms.
+        terms: Box<recovery::Terms>,
+        /// The reason, for the audit trail.
+        reason: String,
+    },
+    /// One part of an approved recovery. Sent by the node that has read the backup.
+    Recover(Box<recovery::Batch>),
 }
 
 impl Command {
@@ -278,6 +297,15 @@ impl Command {
                 declare("AdvanceClock", Kind::ClockAdvanced, V1, Nothing).plain()
             }
             Self::BackUp { .. } => declare("BackUp", Kind::BackupTaken, V1, Nothing).plain(),
+            Self::BackupVerified { .. } => {
+                declare("VerifyBackup", Kind::BackupVerified, V6, Nothing).plain()
+            }
+            Self::ApproveRecovery { .. } => {
+                declare("ApproveRecovery", Kind::ActApproved, V6, Nothing).plain()
+            }
+            Self::Recover(batch) => {
+                declare("Recover", Kind::AccountRecovered, V6, Nothing).encrypted(batch.secrets())
+            }
             Self::RaiseRules { .. } => {
                 declare("RaiseRules", Kind::RulesRaised, V1, Nothing).plain()
             }
@@ -293,6 +321,13 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
         Command::Found(founding) => initialise(state, context, founding),
         Command::AdvanceClock { to, offset_ms } => advance(state, context, *to, *offset_ms),
         Command::BackUp { id, reason } => backup::record_backup(state, context, *id, reason),
+        Command::BackupVerified { id, taken_at, node } => {
+            backup::record_verified(state, context, *id, *taken_at, *node)
+        }
+        Command::ApproveRecovery { terms, reason } => {
+            recovery::approve(state, context, terms, reason)
+        }
+        Command::Recover(batch) => batch.apply(state, context),
         Command::RaiseRules { to } => raise_rules(state, context, *to),
         Command::RepairClock(repair) => repair.apply(state, context),
     }

@@ -46,8 +46,23 @@ impl Findings {
 /// its evidence and lets its proofs decide. Diverged replicas stop every drill.
 pub(super) async fn check(runner: &mut Runner<'_>) -> Result<(), Failure> {
     let step = runner.begin("Check the cluster");
-    let witness = runner.status().await?.and_then(|status| status.witness);
-    let blocker = witness
+    let status = runner.status().await?.unwrap_or_default();
+    if let Some(backup) = status.backup.filter(|_| runner.kind() == DrillKind::Shadow) {
+        let age = backup
+            .verified_time
+            .zip(status.clock_time)
+            .map(|(taken, now)| (now.seconds - taken.seconds) / 60);
+        runner.note(match age {
+            Some(minutes @ 0..) => format!(
+                "the newest verified backup is {} h {} min old",
+                minutes / 60,
+                minutes % 60
+            ),
+            _ => "no node has verified a backup".to_owned(),
+        });
+    }
+    let blocker = status
+        .witness
         .map(|witness| witness.automatic_blocker)
         .unwrap_or_default();
     if !blocker.is_empty() && runner.kind() == DrillKind::Shadow {

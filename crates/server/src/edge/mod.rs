@@ -42,6 +42,7 @@ use crate::transport::method_table::MethodTable;
 
 pub(crate) mod account_index;
 pub mod approvals;
+pub mod backup_file;
 pub mod browser_card;
 pub(crate) mod card;
 pub mod factor;
@@ -111,6 +112,7 @@ struct Inner {
     tally: Mutex<Option<Tally>>,
     pending_promotion: PendingPromotion,
     node_signer: OnceLock<Arc<NodeSigner>>,
+    loaded_backup: watch::Sender<Option<Arc<backup_file::VerifiedBackup>>>,
 }
 
 /// The components that one node's handlers share. Clones share them.
@@ -145,6 +147,7 @@ impl Edge {
                 router: LineRouter::new(parts.node.clone()),
                 throttle: Throttle::new(parts.node.clone()),
                 keys: KeyStatus::default(),
+                loaded_backup: watch::Sender::default(),
                 account_index: AccountIndex::default(),
                 progress: ProgressTracker::default(),
                 revocation_fetches: RevocationFetches::default(),
@@ -201,6 +204,11 @@ impl Edge {
 
     pub(crate) fn throttle(&self) -> &Throttle {
         &self.inner.throttle
+    }
+
+    /// The backup that an operator has uploaded for a comparison or a recovery.
+    pub(crate) fn loaded_backup(&self) -> &watch::Sender<Option<Arc<backup_file::VerifiedBackup>>> {
+        &self.inner.loaded_backup
     }
 
     pub(crate) fn account_index(&self) -> &AccountIndex {

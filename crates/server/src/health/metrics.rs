@@ -108,6 +108,7 @@ pub(crate) fn registry(edge: &Edge, rpc_metrics: &RpcMetrics) -> Registry {
     let (now, plan) = (edge.now(&state), current_branch_plan(&state));
     protection(&mut metrics, edge, &state, now);
     witness(&mut metrics, edge, &state);
+    backups(&mut metrics, edge, &state, now);
     gauge(
         &mut metrics,
         "rollover_overdue",
@@ -254,6 +255,20 @@ fn drills(metrics: &mut Registry, edge: &Edge, state: &domain::State, now: UnixM
         gauge(
             metrics,
             "drill_age_seconds",
+            help,
+            signed(now.since(since) / 1_000),
+        );
+    }
+}
+
+fn backups(metrics: &mut Registry, edge: &Edge, state: &domain::State, now: UnixMs) {
+    let verified = state.header().verified_backup.filter(|at| *at <= now);
+    if let Some(since) = verified.or_else(|| edge.node().audit().backups().began) {
+        let help =
+            "The age of the newest verified backup, or without one, of the first audit record";
+        gauge(
+            metrics,
+            "verified_backup_age_seconds",
             help,
             signed(now.since(since) / 1_000),
         );

@@ -71,6 +71,7 @@ impl Notice {
             | Kind::Suspended
             | Kind::Resumed
             | Kind::Deleted
+            | Kind::Recovered
             | Kind::CardRegistered
             | Kind::CardRevoked
             | Kind::Unlocked(_)
@@ -132,6 +133,7 @@ fn describe(t: &NoticeTexts, kind: &Kind, zone: &Zone) -> String {
         Kind::ChannelReset => t.channel_reset,
         Kind::OtpRevoked => t.otp_revoked,
         Kind::ReportedStolen => t.reported_stolen,
+        Kind::Recovered => t.recovered,
         Kind::Suspended => t.suspended,
         Kind::Resumed => t.resumed,
         Kind::Deleted => t.deleted,

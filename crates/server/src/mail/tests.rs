@@ -237,6 +237,7 @@ fn kinds() -> Vec<Kind> {
         Kind::CardRegistered,
         Kind::CardRevoked,
         Kind::ReportedStolen,
+        Kind::Recovered,
         Kind::Unlocked(Method::Otp),
         Kind::Unlocked(Method::Smartcard),
         Kind::MethodsChanged,

@@ -4,6 +4,7 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use futures::future::BoxFuture;
@@ -17,9 +18,11 @@ use tower::service_fn;
 
 use super::ResponseStream;
 use crate::config::MESSAGE_BYTES_MAX;
-use crate::convert::status::Refusal;
+use crate::convert::status::{Field, Refusal, TransportRejection};
 use crate::edge::Edge;
 use crate::edge::request::{CallHead, RpcCall};
+
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Lists a service's handlers, under `unary`, `download` (a stream of responses) or `upload` (a
 /// stream of requests).
@@ -176,4 +179,20 @@ impl tower::Service<http::Request<Body>> for MethodRoute {
 
 async fn respond<Out>(running: Result<Running<'_, Out>, Status>) -> Result<Response<Out>, Status> {
     running?.await.map(Response::new)
+}
+
+/// Waits for the next message of an upload, which must not end before its last one.
+pub(super) async fn next_chunk<M>(stream: &mut Streaming<M>) -> Result<M, Refusal> {
+    let message = tokio::time::timeout(CHUNK_TIMEOUT, stream.message()).await;
+    let message = message.unwrap_or(Ok(None)).map_err(|status| {
+        let is_large = matches!(
+            status.code(),
+            tonic::Code::OutOfRange | tonic::Code::ResourceExhausted
+        );
+        Refusal::TransportRejection(match is_large {
+            true => TransportRejection::TooLarge,
+            false => TransportRejection::Malformed,
+        })
+    })?;
+    message.ok_or_else(|| Refusal::malformed(Field::Other("chunk"), "sent up to the last one"))
 }

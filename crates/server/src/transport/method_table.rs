@@ -112,8 +112,8 @@ mod tests {
                 if rpc.service == "tidemark.oidc.v1.ProviderService" {
                     continue;
                 }
-                // An upload writes many entries. A repeat skips the items that are already stored.
-                if path == "/tidemark.operator.v1.SessionService/SupplyTrail" {
+                // Repeating an upload stores nothing twice.
+                if method.is_client_streaming() {
                     continue;
                 }
                 let has_id = method.input().get_field_by_name("request_id").is_some();

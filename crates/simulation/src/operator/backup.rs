@@ -9,7 +9,7 @@ use consensus::simulated::dice;
 use consensus::storage::image;
 use domain::topology::backup::{Backup, BackupId, BackupOrigin};
 use domain::topology::cluster;
-use domain::{Command, OperatorId, State};
+use domain::{Command, State};
 
 use super::{ActionResult, propose_as, text};
 use crate::client::{Mark, MarkStatus};
@@ -40,7 +40,7 @@ pub(super) async fn take(node: &Node, shared: &Shared) -> ActionResult {
         id,
         at: node.time(),
         node: node.id(),
-        by: OperatorId::parse("op1").map_err(text)?,
+        by: "op1".to_owned(),
     };
     let backup = Backup::from_state(&state, origin, edge::keyring()?.encryption_key_id());
     let backup = backup.ok_or("the cluster is not initialised")?;

@@ -147,6 +147,7 @@ fn display_argument(act: &Act, name: &str, value: String) -> String {
         (Act::Waiver(waiver), "gap") => waiver
             .gap
             .map_or(value, |gap| gap.describe(&local_time::zone())),
+        (Act::Recovery(terms), "deleted") => local_time::format(terms.deleted_at),
         (Act::Grant(terms), "from") => local_time::format(terms.from),
         (Act::Grant(terms), "until") => local_time::format(terms.until),
         // This does not claim that nothing is dropped: the removed node's log was not read.

@@ -330,6 +330,13 @@ impl Operator {
         self
     }
 
+    /// Extends the timeout, for calls whose work grows with the data.
+    #[must_use]
+    pub fn with_extra_time(mut self, extra: Duration) -> Self {
+        self.timeout += extra;
+        self
+    }
+
     /// Returns `--timeout`.
     #[must_use]
     pub fn timeout(&self) -> Duration {

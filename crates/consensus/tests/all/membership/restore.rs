@@ -23,7 +23,7 @@ async fn backup_taken_after_a_promotion_bootstraps_a_cluster_i11() {
         id: BackupId([1; 16]),
         at,
         node: NodeId(4),
-        by: by.clone(),
+        by: by.to_string(),
     };
     let backup = Backup::from_state(&state, taken, 1).unwrap();
 

@@ -58,8 +58,8 @@ impl Target<'_> {
     }
 
     /// Adds the calling operator's approval. Once there are enough, the stored approvals are
-    /// removed, and the calling code must execute the operation. Approvals of sessions and imports
-    /// stay stored, because later commands need them.
+    /// removed, and the calling code must execute the operation. Approvals of sessions, imports and
+    /// recoveries stay stored, because later commands need them.
     pub(crate) fn record(
         self,
         state: &mut State,
@@ -138,7 +138,7 @@ impl Target<'_> {
                 if is_limited && is_new && state.pending.len() >= PENDING_MAX {
                     return Err(Rejection::TooMany);
                 }
-                if is_enough && !matches!(act, Act::Import(_)) {
+                if is_enough && !matches!(act, Act::Import(_) | Act::Recovery(_)) {
                     state.pending.remove(&about);
                 } else {
                     state.pending.set(PendingApproval {

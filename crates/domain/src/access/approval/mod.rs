@@ -27,11 +27,13 @@ use crate::primitives::digest::Digest;
 use crate::primitives::id::{ChangeRequestId, ClusterId, OperatorId};
 use crate::primitives::table::{Expires, Record};
 use crate::primitives::time::UnixMs;
+use crate::recovery;
 use crate::removal;
 use crate::schedule::session;
 use crate::sso;
 use crate::state::State;
 use crate::topology::centre::{self, nodes};
+use crate::topology::cluster;
 use crate::topology::cluster::KeyPin;
 use crate::topology::{promotion, witness};
 
@@ -120,6 +122,8 @@ pub enum Act {
     Witness(witness::Change),
     /// Waiving must-repeat items, or accepting a gap.
     Waiver(Box<removal::Waiver>),
+    /// Recovers a deleted participant or account from a backup.
+    Recovery(Box<recovery::Terms>),
 }
 
 impl Act {
@@ -149,6 +153,7 @@ impl Act {
             Self::Application(..) => "application.register",
             Self::Witness(change) => change.name(),
             Self::Waiver(_) => "holds.waive",
+            Self::Recovery(_) => "backup.recover",
         }
     }
 
@@ -189,6 +194,7 @@ impl Act {
             Self::Nodes(change) => change.arguments(),
             Self::Witness(change) => change.arguments(),
             Self::Waiver(waiver) => waiver.arguments(),
+            Self::Recovery(terms) => terms.arguments(),
             Self::Application(settings, new_secret) => {
                 let mut arguments = settings.arguments();
                 arguments.push(("new secret", new_secret.to_string()));
@@ -279,6 +285,9 @@ impl Act {
             Command::Removal(removal::Command::Waive { waiver, .. }) => {
                 Some(Self::Waiver(waiver.clone()))
             }
+            Command::Cluster(cluster::Command::ApproveRecovery { terms, .. }) => {
+                Some(Self::Recovery(terms.clone()))
+            }
             Command::Signed(signed) => Self::from_command(state, &signed.command),
             Command::Cluster(_)
             | Command::Session(_)
@@ -340,7 +349,8 @@ pub fn is_recorded_as(kind: Kind, act: &str) -> Option<bool> {
 
 /// For each kind of audit record that reports an executed operation, the names of the approvals
 /// that can authorise it (S34).
-const EXECUTED_AS: [(Kind, &[&str]); 18] = [
+const EXECUTED_AS: [(Kind, &[&str]); 19] = [
+    (Kind::BackupRecoveryBegun, &["backup.recover"]),
     (Kind::RemovalsWaived, &["holds.waive"]),
     (Kind::ApplicationRegistered, &["application.register"]),
     (Kind::PolicySet, &["policy.set"]),

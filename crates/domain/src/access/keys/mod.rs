@@ -12,8 +12,9 @@ use serde::{Deserialize, Serialize};
 pub mod node;
 pub(crate) mod sealed;
 
+pub(crate) use sealed::account_secrets;
 pub(crate) use sealed::encrypted_values;
-pub use sealed::{Resealed, SecretLocation};
+pub use sealed::{Resealed, SecretLocation, account_secrets_mut};
 
 use crate::apply::descriptor::{Descriptor, Removes::Nothing, declare};
 use crate::apply::envelope::Actor;

@@ -168,7 +168,7 @@ pub(crate) fn encrypted_values<'a>(
 
 type LocatedSecret<'a> = (SecretLocation, &'a Sealed);
 
-fn account_secrets(
+pub(crate) fn account_secrets(
     account: &Account,
     by: impl Fn(u32) -> bool + Copy,
 ) -> impl Iterator<Item = LocatedSecret<'_>> {
@@ -188,6 +188,7 @@ fn account_secrets(
         last_login: _,    // A time.
         taken_at: _,      // A time.
         methods: _,       // Switches.
+        last_counters: _, // Counts.
     } = account;
 
     let verifier = |method, password| {
@@ -524,4 +525,24 @@ fn in_procedure_mut(kind: &mut change::Kind) -> Option<&mut Sealed> {
         change::Kind::StepUp { code, .. } => code.as_mut(),
         change::Kind::Replacement { channel, .. } => in_channel_mut(channel),
     }
+}
+
+/// Returns an account's encrypted values, in order to replace them.
+pub fn account_secrets_mut(account: &mut Account) -> Vec<(SecretLocation, &mut Sealed)> {
+    let id = || account.id.clone();
+    let place = |method| SecretLocation::Verifier {
+        account: id(),
+        method,
+    };
+    let card = account.card.iter_mut();
+    let mut all: Vec<_> = card
+        .map(|card| (place(Method::Smartcard), &mut card.password.verifier))
+        .collect();
+    if let Some(otp) = account.otp.as_deref_mut() {
+        all.push((place(Method::Otp), &mut otp.password.verifier));
+        let spares = otp.inventory.spares.iter_mut().map(|one| &mut one.channel);
+        let seeds = spares.chain([&mut otp.channel]).filter_map(seed_mut);
+        all.extend(seeds.map(|seed| (SecretLocation::Seed { account: id() }, seed)));
+    }
+    all
 }

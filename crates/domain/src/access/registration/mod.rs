@@ -37,6 +37,7 @@ use crate::removal::hold;
 use crate::schedule::session::{self, REASON_BYTES_MAX};
 use crate::state::State;
 use crate::topology::centre;
+use crate::topology::cluster;
 use crate::topology::cluster::{Founding, KeyPin, may_set};
 
 /// Maximum number of registered callers, including retired ones.
@@ -387,6 +388,9 @@ fn is_grantable(command: &AnyCommand) -> bool {
             | session::Command::AnswerHolds { .. } => false,
         },
         AnyCommand::Script(command) => command.is_run(),
+        AnyCommand::Cluster(
+            cluster::Command::BackUp { .. } | cluster::Command::BackupVerified { .. },
+        ) => true,
         AnyCommand::Centre(command) => match command {
             centre::Command::SwitchStart { .. } => true,
             centre::Command::SwitchDone { .. }

@@ -16,6 +16,7 @@ pub(crate) mod stolen;
 pub(crate) use administer::apply;
 pub use command::Command;
 
+use crate::apply::rules;
 use crate::auth::attempts::Attempts;
 use crate::auth::factor::{Card, Method, Otp, Password, Reset, Sealed};
 use crate::auth::migration::Methods;
@@ -24,8 +25,10 @@ use crate::primitives::encoding;
 use crate::primitives::id::{AccountId, CardNumber, OperatorId, ParticipantId};
 use crate::primitives::table::Record;
 use crate::primitives::time::UnixMs;
+use crate::recovery::LastCounters;
 use crate::sso::role::Role;
 use crate::sso::subject::SubjectId;
+use crate::state::State;
 
 /// Maximum length of an e-mail address, in bytes (RFC 5321 §4.5.3.1).
 pub const EMAIL_BYTES_MAX: usize = 254;
@@ -83,7 +86,7 @@ pub enum Status {
         /// The person who suspended the account.
         by: By,
     },
-    /// Permanently deleted. The record remains so that the id is never reused.
+    /// Deleted. The record remains so that the id is never reused.
     Deleted {
         /// The time of the deletion.
         at: UnixMs,
@@ -202,6 +205,9 @@ pub struct Account {
     /// The person's roles in applications.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub roles: BTreeSet<Role>,
+    /// A deleted account's counters, from rules version 6 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_counters: Option<Box<LastCounters>>,
 }
 
 impl Record for Account {
@@ -267,7 +273,7 @@ impl Account {
         (email.confirmed || was_used).then_some(&email.address)
     }
 
-    /// Whether the account is permanently deleted.
+    /// Whether the account is deleted.
     #[must_use]
     pub fn deleted(&self) -> bool {
         match self.status {
@@ -300,6 +306,16 @@ impl Account {
         self.invalidate_procedures();
     }
 
+    /// Resets one factor. If the other is gone too, the account must be initiated again.
+    pub(crate) fn reset(&mut self, factor: Reset) {
+        self.invalidate_procedures();
+        match &mut self.otp {
+            Some(otp) if otp.reset.is_none() && factor == Reset::Channel => otp.reset_channel(),
+            Some(otp) if otp.reset.is_none() && otp.has_authenticator() => otp.reset = Some(factor),
+            Some(_) | None => self.revoke_otp(),
+        }
+    }
+
     /// Invalidates any unfinished 2FA set-up of this account, by changing the counter that the
     /// set-up recorded when it began.
     pub(crate) fn invalidate_procedures(&mut self) {
@@ -307,7 +323,10 @@ impl Account {
     }
 
     /// Erases the account's data, keeping a record that the id was used.
-    pub(crate) fn delete(&mut self, at: UnixMs, by: By) {
+    pub(crate) fn delete(&mut self, state: &State, at: UnixMs, by: By) {
+        self.last_counters = state
+            .has_rules(rules::V6)
+            .then(|| Box::new(LastCounters::from_account(self)));
         self.status = Status::Deleted { at, by };
         self.title = String::new();
         self.email = None;
@@ -405,6 +424,7 @@ impl Imported {
             methods: Methods::default(),
             subject: None,
             roles: self.roles,
+            last_counters: None,
         };
         if let Some((number, verifier)) = self.card {
             account.card = Some(Box::new(Card {

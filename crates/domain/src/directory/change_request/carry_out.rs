@@ -179,14 +179,14 @@ pub(super) fn carry_out(
             // A password on hold is compromised, and its hold on the authenticators ends here.
             let is_held =
                 hold::refusal(state, &account, Credential::Password(Method::Otp)).is_some();
-            reset(&mut account, Reset::Password);
+            account.reset(Reset::Password);
             if is_held || request.change_reason == Reason::LostOrCompromised {
                 compromise::mark(state, &mut account);
             }
         }
-        Act::ResetChannel => reset(&mut account, Reset::Channel),
+        Act::ResetChannel => account.reset(Reset::Channel),
         Act::ResetBoth => account.revoke_otp(),
-        Act::Delete => account.delete(now, checker.clone()),
+        Act::Delete => account.delete(state, now, checker.clone()),
         Act::AllowMethod(method) => account.methods.set(*method, Switch::On),
         Act::GrantRole(role) => {
             account.roles.insert(role.clone());
@@ -223,16 +223,5 @@ fn repeat(request: &ChangeRequest, account: &Account) -> Option<RepeatReason> {
         | Act::RegisterCard { .. }
         | Act::AllowMethod(_)
         | Act::GrantRole(_) => None,
-    }
-}
-
-/// Resets the password or the OTP channel. If the other one is already reset or revoked, the account
-/// must be initiated again.
-fn reset(account: &mut Account, factor: Reset) {
-    account.invalidate_procedures();
-    match &mut account.otp {
-        Some(otp) if otp.reset.is_none() && factor == Reset::Channel => otp.reset_channel(),
-        Some(otp) if otp.reset.is_none() && otp.has_authenticator() => otp.reset = Some(factor),
-        Some(_) | None => account.revoke_otp(),
     }
 }

@@ -128,6 +128,8 @@ pub enum Kind {
     ColleagueRecovered(AccountId),
     /// The account was reported stolen. Needs rules version 6.
     ReportedStolen,
+    /// The deleted account was recovered from a backup. Needs rules version 6.
+    Recovered,
 }
 
 impl Kind {
@@ -166,6 +168,7 @@ impl Kind {
             Self::RecoveryCodeUsed(_) => "recovery-code-used",
             Self::ColleagueRecovered(_) => "colleague-recovered",
             Self::ReportedStolen => "reported-stolen",
+            Self::Recovered => "recovered",
         }
     }
 
@@ -449,6 +452,8 @@ pub fn notifies_when_discarded(kind: audit::Kind) -> bool {
                 | Audited::ParticipantSuspended
                 | Audited::ParticipantResumed
                 | Audited::ParticipantDeleted
+                | Audited::ParticipantRecovered
+                | Audited::AccountRecovered
         )
 }
 

@@ -28,7 +28,7 @@ fn take_backup(world: &mut World) -> Backup {
         id,
         at: world.now,
         node: NodeId(2),
-        by: domain::OperatorId::parse("ann").unwrap(),
+        by: "ann".to_owned(),
     };
     Backup::from_state(&world.state, taken, 1).unwrap()
 }

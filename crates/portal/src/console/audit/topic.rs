@@ -65,6 +65,8 @@ impl Topic {
                 "ParticipantSuspended",
                 "ParticipantResumed",
                 "ParticipantDeleted",
+                "ParticipantRecovered",
+                "AccountRecovered",
                 "EnrolmentSet",
             ],
             Self::Requests => &[

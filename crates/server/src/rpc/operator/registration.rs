@@ -282,6 +282,7 @@ fn waiting(edge: &Edge, state: &State, wanted: &RegistrationFilter) -> Vec<opera
             | Act::Promotion(_)
             | Act::Witness(_)
             | Act::Waiver(_)
+            | Act::Recovery(_)
             | Act::Nodes(_) => None,
         })
         .take(paging::PAGE_MAX)

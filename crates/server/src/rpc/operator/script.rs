@@ -37,9 +37,10 @@ fn read_terms(terms: Option<&operator::GrantTerms>) -> Result<Terms, Refusal> {
             Ok(operator::ScriptAct::SwitchOver) => Ok(ScriptOperation::SwitchOver),
             Ok(operator::ScriptAct::Canary) => Ok(ScriptOperation::Canary),
             Ok(operator::ScriptAct::Shadow) => Ok(ScriptOperation::Shadow),
+            Ok(operator::ScriptAct::Backup) => Ok(ScriptOperation::Backup),
             Ok(operator::ScriptAct::Unspecified) | Err(_) => {
                 let should_be = "SCRIPT_ACT_OPEN, _CLOSE, _ROLL_OVER, _OPEN_UNPLANNED, \
-                                 _SWITCH_OVER, _CANARY or _SHADOW";
+                                 _SWITCH_OVER, _CANARY, _SHADOW or _BACKUP";
                 Err(malformed("acts", should_be))
             }
         });
@@ -118,6 +119,7 @@ fn terms(terms: &Terms) -> operator::GrantTerms {
         ScriptOperation::SwitchOver => operator::ScriptAct::SwitchOver,
         ScriptOperation::Canary => operator::ScriptAct::Canary,
         ScriptOperation::Shadow => operator::ScriptAct::Shadow,
+        ScriptOperation::Backup => operator::ScriptAct::Backup,
     });
     let of_session = (!terms.is_standing()).then_some(terms);
     operator::GrantTerms {
@@ -193,6 +195,7 @@ async fn list(
         | Act::Promotion(_)
         | Act::Witness(_)
         | Act::Waiver(_)
+        | Act::Recovery(_)
         | Act::Nodes(_) => None,
     });
     let wanted = |grant: &operator::Grant| {

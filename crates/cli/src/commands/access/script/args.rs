@@ -11,7 +11,7 @@ pub enum Script {
     /// List grants, including those that await approval.
     #[command(after_help = "Example:\n  tidemark script list")]
     List(List),
-    /// Let a script run a session's plan, shadow drills or switchovers. A second operator must
+    /// Let a script run a session's plan, backups, shadow drills or switchovers. A second operator must
     /// approve the grant.
     #[command(
         after_help = "Examples:\n  tidemark script grant saturday S2-2023-06-10 --act open --from \
@@ -46,7 +46,7 @@ pub struct Grant {
     /// The script's id.
     #[arg(value_parser = crate::value::script)]
     pub script: String,
-    /// The session. The grant covers its current plan only. Omit it for shadow drills and
+    /// The session. The grant covers its current plan only. Omit it for backups, shadow drills and
     /// switchovers.
     pub session: Option<String>,
     /// An operation that the script may run. Repeatable.
@@ -67,7 +67,7 @@ pub struct Grant {
     /// the start of that day. Default: when the first operator approves.
     #[arg(long, value_name = "TIME")]
     pub from: Option<String>,
-    /// The end of the grant: at most 31 days ahead, or a year for --shadow without participants.
+    /// The end of the grant: at most 31 days ahead, or a year for backups and for --shadow without participants.
     #[arg(long, value_name = "TIME")]
     pub until: String,
     /// The total number of operations allowed. Default: one for each --act except `canary`, or two
@@ -97,6 +97,8 @@ pub enum Act {
     Canary,
     /// Run shadow drills. `canary,shadow` is the same as --shadow.
     Shadow,
+    /// Take backups and have a node verify them, as often as needed. It goes with no other act.
+    Backup,
 }
 
 /// A change to one grant.

@@ -58,6 +58,7 @@ pub(crate) fn word(act: ScriptAct) -> &'static str {
         ScriptAct::SwitchOver => "switchover",
         ScriptAct::Canary => "canary",
         ScriptAct::Shadow => "shadow",
+        ScriptAct::Backup => "backup",
         ScriptAct::Unspecified => "-",
     }
 }
@@ -77,7 +78,10 @@ fn scope(terms: &GrantTerms) -> String {
 }
 
 fn runs(grant: &Grant, terms: &GrantTerms) -> String {
-    match terms.acts().any(|act| act == ScriptAct::Shadow) {
+    match terms
+        .acts()
+        .any(|act| matches!(act, ScriptAct::Shadow | ScriptAct::Backup))
+    {
         true => "unlimited".to_owned(),
         false => format!("{} of {}", grant.used_count, terms.run_count),
     }
@@ -146,6 +150,7 @@ fn signed(terms: &GrantTerms) -> Result<Terms, Failure> {
         ScriptAct::SwitchOver => Ok(ScriptOperation::SwitchOver),
         ScriptAct::Canary => Ok(ScriptOperation::Canary),
         ScriptAct::Shadow => Ok(ScriptOperation::Shadow),
+        ScriptAct::Backup => Ok(ScriptOperation::Backup),
         ScriptAct::Unspecified => Err(wrong("the act", &"this version does not know it")),
     });
     let (session, plan) = match terms.session.as_str() {
@@ -203,6 +208,7 @@ fn granted_acts(flags: &args::Grant) -> BTreeSet<ScriptAct> {
         args::Act::Switchover => ScriptAct::SwitchOver,
         args::Act::Canary => ScriptAct::Canary,
         args::Act::Shadow => ScriptAct::Shadow,
+        args::Act::Backup => ScriptAct::Backup,
     });
     acts.collect()
 }

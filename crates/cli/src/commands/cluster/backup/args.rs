@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use crate::args::{Change, Connection};
+use crate::args::{Change, Connection, MaybeConnection};
 use crate::commands::cluster::key::args::UnwrapWith;
 
 /// Backup commands.
@@ -13,7 +13,7 @@ pub enum Backup {
     /// Write an encrypted backup of the main line while the cluster keeps serving.
     #[command(after_help = "Example:\n  tidemark backup take --out monday.backup --reason weekly")]
     Take(Take),
-    /// Verify a backup offline: its checksum and, with --keys, its contents.
+    /// Verify a backup: its checksum and, with --keys or --online, its contents.
     #[command(
         after_help = "Example:\n  tidemark backup verify monday.backup --keys cluster/nodes/1/keys.toml"
     )]
@@ -21,6 +21,15 @@ pub enum Backup {
     /// Print a backup's header without verifying it.
     #[command(after_help = "Example:\n  tidemark backup show monday.backup")]
     Show(Show),
+    /// List what has changed since a backup, without secrets.
+    #[command(after_help = "Example:\n  tidemark backup diff monday.backup --participant B01234")]
+    Diff(Diff),
+    /// Bring a deleted participant or account back from a backup, on the running cluster. Two operators
+    /// run the same command. Other access that was removed since the backup stays removed.
+    #[command(
+        after_help = "Example:\n  tidemark backup recover monday.backup --participant B01234 --reason \"deleted by mistake\""
+    )]
+    Recover(Recover),
     /// Create a new cluster from a backup. The old cluster's nodes cannot join it, and all recovery
     /// codes are void in it.
     #[command(
@@ -52,6 +61,35 @@ pub struct Verify {
     pub keys: Option<PathBuf>,
     #[command(flatten)]
     pub key_source: UnwrapWith,
+    /// Have a node, of the secondary if possible, verify the contents and record that. Needs no key file.
+    #[arg(long, conflicts_with = "keys")]
+    pub online: bool,
+    #[command(flatten)]
+    pub connection: MaybeConnection,
+}
+
+/// Flags of `backup diff`.
+#[derive(Debug, Clone, Args)]
+pub struct Diff {
+    /// The backup file.
+    pub file: PathBuf,
+    /// Only this participant and its accounts.
+    #[arg(long, value_name = "ID", value_parser = crate::value::participant, conflicts_with = "account")]
+    pub participant: Option<String>,
+    /// Only this account.
+    #[arg(long, value_name = "ID", value_parser = crate::value::user)]
+    pub account: Option<String>,
+    #[command(flatten)]
+    pub connection: Connection,
+}
+
+/// Flags of `backup recover`.
+#[derive(Debug, Clone, Args)]
+pub struct Recover {
+    #[command(flatten)]
+    pub source: Diff,
+    #[command(flatten)]
+    pub change: Change,
 }
 
 /// Flags of `backup show`.

@@ -12,6 +12,7 @@ use self::args::{Backup as Flags, Show, Take, Verify};
 use self::download::Download;
 use super::format::listed;
 use super::key::file::KeyFile;
+use crate::commands::already;
 use crate::commands::interrupt::Interrupts;
 use crate::exit::{Failure, file_failure};
 use crate::operator::Operator;
@@ -21,9 +22,11 @@ pub mod args;
 mod download;
 mod file;
 mod piped;
+mod recover;
 mod removals;
 mod restore;
 mod settings;
+mod upload;
 
 /// Runs a backup command.
 ///
@@ -32,7 +35,12 @@ mod settings;
 pub async fn run(flags: &Flags, output: Output) -> Result<(), Failure> {
     match flags {
         Flags::Take(flags) => take(flags, output).await,
+        Flags::Verify(flags) if flags.online => verify_online(flags, output).await,
         Flags::Verify(flags) => verify(flags, output),
+        Flags::Diff(flags) => recover::diff(flags, output).await,
+        Flags::Recover(flags) => {
+            already(&flags.change, recover::recover(flags, output).await, output)
+        }
         Flags::Show(flags) => show(flags, output),
         Flags::Restore(flags) => restore::run(flags, output),
     }
@@ -53,7 +61,7 @@ fn document(backup: &Backup) -> serde_json::Value {
         "audit_records": backup.audit.sequence,
         "audit_head": backup.audit.hash.to_string(),
         "taken": local_time::format(backup.taken_at),
-        "taken_by": backup.by.to_string(),
+        "taken_by": backup.by,
         "node": backup.node.0,
         "keys": backup.keys,
     })
@@ -224,7 +232,7 @@ async fn download(flags: &Take, is_piped: bool, output: Output) -> Result<(), Fa
             out.as_path()
         };
         format!(
-            "{}\nfile      {file}, {size}\nnext: tidemark backup verify {} --keys FILE",
+            "{}\nfile      {file}, {size}\nnext: tidemark backup verify {} --online",
             text(&backup),
             saved.display()
         )
@@ -245,6 +253,22 @@ async fn save(
     file::header(out)
 }
 
+async fn verify_online(flags: &Verify, output: Output) -> Result<(), Failure> {
+    let node = upload::connect(&flags.connection.get("verify offline with --keys FILE")?).await?;
+    let (backup, secrets) = upload::send(&node, &flags.file, upload::Purpose::Record).await?;
+    let mut document = document(&backup);
+    if let Some(fields) = document.as_object_mut() {
+        fields.insert("verified".to_owned(), serde_json::json!("content"));
+        fields.insert("sealed_values".to_owned(), serde_json::json!(secrets));
+        fields.insert(
+            "verified_by_node".to_owned(),
+            serde_json::json!(node.node()),
+        );
+    }
+    output.data(&document, || format!(
+        "{}\nverified: by node {}; the digests of {} accounts match; all {secrets} secrets decrypt", text(&backup), node.node(), backup.accounts))
+}
+
 fn verify(flags: &Verify, output: Output) -> Result<(), Failure> {
     let Some(keys) = &flags.keys else {
         local_time::use_utc();
@@ -256,7 +280,7 @@ fn verify(flags: &Verify, output: Output) -> Result<(), Failure> {
         return output.data(&document, || {
             format!(
                 "{}\n\
-                     verified: checksum only; add --keys FILE to verify authenticity and contents",
+                     verified: checksum only; add --keys FILE or --online to verify authenticity and contents",
                 text(&backup)
             )
         });

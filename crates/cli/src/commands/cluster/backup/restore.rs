@@ -41,6 +41,9 @@ pub(super) fn run(flags: &Restore, output: Output) -> Result<(), Failure> {
     let mut settings = NodeSettings::choose(flags, opened.deployment.as_ref());
     let shared_keys = flags.sources.shared_keys_warning(&flags.init);
     settings.warnings.extend(shared_keys);
+    if opened.state.witness().is_some() {
+        settings.warnings.push("the new cluster has no witness, and so no automatic failover; add one as in docs/runbooks/witness.md".to_owned());
+    }
     // A recovery key belongs in offline storage, never in a node's configuration.
     let unwrap_with = keys.source.as_ref().filter(|it| !it.is_recovery_key());
     if keys.source.is_some() {
@@ -124,11 +127,26 @@ fn print_result(
     output: Output,
 ) -> Result<(), Failure> {
     let backup = &opened.backup;
+    let hosts = plan.nodes.iter().map(|node| {
+        let role = if node.centre == plan.primary {
+            "primary"
+        } else {
+            "secondary"
+        };
+        (
+            node.id.0,
+            node.listen[0].to_string(),
+            node.centre.as_str(),
+            role,
+        )
+    });
+    let placement = hosts.clone().map(|(node, address, centre, role)| serde_json::json!({ "node": node, "address": address, "centre": centre, "role": role }));
     let document = serde_json::json!({
         "cluster": cluster.map(|cluster| cluster.to_string()),
         "dry_run": flags.dry_run,
         "folder": flags.init,
         "nodes": plan.nodes.iter().map(|node| node.id.0).collect::<Vec<u64>>(),
+        "hosts": placement.collect::<Vec<_>>(),
         "server_name": settings.server_name,
         "health": settings.health,
         "metrics": settings.metrics,
@@ -151,7 +169,10 @@ fn print_result(
             plan.calendar.zone.format(backup.clock),
             settings.text()
         );
-        if !flags.audit.is_empty() || held > 0 {
+        for (node, address, centre, role) in hosts {
+from.push_str(&format!("\nnode {node} at {address} is in {centre}, the {role}"));
+}
+if !flags.audit.is_empty() || held > 0 {
             from.push_str(&format!("\n{held} removals of access start on hold; see tidemark session answer-holds --list"));
         }
         let Some(cluster) = cluster else {

@@ -133,12 +133,19 @@ fn backup(status: &GetStatusResponse) -> Option<Check> {
         (None, Some(began)) => (began, "no backup since the main line started at"),
         (None, None) => return None,
     };
-    let found = format!("{found} {}", wire::local(Some(since)));
+    let verified = known.verified_time.map_or_else(
+        || "no node has verified one".to_owned(),
+        |at| format!("the newest verified one is from {}", wire::local(Some(&at))),
+    );
+    let found = format!("{found} {}; {verified}", wire::local(Some(since)));
+    // Once nodes verify backups, an unverified one means that the job fails halfway.
+    let since = known.verified_time.as_ref().unwrap_or(since);
     let now = wire::unix_ms(status.clock_time.as_ref());
     if now.since(wire::unix_ms(Some(since))) < BACKUP_OLD_MS {
         return Some(Check::ok(NAME, found));
     }
-    let next = "tidemark backup take --out FILE --reason TEXT, and tidemark backup verify FILE";
+    let next =
+        "tidemark backup take --out FILE --reason TEXT, and tidemark backup verify FILE --online";
     Some(Check::problem(Level::Warning, NAME, found, next))
 }
 
@@ -271,6 +278,7 @@ mod tests {
             let known = BackupStatus {
                 last_time: last.and_then(|day| at(day * DAY_MS)),
                 line_time: at(0),
+                verified_time: None,
             };
             let status = GetStatusResponse {
                 clock_time: at(today * DAY_MS),

@@ -123,7 +123,7 @@ pub(super) async fn delete(flags: &Delete, output: Output) -> Result<(), Failure
         confirmed(
             &flags.confirm,
             &target.participant,
-            "Deleting a participant and its accounts is permanent, and their ids cannot be reused.",
+            "Deleting a participant and its accounts is permanent unless a backup has them, and their ids cannot be reused.",
             output,
         )?;
     }

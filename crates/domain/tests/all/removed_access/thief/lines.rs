@@ -285,7 +285,7 @@ fn restore(world: &mut World, items: Option<Vec<MustRepeat>>) -> SessionId {
         id: BackupId(world.next_id()),
         at,
         node: NodeId(1),
-        by: by.clone(),
+        by: by.to_string(),
     };
     let backup = Backup::from_state(&world.state, origin, 1).unwrap();
     let history = session(&format!("restore-{}", backup.audit.sequence));

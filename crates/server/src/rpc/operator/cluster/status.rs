@@ -157,9 +157,14 @@ fn shadow_drill(edge: &Edge, state: &State) -> Option<operator::Session> {
 }
 
 fn backup(node: &consensus::Node) -> operator::BackupStatus {
-    let backups = node.audit().backups();
+    let (backups, state) = (node.audit().backups(), node.main().state());
     operator::BackupStatus {
-        last_time: backups.last.map(convert::time),
+        last_time: state
+            .header()
+            .last_backup
+            .or(backups.last)
+            .map(convert::time),
+        verified_time: state.header().verified_backup.map(convert::time),
         line_time: backups.began.map(convert::time),
     }
 }

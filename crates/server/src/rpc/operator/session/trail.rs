@@ -4,7 +4,6 @@
 //! firm would, and a change that takes two operators cannot be repeated from one.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use consensus::Proposal;
 use domain::access::registration::CallerId;
@@ -20,11 +19,11 @@ use proto::operator::v1::{SupplyTrailRequest, SupplyTrailResponse};
 use tonic::Streaming;
 
 use super::read_session;
-use crate::convert::status::{Field, Refusal, TransportRejection};
+use crate::convert::status::Refusal;
 use crate::edge::Edge;
 use crate::edge::request::RpcCall;
+use crate::rpc::dispatch::next_chunk;
 
-const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
 /// How many records before the promotion's head the old primary's chain may fork.
 const FORK_DEPTH_MAX: usize = 16_384;
 /// Unsigned items leave the other half of the ledger to genuine ones.
@@ -35,26 +34,11 @@ fn invalid(problem: impl ToString) -> Refusal {
     Refusal::rejected(Rejection::BadValues(vec![problem.to_string()]), UnixMs(0))
 }
 
-async fn next(stream: &mut Streaming<SupplyTrailRequest>) -> Result<SupplyTrailRequest, Refusal> {
-    let message = tokio::time::timeout(CHUNK_TIMEOUT, stream.message()).await;
-    let message = message.unwrap_or(Ok(None)).map_err(|status| {
-        let is_large = matches!(
-            status.code(),
-            tonic::Code::OutOfRange | tonic::Code::ResourceExhausted
-        );
-        Refusal::TransportRejection(match is_large {
-            true => TransportRejection::TooLarge,
-            false => TransportRejection::Malformed,
-        })
-    })?;
-    message.ok_or_else(|| Refusal::malformed(Field::Other("chunk"), "sent up to the last one"))
-}
-
 pub(super) async fn supply(
     edge: &Edge,
     mut call: RpcCall<Streaming<SupplyTrailRequest>>,
 ) -> Result<SupplyTrailResponse, Refusal> {
-    let mut message = next(&mut call.body).await?;
+    let mut message = next_chunk(&mut call.body).await?;
     let (id, is_dry_run) = (read_session(&message.session)?, message.validate_only);
     let state = edge.node().main().read_state().await?;
     let known = known_chain(edge, &state, &id).await?;
@@ -68,7 +52,7 @@ pub(super) async fn supply(
         if message.last {
             break;
         }
-        message = next(&mut call.body).await?;
+        message = next_chunk(&mut call.body).await?;
     }
     let (call, mut found) = (call.map(()), reader.finish().map_err(invalid)?);
     let (_, state) = edge.router().read_latest(&call).await?;

@@ -22,9 +22,12 @@ use crate::edge::{Edge, WriteMode};
 use crate::identity::Caller;
 use crate::rpc::{ResponseStream, service};
 
+mod recover;
+mod verify;
+
 /// Maximum number of chunks buffered for the client.
 const CHUNKS_BUFFERED_MAX: usize = 4;
-/// Maximum number of backups that a node streams concurrently. Further calls wait.
+/// Maximum number of backups that a node streams or verifies concurrently. Further calls wait.
 const CONCURRENT_MAX: usize = 2;
 /// The backup is aborted if the client does not accept a chunk within this time.
 const SEND_TIMEOUT: Duration = Duration::from_secs(60);
@@ -34,7 +37,9 @@ static BACKUP_PERMITS: Semaphore = Semaphore::const_new(CONCURRENT_MAX);
 type BackupStream = ResponseStream<operator::TakeBackupResponse>;
 
 service! {
-    download: [take],
+    unary: [recover::approve],
+    download: [take, recover::diff],
+    upload: [verify::verify],
 }
 
 async fn take(
@@ -45,9 +50,10 @@ async fn take(
     let write_mode = WriteMode::from_flag(call.body.validate_only);
     let reason = call.reason(&call.body.reason)?;
     let by = match &call.caller {
-        Caller::Operator(id) => id.clone(),
-        Caller::FrontEnd(..) | Caller::BackEnd(_) | Caller::Node(_) | Caller::Script(_) => {
-            let why = "only operators can take backups".to_owned();
+        Caller::Operator(id) => id.to_string(),
+        Caller::Script(id) => format!("script/{id}"),
+        Caller::FrontEnd(..) | Caller::BackEnd(_) | Caller::Node(_) => {
+            let why = "only operators and scripts can take backups".to_owned();
             return Err(Refusal::NotAllowed { why });
         }
     };

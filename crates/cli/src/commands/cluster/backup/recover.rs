@@ -1,0 +1,206 @@
+//! `backup diff` and `backup recover`: compare a backup with the cluster, and undo a deletion.
+
+use domain::UnixMs;
+use domain::access::approval::Act;
+use domain::recovery::difference::Difference;
+use domain::recovery::{Scope, Terms};
+use domain::topology::backup::Backup;
+use proto::operator::v1::{
+    BackupSelection, DiffBackupRequest, RecoverBackupRequest, RecoverBackupResponse,
+};
+
+use super::args::{Diff, Recover};
+use super::upload::{self, Purpose, WORK_TIME};
+use crate::exit::{Exit, Failure};
+use crate::operator::{Operator, read_response};
+use crate::render::refusal::read_failure;
+use crate::render::{Output, Table, local_time, wire};
+
+/// A node's comparison of a backup with the main line.
+struct Comparison {
+    node: Operator,
+    backup: Backup,
+    selection: BackupSelection,
+    lines: Vec<Difference>,
+    deleted_at: UnixMs,
+    gap: String,
+}
+
+impl Comparison {
+    async fn fetch(flags: &Diff, recovery: bool, output: Output) -> Result<Self, Failure> {
+        let node = upload::connect(&flags.connection).await?;
+        let (backup, _) = upload::send(&node, &flags.file, Purpose::Load).await?;
+        output.note(&format!(
+            "backup {} of {}, read by node {}",
+            backup.id,
+            local_time::format(backup.clock),
+            node.node()
+        ));
+        let selection = BackupSelection {
+            backup: backup.id.to_string(),
+            participant: flags.participant.clone().unwrap_or_default(),
+            account: flags.account.clone().unwrap_or_default(),
+        };
+        let node = node.with_extra_time(WORK_TIME);
+        let request = node.request(
+            DiffBackupRequest {
+                selection: Some(selection.clone()),
+                recovery,
+            },
+            None,
+        );
+        let mut parts = read_response(node.backup().diff_backup(request).await)?;
+        let mut found = Self {
+            node,
+            backup,
+            selection,
+            lines: Vec::new(),
+            deleted_at: UnixMs(0),
+            gap: String::new(),
+        };
+        loop {
+            let next = tokio::time::timeout(flags.connection.timeout, parts.message()).await;
+            let next =
+                next.map_err(|_| Failure::pre_check("the node stopped sending the differences"))?;
+            let Some(part) = next.map_err(read_failure)? else {
+                return Ok(found);
+            };
+            (found.deleted_at, found.gap) = (wire::unix_ms(part.delete_time.as_ref()), part.gap);
+            let lines = part.differences.into_iter();
+            found.lines.extend(lines.map(|one| Difference {
+                kind: one.kind,
+                id: one.id,
+                change: one.change,
+                details: one.details,
+            }));
+        }
+    }
+
+    fn table(&self) -> Table {
+        let mut table = Table::new(&["TYPE", "ID", "CHANGE", "DETAILS"]);
+        for one in &self.lines {
+            table.row([
+                one.kind.clone(),
+                one.id.clone(),
+                one.change.clone(),
+                one.details.join(", "),
+            ]);
+        }
+        table
+    }
+
+    fn summary(&self) -> String {
+        let accounts = self.lines.iter().filter(|one| one.kind == "account");
+        let (back, gone): (Vec<_>, Vec<_>) = accounts.partition(|one| one.change == "returns");
+        let count = |word: &str| {
+            back.iter()
+                .filter(|one| one.details.iter().any(|detail| detail.starts_with(word)))
+                .count()
+        };
+        format!(
+            "accounts that return: {} (suspended: {}; without something that was removed or replaced since the backup: {}); that stay deleted: {}",
+            back.len(),
+            count("SUSPENDED"),
+            count("WITHOUT"),
+            gone.len()
+        )
+    }
+}
+
+fn scope(flags: &Diff) -> Result<Option<Scope>, Failure> {
+    let firm = flags
+        .participant
+        .as_ref()
+        .map(|id| id.parse().map(Scope::Participant));
+    let scope = firm.or_else(|| {
+        flags
+            .account
+            .as_ref()
+            .map(|id| id.parse().map(Scope::Account))
+    });
+    scope
+        .transpose()
+        .map_err(|error| Failure::usage(error.to_string()))
+}
+
+pub(super) async fn diff(flags: &Diff, output: Output) -> Result<(), Failure> {
+    scope(flags)?;
+    let found = Comparison::fetch(flags, false, output).await?;
+    output.note(&format!("changes since the backup: {}", found.lines.len()));
+    output.list(&found.lines, || found.table())
+}
+
+pub(super) async fn recover(flags: &Recover, output: Output) -> Result<(), Failure> {
+    let scope = scope(&flags.source)?.ok_or_else(|| {
+        Failure::usage("nothing to recover was named").next("add --participant ID or --account ID")
+    })?;
+    let reason = flags.change.required_reason()?;
+    let found = Comparison::fetch(&flags.source, true, output).await;
+    let found = found.map_err(|failure| match failure.exit == Exit::Already {
+        true => Failure::new(
+            Exit::Already,
+            format!("{scope} is not deleted, and a recovery undoes only a deletion"),
+        )
+        .next("list other changes with tidemark backup diff FILE"),
+        false => failure,
+    })?;
+    output.note(&format!("{}\n{}", found.table().text(), found.summary()));
+    if !found.gap.is_empty() {
+        output.note(&format!(
+            "warning: the accounts will be on hold, because a removal of access may be unknown: {}",
+            found.gap
+        ));
+    }
+    let terms = Terms {
+        backup: found.backup.id,
+        scope: scope.clone(),
+        deleted_at: found.deleted_at,
+        is_held: !found.gap.is_empty(),
+        difference: Terms::digest_of(&found.lines),
+    };
+    let message = RecoverBackupRequest {
+        reason,
+        selection: Some(found.selection.clone()),
+        difference_digest: terms.difference.to_string(),
+        ..Default::default()
+    };
+    let (act, seen) = (Act::Recovery(Box::new(terms)), found.node.seen().await?);
+    let response = found
+        .node
+        .approve(message, (&act, &seen), &flags.change, output)
+        .await;
+    let response = response.map_err(|failure| Failure {
+        what: format!(
+            "{}; if the recovery had begun, the same command resumes it",
+            failure.what
+        ),
+        ..failure
+    })?;
+    let document = serde_json::json!({
+        "approved": format!("recover {scope}"), "dry_run": flags.change.dry_run,
+        "approvals": response.approval_count, "needed": response.needed_count,
+        "done": response.approval_count >= response.needed_count,
+        "accounts": response.account_count, "held_history": response.held_history,
+        "gap": found.gap, "differences": found.lines,
+    });
+    output.data(&document, || match flags.change.dry_run {
+        true => format!("dry run: would recover {scope}; nothing was changed"),
+        false => format!("recover {scope}: {}", outcome(&response)),
+    })
+}
+
+fn outcome(response: &RecoverBackupResponse) -> String {
+    let (have, need) = (response.approval_count, response.needed_count);
+    if have < need {
+        return format!(
+            "{have} of {need} operators have approved; nothing is changed until another operator runs the same command within 25 minutes (--as OPERATOR)"
+        );
+    }
+    let done = format!("done; accounts recovered: {}", response.account_count);
+    match response.held_history.as_str() {
+        "" => done,
+        id => format!(
+            "{done}, all ON HOLD\nnext: make the firm's recent removals of access again; two operators then run tidemark session answer-holds {id} --waive-all --reason TEXT"
+        ),
+    }
+}
