@@ -142,7 +142,8 @@ impl Group {
     ///
     /// # Errors
     /// `NoLeader` when this node is not the leader, or another change is not committed yet.
-    pub(crate) async fn change_voters(&self, voters: &BTreeSet<NodeId>) -> Result<(), Error> {
+    #[crate::boxed]
+    pub async fn change_voters(&self, voters: &BTreeSet<NodeId>) -> Result<(), Error> {
         let voters: BTreeSet<u64> = voters.iter().map(|node| node.0).collect();
         self.change_membership(voters, true).await
     }

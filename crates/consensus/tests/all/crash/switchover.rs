@@ -2,7 +2,7 @@
 
 use super::{assert_converges, crash};
 use crate::failover::promotion::six;
-use crate::failover::switchover::switchover_command;
+use crate::failover::switchover::{enter_joint_phase, switchover_command};
 use crate::harness::fault::RpcFault;
 use crate::harness::{Cluster, mark_proposal, operator_proposal, until};
 use domain::apply::outcome::Result as ApplyResult;
@@ -84,17 +84,12 @@ async fn new_leader_completes_a_switchover_after_a_crash_during_raft_joint_conse
     let mut cluster = six(Mode::Async).await;
     mark(&cluster, 1..=5).await;
     cluster.assert_nodes_agree().await;
-    // The west is close enough to become voters, but stops responding from here on.
     block_replication(&cluster);
     for id in 4..=6 {
         cluster.stop(id).await;
     }
     begin(&cluster).await;
-    until("the membership is joint", async || {
-        let leader = cluster.leader();
-        leader.is_some_and(|leader| cluster.main(leader).group().membership().joint)
-    })
-    .await;
+    enter_joint_phase(&cluster).await;
     let leader = cluster.wait_leader().await;
     cluster.stop(leader).await;
     for id in 4..=6 {
@@ -116,14 +111,11 @@ async fn next_leader_completes_switchover_after_a_crash_following_the_voter_chan
     }
     let leader = cluster.wait_leader().await;
     begin(&cluster).await;
-    until("the west votes, but is not yet the primary", async || {
-        (4..=6).all(|id| {
-            let main = cluster.main(id);
-            let members = main.group().membership();
-            let state = main.state();
-            !members.joint
-                && members.voters.iter().all(|voter| voter.0 > 3)
-                && state.centres().unwrap().switch.is_some()
+    // Rarely, the old leader completes the switchover before it steps down.
+    until("only the west votes", async || {
+        (4..=6).any(|id| {
+            let members = cluster.main(id).group().membership();
+            !members.joint && members.voters.iter().all(|voter| voter.0 > 3)
         })
     })
     .await;

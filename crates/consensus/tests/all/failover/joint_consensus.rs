@@ -4,7 +4,7 @@
 use crate::failover::promotion::{
     freeze_nodes, has_mark, send_order, signed_order_for, six, wait_for_epoch,
 };
-use crate::failover::switchover::switchover_command;
+use crate::failover::switchover::{enter_joint_phase, switchover_command};
 use crate::harness::{Cluster, mark_proposal, operator_proposal, until};
 use domain::NodeId;
 use domain::apply::outcome::Result as ApplyResult;
@@ -30,6 +30,7 @@ async fn in_the_joint_phase() -> Cluster {
         .await;
     assert!(matches!(begun.unwrap().result, ApplyResult::Done(_)));
     drop(main);
+    enter_joint_phase(&cluster).await;
     until("the membership is joint", async || {
         (1..=4).all(|id| cluster.main(id).group().membership().joint)
     })

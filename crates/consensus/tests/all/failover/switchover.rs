@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::failover::promotion::six;
-use crate::harness::{mark_proposal, operator_proposal, until};
+use crate::harness::{Cluster, mark_proposal, operator_proposal, until};
 use consensus::Line;
 use domain::apply::outcome::Result as ApplyResult;
 use domain::topology::centre::Command;
@@ -22,6 +22,16 @@ pub(crate) fn switchover_command(to: &str) -> domain::Command {
         to: centre(to),
         reason: "a test".to_owned(),
     })
+}
+
+/// Changes the voters as if the west had failed just after the leader saw it catch up.
+pub(crate) async fn enter_joint_phase(cluster: &Cluster) {
+    let main = cluster.main(cluster.wait_leader().await);
+    let (group, west) = (main.group(), BTreeSet::from([4, 5, 6].map(NodeId)));
+    tokio::select! {
+        result = group.change_voters(&west) => panic!("the change ended without the west: {result:?}"),
+        () = until("the membership is joint", async || group.membership().joint) => {}
+    }
 }
 
 fn primary_of(line: &Line) -> String {
@@ -152,13 +162,12 @@ async fn next_leader_completes_a_switchover_after_the_leader_stops() {
 #[tokio::test(flavor = "multi_thread")]
 async fn switchover_to_a_lagging_centre_is_cancelled() {
     let mut cluster = six(Mode::Async).await;
+    cluster.assert_nodes_agree().await;
+    // They miss only the entry that starts the switchover.
     for id in 5..=6 {
         cluster.stop(id).await;
     }
     let main = cluster.main(2);
-    for mark in 1..=100 {
-        main.propose(mark_proposal(mark)).await.unwrap();
-    }
     let outcome = main
         .propose(operator_proposal(&main, "op1", switchover_command("west")))
         .await;
@@ -199,12 +208,7 @@ async fn switchover_completes_after_the_target_centre_was_down_during_raft_joint
         .propose(operator_proposal(&main, "op1", switchover_command("west")))
         .await;
     assert!(matches!(outcome.unwrap().result, ApplyResult::Done(_)));
-    until("the membership is joint", async || {
-        cluster
-            .leader()
-            .is_some_and(|leader| cluster.main(leader).group().membership().joint)
-    })
-    .await;
+    enter_joint_phase(&cluster).await;
     for id in 4..=6 {
         cluster.start(id).await;
     }
