@@ -75,7 +75,15 @@ impl Batch {
             let items: Vec<_> = numbered
                 .map(|(one, number)| hold(state, &one.id, number))
                 .collect();
-            events.extend(ledger::hold_recovered(state, &self.history, &items));
+            if ledger::history(state, &self.history).is_none() {
+                state.dropped.set(ledger::new_history(
+                    state,
+                    self.history.clone(),
+                    ledger::Cause::Restore,
+                    None,
+                ));
+            }
+            events.extend(ledger::record(state, &self.history, &items));
         }
         if self.is_last {
             state.pending.remove(&self.terms.scope.pending_key());

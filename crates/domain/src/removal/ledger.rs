@@ -219,7 +219,12 @@ pub fn item<'a>(state: &'a State, id: &SessionId, number: u64) -> Option<&'a Ite
     state.items.get(&(id.clone(), number))
 }
 
-fn new_history(state: &State, id: SessionId, cause: Cause, gap: Option<Gap>) -> DroppedHistory {
+pub(crate) fn new_history(
+    state: &State,
+    id: SessionId,
+    cause: Cause,
+    gap: Option<Gap>,
+) -> DroppedHistory {
     DroppedHistory {
         id,
         cause,
@@ -325,20 +330,6 @@ pub(crate) fn begin_restore(state: &mut State, backup: &Backup) -> Vec<Event> {
         .collect()
 }
 
-/// Holds recovered accounts whose later records could not all be read.
-pub(crate) fn hold_recovered(
-    state: &mut State,
-    id: &SessionId,
-    changes: &[MustRepeat],
-) -> Vec<Event> {
-    if state.dropped.get(id).is_none() {
-        state
-            .dropped
-            .set(new_history(state, id.clone(), Cause::Restore, None));
-    }
-    record(state, id, changes)
-}
-
 fn evict(state: &mut State) {
     // `mirror` would copy an evicted history to a branch again.
     if state.header.line != LineId::Main {
@@ -395,7 +386,7 @@ fn numbered(state: &State, id: &SessionId, mut change: MustRepeat) -> Option<Ite
 
 /// Stores the new items among these, and places their holds. The audit events name each removal
 /// again, in case this entry is dropped in turn.
-pub(super) fn record(state: &mut State, id: &SessionId, changes: &[MustRepeat]) -> Vec<Event> {
+pub(crate) fn record(state: &mut State, id: &SessionId, changes: &[MustRepeat]) -> Vec<Event> {
     let (mut events, mut targets, mut count) = (Vec::new(), BTreeSet::new(), 0);
     // Storing a hold hashes all its keys, so each is stored once.
     let mut holds = BTreeMap::new();

@@ -36,7 +36,7 @@ fn result(outcome: Outcome) -> Result<(), Rejection> {
 }
 
 /// Registers `ccms` with these roles, for these firms or for all.
-fn declare(world: &mut World, roles: &[&str], firms: &[&str]) {
+pub(crate) fn declare(world: &mut World, roles: &[&str], firms: &[&str]) {
     let settings = Settings {
         id: "ccms".parse().unwrap(),
         label: "CCMS".to_owned(),

@@ -194,3 +194,43 @@ fn standing_grant_switches_an_always_open_service_over_and_back() {
     let shadow = world.rejected(&script_actor(), open_named("shadow-1", MINUTE, false));
     assert_eq!(shadow, Rejection::NotGranted);
 }
+
+#[test]
+fn a_backup_grant_allows_any_number_of_backups_and_nothing_else() {
+    use domain::topology::{backup::BackupId, cluster};
+    let (mut world, id) = (scripted(), BackupId([1; 16]));
+    let take = Command::Cluster(cluster::Command::BackUp {
+        id,
+        reason: "hourly".into(),
+    });
+    assert_eq!(
+        world.rejected(&script_actor(), take.clone()),
+        Rejection::NotGranted
+    );
+    let mixed = standing(&world, &[ScriptOperation::Backup, Canary]);
+    assert_invalid(&mut world, &mixed, "no other act");
+    let terms = Terms {
+        until: world.now.plus(SHADOW_WINDOW_MS_MAX),
+        ..standing(&world, &[ScriptOperation::Backup])
+    };
+    granted(&mut world, &terms);
+    for _ in 0..3 {
+        world.done(&script_actor(), take.clone());
+    }
+    assert_eq!(world.state.header().last_backup, Some(world.now));
+    assert_eq!(world.state.header().verified_backup, None);
+    let switch = domain::topology::centre::Command::SwitchStart {
+        to: "west".parse().unwrap(),
+        reason: "test".into(),
+    };
+    assert_eq!(
+        world.rejected(&script_actor(), Command::Centre(switch)),
+        Rejection::NotGranted
+    );
+    let withdraw = script::Command::Withdraw {
+        grant: terms.id(),
+        reason: "test".into(),
+    };
+    world.done(&operator("ann"), Command::Script(withdraw));
+    assert_eq!(world.rejected(&script_actor(), take), Rejection::NotGranted);
+}

@@ -6,6 +6,7 @@
 mod branches;
 mod harness;
 mod promoted;
+mod recovered;
 mod restored;
 
 use std::time::{Duration, Instant};

@@ -81,6 +81,12 @@ fn held_operators_answer_nothing_and_a_restore_with_others_is_the_way_out_i13() 
     let (_, code, text) = restore(&old, &backup, &format!("{pair} --audit {trail}"));
     assert!(code == PRE_CHECK && text.contains("--operators"), "{text}");
 
+    let (_, _, text) = restore(&old, &backup, "--by alice --primary west --dry-run");
+    assert!(
+        text.contains("is in west, the primary\nnode 2 at 127.0.0.1:"),
+        "{text}"
+    );
+
     let stuck = restored(&old, &backup, pair, "--audit");
     let (_, answer) = history(&stuck, "restore");
     run(&stuck, &format!("{answer} --audit {trail}"));

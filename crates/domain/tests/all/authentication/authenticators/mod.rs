@@ -2,6 +2,7 @@
 //! as the server.
 
 mod allow_list;
+mod from_backup;
 mod passkeys;
 mod phishing;
 mod recovery;
