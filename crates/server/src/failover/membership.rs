@@ -311,6 +311,15 @@ pub fn check_returning(node: &Node, state: &State, change: &Change) -> Result<()
     }
 }
 
+/// The rules version that all current nodes support. The leader may raise the line to it at any moment.
+fn coming_rules(node: &Node, state: &State) -> u32 {
+    let members = state.key_holders().into_iter();
+    let reported = members.filter_map(|id| Some(node.monitor().recent_report(id)?.rules));
+    reported
+        .fold(node.versions().rules, u32::min)
+        .max(state.header().rules_version)
+}
+
 /// Returns why a retired node could not run on this main line, by its latest report. To respond, it
 /// has already shown a valid peer certificate.
 pub(crate) fn returning_problem(node: &Node, state: &State, id: NodeId) -> Option<String> {
@@ -331,7 +340,7 @@ pub(crate) fn returning_problem(node: &Node, state: &State, id: NodeId) -> Optio
         )
     } else if let Some(wrapping) = wrapping {
         format!("cannot unwrap its key file: {}", wrapping.problem)
-    } else if report.rules < state.header().rules_version {
+    } else if report.rules < coming_rules(node, state) {
         format!("runs version {}: upgrade it", report.version)
     } else {
         let (file, _) = expired_anchors(&facts.certificates, node.base_time()).next()?;
