@@ -157,7 +157,14 @@ impl Cell {
 
     /// Whether I14 applies, so that no operator helps.
     pub(crate) fn is_unattended(self) -> bool {
-        self.witness == Some(WitnessMode::Automatic)
+        // A primary without a secondary has no other clocks to compare its own with.
+        let is_unnoticed = (self.site, self.fault) == (Site::Primary, SiteFault::ClockJump)
+            && matches!(
+                self.situation,
+                Situation::Degraded | Situation::JustPromoted
+            );
+        !is_unnoticed
+            && self.witness == Some(WitnessMode::Automatic)
             && self.protection == Mode::Sync
             && !self.is_mixed
     }
@@ -181,10 +188,7 @@ impl Cell {
     /// Whether the site can serve nobody.
     pub(crate) fn stops(self, site: Site) -> bool {
         use SiteFault::{ClockJump, DiskFull, DiskHung, Killed, KilledWithNode};
-        // A centre without a secondary has no other clocks to compare its own with.
-        let is_unnoticed = self.fault == ClockJump && self.situation == Situation::JustPromoted;
-        !is_unnoticed
-            && self.site == site
+        self.site == site
             && matches!(
                 self.fault,
                 Killed | KilledWithNode | DiskHung | DiskFull | ClockJump
