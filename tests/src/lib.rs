@@ -16,6 +16,7 @@ pub mod cluster;
 pub mod front_end;
 mod operator;
 mod people;
+pub mod proxy;
 pub mod raw;
 pub mod record;
 pub mod recorder;

@@ -179,14 +179,37 @@ fn wrong_encoding(problem: &str) -> io::Error {
 /// Parses a TOML file that may name a key on a token.
 ///
 /// # Errors
-/// The parser's error. It quotes the faulty line, unless the text may hold a PIN.
+/// The parser's error. It quotes the faulty line, unless the text may hold a PIN or password.
 pub fn parse_toml<T: serde::de::DeserializeOwned>(text: &str) -> Result<T, toml::de::Error> {
     toml::from_str(text).map_err(|mut error| {
         if custody::pkcs11::may_hold_pin(text) {
             error.set_input(None);
         }
-        error
+        without_password(&error, text).unwrap_or(error)
     })
+}
+
+/// Rewrites an error whose line has a URL with a login, or a misplaced `password` key.
+fn without_password(error: &toml::de::Error, text: &str) -> Option<toml::de::Error> {
+    let has_login = |text: &str| {
+        let rest = text
+            .split_once("://")
+            .and_then(|(_, rest)| rest.rsplit_once('@'));
+        rest.is_some_and(|(login, _)| login.contains(':'))
+    };
+    let index = text.get(..error.span()?.start)?.matches('\n').count();
+    let message = match error.message() {
+        message if has_login(message) => {
+            "invalid value; it is not shown, as it may hold a password"
+        }
+        message if message.starts_with("unknown field `password`") => message,
+        message if has_login(text.lines().nth(index)?) => message,
+        _ => return None,
+    };
+    Some(serde::de::Error::custom(format!(
+        "line {}: {message}",
+        index + 1
+    )))
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
 //! HTTP requests and TLS trust for servers outside the cluster.
 
 pub mod http;
+pub mod proxy;
 pub mod tls;

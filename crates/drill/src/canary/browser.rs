@@ -6,21 +6,13 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-use hyper::body::Bytes;
-use hyper::header::{
-    ACCEPT_LANGUAGE, CONNECTION, CONTENT_TYPE, COOKIE, HOST, LOCATION, ORIGIN, SET_COOKIE,
-    USER_AGENT,
-};
-use hyper::http::response::Parts;
-use hyper::{Request, StatusCode};
-use hyper_util::rt::TokioIo;
+use http::header::{ACCEPT_LANGUAGE, CONTENT_TYPE, COOKIE, LOCATION, ORIGIN, SET_COOKIE};
+use http::{Request, StatusCode};
 use input::file::InputFile;
+use outbound::http::{Error as HttpError, HttpClient, Response};
 use rustls::RootCertStore;
+use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, ServerName};
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
 use url::{Host, Url, form_urlencoded};
 
 use super::secrets::Credentials;
@@ -28,7 +20,6 @@ use toolkit::exit::{Failure, file_failure};
 
 /// The limit for one request. The portal itself retries a call to the cluster for ten seconds.
 const REQUEST_LIMIT: Duration = Duration::from_secs(15);
-const HEAD_BYTES_MAX: usize = 64 * 1024;
 const PAGE_BYTES_MAX: usize = 1 << 20;
 const REDIRECTS_MAX: usize = 5;
 const COOKIES_MAX: usize = 32;
@@ -40,7 +31,7 @@ const LOGIN_COOKIE: &str = "__Host-tidemark-ccms";
 /// The address of a portal that is registered for drills, with the authorities to trust there.
 pub(crate) struct DrillPortal {
     url: Url,
-    tls: TlsConnector,
+    http: HttpClient,
 }
 
 impl DrillPortal {
@@ -81,59 +72,12 @@ impl DrillPortal {
             .map_err(|error| Failure::internal(format!("cannot set up TLS: {error}")))?;
         Ok(Self {
             url: url.clone(),
-            tls,
+            http: HttpClient::new(tls, "--via-ca", None),
         })
     }
 
     pub(super) fn url(&self) -> &Url {
         &self.url
-    }
-
-    /// Sends one request on a connection of its own.
-    async fn send(&self, request: Request<String>) -> Result<(Parts, Bytes), String> {
-        let host = self.url.host_str().unwrap_or_default();
-        let host = host.trim_matches(['[', ']']);
-        let port = self.url.port_or_known_default().unwrap_or_default();
-        let socket = TcpStream::connect((host, port)).await;
-        let socket = socket.map_err(|error| format!("cannot connect: {error}"))?;
-        if self.url.scheme() == "http" {
-            return exchange(socket, request).await;
-        }
-        let name = ServerName::try_from(host.to_owned()).map_err(|error| error.to_string())?;
-        let socket = Box::pin(self.tls.connect(name, socket)).await;
-        let failed = |error| format!("the TLS handshake failed: {error}; check --via-ca");
-        let socket = Box::new(socket.map_err(failed)?);
-        exchange(socket, request).await
-    }
-}
-
-fn protocol_error(error: impl std::fmt::Display) -> String {
-    format!("the response is incomplete, too large or not HTTP: {error}")
-}
-
-async fn exchange(
-    socket: impl AsyncRead + AsyncWrite + Unpin,
-    request: Request<String>,
-) -> Result<(Parts, Bytes), String> {
-    let (mut sender, connection) = hyper::client::conn::http1::Builder::new()
-        .max_buf_size(HEAD_BYTES_MAX)
-        .handshake(TokioIo::new(socket))
-        .await
-        .map_err(protocol_error)?;
-    let response = async {
-        let response = sender.send_request(request).await;
-        let (head, body) = response.map_err(protocol_error)?.into_parts();
-        let body = axum::body::to_bytes(axum::body::Body::new(body), PAGE_BYTES_MAX).await;
-        Ok::<_, String>((head, body.map_err(protocol_error)?))
-    };
-    let drive = async {
-        // Keep waiting: the response reports any failure itself, and may still hold unread data.
-        let _ended = connection.await;
-        std::future::pending().await
-    };
-    tokio::select! {
-        response = response => response,
-        never = drive => never,
     }
 }
 
@@ -215,14 +159,8 @@ impl<'a> Browser<'a> {
         self.load(Some(form)).await
     }
 
-    fn request(&self, form: Option<String>) -> Result<Request<String>, String> {
-        let query = self.url.query().map(|query| format!("?{query}"));
-        let mut request = Request::builder()
-            .uri(format!("{}{}", self.url.path(), query.unwrap_or_default()))
-            .header(HOST, self.portal.url.authority())
-            .header(USER_AGENT, "tidemark")
-            .header(ACCEPT_LANGUAGE, "en")
-            .header(CONNECTION, "close");
+    async fn send(&self, form: Option<String>) -> Result<(Response, Vec<u8>), HttpError> {
+        let mut request = Request::get(self.url.as_str()).header(ACCEPT_LANGUAGE, "en");
         if !self.cookies.is_empty() {
             let pairs = self.cookies.iter();
             let pairs: Vec<String> = pairs
@@ -237,17 +175,21 @@ impl<'a> Browser<'a> {
                 .header(ORIGIN, self.url.origin().ascii_serialization())
                 .header("sec-fetch-site", "same-origin");
         }
-        let request = request.body(form.unwrap_or_default());
-        request.map_err(|error| format!("cannot build the request: {error}"))
+        let form = form.unwrap_or_default().into();
+        let mut response = self.portal.http.send(request, form).await?;
+        let body = response.body(PAGE_BYTES_MAX).await?;
+        Ok((response, body))
     }
 
     /// Requests the current URL. Returns where the response redirects to.
     async fn load(&mut self, form: Option<String>) -> Result<Option<String>, String> {
-        let response = Box::pin(self.portal.send(self.request(form)?));
+        let response = Box::pin(self.send(form));
         let response = tokio::time::timeout(REQUEST_LIMIT, response).await;
         let timed_out = |_| format!("no response within {} s", REQUEST_LIMIT.as_secs());
-        let (head, body) = response.map_err(timed_out)??;
-        for line in head.headers.get_all(SET_COOKIE).iter().take(COOKIES_MAX) {
+        let (head, body) = response
+            .map_err(timed_out)?
+            .map_err(|error| error.to_string())?;
+        for line in head.headers().get_all(SET_COOKIE).iter().take(COOKIES_MAX) {
             let pair = line.to_str().unwrap_or_default().split(';').next();
             let Some((name, value)) = pair.and_then(|pair| pair.split_once('=')) else {
                 continue;
@@ -257,10 +199,10 @@ impl<'a> Browser<'a> {
                 self.cookies.insert(name.to_owned(), value.to_owned());
             }
         }
-        self.status = head.status;
+        self.status = head.status();
         self.html = String::from_utf8_lossy(&body).into_owned();
-        let location = head.headers.get(LOCATION);
-        let location = location.filter(|_| head.status.is_redirection());
+        let location = head.headers().get(LOCATION);
+        let location = location.filter(|_| head.status().is_redirection());
         Ok(location.and_then(|to| to.to_str().ok()).map(str::to_owned))
     }
 

@@ -8,6 +8,7 @@ pub mod authenticator;
 pub mod card_login;
 pub(crate) mod certificates;
 pub mod deployment;
+pub mod proxy;
 pub mod reloadable;
 pub mod revocation_lists;
 pub mod timestamp;
@@ -91,6 +92,8 @@ pub struct Config {
     pub backchannel_logout: BackchannelLogout,
     /// The authority that timestamps evidence bundles, if there is one.
     pub timestamp: Option<timestamp::TimestampConfig>,
+    /// The egress proxy for HTTP requests, if there is one.
+    pub proxy: Option<proxy::ProxyConfig>,
     /// The data folder. Only one process can use it at a time.
     pub data: PathBuf,
     /// A program that stops the other centre for good, and exits with 0 on success. A promotion
@@ -298,6 +301,7 @@ struct File {
     #[serde(default)]
     backchannel_logout: BackchannelLogout,
     timestamp: Option<timestamp::TimestampTable>,
+    proxy: Option<proxy::ProxyTable>,
     listen: Listen,
     anchors: Anchors,
     #[serde(default)]
@@ -425,6 +429,7 @@ impl Config {
                 anchors: file.backchannel_logout.anchors.map(|path| base.join(path)),
             },
             timestamp: timestamp::resolve(file.timestamp, base).map_err(|what| wrong(&what))?,
+            proxy: proxy::resolve(file.proxy, base).map_err(|what| wrong(&what))?,
             added_peers: file
                 .peer
                 .into_iter()

@@ -1,17 +1,13 @@
 //! The `[timestamp]` table of `node.toml`, and the client of the RFC 3161 authority that it names.
 
-use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use axum::body::{Body, Bytes, to_bytes};
 use credential::timestamp::{self, RESPONSE_BYTES_MAX};
 use http::header::CONTENT_TYPE;
-use http::{Method, Response, StatusCode};
-use hyper::body::Incoming;
+use http::{Request, StatusCode};
+use outbound::http::HttpClient;
 use serde::Deserialize;
-use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
 
 use crate::config::revocation_lists::ListUrl;
 
@@ -50,12 +46,8 @@ pub(super) fn resolve(
 
 #[derive(Debug, thiserror::Error)]
 enum RequestError {
-    #[error("cannot connect: {0}")]
-    Connect(io::Error),
-    #[error("the TLS handshake failed: {0}; check timestamp.anchors, and restart after a change")]
-    Tls(io::Error),
-    #[error("the response is incomplete, too large or not HTTP")]
-    Protocol,
+    #[error(transparent)]
+    Http(#[from] outbound::http::Error),
     #[error("the server returned HTTP {0}; check timestamp.url")]
     Status(StatusCode),
     #[error("no response within {} s", TIMEOUT.as_secs())]
@@ -68,13 +60,13 @@ enum RequestError {
 #[derive(Clone)]
 pub struct TimestampClient {
     url: ListUrl,
-    tls: TlsConnector,
+    http: HttpClient,
 }
 
 impl TimestampClient {
-    pub(crate) fn new(config: &TimestampConfig, tls: TlsConnector) -> Self {
+    pub(crate) fn new(config: &TimestampConfig, http: HttpClient) -> Self {
         let url = config.url.clone();
-        Self { url, tls }
+        Self { url, http }
     }
 
     /// Returns a token for the hash, or the reason why there is none. The reason names only the
@@ -90,27 +82,18 @@ impl TimestampClient {
     }
 
     async fn post(&self, sha256: [u8; 32], nonce: u64) -> Result<Vec<u8>, RequestError> {
-        let request = outbound::http::request(Method::POST, &self.url.uri)
-            .header(CONTENT_TYPE, "application/timestamp-query")
-            .body(timestamp::request(&sha256, nonce))
-            .map_err(|_| RequestError::Protocol)?;
-        let socket = TcpStream::connect(self.url.server.to_string()).await;
-        let socket = socket.map_err(RequestError::Connect)?;
-        let socket = outbound::http::secure(socket, &self.url.uri, &self.tls).await;
-        let socket = socket.map_err(RequestError::Tls)?;
-        let body = outbound::http::exchange(socket, request, read_response).await;
-        let body = body.map_err(|_| RequestError::Protocol)??;
+        let head = Request::post(&self.url.uri).header(CONTENT_TYPE, "application/timestamp-query");
+        let mut response = self
+            .http
+            .send(head, timestamp::request(&sha256, nonce))
+            .await?;
+        if !response.status().is_success() {
+            return Err(RequestError::Status(response.status()));
+        }
+        // The content type is ignored, because authorities use several.
+        let body = response.body(RESPONSE_BYTES_MAX).await?;
         Ok(timestamp::token_from_response(&body, &sha256, nonce)?)
     }
-}
-
-/// Ignores the content type, because authorities use several.
-async fn read_response(response: Response<Incoming>) -> Result<Bytes, RequestError> {
-    if !response.status().is_success() {
-        return Err(RequestError::Status(response.status()));
-    }
-    let body = to_bytes(Body::new(response.into_body()), RESPONSE_BYTES_MAX).await;
-    body.map_err(|_| RequestError::Protocol)
 }
 
 #[cfg(test)]
@@ -138,7 +121,10 @@ mod tests {
             roots: webpki_roots::TLS_SERVER_ROOTS.to_vec(),
         };
         let tls = tls_connector(roots, Vec::new()).unwrap();
-        (listener, TimestampClient::new(&config, tls))
+        (
+            listener,
+            TimestampClient::new(&config, HttpClient::new(tls, "anchors", None)),
+        )
     }
 
     #[test]

@@ -19,6 +19,7 @@ use domain::primitives::encoding;
 use domain::schedule::calendar::Zone;
 use domain::{Carry, Digest, LineRef, LogId, State, UnixMs};
 use lettre::message::Mailbox;
+use outbound::proxy::Proxy;
 use texts::{Language, Languages, MailTexts};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -304,14 +305,17 @@ impl fmt::Debug for Outbox {
 }
 
 impl Outbox {
-    /// Validates the configuration and creates the folder, if mail goes to one.
+    /// Validates the configuration and creates the folder, if mail goes to one. Only requests for
+    /// access tokens use the proxy.
     ///
     /// # Errors
     /// [`Error`], which names the setting at fault.
-    pub fn open(config: &crate::config::Mail) -> Result<Self, Error> {
+    pub fn open(config: &crate::config::Mail, proxy: Option<&Proxy>) -> Result<Self, Error> {
         let transport = match &config.transport {
             MailTransport::Folder(folder) => Transport::Folder(MailFolder::create(folder)?),
-            MailTransport::Smtp(smtp) => Transport::Smtp(Box::new(SmtpRelay::from_config(smtp)?)),
+            MailTransport::Smtp(smtp) => {
+                Transport::Smtp(Box::new(SmtpRelay::from_config(smtp, proxy)?))
+            }
         };
         Self::new(&config.from, transport)
     }

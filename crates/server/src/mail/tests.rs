@@ -17,10 +17,13 @@ fn both() -> [Language; 2] {
 }
 
 fn outbox(folder: &Path) -> Outbox {
-    Outbox::open(&crate::config::Mail {
-        from: "tidemark <no-reply@clearing.example>".to_owned(),
-        transport: MailTransport::Folder(folder.to_owned()),
-    })
+    Outbox::open(
+        &crate::config::Mail {
+            from: "tidemark <no-reply@clearing.example>".to_owned(),
+            transport: MailTransport::Folder(folder.to_owned()),
+        },
+        None,
+    )
     .unwrap()
 }
 

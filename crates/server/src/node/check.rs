@@ -8,6 +8,7 @@ use consensus::cluster::node::Error as OpenError;
 use consensus::storage::identity;
 use credential::password::breached::BreachedPasswords;
 use domain::NodeId;
+use outbound::proxy::Proxy;
 use rustix::fs::{Access, AtFlags, CWD};
 
 use super::certificates::CertificateFiles;
@@ -54,22 +55,31 @@ pub async fn check(config: &Config, may_unwrap: bool) -> Result<bool, Error> {
     if let Some(path) = &config.breached_passwords {
         BreachedPasswords::open(path)?;
     }
-    ListFetcher::from_config(&config.revocation_lists)?;
-    LogoutSender::from_config(&config.backchannel_logout)?;
-    crate::tasks::trust::timestamp_client(config.timestamp.as_ref())?;
+    let proxy = load_proxy(config)?;
+    let proxy = proxy.as_ref();
+    ListFetcher::from_config(&config.revocation_lists, proxy)?;
+    LogoutSender::from_config(&config.backchannel_logout, proxy)?;
+    crate::tasks::trust::timestamp_client(config.timestamp.as_ref(), proxy)?;
     let mut mail = config.mail.clone();
     if let MailTransport::Folder(folder) = &mut mail.transport {
         // `Outbox::open` would create a missing mail folder, and this check must not write. So give
         // it the nearest parent folder that exists.
         *folder = writable_ancestor("mail.folder", folder)?.to_owned();
     }
-    Outbox::open(&mail)?;
+    Outbox::open(&mail, proxy)?;
     texts::Languages::load(config.texts.as_deref())?;
     if let FenceHook::Problem(problem) = node_facts::fence_hook(config.fence_hook.as_deref()) {
         tracing::warn!("{problem}");
     }
     check_listeners(config).await?;
     Ok(has_keys)
+}
+
+pub(super) fn load_proxy(config: &Config) -> Result<Option<Proxy>, Error> {
+    let proxy = config.proxy.as_ref().map(|settings| settings.load());
+    proxy
+        .transpose()
+        .map_err(|problem| invalid("proxy", problem))
 }
 
 fn invalid(key: &str, problem: String) -> Error {

@@ -139,9 +139,11 @@ impl Node {
             None => None,
         };
         let table = MethodTable::default();
-        let fetcher = ListFetcher::from_config(&config.revocation_lists)?;
-        let logouts = LogoutSender::from_config(&config.backchannel_logout)?;
-        let timestamps = crate::tasks::trust::timestamp_client(config.timestamp.as_ref())?;
+        let proxy = check::load_proxy(&config)?;
+        let proxy = proxy.as_ref();
+        let fetcher = ListFetcher::from_config(&config.revocation_lists, proxy)?;
+        let logouts = LogoutSender::from_config(&config.backchannel_logout, proxy)?;
+        let timestamps = crate::tasks::trust::timestamp_client(config.timestamp.as_ref(), proxy)?;
         let bound = listen::bind(&config.listen).await?;
         let card = match config.card_login.as_ref().zip(files.card_tls) {
             Some((settings, tls)) => Some(BoundCardListener::bind(settings, tls)?),
@@ -157,7 +159,7 @@ impl Node {
             metrics: bound.metrics.as_ref().map(BoundHttpListener::address),
         };
         let languages = texts::Languages::load(config.texts.as_deref())?;
-        let outbox = Outbox::open(&config.mail)?.with_languages(languages.clone());
+        let outbox = Outbox::open(&config.mail, proxy)?.with_languages(languages.clone());
         let pool = HashingPool::start(
             config.hashing.threads,
             config.hashing.queue,

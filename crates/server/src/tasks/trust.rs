@@ -1,10 +1,11 @@
-//! Builds the TLS client for a server outside the cluster from its `anchors` setting.
+//! Builds the HTTP client for a server outside the cluster from its `anchors` setting.
 
 use std::path::Path;
 
+use outbound::http::HttpClient;
+use outbound::proxy::Proxy;
 use outbound::tls::tls_connector;
 use rustls::RootCertStore;
-use tokio_rustls::TlsConnector;
 
 use crate::config::timestamp::{TimestampClient, TimestampConfig};
 use crate::transport::listener::{self, read_certificates, unusable};
@@ -12,19 +13,21 @@ use crate::transport::listener::{self, read_certificates, unusable};
 /// Builds the client of the timestamp authority, if one is configured.
 pub(crate) fn timestamp_client(
     config: Option<&TimestampConfig>,
+    proxy: Option<&Proxy>,
 ) -> Result<Option<TimestampClient>, listener::Error> {
     let Some(config) = config else {
         return Ok(None);
     };
-    let tls = connector("timestamp.anchors", config.anchors.as_deref())?;
-    Ok(Some(TimestampClient::new(config, tls)))
+    let http = http_client("timestamp.anchors", config.anchors.as_deref(), proxy)?;
+    Ok(Some(TimestampClient::new(config, http)))
 }
 
 /// Trusts the certificates in `anchors`, or else the public authorities. `key` names the setting.
-pub(super) fn connector(
+pub(super) fn http_client(
     key: &str,
     anchors: Option<&Path>,
-) -> Result<TlsConnector, listener::Error> {
+    proxy: Option<&Proxy>,
+) -> Result<HttpClient, listener::Error> {
     let (mut roots, mut pinned) = (RootCertStore::empty(), Vec::new());
     match anchors {
         Some(path) => {
@@ -36,5 +39,7 @@ pub(super) fn connector(
         }
         None => roots.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned()),
     }
-    tls_connector(roots, pinned).map_err(|error| unusable(Path::new(key), error))
+    let tls = tls_connector(roots, pinned).map_err(|error| unusable(Path::new(key), error))?;
+    let setting = format!("{key}, and restart after a change");
+    Ok(HttpClient::new(tls, &setting, proxy))
 }

@@ -515,3 +515,21 @@ async fn shadow_drill_logs_people_out_at_a_suspension_and_when_it_is_cancelled()
     cluster.wait_until_branch_is_deleted(DRILL).await;
     assert_eq!(mock.sids(), BTreeSet::from([in_drill, suspended]));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Tinyproxy: scripts/proxy test"]
+async fn real_proxy_carries_a_logout_token() {
+    let (mut cluster, mock, wiki) = Box::pin(start()).await;
+    let proxy = tests::proxy::Tinyproxy::start().await;
+    cluster.configure("", &proxy.table());
+    for node in cluster.running().collect::<Vec<_>>() {
+        cluster.stop_node(node).await;
+        cluster.start_node(node).await.unwrap();
+    }
+    let login = cluster.with_card(&CHAN).await;
+    let sid = wiki.sid(&cluster.front(), &login).await;
+    cluster.log_out(&login).await.unwrap();
+    mock.confirmed(&sid).await;
+    assert!(proxy.has_seen(&format!("POST http://{}/wiki", mock.address)));
+    cluster.end().await;
+}

@@ -7,13 +7,14 @@ use super::{prose, read};
 const CONFIGURATION: &str = "docs/operate/configuration.md";
 
 /// Structs whose keys must be documented with their table, because several tables share key names.
-const TABLES: [(&str, &str); 12] = [
+const TABLES: [(&str, &str); 13] = [
     ("RevocationLists", "revocation_lists."),
     ("Listen", "listen."),
     ("Anchors", "anchors."),
     ("OtherNode", "peer."),
     ("BackchannelLogout", "backchannel_logout."),
     ("TimestampTable", "timestamp."),
+    ("ProxyTable", "proxy."),
     ("Hashing", "hashing."),
     ("MailTable", "mail."),
     ("Smtp", "mail.smtp."),
@@ -143,7 +144,13 @@ fn assert_documented(keys: &BTreeSet<String>, at_least: usize, text: &str) {
 }
 
 fn node_code() -> String {
-    let files = ["mod", "card_login", "revocation_lists", "timestamp"];
+    let files = [
+        "mod",
+        "card_login",
+        "proxy",
+        "revocation_lists",
+        "timestamp",
+    ];
     let files = files.map(|file| code(&format!("server/src/config/{file}.rs")));
     files.join("\n")
 }

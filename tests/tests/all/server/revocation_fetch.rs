@@ -10,6 +10,7 @@ use credential::pki::certificate;
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateRevocationListDer, PrivateKeyDer};
 use tests::cluster::{BEGINS, Cluster, Shape, until};
+use tests::proxy::Tinyproxy;
 use tokio::io::{
     AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader,
 };
@@ -253,5 +254,39 @@ async fn downloaded_crl_is_stored_on_the_branch_only_if_the_main_line_is_unreach
     server.publish(&list(&cluster.card_authority(), 3));
     stored(&branch, 3).await;
     assert_eq!(numbers(&main), [2]);
+    cluster.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Tinyproxy: scripts/proxy test"]
+async fn real_proxy_carries_crl_downloads_and_only_exceptions_survive_its_loss() {
+    let (mut cluster, proxy) = (Cluster::prepared(Shape::OneNode), Tinyproxy::start().await);
+    let first = list(&cluster.card_authority(), 1);
+    let plain = ListServer::start(None, &first).await;
+    let secure = ListServer::start(Some(server_certificate(&cluster)), &first).await;
+    let mut inside = ListServer::start(None, &first).await;
+    inside.url = inside.url.replace("localhost", "127.0.0.1");
+    let more = format!(
+        "anchors = 'anchors/peer.pem'{}except = ['127.0.0.0/8']",
+        proxy.table()
+    );
+    start(&mut cluster, &[&plain.url, &secure.url, &inside.url], &more).await;
+    let main = cluster.node(1).lines().main();
+    for (server, number) in [(&plain, 2), (&secure, 3)] {
+        server.publish(&list(&cluster.card_authority(), number));
+        stored(&main, number).await;
+    }
+    assert!(proxy.has_seen(&format!("GET {}", plain.url)));
+    assert!(proxy.has_seen("CONNECT localhost:") && !proxy.has_seen(&inside.url));
+
+    drop(proxy);
+    until("both proxied downloads name the proxy", async || {
+        let mut failures = cluster.status(1).await.revocation_fetch_failures;
+        failures.retain(|failure| failure.cause.contains("through the proxy"));
+        (failures.len() == 2).then_some(())
+    })
+    .await;
+    inside.publish(&list(&cluster.card_authority(), 4));
+    stored(&main, 4).await;
     cluster.end().await;
 }

@@ -11,8 +11,9 @@ use std::path::{Path, PathBuf};
 const LINES_MAX: usize = 600;
 
 /// The crates that may use each heavy dependency (docs/develop/architecture.md).
-const HEAVY_DEPENDENCIES: [(&str, &[&str]); 12] = [
+const HEAVY_DEPENDENCIES: [(&str, &[&str]); 13] = [
     ("openraft", &["consensus"]),
+    ("reqwest", &["outbound"]),
     ("sled", &["consensus"]),
     ("argon2", &["credential"]),
     ("ring", &["credential", "custody", "portal"]),

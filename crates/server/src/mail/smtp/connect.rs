@@ -1,4 +1,4 @@
-//! TCP connections to the mail server and its token server.
+//! TCP connections to the mail server.
 
 use std::io;
 use std::time::Duration;

@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
+use outbound::proxy::Proxy;
 use tokio::time::Instant;
 
 use super::message::OutgoingMessage;
@@ -36,6 +37,7 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
 /// The configured mail server.
 pub(super) struct SmtpRelay {
     config: Smtp,
+    proxy: Option<Proxy>,
     settings: Mutex<Arc<RelaySettings>>,
     pacer: SendPacer,
     slots: ConnectionSlots,
@@ -52,10 +54,11 @@ struct IdleSessions {
 
 impl SmtpRelay {
     /// Validates the settings and reads their files. It does not connect yet.
-    pub(super) fn from_config(config: &Smtp) -> Result<Self, Error> {
-        let settings = RelaySettings::from_config(config)?;
+    pub(super) fn from_config(config: &Smtp, proxy: Option<&Proxy>) -> Result<Self, Error> {
+        let settings = RelaySettings::from_config(config, proxy)?;
         Ok(Self {
             config: config.clone(),
+            proxy: proxy.cloned(),
             pacer: SendPacer::new(settings.rate),
             slots: ConnectionSlots::new(settings.connections),
             settings: Mutex::new(Arc::new(settings)),
@@ -66,7 +69,7 @@ impl SmtpRelay {
     /// Reads the mail server's trusted CAs and secrets again. On an error, the old ones stay in
     /// use.
     pub(super) fn reload(&self) -> Result<(), Error> {
-        let settings = RelaySettings::from_config(&self.config)?;
+        let settings = RelaySettings::from_config(&self.config, self.proxy.as_ref())?;
         *lock(&self.settings) = Arc::new(settings);
         lock(&self.idle).sessions.clear();
         Ok(())

@@ -1,22 +1,19 @@
 //! Access tokens for XOAUTH2, from the client credentials grant (RFC 6749 §4.4).
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::{Body, Bytes, to_bytes};
 use http::header::{ACCEPT, CONTENT_TYPE};
-use http::{Method, Response, StatusCode, Uri};
-use hyper::body::Incoming;
+use http::{Request, StatusCode};
+use outbound::http::{Error as HttpError, HttpClient};
 use rustls_pki_types::ServerName;
 use serde_json::Value;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
-use tokio_rustls::TlsConnector;
 use url::{Url, form_urlencoded};
 use zeroize::Zeroizing;
 
-use super::connect::{connect, run_step};
 use crate::config::SmtpOauth;
 use crate::mail::{DeliveryError, DeliveryStep, Error, FailureCause};
 
@@ -58,8 +55,7 @@ struct TokenCache {
 /// Requests access tokens, one at a time, and caches the latest.
 pub(super) struct TokenSource {
     url: Url,
-    host: ServerName<'static>,
-    tls: TlsConnector,
+    http: HttpClient,
     /// The body of a request. It holds the client secret.
     form: Zeroizing<String>,
     timeout: Duration,
@@ -70,7 +66,7 @@ impl TokenSource {
     pub(super) fn new(
         config: &SmtpOauth,
         client_secret: &str,
-        tls: TlsConnector,
+        http: HttpClient,
         timeout: Duration,
     ) -> Result<Self, Error> {
         let invalid =
@@ -80,7 +76,7 @@ impl TokenSource {
             return Err(invalid());
         }
         let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
-        let host = ServerName::try_from(host.to_owned()).map_err(|_| invalid())?;
+        ServerName::try_from(host).map_err(|_| invalid())?;
         let form = form_urlencoded::Serializer::new(String::new())
             .append_pair("grant_type", "client_credentials")
             .append_pair("client_id", &config.client_id)
@@ -89,8 +85,7 @@ impl TokenSource {
             .finish();
         Ok(Self {
             url,
-            host,
-            tls,
+            http: http.with_connect_timeout(timeout),
             form: Zeroizing::new(form),
             timeout,
             cache: Mutex::default(),
@@ -132,40 +127,34 @@ impl TokenSource {
     }
 
     async fn request(&self) -> Result<AccessToken, FailureCause> {
-        let (requested_at, timeout) = (Instant::now(), self.timeout);
-        let port = self.url.port().unwrap_or(443);
-        let socket = connect(&self.host, port, timeout).await;
-        let socket = socket.map_err(|error| error.cause)?;
-        let handshake = self.tls.connect(self.host.clone(), socket);
-        let stream = run_step(DeliveryStep::Token, timeout, handshake).await;
-        let stream = Box::new(stream.map_err(|error| error.cause)?);
-        let response = tokio::time::timeout(timeout, self.post(stream)).await;
+        let requested_at = Instant::now();
+        // Two steps: the connection, and the response.
+        let response = tokio::time::timeout(2 * self.timeout, self.post()).await;
         let response = response.map_err(|_| FailureCause::Timeout)?;
-        let broken = "the response is incomplete, too large or not HTTP";
-        let (status, body) = response.ok_or_else(|| FailureCause::Io(broken.to_owned()))?;
+        let (status, body) = response.map_err(failure_cause)?;
         parse_response(status, &body, requested_at)
     }
 
     /// Sends the form. Redirects are not followed, so the secret goes only to the configured server.
-    async fn post(
-        &self,
-        stream: impl AsyncRead + AsyncWrite + Unpin,
-    ) -> Option<(StatusCode, Bytes)> {
-        let url: Uri = self.url.as_str().parse().ok()?;
-        let request = outbound::http::request(Method::POST, &url)
+    async fn post(&self) -> Result<(StatusCode, Vec<u8>), HttpError> {
+        let head = Request::post(self.url.as_str())
             .header(ACCEPT, "application/json")
-            .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
-            .body(self.form.as_str().to_owned())
-            .ok()?;
-        let response = outbound::http::exchange(stream, request, read_response);
-        response.await.ok()?
+            .header(CONTENT_TYPE, "application/x-www-form-urlencoded");
+        let mut response = self.http.send(head, self.form.as_bytes().to_vec()).await?;
+        Ok((response.status(), response.body(RESPONSE_BYTES_MAX).await?))
     }
 }
 
-async fn read_response(response: Response<Incoming>) -> Option<(StatusCode, Bytes)> {
-    let (head, body) = response.into_parts();
-    let body = to_bytes(Body::new(body), RESPONSE_BYTES_MAX).await.ok()?;
-    Some((head.status, body))
+fn failure_cause(error: HttpError) -> FailureCause {
+    if let HttpError::Tls { cause, .. } = error {
+        DeliveryStep::Token
+            .failed_io(&io::Error::other(cause))
+            .cause
+    } else if matches!(error, HttpError::ConnectTimeout) {
+        FailureCause::Timeout
+    } else {
+        FailureCause::Io(error.to_string())
+    }
 }
 
 fn parse_response(

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use input::email::{ascii_domain, is_qualified};
 use input::file::InputFile;
+use outbound::http::HttpClient;
+use outbound::proxy::Proxy;
 use outbound::tls::tls_connector;
 use rustls::RootCertStore;
 use rustls_pki_types::pem::PemObject as _;
@@ -50,7 +52,7 @@ pub(super) struct RelaySettings {
 }
 
 impl RelaySettings {
-    pub(super) fn from_config(config: &Smtp) -> Result<Self, Error> {
+    pub(super) fn from_config(config: &Smtp, proxy: Option<&Proxy>) -> Result<Self, Error> {
         let seconds = config.timeout_seconds.unwrap_or(TIMEOUT_SECONDS_DEFAULT);
         if !(1..=300).contains(&seconds) {
             return Err(Error::Setting("timeout_seconds must be from 1 to 300"));
@@ -72,7 +74,7 @@ impl RelaySettings {
             port: config.port,
             security: config.security,
             tls: read_anchors("mail.smtp.anchors", config.anchors.as_deref())?,
-            login: read_login(config, timeout)?,
+            login: read_login(config, timeout, proxy)?,
             timeout,
             rate: rate_limit(config)?,
             connections,
@@ -118,7 +120,11 @@ fn rate_limit(config: &Smtp) -> Result<RateLimit, Error> {
     Err(Error::Setting(problem))
 }
 
-fn read_login(config: &Smtp, timeout: Duration) -> Result<Option<RelayLogin>, Error> {
+fn read_login(
+    config: &Smtp,
+    timeout: Duration,
+    proxy: Option<&Proxy>,
+) -> Result<Option<RelayLogin>, Error> {
     let Some(user) = config.user.clone() else {
         return Ok(None);
     };
@@ -127,8 +133,10 @@ fn read_login(config: &Smtp, timeout: Duration) -> Result<Option<RelayLogin>, Er
             "mail.smtp.oauth.client_secret_file",
             &oauth.client_secret_file,
         )?;
-        let tls = read_anchors("mail.smtp.oauth.anchors", oauth.anchors.as_deref())?;
-        let tokens = Box::new(TokenSource::new(oauth, &secret, tls, timeout)?);
+        let setting = "mail.smtp.oauth.anchors";
+        let tls = read_anchors(setting, oauth.anchors.as_deref())?;
+        let http = HttpClient::new(tls, setting, proxy);
+        let tokens = Box::new(TokenSource::new(oauth, &secret, http, timeout)?);
         return Ok(Some(RelayLogin::Token { user, tokens }));
     }
     let Some(file) = &config.password_file else {

@@ -19,6 +19,7 @@ use consensus::{Line, Proposal};
 use domain::apply::outcome;
 use domain::sso::{self, client_login, logout};
 use domain::{Actor, ApplicationId, Command, LineId, Rejection};
+use outbound::proxy::Proxy;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -40,9 +41,13 @@ pub(crate) struct LogoutSender {
 
 impl LogoutSender {
     /// Reads the file that the settings name.
-    pub(crate) fn from_config(config: &BackchannelLogout) -> Result<Self, listener::Error> {
-        let tls = super::trust::connector("backchannel_logout.anchors", config.anchors.as_deref())?;
-        let http = Arc::new(LogoutClient::new(tls));
+    pub(crate) fn from_config(
+        config: &BackchannelLogout,
+        proxy: Option<&Proxy>,
+    ) -> Result<Self, listener::Error> {
+        let anchors = config.anchors.as_deref();
+        let client = super::trust::http_client("backchannel_logout.anchors", anchors, proxy)?;
+        let http = Arc::new(LogoutClient::new(client));
         Ok(Self { http })
     }
 

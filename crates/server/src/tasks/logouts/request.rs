@@ -1,6 +1,5 @@
 //! Signs a logout token, and posts it to a client.
 
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,12 +9,9 @@ use domain::State;
 use domain::sso::logout::Logout;
 use domain::sso::signing_key;
 use http::header::CONTENT_TYPE;
-use http::uri::Scheme;
-use http::{Method, Response, StatusCode, Uri};
-use hyper::body::Incoming;
-use tokio::net::TcpStream;
+use http::{Request, StatusCode, Uri};
+use outbound::http::HttpClient;
 use tokio::sync::Semaphore;
-use tokio_rustls::TlsConnector;
 
 use crate::edge::Edge;
 
@@ -36,14 +32,8 @@ pub(super) enum DeliveryError {
     NoUri,
     #[error("cannot sign the logout token: {0}")]
     Sign(String),
-    #[error("cannot connect: {0}")]
-    Connect(io::Error),
-    #[error(
-        "the TLS handshake failed: {0}; check backchannel_logout.anchors, and restart after a change"
-    )]
-    Tls(io::Error),
-    #[error("the response is incomplete or is not HTTP: {0}")]
-    Protocol(hyper::Error),
+    #[error(transparent)]
+    Http(#[from] outbound::http::Error),
     #[error("the client did not respond within {} s", TIMEOUT.as_secs())]
     Timeout,
     #[error("the client refused the logout token with HTTP 400; see the client's log")]
@@ -54,14 +44,14 @@ pub(super) enum DeliveryError {
 
 /// The HTTP client that all of a node's logouts share.
 pub(super) struct LogoutClient {
-    tls: TlsConnector,
+    http: HttpClient,
     signers: Semaphore,
 }
 
 impl LogoutClient {
-    pub(super) fn new(tls: TlsConnector) -> Self {
+    pub(super) fn new(http: HttpClient) -> Self {
         let signers = Semaphore::new(SIGNERS_MAX);
-        Self { tls, signers }
+        Self { http, signers }
     }
 
     /// Returns the client's registered URL, and a fresh logout token.
@@ -89,31 +79,11 @@ impl LogoutClient {
     }
 
     async fn request(&self, url: &Uri, token: &str) -> Result<StatusCode, DeliveryError> {
+        let head = Request::post(url).header(CONTENT_TYPE, "application/x-www-form-urlencoded");
         // A JWT has no character that a form must escape.
-        let request = outbound::http::request(Method::POST, url)
-            .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
-            .body(format!("logout_token={token}"))
-            .map_err(|_| DeliveryError::NoUri)?;
-        let server = server(url).ok_or(DeliveryError::NoUri)?;
-        let socket = TcpStream::connect(server).await;
-        let socket = socket.map_err(DeliveryError::Connect)?;
-        let socket = outbound::http::secure(socket, url, &self.tls).await;
-        let socket = socket.map_err(DeliveryError::Tls)?;
-        let read = |response: Response<Incoming>| std::future::ready(response.status());
-        let status = outbound::http::exchange(socket, request, read).await;
-        status.map_err(DeliveryError::Protocol)
+        let form = format!("logout_token={token}");
+        Ok(self.http.send(head, form.into()).await?.status())
     }
-}
-
-/// Returns `host:port`. An invalid port is kept, so that it fails instead of becoming the default.
-fn server(url: &Uri) -> Option<String> {
-    let authority = url.authority()?;
-    let has_port = authority.as_str() != authority.host();
-    Some(match (has_port, url.scheme() == Some(&Scheme::HTTPS)) {
-        (true, _) => authority.to_string(),
-        (false, true) => format!("{authority}:443"),
-        (false, false) => format!("{authority}:80"),
-    })
 }
 
 fn sign_now(edge: &Edge, own: &State, logout: &Logout) -> Result<(Uri, String), DeliveryError> {
@@ -147,20 +117,4 @@ fn sign_now(edge: &Edge, own: &State, logout: &Logout) -> Result<(Uri, String), 
     let token = jose::sign(edge.keyring(), key, client.algorithm, "logout+jwt", &claims);
     let token = token.map_err(|error| DeliveryError::Sign(error.to_string()))?;
     Ok((url, token))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_url_without_a_port_gets_the_default_port() {
-        for (url, expected) in [
-            ("https://app.example/out?a=b", "app.example:443"),
-            ("http://[::1]/out", "[::1]:80"),
-            ("http://app_1:8080", "app_1:8080"),
-        ] {
-            assert_eq!(server(&url.parse().unwrap()).unwrap(), expected);
-        }
-    }
 }

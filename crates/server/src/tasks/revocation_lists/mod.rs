@@ -17,6 +17,7 @@ use domain::apply::{outcome, rules};
 use domain::auth::revocation::{List, check_update};
 use domain::{Actor, Command, LineId, Rejection};
 use futures::future::join_all;
+use outbound::proxy::Proxy;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
@@ -110,15 +111,19 @@ pub(crate) struct ListFetcher {
 
 impl ListFetcher {
     /// Reads the files that the settings name. Returns `None` if no URL is configured.
-    pub(crate) fn from_config(config: &RevocationLists) -> Result<Option<Self>, listener::Error> {
+    pub(crate) fn from_config(
+        config: &RevocationLists,
+        proxy: Option<&Proxy>,
+    ) -> Result<Option<Self>, listener::Error> {
         if config.urls.is_empty() {
             return Ok(None);
         }
-        let tls = super::trust::connector("revocation_lists.anchors", config.anchors.as_deref())?;
+        let anchors = config.anchors.as_deref();
+        let client = super::trust::http_client("revocation_lists.anchors", anchors, proxy)?;
         Ok(Some(Self {
             urls: config.urls.clone(),
             interval: Duration::from_secs(config.interval_seconds),
-            downloader: Downloader::new(tls, Duration::from_secs(config.timeout_seconds)),
+            downloader: Downloader::new(client, Duration::from_secs(config.timeout_seconds)),
             permits: Semaphore::new(CONCURRENT_MAX),
         }))
     }

@@ -122,10 +122,13 @@ pub(super) fn settings(port: u16) -> Smtp {
 }
 
 pub(super) fn open(smtp: Smtp) -> Result<Outbox, server::mail::Error> {
-    Outbox::open(&Mail {
-        from: "結算所 <no-reply@clearing.example>".to_owned(),
-        transport: MailTransport::Smtp(smtp),
-    })
+    Outbox::open(
+        &Mail {
+            from: "結算所 <no-reply@clearing.example>".to_owned(),
+            transport: MailTransport::Smtp(smtp),
+        },
+        None,
+    )
 }
 
 pub(super) fn login_code() -> Letter {

@@ -5,10 +5,12 @@ use std::sync::{Arc, Mutex};
 
 use credential::pki::authority::Authority;
 use data_encoding::BASE64;
-use server::config::SmtpOauth;
+use outbound::proxy::Proxy;
 use server::config::SmtpSecurity::Starttls;
-use server::mail::DeliveryStep as Step;
+use server::config::{Mail, MailTransport, SmtpOauth};
+use server::mail::{DeliveryStep as Step, Outbox};
 use tests::cluster::until;
+use tests::proxy::{PASSWORD, Tinyproxy, USER};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpListener;
 
@@ -204,4 +206,38 @@ async fn token_server_failure_is_reported_with_its_cause_and_without_secrets() {
         error.contains("oauth.token_url must be an https"),
         "{error}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Tinyproxy: scripts/proxy test"]
+async fn real_proxy_tunnels_token_requests_and_the_server_is_still_verified() {
+    let ((mut fixture, tokens), real) = (start().await, Tinyproxy::start().await);
+    let deliver = async |fixture: &Fixture, password: &str| {
+        let proxy = Proxy::new(&real.url(), &[])
+            .unwrap()
+            .with_login(USER, password)
+            .unwrap();
+        let mail = Mail {
+            from: "no-reply@clearing.example".to_owned(),
+            transport: MailTransport::Smtp(fixture.smtp.clone()),
+        };
+        let outbox = Outbox::open(&mail, Some(&proxy)).unwrap();
+        // A reload must keep the proxy.
+        outbox.reload().unwrap();
+        send(&outbox, IDA).await.map_err(|error| error.to_string())
+    };
+    let error = deliver(&fixture, "hush").await.unwrap_err();
+    assert!(
+        error.contains("through the proxy") && !error.contains("hush"),
+        "{error}"
+    );
+    assert!(tokens.requests().is_empty());
+
+    deliver(&fixture, PASSWORD).await.unwrap();
+    assert!(real.has_seen("CONNECT localhost:"));
+    assert!(!tokens.requests()[0].contains("authorization"));
+
+    fixture.smtp.oauth.as_mut().unwrap().anchors = fixture.smtp.anchors.clone();
+    let error = deliver(&fixture, PASSWORD).await.unwrap_err();
+    assert!(error.contains("trusted authority"), "{error}");
 }

@@ -84,13 +84,17 @@ fn start_authority(runtime: &Runtime, folder: &Path) -> SocketAddr {
 
 /// Starts one node per centre, and runs a shadow drill that must pass. Also returns its output.
 fn run_drill(authority: SocketAddr) -> (Cluster, String) {
+    run_drill_with(authority, "")
+}
+
+fn run_drill_with(authority: SocketAddr, tables: &str) -> (Cluster, String) {
     let cluster = Cluster::start_nodes(&[1, 2], || {
         let timetable = repository("deploy/demo/timetable.toml");
         let cluster = Cluster::initialise_with(&timetable, &["--nodes", "1"]);
         for node in [1, 2] {
             let path = cluster.path(&format!("nodes/{node}/node.toml"));
             let table = format!("\n[timestamp]\nurl = 'http://{authority}/?key={ACCESS_KEY}'\n");
-            fs::write(&path, fs::read_to_string(&path).unwrap() + &table).unwrap();
+            fs::write(&path, fs::read_to_string(&path).unwrap() + &table + tables).unwrap();
         }
         cluster
     });
@@ -178,4 +182,20 @@ fn drill_passes_while_the_authority_is_down_and_the_report_gives_the_reason() {
     verify(&cluster, None, DONE, &format!("no timestamp: {reason}"));
     let any_ca = cluster.path("nodes/1/anchors/peer.pem");
     verify(&cluster, Some(&any_ca), MISMATCH, &reason);
+}
+
+#[test]
+#[ignore = "needs Tinyproxy and openssl: scripts/proxy test"]
+fn real_proxy_carries_a_timestamp_request() {
+    let (runtime, folder) = (Runtime::new().unwrap(), tempfile::tempdir().unwrap());
+    let proxy = runtime.block_on(tests::proxy::Tinyproxy::start());
+    let authority = start_authority(&runtime, folder.path());
+    let (cluster, _) = run_drill_with(authority, &proxy.table());
+    verify(
+        &cluster,
+        Some(&folder.path().join("ca.pem")),
+        DONE,
+        "CN=tsa",
+    );
+    assert!(proxy.has_seen(&format!("POST http://{authority}/")));
 }

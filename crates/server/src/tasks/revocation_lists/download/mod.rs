@@ -3,21 +3,17 @@
 mod redirect;
 
 use std::io::{self, Read as _};
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::time::Duration;
 
 use credential::pki::revocation::LIST_BYTES_MAX;
 use flate2::read::MultiGzDecoder;
-use futures::StreamExt as _;
 use http::header::{
     ACCEPT_ENCODING, CACHE_CONTROL, DATE, ETAG, IF_MODIFIED_SINCE, IF_NONE_MATCH, LAST_MODIFIED,
     LOCATION,
 };
-use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode};
-use hyper::body::{Body as _, Incoming};
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpStream, lookup_host};
-use tokio_rustls::TlsConnector;
+use http::{HeaderMap, HeaderName, HeaderValue, Request, StatusCode};
+use outbound::http::{AddressGuard, Error as HttpError, HttpClient, Response};
 
 use crate::config::revocation_lists::ListUrl;
 
@@ -27,14 +23,8 @@ const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 /// Why a download failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum DownloadError {
-    #[error("cannot connect: {0}")]
-    Connect(io::Error),
-    #[error(
-        "the TLS handshake failed: {0}; check revocation_lists.anchors, and restart after a change"
-    )]
-    Tls(io::Error),
-    #[error("the response is incomplete or is not HTTP: {0}")]
-    Protocol(String),
+    #[error(transparent)]
+    Http(HttpError),
     #[error("the server returned HTTP {0}")]
     Status(StatusCode),
     #[error("the server redirects more than {REDIRECTS_MAX} times; configure the final URL")]
@@ -56,8 +46,16 @@ pub(super) enum DownloadError {
     Timeout(u64),
 }
 
-fn protocol_error(error: impl ToString) -> DownloadError {
-    DownloadError::Protocol(error.to_string())
+impl From<HttpError> for DownloadError {
+    fn from(error: HttpError) -> Self {
+        if matches!(error, HttpError::Address) {
+            Self::LocalRedirect
+        } else if matches!(error, HttpError::TooLarge) {
+            Self::TooLarge
+        } else {
+            Self::Http(error)
+        }
+    }
 }
 
 /// Identifies a downloaded file, so that the server can report that it has not changed.
@@ -98,15 +96,15 @@ enum Hop {
     Redirect(HeaderValue),
 }
 
-/// An HTTP client that opens one connection for each request.
+/// Downloads files, and follows their redirects.
 pub(super) struct Downloader {
-    tls: TlsConnector,
+    http: HttpClient,
     timeout: Duration,
 }
 
 impl Downloader {
-    pub(super) fn new(tls: TlsConnector, timeout: Duration) -> Self {
-        Self { tls, timeout }
+    pub(super) fn new(http: HttpClient, timeout: Duration) -> Self {
+        Self { http, timeout }
     }
 
     /// Downloads the file, unless it still has the version `known`. The timeout includes name
@@ -127,9 +125,11 @@ impl Downloader {
         known: Option<&Version>,
     ) -> Result<Download, DownloadError> {
         let (mut url, mut referrer) = (url.clone(), None::<IpAddr>);
-        for _ in 0..=REDIRECTS_MAX {
-            let result = self.request(&url, referrer, known).await;
-            let (server, hop) = result.map_err(|cause| match referrer {
+        for redirects in 0..=REDIRECTS_MAX {
+            let is_allowed = move |to| redirect::is_allowed(referrer, to);
+            let guard = (redirects > 0).then_some::<AddressGuard<'_>>(&is_allowed);
+            let result = self.request(&url, guard, known).await;
+            let (server, hop) = result.map_err(|cause| match guard {
                 Some(_) => DownloadError::Redirected {
                     server: url.server.to_string(),
                     cause: Box::new(cause),
@@ -140,57 +140,37 @@ impl Downloader {
                 Hop::Final(download) => return Ok(download),
                 Hop::Redirect(location) => url = redirect::target(&url, location.as_bytes())?,
             }
-            referrer = Some(server);
+            referrer = server;
         }
         Err(DownloadError::TooManyRedirects)
     }
 
-    /// Sends one request, and also returns the server's address. `referrer` is the address of the
-    /// server that redirected here.
+    /// Sends one request. Also returns the server's address, unless a proxy hides it.
     async fn request(
         &self,
         url: &ListUrl,
-        referrer: Option<IpAddr>,
+        guard: Option<AddressGuard<'_>>,
         known: Option<&Version>,
-    ) -> Result<(IpAddr, Hop), DownloadError> {
-        let resolved = lookup_host(url.server.to_string()).await;
-        let mut addresses: Vec<SocketAddr> = resolved.map_err(DownloadError::Connect)?.collect();
-        if let Some(from) = referrer {
-            addresses.retain(|to| redirect::is_allowed(from, to.ip()));
-            if addresses.is_empty() {
-                return Err(DownloadError::LocalRedirect);
-            }
+    ) -> Result<(Option<IpAddr>, Hop), DownloadError> {
+        let mut head = Request::get(&url.uri)
+            .header(ACCEPT_ENCODING, "gzip")
+            .header(CACHE_CONTROL, "no-cache");
+        let known = known.filter(|known| known.url == url.text);
+        let conditions = known.map_or(&[][..], |known| &known.conditions);
+        for (name, value) in conditions {
+            head = head.header(name, value);
         }
-        let socket = TcpStream::connect(addresses.as_slice()).await;
-        let socket = socket.map_err(DownloadError::Connect)?;
-        let server = socket.peer_addr().map_err(DownloadError::Connect)?.ip();
-        let socket = outbound::http::secure(socket, &url.uri, &self.tls).await;
-        let socket = socket.map_err(DownloadError::Tls)?;
-        Ok((server, exchange(socket, url, known).await?))
+        let response = self.http.send_guarded(head, Vec::new(), guard).await?;
+        let server = response.server();
+        Ok((
+            server,
+            read_response(response, url, !conditions.is_empty()).await?,
+        ))
     }
 }
 
-async fn exchange(
-    socket: impl AsyncRead + AsyncWrite + Unpin,
-    url: &ListUrl,
-    known: Option<&Version>,
-) -> Result<Hop, DownloadError> {
-    let mut request = outbound::http::request(Method::GET, &url.uri)
-        .header(ACCEPT_ENCODING, "gzip")
-        .header(CACHE_CONTROL, "no-cache")
-        .body(String::new())
-        .map_err(protocol_error)?;
-    let known = known.filter(|known| known.url == url.text);
-    let conditions = known.map_or_else(Vec::new, |known| known.conditions.clone());
-    let is_conditional = !conditions.is_empty();
-    request.headers_mut().extend(conditions);
-    let read = |response| read_response(response, url, is_conditional);
-    let hop = outbound::http::exchange(socket, request, read).await;
-    hop.map_err(protocol_error)?
-}
-
 async fn read_response(
-    response: Response<Incoming>,
+    mut response: Response,
     url: &ListUrl,
     is_conditional: bool,
 ) -> Result<Hop, DownloadError> {
@@ -206,23 +186,12 @@ async fn read_response(
     if status != StatusCode::OK {
         return Err(DownloadError::Status(status));
     }
-    if response.body().size_hint().lower() > LIST_BYTES_MAX as u64 {
-        return Err(DownloadError::TooLarge);
-    }
     let version = Version::from_response(url, response.headers());
-    let mut chunks = axum::body::Body::new(response.into_body()).into_data_stream();
-    let mut body = Vec::new();
-    while let Some(chunk) = chunks.next().await {
-        let chunk = chunk.map_err(protocol_error)?;
-        if body.len() + chunk.len() > LIST_BYTES_MAX {
-            return Err(DownloadError::TooLarge);
-        }
-        body.extend_from_slice(&chunk);
-    }
+    let body = response.body(LIST_BYTES_MAX).await?;
     // No list begins with these bytes. Unlike `Content-Encoding`, they also identify a `.gz` file.
     if body.starts_with(&GZIP_MAGIC) {
         let inflated = tokio::task::spawn_blocking(move || inflate(&body)).await;
-        let file = inflated.map_err(protocol_error)??;
+        let file = inflated.map_err(|error| DownloadError::Gzip(error.into()))??;
         return Ok(Hop::Final(Download::File(file, version)));
     }
     Ok(Hop::Final(Download::File(body, version)))

@@ -51,9 +51,9 @@ fn reach(address: IpAddr) -> Reach {
 }
 
 /// Whether the server at `from` may redirect to `to`. A loopback or link-local address is allowed
-/// only for a server of the same kind.
-pub(super) fn is_allowed(from: IpAddr, to: IpAddr) -> bool {
-    reach(to) == Reach::Network || reach(to) == reach(from)
+/// only for a server of the same kind. A server behind a proxy has no address, and counts as remote.
+pub(super) fn is_allowed(from: Option<IpAddr>, to: IpAddr) -> bool {
+    reach(to) == Reach::Network || Some(reach(to)) == from.map(reach)
 }
 
 /// These tests open no connection.
@@ -84,7 +84,8 @@ mod tests {
 
     #[test]
     fn remote_server_cannot_redirect_to_a_loopback_or_link_local_address() {
-        let allowed = |from: &str, to: &str| is_allowed(from.parse().unwrap(), to.parse().unwrap());
+        let allowed =
+            |from: &str, to: &str| is_allowed(Some(from.parse().unwrap()), to.parse().unwrap());
         for to in [
             "127.0.0.1",
             "::ffff:127.0.0.1",

@@ -5,6 +5,7 @@ use std::io::Write as _;
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use outbound::proxy::Proxy;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpListener;
 
@@ -31,11 +32,17 @@ async fn download(start: String, repeated: Vec<u8>, pause: Duration) -> Result<V
     });
     let url = ListUrl::try_from(format!("http://{address}/a.crl?b=c")).unwrap();
     let timeout = Duration::from_secs(if pause.is_zero() { 30 } else { 1 });
-    let downloader = Downloader::new(public_roots(), timeout);
+    let downloader = Downloader::new(client(None), timeout);
     let result = downloader.get(&url, None).await;
     let request = server.await.unwrap();
-    let expected = format!("GET /a.crl?b=c HTTP/1.1\r\nhost: {address}\r\n");
-    assert!(request.starts_with(&expected), "{request}");
+    assert!(
+        request.starts_with("GET /a.crl?b=c HTTP/1.1\r\n"),
+        "{request}"
+    );
+    assert!(
+        request.contains(&format!("\nhost: {address}\r\n")),
+        "{request}"
+    );
     result.map(file).map_err(|error| error.to_string())
 }
 
@@ -64,7 +71,7 @@ async fn serve(respond: impl Fn(&str) -> Vec<u8> + Send + 'static) -> ListUrl {
 }
 
 async fn get(url: &ListUrl, known: Option<&Version>) -> Result<Download, String> {
-    let downloader = Downloader::new(public_roots(), Duration::from_secs(60));
+    let downloader = Downloader::new(client(None), Duration::from_secs(60));
     let result = downloader.get(url, known).await;
     result.map_err(|error| error.to_string())
 }
@@ -96,6 +103,10 @@ async fn bad_http_response_to_a_crl_download_is_rejected_with_the_cause() {
         (format!("{OK}Content-Length: 9\r\n\r\nlist"), "incomplete"),
         (format!("{OK}Content-Length: 33554433\r\n\r\n"), "32 MiB"),
         ("220 mail server\r\n".to_owned(), "not HTTP"),
+        (
+            format!("{OK}X: {}\r\n\r\n", "x".repeat(1 << 16)),
+            "too large",
+        ),
         (String::new(), "incomplete"),
     ] {
         let error = download(response, Vec::new(), Duration::ZERO).await;
@@ -188,7 +199,75 @@ async fn crl_download_is_conditional_on_a_tag_or_on_a_date_in_the_past() {
     }
 }
 
-fn public_roots() -> TlsConnector {
-    let roots = webpki_roots::TLS_SERVER_ROOTS.iter().cloned().collect();
-    outbound::tls::tls_connector(roots, Vec::new()).unwrap()
+/// Downloads with a login at the proxy.
+async fn get_through(proxy: &ListUrl, except: &[String], url: &str) -> Result<Vec<u8>, String> {
+    let proxy = Proxy::new(&proxy.text, except).unwrap();
+    let proxy = proxy.with_login("BANK\\node", "p%41@:ss").unwrap();
+    let downloader = Downloader::new(client(Some(&proxy)), Duration::from_secs(60));
+    let url = ListUrl::try_from(url.to_owned()).unwrap();
+    let result = downloader.get(&url, None).await;
+    result.map(file).map_err(|error| error.to_string())
+}
+
+async fn echo() -> ListUrl {
+    serve(|request| format!("{OK}\r\n{request}").into_bytes()).await
+}
+
+#[tokio::test]
+async fn proxy_gets_the_login_and_an_excepted_server_does_not() {
+    let (proxy, server) = (echo().await, echo().await.text);
+    let login = data_encoding::BASE64.encode(b"BANK\\node:p%41@:ss");
+    for (except, target, has_login) in [
+        ("bank.example", &*server, true),
+        ("127.0.0.0/8", "/", false),
+    ] {
+        let request = get_through(&proxy, &[except.to_owned()], &server).await;
+        let request = String::from_utf8(request.unwrap()).unwrap();
+        assert!(request.starts_with(&format!("GET {target} ")), "{request}");
+        assert_eq!(request.contains(&login), has_login, "{request}");
+    }
+}
+
+#[tokio::test]
+async fn server_behind_a_local_proxy_cannot_redirect_to_loopback() {
+    let server = echo().await.text;
+    for (host, except) in [
+        ("127.0.0.1", "bank.example"),
+        ("localhost", "bank.example"),
+        ("localhost", "localhost"),
+    ] {
+        let target = server.replace("127.0.0.1", host);
+        let moved = format!("HTTP/1.1 302 Found\r\nLocation: {target}\r\n\r\n");
+        let proxy = serve(move |_| moved.clone().into_bytes()).await;
+        let error = get_through(&proxy, &[except.to_owned()], &server)
+            .await
+            .unwrap_err();
+        assert!(error.contains("loopback or link-local"), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn refusing_proxy_is_named_and_never_bypassed() {
+    let server = echo().await.server;
+    for (scheme, status, cause) in [
+        ("http", 407, "proxy.password_file"),
+        ("https", 407, "proxy.password_file"),
+        ("https", 403, "see its log"),
+    ] {
+        let proxy = serve(move |_| format!("HTTP/1.1 {status} No\r\n\r\n").into_bytes()).await;
+        let url = format!("{scheme}://{server}/secret");
+        let error = get_through(&proxy, &[], &url).await.unwrap_err();
+        assert!(
+            error.contains(&format!("proxy {}", proxy.server)),
+            "{error}"
+        );
+        assert!(
+            error.contains(cause) && !error.contains("secret"),
+            "{error}"
+        );
+    }
+}
+
+fn client(proxy: Option<&Proxy>) -> HttpClient {
+    crate::tasks::trust::http_client("anchors", None, proxy).unwrap()
 }
