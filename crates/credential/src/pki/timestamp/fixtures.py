@@ -224,7 +224,11 @@ case(
 )
 case("openssl: refusal", openssl(TSA, digests="sha512"), "status 2, badAlg, Message digest")
 case("openssl: SHA-1", openssl(RSA, [CA], signer_digest="sha1"), "not supported")
-case("openssl: P-384, SHA-512", openssl(P384, signer_digest="sha512"), "not supported")
+for curve, holder in [("P-256", TSA), ("P-384", P384)]:
+    good = openssl(holder, signer_digest="sha512")
+    case(f"openssl: {curve}, SHA-512", good)
+    altered = good[:-1] + bytes([good[-1] ^ 1])
+    case(f"openssl: {curve}, SHA-512, altered", altered, "token's signature is invalid")
 case("openssl: another CA", openssl(TSA), "CN=TSA, does not chain", OTHER)
 
 case("one fractional digit", assemble(time="20230610100000.5Z"))

@@ -48,9 +48,7 @@ pub enum Error {
     NoSigner,
     #[error("the token's signature is invalid")]
     Signature,
-    #[error(
-        "the token's algorithm is not supported (such as SHA-1, or SHA-512 with P-256 or P-384)"
-    )]
+    #[error("the token's algorithm is not supported (such as SHA-1)")]
     Unsupported,
     #[error(
         "the signer's certificate is not for timestamps: it needs a critical extended key usage \

@@ -1,7 +1,7 @@
 //! Verifies the signatures of cards, passkeys, certificates and revocation lists.
 //!
-//! The `ring` crate verifies most schemes. The `rsa` crate verifies RSA-PSS with any salt length,
-//! and `p521` verifies ECDSA P-521.
+//! The `ring` crate verifies most schemes. The `rsa` crate verifies RSA-PSS with any salt length.
+//! `p256`, `p384` and `p521` verify the ECDSA schemes that `ring` lacks.
 
 use p521::ecdsa::signature::hazmat::PrehashVerifier;
 use ring::signature::{self as algorithms, UnparsedPublicKey, VerificationAlgorithm};
@@ -193,13 +193,17 @@ impl PublicKey {
             (KeyType::P256, Scheme::Ecdsa(Sha384)) => by_ring(&algorithms::ECDSA_P256_SHA384_ASN1),
             (KeyType::P384, Scheme::Ecdsa(Sha256)) => by_ring(&algorithms::ECDSA_P384_SHA256_ASN1),
             (KeyType::P384, Scheme::Ecdsa(Sha384)) => by_ring(&algorithms::ECDSA_P384_SHA384_ASN1),
+            (KeyType::P256, Scheme::Ecdsa(Sha512)) => {
+                verify_p256(&self.bytes, Sha512.digest(message).as_ref(), signature)
+            }
+            (KeyType::P384, Scheme::Ecdsa(Sha512)) => {
+                verify_p384(&self.bytes, Sha512.digest(message).as_ref(), signature)
+            }
             (KeyType::P521, Scheme::Ecdsa(hash)) => {
                 verify_p521(&self.bytes, hash.digest(message).as_ref(), signature)
             }
             (KeyType::Ed25519, Scheme::Ed25519) => by_ring(&algorithms::ED25519),
-            (KeyType::Unsupported, _) | (KeyType::P256 | KeyType::P384, Scheme::Ecdsa(Sha512)) => {
-                return Err(SignatureError::Unsupported);
-            }
+            (KeyType::Unsupported, _) => return Err(SignatureError::Unsupported),
             _ => None,
         };
         verified.ok_or(SignatureError::Invalid)
@@ -247,6 +251,18 @@ fn verify_pss(key: &[u8], hash: HashFunction, message: &[u8], signature: &[u8]) 
         HashFunction::Sha512 => any_salt::<Sha512>().verify(&key, hashed.as_ref(), signature),
     };
     verified.ok()
+}
+
+fn verify_p256(key: &[u8], hashed: &[u8], signature: &[u8]) -> Option<()> {
+    let signature = p256::ecdsa::Signature::from_der(signature).ok()?;
+    let key = p256::ecdsa::VerifyingKey::from_sec1_bytes(key).ok()?;
+    key.verify_prehash(hashed, &signature).ok()
+}
+
+fn verify_p384(key: &[u8], hashed: &[u8], signature: &[u8]) -> Option<()> {
+    let signature = p384::ecdsa::Signature::from_der(signature).ok()?;
+    let key = p384::ecdsa::VerifyingKey::from_sec1_bytes(key).ok()?;
+    key.verify_prehash(hashed, &signature).ok()
 }
 
 fn verify_p521(key: &[u8], hashed: &[u8], signature: &[u8]) -> Option<()> {
