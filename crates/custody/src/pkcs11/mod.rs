@@ -6,8 +6,9 @@ mod pin;
 mod signing;
 mod token;
 mod uri;
+mod wrapping;
 
 pub use error::Error;
 pub use signing::TokenKey;
-pub use token::Token;
 pub use uri::{Uri, may_hold_pin};
+pub use wrapping::Token;

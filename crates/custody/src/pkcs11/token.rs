@@ -1,24 +1,16 @@
-//! Finds a token and its key, logs in, and wraps with AES-GCM.
+//! Finds a token and its key, and logs in.
 
-use cryptoki::context::{CInitializeArgs, CInitializeFlags, Function, Pkcs11};
+use cryptoki::context::{CInitializeArgs, CInitializeFlags, Pkcs11};
 use cryptoki::error::{Error::Pkcs11 as Returned, RvError};
-use cryptoki::mechanism::aead::GcmParams;
-use cryptoki::mechanism::{Mechanism, MechanismType};
-use cryptoki::object::{Attribute, AttributeType, KeyType, ObjectClass, ObjectHandle};
+use cryptoki::mechanism::MechanismType;
+use cryptoki::object::{Attribute, ObjectHandle};
 use cryptoki::session::{Session, UserType};
 use cryptoki::slot::{Slot, TokenInfo};
 use cryptoki::types::AuthPin;
-use ring::rand::{SecureRandom as _, SystemRandom};
-use zeroize::Zeroizing;
 
 use super::error::{Error, describe};
-use super::pin;
 use super::uri::Uri;
 
-const NONCE_BYTES: usize = 12;
-const TAG_BITS: u64 = 128;
-/// Part of the stored format. It is not empty, because some modules crash on empty associated data.
-const ASSOCIATED_DATA: &[u8] = b"tidemark file key";
 const LOCKED: &str = "the PIN is locked; have the token's security officer reset it";
 
 /// The one token that a URI names, before login.
@@ -92,7 +84,9 @@ impl Device {
                  `pkcs11-tool --login` to reset the count",
             ));
         }
-        let session = self.module.open_ro_session(self.slot)?;
+        // CloudHSM refuses a read-only session, and a write-protected token refuses any other.
+        let session = self.module.open_ro_session(self.slot);
+        let session = session.or_else(|_| self.module.open_rw_session(self.slot))?;
         if pin.is_some() || self.info.login_required() {
             self.log_in(&session, UserType::User, pin)?;
         }
@@ -159,85 +153,4 @@ pub(super) fn find_key(
         uri.format("object id", ";"),
         uri.module().display()
     )))
-}
-
-/// An AES key on a token. Calls have no time limit, so make them in a process that can be killed.
-#[derive(Debug)]
-pub struct Token {
-    session: Session,
-    key: ObjectHandle,
-}
-
-impl Token {
-    /// Loads the module, logs in once with `pin-source`, and finds the key.
-    ///
-    /// # Errors
-    /// If the module, token, PIN or key is missing, or the PIN is rejected.
-    pub fn open(uri: &Uri) -> Result<Self, Error> {
-        let device = Device::find(uri)?;
-        let pin = uri.pin_path()?.as_deref().map(pin::read).transpose()?;
-        if pin.is_none() && device.info.login_required() {
-            return Err(Error::NoPin("add &pin-source=FILE to the URI".to_owned()));
-        }
-        let session = device.open(pin.as_deref().map(String::as_str), false)?;
-        let aes = vec![
-            Attribute::Class(ObjectClass::SECRET_KEY),
-            Attribute::KeyType(KeyType::AES),
-        ];
-        let key = find_key(&session, uri, "AES key", aes)?;
-        Ok(Self { session, key })
-    }
-
-    /// Encrypts with AES-GCM. Returns the nonce, the ciphertext and the tag.
-    ///
-    /// # Errors
-    /// If the token fails, or would reveal the key.
-    pub fn encrypt(&self, plain: &[u8]) -> Result<Vec<u8>, Error> {
-        let access = [AttributeType::Extractable, AttributeType::Sensitive];
-        let access = self.session.get_attributes(self.key, &access)?;
-        if access == [Attribute::Extractable(true), Attribute::Sensitive(false)] {
-            return Err(Error::Unsuitable(
-                "its value can be read from the token; generate a sensitive, non-extractable key",
-            ));
-        }
-        let mut nonce = [0; NONCE_BYTES];
-        let filled = SystemRandom::new().fill(&mut nonce);
-        filled.map_err(|_| Error::Unsuitable("the system's random generator failed"))?;
-        let encrypted = self.session.encrypt(&gcm(&mut nonce)?, self.key, plain)?;
-        // The nonce is read after the call, because some HSMs replace it with their own.
-        Ok([nonce.as_slice(), &encrypted].concat())
-    }
-
-    /// Reverses [`Token::encrypt`].
-    ///
-    /// # Errors
-    /// [`Error::WrongKey`] if another key encrypted the value, or it was changed.
-    pub fn decrypt(&self, wrapped: &[u8]) -> Result<Zeroizing<Vec<u8>>, Error> {
-        use RvError::{EncryptedDataInvalid, EncryptedDataLenRange, FunctionFailed, GeneralError};
-        let (nonce, encrypted) = wrapped
-            .split_first_chunk::<NONCE_BYTES>()
-            .ok_or(Error::WrongKey)?;
-        let mut nonce = *nonce;
-        match self.session.decrypt(&gcm(&mut nonce)?, self.key, encrypted) {
-            Ok(plain) => Ok(Zeroizing::new(plain)),
-            // Modules disagree on the code for a wrong tag.
-            Err(Returned(
-                EncryptedDataInvalid
-                | EncryptedDataLenRange
-                | FunctionFailed
-                | GeneralError
-                | RvError::SignatureInvalid,
-                Function::Decrypt,
-            )) => Err(Error::WrongKey),
-            Err(error) => Err(error.into()),
-        }
-    }
-}
-
-fn gcm(nonce: &mut [u8]) -> Result<Mechanism<'_>, Error> {
-    Ok(Mechanism::AesGcm(GcmParams::new(
-        nonce,
-        ASSOCIATED_DATA,
-        TAG_BITS.into(),
-    )?))
 }

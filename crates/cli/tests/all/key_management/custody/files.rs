@@ -13,7 +13,7 @@ use crate::cluster::{Cluster, TIDEMARK, code_and_text, free_ports, repository, u
 use crate::exit::{ALREADY, DONE, LOSS, PRE_CHECK, USAGE};
 
 const PIN_REJECTED: i32 = 9;
-const RECOVERY: &str = "file:recovery.key";
+pub(super) const RECOVERY: &str = "file:recovery.key";
 const NODES: [u64; 2] = [1, 2];
 
 /// Stands in for Vault's client. It accepts only the two calls of the example hook.
@@ -27,13 +27,13 @@ sed 's/^vault:v1://' | tr 'A-Za-z' 'N-ZA-Mn-za-m'
 "#;
 
 /// An operator's folder, which holds `keys.toml`.
-struct Workstation {
+pub(super) struct Workstation {
     folder: tempfile::TempDir,
     softhsm_conf: PathBuf,
 }
 
 impl Workstation {
-    fn new(cluster: &Cluster, hsm: Option<&SoftHsm>) -> Self {
+    pub(super) fn new(cluster: &Cluster, hsm: Option<&SoftHsm>) -> Self {
         let desk = Self {
             folder: tempfile::tempdir().unwrap(),
             softhsm_conf: hsm.map(SoftHsm::conf).unwrap_or_default(),
@@ -43,7 +43,7 @@ impl Workstation {
         desk
     }
 
-    fn path(&self, name: &str) -> PathBuf {
+    pub(super) fn path(&self, name: &str) -> PathBuf {
         self.folder.path().join(name)
     }
 
@@ -52,12 +52,12 @@ impl Workstation {
         fs::set_permissions(self.path(name), fs::Permissions::from_mode(0o755)).unwrap();
     }
 
-    fn keys(&self) -> String {
+    pub(super) fn keys(&self) -> String {
         fs::read_to_string(self.path("keys.toml")).unwrap()
     }
 
     /// Runs a command in the folder, and asserts its exit code and that it prints `words`.
-    fn expect(&self, line: &str, code: i32, words: &str) -> String {
+    pub(super) fn expect(&self, line: &str, code: i32, words: &str) -> String {
         let mut command = Command::new(TIDEMARK);
         command.args(line.split_whitespace()).stdin(Stdio::null());
         command.env("SOFTHSM2_CONF", &self.softhsm_conf);
@@ -72,7 +72,7 @@ impl Workstation {
     }
 
     /// Like `expect`, and asserts that the key file is unchanged.
-    fn unchanged(&self, line: &str, code: i32, words: &str) -> String {
+    pub(super) fn unchanged(&self, line: &str, code: i32, words: &str) -> String {
         let before = self.keys();
         let text = self.expect(line, code, words);
         assert_eq!(self.keys(), before, "{line}");
@@ -80,7 +80,7 @@ impl Workstation {
         text
     }
 
-    fn wrap(&self, name: &str, source: &str) {
+    pub(super) fn wrap(&self, name: &str, source: &str) {
         self.expect(&wrap(name, source), DONE, "wraps: ");
     }
 
@@ -124,7 +124,7 @@ impl Workstation {
 }
 
 /// The command that adds a wrap. A plain file ignores `--unwrap-with`.
-fn wrap(name: &str, source: &str) -> String {
+pub(super) fn wrap(name: &str, source: &str) -> String {
     format!("key wrap --file keys.toml --name {name} --with {source} --unwrap-with {RECOVERY}")
 }
 
@@ -136,7 +136,7 @@ fn vault_hook() -> String {
 }
 
 /// A cluster with one node in each centre.
-fn two_nodes() -> Cluster {
+pub(super) fn two_nodes() -> Cluster {
     Cluster::initialise_with(&repository("deploy/demo/timetable.toml"), &["--nodes", "1"])
 }
 
@@ -149,7 +149,7 @@ fn set_source(cluster: &Cluster, node: u64, source: &str) {
     fs::write(path, text).unwrap();
 }
 
-fn add_key(hsm: &SoftHsm, token: &str) -> String {
+pub(super) fn add_key(hsm: &SoftHsm, token: &str) -> String {
     hsm.add_token(token);
     hsm.add_aes_key(token, "wrap");
     hsm.uri(token, "wrap")

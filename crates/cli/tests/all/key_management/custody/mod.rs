@@ -6,3 +6,4 @@ mod nodes;
 mod operator;
 mod softhsm;
 mod timestamp;
+mod vendors;

@@ -89,6 +89,20 @@ impl SoftHsm {
         format!("pkcs11:token={token};object={object}?{query}")
     }
 
+    /// Builds `imitation.c` as this kind of token, and returns the URI with that module.
+    pub(super) fn imitate(&self, kind: &str, uri: &str) -> String {
+        let source =
+            crate::cluster::repository("crates/cli/tests/all/key_management/custody/imitation.c");
+        let module = self.path(&format!("{kind}.so")).display().to_string();
+        let (kind, real) = (format!("-DKIND={kind}"), format!("-DMODULE=\"{MODULE}\""));
+        let source = source.to_str().unwrap();
+        self.run(
+            "cc",
+            &["-shared", "-fPIC", &kind, &real, "-o", &module, source],
+        );
+        uri.replace(MODULE, &module)
+    }
+
     /// Makes every token disappear.
     pub(super) fn unplug(&self) {
         self.move_tokens("tokens", "unplugged");
