@@ -20,7 +20,7 @@ const ENCODED_KEY_CHARS: usize = 43;
 
 /// Writes `input` as one line, and returns stdout. An error continues a sentence that starts with
 /// the program's name.
-pub(crate) fn run(
+pub fn run(
     command: &mut Command,
     input: &str,
     limit: Duration,

@@ -13,5 +13,6 @@ mod source;
 
 pub use child::run_if_child;
 pub use error::Error;
+pub use hook::run as run_hook;
 pub use key_file::{Opened, WrapInfo, open, wraps};
 pub use source::KeySource;

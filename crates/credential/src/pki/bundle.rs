@@ -184,6 +184,16 @@ impl Bundle {
     /// Whether a TLS listener that trusts these CAs would accept `chain` from a client at `now`.
     #[must_use]
     pub fn accepts(&self, chain: &[CertificateDer<'_>], now: UnixMs) -> bool {
+        self.accepts_for(KeyUsage::client_auth(), chain, now)
+    }
+
+    /// Like [`Self::accepts`], for a server's chain. Its names are not checked.
+    #[must_use]
+    pub fn accepts_server(&self, chain: &[CertificateDer<'_>], now: UnixMs) -> bool {
+        self.accepts_for(KeyUsage::server_auth(), chain, now)
+    }
+
+    fn accepts_for(&self, usage: KeyUsage, chain: &[CertificateDer<'_>], now: UnixMs) -> bool {
         let anchors = self.0.iter().map(anchor_from_trusted_cert);
         let anchors: Vec<_> = anchors.filter_map(Result::ok).collect();
         let Some((leaf, intermediates)) = chain.split_first() else {
@@ -197,7 +207,7 @@ impl Bundle {
             &anchors,
             intermediates,
             UnixTime::since_unix_epoch(Duration::from_millis(now.0)),
-            KeyUsage::client_auth(),
+            usage,
             None,
             None,
         );

@@ -220,6 +220,15 @@ pub fn spki_fingerprint(der: &[u8]) -> Result<KeyPin, Error> {
     Ok(pin_of(&parse(der)?))
 }
 
+/// Returns the time from which the certificate is valid. A time before 1970 counts as 0.
+///
+/// # Errors
+/// [`Error::Unreadable`].
+pub fn not_before(der: &[u8]) -> Result<UnixMs, Error> {
+    let seconds = u64::try_from(parse(der)?.validity().not_before.timestamp());
+    Ok(UnixMs(seconds.unwrap_or(0).saturating_mul(1_000)))
+}
+
 /// Returns the certificate's expiry time.
 ///
 /// # Errors

@@ -97,6 +97,12 @@ pub struct Renew {
     /// Write certificate requests for your own CA, and leave the certificates unchanged.
     #[arg(long, conflicts_with_all = ["days", "new_key"])]
     pub csr: bool,
+    /// Have this program sign: it reads a request on stdin, and prints the certificate chain.
+    #[arg(long, value_name = "PROGRAM", conflicts_with_all = ["days", "new_key", "csr"])]
+    pub sign_with: Option<PathBuf>,
+    /// Renew only certificates in the last third of their lifetime.
+    #[arg(long)]
+    pub if_due: bool,
     /// Show the result, but write no files.
     #[arg(long)]
     pub dry_run: bool,

@@ -60,22 +60,34 @@ pub(super) struct CertificateFile {
     pub(super) chain: Bundle,
     pub(super) subject: Subject,
     pub(super) key: PublicKey,
+    pub(super) not_before: UnixMs,
     pub(super) not_after: UnixMs,
 }
 
 impl CertificateFile {
     pub(super) fn read(path: PathBuf) -> Result<Self, Failure> {
         let chain = read_bundle(&path)?;
-        let damaged = |error: certificate::Error| unusable(&path, error);
+        Self::from_chain(path.clone(), chain).map_err(|problem| unusable(&path, problem))
+    }
+
+    pub(super) fn from_chain(path: PathBuf, chain: Bundle) -> Result<Self, String> {
+        let damaged = |error: certificate::Error| error.to_string();
         let leaf = chain.certificates().first();
         let leaf = leaf.map_or(&[][..], |der| der.as_ref());
         Ok(Self {
             subject: Subject::from_certificate(leaf).map_err(damaged)?,
+            not_before: certificate::not_before(leaf).map_err(damaged)?,
             not_after: certificate::not_after(leaf).map_err(damaged)?,
-            key: PublicKey::from_certificate(leaf).map_err(|error| unusable(&path, error))?,
+            key: PublicKey::from_certificate(leaf).map_err(|error| error.to_string())?,
             chain,
             path,
         })
+    }
+
+    /// Whether at most a third of the lifetime is left.
+    pub(super) fn is_due(&self, now: UnixMs) -> bool {
+        let until_expiry = |from: UnixMs| self.not_after.0.saturating_sub(from.0);
+        until_expiry(now) <= until_expiry(self.not_before) / 3
     }
 
     /// Every node's and caller's certificate in a cluster folder.
@@ -119,7 +131,11 @@ pub(super) fn replace(path: &Path, text: &str, mode: u32) -> Result<(), Failure>
         new.write_all(text.as_bytes())?;
         let mut permissions = Permissions::from_mode(mode);
         if let Ok(old) = fs::metadata(&path) {
-            fchown(new.as_file(), Some(old.uid()), Some(old.gid()))?;
+            // The services' sandbox forbids this call, even if it changes nothing.
+            let created = new.as_file().metadata()?;
+            if (created.uid(), created.gid()) != (old.uid(), old.gid()) {
+                fchown(new.as_file(), Some(old.uid()), Some(old.gid()))?;
+            }
             permissions = old.permissions();
         }
         new.as_file().set_permissions(permissions)?;

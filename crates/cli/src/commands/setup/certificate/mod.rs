@@ -7,6 +7,7 @@ mod files;
 mod renew;
 mod request;
 mod rotate;
+mod signer;
 
 use std::path::{Path, PathBuf};
 

@@ -11,6 +11,7 @@ use credential::pki::certificate::Holder;
 
 use super::args::Renew;
 use super::files::{CertificateFile, parse_holder, read_key, replace};
+use super::signer::SigningCommand;
 use crate::bootstrap::certificates::{
     Ca, CaRole, certificate_path, not_made, read_folder_profile, rotation_hint, unusable, utc,
     valid_for,
@@ -31,6 +32,14 @@ pub(super) fn run(flags: &Renew, output: Output) -> Result<(), Failure> {
         let what = format!("{} has no certificates", flags.dir.display());
         return Err(Failure::pre_check(what).next("pass the cluster's folder with --dir"));
     }
+    if flags.if_due {
+        let now = now()?;
+        certificates.retain(|certificate| certificate.is_due(now));
+        if certificates.is_empty() {
+            let document = serde_json::json!({"certificates": [], "dry_run": flags.dry_run});
+            return output.data(&document, || "no certificate is due".to_owned());
+        }
+    }
     // A holder who only writes a request may have no profile.
     if let Ok(profile) = read_folder_profile(&flags.dir) {
         let name = &profile.file().server_name;
@@ -45,6 +54,9 @@ pub(super) fn run(flags: &Renew, output: Output) -> Result<(), Failure> {
                 subject.names.insert(0, name.clone());
             }
         }
+    }
+    if let Some(program) = &flags.sign_with {
+        return write_signed(flags, program, &certificates, output);
     }
     match flags.csr {
         true => write_requests(flags, &certificates, output),
@@ -143,6 +155,73 @@ fn write_certificates(
     report(flags, document, &table, next, output)
 }
 
+/// Renews each certificate on its own, so that one refusal does not let the others expire.
+fn write_signed(
+    flags: &Renew,
+    program: &Path,
+    certificates: &[CertificateFile],
+    output: Output,
+) -> Result<(), Failure> {
+    let mut table = Table::new(&["HOLDER", "EXPIRES", "FILE"]);
+    let (mut document, mut result) = (Vec::new(), Ok(()));
+    let mut renew = |old: &CertificateFile| -> Result<(), Failure> {
+        let Some(request) = build_request(flags, old, output)? else {
+            return Ok(());
+        };
+        let signer = SigningCommand::new(program, &flags.dir, old)?;
+        // A dry run does not call the CA, which would issue a certificate.
+        let mut expires = old.not_after;
+        if !flags.dry_run {
+            let new = signer.sign(&request, flags.if_due)?;
+            replace(&old.path, &new.chain.to_pem(), 0o644)?;
+            expires = new.not_after;
+        }
+        let (holder, expires) = (old.subject.holder.to_string(), utc(expires));
+        document.push(
+            serde_json::json!({"holder": holder, "certificate": old.path, "expires": expires}),
+        );
+        table.row([holder, expires, old.path.display().to_string()]);
+        Ok(())
+    };
+    for old in certificates {
+        let renewed = renew(old);
+        if renewed.is_err() && result.is_err() {
+            output.note(&format!("{} was not renewed either", old.subject.holder));
+        }
+        result = result.and(renewed);
+    }
+    if result.is_ok() || !document.is_empty() {
+        let next = "Nodes and portals load a new certificate on SIGHUP.";
+        report(flags, document, &table, next, output)?;
+    }
+    result
+}
+
+/// Returns `None` if `--all` skips the holder.
+fn build_request(
+    flags: &Renew,
+    old: &CertificateFile,
+    output: Output,
+) -> Result<Option<String>, Failure> {
+    let (holder, key_path) = (&old.subject.holder, old.path.with_extension("key"));
+    if flags.all && !key_path.exists() {
+        output.note(&format!("skipped {holder}: its private key is not here"));
+        return Ok(None);
+    }
+    if !key_path.exists() {
+        let what = format!("a request needs the private key {}", key_path.display());
+        return Err(Failure::pre_check(what).next(format!(
+            "have {holder} run `tidemark certificate renew CERTIFICATE --csr` where the key is"
+        )));
+    }
+    let key = read_key(&key_path, Some(&old.key))?;
+    if *key.public() != old.key {
+        let problem = format!("it is not the key of {}", old.path.display());
+        return Err(unusable(&key_path, problem));
+    }
+    old.subject.request(&key).map(Some).map_err(not_made)
+}
+
 fn write_requests(
     flags: &Renew,
     certificates: &[CertificateFile],
@@ -150,24 +229,10 @@ fn write_requests(
 ) -> Result<(), Failure> {
     let mut requests = Vec::new();
     for old in certificates {
-        let (holder, key_path) = (&old.subject.holder, old.path.with_extension("key"));
-        if flags.all && !key_path.exists() {
-            output.note(&format!("skipped {holder}: its private key is not here"));
-            continue;
+        if let Some(request) = build_request(flags, old, output)? {
+            let holder = old.subject.holder.to_string();
+            requests.push((holder, old.path.with_extension("csr"), request));
         }
-        if !key_path.exists() {
-            let what = format!("a request needs the private key {}", key_path.display());
-            return Err(Failure::pre_check(what).next(format!(
-                "have {holder} run `tidemark certificate renew CERTIFICATE --csr` where the key is"
-            )));
-        }
-        let key = read_key(&key_path, Some(&old.key))?;
-        if *key.public() != old.key {
-            let problem = format!("it is not the key of {}", old.path.display());
-            return Err(unusable(&key_path, problem));
-        }
-        let request = old.subject.request(&key).map_err(not_made)?;
-        requests.push((holder.to_string(), old.path.with_extension("csr"), request));
     }
     let mut table = Table::new(&["HOLDER", "REQUEST"]);
     let mut document = Vec::new();

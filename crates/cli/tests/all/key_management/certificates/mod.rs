@@ -3,6 +3,7 @@
 mod advice;
 mod own_keys;
 mod renewal;
+mod signing_command;
 
 use std::fs;
 use std::io::{Read as _, Write as _};

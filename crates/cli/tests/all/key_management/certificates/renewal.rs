@@ -15,7 +15,7 @@ use crate::cluster::{Cluster, repository};
 use crate::exit::{ALREADY, PRE_CHECK, USAGE};
 
 const PROFILE: &str = "cluster/profile.toml";
-const DAY_MS: u64 = 86_400_000;
+pub(super) const DAY_MS: u64 = 86_400_000;
 /// Each CA, its anchor file, and the certificates that it signs.
 const CAS: [(&str, &str, &[&str]); 5] = [
     ("peer", "peer", &["nodes/1/node", "nodes/2/node"]),
@@ -29,7 +29,7 @@ const CAS: [(&str, &str, &[&str]); 5] = [
     ("card", "cards", &[]),
 ];
 
-fn initialise() -> Cluster {
+pub(super) fn initialise() -> Cluster {
     Cluster::initialise_with(&repository("deploy/demo/timetable.toml"), &["--nodes", "1"])
 }
 
@@ -42,7 +42,7 @@ fn runbook<const N: usize>(name: &str) -> [String; N] {
     commands.try_into().unwrap()
 }
 
-fn now() -> UnixMs {
+pub(super) fn now() -> UnixMs {
     UnixMs(u64::try_from(jiff::Timestamp::now().as_millisecond()).unwrap())
 }
 
