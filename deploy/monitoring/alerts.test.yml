@@ -178,6 +178,22 @@ tests:
               runbook: docs/runbooks/alerts.md#cards-without-a-revocation-list
       - {alertname: TidemarkCardsWithoutRevocationList, eval_time: 28m}
 
+  - name: a disk starts to grow, slowly and then fast
+    interval: 1m
+    input_series:
+      - {series: 'tidemark_disk_free_bytes{job="tidemark",instance="a"}', values: '40000000000x210'}
+      - {series: 'tidemark_disk_growth_bytes_per_day{job="tidemark",instance="a"}', values: '0x69 1000000000x69 2000000000x69'}
+    alert_rule_test:
+      - {alertname: TidemarkDiskFilling, eval_time: 69m}
+      - {alertname: TidemarkDiskFilling, eval_time: 139m}
+      - alertname: TidemarkDiskFilling
+        eval_time: 205m
+        exp_alerts:
+          - exp_labels: {job: tidemark, instance: a, severity: warning}
+            exp_annotations:
+              summary: a will fill its disk in 20 days.
+              runbook: docs/runbooks/alerts.md#disk-space
+
   - name: a large disk fills by share, and a small one by size
     interval: 1m
     input_series:

@@ -164,6 +164,14 @@ groups:
           summary: Smartcards are in use that no revocation list covers.
           runbook: docs/runbooks/alerts.md#cards-without-a-revocation-list
 
+      - alert: TidemarkDiskFilling
+        expr: tidemark_disk_free_bytes / tidemark_disk_growth_bytes_per_day < 30
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} will fill its disk in {{ $value | printf "%.0f" }} days.'
+          runbook: docs/runbooks/alerts.md#disk-space
+
       - alert: TidemarkDiskLow
         expr: tidemark_disk_free_bytes < 0.1 * tidemark_disk_total_bytes or tidemark_disk_free_bytes < 2 * 2^30
         for: 5m

@@ -403,6 +403,11 @@ fn machine(metrics: &mut Registry, edge: &Edge) {
                 "Size of the data disk",
                 room.total_bytes,
             ),
+            (
+                "disk_growth_bytes_per_day",
+                "Growth of the used space over up to a week; 0 in the first hours after a start",
+                room.growth_bytes_per_day.unwrap_or(0),
+            ),
         ] {
             gauge(metrics, name, help, signed(value));
         }

@@ -35,6 +35,11 @@ pub fn disk(free: u64, total: u64) -> Verdict {
     share.max(grade(free < 512 << 20, free < 2 << 30))
 }
 
+/// Rates the number of days until a disk is full at its present growth.
+pub fn disk_days_left(days: u64) -> Verdict {
+    grade(false, days < 30)
+}
+
 pub(crate) fn disk_share(percent: u64) -> Verdict {
     grade(percent < 2, percent < 10)
 }
@@ -76,6 +81,7 @@ mod tests {
             ),
             ("time() < 30 * 86400", expiry(30), warning),
             ("time() < 2 * 86400", expiry(2), error),
+            ("bytes_per_day < 30", [30, 29].map(disk_days_left), warning),
             ("free_bytes < 0.1 * ", share(10), warning),
             ("free_bytes < 0.02 * ", share(2), error),
             ("free_bytes < 2 * 2^30", bytes(2 << 30), warning),

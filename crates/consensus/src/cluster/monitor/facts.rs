@@ -18,6 +18,8 @@ pub struct DiskSpace {
     pub free_bytes: u64,
     /// The file system's size.
     pub total_bytes: u64,
+    /// The recent growth of the used space; `None` until it has been measured.
+    pub growth_bytes_per_day: Option<u64>,
 }
 
 /// The expiry of an X.509 certificate that the node uses.
@@ -67,6 +69,7 @@ impl HostFacts {
             disk: (message.disk_total_bytes > 0).then_some(DiskSpace {
                 free_bytes: message.disk_free_bytes,
                 total_bytes: message.disk_total_bytes,
+                growth_bytes_per_day: message.disk_growth_bytes_per_day,
             }),
             certificates: certificates
                 .map(|certificate| CertificateExpiry {
@@ -96,6 +99,7 @@ impl HostFacts {
         peer::NodeFacts {
             disk_free_bytes: self.disk.map_or(0, |disk| disk.free_bytes),
             disk_total_bytes: self.disk.map_or(0, |disk| disk.total_bytes),
+            disk_growth_bytes_per_day: self.disk.and_then(|disk| disk.growth_bytes_per_day),
             certificates: self
                 .certificates
                 .into_iter()
@@ -140,6 +144,7 @@ mod tests {
             disk: Some(DiskSpace {
                 free_bytes: 1,
                 total_bytes: 2,
+                growth_bytes_per_day: Some(3),
             }),
             certificates: vec![CertificateExpiry {
                 name: "node".to_owned(),

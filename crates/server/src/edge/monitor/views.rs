@@ -132,6 +132,7 @@ impl NodeView {
             version: self.version.clone(),
             disk_free_bytes: self.facts.disk.map(|room| room.free_bytes),
             disk_total_bytes: self.facts.disk.map(|room| room.total_bytes),
+            disk_growth_bytes_per_day: self.facts.disk.and_then(|room| room.growth_bytes_per_day),
             certificates: self.facts.certificates.iter().map(certificate).collect(),
             key_problem: self.facts.key_problem.clone().unwrap_or_default(),
             key_wrapping: self.facts.key_wrapping.clone(),

@@ -137,6 +137,18 @@ fn room(free: u64, total: u64) -> Level {
     rules::disk(free, total).into()
 }
 
+/// The days until the node's disk is full, and a description; `None` unless its use grows.
+fn forecast(node: &NodeStatus) -> Option<(u64, String)> {
+    let growth = node.disk_growth_bytes_per_day?;
+    let days = node.disk_free_bytes?.checked_div(growth)?;
+    let within = evidence::counted(days.saturating_add(1), "day");
+    let (id, rate) = (node.node_id, ByteSize(growth));
+    Some((
+        days,
+        format!("node {id} will be full within {within}, at {rate} a day"),
+    ))
+}
+
 fn disks(nodes: &[&NodeStatus]) -> Vec<Check> {
     const NAME: &str = "disks";
     let next = "free space on the file system of the data directory";
@@ -160,10 +172,21 @@ fn disks(nodes: &[&NodeStatus]) -> Vec<Check> {
             }
         }
     }
+    let forecasts = nodes.iter().filter_map(|node| forecast(node));
+    for (days, found) in forecasts.clone() {
+        let level = Level::from(rules::disk_days_left(days));
+        if level != Level::Ok {
+            checks.push(Check::problem(level, NAME, found, next));
+        }
+    }
+    let soonest = forecasts
+        .min()
+        .map(|(_, found)| format!("; {found}"))
+        .unwrap_or_default();
     match (checks.is_empty(), least) {
         (true, Some(least)) => vec![Check::ok(
             NAME,
-            format!("at least {} free on each node", ByteSize(least)),
+            format!("at least {} free on each node{soonest}", ByteSize(least)),
         )],
         (_, _) => checks,
     }
@@ -237,6 +260,27 @@ mod tests {
             disk_free_bytes: Some(50 * GIB),
             disk_total_bytes: Some(100 * GIB),
             ..NodeStatus::default()
+        }
+    }
+
+    #[test]
+    fn a_half_empty_disk_is_a_warning_if_it_fills_within_a_month() {
+        for (growth, level, text) in [
+            (0, Level::Ok, "free on each node"),
+            (GIB, Level::Ok, "node 2 will be full within 51 days"),
+            (
+                4 * GIB,
+                Level::Warning,
+                "node 2 will be full within 13 days",
+            ),
+        ] {
+            let growing = NodeStatus {
+                disk_growth_bytes_per_day: Some(growth),
+                ..node(2)
+            };
+            let check = disks(&[&node(1), &growing]).remove(0);
+            assert_eq!(check.level, level);
+            assert!(check.found.contains(text), "{}", check.found);
         }
     }
 

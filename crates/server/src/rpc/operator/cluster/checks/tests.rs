@@ -31,6 +31,7 @@ fn room(free_bytes: u64) -> HostFacts {
         disk: Some(DiskSpace {
             free_bytes,
             total_bytes: 100,
+            growth_bytes_per_day: None,
         }),
         ..HostFacts::default()
     }
