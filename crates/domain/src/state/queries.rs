@@ -9,6 +9,7 @@ use crate::auth::factor::Channel;
 use crate::auth::used_steps;
 use crate::directory::account::review::Review;
 use crate::directory::account::{Account, By, Class, Status};
+use crate::directory::change_request;
 use crate::directory::notice::REMINDERS_ROOM;
 use crate::directory::participant::Participant;
 use crate::line::LineId;
@@ -241,6 +242,9 @@ impl State {
     /// ends all its tokens.
     pub(crate) fn put_participant(&mut self, firm: Participant) {
         let (id, endings) = (firm.id.clone(), firm.endings);
+        if firm.deleted() {
+            change_request::erase_personal_data(self, &id, None);
+        }
         if firm.deleted() && self.has_accounts(&id) {
             self.erasing.insert(id.clone());
         }

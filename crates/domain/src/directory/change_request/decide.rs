@@ -436,8 +436,11 @@ pub(super) fn approve(
     let done = carry_out::carry_out(state, now, &request, &person.by);
     state.change_requests.set(ChangeRequest {
         decided: Some((Decision::Approved, person.by.clone(), now)),
-        ..request
+        ..request.clone()
     });
+    if request.act == Act::Delete {
+        super::erase_personal_data(state, &request.participant, Some(&request.account));
+    }
     let carry = state.header.line.carry();
     let mut effect = Effect::done(Answer::Changed { carry }, event);
     effect.events.push(done.by(&person.by));

@@ -14,12 +14,14 @@ mod basis;
 mod batch;
 mod carry_out;
 mod decide;
+mod erase;
 mod limit;
 
 pub(crate) use basis::outdate_grants;
 pub use batch::{BATCH_MAX, NewAddress, NewChange, NewGrant, batch_refusals, batch_step_up};
 pub(crate) use decide::apply;
 pub use decide::approval_refusal;
+pub(crate) use erase::erase_personal_data;
 pub(crate) use limit::approves_removal;
 
 use imbl::OrdSet;

@@ -3,6 +3,7 @@
 pub(crate) mod account_life;
 pub(crate) mod batch_requests;
 pub(crate) mod change_request;
+pub(crate) mod erasure;
 pub(crate) mod granting_access;
 pub(crate) mod import;
 pub(crate) mod notice;
