@@ -2,7 +2,7 @@
 //! a session.
 //!
 //! A grant names the script, a session and the hash of its settings, the operations, a time window
-//! and a number of uses. A standing grant names no session. It allows only switchovers, backups or shadow
+//! and a number of uses. A standing grant names no session. It allows only switchovers, backups, archives or shadow
 //! drills (in which a branch runs while the primary keeps serving). No grant can cover promotion,
 //! policy, keys, real accounts or approvals.
 
@@ -37,7 +37,7 @@ use crate::topology::cluster::may_set;
 
 /// Maximum length of a grant's time window: 31 days.
 pub const WINDOW_MS_MAX: u64 = 31 * 24 * 3_600_000;
-/// A grant's time window may last a year if it allows only backups, or only shadow drills in which
+/// A grant's time window may last a year if it allows only backups or archives, or only shadow drills in which
 /// only canaries log in.
 pub const SHADOW_WINDOW_MS_MAX: u64 = 366 * 24 * 3_600_000;
 /// Maximum number of participants in a grant.
@@ -72,6 +72,8 @@ pub enum ScriptOperation {
     Shadow,
     /// Taking backups, and having a node verify them. These do not count towards the `runs` limit.
     Backup,
+    /// Archiving expired audit records, which the nodes then delete. It uses no runs either.
+    Archive,
 }
 
 impl ScriptOperation {
@@ -87,6 +89,7 @@ impl ScriptOperation {
             Self::Canary => "canary",
             Self::Shadow => "shadow",
             Self::Backup => "backup",
+            Self::Archive => "archive",
         }
     }
 }
@@ -155,12 +158,13 @@ impl Terms {
         self.deeds.contains(&ScriptOperation::Shadow)
     }
 
-    fn is_backup(&self) -> bool {
+    fn is_housekeeping(&self) -> bool {
         self.deeds.contains(&ScriptOperation::Backup)
+            || self.deeds.contains(&ScriptOperation::Archive)
     }
 
     fn is_unlimited(&self) -> bool {
-        self.is_shadow() || self.is_backup()
+        self.is_shadow() || self.is_housekeeping()
     }
 
     pub(crate) fn needs_rules_v5(&self) -> bool {
@@ -172,8 +176,8 @@ impl Terms {
             let mut deeds = self.deeds.iter();
             deeds.all(|deed| [main, ScriptOperation::Canary].contains(deed))
         };
-        if self.is_backup() && !(self.is_standing() && self.deeds.len() == 1) {
-            Some("a grant for backups names no session, and no other act")
+        if self.is_housekeeping() && !(self.is_standing() && self.deeds.len() == 1) {
+            Some("a grant for backups or archives names no session, and no other act")
         } else if self.is_shadow() && !(self.is_standing() && only(ScriptOperation::Shadow)) {
             Some("a grant for shadow drills names no session, and no other act than canary")
         } else if self.is_standing() && !self.is_unlimited() && !only(ScriptOperation::SwitchOver) {
@@ -295,7 +299,7 @@ impl Command {
                     terms.deeds.contains(&ScriptOperation::Canary),
                     V3,
                 ));
-                let rules = rules.max(needed_if(terms.is_backup(), V6));
+                let rules = rules.max(needed_if(terms.is_housekeeping(), V6));
                 declare("GrantScript", Kind::ScriptGrantApproved, rules, Nothing).plain()
             }
             Self::Withdraw { grant, .. } => declare(

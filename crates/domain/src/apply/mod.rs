@@ -161,6 +161,7 @@ pub fn apply(state: &mut State, line: &LineId, at: LogId, envelope: &Envelope) -
     let effect = if jumps {
         Effect::rejected(Rejection::ClockJump, Event::new(descriptor.kind))
     } else {
+        audit::retention::note_clock(state, now);
         state.header.clock = now;
         // Request ids up to `requests_from` are refused, because their deduplication records may be
         // gone. Never lower it, even if `request_life_ms` grows, or a retry could run twice.

@@ -281,6 +281,14 @@ pub enum Kind {
     ParticipantRecovered,
     /// A deleted account was recovered from a backup.
     AccountRecovered,
+    /// Operators set the retention period of audit records.
+    RetentionSet,
+    /// An operator placed a legal hold, which stops the deletion of audit records.
+    LegalHoldPlaced,
+    /// Operators lifted the legal hold.
+    LegalHoldLifted,
+    /// A node verified an archive, whose records all nodes may now delete.
+    AuditArchived,
 }
 
 impl fmt::Display for Kind {
@@ -417,6 +425,10 @@ impl Kind {
             | Self::BackupVerified
             | Self::BackupRecoveryBegun
             | Self::Restored
+            | Self::RetentionSet
+            | Self::LegalHoldPlaced
+            | Self::LegalHoldLifted
+            | Self::AuditArchived
             | Self::ApplicationRegistered
             | Self::ClientRetired
             | Self::SigningKeyAdded

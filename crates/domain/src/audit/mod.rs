@@ -4,6 +4,7 @@
 pub(crate) mod disruption;
 mod facts;
 mod kind;
+pub mod retention;
 
 use std::net::IpAddr;
 

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
+use crate::audit::retention::Retention;
 use crate::audit::{Event, Kind};
 use crate::auth::factor::Channel;
 use crate::auth::login::Unknown;
@@ -61,6 +62,7 @@ impl ClockRepair {
         state.requests.drop_beyond(&state.header, horizon);
         state.used_steps = crate::primitives::table::Expiring::default();
         line::end_with_floor(state, self.to);
+        Retention::update(state, |retention| retention.repair_clock(self.to));
         self.repair_accounts(state, ahead_ms);
         self.repair_unknown_ids(state, ahead_ms);
         if state.header.line == LineId::Main {

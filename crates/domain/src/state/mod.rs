@@ -124,6 +124,9 @@ pub struct Header {
     /// When the newest backup that a node has verified was taken.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verified_backup: Option<UnixMs>,
+    /// The retention of audit records. Read it with `Retention::from_state`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retention: Option<Arc<audit::retention::Retention>>,
     /// Set if tokens stayed valid across the last promotion.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kept_tokens: Option<KeptTokens>,
@@ -275,6 +278,7 @@ impl State {
                 reinstatement_paused: None,
                 last_backup: None,
                 verified_backup: None,
+                retention: None,
                 kept_tokens: None,
                 first_cluster: None,
                 recovery_generation: 0,

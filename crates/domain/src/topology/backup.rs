@@ -12,6 +12,7 @@ use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::request::Requests;
 use crate::apply::{Context, Effect, rules};
+use crate::audit::retention::Retention;
 use crate::audit::{self, Event, Kind};
 use crate::line::{self, LineId, LogId};
 use crate::primitives::digest::Digest;
@@ -134,6 +135,7 @@ pub fn base(backup: &State) -> State {
     base.header.witness = None;
     // So does a backup.
     (base.header.last_backup, base.header.verified_backup) = (None, None);
+    Retention::update(&mut base, Retention::start_new_trail);
     base
 }
 
@@ -152,6 +154,8 @@ pub(crate) fn record_backup(
     }
     if state.has_rules(rules::V6) {
         state.header.last_backup = Some(context.now);
+        let sequence = state.header.audit.sequence;
+        Retention::update(state, |retention| retention.add_backup(id, sequence));
     }
     Effect::done(Answer::Nothing, event)
 }
@@ -170,6 +174,7 @@ pub(crate) fn record_verified(
     if let Err(rejection) = authorise(state, context.actor, context.now) {
         return Effect::rejected(rejection, event);
     }
+    Retention::update(state, |retention| retention.mark_verified(id));
     // A time ahead of the clock dates from before a clock repair.
     let times = state.header.verified_backup.into_iter().chain([taken_at]);
     state.header.verified_backup = times.filter(|at| *at <= context.now).max();

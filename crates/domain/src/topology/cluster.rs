@@ -15,7 +15,7 @@ use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::rules;
 use crate::apply::rules::{V1, V2, V6};
 use crate::apply::{Context, Effect};
-use crate::audit::{Event, Facts, Kind};
+use crate::audit::{Event, Facts, Kind, retention};
 use crate::auth::authenticator::{allow_list, passkey};
 use crate::auth::institution;
 use crate::auth::portal::Portal;
@@ -287,6 +287,8 @@ pub enum Command {
     },
     /// One part of an approved recovery. Sent by the node that has read the backup.
     Recover(Box<recovery::Batch>),
+    /// Changes the retention of audit records, or prunes them.
+    Retention(retention::Command),
 }
 
 impl Command {
@@ -306,6 +308,7 @@ impl Command {
             Self::Recover(batch) => {
                 declare("Recover", Kind::AccountRecovered, V6, Nothing).encrypted(batch.secrets())
             }
+            Self::Retention(command) => command.descriptor(),
             Self::RaiseRules { .. } => {
                 declare("RaiseRules", Kind::RulesRaised, V1, Nothing).plain()
             }
@@ -328,6 +331,7 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
             recovery::approve(state, context, terms, reason)
         }
         Command::Recover(batch) => batch.apply(state, context),
+        Command::Retention(command) => command.apply(state, context),
         Command::RaiseRules { to } => raise_rules(state, context, *to),
         Command::RepairClock(repair) => repair.apply(state, context),
     }

@@ -32,7 +32,7 @@ const NEEDS_CHANGE_REQUEST: [Kind; 8] = [
 const OPERATORS_MIN: usize = 2;
 
 /// An operation that operators have approved.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 struct ApprovedOperation {
     name: String,
     /// Each approver, and the expiry of their approval.
@@ -40,7 +40,7 @@ struct ApprovedOperation {
 }
 
 /// The approvals, grants and change requests found in the trail so far.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct TwoPersonVerifier {
     approved_operations: BTreeMap<Digest, ApprovedOperation>,
     granted: BTreeSet<Digest>,

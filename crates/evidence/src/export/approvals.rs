@@ -20,7 +20,7 @@ use credential::approval;
 use credential::pki::certificate::{self, Holder};
 
 /// Verifies the approvals in a trail, row by row.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct ApprovalVerifier {
     /// The key that each operator signs with.
     keys: BTreeMap<String, KeyPin>,

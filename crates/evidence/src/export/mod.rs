@@ -63,6 +63,14 @@ pub enum Fault {
         /// The check that failed.
         why: &'static str,
     },
+    /// The files of a joined trail leave out these rows.
+    #[error("an archive is missing: no file has records {first} to {last}")]
+    Missing {
+        /// The first missing row.
+        first: u64,
+        /// The last missing row.
+        last: u64,
+    },
     /// The file is truncated.
     #[error("the trail is truncated after {rows} rows: {why}")]
     CutShort {
@@ -104,7 +112,7 @@ pub enum Record {
 }
 
 /// An incremental parser that splits an export into records.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct Reader {
     pending: Vec<u8>,
     begun: bool,
@@ -199,12 +207,16 @@ impl Reader {
 
 /// Verifies an export incrementally: the hash chain, operators' approvals, the witness's records and
 /// checkpoints.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct ExportVerifier {
     reader: Reader,
     keys: Vec<PublicKey>,
     trail: Option<Trail>,
     first: Option<u64>,
+    /// The first row of the file that is being read.
+    first_in_file: Option<u64>,
+    /// Whether the files must add up to the cluster's whole trail.
+    is_joined: bool,
     restored: bool,
     /// The epochs that checkpoints have named, in order.
     epochs: Vec<u64>,
@@ -218,7 +230,7 @@ pub struct ExportVerifier {
     witness: WitnessVerifier,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct LastRow {
     head: Head,
     log: LogId,
@@ -295,6 +307,30 @@ impl ExportVerifier {
         }
     }
 
+    /// Like `trusting`, for a main line's archives followed by an export. Together they must hold
+    /// every row since the cluster began. Call `next_file` after each archive.
+    #[must_use]
+    pub fn joining(keys: &[PublicKey]) -> Self {
+        Self {
+            is_joined: true,
+            ..Self::trusting(keys)
+        }
+    }
+
+    /// Ends one file. The operators' keys, the witness and the grants carry over to the next.
+    ///
+    /// # Errors
+    /// `CutShort` if the file is truncated.
+    pub fn next_file(&mut self) -> Result<(), Fault> {
+        self.check_complete()?;
+        (self.reader, self.first_in_file, self.ended_at) = (Reader::default(), None, None);
+        Ok(())
+    }
+
+    fn spans_epochs(&self) -> bool {
+        self.is_joined || self.reader.spans_epochs
+    }
+
     /// Verifies the next chunk of the file. Records may span chunks.
     ///
     /// # Errors
@@ -304,7 +340,10 @@ impl ExportVerifier {
     }
 
     /// Like `take`, and returns the verified records.
-    fn take_records(&mut self, part: &[u8]) -> Result<Vec<Record>, Fault> {
+    ///
+    /// # Errors
+    /// As `take`.
+    pub fn take_records(&mut self, part: &[u8]) -> Result<Vec<Record>, Fault> {
         let records = self.reader.take(part)?;
         for record in &records {
             match record {
@@ -331,11 +370,22 @@ impl ExportVerifier {
         if self.ended_at.is_some() {
             return wrong("it was added after the final checkpoint");
         }
+        if self.first_in_file.is_none() {
+            self.first_in_file = Some(row.sequence);
+            let first = self.last.as_ref().map_or(0, |last| last.head.sequence);
+            let is_origin = self.last.is_none() && row.kind == Kind::Restored;
+            if self.is_joined && first < row.sequence && !is_origin {
+                return Err(Fault::Missing {
+                    first,
+                    last: row.sequence - 1,
+                });
+            }
+        }
         match &self.last {
             Some(last) if !row.follows(&last.head) => {
                 return wrong("its hash does not link to the previous row: the chain is broken");
             }
-            Some(last) if row.log < last.log && !(self.reader.spans_epochs && last.signed) => {
+            Some(last) if row.log < last.log && !(self.spans_epochs() && last.signed) => {
                 return wrong("its log entry is older than the previous row's");
             }
             Some(last)
@@ -403,7 +453,7 @@ impl ExportVerifier {
         }
         match seen.claim {
             Claim::End => {}
-            Claim::Export { first } if first == self.first.unwrap_or_default() => {
+            Claim::Export { first } if first == self.first_in_file.unwrap_or_default() => {
                 self.ended_at = Some(seen.at);
             }
             Claim::Export { .. } => {
@@ -423,16 +473,12 @@ impl ExportVerifier {
 
     fn is_later_epoch(&self, before: &Trail, now: &Trail) -> bool {
         let epochs = main_epoch(before).zip(main_epoch(now));
-        self.reader.spans_epochs
+        self.spans_epochs()
             && before.cluster() == now.cluster()
             && epochs.is_some_and(|(before, now)| before < now)
     }
 
-    /// Finishes verification and returns the summary.
-    ///
-    /// # Errors
-    /// `CutShort` if the file is truncated.
-    pub fn end(self) -> Result<ExportSummary, Fault> {
+    fn check_complete(&self) -> Result<(), Fault> {
         let cut = |why| {
             Err(Fault::CutShort {
                 rows: self.rows,
@@ -445,6 +491,15 @@ impl ExportVerifier {
         if self.ended_at.is_none() {
             return cut("the final checkpoint is missing");
         }
+        Ok(())
+    }
+
+    /// Finishes verification and returns the summary.
+    ///
+    /// # Errors
+    /// `CutShort` if the file is truncated.
+    pub fn end(self) -> Result<ExportSummary, Fault> {
+        self.check_complete()?;
         Ok(ExportSummary {
             trail: self.trail,
             rows: self.rows,

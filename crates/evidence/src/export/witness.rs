@@ -26,7 +26,7 @@ pub struct WitnessSummary {
 }
 
 /// The witness in force.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct CurrentWitness {
     key: WitnessKey,
     /// `None` if they precede the export.
@@ -48,7 +48,7 @@ impl CurrentWitness {
 }
 
 /// Follows the witness through a trail, row by row.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct WitnessVerifier {
     current: Option<CurrentWitness>,
     /// Whether the export has shown if there is a witness.

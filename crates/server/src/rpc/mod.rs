@@ -68,6 +68,7 @@ pub(crate) fn handlers(listener: Listener) -> Vec<Handler> {
             auth::canary::handlers,
             operator::revocation_list::handlers,
             admin::account::emergency::handlers,
+            audit::retention::handlers,
             audit::handlers,
         ],
         Listener::Peer => &[],

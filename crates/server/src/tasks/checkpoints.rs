@@ -12,6 +12,8 @@ use std::time::{Duration, Instant};
 use consensus::Line;
 use consensus::storage::layout;
 use credential::keys::checkpoint::{Checkpoint, CheckpointBody, Claim, Trail};
+use domain::LineRef;
+use domain::audit::retention::{self, Retention};
 use domain::audit::{Head, Row};
 use evidence::export::{self, Reader, Record};
 
@@ -108,6 +110,51 @@ fn add(folder: &Path, length: u64, checkpoint: &Checkpoint) -> io::Result<u64> {
     Ok(length + u64::try_from(bytes.len()).unwrap_or(u64::MAX))
 }
 
+/// Removes the checkpoints before `floor`, whose records are archived.
+fn trim(folder: &Path, floor: u64) -> io::Result<()> {
+    let (path, mut is_due) = (layout::checkpoints(folder), false);
+    visit(folder, |checkpoint| {
+        is_due |= checkpoint.seen.head.sequence < floor
+    })?;
+    if !is_due {
+        return Ok(());
+    }
+    let unfinished = path.with_extension("unfinished");
+    let mut file = io::BufWriter::new(File::create(&unfinished)?);
+    let mut written = file.write_all(export::BEGINNING);
+    visit(folder, |checkpoint| {
+        if written.is_ok() && checkpoint.seen.head.sequence >= floor {
+            written = file.write_all(&export::checkpoint(&checkpoint));
+        }
+    })?;
+    written?;
+    file.into_inner()?.sync_all()?;
+    layout::rename(&unfinished, &path)
+}
+
+/// Trims each epoch's checkpoints, under this node's present and former ids.
+async fn trim_archived(edge: &Edge, archived: BTreeMap<u64, Head>) -> io::Result<()> {
+    let (data, main) = (
+        edge.node().data().to_owned(),
+        edge.node().main().reference(),
+    );
+    let trimmed = tokio::task::spawn_blocking(move || {
+        let former = layout::former_node_ids(&data)?.into_iter();
+        let former = former.map(|id| layout::former_audit(&data, id));
+        for root in std::iter::once(layout::audit_root(&data)).chain(former) {
+            for (&epoch, end) in &archived {
+                let name = layout::line_name(&LineRef {
+                    epoch,
+                    ..main.clone()
+                });
+                trim(&root.join(name), end.sequence)?;
+            }
+        }
+        Ok(())
+    });
+    trimmed.await.map_err(io::Error::other)?
+}
+
 /// The cached state of a trail's checkpoint file.
 struct CheckpointFile {
     length: u64,
@@ -132,9 +179,18 @@ impl CheckpointFile {
 
 /// Signs checkpoints as they become due, until the node stops.
 pub(crate) async fn run(edge: Edge) {
-    let mut files = BTreeMap::new();
+    let (mut files, mut trimmed) = (BTreeMap::new(), None);
     loop {
-        let node = edge.node();
+        let (node, state) = (edge.node(), edge.node().main().state());
+        let current = Retention::from_state(&state);
+        if current.floor() != trimmed && current.hold.is_none() {
+            trimmed = current.floor();
+            // Trimming changes the files' lengths.
+            files.clear();
+            if let Err(error) = trim_archived(&edge, current.archived.clone()).await {
+                tracing::warn!(%error, "cannot remove the checkpoints of archived audit records");
+            }
+        }
         for line in std::iter::once(node.main()).chain(node.branch()) {
             if let Err(error) = checkpoint_line(&edge, &mut files, &line).await {
                 tracing::warn!(line = %line.reference().line, %error, "cannot sign an audit checkpoint; will retry");
@@ -175,7 +231,9 @@ async fn checkpoint_line(edge: &Edge, files: &mut CheckpointFiles, line: &Line) 
     }
     let head = edge.node().audit().durable_audit(&reference).await;
     let head = head.map_err(io::Error::other)?;
-    if let Some(signed) = files.get(&folder).and_then(|open_file| open_file.signed) {
+    if let Some(signed) = files.get(&folder).and_then(|open_file| open_file.signed)
+        && signed.sequence >= retention::floor_sequence(&line.state())
+    {
         let at = signed.sequence.saturating_sub(1);
         let rows = edge.node().audit().audit_rows(&reference, at, 1).await;
         let rows = rows.map_err(io::Error::other)?;
@@ -334,6 +392,8 @@ mod tests {
         assert_eq!((found, length), (vec![signed(1)], first));
         add(folder.path(), length, &signed(3)).unwrap();
         assert_eq!(load(folder.path()).unwrap().0, [signed(1), signed(3)]);
+        trim(folder.path(), 3).unwrap();
+        assert_eq!(load(folder.path()).unwrap().0, [signed(3)]);
         std::fs::write(&path, b"something else").unwrap();
         assert!(load(folder.path()).is_err());
     }

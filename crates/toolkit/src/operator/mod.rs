@@ -385,6 +385,7 @@ services! {
     account: admin::account_service_client::AccountServiceClient,
     application: operator::application_service_client::ApplicationServiceClient,
     audit: audit::audit_service_client::AuditServiceClient,
+    retention: audit::retention_service_client::RetentionServiceClient,
     backup: operator::backup_service_client::BackupServiceClient,
     calendar: operator::calendar_service_client::CalendarServiceClient,
     canary: operator::canary_service_client::CanaryServiceClient,

@@ -174,6 +174,7 @@ fn message(rpc: &Rpc, fixture: &ReadFixture<'_>) -> ReadCase {
         }
         "audit.v1.AuditService/ListAuditTrails"
         | "audit.v1.AuditService/ListSecondarySessions"
+        | "audit.v1.RetentionService/GetRetention"
         | "auth.v1.AuthService/ListLandingOptions"
         | "auth.v1.AuthenticatorService/GetPasskeyChallenge"
         | "operator.v1.CalendarService/GetCalendar"
@@ -273,13 +274,14 @@ async fn read_rpc_is_audited_exactly_once_if_it_can_return_personal_data_and_oth
     let node = cluster.front()[0].node;
     let table = MethodTable::default();
     let (after_close, now): (Vec<&Rpc>, Vec<&Rpc>) = {
-        // Skip the RPCs that need a lost primary or a promotion. Other tests cover them.
+        // Skip the RPCs that need a lost primary, a promotion or expired records. Other tests cover them.
         let reads = table.rpcs().filter(|rpc| {
             !rpc.writes
                 && ![
                     "/AssessPromotion",
                     "/Promote",
                     "/ReleaseSeals",
+                    "/ExportArchive",
                     "/AssessReinstatement",
                     "/OpenUnplanned",
                 ]

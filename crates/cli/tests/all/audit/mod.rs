@@ -3,6 +3,7 @@
 mod failures;
 mod feed;
 mod harness;
+mod retention;
 mod upkeep;
 
 use std::path::Path;

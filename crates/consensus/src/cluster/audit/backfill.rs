@@ -9,11 +9,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use domain::NodeId;
-use domain::audit::{Head, Row};
+use domain::audit::{Head, Row, retention};
 use tokio::time::Instant;
 
-use super::TrailCatalog;
 use super::transfer::{PAGE, TrailId, TrailSource};
+use super::{TrailCatalog, reclaim};
 use crate::cluster::audit::audit_error;
 use crate::cluster::{Error, Node, blocking};
 use crate::storage::audit::{MainHistory, history};
@@ -29,6 +29,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(60);
 #[derive(PartialEq, Eq)]
 struct PassTrigger {
     epoch: u64,
+    floor: u64,
     sealed: Vec<u64>,
     reachable: Vec<NodeId>,
     has_branch: bool,
@@ -44,6 +45,7 @@ impl PassTrigger {
         let peers = node.peers().other_and_removed_ids();
         (has_begun && main.running().is_ok()).then(|| Self {
             epoch,
+            floor: retention::floor_sequence(&state),
             sealed: sealed.map(|sealed| sealed.log.index).collect(),
             reachable: peers
                 .filter(|peer| node.monitor().is_reachable(*peer))
@@ -53,7 +55,7 @@ impl PassTrigger {
     }
 }
 
-/// Keeps copying the audit records that this node lacks, for as long as the node runs.
+/// Keeps copying the audit records that this node lacks, and deleting those that it no longer needs.
 pub(crate) async fn run(node: Node) {
     let (mut last, mut due, mut pause) = (None, Instant::now(), PAUSE_MIN);
     loop {
@@ -72,6 +74,9 @@ pub(crate) async fn run(node: Node) {
                 tracing::warn!(%error, "audit records are missing at this node; retrying");
             }
             Err(error) => tracing::debug!(%error, "audit records are missing at this node"),
+        }
+        if let Err(error) = reclaim::run(&node).await {
+            tracing::warn!(%error, "cannot delete archived or duplicate audit records; retrying");
         }
         (last, due) = (Some(trigger), Instant::now() + pause);
         pause = (pause * 2).min(PAUSE_MAX);

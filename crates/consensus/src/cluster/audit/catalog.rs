@@ -4,6 +4,7 @@ use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
+use domain::audit::retention::Retention;
 use domain::audit::{Head, Row};
 use domain::schedule::session::Plan;
 use domain::{LineRef, SessionId};
@@ -113,7 +114,9 @@ impl<'n> TrailCatalog<'n> {
     /// `Branch` when the current epoch's trail is damaged.
     #[crate::boxed]
     pub async fn main_history(&self) -> Result<MainHistory, Error> {
-        let (trails, origin, main) = (self.trails(), self.origin(), self.audit.local.main());
+        let (trails, main) = (self.trails(), self.audit.local.main());
+        let floor = Retention::from_state(&main.state()).floor();
+        let origin = floor.unwrap_or_else(|| self.origin());
         let (current, start) = (main.reference(), main.initial_audit_head());
         blocking(move || MainHistory::trace(&trails, origin, current, start).map_err(audit_error))
             .await

@@ -5,6 +5,7 @@
 
 pub(crate) mod backfill;
 mod catalog;
+mod reclaim;
 pub(crate) mod transfer;
 
 pub use catalog::{SealedTrail, StoredTrail, TrailCatalog};

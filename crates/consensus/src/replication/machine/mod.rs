@@ -165,6 +165,9 @@ impl Machine {
     }
 
     fn publish(&self) {
+        if let Some(floor) = audit::retention::Retention::from_state(&self.state).floor() {
+            self.shared.trail.set_floor(floor);
+        }
         *write_lock(&self.shared.state) = Arc::new(self.state.clone());
         self.shared.applied.send_replace(self.last);
     }

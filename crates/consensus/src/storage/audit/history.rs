@@ -27,8 +27,8 @@ pub struct EpochSpan {
 /// The part of the main line's history that this node stores.
 #[derive(Debug, Clone)]
 pub struct MainHistory {
-    /// The position in the hash chain just before the cluster's first row. It is past row 0 only in
-    /// a cluster that was restored from a backup.
+    /// The position in the hash chain just before the first row that nodes must store. It is past
+    /// row 0 after a restore from a backup, and once rows are archived.
     pub origin: Head,
     /// Earlier epochs, oldest first. They form one chain that ends at `current_start`.
     pub earlier: Vec<EpochSpan>,
@@ -77,7 +77,7 @@ impl MainHistory {
         if let Some(start) = trail.run_leading_to(&end)? {
             let span = EpochSpan {
                 line,
-                start,
+                start: self.not_before_origin(start),
                 end,
                 trail,
             };
@@ -106,7 +106,12 @@ impl MainHistory {
     #[must_use]
     pub fn start(&self) -> Head {
         let oldest = self.earlier.first();
-        oldest.map_or(self.current_start, |span| span.start)
+        self.not_before_origin(oldest.map_or(self.current_start, |span| span.start))
+    }
+
+    /// Hides archived rows that are still stored, so that all nodes return the same history.
+    fn not_before_origin(&self, start: Head) -> Head {
+        std::cmp::max_by_key(self.origin, start, |head| head.sequence)
     }
 
     /// The rows of earlier epochs that this node lacks.
@@ -126,7 +131,11 @@ impl MainHistory {
     pub fn stored_count(&self) -> u64 {
         let earlier = self.earlier.iter().map(|span| (span.start, span.end));
         let runs = earlier.chain(self.trail.runs());
-        runs.map(|(start, end)| end.sequence - start.sequence).sum()
+        runs.map(|(start, end)| {
+            end.sequence
+                .saturating_sub(self.not_before_origin(start).sequence)
+        })
+        .sum()
     }
 
     /// The sequence number at which `epoch` ends in the history. If this node does not store that
@@ -152,7 +161,10 @@ impl MainHistory {
         let mut found = Candidates::default();
         let earlier = self.earlier.iter();
         let earlier = earlier.map(|span| (&span.trail, span.start.sequence..span.end.sequence));
-        let current = (&self.trail, self.current_start.sequence..u64::MAX);
+        let current = (
+            &self.trail,
+            self.not_before_origin(self.current_start).sequence..u64::MAX,
+        );
         let mut epochs: Vec<_> = earlier.chain([current]).collect();
         if selector.newest_first {
             epochs.reverse();

@@ -49,6 +49,7 @@ impl Trail {
         }
         let before = inner.segments.range(..end).next_back();
         let joined = before.map_or(inner.origin, |(_, segment)| segment.head);
+        let joined = std::cmp::max_by_key(inner.floor, joined, |head| head.sequence);
         if first.sequence == gap.start && !first.follows(&joined) {
             return Err(mismatch("the hash chain diverges before it"));
         }

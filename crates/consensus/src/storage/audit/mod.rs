@@ -1,4 +1,4 @@
-//! A line's audit trail: a hash chain of rows in append-only segment files. It is never deleted.
+//! A line's audit trail: a hash chain of rows in append-only segment files.
 //!
 //! `apply` produces the rows, also during a log replay; stored rows are not written twice. The
 //! line's state records the end of the chain, called its head. Installing a snapshot can leave a
@@ -12,6 +12,7 @@ mod backlog;
 pub(crate) mod history;
 mod import;
 mod index;
+pub(crate) mod prune;
 mod registry;
 mod search;
 mod segment;
@@ -151,6 +152,8 @@ struct TrailState {
     /// The position in the hash chain just before the first row. For a branch, that is its
     /// boundary.
     origin: Head,
+    /// The end of the archived rows. Earlier rows need not be stored.
+    floor: Head,
     /// The end of the hash chain, as recorded in the line's state. The next row must continue from
     /// it.
     next: Head,
@@ -215,6 +218,7 @@ impl Trail {
                 synced: segments.last_key_value().map_or(0, |(first, _)| *first),
                 segments,
                 origin: Head::default(),
+                floor: Head::default(),
                 next,
                 open: None,
             }),
@@ -312,6 +316,11 @@ impl Trail {
             inner.next = origin;
         }
         Ok(())
+    }
+
+    /// Notes that the rows before `floor` are archived, so that their absence is no gap.
+    pub(crate) fn set_floor(&self, floor: Head) {
+        self.inner().floor = floor;
     }
 
     /// Moves the end of the hash chain to `head` after a snapshot was installed. The skipped rows
@@ -540,12 +549,12 @@ fn resync(segment: &Path) -> io::Result<()> {
 impl TrailState {
     fn gaps(&self) -> Vec<Range<u64>> {
         let mut gaps = Vec::new();
-        let mut at = self.origin.sequence;
+        let mut at = self.origin.sequence.max(self.floor.sequence);
         for segment in self.segments.values() {
             if segment.first > at {
                 gaps.push(at..segment.first);
             }
-            at = segment.head.sequence;
+            at = at.max(segment.head.sequence);
         }
         if self.next.sequence > at {
             gaps.push(at..self.next.sequence);

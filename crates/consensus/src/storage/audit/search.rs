@@ -56,6 +56,10 @@ impl Bookmarks {
         })
     }
 
+    pub(super) fn clear(&self) {
+        lock(&self.0).clear();
+    }
+
     fn insert(&self, sequence: u64, offset: u64) {
         let mut known = lock(&self.0);
         known.insert(sequence, offset);

@@ -96,7 +96,7 @@ impl Upkeep {
     }
 
     async fn verify(&mut self, trail: &Trail, first: u64) {
-        let segment = trail.segment_from(first);
+        let segment = trail.inner().segments.get(&first).cloned();
         let Some(segment) = segment.filter(|_| trail.damage().is_none()) else {
             return;
         };
@@ -142,6 +142,7 @@ impl Upkeep {
         let indexed_before = self.report.indexed;
         for trail in self.trails.intact() {
             if trail.0.index.is_some() {
+                self.unindex_pruned(&trail).await?;
                 for first in trail.0.unindexed.list() {
                     self.index_segment(&trail, first).await?;
                 }
@@ -154,8 +155,20 @@ impl Upkeep {
         Ok(())
     }
 
+    async fn unindex_pruned(&self, trail: &Trail) -> Result<(), IndexError> {
+        let floor = trail.inner().floor.sequence;
+        let first = trail
+            .segment_from(0)
+            .map_or(floor, |oldest| oldest.first.min(floor));
+        if first == 0 {
+            return Ok(());
+        }
+        let (index, line) = (self.trails.index(), trail.0.line.clone());
+        index_step(move || index.remove_before(&line, first)).await
+    }
+
     async fn index_segment(&mut self, trail: &Trail, first: u64) -> Result<(), IndexError> {
-        let segment = trail.segment_from(first);
+        let segment = trail.inner().segments.get(&first).cloned();
         let Some(segment) = segment.filter(|_| trail.damage().is_none()) else {
             return Ok(());
         };

@@ -17,7 +17,7 @@ use crate::apply::Context;
 use crate::apply::envelope::{Actor, Command};
 use crate::apply::outcome::Rejection;
 use crate::apply::rules;
-use crate::audit::{Kind, Row};
+use crate::audit::{Kind, Row, retention};
 use crate::auth::migration;
 use crate::directory::account::{self, import};
 use crate::directory::change_request;
@@ -124,6 +124,8 @@ pub enum Act {
     Waiver(Box<removal::Waiver>),
     /// Recovers a deleted participant or account from a backup.
     Recovery(Box<recovery::Terms>),
+    /// Sets the retention of audit records, or lifts a legal hold.
+    Retention(retention::Change),
 }
 
 impl Act {
@@ -154,6 +156,7 @@ impl Act {
             Self::Witness(change) => change.name(),
             Self::Waiver(_) => "holds.waive",
             Self::Recovery(_) => "backup.recover",
+            Self::Retention(change) => change.name(),
         }
     }
 
@@ -195,6 +198,7 @@ impl Act {
             Self::Witness(change) => change.arguments(),
             Self::Waiver(waiver) => waiver.arguments(),
             Self::Recovery(terms) => terms.arguments(),
+            Self::Retention(change) => change.arguments(),
             Self::Application(settings, new_secret) => {
                 let mut arguments = settings.arguments();
                 arguments.push(("new secret", new_secret.to_string()));
@@ -288,6 +292,10 @@ impl Act {
             Command::Cluster(cluster::Command::ApproveRecovery { terms, .. }) => {
                 Some(Self::Recovery(terms.clone()))
             }
+            Command::Cluster(cluster::Command::Retention(retention::Command::Approve(
+                change,
+                _,
+            ))) => Some(Self::Retention(*change)),
             Command::Signed(signed) => Self::from_command(state, &signed.command),
             Command::Cluster(_)
             | Command::Session(_)
@@ -349,7 +357,9 @@ pub fn is_recorded_as(kind: Kind, act: &str) -> Option<bool> {
 
 /// For each kind of audit record that reports an executed operation, the names of the approvals
 /// that can authorise it (S34).
-const EXECUTED_AS: [(Kind, &[&str]); 19] = [
+const EXECUTED_AS: [(Kind, &[&str]); 21] = [
+    (Kind::RetentionSet, &["retention.set"]),
+    (Kind::LegalHoldLifted, &["retention.lift-hold"]),
     (Kind::BackupRecoveryBegun, &["backup.recover"]),
     (Kind::RemovalsWaived, &["holds.waive"]),
     (Kind::ApplicationRegistered, &["application.register"]),

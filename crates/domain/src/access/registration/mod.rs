@@ -27,7 +27,7 @@ use crate::apply::envelope::{Actor, Command as AnyCommand};
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::rules::{V1, V5, needed_if};
 use crate::apply::{Context, Effect};
-use crate::audit::{Event, Facts, Kind};
+use crate::audit::{Event, Facts, Kind, retention};
 use crate::auth::portal::Portal;
 use crate::directory::account::{By, review};
 use crate::primitives::id::{BackEndId, FrontEndId, OperatorId, ScriptId};
@@ -389,7 +389,9 @@ fn is_grantable(command: &AnyCommand) -> bool {
         },
         AnyCommand::Script(command) => command.is_run(),
         AnyCommand::Cluster(
-            cluster::Command::BackUp { .. } | cluster::Command::BackupVerified { .. },
+            cluster::Command::BackUp { .. }
+            | cluster::Command::BackupVerified { .. }
+            | cluster::Command::Retention(retention::Command::Prune(_)),
         ) => true,
         AnyCommand::Centre(command) => match command {
             centre::Command::SwitchStart { .. } => true,

@@ -16,7 +16,7 @@ use domain::{Command, NodeId, Rejection, SessionId};
 
 const CARD: LandingOption = LandingOption::SmartcardOnlineAndReports;
 
-fn promoted(world: &mut World) {
+pub(crate) fn promoted(world: &mut World) {
     let certificate = signed_order(world, terms(world), &["ann", "ben"]);
     world.done(&node(), begin(certificate));
 }

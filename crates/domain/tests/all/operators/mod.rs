@@ -5,5 +5,6 @@ pub(crate) mod grant;
 pub(crate) mod keys;
 pub(crate) mod node_keys;
 pub(crate) mod policy;
+pub(crate) mod retention;
 pub(crate) mod script;
 pub(crate) mod standing_grant;

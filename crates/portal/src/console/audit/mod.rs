@@ -145,7 +145,7 @@ async fn read_events(
             newest_first: true,
         };
         let bad_id = |field| Ok(Err(FilterErrors(vec![(field, l.bad_user_id)])));
-        let page = match v.call_as(&login.token, request).await {
+        let mut page = match v.call_as(&login.token, request).await {
             Ok(page) => page,
             Err(failure) if failure.is("MALFORMED_FILTER_ACCOUNT") => return bad_id("user"),
             Err(failure) if failure.is("MALFORMED_FILTER_BY") => return bad_id("by"),
@@ -156,6 +156,14 @@ async fn read_events(
             }
             Err(failure) => return Err(failure),
         };
+        // A list without dates covers the retention period.
+        if let Some(coverage) = &mut page.coverage
+            && filter.from_time.or(filter.until_time).is_none()
+        {
+            coverage
+                .gaps
+                .retain(|gap| gap.kind() != AuditGapKind::Archived);
+        }
         events.incomplete |= has_gaps(page.coverage.as_ref());
         events.found.extend(page.events);
         events.older = page.next_page_token;

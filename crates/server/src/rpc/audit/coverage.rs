@@ -6,7 +6,9 @@ use std::ops::Range;
 use consensus::cluster::audit::{SealedTrail, StoredTrail, TrailCatalog};
 use consensus::storage::audit::MainHistory;
 use consensus::storage::layout;
+use domain::UnixMs;
 use domain::audit::Kind;
+use domain::audit::retention::{self, Retention};
 use proto::audit::v1::{self as wire, AuditGap, AuditGapKind};
 
 use super::{Source, operators_only, unavailable};
@@ -25,6 +27,32 @@ pub(super) fn gap(line: &str, kind: AuditGapKind, rows: Range<u64>, cause: &str)
         first_sequence: rows.start,
         end_sequence: Some(rows.end),
         description: format!("records {} to {last} of {line} {cause}", rows.start),
+    }
+}
+
+pub(super) fn archived_gap(rows: Range<u64>) -> AuditGap {
+    gap(MAIN, AuditGapKind::Archived, rows, "are archived")
+}
+
+/// The number of the main line's first record after the archives.
+pub(super) fn floor(edge: &Edge) -> u64 {
+    retention::floor_sequence(&edge.node().main().state())
+}
+
+/// Fails if the floor has risen above `sequence`, because a read may then have skipped records.
+pub(super) fn check_not_archived(edge: &Edge, sequence: u64) -> Result<(), Refusal> {
+    match floor(edge) > sequence {
+        true => Err(unavailable(
+            "records were archived during this call; repeat it",
+        )),
+        false => Ok(()),
+    }
+}
+
+/// Removes the archived records from the gaps of a search that starts after them.
+pub(super) fn omit_older_archives(edge: &Edge, gaps: &mut Vec<AuditGap>, from: Option<UnixMs>) {
+    if from > Retention::from_state(&edge.node().main().state()).archived_until {
+        gaps.retain(|gap| gap.kind() != AuditGapKind::Archived);
     }
 }
 
@@ -60,14 +88,17 @@ fn missing(
 /// Returns the ranges of the main line's audit events that this node cannot return, in order.
 pub(super) fn main_gaps(edge: &Edge, history: &MainHistory) -> Vec<AuditGap> {
     let node = edge.node();
-    let mut gaps = Vec::new();
+    let (mut gaps, mut origin) = (Vec::new(), 0);
     if let Some(restored) = &node.founding().restored {
         let cause = format!(
             "are in cluster {}, whose backup this cluster was restored from",
             restored.backup.cluster
         );
-        let rows = 0..history.origin.sequence;
-        gaps.push(gap(MAIN, AuditGapKind::BeforeRestore, rows, &cause));
+        origin = restored.backup.audit.sequence;
+        gaps.push(gap(MAIN, AuditGapKind::BeforeRestore, 0..origin, &cause));
+    }
+    if origin < history.origin.sequence {
+        gaps.push(archived_gap(origin..history.origin.sequence));
     }
     let prefix = history.missing_prefix().into_iter().collect();
     gaps.extend(missing(edge, MAIN, prefix, history.damage.as_deref()));

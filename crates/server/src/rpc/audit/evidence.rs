@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use consensus::cluster::audit::TrailCatalog;
 use domain::access::script::{Grant, ScriptOperation};
+use domain::audit::retention::{self, Retention};
 use domain::audit::{Kind, Row, Verdict};
 use domain::drill::repeats::{RepeatCheck, RepeatFindings};
 use domain::removal::ledger::{self, Cause};
@@ -70,27 +71,31 @@ impl Selection<'_> {
     }
 
     async fn row(&self, sequence: u64) -> Result<Option<Row>, Refusal> {
-        Ok(self.main.page(self.edge, sequence, 1).await?.pop())
+        let row = self.main.page(self.edge, sequence, 1).await?.pop();
+        Ok(row.filter(|_| sequence >= self.floor()))
     }
 
-    /// The sequence number of the main line's first row at or after a time, by binary search.
+    fn floor(&self) -> u64 {
+        retention::floor_sequence(self.state)
+    }
+
+    /// The sequence number of the main line's first row at or after a time. If that row is archived,
+    /// returns the last archived one, so that a range from it has a gap.
     async fn first_at(&self, time: UnixMs) -> Result<u64, Refusal> {
-        let (mut low, mut high) = (0_u64, self.head());
-        while low < high {
-            let middle = low.midpoint(high);
-            match self.row(middle).await?.filter(|row| row.at < time) {
-                Some(row) => low = row.sequence.saturating_add(1).min(high),
-                None => high = middle,
-            }
+        if Some(time) <= Retention::from_state(self.state).archived_until {
+            return Ok(self.floor().saturating_sub(1));
         }
-        Ok(low)
+        self.main
+            .first_at(self.edge, self.floor()..self.head(), time)
+            .await
     }
 
     async fn add(&mut self, range: RowRange, name: &str) -> Result<(), Refusal> {
         let gaps = coverage::gaps(self.edge, &range.source, name).await?;
         let gaps = gaps.into_iter().filter(|gap| {
-            gap.kind() == AuditGapKind::Missing
-                && gap.first_sequence < range.rows.end
+            let is_missing =
+                gap.kind() == AuditGapKind::Missing && gap.first_sequence < range.rows.end;
+            (is_missing || gap.kind() == AuditGapKind::Archived)
                 && gap.end_sequence.is_none_or(|end| end > range.rows.start)
         });
         self.gaps.extend(gaps.map(|gap| gap.description));
@@ -143,7 +148,8 @@ impl Selection<'_> {
         let carries_forward = plan.boundary.is_some() && plan.shadow.is_none();
         let earlier = last_primary_session(self.state, plan.opened_at);
         if let Some(opened) = earlier.filter(|_| carries_forward) {
-            let rows = self.first_at(opened).await?..start;
+            // A session that is always open may have begun before the retention period.
+            let rows = self.first_at(opened).await?.max(self.floor())..start;
             self.add_main(rows, Some(Kind::Initiated)).await?;
         }
         self.add_main(start..end, None).await?;
@@ -162,7 +168,7 @@ impl Selection<'_> {
     /// Searches backwards for a completed promotion or switchover, skipping the latest `skip`.
     async fn find_role_change(&self, skip: u32) -> Result<Row, Refusal> {
         let (mut end, mut found) = (self.head(), 0);
-        while end > 0 {
+        while end > self.floor() {
             let start = end.saturating_sub(u64::from(ROWS_PER_READ));
             let rows = self.main.page(self.edge, start, ROWS_PER_READ).await?;
             for row in rows.into_iter().rev() {
@@ -240,6 +246,11 @@ impl Selection<'_> {
         let state = Box::new(self.state.clone());
         let check = tokio::task::spawn_blocking(move || RepeatCheck::new(&state, &id));
         let mut check = check.await.map_err(Refusal::internal)?;
+        if check.needs_trail() && next < self.floor() {
+            return Err(unavailable(
+                "the records that explain its must-repeat items are archived",
+            ));
+        }
         while check.needs_trail() && next < self.head() {
             let rows = self.main.page(self.edge, next, ROWS_PER_READ).await?;
             let Some(last) = rows.last() else {
@@ -424,6 +435,7 @@ pub(super) async fn export(
     let about = format!("run_digest={run_digest}");
     let export = BundleExport {
         edge: edge.clone(),
+        floor: retention::floor_sequence(&state),
         has_gaps: !facts.gaps.is_empty(),
         writer: Some(BundleWriter::new(&facts)),
         ranges,
@@ -455,6 +467,8 @@ pub(super) async fn export(
 struct BundleExport {
     edge: Edge,
     has_gaps: bool,
+    /// The first record that was not archived when the rows were selected.
+    floor: u64,
     /// The bundle's writer. `None` once the signature has been sent, or after an error.
     writer: Option<BundleWriter>,
     ranges: VecDeque<RowRange>,
@@ -497,6 +511,9 @@ impl BundleExport {
             Err(_) if self.has_gaps && !range.source.is_main() => Vec::new(),
             rows => rows?,
         };
+        if range.source.is_main() {
+            coverage::check_not_archived(&self.edge, self.floor.max(range.rows.start))?;
+        }
         rows.retain(|row| row.sequence < range.rows.end);
         for row in &rows {
             let is_kept =

@@ -1,13 +1,14 @@
 //! Exports an audit trail as a signed file, and signs the current head of a trail's hash chain.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::path::PathBuf;
 
 use consensus::cluster::audit::TrailCatalog;
 use consensus::storage::layout;
 use credential::keys::checkpoint::{Checkpoint, CheckpointBody, Claim, Trail};
-use domain::LineRef;
 use domain::audit::{Head, Row};
+use domain::{LineId, LineRef};
 use evidence::export as form;
 use futures::{StreamExt, stream};
 use proto::audit::v1::{self as wire, AuditGap, AuditGapKind};
@@ -20,7 +21,7 @@ use crate::convert;
 use crate::convert::status::Refusal;
 use crate::edge::Edge;
 use crate::edge::read_log::WatchRecord;
-use crate::edge::request::RpcCall;
+use crate::edge::request::{CallHead, RpcCall};
 use crate::tasks::checkpoints;
 
 /// The number of rows in one streamed message.
@@ -124,8 +125,8 @@ impl Section {
             reason: "LOG_DAMAGED",
             what: error.to_string(),
         })?;
-        // Skip checkpoints that were signed before the epoch's first row.
-        signed.retain(|signed| signed.seen.head != after);
+        // Skip checkpoints that were signed before the section's first row.
+        signed.retain(|signed| signed.seen.head.sequence > after.sequence);
         Ok(Self {
             trail,
             folder,
@@ -141,11 +142,15 @@ impl Section {
         end: Head,
     ) -> Result<Self, Refusal> {
         let mut section = Self::open(edge, Trail::Line(line), start).await?;
-        section.end = end.sequence;
         // This node may have signed rows that the promotion dropped.
-        let signed = &mut section.signed;
-        signed.retain(|signed| signed.seen.head.sequence <= end.sequence);
+        section.end_at(end.sequence);
         Ok(section)
+    }
+
+    fn end_at(&mut self, end: u64) {
+        self.end = end;
+        self.signed
+            .retain(|signed| signed.seen.head.sequence <= end);
     }
 
     async fn rows(&self, edge: &Edge, from: u64) -> Result<Vec<Row>, Refusal> {
@@ -153,6 +158,9 @@ impl Section {
             Trail::Line(line) => page(edge, line, from, ROWS_PER_READ).await?,
             Trail::Reads { .. } => edge.reads().page(from, ROWS_PER_READ).await?,
         };
+        if matches!(&self.trail, Trail::Line(line) if line.line == LineId::Main) {
+            coverage::check_not_archived(edge, from)?;
+        }
         rows.retain(|row| row.sequence < self.end);
         Ok(rows)
     }
@@ -172,7 +180,7 @@ impl ExportPlan {
         let name = &call.body.line;
         let source = Source::resolve_name(edge, name)?;
         if source.is_main() {
-            return Self::main_line(edge, call).await;
+            return Self::main_line(edge, call, call.body.all_epochs).await;
         }
         let trail = signed_trail(edge, name)?;
         let mut section = Section::open(edge, trail, Head::default()).await?;
@@ -193,13 +201,10 @@ impl ExportPlan {
         })
     }
 
-    async fn main_line(
-        edge: &Edge,
-        call: &RpcCall<wire::ExportAuditRequest>,
-    ) -> Result<Self, Refusal> {
+    async fn main_line(edge: &Edge, call: &CallHead, all_epochs: bool) -> Result<Self, Refusal> {
         let history = TrailCatalog::new(edge.node().audit()).main_history().await;
         let mut history = history.map_err(unavailable)?;
-        if !call.body.all_epochs {
+        if !all_epochs {
             history.earlier.clear();
         }
         let mut sections = VecDeque::new();
@@ -217,7 +222,7 @@ impl ExportPlan {
             .min(edge.router().view_main(call).await.records());
         sections.push_back(current);
         let mut gaps = coverage::main_gaps(edge, &history);
-        if !call.body.all_epochs {
+        if !all_epochs {
             let is_missing = |gap: &&mut AuditGap| gap.kind() == AuditGapKind::Missing;
             for gap in gaps.iter_mut().filter(is_missing) {
                 gap.description = "earlier epochs were not requested: set all_epochs".to_owned();
@@ -249,7 +254,39 @@ pub(super) async fn export(
     call: RpcCall<wire::ExportAuditRequest>,
 ) -> Result<ResponseStream<wire::ExportAuditResponse>, Refusal> {
     operators_only(&call)?;
-    let mut plan = ExportPlan::new(edge, &call).await?;
+    let plan = ExportPlan::new(edge, &call).await?;
+    stream_plan(edge, &call, &call.body.line, plan)
+}
+
+/// Streams an export of the main line's oldest rows.
+pub(super) async fn export_oldest(
+    edge: &Edge,
+    call: &CallHead,
+    rows: Range<u64>,
+) -> Result<ResponseStream<wire::ExportAuditResponse>, Refusal> {
+    let mut plan = ExportPlan::main_line(edge, call, true).await?;
+    if plan.start.is_none_or(|start| start.sequence != rows.start) {
+        return Err(unavailable(format!(
+            "this node lacks record {}",
+            rows.start
+        )));
+    }
+    let earlier = plan
+        .sections
+        .partition_point(|section| section.end < rows.end);
+    plan.sections.truncate(earlier + 1);
+    if let Some(last) = plan.sections.get_mut(earlier) {
+        last.end_at(rows.end);
+    }
+    stream_plan(edge, call, "main", plan)
+}
+
+fn stream_plan(
+    edge: &Edge,
+    call: &CallHead,
+    line: &str,
+    mut plan: ExportPlan,
+) -> Result<ResponseStream<wire::ExportAuditResponse>, Refusal> {
     let opening = wire::ExportAuditResponse {
         chunk: match plan.sections.len() {
             1 => form::BEGINNING.to_vec(),
@@ -269,7 +306,7 @@ pub(super) async fn export(
         done: false,
         watch: edge
             .reads()
-            .record_watch(&call, &state, format!("line={}", call.body.line))?,
+            .record_watch(call, &state, format!("line={line}"))?,
         edge: edge.clone(),
     };
     let parts = stream::unfold(export, |mut export| async move {

@@ -44,7 +44,9 @@ pub(super) async fn list(
     };
     // Find the missing ranges before scanning. Otherwise the scan could skip missing rows that
     // arrive just afterwards, and the response would report no gap for them.
+    let floor = coverage::floor(edge);
     let mut gaps = coverage::gaps(edge, &source, &body.line).await?;
+    coverage::omit_older_archives(edge, &mut gaps, selector.from);
     let remaining = selector.remaining(from);
     gaps.retain(|gap| {
         gap.first_sequence <= remaining.end
@@ -78,6 +80,9 @@ pub(super) async fn list(
             break;
         };
         from = next;
+    }
+    if source.is_main() {
+        coverage::check_not_archived(edge, floor.max(remaining.start))?;
     }
     let about = format!("line={} {filter}", body.line);
     edge.reads()

@@ -48,6 +48,7 @@ pub(super) async fn matrix(
     }
     let mut cells: BTreeMap<Cell, wire::Completion> = BTreeMap::new();
     let (mut gaps, drill_callers) = (Vec::new(), drill_callers(&state));
+    let floor = coverage::floor(edge);
     for (name, source) in &lines {
         gaps.extend(coverage::gaps(edge, source, name).await?);
         let is_main = source.is_main();
@@ -76,6 +77,8 @@ pub(super) async fn matrix(
             }
         }
     }
+    coverage::check_not_archived(edge, floor)?;
+    coverage::omit_older_archives(edge, &mut gaps, selector.from);
     for ((_, firm, id, _, _), cell) in &mut cells {
         // An id that was created on a branch may belong to another firm's account by now.
         let account = state.account(id).filter(|one| one.participant == *firm);

@@ -1,13 +1,14 @@
 //! `AuditService`: reads the audit trails of all lines, and this node's read log.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use consensus::cluster::audit::TrailCatalog;
 use consensus::storage::audit::{Candidates, Selector};
 use consensus::storage::layout;
 use domain::audit::{Row, Verdict};
 use domain::primitives::id::SessionId;
-use domain::{LineId, LineRef, Rejection, State};
+use domain::{LineId, LineRef, Rejection, State, UnixMs};
 use proto::audit::v1 as wire;
 
 use super::{ResponseStream, service};
@@ -16,6 +17,7 @@ use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
 use crate::edge::request::CallHead;
 
+mod archive;
 mod coverage;
 mod detail;
 mod dropped;
@@ -24,6 +26,7 @@ mod export;
 mod filter;
 mod list;
 mod matrix;
+pub(super) mod retention;
 mod service_facts;
 mod sessions;
 mod watch;
@@ -78,6 +81,24 @@ impl Source {
         Ok(all.await?.rows)
     }
 
+    /// The number of the first row in `rows` at or after a time, by binary search.
+    async fn first_at(&self, edge: &Edge, rows: Range<u64>, time: UnixMs) -> Result<u64, Refusal> {
+        let (mut low, mut high) = (rows.start, rows.end);
+        while low < high {
+            let middle = low.midpoint(high);
+            match self
+                .page(edge, middle, 1)
+                .await?
+                .pop()
+                .filter(|row| row.at < time)
+            {
+                Some(row) => low = row.sequence.saturating_add(1).min(high),
+                None => high = middle,
+            }
+        }
+        Ok(low)
+    }
+
     /// As `page`, but uses the trail's index to skip rows that cannot match `selector`.
     async fn search(
         &self,
@@ -101,9 +122,15 @@ impl Source {
     }
 }
 
+/// Whether the row is in the current epoch, and is not archived.
 fn is_in_current_epoch(edge: &Edge, line: &LineRef, sequence: u64) -> bool {
     let main = edge.node().main();
-    main.reference() == *line && sequence >= main.initial_audit_head().sequence
+    main.reference() == *line
+        && sequence
+            >= main
+                .initial_audit_head()
+                .sequence
+                .max(coverage::floor(edge))
 }
 
 fn unavailable(why: impl std::fmt::Display) -> Refusal {

@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use consensus::cluster::audit::TrailCatalog;
+use domain::audit::retention::Retention;
 use domain::primitives::id::SessionId;
 use domain::{LineId, LineRef, State};
 use futures::{StreamExt, stream};
@@ -312,7 +313,14 @@ impl AuditWatch {
             .main_history()
             .await;
         let history = history.map_err(unavailable)?;
-        let dropped = history.end_of_epoch(epoch)..cursor.next;
+        let state = self.edge.node().main().state();
+        let mut archived = Retention::from_state(&state).archived.range(epoch..);
+        let end = match (archived.next(), archived.next()) {
+            // A later epoch has archived rows, so all of this one's are archived.
+            (Some((first, end)), Some(_)) if *first == epoch => end.sequence,
+            _ => history.end_of_epoch(epoch),
+        };
+        let dropped = end..cursor.next;
         cursor.source = Source::Line(history.current);
         cursor.next = cursor.next.min(dropped.start);
         self.update(index, cursor);
@@ -405,7 +413,7 @@ impl AuditWatch {
                 && gap.end_sequence.is_none_or(|end| end > cursor.next)
                 && first_stored.is_none_or(|first| gap.first_sequence < first)
         };
-        let Some(gap) = gaps.into_iter().find(is_next) else {
+        let Some(mut gap) = gaps.into_iter().find(is_next) else {
             return Ok(None);
         };
         let since = *cursor.blocked_since.get_or_insert_with(Instant::now);
@@ -413,6 +421,9 @@ impl AuditWatch {
             return Ok(Some(Progress::Blocked));
         }
         let end = gap.end_sequence;
+        if gap.kind() == AuditGapKind::Archived {
+            gap = coverage::archived_gap(cursor.next..gap.end_sequence());
+        }
         (cursor.next, cursor.blocked_since) = (end.unwrap_or(cursor.next), None);
         self.update(index, cursor);
         messages.push(self.message(&cursor.name, What::Gap(gap)));

@@ -283,6 +283,7 @@ fn waiting(edge: &Edge, state: &State, wanted: &RegistrationFilter) -> Vec<opera
             | Act::Witness(_)
             | Act::Waiver(_)
             | Act::Recovery(_)
+            | Act::Retention(_)
             | Act::Nodes(_) => None,
         })
         .take(paging::PAGE_MAX)

@@ -38,9 +38,10 @@ fn read_terms(terms: Option<&operator::GrantTerms>) -> Result<Terms, Refusal> {
             Ok(operator::ScriptAct::Canary) => Ok(ScriptOperation::Canary),
             Ok(operator::ScriptAct::Shadow) => Ok(ScriptOperation::Shadow),
             Ok(operator::ScriptAct::Backup) => Ok(ScriptOperation::Backup),
+            Ok(operator::ScriptAct::Archive) => Ok(ScriptOperation::Archive),
             Ok(operator::ScriptAct::Unspecified) | Err(_) => {
                 let should_be = "SCRIPT_ACT_OPEN, _CLOSE, _ROLL_OVER, _OPEN_UNPLANNED, \
-                                 _SWITCH_OVER, _CANARY, _SHADOW or _BACKUP";
+                                 _SWITCH_OVER, _CANARY, _SHADOW, _BACKUP or _ARCHIVE";
                 Err(malformed("acts", should_be))
             }
         });
@@ -120,6 +121,7 @@ fn terms(terms: &Terms) -> operator::GrantTerms {
         ScriptOperation::Canary => operator::ScriptAct::Canary,
         ScriptOperation::Shadow => operator::ScriptAct::Shadow,
         ScriptOperation::Backup => operator::ScriptAct::Backup,
+        ScriptOperation::Archive => operator::ScriptAct::Archive,
     });
     let of_session = (!terms.is_standing()).then_some(terms);
     operator::GrantTerms {
@@ -196,6 +198,7 @@ async fn list(
         | Act::Witness(_)
         | Act::Waiver(_)
         | Act::Recovery(_)
+        | Act::Retention(_)
         | Act::Nodes(_) => None,
     });
     let wanted = |grant: &operator::Grant| {

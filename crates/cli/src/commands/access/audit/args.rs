@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use credential::keys::checkpoint::PublicKey;
 
-use crate::args::{Connection, MaybeConnection};
+use crate::args::{Change, Connection, MaybeConnection};
 
 /// Audit trail commands.
 #[derive(Debug, Clone, Subcommand)]
@@ -28,6 +28,48 @@ pub enum Audit {
          watch --output json --position-file audit.position"
     )]
     Watch(Watch),
+    /// Show or set how long the main line's records are kept, or place or lift a legal hold.
+    #[command(
+        after_help = "Example:\n  tidemark audit retention --days 400 --reason \"records policy\""
+    )]
+    Retention(Retention),
+    /// Move expired records to a folder. The nodes delete them once one has verified the stored
+    /// files. Only a script with a grant for `archive` can run this.
+    #[command(after_help = "Example:\n  tidemark audit archive /mnt/archive")]
+    Archive(Archive),
+}
+
+/// Flags of `audit retention`.
+#[derive(Debug, Clone, Args)]
+pub struct Retention {
+    /// Keep records for this many days, at least 30. Needs two operators.
+    #[arg(long, value_name = "DAYS", group = "action")]
+    pub days: Option<u32>,
+    /// Keep records for ever, which is the default. Needs two operators.
+    #[arg(long, group = "action")]
+    pub unlimited: bool,
+    /// Keep all records since this many of the newest backups; 168 at first. Needs two operators.
+    #[arg(long, value_name = "COUNT", conflicts_with_all = ["hold", "lift_hold"])]
+    pub backups: Option<u32>,
+    /// Place a legal hold, which stops all deletion. One operator is enough.
+    #[arg(long, group = "action")]
+    pub hold: bool,
+    /// Lift the legal hold. Needs two operators.
+    #[arg(long, group = "action")]
+    pub lift_hold: bool,
+    #[command(flatten)]
+    pub change: Change,
+    #[command(flatten)]
+    pub connection: Connection,
+}
+
+/// Flags of `audit archive`.
+#[derive(Debug, Clone, Args)]
+pub struct Archive {
+    /// The folder of this cluster's archives. It must exist.
+    pub folder: PathBuf,
+    #[command(flatten)]
+    pub connection: Connection,
 }
 
 /// Flags of `audit verify`.
@@ -44,6 +86,9 @@ pub struct Verify {
     /// Verify and compare the trails of all nodes.
     #[arg(long, conflicts_with = "file")]
     pub all_nodes: bool,
+    /// Verify the archives in this folder and the main line as one chain. A missing archive fails.
+    #[arg(long, value_name = "FOLDER", conflicts_with = "line")]
+    pub archives: Option<PathBuf>,
     /// The expected hash of the last record, from a session report or another node.
     #[arg(long, value_name = "HASH")]
     pub head: Option<domain::Digest>,

@@ -41,6 +41,7 @@ pub(super) fn gap_document(gap: &AuditGap) -> Value {
         AuditGapKind::BeforeRestore => "before-restore",
         AuditGapKind::AfterFencing => "after-fencing",
         AuditGapKind::Dropped => "dropped",
+        AuditGapKind::Archived => "archived",
     };
     json!({
         "kind": kind, "first": gap.first_sequence, "end": gap.end_sequence,
@@ -61,7 +62,7 @@ impl Coverage {
             ),
             false => (
                 AuditGapKind::Missing,
-                "precede a promotion, and are not included",
+                "precede a promotion or are archived, and are not included",
             ),
         };
         let gaps = vec![AuditGap {
@@ -105,6 +106,11 @@ impl Coverage {
         }
     }
 
+    /// Notes that the archives were verified too.
+    pub(super) fn add_archives(&mut self) {
+        self.gaps.retain(|gap| gap.kind() != AuditGapKind::Archived);
+    }
+
     /// Notes that the user's limit cut the result short.
     pub(super) fn truncate(&mut self) {
         self.truncated = true;
@@ -140,11 +146,13 @@ impl Coverage {
             AuditGapKind::Unspecified
             | AuditGapKind::Missing
             | AuditGapKind::BeforeRestore
+            | AuditGapKind::Archived
             | AuditGapKind::AfterFencing => format!("partial: {}", gap.description),
         })
     }
 
-    /// Fails if another node could return more. No node has the records from before a restore.
+    /// Fails if another node could return more. No node has archived records, or those from before a
+    /// restore.
     pub(super) fn verdict(&self) -> Result<(), Failure> {
         let next = if self.has(AuditGapKind::Missing) {
             "try again, or use another node with --node; tidemark doctor shows which nodes lack \

@@ -234,6 +234,7 @@ impl Feed<'_> {
             AuditGapKind::Missing
             | AuditGapKind::Unspecified
             | AuditGapKind::BeforeRestore
+            | AuditGapKind::Archived
             | AuditGapKind::Dropped => {
                 let document = serde_json::json!({ "line": gap.line, "gap": gap_document(gap) });
                 let text = || format!("{}  gap: {}", gap.line, gap.description);

@@ -4,13 +4,13 @@
 use std::io::Read as _;
 use std::path::Path;
 
-use credential::keys::checkpoint::PublicKey;
 use domain::Digest;
 use evidence::counted;
-use evidence::export::{ExportSummary, ExportVerifier, Fault, WitnessSummary};
+use evidence::export::{ExportSummary, ExportVerifier, Fault, Reader, Record, WitnessSummary};
 use proto::audit::v1::ExportAuditRequest;
 use serde::Serialize;
 
+use self::archive::ArchiveJoiner;
 use self::coverage::Coverage;
 use crate::commands::access::audit::args::{Audit, Export, Verify};
 use crate::exit::{Failure, file_failure};
@@ -20,11 +20,13 @@ use crate::render::output_file::OutputFile;
 use crate::render::refusal::read_failure;
 use crate::render::{Output, Table, local_time, progress};
 
+mod archive;
 pub mod args;
 mod coverage;
 mod feed;
 pub(crate) mod list;
 mod position;
+mod retention;
 mod watch;
 
 const ESCALATE: &str =
@@ -32,7 +34,7 @@ const ESCALATE: &str =
 /// Bytes of a file that are read at once.
 const PART_BYTES: usize = 256 * 1024;
 
-/// Verifies, exports, lists or watches.
+/// Runs an `audit` command.
 ///
 /// # Errors
 /// The failure, with its exit code; 7 if a chain is broken.
@@ -41,6 +43,10 @@ pub async fn run(flags: &Audit, output: Output) -> Result<(), Failure> {
         Audit::Verify(flags) => verify(flags, output).await,
         Audit::Export(flags) => export(flags, output).await,
         Audit::List(flags) => list::run(flags, output).await,
+        Audit::Retention(flags) => {
+            crate::commands::already(&flags.change, retention::run(flags, output).await, output)
+        }
+        Audit::Archive(flags) => archive::run(flags, output).await,
         Audit::Watch(flags) => match &flags.position_file {
             Some(path) => Box::pin(feed::run(flags, path, output)).await,
             None => watch::run(flags, output).await,
@@ -134,22 +140,16 @@ fn verify_file(path: &Path, flags: &Verify, output: Output) -> Result<(), Failur
         );
     }
     local_time::use_utc();
-    let failed = |error: std::io::Error| file_failure("read", path, &error);
+    let wrong = |fault: Fault| archive::mismatch(path, &fault);
     let mut file = crate::stream::open_binary(path)?;
-    let mut part = vec![0; PART_BYTES];
-    let progress = progress::bytes("verifying");
-    let mut chain = ExportVerifier::trusting(&flags.keys);
-    let wrong = |fault: Fault| Failure::mismatch(format!("{}: {fault}", path.display()));
-    loop {
-        let length = file.read(&mut part).map_err(failed)?;
-        let read = part.get(..length).unwrap_or_default();
-        if read.is_empty() {
-            break;
-        }
-        chain.take(read).map_err(wrong)?;
-        progress.inc(read.len() as u64);
-    }
-    progress.finish_and_clear();
+    let beginning = archive::read_part(&mut file, path)?;
+    let first = match Reader::default().take(&beginning).map_err(wrong)?.first() {
+        Some(Record::Row(row)) => row.sequence,
+        Some(Record::Checkpoint(_)) | None => 0,
+    };
+    let mut chain =
+        ArchiveJoiner::new(flags.archives.as_deref(), &flags.keys).verifier_at(first)?;
+    archive::verify_rest(&mut chain, beginning.as_slice().chain(file), path)?;
     let whole = chain.end().map_err(wrong)?;
     check_head(
         whole.head.map(|head| head.hash).as_ref(),
@@ -201,9 +201,15 @@ async fn verify(flags: &Verify, output: Output) -> Result<(), Failure> {
         vec![Operator::connect(&connection).await?]
     };
     let (mut found, mut unread) = (Vec::new(), Vec::new());
+    let mut archives = ArchiveJoiner::new(flags.archives.as_deref(), &flags.keys);
     for node in &nodes {
-        match verify_node(node, &flags.line, &flags.keys).await {
-            Ok(verified) => found.push(verified),
+        match Box::pin(verify_node(node, &flags.line, &mut archives)).await {
+            Ok(mut verified) => {
+                if flags.archives.is_some() {
+                    verified.coverage.add_archives();
+                }
+                found.push(verified);
+            }
             Err(failure) => unread.push((node.node(), failure)),
         }
     }
@@ -275,8 +281,12 @@ fn first_failure(unread: Vec<(u64, Failure)>) -> Result<(), Failure> {
     }
 }
 
-async fn verify_node(node: &Operator, line: &str, keys: &[PublicKey]) -> Result<Verified, Failure> {
-    let mut chain = ExportVerifier::trusting(keys);
+async fn verify_node(
+    node: &Operator,
+    line: &str,
+    archives: &mut ArchiveJoiner<'_>,
+) -> Result<Verified, Failure> {
+    let mut chain = archives.verifier_for(node).await?;
     let progress = progress::bytes(&format!("verifying node {}", node.node()));
     let taken = read(node, line, |part| {
         progress.inc(part.len() as u64);
@@ -285,6 +295,8 @@ async fn verify_node(node: &Operator, line: &str, keys: &[PublicKey]) -> Result<
     .await?;
     let ended = taken.and_then(|coverage| Ok((coverage, chain.end()?)));
     Ok(match ended {
+        // The folder is incomplete, not the node's trail.
+        Err(fault @ Fault::Missing { .. }) => return Err(Failure::mismatch(fault.to_string())),
         Ok((coverage, whole)) => Verified {
             node: node.node(),
             rows: whole.rows,

@@ -46,7 +46,7 @@ pub struct Grant {
     /// The script's id.
     #[arg(value_parser = crate::value::script)]
     pub script: String,
-    /// The session. The grant covers its current plan only. Omit it for backups, shadow drills and
+    /// The session. The grant covers its current plan only. Omit it for backups, archives, shadow drills and
     /// switchovers.
     pub session: Option<String>,
     /// An operation that the script may run. Repeatable.
@@ -67,7 +67,7 @@ pub struct Grant {
     /// the start of that day. Default: when the first operator approves.
     #[arg(long, value_name = "TIME")]
     pub from: Option<String>,
-    /// The end of the grant: at most 31 days ahead, or a year for backups and for --shadow without participants.
+    /// The end of the grant: at most 31 days ahead, or a year for backups, archives and --shadow without participants.
     #[arg(long, value_name = "TIME")]
     pub until: String,
     /// The total number of operations allowed. Default: one for each --act except `canary`, or two
@@ -99,6 +99,8 @@ pub enum Act {
     Shadow,
     /// Take backups and have a node verify them, as often as needed. It goes with no other act.
     Backup,
+    /// Archive expired audit records, which the nodes then delete. It goes with no other act.
+    Archive,
 }
 
 /// A change to one grant.

@@ -59,6 +59,7 @@ pub(crate) fn word(act: ScriptAct) -> &'static str {
         ScriptAct::Canary => "canary",
         ScriptAct::Shadow => "shadow",
         ScriptAct::Backup => "backup",
+        ScriptAct::Archive => "archive",
         ScriptAct::Unspecified => "-",
     }
 }
@@ -78,10 +79,12 @@ fn scope(terms: &GrantTerms) -> String {
 }
 
 fn runs(grant: &Grant, terms: &GrantTerms) -> String {
-    match terms
-        .acts()
-        .any(|act| matches!(act, ScriptAct::Shadow | ScriptAct::Backup))
-    {
+    match terms.acts().any(|act| {
+        matches!(
+            act,
+            ScriptAct::Shadow | ScriptAct::Backup | ScriptAct::Archive
+        )
+    }) {
         true => "unlimited".to_owned(),
         false => format!("{} of {}", grant.used_count, terms.run_count),
     }
@@ -151,6 +154,7 @@ fn signed(terms: &GrantTerms) -> Result<Terms, Failure> {
         ScriptAct::Canary => Ok(ScriptOperation::Canary),
         ScriptAct::Shadow => Ok(ScriptOperation::Shadow),
         ScriptAct::Backup => Ok(ScriptOperation::Backup),
+        ScriptAct::Archive => Ok(ScriptOperation::Archive),
         ScriptAct::Unspecified => Err(wrong("the act", &"this version does not know it")),
     });
     let (session, plan) = match terms.session.as_str() {
@@ -209,6 +213,7 @@ fn granted_acts(flags: &args::Grant) -> BTreeSet<ScriptAct> {
         args::Act::Canary => ScriptAct::Canary,
         args::Act::Shadow => ScriptAct::Shadow,
         args::Act::Backup => ScriptAct::Backup,
+        args::Act::Archive => ScriptAct::Archive,
     });
     acts.collect()
 }

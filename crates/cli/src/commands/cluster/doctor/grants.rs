@@ -76,10 +76,13 @@ fn of(grants: &[Grant], sessions: &[Session], now: UnixMs) -> Check {
     Check::problem(Level::Warning, NAME, refused.join("; "), next)
 }
 
-/// Whether a timer relies on the grant for backups or shadow drills. Grants with participants are for
+/// Whether a timer relies on the grant for backups, archives or shadow drills. Grants with participants are for
 /// single tests.
 fn is_regular(act: ScriptAct, terms: &GrantTerms) -> bool {
-    matches!(act, ScriptAct::Shadow | ScriptAct::Backup) && terms.participants.is_empty()
+    matches!(
+        act,
+        ScriptAct::Shadow | ScriptAct::Backup | ScriptAct::Archive
+    ) && terms.participants.is_empty()
 }
 
 /// Whether a script may rely on this operation of a standing grant in that time. An expired grant
@@ -90,7 +93,7 @@ fn is_standing_in_force(
     now: UnixMs,
 ) -> bool {
     let has_runs = match act {
-        ScriptAct::Shadow | ScriptAct::Backup => true,
+        ScriptAct::Shadow | ScriptAct::Backup | ScriptAct::Archive => true,
         ScriptAct::SwitchOver => grant.used_count < terms.run_count,
         ScriptAct::Open
         | ScriptAct::Close
@@ -144,7 +147,7 @@ fn is_due(
         ScriptAct::SwitchOver => {
             grant.state() == GrantState::Used || only_canaries_left(grant, terms)
         }
-        ScriptAct::Shadow | ScriptAct::Backup | ScriptAct::Unspecified => true,
+        ScriptAct::Shadow | ScriptAct::Backup | ScriptAct::Archive | ScriptAct::Unspecified => true,
     };
     goes_on && !is_done
 }

@@ -151,7 +151,7 @@ fn forecast(node: &NodeStatus) -> Option<(u64, String)> {
 
 fn disks(nodes: &[&NodeStatus]) -> Vec<Check> {
     const NAME: &str = "disks";
-    let next = "free space on the file system of the data directory";
+    let next = "free space on the file system of the data directory; see tidemark audit retention";
     let mut least: Option<u64> = None;
     let mut checks = Vec::new();
     for node in nodes {

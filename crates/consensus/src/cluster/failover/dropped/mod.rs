@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use domain::apply::planted::{self, Fault};
-use domain::audit::{Head, Row};
+use domain::audit::{Head, Row, retention};
 use domain::primitives::encoding;
 use domain::topology::centre::nodes::DroppedTail;
 use domain::{Digest, LineRef, LogId, NodeId};
@@ -264,6 +264,11 @@ impl DroppedTails {
             if end == 0 || last.first().map(Row::head) == Some(began) {
                 return Ok(Some(end));
             }
+        }
+        // Archived records cannot be compared. A source that has no later ones was only behind.
+        let floor = retention::floor_sequence(&self.local.main().state()).min(began.sequence);
+        if floor > 0 && source.read(&self.audit, &trail, floor, 1).await?.is_empty() {
+            return Ok(Some(floor.min(end)));
         }
         while end > 0 {
             let start = end.saturating_sub(u64::from(PAGE));

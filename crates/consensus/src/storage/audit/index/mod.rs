@@ -119,9 +119,22 @@ impl Index {
     ) -> Result<(), IndexError> {
         self.call(|db| {
             for (slot, value) in entry.into_values() {
-                let key = key(line, segment, slot);
+                let key = key(line, segment.first, slot);
                 let value = frame::wrap(&key, &[stamp(segment), value.as_slice()].concat());
                 db.insert(key, value)?;
+            }
+            Ok(())
+        })
+    }
+
+    /// Removes the entries of the segments that start before `first`. Blocks the thread.
+    pub(super) fn remove_before(&self, line: &str, first: u64) -> Result<(), IndexError> {
+        self.open()?;
+        self.call(|db| {
+            for slot in Slot::all() {
+                for found in db.range(key(line, 0, slot)..key(line, first, slot)).keys() {
+                    db.remove(found?)?;
+                }
             }
             Ok(())
         })
@@ -156,7 +169,7 @@ impl Index {
         segment: &Segment,
         slot: Slot,
     ) -> Result<Option<Vec<u8>>, IndexError> {
-        let key = key(line, segment, slot);
+        let key = key(line, segment.first, slot);
         let stored = self.call(|db| db.get(&key))?;
         Ok(stored.and_then(|stored| {
             let payload = frame::open(&key, &stored).ok()?;
@@ -167,8 +180,8 @@ impl Index {
 
 /// Builds a value's key. Keys sort by `Slot` before segment, because one search reads the same
 /// `Slot` of many segments.
-fn key(line: &str, segment: &Segment, slot: Slot) -> Vec<u8> {
-    let first = segment.first.to_be_bytes();
+fn key(line: &str, first: u64, slot: Slot) -> Vec<u8> {
+    let first = first.to_be_bytes();
     [line.as_bytes(), &[0, entry::FORMAT, slot.0], &first].concat()
 }
 

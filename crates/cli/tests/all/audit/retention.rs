@@ -1,0 +1,172 @@
+//! Archives and prunes the audit trail of real nodes, before and after a promotion.
+
+use std::fs;
+use std::time::Duration;
+
+use ::drill::report::{Subject, publish};
+use evidence::run::RunRecord;
+use tidemark::args::Connection;
+
+use super::{NODES, SESSION, at_drill_time, drill, eventually};
+use crate::cluster::{Cluster, code_and_text, tidemark, until, until_ok, with};
+use crate::drill_runs::live_drills::shadow;
+use crate::drill_runs::scripts::register_script;
+use crate::exit::{LOSS, MISMATCH, PRE_CHECK};
+
+fn words(command: &str) -> Vec<&str> {
+    command.split(' ').collect()
+}
+
+fn set_date(cluster: &Cluster, date: &str) {
+    cluster.run_steps(&[&format!("at = \"{date} 12:00\"\ndo.nodes-agree = {{}}")]);
+}
+
+/// Runs `audit archive` as the script, until it gives this result.
+fn archive(cluster: &Cluster, code: i32, word: &str) {
+    let paths = ["archives", "scripts/saturday.profile.toml"].map(|name| cluster.path(name));
+    let [folder, profile] = paths.each_ref().map(|path| path.to_str().unwrap());
+    until_ok(word, || {
+        let (found, text) = code_and_text(&tidemark(&[
+            "audit",
+            "archive",
+            folder,
+            "--profile",
+            profile,
+        ]));
+        (found == code && text.contains(word))
+            .then_some(())
+            .ok_or(text)
+    });
+}
+
+fn assert_only_old_evidence_has_a_gap(cluster: &Cluster) {
+    let connection = Connection {
+        profile: cluster.profile().into(),
+        operator: None,
+        node: None,
+        timeout: Duration::from_secs(30),
+    };
+    let (subject, run) = (Subject::Session(SESSION.to_owned()), RunRecord::default());
+    let (runtime, folder) = (tokio::runtime::Runtime::new().unwrap(), cluster.path("old"));
+    let old = runtime
+        .block_on(publish(&connection, &subject, &run, &folder))
+        .unwrap();
+    assert!(
+        old.failed()
+            .any(|claim| claim.detail.contains("are archived"))
+    );
+    shadow::grant(cluster);
+    let (code, text) = shadow::begin(cluster, &[]).end();
+    assert_eq!(code, 0, "{text}");
+}
+
+fn fail_over_and_reinstate(cluster: &mut Cluster) {
+    cluster.kill(&[1]);
+    let promote = words("centre promote --to west --confirm west --node 2 --reason test");
+    let promote = with(
+        &promote,
+        &words("--accept-loss unknown --accept-split-brain"),
+    );
+    eventually(cluster, &promote, "1 of 2");
+    cluster.expect(
+        &with(&promote, &["--as", "bob"]),
+        LOSS,
+        &["west is the primary"],
+    );
+    archive(cluster, PRE_CHECK, "east awaits reinstatement");
+    cluster.spawn(&[1]);
+    until("the old primary is fenced", || {
+        cluster
+            .operator(&words("audit list --node 1"))
+            .1
+            .contains("was fenced")
+    });
+    let reinstate = words("centre reinstate --centre east --confirm east --node 2 --reason test");
+    cluster.expect_two_approvals(&reinstate, LOSS, "1 of 1 nodes are back");
+}
+
+#[test]
+fn archived_records_leave_every_node_and_still_verify_with_the_live_trail() {
+    let mut cluster = Cluster::start_nodes(&NODES, || at_drill_time("1"));
+    let folder = cluster.path("archives");
+    fs::create_dir(&folder).unwrap();
+    let archives = ["--archives", folder.to_str().unwrap()];
+    let verify = with(&words("audit verify --all-nodes"), &archives);
+    drill(&cluster);
+    register_script(&cluster);
+    let grant = words("script grant saturday --act archive --until 2023-12-01 --reason test");
+    cluster.expect_two_approvals(&grant, 0, "2 of 2");
+    archive(&cluster, PRE_CHECK, "unlimited");
+    cluster.expect_two_approvals(&words("audit retention --days 30 --reason test"), 0, "done");
+    archive(&cluster, 0, "no record is due");
+
+    set_date(&cluster, "2023-07-17");
+    cluster.expect(&words("audit retention --hold --reason case"), 0, &[]);
+    archive(&cluster, PRE_CHECK, "alice placed a legal hold");
+    cluster.expect_two_approvals(
+        &words("audit retention --lift-hold --reason test"),
+        0,
+        "done",
+    );
+    let first = folder.join("main-00000000000000000000.audit");
+    cluster.expect(&["audit", "export", first.to_str().unwrap()], 0, &[]);
+    archive(&cluster, PRE_CHECK, "within the retention period");
+    let bytes = fs::read(&first).unwrap();
+    fs::write(&first, &bytes[..bytes.len() / 2]).unwrap();
+    archive(&cluster, PRE_CHECK, "truncated");
+    cluster.expect(&words("audit list"), 0, &["Founded"]);
+    fs::remove_file(&first).unwrap();
+    archive(&cluster, 0, "the nodes now delete them");
+
+    let listed = cluster.expect(&words("audit list"), 0, &["AuditArchived", "are archived"]);
+    assert!(!listed.contains("Founded"), "{listed}");
+    let recent = cluster.expect(&["audit", "list", "--from", "2023-07-01 00:00"], 0, &[]);
+    assert!(!recent.contains("partial"), "{recent}");
+    cluster.expect(
+        &words("audit watch --from-start --count 1"),
+        0,
+        &["are archived"],
+    );
+    cluster.expect(&words("audit verify"), 0, &["PARTIAL"]);
+    cluster.expect(&["audit", "list", "--line", SESSION], 0, &["SessionClosed"]);
+    assert_only_old_evidence_has_a_gap(&cluster);
+
+    fail_over_and_reinstate(&mut cluster);
+    eventually(&cluster, &verify, "whole");
+    set_date(&cluster, "2023-08-20");
+    archive(&cluster, 0, "the nodes now delete them");
+    for node in NODES {
+        until("the first epoch's segments are deleted", || {
+            let files = fs::read_dir(cluster.path(&format!("nodes/{node}/data/audit/main.e1")));
+            let mut names = files.unwrap().map(|file| file.unwrap().file_name());
+            !names.any(|name| name.to_str().unwrap().ends_with(".audit"))
+        });
+    }
+    cluster.kill_and_start(&NODES);
+    eventually(&cluster, &verify, "whole");
+    until("doctor misses no record", || {
+        cluster
+            .operator(&["doctor"])
+            .1
+            .contains("trails complete at 2 nodes")
+    });
+
+    let file = cluster.path("live.audit");
+    let file = file.to_str().unwrap();
+    let exported = cluster.expect(&["audit", "export", file], 0, &["are archived"]);
+    let head = words(exported.split("head ").nth(1).unwrap())[0];
+    let offline = with(&["audit", "verify", file, "--head", head], &archives);
+    cluster.expect(&offline, 0, &["rows from 0, epochs 1 to 2"]);
+    let stored: Vec<_> = fs::read_dir(&folder)
+        .unwrap()
+        .map(|file| file.unwrap().path())
+        .collect();
+    assert_eq!(stored.len(), 2);
+    for path in stored {
+        fs::rename(&path, cluster.path("aside")).unwrap();
+        for command in [&verify, &offline] {
+            cluster.expect(command, MISMATCH, &["an archive is missing"]);
+        }
+        fs::rename(cluster.path("aside"), &path).unwrap();
+    }
+}

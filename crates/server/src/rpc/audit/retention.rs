@@ -1,0 +1,83 @@
+//! `RetentionService`: the retention period and the legal hold.
+
+use domain::audit::retention::{self, Change, Command, PruneLimits, Retention, RetentionSettings};
+use domain::topology::cluster;
+use proto::audit::v1 as wire;
+use proto::audit::v1::approve_retention_request::Change as WireChange;
+
+use super::archive;
+use crate::convert::status::{Field, Refusal};
+use crate::edge::approvals::{self, approval_request};
+use crate::edge::request::RpcCall;
+use crate::edge::{Edge, WriteMode};
+use crate::rpc::service;
+
+service! {
+    unary: [get, approve, place_hold],
+    download: [archive::export],
+    upload: [archive::prune],
+}
+
+pub(super) fn line_command(command: Command) -> domain::Command {
+    domain::Command::Cluster(cluster::Command::Retention(command))
+}
+
+async fn get(
+    edge: &Edge,
+    call: RpcCall<wire::GetRetentionRequest>,
+) -> Result<wire::GetRetentionResponse, Refusal> {
+    let (_, state) = edge.router().read_latest(&call).await?;
+    let (current, floor) = (
+        Retention::from_state(&state),
+        retention::floor_sequence(&state),
+    );
+    let (due, obstacle) = match PruneLimits::from_state(&state) {
+        Ok(limits) => (archive::due(edge, limits).await?, String::new()),
+        Err(obstacle) => (floor..floor, obstacle),
+    };
+    Ok(wire::GetRetentionResponse {
+        settings: Some(wire::RetentionSettings {
+            days: current.settings.days,
+            backup_count: current.settings.backups,
+        }),
+        hold_sequence: current.hold.as_ref().map(|hold| hold.sequence),
+        first_sequence: due.start,
+        due_count: due.end - due.start,
+        obstacle,
+        backup_sequence: current.oldest_backup(),
+    })
+}
+
+async fn approve(
+    edge: &Edge,
+    call: RpcCall<wire::ApproveRetentionRequest>,
+) -> Result<wire::ApproveRetentionResponse, Refusal> {
+    let request = approval_request(edge, &call)?;
+    let change = match call.body.change {
+        Some(WireChange::Settings(new)) => Change::Set(RetentionSettings {
+            days: new.days,
+            backups: new.backup_count,
+        }),
+        Some(WireChange::LiftHold(sequence)) => Change::LiftHold(sequence),
+        None => return Err(Refusal::malformed(Field::Required("change"), "set")),
+    };
+    let command = line_command(Command::Approve(change, call.reason(&call.body.reason)?));
+    let (approval_count, needed_count) = approvals::approve(edge, &call, request, command).await?;
+    Ok(wire::ApproveRetentionResponse {
+        approval_count,
+        needed_count,
+    })
+}
+
+async fn place_hold(
+    edge: &Edge,
+    call: RpcCall<wire::PlaceLegalHoldRequest>,
+) -> Result<wire::PlaceLegalHoldResponse, Refusal> {
+    let key = call.key(&call.body.request_id, edge.keyring())?;
+    let command = line_command(Command::Hold(call.reason(&call.body.reason)?));
+    let line = edge.router().line(&call)?;
+    let request = (Some(key), WriteMode::from_flag(call.body.validate_only));
+    edge.propose_or_validate(&call, &line, request, command)
+        .await?;
+    Ok(wire::PlaceLegalHoldResponse {})
+}
