@@ -6,3 +6,4 @@ pub mod keys;
 pub mod policy;
 pub mod registration;
 pub mod script;
+mod script_operation;

@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+pub use super::script_operation::ScriptOperation;
 use crate::access::registration::{CallerId, check_line_retires, validate_reason};
 use crate::access::{approval, canary};
 use crate::apply::descriptor::{
@@ -51,48 +52,6 @@ pub const RUNS_MAX: u32 = 100;
 pub const GRANTS_MAX: usize = 1_000;
 /// How long a grant stays readable after its window ends.
 pub const KEPT_MS: u64 = 30 * 24 * 3_600_000;
-
-/// An operation that a grant can allow a script to run.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum ScriptOperation {
-    /// Opening the session.
-    Open,
-    /// Closing the session.
-    Close,
-    /// Rolling the session over, if its must-repeat list is empty.
-    RollOver,
-    /// Opening the session while the primary is unreachable.
-    OpenUnplanned,
-    /// A switchover between the centres, in either direction.
-    SwitchOver,
-    /// Acting as a canary account. This does not count towards the grant's `runs` limit.
-    Canary,
-    /// Running shadow drills, which leave the primary serving: open, close and rollover. These do
-    /// not count towards the grant's `runs` limit.
-    Shadow,
-    /// Taking backups, and having a node verify them. These do not count towards the `runs` limit.
-    Backup,
-    /// Archiving expired audit records, which the nodes then delete. It uses no runs either.
-    Archive,
-}
-
-impl ScriptOperation {
-    /// Returns the operation's stable name.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Open => "open",
-            Self::Close => "close",
-            Self::RollOver => "rollover",
-            Self::OpenUnplanned => "open-unplanned",
-            Self::SwitchOver => "switchover",
-            Self::Canary => "canary",
-            Self::Shadow => "shadow",
-            Self::Backup => "backup",
-            Self::Archive => "archive",
-        }
-    }
-}
 
 /// The permissions that two operators give a script, and their limits.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,11 +6,13 @@ use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
 mod accounts_snapshot;
+mod digested;
 mod digests;
 mod queries;
 mod rows;
 
 pub use accounts_snapshot::AccountsSnapshot;
+pub(crate) use digested::Digested;
 pub use digests::{DigestInputs, Digests};
 pub use queries::ERASED_PER_ENTRY;
 pub use rows::{Damaged, Row};
@@ -41,7 +43,6 @@ use crate::directory::participant::Participant;
 use crate::drill::DrillRecord;
 use crate::line::{LineId, LineRef, LogId};
 use crate::primitives::digest::Digest;
-use crate::primitives::encoding;
 use crate::primitives::id::{AccountId, CardNumber, ClusterId, ParticipantId, SessionId};
 use crate::primitives::table::{Expiring, Table};
 use crate::primitives::time::UnixMs;
@@ -172,29 +173,6 @@ impl ShortLived {
         *procedures = Expiring::default();
         *mailed = Expiring::default();
         *challenges = Expiring::default();
-    }
-}
-
-/// A rarely changing value with its cached digest.
-#[derive(Debug, Clone)]
-pub(crate) struct Digested<T> {
-    value: Arc<T>,
-    digest: Digest,
-}
-
-impl<T: Serialize> Digested<T> {
-    pub(crate) fn new(value: T) -> Self {
-        Self {
-            digest: Digest::of("held", &[&encoding::encode(&value)]),
-            value: Arc::new(value),
-        }
-    }
-}
-
-impl<T> std::ops::Deref for Digested<T> {
-    type Target = T;
-    fn deref(&self) -> &T {
-        &self.value
     }
 }
 
