@@ -227,6 +227,21 @@ tests:
               summary: b has under 2 % or 512 MiB of disk space left.
               runbook: docs/runbooks/alerts.md#disk-space
 
+  - name: backups stop, and resume
+    interval: 1m
+    input_series:
+      - {series: 'tidemark_verified_backup_age_seconds{job="tidemark",instance="a"}', values: '90000x9 94000x9 60x9'}
+    alert_rule_test:
+      - {alertname: TidemarkBackupOld, eval_time: 9m}
+      - alertname: TidemarkBackupOld
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {job: tidemark, severity: warning}
+            exp_annotations:
+              summary: No backup from the last 26 hours has been verified.
+              runbook: docs/runbooks/backup.md
+      - {alertname: TidemarkBackupOld, eval_time: 22m}
+
   - name: notices pile up, and a code is given up
     interval: 1m
     input_series:

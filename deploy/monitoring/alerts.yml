@@ -188,6 +188,14 @@ groups:
           summary: "{{ $labels.instance }} has under 2 % or 512 MiB of disk space left."
           runbook: docs/runbooks/alerts.md#disk-space
 
+      - alert: TidemarkBackupOld
+        expr: min by (job) (tidemark_verified_backup_age_seconds) > 26 * 3600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: No backup from the last 26 hours has been verified.
+          runbook: docs/runbooks/backup.md
+
       - alert: TidemarkMailBacklog
         expr: max by (job) (tidemark_notices_waiting) > 20
         for: 15m
