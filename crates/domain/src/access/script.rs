@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 pub use super::script_operation::ScriptOperation;
-use crate::access::registration::{CallerId, check_line_retires, validate_reason};
+use crate::access::registration::{check_line_retires, check_script_known, validate_reason};
 use crate::access::{approval, canary};
 use crate::apply::descriptor::{
     Descriptor,
@@ -315,7 +315,7 @@ fn grant(state: &mut State, context: &Context<'_>, terms: &Terms, reason: &str) 
     let event = Event::new(Kind::ScriptGrantApproved).detail(detail.clone());
     let validated = may_set(state, context)
         .and_then(|()| validate_reason(reason))
-        .and_then(|()| validate_terms(state, context.now, terms));
+        .and_then(|()| validate_terms(state, context, terms));
     if let Err(rejection) = validated {
         return Effect::rejected(rejection, event);
     }
@@ -346,14 +346,13 @@ fn grant(state: &mut State, context: &Context<'_>, terms: &Terms, reason: &str) 
     effect
 }
 
-fn validate_terms(state: &State, now: UnixMs, terms: &Terms) -> Result<(), Rejection> {
+fn validate_terms(state: &State, context: &Context<'_>, terms: &Terms) -> Result<(), Rejection> {
+    let now = context.now;
     let problems = terms.problems(now);
     if !problems.is_empty() {
         return Err(Rejection::BadValues(problems));
     }
-    state
-        .registered(&CallerId::Script(terms.script.clone()))
-        .ok_or(Rejection::NoSuchCaller)?;
+    check_script_known(state, context, &terms.script)?;
     check_plan(state, terms)?;
     if let Some(id) = terms
         .participants

@@ -10,10 +10,12 @@ use std::str::FromStr;
 
 mod branch;
 mod deletion;
+mod pending;
 
 pub(crate) use branch::check_line_retires;
 pub use branch::{check_operators_remain, is_retired_on_branch};
 pub use deletion::{Deleted, pending_key as deletion_of};
+pub(crate) use pending::check_script_known;
 
 use serde::{Deserialize, Serialize};
 
@@ -458,7 +460,7 @@ fn register(
     if let Err(rejection) = validated {
         return Effect::rejected(rejection, event);
     }
-    let about = format!("register {holder}");
+    let about = pending::key(holder);
     let target = approval::Target::Named(about, Act::Register(registering.clone()));
     let counted = match target.record(state, context) {
         Ok(counted) => counted,

@@ -211,3 +211,23 @@ fn script_authorisation_with_invalid_limits_or_for_an_unknown_script_is_rejected
     let refused = world.rejected(&operator("ann"), grant(&stranger));
     assert_eq!(refused, Rejection::NoSuchCaller);
 }
+
+#[test]
+fn operator_who_approved_a_new_scripts_registration_can_approve_its_grant_from_rules_6() {
+    let (ann, ben) = (operator("ann"), operator("ben"));
+    let registration = || register(script_holder(), 50, &[]);
+    let mut old = World::in_session_1_under(5);
+    let terms = terms(&old);
+    old.done(&ann, registration());
+    assert_eq!(old.rejected(&ann, grant(&terms)), Rejection::NoSuchCaller);
+
+    let mut world = World::in_session_1_under(6);
+    assert_eq!(world.rejected(&ann, grant(&terms)), Rejection::NoSuchCaller);
+    world.done(&ann, registration());
+    world.done(&ann, grant(&terms));
+    assert_eq!(world.rejected(&ben, grant(&terms)), Rejection::NoSuchCaller);
+    world.done(&ben, registration());
+    assert_eq!(world.state.grants().count(), 0);
+    world.done(&ben, grant(&terms));
+    assert_eq!(world.state.grants().next().unwrap().approvals.len(), 2);
+}
