@@ -81,6 +81,7 @@ pub fn edge(parts: SimulatedEdgeParts) -> Result<Edge, Error> {
         languages: texts::Languages::default(),
         fence_hook: None,
         deployment: None,
+        settings_toml: String::new(),
         card_identity: credential::pki::card::CardIdentity::default(),
         card_urls: None,
         stopping: parts.stopping,

@@ -78,6 +78,8 @@ pub enum Error {
 /// A node's validated configuration. Relative paths are resolved against the file's folder.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Config {
+    /// The file, as operators may read it through the API.
+    pub settings_toml: String,
     /// The node's number, from `founding.json` or from its later registration. A replacement node
     /// keeps the number.
     pub node: u64,
@@ -397,6 +399,7 @@ impl Config {
             }
         };
         Ok(Self {
+            settings_toml: deployment::published(text),
             node: file.node,
             data,
             founding: base.join(file.founding),

@@ -95,6 +95,8 @@ pub struct EdgeParts {
     pub fence_hook: Option<std::path::PathBuf>,
     /// The deployment settings that each backup records, so that a restore can use them.
     pub deployment: Option<Deployment>,
+    /// The node's configuration file, as operators may read it.
+    pub settings_toml: String,
     /// Becomes true when the node starts to shut down.
     pub stopping: watch::Receiver<bool>,
 }

@@ -218,6 +218,7 @@ impl Node {
             reads,
             fence_hook: config.fence_hook.clone(),
             deployment: Some(crate::config::deployment::from_config(&config)),
+            settings_toml: config.settings_toml.clone(),
             card_identity: config.card_identity,
             card_urls: card.as_ref().map(|card| card.urls.clone()),
             stopping: serving.stopping(),

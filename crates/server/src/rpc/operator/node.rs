@@ -13,6 +13,7 @@ use crate::edge::approvals;
 use crate::edge::request::RpcCall;
 use crate::edge::{self, Edge};
 use crate::failover::membership;
+use crate::identity::Caller;
 use crate::rpc::service;
 
 /// Maximum number of the old primary's dropped audit records in one response. The rest can be read
@@ -54,6 +55,10 @@ async fn list(
         nodes: nodes.collect(),
         retired: retired.collect(),
         primary: centres.primary.name.to_string(),
+        settings_toml: match matches!(call.caller, Caller::Operator(_)) {
+            true => edge.parts().settings_toml.clone(),
+            false => String::new(),
+        },
     })
 }
 
