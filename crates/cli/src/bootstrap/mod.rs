@@ -1,6 +1,7 @@
 //! Creates a cluster folder: certificate authorities, certificates, keys, and one self-contained
 //! folder per node. There are no default accounts (S27); the first operators are pinned by key.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -26,12 +27,17 @@ use zeroize::Zeroizing;
 use crate::exit::{Failure, file_failure};
 use crate::profile;
 
+mod balancer;
 pub mod certificates;
+pub(crate) mod node_config;
+pub(crate) mod scripts;
 pub(crate) mod witness;
 
 use certificates::{
     CERTIFICATE_DAYS, Ca, ClusterCas, Issued, KeySources, certificate_path, not_made, valid_for,
 };
+use node_config::SharedSettings;
+use scripts::{ScriptRole, SetUp};
 use witness::NewWitness;
 pub use witness::PlannedWitness;
 
@@ -116,6 +122,22 @@ pub struct Base<'b> {
     pub reason: String,
 }
 
+/// A new key file that is already wrapped.
+pub(crate) struct WrappedKeys {
+    pub(crate) text: String,
+    pub(crate) keyring: Keyring,
+    /// The key source of each wrap, by the wrap's name.
+    pub(crate) sources: BTreeMap<String, KeySource>,
+}
+
+/// The optional parts of a new cluster's folder.
+#[derive(Default)]
+pub(crate) struct Additions {
+    pub(crate) keys: Option<WrappedKeys>,
+    pub(crate) settings: SharedSettings,
+    pub(crate) scripts: BTreeSet<ScriptRole>,
+}
+
 /// Writes a cluster folder.
 ///
 /// # Errors
@@ -129,6 +151,16 @@ pub fn found(plan: &Plan, folder: &Path) -> Result<ClusterId, Failure> {
 /// # Errors
 /// As `found`.
 pub fn found_on(plan: &Plan, base: Option<&Base<'_>>, folder: &Path) -> Result<ClusterId, Failure> {
+    found_with(plan, base, &Additions::default(), folder)
+}
+
+/// Like `found_on`, with the folder's optional parts.
+pub(crate) fn found_with(
+    plan: &Plan,
+    base: Option<&Base<'_>>,
+    additions: &Additions,
+    folder: &Path,
+) -> Result<ClusterId, Failure> {
     let problems = plan.calendar.problems();
     if !problems.is_empty() {
         let listed: Vec<String> = problems.iter().map(ToString::to_string).collect();
@@ -164,6 +196,11 @@ pub fn found_on(plan: &Plan, base: Option<&Base<'_>>, folder: &Path) -> Result<C
         let key = certify(&authorities.back, Holder::BackEnd(id.clone()))?;
         founding.back_ends.push(BackEnd { id, key });
     }
+    let mut scripts = BTreeMap::new();
+    for role in &additions.scripts {
+        let key = certify(&authorities.operator, Holder::Script(role.id()?))?;
+        scripts.insert(*role, key.to_string());
+    }
     let has_health = plan.nodes.iter().any(|node| node.health.is_some());
     let generate = |planned: &PlannedWitness| NewWitness::generate(planned, has_health);
     let new_witness = plan.witness.as_ref().map(generate).transpose()?;
@@ -171,12 +208,17 @@ pub fn found_on(plan: &Plan, base: Option<&Base<'_>>, folder: &Path) -> Result<C
         founding.witness = Some(Box::new(new.appoint(cluster, &callers, plan.now)?));
     }
 
-    let keys = match base {
-        Some(base) => Zeroizing::new(base.keys.to_owned()),
+    let wrapped = additions
+        .keys
+        .as_ref()
+        .map(|keys| (keys.text.as_str(), &keys.keyring));
+    let given = base.map(|base| (base.keys, base.keyring)).or(wrapped);
+    let keys = match given {
+        Some((text, _)) => Zeroizing::new(text.to_owned()),
         None => key_file::generate(plan.now, &SystemEntropy::new()),
     };
-    founding.keys = match base {
-        Some(base) => base.keyring.proofs(cluster),
+    founding.keys = match given {
+        Some((_, keyring)) => keyring.proofs(cluster),
         None => Keyring::parse(&keys)
             .map_err(|error| Failure::internal(format!("cannot load the keys: {error}")))?
             .proofs(cluster),
@@ -189,6 +231,7 @@ pub fn found_on(plan: &Plan, base: Option<&Base<'_>>, folder: &Path) -> Result<C
     let writer = Writer {
         folder,
         plan,
+        additions,
         cards,
         unwrap_with: base.and_then(|base| base.unwrap_with),
     };
@@ -204,6 +247,13 @@ pub fn found_on(plan: &Plan, base: Option<&Base<'_>>, folder: &Path) -> Result<C
         new.write(&folder.join(witness::FOLDER), cluster, anchors)?;
     }
     writer.profile(cluster)?;
+    additions.settings.save(folder)?;
+    if !scripts.is_empty() {
+        SetUp::new(&founding, scripts, plan.simulated.unwrap_or(plan.now)).save(folder)?;
+    }
+    if let Some(text) = balancer::configuration(&plan.nodes) {
+        writer.file("haproxy.cfg", &text)?;
+    }
     if let Some(base) = base {
         writer.base(cluster, base.state)?;
     }
@@ -354,6 +404,7 @@ pub(crate) fn create(path: &Path, text: &str, mode: u32) -> Result<(), Failure> 
 struct Writer<'p> {
     folder: &'p Path,
     plan: &'p Plan,
+    additions: &'p Additions,
     /// The trust anchors for smartcards, if they replace the new card CA.
     cards: Option<&'p str>,
     unwrap_with: Option<&'p KeySource>,
@@ -403,7 +454,10 @@ impl Writer<'_> {
             let cards = self.cards.filter(|_| name == "cards");
             self.file(path, cards.unwrap_or(authority.certificate_pem()))?;
         }
-        let config = configuration(node, self.unwrap_with.map(ToString::to_string));
+        let wrapped = self.additions.keys.as_ref();
+        let source = wrapped.and_then(|keys| keys.sources.get(node.centre.as_str()));
+        let source = source.or(self.unwrap_with).map(ToString::to_string);
+        let config = self.additions.settings.configuration(node, source);
         self.file(format!("{folder}/node.toml"), &config)
     }
 
@@ -447,7 +501,7 @@ impl Writer<'_> {
                 .iter()
                 .map(|id| (id.clone(), identity("operators", id.as_str())))
                 .collect(),
-            scripts: std::collections::BTreeMap::new(),
+            scripts: BTreeMap::new(),
             front_ends: plan
                 .front_ends
                 .iter()
@@ -477,6 +531,14 @@ impl Writer<'_> {
                 })
                 .collect(),
         };
+        for role in &self.additions.scripts {
+            let id = role.id()?;
+            let path = format!("scripts/{id}.profile.toml");
+            self.file(
+                path,
+                &file.for_holder(&Holder::Script(id))?.unwrap_or_default(),
+            )?;
+        }
         if plan.sources.operator_requests.is_some() {
             for id in std::mem::take(&mut file.operators).into_keys() {
                 let path = format!("operators/{id}.profile.toml");
@@ -491,45 +553,6 @@ impl Writer<'_> {
             &format!("# How to reach the cluster, and as whom. Paths are relative to this file.\n\n{text}"),
         )
     }
-}
-
-/// A node's configuration; its relative paths begin at its own folder.
-pub(crate) fn configuration(node: &PlannedNode, unwrap_with: Option<String>) -> String {
-    let unwrap_with = unwrap_with.map_or_else(String::new, |source| {
-        format!("unwrap_with = {}\n", toml::Value::String(source))
-    });
-    let [front, back, operator, peer] = &node.listen;
-    let health = node.health.as_ref().map_or_else(String::new, |address| {
-        format!("# Plain HTTP, for load balancers only: GET /serving.\nhealth = \"{address}\"\n")
-    });
-    let metrics = node.metrics.as_ref().map_or_else(String::new, |address| {
-        format!("# Plain HTTP, for monitoring only: GET /metrics.\nmetrics = \"{address}\"\n")
-    });
-    format!(
-        "# Node {id}, centre {centre}. Paths are relative to this file.\n\
-         node = {id}\n\
-         data = \"data\"\n\
-         founding = \"founding.json\"\n\
-         keys = \"keys.toml\"\n\
-         {unwrap_with}\
-         certificate = \"node.pem\"\n\
-         private_key = \"node.key\"\n\n\
-         [listen]\n\
-         front = \"{front}\"\n\
-         back = \"{back}\"\n\
-         operator = \"{operator}\"\n\
-         peer = \"{peer}\"\n\
-         {health}{metrics}\n\
-         # The certificate authorities that each listener trusts.\n\
-         [anchors]\n\
-         front = \"anchors/front.pem\"\n\
-         back = \"anchors/back.pem\"\n\
-         operator = \"anchors/operator.pem\"\n\
-         peer = \"anchors/peer.pem\"\n\
-         cards = \"anchors/cards.pem\"\n",
-        id = node.id,
-        centre = node.centre,
-    )
 }
 
 #[cfg(test)]

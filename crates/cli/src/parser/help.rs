@@ -20,7 +20,7 @@ pub const GROUPS: [(&str, &[&str]); 6] = [
     ),
     (
         "Monitor and audit",
-        &["status", "doctor", "audit", "log", "bench"],
+        &["status", "doctor", "config", "audit", "log", "bench"],
     ),
     (
         "Manage accounts",

@@ -5,7 +5,9 @@ use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use crate::commands::access::{
     application, audit, caller, canary, institution, log, policy, script,
 };
-use crate::commands::cluster::{backup, bench, centre, clock, doctor, key, node, status, witness};
+use crate::commands::cluster::{
+    backup, bench, centre, clock, config, doctor, key, node, status, witness,
+};
 use crate::commands::directory::{account, login, method, participant, request, revocation, token};
 use crate::commands::sessions::{calendar, drill, session};
 use crate::commands::setup::{certificate, demo, init, manual, serve};
@@ -47,7 +49,7 @@ pub enum Command {
     #[command(after_help = "Examples:\n  tidemark init --dir cluster --timetable \
          timetable.toml\n  tidemark init --dir trial --nodes 1 --always-open --operators \
          alice,bob,carol")]
-    Init(init::Init),
+    Init(Box<init::InitCommand>),
     /// Run one node.
     #[command(after_help = "Example:\n  tidemark serve --config cluster/nodes/1/node.toml")]
     Serve(serve::Serve),
@@ -73,6 +75,9 @@ pub enum Command {
     /// Check the cluster for problems and suggest fixes.
     #[command(after_help = "Example:\n  tidemark doctor")]
     Doctor(doctor::args::Doctor),
+    /// Print the cluster's whole configuration, one sorted line per setting, for diff.
+    #[command(after_help = "Example:\n  tidemark config > production.txt")]
+    Config(crate::args::Connection),
     /// Run a drill from a file, or verify its report.
     #[command(subcommand)]
     Drill(drill::args::Drill),
@@ -179,6 +184,7 @@ impl Command {
             Self::Login(flags) => Box::pin(login::run(&flags, output)).await,
             Self::Status(flags) => status::run(&flags, output).await,
             Self::Doctor(flags) => Box::pin(doctor::run(&flags, output)).await,
+            Self::Config(flags) => Box::pin(config::run(&flags, output)).await,
             Self::Drill(flags) => Box::pin(drill::run(&flags, output)).await,
             Self::Session(flags) => Box::pin(session::run(&flags, output)).await,
             Self::Calendar(flags) => calendar::run(&flags, output).await,

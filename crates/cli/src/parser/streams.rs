@@ -42,6 +42,7 @@ const INPUTS: &[(&str, &str)] = &[
     ("drill verify", "report"),
     ("init", "holidays"),
     ("init", "institution"),
+    ("init", "node_settings"),
     ("init", "timetable"),
     ("institution set", "file"),
     ("key list", "file"),
@@ -51,6 +52,7 @@ const INPUTS: &[(&str, &str)] = &[
     ("policy set", "file"),
     ("request approve", "card_verifier_file"),
     ("revocation set", "list"),
+    ("script approve", "set_up"),
     ("session answer-holds", "audit"),
 ];
 

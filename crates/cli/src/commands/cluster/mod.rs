@@ -4,6 +4,7 @@ pub mod backup;
 pub mod bench;
 pub mod centre;
 pub mod clock;
+pub mod config;
 pub mod doctor;
 pub(crate) mod format;
 pub mod key;

@@ -53,7 +53,14 @@ pub struct Portal {
 /// If the configuration is invalid or the address cannot be bound.
 pub async fn run(flags: &Portal, output: Output) -> Result<(), Failure> {
     if let Some(profile) = &flags.init {
-        return init(&flags.config, profile, output);
+        let path = &flags.config;
+        init(path, profile, None)?;
+        output.note(&format!(
+            "wrote {0}; the cookie key is {1}\n  next: tidemark portal --config {0}",
+            path.display(),
+            path.with_file_name(KEY_FILE).display()
+        ));
+        return Ok(());
     }
     let path = &flags.config;
     let config = Config::load(path).map_err(|error| config_failure(path, &error))?;
@@ -203,8 +210,9 @@ fn config_failure(path: &Path, error: &ConfigError) -> Failure {
     }
 }
 
-/// Writes a configuration that works on this machine. An existing cookie key is kept.
-fn init(path: &Path, profile_path: &Path, output: Output) -> Result<(), Failure> {
+/// Writes a configuration for a browser on this machine, or for a proxy on it that serves `origin`.
+/// An existing cookie key is kept.
+pub(super) fn init(path: &Path, profile_path: &Path, origin: Option<&str>) -> Result<(), Failure> {
     let profile = Profile::read(profile_path)?;
     let file = profile.file();
     let (Some(front_end), Some(back_end)) =
@@ -222,10 +230,16 @@ fn init(path: &Path, profile_path: &Path, output: Output) -> Result<(), Failure>
     let folder = config_path.parent().unwrap_or(Path::new("/"));
     let relative = profile_path.strip_prefix(folder).unwrap_or(&profile_path);
     let relative = toml::Value::from(relative.to_string_lossy().into_owned());
+    let origin = origin.unwrap_or("http://localhost:8400");
+    let (client, proxies) = match origin.starts_with("https:") {
+        true => ("TLS proxy", "trusted_proxies = [\"127.0.0.1\"]\n"),
+        false => ("browser", ""),
+    };
     let text = format!(
-        "# For a browser on this machine. docs/login/portal.md describes HTTPS, proxies and branding.\n\
+        "# For a {client} on this machine. docs/login/portal.md describes HTTPS, proxies and branding.\n\
          listen = \"127.0.0.1:8400\"\n\
-         public_url = \"http://localhost:8400\"\n\
+         public_url = \"{origin}\"\n\
+         {proxies}\
          profile = {relative}\n\
          front_end = \"{front_end}\"\n\
          back_end = \"{back_end}\"\n\
@@ -238,11 +252,6 @@ fn init(path: &Path, profile_path: &Path, output: Output) -> Result<(), Failure>
         create(&key_path, &key, 0o600)
             .map_err(|error| file_failure("create", &key_path, &error))?;
     }
-    output.note(&format!(
-        "wrote {0}; the cookie key is {1}\n  next: tidemark portal --config {0}",
-        path.display(),
-        key_path.display()
-    ));
     Ok(())
 }
 

@@ -160,8 +160,9 @@ fn require_dialable(address: &HostPort) -> Result<(), Failure> {
     problem.map_or(Ok(()), |problem| Err(Failure::usage(problem)))
 }
 
-/// Returns the lines that `init` adds to its next steps, for the cluster in `dir`.
-pub(super) fn next_steps(witness: &Appointment, dir: &Path) -> String {
+/// Returns the lines that `init` adds to its next steps, for the cluster in `dir`. A set-up file
+/// includes the standing order.
+pub(super) fn next_steps(witness: &Appointment, dir: &Path, has_set_up: bool) -> String {
     let (folder, Settings { address, mode, .. }) = (dir.join(FOLDER), &witness.settings);
     let mut text = format!(
         "\nCopy {} to the third site, {address}, and start the witness there:\n  \
@@ -169,7 +170,7 @@ pub(super) fn next_steps(witness: &Appointment, dir: &Path) -> String {
         folder.display(),
         shell_word(&config_path(&folder))
     );
-    if *mode == WitnessMode::Automatic && witness.by.is_empty() {
+    if *mode == WitnessMode::Automatic && witness.by.is_empty() && !has_set_up {
         text.push_str(
             "\nAutomatic promotion is off until two operators sign the standing order. Once the \
              nodes and the witness run, each runs:\n  \

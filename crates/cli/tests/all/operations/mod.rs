@@ -7,5 +7,6 @@ pub(crate) mod power_cuts;
 pub(crate) mod rollback;
 pub(crate) mod rolling_restart;
 pub(crate) mod service;
+pub(crate) mod set_up;
 pub(crate) mod sizes;
 pub(crate) mod status_and_doctor;

@@ -51,7 +51,7 @@ fn role(role: Role) -> &'static str {
 }
 
 /// Returns the registrations that match the filter, and those that await approval.
-async fn all(
+pub(crate) async fn all(
     node: &Operator,
     wanted: ListRegistrationsRequest,
 ) -> Result<(Vec<Registration>, Vec<Registration>), Failure> {
@@ -94,7 +94,7 @@ fn state(entry: &Registration) -> String {
     }
 }
 
-fn portals(entry: &Registration) -> String {
+pub(crate) fn portals(entry: &Registration) -> String {
     let portals = entry.portals().map(|portal| match portal {
         account::Portal::Ccms => "ccms",
         account::Portal::Dms => "dms",

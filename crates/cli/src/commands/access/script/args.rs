@@ -1,5 +1,7 @@
 //! Flags of `script`.
 
+use std::path::PathBuf;
+
 use clap::{Args, Subcommand};
 
 use crate::args::{Change, Connection};
@@ -20,9 +22,12 @@ pub enum Script {
          tidemark script grant drill --act switchover --act canary --until 2023-06-30 --reason test"
     )]
     Grant(Grant),
-    /// Approve a pending grant.
-    #[command(after_help = "Example:\n  tidemark script approve 9f3c51aa --as bob")]
-    Approve(Named),
+    /// Approve a pending grant, or the scripts and the standing order that `init` prepared.
+    #[command(
+        after_help = "Examples:\n  tidemark script approve 9f3c51aa --as bob\n  \
+        tidemark script approve --set-up operators/set-up.toml --reason \"new cluster\""
+    )]
+    Approve(Approve),
     /// Withdraw a grant immediately.
     #[command(
         after_help = "Example:\n  tidemark script withdraw 9f3c51aa --reason \"drill cancelled\""
@@ -101,6 +106,21 @@ pub enum Act {
     Backup,
     /// Archive expired audit records, which the nodes then delete. It goes with no other act.
     Archive,
+}
+
+/// Flags of `script approve`.
+#[derive(Debug, Clone, Args)]
+pub struct Approve {
+    /// The grant's id from `script list`, or a unique prefix of it.
+    #[arg(required_unless_present = "set_up")]
+    pub grant: Option<String>,
+    /// Sign each operation in the file that `init --scripts` wrote. Two operators must run this.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["grant", "request_id"])]
+    pub set_up: Option<PathBuf>,
+    #[command(flatten)]
+    pub connection: Connection,
+    #[command(flatten)]
+    pub change: Change,
 }
 
 /// A change to one grant.

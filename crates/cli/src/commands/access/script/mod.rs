@@ -1,6 +1,7 @@
 //! `script`: manages grants to scripts. A grant needs two operators; withdrawing it needs one.
 
 pub mod args;
+mod set_up;
 
 use std::collections::BTreeSet;
 
@@ -12,7 +13,7 @@ use proto::operator::v1::{
 };
 
 use crate::args::Change;
-use crate::commands::access::script::args::{List, Named, Script, Withdraw};
+use crate::commands::access::script::args::{Approve, List, Script, Withdraw};
 use crate::commands::directory::method::moment;
 use crate::commands::sessions::session::entry;
 use crate::commands::{already, approved, both_lines, would};
@@ -293,9 +294,12 @@ async fn find_grant(node: &Operator, name: &str) -> Result<Grant, Failure> {
     }
 }
 
-async fn approve(flags: &Named, output: Output) -> Result<(), Failure> {
+async fn approve(flags: &Approve, output: Output) -> Result<(), Failure> {
+    if let Some(path) = &flags.set_up {
+        return Box::pin(set_up::approve(path, flags, output)).await;
+    }
     let node = Operator::connect(&flags.connection).await?;
-    let grant = find_grant(&node, &flags.grant).await?;
+    let grant = find_grant(&node, flags.grant.as_deref().unwrap_or_default()).await?;
     let terms = grant.terms.unwrap_or_default();
     if !terms.session.is_empty() {
         crate::commands::sessions::session::show(&entry(&node, &terms.session).await?, output);

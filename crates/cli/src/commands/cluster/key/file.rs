@@ -85,13 +85,13 @@ pub(super) fn create_private(path: &Path) -> io::Result<File> {
 }
 
 /// Parses a flag's key source, and makes its paths absolute.
-pub(super) fn parse_source(flag: &str, text: &str) -> Result<KeySource, Failure> {
+pub(crate) fn parse_source(flag: &str, text: &str) -> Result<KeySource, Failure> {
     let source = text.parse::<KeySource>();
     let source = source.map_err(|error| Failure::usage(format!("{flag}: {error}")))?;
     Ok(source.relative_to(&std::env::current_dir().unwrap_or_default()))
 }
 
-pub(super) fn failure(path: &Path, error: &custody::Error) -> Failure {
+pub(crate) fn failure(path: &Path, error: &custody::Error) -> Failure {
     let problem = format!("{}: {error}", path.display());
     if error.is_pin_rejected() {
         Failure::new(Exit::PinRejected, problem)

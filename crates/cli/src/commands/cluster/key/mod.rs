@@ -17,8 +17,8 @@ use crate::poll::Poller;
 use crate::render::{Output, Table, or_dash, wire};
 
 pub mod args;
-pub(super) mod file;
-mod wrap;
+pub(crate) mod file;
+pub(crate) mod wrap;
 
 /// How often `key reseal` polls the progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

@@ -83,7 +83,7 @@ pub(super) fn run(flags: &Wrap, output: Output) -> Result<(), Failure> {
 
 /// The key is durable before the key file depends on it. Its folder must exist: a missing one may
 /// be a medium that is not mounted.
-fn create_recovery_key(path: &Path) -> Result<(), Failure> {
+pub(crate) fn create_recovery_key(path: &Path) -> Result<(), Failure> {
     let key = RawKey::generate(&SystemEntropy::new()).to_base64();
     let failed = |error: std::io::Error| file_failure("write", path, &error);
     let mut file = file::create_private(path).map_err(failed)?;

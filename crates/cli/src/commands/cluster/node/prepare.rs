@@ -13,7 +13,8 @@ use server::config::address::{Host, HostPort};
 use super::args::Prepare;
 use crate::args::read_input;
 use crate::bootstrap::certificates::{Issued, not_made, read_folder_profile, valid_for};
-use crate::bootstrap::{PlannedNode, configuration, create};
+use crate::bootstrap::node_config::SharedSettings;
+use crate::bootstrap::{PlannedNode, create};
 use crate::commands::setup::certificate;
 use crate::commands::setup::init::now;
 use crate::exit::{Failure, file_failure};
@@ -119,7 +120,9 @@ pub(super) fn run(flags: &Prepare, output: Output) -> Result<(), Failure> {
         ),
         (false, _) => None,
     };
-    let config = configuration(&node, unwrap_with);
+    let other = InputFile::NodeConfig.read_text(&like.join("node.toml"));
+    let shared = SharedSettings::inherit(&flags.dir, &other.unwrap_or_default(), &node)?;
+    let config = shared.configuration(&node, unwrap_with);
     let written = fill(&folder, &like, &keys, &config, &issued);
     if written.is_err() {
         // A partial directory contains a private key, and would block the next attempt.
@@ -173,33 +176,11 @@ fn fill(
         fs::copy(&base, &copy).map_err(|error| file_failure("write", &copy, &error))?;
     }
     issued.create(&folder.join("node.pem"))?;
-    let other = InputFile::NodeConfig.read_text(&like.join("node.toml"));
-    let config = shared_settings(&other.unwrap_or_default()) + config;
-    create(&folder.join("node.toml"), &config, 0o644)?;
-    Ok(())
+    create(&folder.join("node.toml"), config, 0o644)
 }
 
 /// The `unwrap_with` of a node's configuration, as written.
 fn key_source(config: &Path) -> Option<String> {
     let settings: toml::Table = InputFile::NodeConfig.read_text(config).ok()?.parse().ok()?;
     settings.get("unwrap_with")?.as_str().map(str::to_owned)
-}
-
-/// The lines of another node's configuration that must be equal on all nodes.
-fn shared_settings(config: &str) -> String {
-    let mut settings: toml::Table = config.parse().unwrap_or_default();
-    settings.retain(|key, _| ["authenticator_issuer", "card_identity"].contains(&key));
-    settings.to_string()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::shared_settings;
-
-    #[test]
-    fn a_new_node_inherits_the_card_identity_setting() {
-        let other = "node = 1\ncard_identity = 'upn'\n[listen]\nfront = 'x'";
-        assert_eq!(shared_settings(other), "card_identity = \"upn\"\n");
-        assert_eq!(shared_settings("node = 1"), "");
-    }
 }

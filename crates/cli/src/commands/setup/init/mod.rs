@@ -1,5 +1,8 @@
 //! `init`: creates the folder of a new cluster.
 
+mod production;
+mod wraps;
+
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
@@ -10,11 +13,12 @@ use domain::{CentreName, NodeId, UnixMs};
 use input::file::InputFile;
 use server::config::address::Host;
 
+use self::production::Production;
 use super::witness::{self, FirstWitness};
 use crate::args::read_input;
 use crate::bootstrap::certificates::KeySources;
 use crate::bootstrap::witness::{FOLDER, config_path, read_founding};
-use crate::bootstrap::{self, Plan, PlannedNode};
+use crate::bootstrap::{Plan, PlannedNode};
 use crate::commands::access::institution;
 use crate::exit::Failure;
 use crate::render::Output;
@@ -31,6 +35,15 @@ const NEUTRAL_SERVER_NAME: &str = "login.tidemark.internal";
 const DEFAULT_BACK_END: &str = "ccms-1";
 
 /// Flags of `init`.
+#[derive(Debug, Clone, Args)]
+pub struct InitCommand {
+    #[command(flatten)]
+    cluster: Init,
+    #[command(flatten)]
+    production: Production,
+}
+
+/// The flags of `init` that define the cluster.
 #[derive(Debug, Clone, Args)]
 pub struct Init {
     /// The folder to create. It must be new or empty.
@@ -62,7 +75,7 @@ pub struct Init {
     #[arg(long, default_value_t = 7010)]
     pub port: u16,
     /// Serve health checks for load balancers on a fifth port, in plain HTTP without
-    /// authentication.
+    /// authentication. With one --host per node, also write `haproxy.cfg`.
     #[arg(long)]
     pub health: bool,
     /// Serve metrics on a sixth port, in plain HTTP without authentication.
@@ -110,10 +123,17 @@ pub struct Init {
 ///
 /// # Errors
 /// The failure, with its exit code.
-pub fn run(flags: &Init, output: Output) -> Result<(), Failure> {
-    let plan = plan(flags)?;
-    let cluster = bootstrap::found(&plan, &flags.dir)?;
-    let warnings = warnings(&plan, flags);
+pub fn run(command: &InitCommand, output: Output) -> Result<(), Failure> {
+    let (flags, production) = (&command.cluster, &command.production);
+    let plan = Plan {
+        passkeys: production.passkeys(),
+        ..plan(flags)?
+    };
+    let wraps = production.wraps(&plan, &flags.dir)?;
+    let cluster = production.write(&plan, &wraps, &flags.dir)?;
+    let set_up = production.set_up_file(&flags.dir);
+    let mut warnings = warnings(&plan, flags);
+    warnings.extend(wraps.warnings(&plan));
     for warning in &warnings {
         output.note(&format!("warning: {warning}"));
     }
@@ -126,6 +146,8 @@ pub fn run(flags: &Init, output: Output) -> Result<(), Failure> {
         "folder": flags.dir,
         "nodes": plan.nodes.iter().map(|node| node.id.0).collect::<Vec<u64>>(),
         "warnings": warnings,
+        "set_up": set_up,
+        "recovery_key": wraps.new_recovery_key(),
         "witness": appointed.as_ref().map(|one| serde_json::json!({
             "key": one.settings.key.to_string(),
             "address": one.settings.address,
@@ -137,9 +159,13 @@ pub fn run(flags: &Init, output: Output) -> Result<(), Failure> {
     output.data(&document, || {
         let mut text = next_steps(&plan, cluster, flags);
         if let Some(appointed) = &appointed {
-            text.push_str(&witness::next_steps(appointed, &flags.dir));
+            text.push_str(&witness::next_steps(
+                appointed,
+                &flags.dir,
+                set_up.is_some(),
+            ));
         }
-        text
+        text + &production.next_steps(&wraps, &flags.dir)
     })
 }
 

@@ -1,0 +1,148 @@
+//! The flags of `init` that prepare wrapped keys, mail, the portal and the scripts.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use domain::ClusterId;
+use domain::auth::authenticator::passkey::PasskeySettings;
+
+use super::wraps::PlannedWraps;
+use crate::bootstrap::certificates::shell_word;
+use crate::bootstrap::node_config::SharedSettings;
+use crate::bootstrap::scripts::{SET_UP_FILE, ScriptRole};
+use crate::bootstrap::{self, Additions, Plan};
+use crate::commands::setup::portal;
+use crate::exit::Failure;
+
+const PORTAL_FILE: &str = "portal.toml";
+
+/// The optional parts of a new cluster.
+#[derive(Debug, Clone, Args)]
+pub(super) struct Production {
+    /// Wrap the key file before it is written. Repeat it for each centre, with the `pkcs11:` URI or
+    /// `hook:PROGRAM` that its nodes use, and for `recovery=file:PATH`, which is created if missing.
+    // Parsed later, because clap would quote an invalid source, and it may hold a PIN.
+    #[arg(long, value_name = "NAME=SOURCE")]
+    wrap: Vec<String>,
+    /// Settings to add to every `node.toml`, such as `[mail]` and `fence_hook`.
+    #[arg(long, value_name = "FILE")]
+    node_settings: Option<PathBuf>,
+    /// The portal's public address. Writes `portal.toml`, and turns passkeys on for this host name.
+    #[arg(long, value_name = "URL", value_parser = origin)]
+    portal_url: Option<String>,
+    /// Create these scripts' identities, and a file from which two operators approve them.
+    #[arg(long, value_enum, value_delimiter = ',')]
+    scripts: Vec<ScriptRole>,
+}
+
+/// Converts a URL to the origin that browsers report.
+fn origin(text: &str) -> Result<String, &'static str> {
+    let text = text.to_ascii_lowercase();
+    let origin = text.trim_end_matches('/');
+    let origin = origin.strip_suffix(":443").unwrap_or(origin);
+    match passkeys_at(origin).problems().is_empty() {
+        true => Ok(origin.to_owned()),
+        false => {
+            Err("write https:// and a DNS name without a path, such as https://login.example.com")
+        }
+    }
+}
+
+fn passkeys_at(origin: &str) -> Box<PasskeySettings> {
+    let host = origin.split(':').nth(1).unwrap_or_default();
+    Box::new(PasskeySettings {
+        rp_id: host.trim_start_matches('/').to_owned(),
+        origins: vec![origin.to_owned()],
+        ..PasskeySettings::default()
+    })
+}
+
+impl Production {
+    pub(super) fn passkeys(&self) -> Option<Box<PasskeySettings>> {
+        self.portal_url.as_deref().map(passkeys_at)
+    }
+
+    pub(super) fn wraps(&self, plan: &Plan, dir: &Path) -> Result<PlannedWraps, Failure> {
+        PlannedWraps::parse(&self.wrap, plan, dir)
+    }
+
+    pub(super) fn set_up_file(&self, dir: &Path) -> Option<PathBuf> {
+        (!self.scripts.is_empty()).then(|| dir.join(SET_UP_FILE))
+    }
+
+    /// Writes the cluster folder. A failure leaves no file behind.
+    pub(super) fn write(
+        &self,
+        plan: &Plan,
+        wraps: &PlannedWraps,
+        dir: &Path,
+    ) -> Result<ClusterId, Failure> {
+        let settings = self.node_settings.as_deref().zip(plan.nodes.first());
+        let settings = settings.map(|(path, node)| SharedSettings::read(path, node));
+        let settings = settings.transpose()?.unwrap_or_default();
+        let existed = dir.exists();
+        bootstrap::ensure_empty(dir)?;
+        let written = wraps.with_new_keys(plan.now, |keys| {
+            let scripts = self.scripts.iter().copied().collect();
+            let additions = Additions {
+                keys,
+                settings,
+                scripts,
+            };
+            // Another command may have filled the folder while the key sources were called.
+            bootstrap::ensure_empty(dir)?;
+            self.fill(plan, &additions, dir).inspect_err(|_| clear(dir))
+        });
+        if written.is_err() && !existed {
+            let _gone = fs::remove_dir(dir);
+        }
+        written
+    }
+
+    fn fill(&self, plan: &Plan, additions: &Additions, dir: &Path) -> Result<ClusterId, Failure> {
+        let cluster = bootstrap::found_with(plan, None, additions, dir)?;
+        if let Some(origin) = &self.portal_url {
+            portal::init(
+                &dir.join(PORTAL_FILE),
+                &dir.join("profile.toml"),
+                Some(origin),
+            )?;
+        }
+        Ok(cluster)
+    }
+
+    /// The steps that these flags add, each on a new line.
+    pub(super) fn next_steps(&self, wraps: &PlannedWraps, dir: &Path) -> String {
+        let mut text = String::new();
+        if let Some(key) = wraps.new_recovery_key() {
+            text.push_str(&format!(
+                "\nStore the new recovery key {} offline, away from both centres, with a copy of \
+                 keys.toml.",
+                key.display()
+            ));
+        }
+        if self.portal_url.is_some() {
+            let config = shell_word(&dir.join(PORTAL_FILE));
+            text.push_str(&format!(
+                "\nStart the portal:\n  tidemark portal --config {config}"
+            ));
+        }
+        if let Some(file) = self.set_up_file(dir) {
+            text.push_str(&format!(
+                "\nOnce the cluster runs, two operators approve its unattended operations:\n  \
+                 tidemark script approve --set-up {} --reason \"new cluster\"",
+                shell_word(&file)
+            ));
+        }
+        text
+    }
+}
+
+/// Removes a partial cluster, which holds private keys and would block the next attempt.
+fn clear(dir: &Path) {
+    for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
+        let path = entry.path();
+        let _gone = fs::remove_file(&path).or_else(|_| fs::remove_dir_all(&path));
+    }
+}
