@@ -1,5 +1,6 @@
 //! Checks the manual against the tree: every key is documented, and every link resolves.
 
+mod deployment;
 mod keys;
 mod links;
 
