@@ -432,7 +432,7 @@ async fn delete(flags: &Delete, output: Output) -> Result<(), Failure> {
     let flow = AccountFlow::open(on, output).await?;
     flow.confirm(
         &flags.confirm,
-        "Deleting an account is permanent, and its id cannot be reused.",
+        "Deleting an account is permanent unless a backup has it, and its id cannot be reused.",
     )?;
     let seen = (flow.account.name.as_str(), flags.on.etag.as_deref());
     let requested = (RequestedAct::Delete(PLAIN), NO_REASON);
