@@ -80,15 +80,18 @@ pub(super) async fn prune(
     call: RpcCall<Streaming<wire::PruneAuditRequest>>,
 ) -> Result<wire::PruneAuditResponse, Refusal> {
     let RpcCall { head, mut body } = call;
+    let mut message = next_chunk(&mut body).await?;
     let (line, state) = edge.router().read_latest(&head).await?;
     authorise(edge, &head, &state)?;
-    let (mut reader, mut is_last) = (Box::new(ArchiveReader::new(edge, &state)), false);
-    while !is_last {
-        let message = next_chunk(&mut body).await?;
-        is_last = message.last;
-        let read =
-            tokio::task::spawn_blocking(move || reader.take(&message.chunk).map(|()| reader));
+    let mut reader = Box::new(ArchiveReader::new(edge, &state));
+    loop {
+        let chunk = std::mem::take(&mut message.chunk);
+        let read = tokio::task::spawn_blocking(move || reader.take(&chunk).map(|()| reader));
         reader = read.await.map_err(Refusal::internal)??;
+        if message.last {
+            break;
+        }
+        message = next_chunk(&mut body).await?;
     }
     let (summary, ends) = (reader.verifier.end().map_err(invalid)?, reader.ends);
     let foreign = || invalid("the file is not an archive of this cluster's main line");
