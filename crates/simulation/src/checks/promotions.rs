@@ -50,7 +50,13 @@ impl TokenFate {
         }
         let is_settled =
             |plan: &Plan| plan.phase == Phase::RolledOver || plan.ending() == Some(Ending::Missed);
-        let drills_are_settled = drills().all(|drill| {
+        // The promotion has already moved a drill that follows the secondary's role.
+        let moved = after
+            .calendar()
+            .timetable
+            .iter()
+            .filter(|one| one.purpose == Purpose::Drill && one.role.is_some());
+        let drills_are_settled = drills().chain(moved).all(|drill| {
             at.plus(CLOCK_MARGIN_MS) < drill.opens
                 || is_old(drill.closes)
                 || after.plan(&drill.id).is_some_and(is_settled)
