@@ -282,6 +282,8 @@ async fn read_rpc_is_audited_exactly_once_if_it_can_return_personal_data_and_oth
                     "/Promote",
                     "/ReleaseSeals",
                     "/ExportArchive",
+                    // It needs an upload first, so the recovery's own test checks its record.
+                    "/DiffBackup",
                     "/AssessReinstatement",
                     "/OpenUnplanned",
                 ]

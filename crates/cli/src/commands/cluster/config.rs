@@ -42,6 +42,10 @@ pub async fn run(flags: &Connection, output: Output) -> Result<(), Failure> {
     listing.add_callers(&node).await?;
     listing.add_logins(&node).await?;
     let mut missing = listing.add_nodes(&node, flags).await?;
+    // A node of an earlier release lacks this service.
+    if let Err(failure) = listing.add_retention(&node).await {
+        missing.push(listing.unknown("retention", &failure));
+    }
     match has_canaries(flags).await {
         Ok(enabled) => listing.set("cluster.canaries", enabled),
         Err(failure) => missing.push(listing.unknown("cluster.canaries", &failure)),
@@ -122,6 +126,21 @@ impl Listing {
             policy.remove("institution").unwrap_or(preset),
         );
         self.set("policy", policy);
+        Ok(())
+    }
+
+    async fn add_retention(&mut self, node: &Operator) -> Result<(), Failure> {
+        let request = node.request(proto::audit::v1::GetRetentionRequest {}, None);
+        let found = read_response(node.retention().get_retention(request).await)?;
+        let settings = found.settings.unwrap_or_default();
+        self.set(
+            "retention.days",
+            settings
+                .days
+                .map_or_else(|| "unlimited".into(), Value::from),
+        );
+        self.set("retention.backups", settings.backup_count);
+        self.set("retention.legal_hold", found.hold_sequence.is_some());
         Ok(())
     }
 

@@ -227,6 +227,7 @@ fn set_up_needs_two_operators_and_config_shows_exactly_its_effects() {
         "policy.passkeys.rp_id = \"login.thames.example\"",
         "node.2.mail.smtp.oauth.token_url = \"https://localhost:23999/token\"",
         "node.2.keys_wrapped = true",
+        "retention.backups = 168",
         "calendar.day.8_June_2030_(Saturday).session.drill-2030-06-08.opens = \"23:00\"",
         "institution.application.ccms.for = \"users\"",
     ] {

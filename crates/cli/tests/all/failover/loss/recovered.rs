@@ -36,6 +36,16 @@ fn a_deleted_firm_logs_in_again_after_a_key_rotation_and_other_removals_stay_i13
         changed,
         serde_json::json!([{"kind": "account", "id": CHAN.id, "change": "changed", "details": ["suspension added"]}])
     );
+    let reads = [1, 2].map(|node| {
+        printed(
+            &cluster,
+            &format!("audit list --line reads --node {node} --output json"),
+        )
+    });
+    assert!(
+        reads.concat().contains("participant C00001: 1"),
+        "{reads:?}"
+    );
     approve_twice(&cluster, "participant delete C00001 --confirm C00001");
 
     let keys = cluster.path("nodes/1/keys.toml");
