@@ -163,7 +163,11 @@ impl Cell {
                 self.situation,
                 Situation::Degraded | Situation::JustPromoted
             );
+        // With one node wiped and another killed, a second site may have no quorum.
+        let loses_two_sites =
+            (self.situation, self.fault) == (Situation::NodeChange, SiteFault::KilledWithNode);
         !is_unnoticed
+            && !loses_two_sites
             && self.witness == Some(WitnessMode::Automatic)
             && self.protection == Mode::Sync
             && !self.is_mixed
