@@ -157,7 +157,9 @@ impl WitnessClient {
             let before = before.as_ref().map(|signed| &signed.record);
             let follows = reply.0.record.check_follows(before);
             follows.map_err(|_| Refusal::WentBack.to_string())?;
-            if before != Some(&reply.0.record) {
+            // Store it even if the log has brought it already: only a stored claim is ever given back.
+            let memory = self.failover.standing().witness;
+            if memory.is_none_or(|memory| memory.last != reply.0) {
                 let stored = self.failover.observe_record(reply.0.clone()).await;
                 stored.map_err(|error| format!("cannot store its record: {error}"))?;
             }
