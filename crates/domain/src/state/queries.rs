@@ -317,8 +317,11 @@ impl State {
         for mut account in left {
             account.delete(self, at, by.clone());
             self.short_lived.activations.remove(&account.id);
-            self.holds
-                .remove(&AccessTarget::Account(account.id.clone()));
+            // From rules version 6 on, a recovery can bring the account back, and its holds with it.
+            if !self.has_rules(crate::apply::rules::V6) {
+                self.holds
+                    .remove(&AccessTarget::Account(account.id.clone()));
+            }
             self.put_account(account);
         }
         if !self.has_accounts(&id) {

@@ -322,6 +322,13 @@ fn a_gap_holds_the_accounts_and_the_hold_outlives_another_deletion_i13() {
         }
         delete_firm(&mut world);
         recover_from(&mut world, backup, firm());
+        if !is_waived {
+            world.apply_change("AD1", Change::Resume);
+        }
+        assert_eq!(
+            issued(&world.login("AD1", OtpSecurity, PASSWORD)),
+            is_waived
+        );
         assert_eq!(issued(&world.login("AU2", OtpOnline, PASSWORD)), is_waived);
     }
 }
