@@ -117,6 +117,9 @@ fn archived_records_leave_every_node_and_still_verify_with_the_live_trail() {
     cluster.expect(&words("audit list"), 0, &["Founded"]);
     fs::remove_file(&first).unwrap();
     archive(&cluster, 0, "the nodes now delete them");
+    fs::rename(&first, cluster.path("aside")).unwrap();
+    archive(&cluster, PRE_CHECK, "none of the earlier archives");
+    fs::rename(cluster.path("aside"), &first).unwrap();
 
     let listed = cluster.expect(&words("audit list"), 0, &["AuditArchived", "are archived"]);
     assert!(!listed.contains("Founded"), "{listed}");

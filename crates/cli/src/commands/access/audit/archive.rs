@@ -36,6 +36,13 @@ pub(super) async fn run(flags: &Archive, output: Output) -> Result<(), Failure> 
     let node = Operator::connect(&flags.connection)
         .await?
         .with_extra_time(TRANSFER_TIME);
+    if stored.is_empty() && archived_end(&node).await? > 0 {
+        let what = format!(
+            "{} has none of the earlier archives",
+            flags.folder.display()
+        );
+        return Err(Failure::pre_check(what).next("mount the archives' storage, or copy them here"));
+    }
     let (mut files, mut rows, mut rows_min) = (Vec::new(), 0, 1);
     while files.len() < FILES_MAX {
         let next = retention::read(&node).await?;
@@ -71,6 +78,15 @@ pub(super) async fn run(flags: &Archive, output: Output) -> Result<(), Failure> 
             ),
         },
     )
+}
+
+/// The number of the first record after the archives; zero if there is none.
+async fn archived_end(node: &Operator) -> Result<u64, Failure> {
+    let request = node.request(ListAuditTrailsRequest {}, None);
+    let trails = read_response(node.audit().list_audit_trails(request).await)?.trails;
+    let mut gaps = trails.iter().flat_map(|trail| &trail.gaps);
+    let archived = gaps.find(|gap| gap.kind() == AuditGapKind::Archived);
+    Ok(archived.map_or(0, |gap| gap.end_sequence()))
 }
 
 async fn download(
@@ -130,7 +146,7 @@ async fn upload(node: &Operator, path: &Path) -> Result<u64, Failure> {
     let pruned = write_response(response).map_err(|failure| {
         let what = format!("{}: {}", path.display(), failure.what);
         Failure { what, ..failure }
-            .next("repeat the command; if the file is damaged, move it out of the folder first")
+            .next("correct that cause, and repeat the command; move the file away only if it is reported as damaged")
     })?;
     Ok(pruned.event_count)
 }
@@ -225,10 +241,6 @@ impl<'a> ArchiveJoiner<'a> {
         if self.folder.is_none() {
             return self.verifier_at(0);
         }
-        let request = node.request(ListAuditTrailsRequest {}, None);
-        let trails = read_response(node.audit().list_audit_trails(request).await)?.trails;
-        let mut gaps = trails.iter().flat_map(|trail| &trail.gaps);
-        let archived = gaps.find(|gap| gap.kind() == AuditGapKind::Archived);
-        self.verifier_at(archived.map_or(0, |gap| gap.end_sequence()))
+        self.verifier_at(archived_end(node).await?)
     }
 }

@@ -1,5 +1,7 @@
 //! `backup diff` and `backup recover`: compare a backup with the cluster, and undo a deletion.
 
+use std::time::{Duration, Instant};
+
 use domain::UnixMs;
 use domain::access::approval::Act;
 use domain::recovery::difference::Difference;
@@ -41,14 +43,14 @@ impl Comparison {
             participant: flags.participant.clone().unwrap_or_default(),
             account: flags.account.clone().unwrap_or_default(),
         };
-        let node = node.with_extra_time(WORK_TIME);
-        let request = node.request(
+        let mut request = node.request(
             DiffBackupRequest {
                 selection: Some(selection.clone()),
                 recovery,
             },
             None,
         );
+        request.set_timeout(node.timeout() + WORK_TIME);
         let mut parts = read_response(node.backup().diff_backup(request).await)?;
         let mut found = Self {
             node,
@@ -135,8 +137,9 @@ pub(super) async fn recover(flags: &Recover, output: Output) -> Result<(), Failu
         Failure::usage("nothing to recover was named").next("add --participant ID or --account ID")
     })?;
     let reason = flags.change.required_reason()?;
+    let began = Instant::now();
     let found = Comparison::fetch(&flags.source, true, output).await;
-    let found = found.map_err(|failure| match failure.exit == Exit::Already {
+    let mut found = found.map_err(|failure| match failure.exit == Exit::Already {
         true => Failure::new(
             Exit::Already,
             format!("{scope} is not deleted, and a recovery undoes only a deletion"),
@@ -144,7 +147,13 @@ pub(super) async fn recover(flags: &Recover, output: Output) -> Result<(), Failu
         .next("list other changes with tidemark backup diff FILE"),
         false => failure,
     })?;
-    output.note(&format!("{}\n{}", found.table().text(), found.summary()));
+    // The node plans again, and then writes the accounts.
+    let writing = Duration::from_millis(5 * found.lines.len() as u64);
+    found.node = found.node.with_extra_time(2 * began.elapsed() + writing);
+    if !flags.change.dry_run {
+        output.note(&found.table().text());
+    }
+    output.note(&found.summary());
     if !found.gap.is_empty() {
         output.note(&format!(
             "warning: the accounts will be on hold, because a removal of access may be unknown: {}",
@@ -184,7 +193,10 @@ pub(super) async fn recover(flags: &Recover, output: Output) -> Result<(), Failu
         "gap": found.gap, "differences": found.lines,
     });
     output.data(&document, || match flags.change.dry_run {
-        true => format!("dry run: would recover {scope}; nothing was changed"),
+        true => format!(
+            "{}\ndry run: would recover {scope}; nothing was changed",
+            found.table().text()
+        ),
         false => format!("recover {scope}: {}", outcome(&response)),
     })
 }

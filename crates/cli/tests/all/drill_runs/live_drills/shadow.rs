@@ -84,6 +84,10 @@ fn a_shadow_drill_passes_and_logs_nobody_out() {
     let id = folder.file_name().unwrap().to_str().unwrap();
     assert!(id.starts_with("shadow-2023-06-10-180"), "{id}");
     let report = report(&folder);
+    assert!(
+        report.to_string().contains("no node has verified a backup"),
+        "{output}"
+    );
     let passed = claims(&report, "PASS");
     for claim in [
         "I1",

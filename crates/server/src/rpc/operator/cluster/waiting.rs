@@ -32,9 +32,10 @@ pub(super) fn mail(edge: &Edge) -> operator::MailStatus {
 /// which it was signed.
 pub(super) fn pending_acts(edge: &Edge, state: &State, now: UnixMs) -> Vec<operator::PendingAct> {
     let count = |approvals: usize| u32::try_from(approvals).unwrap_or(u32::MAX);
-    // Hide an approved import. It stays pending only so that its rows can be checked against it.
+    // An approved import or recovery stays pending only so that its parts can be checked against it.
     let acts = state.pending(now).filter(|pending| {
-        !matches!(pending.act, Act::Import(_)) || count(pending.by.len()) < state.policy().approvals
+        !matches!(pending.act, Act::Import(_) | Act::Recovery(_))
+            || count(pending.by.len()) < state.policy().approvals
     });
     let acts = acts.map(|pending| operator::PendingAct {
         about: pending.about.clone(),
@@ -62,6 +63,15 @@ pub(super) fn pending_acts(edge: &Edge, state: &State, now: UnixMs) -> Vec<opera
         })
     });
     acts.chain(proposals).chain(promotion).collect()
+}
+
+/// Describes each recovery that is approved and unfinished.
+pub(super) fn recoveries(state: &State, now: UnixMs) -> impl Iterator<Item = String> {
+    state.pending(now).filter_map(|pending| {
+        let Act::Recovery(terms) = &pending.act else { return None };
+        (pending.by.len() >= state.policy().approvals as usize).then(|| format!(
+            "the recovery of {} is unfinished; if its command has ended, repeat tidemark backup recover", terms.scope))
+    })
 }
 
 /// Describes a change of the witness that awaits another approval, if there is one.
