@@ -309,6 +309,7 @@ pub fn preload(base: &mut State, backup: &Backup, items: Vec<MustRepeat>, signed
 
 /// Starts a restore's history, and places the holds of the items that `preload` added.
 pub(crate) fn begin_restore(state: &mut State, backup: &Backup) -> Vec<Event> {
+    crate::audit::retention::hold_after_loss(state, "a restore");
     let (Some(id), now) = (open_restore(state, backup), state.header.clock) else {
         return Vec::new();
     };

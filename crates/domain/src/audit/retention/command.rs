@@ -201,9 +201,13 @@ impl Command {
 }
 
 fn place_hold(state: &mut State, context: &Context<'_>, reason: &str) -> Result<Effect, Rejection> {
-    let by = session::operator(context)?.clone();
+    let by = Some(session::operator(context)?.clone());
     validate_reason(reason)?;
-    if Retention::from_state(state).hold.is_some() {
+    if Retention::from_state(state)
+        .hold
+        .as_ref()
+        .is_some_and(|hold| hold.by.is_some())
+    {
         return Err(Rejection::AlreadySo);
     }
     let hold = LegalHold {

@@ -36,14 +36,14 @@ pub struct RetentionSettings {
     pub backups: u32,
 }
 
-/// An operator's order to delete no audit record.
+/// An order to delete no audit record.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LegalHold {
     /// The number of the audit record that placed it.
     pub sequence: u64,
-    /// The operator who placed it.
-    pub by: OperatorId,
-    /// The operator's reason.
+    /// The operator who placed it; `None` for `hold_after_loss`.
+    pub by: Option<OperatorId>,
+    /// The reason.
     pub reason: String,
 }
 
@@ -200,6 +200,21 @@ pub(crate) fn note_clock(state: &mut State, to: UnixMs) {
     }
 }
 
+/// Places a hold, because the lost writes may have placed one or lengthened the period.
+pub(crate) fn hold_after_loss(state: &mut State, cause: &str) {
+    let hold = LegalHold {
+        sequence: state.header.audit.sequence,
+        by: None,
+        reason: format!(
+            "{cause} may have lost a hold or a longer period; if it has not, two operators run \
+             tidemark audit retention --lift-hold"
+        ),
+    };
+    Retention::update(state, |retention| {
+        retention.hold.get_or_insert(hold);
+    });
+}
+
 /// The number of the first record after the archives; 0 if there are none.
 #[must_use]
 pub fn floor_sequence(state: &State) -> u64 {
@@ -227,7 +242,8 @@ impl PruneLimits {
     pub fn from_state(state: &State) -> Result<Self, String> {
         let retention = Retention::from_state(state);
         if let Some(hold) = &retention.hold {
-            return Err(format!("{} placed a legal hold: {}", hold.by, hold.reason));
+            let by = hold.by.as_ref().map_or("the cluster", OperatorId::as_str);
+            return Err(format!("{by} placed a legal hold: {}", hold.reason));
         }
         let before = retention.expired_before(state.header.clock);
         let before = before.ok_or("the retention period is unlimited")?;

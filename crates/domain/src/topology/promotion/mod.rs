@@ -16,7 +16,7 @@ use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::planted::{self, Fault};
 use crate::apply::{Context, Effect, rules};
-use crate::audit::{Event, Facts, Kind};
+use crate::audit::{Event, Facts, Kind, retention};
 use crate::auth::token::KeptTokens;
 use crate::line::{self, LineId, LogId};
 use crate::primitives::digest::Digest;
@@ -463,6 +463,9 @@ fn apply_promotion(
     }
     if terms.accepted_loss != Loss::None {
         crate::auth::authenticator::recovery::void_all(state);
+    }
+    if terms.accepted_loss != Loss::None || terms.accepts_split_brain {
+        retention::hold_after_loss(state, "a promotion");
     }
     if state.has_rules(rules::V6) {
         let gap = (terms.accepted_loss != Loss::None).then(|| Gap {

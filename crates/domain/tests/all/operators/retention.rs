@@ -1,6 +1,6 @@
 //! The rules that decide which audit records may be deleted.
 
-use crate::failover::disaster::promoted;
+use crate::failover::centre::{begin, signed_order, terms};
 use crate::operators::approval::{granted, script_actor, scripted};
 use crate::operators::standing_grant::standing;
 use crate::world::*;
@@ -11,6 +11,7 @@ use domain::audit::retention::{
 use domain::schedule::clock_repair::ClockRepair;
 use domain::topology::backup::{self, BackupId};
 use domain::topology::cluster;
+use domain::topology::promotion::Loss;
 use domain::{Command::Cluster, NodeId, Rejection};
 
 const DAY: u64 = 24 * HOUR;
@@ -195,7 +196,7 @@ fn open_boundary_and_unreinstated_centre_stop_pruning() {
     let (mut drilling, mut alone) = (limited(), limited());
     let prune = prune_all(&alone);
     drilling.open_session_2(SATURDAY_2000);
-    promoted(&mut alone);
+    promote(&mut alone, Loss::None);
     for (mut world, why) in [
         (drilling, "not been rolled over"),
         (alone, "awaits reinstatement"),
@@ -203,4 +204,32 @@ fn open_boundary_and_unreinstated_centre_stop_pruning() {
         pass_days(&mut world, 32);
         assert_kept(&mut world, &prune, why);
     }
+}
+
+fn promote(world: &mut World, loss: Loss) {
+    let mut terms = terms(world);
+    (terms.accepted_loss, terms.accepts_split_brain) = (loss, false);
+    let order = signed_order(world, terms, &["ann", "ben"]);
+    world.done(&node(), begin(order));
+}
+
+#[test]
+fn restore_and_promotion_with_loss_place_a_hold_that_two_operators_lift() {
+    let mut world = limited();
+    let restored = crate::sso::restore(&mut world);
+    let why = PruneLimits::from_state(&restored.state).unwrap_err();
+    assert!(why.contains("a restore may have lost a hold"), "{why}");
+
+    let prune = prune_all(&world);
+    promote(&mut world, Loss::Unknown);
+    pass_days(&mut world, 32);
+    let hold = Retention::from_state(&world.state).hold.clone().unwrap();
+    let mut confirmed = world.clone();
+    confirmed.done(&operator("ann"), command(Command::Hold("a case".into())));
+    assert_kept(&mut confirmed, &prune, "ann placed a legal hold");
+    for who in ["ann", "ben"] {
+        assert_kept(&mut world, &prune, "a promotion may have lost a hold");
+        world.done(&operator(who), approval(Change::LiftHold(hold.sequence)));
+    }
+    assert_eq!(Retention::from_state(&world.state).hold, None);
 }
