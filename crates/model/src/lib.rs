@@ -18,6 +18,7 @@
 use domain::topology::protection::Mode;
 use stateright::{Model, Property};
 
+pub mod handover;
 mod line;
 pub mod logins;
 pub mod missed;

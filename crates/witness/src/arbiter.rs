@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Grant, Operation, Position, Record, Request};
+use crate::{Grant, Operation, Position, Record, Request, Tenure};
 
 /// The witness refuses automatic claims until the primary's leader has been silent for this long.
 /// It outlasts an election at the primary.
@@ -25,6 +25,10 @@ pub struct Witness<C> {
     /// The reserved sessions and their centres, oldest first.
     #[serde(default = "Vec::new", skip_serializing_if = "Vec::is_empty")]
     sessions: Vec<(u64, C)>,
+    /// The tenure before the claim in force, if that claim began another. Its release returns to
+    /// this one, because the switchover may still be cancelled.
+    #[serde(default = "Option::default", skip_serializing_if = "Option::is_none")]
+    before_claim: Option<Tenure<C>>,
     /// The last request of the primary's leader. A restart counts as one.
     #[serde(skip)]
     leader_heard_ms: u64,
@@ -82,6 +86,7 @@ impl<C> Default for Witness<C> {
             went_back: false,
             protected: None,
             sessions: Vec::new(),
+            before_claim: None,
             leader_heard_ms: 0,
         }
     }
@@ -129,9 +134,12 @@ impl<C: Clone + Eq> Witness<C> {
         if is_for_primary && (is_current || is_later) {
             self.leader_heard_ms = uptime_ms;
         }
-        // A tenure begins degraded: after a promotion, the new secondary has nothing.
-        let begins = is_later && request.operation == Operation::Degrade;
-        if !is_current && !begins {
+        let switches = !is_current && self.record.is_in_sync(&request.tenure);
+        let claims_early = switches && next == Some(Grant::Promote);
+        // Any other tenure begins degraded: after a promotion, the new secondary has nothing.
+        let begins = (is_later && request.operation == Operation::Degrade)
+            || (switches && request.operation == Operation::Clear);
+        if !is_current && !begins && !claims_early {
             return Err(Refusal::OtherTenure);
         }
         if request.operation == Operation::Heartbeat {
@@ -143,9 +151,14 @@ impl<C: Clone + Eq> Witness<C> {
         if !begins {
             self.check_change(request.operation, uptime_ms)?;
         }
+        let restored = self
+            .before_claim
+            .take()
+            .filter(|_| request.operation == Operation::Release);
+        self.before_claim = self.record.tenure.clone().filter(|_| claims_early);
         self.record = Record {
             sequence: self.record.sequence.saturating_add(1),
-            tenure: Some(request.tenure.clone()),
+            tenure: restored.or_else(|| Some(request.tenure.clone())),
             grant: next,
         };
         Ok(())
@@ -215,7 +228,6 @@ impl<C: Clone + Eq> Witness<C> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Tenure;
 
     const MANUAL: Operation = Operation::Claim { automatic: false };
     const AUTOMATIC: Operation = Operation::Claim { automatic: true };

@@ -36,6 +36,15 @@ impl<C> Tenure<C> {
     }
 }
 
+impl<C: PartialEq> Tenure<C> {
+    /// Whether a switchover from this tenure begins `next`.
+    #[must_use]
+    pub fn switches_to(&self, next: &Self) -> bool {
+        (self.epoch, self.generation.saturating_add(1)) == (next.epoch, next.generation)
+            && self.primary != next.primary
+    }
+}
+
 /// An entry of a main line. Later leaders' entries come later, whatever their index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Position {
@@ -74,6 +83,14 @@ impl<C: PartialEq> Record<C> {
         self.grant == Some(grant) && self.tenure.as_ref() == Some(tenure)
     }
 
+    /// Whether no grant is in force, in this tenure or in the one that switches over to it. A
+    /// switchover leaves every acknowledged write at both centres.
+    #[must_use]
+    pub fn is_in_sync(&self, tenure: &Tenure<C>) -> bool {
+        let covers = |known: &Tenure<C>| known == tenure || known.switches_to(tenure);
+        self.grant.is_none() && self.tenure.as_ref().is_some_and(covers)
+    }
+
     /// Checks that the record is `known` itself or a later one.
     ///
     /// # Errors
@@ -93,11 +110,12 @@ pub enum Operation {
     Read,
     /// Reads the record, and defers automatic claims. Only a leader that has a quorum sends it.
     Heartbeat,
-    /// The primary requests a new `Grant::Degrade`. Only this operation begins a tenure.
+    /// The primary requests a new `Grant::Degrade`. This also begins a tenure.
     Degrade,
-    /// The primary gives that grant back.
+    /// The primary gives that grant back, or begins its tenure in sync after a switchover.
     Clear,
-    /// The secondary requests `Grant::Promote`.
+    /// The secondary requests `Grant::Promote`. A switchover's source may do so before the target
+    /// has begun its tenure.
     Claim {
         /// Whether the standing order is the authority, and not two operators.
         automatic: bool,

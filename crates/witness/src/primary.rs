@@ -101,13 +101,17 @@ impl<C: Clone + Eq> Ledger<C> {
                 operation,
             }))
         };
+        let is_unreachable = secondary == Replication::Unreachable;
         match &record.tenure {
             Some(known) if known == tenure => {}
             Some(known) if !known.is_before(tenure) => return Err(Error::Superseded),
+            Some(_) if record.is_in_sync(tenure) && !is_degraded && !is_unreachable => {
+                return Ok(send(Operation::Clear));
+            }
             Some(_) | None => return Ok(send(Operation::Degrade)),
         }
         let is_noted = self.record.as_ref() == Some(record);
-        let is_unreachable = secondary == Replication::Unreachable;
+
         let note = || propose(Entry::Note).filter(|_| !is_noted);
         Ok(match (record.grant, self.is_spent && is_noted) {
             (Some(Grant::Degrade), false) if !is_unreachable => propose(Entry::Settle),

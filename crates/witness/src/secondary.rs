@@ -46,14 +46,17 @@ impl<C: Clone + Eq> Voter<C> {
         })
     }
 
-    /// Remembers a record. A later one of the same tenure proves that a claim has been released.
+    /// Remembers a record. A later one proves that a claim has been released, unless its tenure
+    /// is later too.
     ///
     /// # Errors
     /// `Outdated`.
     pub fn observe(&mut self, record: &Record<C>) -> Result<(), Error> {
         record.check_follows(self.record.as_ref())?;
-        self.promise
-            .take_if(|(claim, _)| claim.tenure == record.tenure && claim != record);
+        self.promise.take_if(|(claim, _)| {
+            let both = claim.tenure.as_ref().zip(record.tenure.as_ref());
+            both.is_some_and(|(own, new)| !own.is_before(new)) && claim != record
+        });
         self.record = Some(record.clone());
         Ok(())
     }
@@ -62,7 +65,7 @@ impl<C: Clone + Eq> Voter<C> {
     #[must_use]
     pub fn claim_request(&self, tenure: &Tenure<C>, automatic: bool) -> Option<Request<C>> {
         let record = self.record.as_ref()?;
-        (record.grant.is_none() && record.tenure.as_ref() == Some(tenure)).then(|| Request {
+        record.is_in_sync(tenure).then(|| Request {
             tenure: tenure.clone(),
             seen: record.sequence,
             operation: Operation::Claim { automatic },

@@ -41,7 +41,7 @@ pub struct LocalNode {
     pub(super) disk: Disk,
     pub(super) trails: Trails,
     pub(super) builders: Arc<Semaphore>,
-    /// Whether an earlier main line of this process had caught up with a leader.
+    /// Whether this process has led a witnessed main line, or had caught up on an earlier one.
     pub(super) had_leader: AtomicBool,
 }
 

@@ -141,6 +141,10 @@ impl Timeline {
                 secondary.states.push((row.at, Primary));
                 lanes.reverse();
                 swapped = !swapped;
+            } else if is(&[Kind::Promoted]) {
+                // The source of a switchover has taken over again.
+                primary.states.push((row.at, Primary));
+                secondary.states.push((row.at, Unreachable));
             }
         }
         if swapped {

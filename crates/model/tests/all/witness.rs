@@ -1,5 +1,6 @@
 //! The witness never lets both centres serve, or certifies a promotion that loses a write.
 
+use model::handover::HandoverModel;
 use model::protected::{HAS_REPORTED, ProtectedModel};
 use model::skipped::{NEVER_BOTH, SkipFault, SkipModel};
 use model::witness::{NO_LOSS, ONE_PRIMARY, Restore, WitnessFault, WitnessModel};
@@ -112,4 +113,16 @@ fn disk_snapshot_below_the_protected_position_gets_no_grant() {
     };
     check(false).assert_properties();
     assert!(check(true).discovery(HAS_REPORTED).is_some());
+}
+
+#[test]
+fn either_centre_may_take_over_at_any_step_of_a_switchover() {
+    let check = |ignores_source| {
+        HandoverModel { ignores_source }
+            .checker()
+            .spawn_bfs()
+            .join()
+    };
+    check(false).assert_properties();
+    assert!(check(true).discovery(NO_LOSS).is_some());
 }

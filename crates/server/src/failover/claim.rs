@@ -103,9 +103,10 @@ impl Coordinator<'_> {
     /// `NOT_PROMOTED`. The claim has then been given up, and the nodes follow the primary again.
     pub async fn decide_automatically(&self) -> Result<Decision, Refusal> {
         let (centre, state) = (self.own_centre()?, self.node.main().state());
-        let (Some(order), Some(tenure)) =
-            (witness::standing_order(&state), witness::tenure(&state))
-        else {
+        let (Some(order), Some(tenure)) = (
+            witness::standing_order(&state),
+            witness::tenure_to_claim(&state, &centre.name),
+        ) else {
             return Err(not_promoted("there is no valid standing order"));
         };
         let options = ClaimOptions {

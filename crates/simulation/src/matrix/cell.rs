@@ -217,6 +217,12 @@ impl Cell {
         self.fault != SiteFault::ClockJump || self.site == Site::Witness
     }
 
+    /// Whether the secondary replicates, but cannot close its branch.
+    pub(crate) fn strands_branch(self) -> bool {
+        (self.site, self.fault, self.drill())
+            == (Site::Secondary, SiteFault::ClockJump, Some(Moment::During))
+    }
+
     /// Whether the fault ends replication.
     pub(crate) fn loses_a_centre(self) -> bool {
         self.stops(Site::Primary) || self.separates(Site::Primary, Site::Secondary)

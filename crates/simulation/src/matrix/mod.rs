@@ -40,8 +40,6 @@ pub(crate) struct CellRun<'a> {
     /// The machines of the centre that is the primary when the fault begins, and of the other.
     primary: [u64; 3],
     secondary: [u64; 3],
-    /// The time from the start of a switchover or a node change to the fault.
-    lead_ms: u64,
 }
 
 impl<'a> CellRun<'a> {
@@ -53,7 +51,6 @@ impl<'a> CellRun<'a> {
             cell,
             primary: EAST,
             secondary: WEST,
-            lead_ms: 0,
         }
     }
 
@@ -61,6 +58,10 @@ impl<'a> CellRun<'a> {
     pub(crate) fn play(mut self) -> Result<(), String> {
         self.shared.operators().witness.is_in_episode = true;
         self.enter()?;
+        if self.cell.strands_branch() {
+            let [_, closes] = DRILL_HOURS.map(local_hour);
+            self.shared.skip_until(closes.minus(STEP_MS));
+        }
         if !self.cell.can_skip() && self.cell.situation != Situation::Switchover {
             self.run.pass(2_500)?;
         }
@@ -217,11 +218,6 @@ impl<'a> CellRun<'a> {
     fn pass_switchover(&mut self) -> Result<(), String> {
         self.run.pass(SLOW_TAKEOVER_MS)?;
         let serving = statements::serving(&self.shared);
-        if serving.is_empty() && self.cell.site == Site::Secondary && self.lead_ms > 0 {
-            self.shared
-                .count("cells:a switchover's target was lost after it had begun to vote");
-            return Ok(());
-        }
         let has_moved = serving.iter().any(|id| self.secondary.contains(id));
         self.expect(
             Some(if has_moved {
@@ -261,6 +257,11 @@ impl<'a> CellRun<'a> {
                 began_ms,
             )?,
             Moment::After => self.run.pass(NOTICED_MS)?,
+        }
+        if cell.strands_branch() && business.is_some() {
+            self.run
+                .pass(closes.plus(STEP_MS).since(self.shared.time()))?;
+            return self.expect(business, self.shared.now_ms());
         }
         if !cell.can_skip() {
             return Ok(());

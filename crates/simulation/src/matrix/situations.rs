@@ -4,7 +4,7 @@ use consensus::simulated::{dice, files};
 use domain::schedule::session::{Phase, shadow};
 use domain::topology::witness::WitnessMode;
 
-use super::{CellRun, Moment, Situation, require};
+use super::{CellRun, Moment, Site, Situation, require};
 use crate::chaos::one_of;
 use crate::founding::{DRILL_HOURS, local_hour};
 use crate::operator::{DrillStep, WitnessTask};
@@ -35,6 +35,7 @@ impl CellRun<'_> {
             Situation::Announced(Moment::Before) => self.operate(&[DrillStep::Announce]),
             Situation::Planned(moment) | Situation::Announced(moment) => self.open_drill(moment),
             Situation::Shadow(moment) => self.open_shadow(moment),
+            Situation::Switchover if self.cell.site == Site::Secondary => self.begin_voting(),
             Situation::Switchover => self.begin(WitnessTask::Switchover, 1_000),
             Situation::NodeChange => self.begin(WitnessTask::ReplaceNode, 2_000),
             Situation::JustPromoted => self.promote(),
@@ -69,8 +70,29 @@ impl CellRun<'_> {
         self.reach("an operator begins", |world| {
             world.shared.operators().witness.task.is_none()
         })?;
-        self.lead_ms = one_of(&[0, dice::below(ms / 10), dice::below(ms)]).unwrap_or(0);
-        self.run.pass(self.lead_ms)
+        let lead_ms = one_of(&[0, dice::below(ms / 10), dice::below(ms)]).unwrap_or(0);
+        self.run.pass(lead_ms)
+    }
+
+    /// Returns just after a random step of a switchover. The steps are too short to hit by chance.
+    fn begin_voting(&mut self) -> Result<(), String> {
+        self.shared.operators().witness.task = Some(WitnessTask::Switchover);
+        let step = dice::below(4);
+        self.wait_for(5_000, |world| {
+            world.shared.nodes().values().any(|node| {
+                let main = node.main();
+                let (state, members) = (main.state(), main.group().membership());
+                let target_votes = members.voters.iter().all(|id| WEST.contains(&id.0));
+                match step {
+                    0 => state.centres().is_some_and(|all| all.switch.is_some()),
+                    1 => members.joint,
+                    2 => target_votes,
+                    _ => state.secondary_nodes().any(|id| EAST.contains(&id.0)),
+                }
+            })
+        })?;
+        self.run
+            .pass(one_of(&[0, dice::below(30), dice::below(700)]).unwrap_or(0))
     }
 
     fn open_drill(&mut self, moment: Moment) -> Result<(), String> {

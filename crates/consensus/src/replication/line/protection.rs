@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use domain::apply::planted::{self, Fault};
 use domain::topology::protection::{self, Mode};
+use domain::topology::witness;
 use domain::{LineId, LogId, NodeId};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
@@ -271,10 +272,15 @@ pub(crate) async fn watch_secondary(line: Line, persisted: watch::Sender<Persist
 
 /// The highest value, usually a log index, that a majority of the secondary has reached. `u64::MAX`
 /// if there is no secondary. While the secondary's membership is changing, a majority of its former
-/// nodes must reach the value too.
+/// nodes must reach the value too. So must a majority of the source of a reversible switchover.
 fn confirmed(line: &Line, replicated: &[(u64, u64)]) -> u64 {
     let state = line.state();
-    let now = reached(state.secondary_nodes(), replicated);
+    let mut now = reached(state.secondary_nodes(), replicated);
+    if let Some(source) = witness::reversible_switchover(&state).and(state.primary()) {
+        // A leader reports its own log, but sends itself no heartbeat.
+        let all = [replicated, &[(line.inner.peers.me().0, u64::MAX)]].concat();
+        now = now.min(reached(source.nodes.iter().map(|node| node.id), &all));
+    }
     let former = state.centres().and_then(|centres| centres.former.as_ref());
     former.map_or(now, |former| {
         now.min(reached(former.nodes.iter().copied(), replicated))

@@ -154,6 +154,9 @@ pub enum Command {
     AbandonLost {
         /// The session's id.
         session: SessionId,
+        /// Whether a majority of the secondary reports a wrong clock.
+        #[serde(default)]
+        has_wrong_clocks: bool,
     },
 }
 
@@ -246,7 +249,7 @@ impl Command {
             | Self::Miss { session, .. }
             | Self::AnnouncePrimaryOff { session }
             | Self::Skip { session, .. }
-            | Self::AbandonLost { session }
+            | Self::AbandonLost { session, .. }
             | Self::Resume { session, .. }
             | Self::DeferResume { session }
             | Self::AnswerHolds { session, .. } => session,

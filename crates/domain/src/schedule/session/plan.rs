@@ -80,7 +80,10 @@ pub(crate) fn apply(
             session,
             granted_by,
         } => unattended::skip(state, context, session, *granted_by),
-        Command::AbandonLost { session } => unattended::abandon_lost(state, context, session),
+        Command::AbandonLost {
+            session,
+            has_wrong_clocks,
+        } => unattended::abandon_lost(state, context, session, *has_wrong_clocks),
         Command::Resume {
             session,
             fencing,

@@ -201,11 +201,12 @@ fn serve_through(state: &mut State, now: UnixMs, opens: UnixMs) -> Option<()> {
 }
 
 /// Returns the session for which the main line is paused, if its branch has certainly closed and
-/// the secondary is lost.
+/// the secondary is lost. One that `has_wrong_clocks` counts as lost too: it serves nobody and cannot
+/// close its branch, but it stores the session's end before the primary responds to anybody.
 #[must_use]
-pub fn lost_branch(state: &State, now: UnixMs) -> Option<&Plan> {
+pub fn lost_branch(state: &State, now: UnixMs, has_wrong_clocks: bool) -> Option<&Plan> {
     let plan = state.plan(state.header.fence.as_ref()?)?;
-    let is_lost = state.header.protection.degraded_since.is_some()
+    let is_lost = (has_wrong_clocks || state.header.protection.degraded_since.is_some())
         && plan.session.closes.plus(state.policy.clock_skew_ms) <= now
         && witness::unattended_order(state).is_some();
     is_lost.then_some(plan)
@@ -216,11 +217,13 @@ pub(super) fn abandon_lost(
     state: &mut State,
     context: &Context<'_>,
     id: &SessionId,
+    has_wrong_clocks: bool,
 ) -> TransitionResult {
     if !matches!(context.actor, Actor::Node(_)) {
         return Err(Rejection::NotAllowed);
     }
-    let plan = lost_branch(state, context.now).filter(|plan| plan.session.id == *id);
+    let plan =
+        lost_branch(state, context.now, has_wrong_clocks).filter(|plan| plan.session.id == *id);
     let mut plan = plan.ok_or(Rejection::ChangedSince)?.clone();
     plan.closed_at = plan.closed_at.or(Some(context.now));
     let record =

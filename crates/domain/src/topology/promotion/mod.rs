@@ -320,7 +320,8 @@ fn may_begin(
     let settings = state.witness().map(Witnessing::settings);
     let is_own_claim = certificate.claim.as_ref().is_none_or(|claim| {
         settings.is_some_and(|settings| settings.key == claim.grant.witness)
-            && claim.grant.record.tenure == witness::tenure(state)
+            && claim.grant.record.tenure
+                == witness::tenure_to_claim(state, &certificate.terms.centre)
             && (claim.standing_order.is_none() || claim.standing_order.as_ref() == settings)
     });
     if context.genesis != Some(certificate.terms.genesis) || !is_own_claim {

@@ -33,7 +33,7 @@ use crate::primitives::time::UnixMs;
 use crate::schedule::calendar;
 use crate::schedule::session::unattended::is_announced;
 use crate::state::State;
-use crate::topology::centre::nodes;
+use crate::topology::centre::{PendingSwitchover, nodes};
 
 /// The state machine of the witness itself.
 pub type Arbiter = ::witness::Witness<CentreName>;
@@ -308,6 +308,29 @@ pub fn tenure(state: &State) -> Option<Tenure> {
         generation: state.header.tenure_generation,
         primary: state.primary()?.name.clone(),
     })
+}
+
+/// Returns the switchover in progress, if its source may take over again when the target is lost.
+/// Responses then wait for both centres.
+#[must_use]
+pub fn reversible_switchover(state: &State) -> Option<&PendingSwitchover> {
+    state
+        .centres()?
+        .switch
+        .as_ref()
+        .filter(|_| is_unattended(state))
+}
+
+/// Returns the tenure that a promotion of `centre` would end. For the source of a switchover, that
+/// is the target's, which may already have begun.
+#[must_use]
+pub fn tenure_to_claim(state: &State, centre: &CentreName) -> Option<Tenure> {
+    let mut tenure = tenure(state)?;
+    if let Some(switch) = reversible_switchover(state).filter(|switch| switch.to != *centre) {
+        tenure.generation = tenure.generation.saturating_add(1);
+        tenure.primary = switch.to.clone();
+    }
+    Some(tenure)
 }
 
 /// Returns an entry of the main line of `epoch`, as the witness compares it.

@@ -170,10 +170,13 @@ fn takeover_in_a_drill_makes_business_due_at_once() {
 fn primary_resumes_without_its_secondary_only_after_the_window_and_the_skew() {
     let mut world = in_drill();
     let end = SATURDAY_2300.plus(world.state.policy().clock_skew_ms);
-    assert!(unattended::lost_branch(&world.state, end).is_none());
+    assert!(unattended::lost_branch(&world.state, end, false).is_none());
+    assert!(unattended::lost_branch(&world.state, end, true).is_some());
+    assert!(unattended::lost_branch(&world.state, end.minus(1), true).is_none());
     use_grant(&mut world, RecordUse::Degrade, 1);
     let abandon = || {
         Command::Session(Step::AbandonLost {
+            has_wrong_clocks: false,
             session: session("S2"),
         })
     };

@@ -279,3 +279,14 @@ pub(super) fn is_serving(cluster: &Cluster, node: u64) -> bool {
 pub(super) fn spawn(cluster: &mut Cluster, nodes: &[u64]) {
     cluster.spawn_in(nodes, &[("TIDEMARK_PLANTED_FAULT", Path::new("HungDisk"))]);
 }
+
+pub(super) const SWITCH_TO_WEST: [&str; 8] = [
+    "centre",
+    "switchover",
+    "--to",
+    "west",
+    "--confirm",
+    "west",
+    "--reason",
+    "a test",
+];

@@ -13,9 +13,9 @@ use tests::relay::Relay;
 use tokio::runtime::Runtime;
 
 use super::harness::{
-    DRILL, EAST, WEST, Witness, advance, as_bob, create, is_serving, pass_minutes_until,
-    schedule_drill, set_clock, set_timetable, spawn, start_with, succeed, until_done, wait_for,
-    wait_for_epoch, wait_for_firm, wait_for_text, wait_until_ready,
+    DRILL, EAST, SWITCH_TO_WEST, WEST, Witness, advance, as_bob, create, is_serving,
+    pass_minutes_until, schedule_drill, set_clock, set_timetable, spawn, start_with, succeed,
+    until_done, wait_for, wait_for_epoch, wait_for_firm, wait_for_text, wait_until_ready,
 };
 use crate::cluster::{Cluster, RunningCommand, TIDEMARK, tidemark, until, until_ok, with};
 use crate::drill_runs::evidence::centre_report;
@@ -361,18 +361,9 @@ fn run(state: State, fault: (Site, Fault)) {
     cell.set_fault(true);
     if state == State::Switchover {
         // Nobody has noticed the fault yet, so the switchover begins.
-        let _any_outcome = cell.cluster.operator(&[
-            "centre",
-            "switchover",
-            "--to",
-            "west",
-            "--confirm",
-            "west",
-            "--reason",
-            "a test",
-            "--node",
-            "1",
-        ]);
+        let _any_outcome = cell
+            .cluster
+            .operator(&crate::cluster::with(&SWITCH_TO_WEST, &["--node", "1"]));
     }
     let primary = cell.await_reaction();
     cell.expect_service(primary);

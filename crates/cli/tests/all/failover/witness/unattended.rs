@@ -8,9 +8,9 @@ use consensus::runtime::clock::{Clock as _, WallClock};
 use credential::pki::authority::{Authority, Validity};
 
 use super::harness::{
-    DRILL, EAST, WEST, Witness, advance, as_bob, create, is_serving, pass_minutes_until,
-    schedule_drill, start, succeed, until_done, wait_for_epoch, wait_for_firm, wait_for_text,
-    wait_until_ready,
+    DRILL, EAST, SWITCH_TO_WEST, WEST, Witness, advance, as_bob, create, is_serving,
+    pass_minutes_until, schedule_drill, start, succeed, until_done, wait_for_epoch, wait_for_firm,
+    wait_for_text, wait_until_ready,
 };
 
 use crate::cluster::{Cluster, tidemark, until, with};
@@ -269,21 +269,39 @@ fn switchover_keeps_the_role_of_a_past_session() {
         &["session", "open", DRILL, "--confirm", DRILL],
     );
     advance(&cluster, EAST, "20:01");
-    until_done(
-        &cluster,
-        EAST,
-        &[
-            "centre",
-            "switchover",
-            "--to",
-            "west",
-            "--confirm",
-            "west",
-            "--reason",
-            "a test",
-        ],
-    );
+    until_done(&cluster, EAST, &SWITCH_TO_WEST);
     cluster.expect(&["session", "show", DRILL], DONE, &["west (secondary)"]);
+}
+
+#[test]
+fn source_of_a_switchover_takes_over_again_when_the_voting_target_dies_i14() {
+    let (mut cluster, _witness) = start("automatic", |_| ());
+    cluster.expect(&create("C00081"), DONE, &[]);
+    let profile = cluster.profile();
+    let switch = std::thread::spawn(move || {
+        tidemark(&with(
+            &SWITCH_TO_WEST,
+            &["--node", "1", "--profile", &profile],
+        ))
+    });
+    // The window lasts milliseconds, so do not sleep.
+    while !switch.is_finished() && !cluster.log(EAST).contains("changing the voters") {}
+    let lost = std::time::Instant::now();
+    cluster.kill(&[WEST]);
+    wait_for_epoch(&cluster, EAST, 2);
+    until("east serves", || is_serving(&cluster, EAST));
+    let outage_ms = lost.elapsed().as_millis();
+    wait_for_firm(&cluster, EAST, "C00081");
+    eprintln!("{:?}", switch.join().unwrap());
+    let report = centre_report(&cluster, &["--node", "1"], DONE);
+    let signed = u128::from(report["rto"]["measured_ms"].as_u64().unwrap());
+    assert!(
+        (2_000..outage_ms + 2_000).contains(&signed),
+        "{signed} of {outage_ms}"
+    );
+    cluster.spawn(&[WEST]);
+    pass_minutes_until(&cluster, EAST, |text| !text.contains("degraded since"));
+    wait_until_ready(&cluster, WEST);
 }
 
 #[test]

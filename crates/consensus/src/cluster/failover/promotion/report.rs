@@ -70,12 +70,13 @@ pub struct WitnessReport {
 }
 
 impl WitnessReport {
-    fn from_log(tail: &ReplayedLog) -> Option<Self> {
+    fn from_log(node: NodeId, tail: &ReplayedLog) -> Option<Self> {
         let state = &tail.state;
+        let centre = &state.centres()?.of_node(node)?.name;
         let is_in_sync = state.header().protection.degraded_since.is_none();
-        (tail.is_witness_settled && is_in_sync).then_some(Self {
+        (tail.may_claim.contains(centre) && is_in_sync).then_some(Self {
             settings: state.witness()?.settings().clone(),
-            tenure: witness::tenure(state)?,
+            tenure: witness::tenure_to_claim(state, centre)?,
             standing_order: witness::standing_order(state)
                 .filter(|_| witness::blocker(state).is_none()),
         })
@@ -145,7 +146,7 @@ impl FreezeReport {
             switching: tail.state.centres().is_some_and(|one| one.switch.is_some()),
             uncommitted: tail.uncommitted_changes(),
             uncommitted_count: tail.rows.len() as u64,
-            witness: WitnessReport::from_log(tail).map(Box::new),
+            witness: WitnessReport::from_log(node, tail).map(Box::new),
             may_miss_override: false,
         }
     }

@@ -6,8 +6,8 @@ use domain::apply::planted::{self, Fault};
 use domain::schedule::session::unplanned::{UNCOMMITTED_LISTED_MAX, UncommittedChange};
 use domain::state::State;
 use domain::topology::protection::Mode;
-use domain::topology::witness::is_unattended;
-use domain::{Digest, LineId, LineRef, LogId, audit};
+use domain::topology::witness::{is_unattended, tenure_to_claim};
+use domain::{CentreName, Digest, LineId, LineRef, LogId, audit};
 use openraft::EntryPayload;
 
 use super::refused;
@@ -30,8 +30,8 @@ pub(crate) struct ReplayedLog {
     pub(crate) rows: Vec<audit::Row>,
     /// The weakest replication mode since the last entry that is known to be committed.
     pub(crate) mode: Mode,
-    /// Whether the witness and its tenure are the same since that entry.
-    pub(crate) is_witness_settled: bool,
+    /// The centres for which the witness, and the tenure to claim, are the same since that entry.
+    pub(crate) may_claim: Vec<CentreName>,
 }
 
 impl ReplayedLog {
@@ -198,16 +198,22 @@ fn replay_any(shared: &Shared) -> Result<ReplayedLog, Error> {
     // Keep the weakest replication mode: a later leader may have overwritten an entry that set a
     // stronger one.
     let mut mode = state.policy().protection;
-    let witness_of = |state: &State| {
-        // Until a switchover is done, writes wait for the secondary as usual. The entry that completes
-        // it needs a majority there, and begins another tenure.
+    let witness_of = |state: &State, centre: &CentreName| {
+        // Until a switchover is done, writes wait for both centres. The entry that completes it
+        // needs a majority at the target, and begins another tenure.
         let is_settled = state.centres()?.switch.is_none() || is_unattended(state);
         is_settled.then_some((
             state.witness()?.settings().key,
-            state.header().tenure_generation,
+            tenure_to_claim(state, centre)?,
         ))
     };
-    let mut witness = witness_of(&state);
+    let centres = state
+        .centres()
+        .into_iter()
+        .flat_map(|centres| centres.all());
+    let mut claims: Vec<_> = centres
+        .filter_map(|one| Some((one.name.clone(), witness_of(&state, &one.name)?)))
+        .collect();
     let mut next = applied.index.saturating_add(1);
     while next <= last.index {
         let upto = next.saturating_add(PAGE).min(last.index);
@@ -220,7 +226,7 @@ fn replay_any(shared: &Shared) -> Result<ReplayedLog, Error> {
             if let EntryPayload::Normal(Proposed(envelope)) = &entry.payload {
                 rows.extend(domain::apply(&mut state, &line, at, envelope).audit);
                 mode = mode.min(state.policy().protection);
-                witness = witness.filter(|first| Some(*first) == witness_of(&state));
+                claims.retain(|(centre, first)| Some(first) == witness_of(&state, centre).as_ref());
             }
             next = next.saturating_add(1);
         }
@@ -235,6 +241,6 @@ fn replay_any(shared: &Shared) -> Result<ReplayedLog, Error> {
         state,
         rows,
         mode,
-        is_witness_settled: witness.is_some(),
+        may_claim: claims.into_iter().map(|(centre, _)| centre).collect(),
     })
 }

@@ -92,6 +92,9 @@ async fn contact(node: &Node, stored: &mut Option<Position>) -> Option<()> {
         true => Operation::Heartbeat,
         false => Operation::Read,
     };
+    if operation == Operation::Heartbeat {
+        node.had_leader.store(true, Ordering::SeqCst);
+    }
     let request = node.witness().request(settings, &tenure, operation);
     let at = protected::latest(&main).filter(|_| operation == Operation::Heartbeat);
     let position = at.map(|at| witness::position(tenure.epoch, at));
@@ -109,10 +112,8 @@ async fn contact(node: &Node, stored: &mut Option<Position>) -> Option<()> {
 
 /// Whether the process that made the claim may still be running.
 fn has_claimant(node: &Node, sequence: u64) -> bool {
-    let state = node.main().state();
-    let reports = state
-        .secondary_nodes()
-        .filter_map(|id| node.monitor().statuses().latest(id));
+    let members = node.centre().into_iter().flat_map(|centre| centre.nodes);
+    let reports = members.filter_map(|one| node.monitor().statuses().latest(one.id));
     let mut contacts =
         reports.filter_map(|(ago, report)| report.witness.filter(|_| ago < CLAIMANT_SILENCE));
     node.witness().claimed.load(Ordering::SeqCst) == sequence

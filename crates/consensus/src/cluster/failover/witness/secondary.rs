@@ -28,19 +28,24 @@ const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
 pub fn is_ready_to_promote(node: &Node) -> bool {
     let main = node.main();
     let (state, epoch) = (main.state(), main.reference().epoch);
-    let (Some(witnessing), Some(tenure)) = (state.witness(), witness::tenure(&state)) else {
+    let centre = state
+        .centres()
+        .and_then(|centres| centres.of_node(node.id()));
+    let tenure = centre.and_then(|own| {
+        witness::tenure_to_claim(&state, &own.name).filter(|tenure| tenure.primary != own.name)
+    });
+    let (Some(witnessing), Some(tenure)) = (state.witness(), tenure) else {
         return false;
     };
-    let is_in_sync = |signed: SignedRecord| {
-        signed.record.tenure.as_ref() == Some(&tenure)
-            && signed.record.grant != Some(Grant::Degrade)
+    let is_in_sync = |signed: SignedRecord| match signed.record.tenure.as_ref() == Some(&tenure) {
+        true => signed.record.grant != Some(Grant::Degrade),
+        false => witness::is_unattended(&state) && signed.record.is_in_sync(&tenure),
     };
     let standing = node.failover().standing();
     witnessing.settings().mode != WitnessMode::Manual
-        && main.inner.contact.silence() >= Duration::from_millis(LEADER_SILENCE_MS)
+        && is_other_centre_silent(node, &state)
         && node.has_followed()
         && !node.is_disk_hung()
-        && state.secondary_nodes().any(|id| id == node.id())
         && tenure.epoch == epoch
         && standing.accepted_epoch() <= epoch
         && !standing.is_contested(epoch)
@@ -53,6 +58,22 @@ pub fn is_ready_to_promote(node: &Node) -> bool {
             .is_some_and(is_in_sync)
         && witness::blocker_at(&state, node.time().max(state.header().clock)).is_none()
         && !runs_session(node, &state)
+}
+
+/// Whether no leader with a quorum seems to remain. The witness decides that in the end.
+fn is_other_centre_silent(node: &Node, state: &State) -> bool {
+    let (main, switch) = (node.main(), witness::reversible_switchover(state));
+    let is_silent = main.inner.contact.silence() >= Duration::from_millis(LEADER_SILENCE_MS);
+    let Some(switch) = switch.filter(|switch| !node.is_at(&switch.to)) else {
+        return is_silent;
+    };
+    // A leader at the source goes on sending heartbeats, although it needs the target's votes. Before
+    // the target votes, that leader cancels the switchover instead.
+    let (members, leader) = (main.group().membership(), main.leader());
+    let is_led_here = state.nodes_of(&switch.to).all(|id| Some(id) != leader);
+    (members.joint || !members.voters.contains(&node.id()))
+        && node.time().since(switch.since) >= LEADER_SILENCE_MS
+        && (is_silent || is_led_here)
 }
 
 /// Whether this node has the branch of an unfinished session. The main line may not know of it.
@@ -80,7 +101,12 @@ pub async fn should_coordinate(node: &Node) -> bool {
     if !is_ready_to_promote(node) {
         return false;
     }
-    let members: Vec<NodeId> = node.main().state().secondary_nodes().collect();
+    let members: Vec<NodeId> = node
+        .centre()
+        .into_iter()
+        .flat_map(|centre| centre.nodes)
+        .map(|one| one.id)
+        .collect();
     let others = members.iter().copied().filter(|id| *id != node.id());
     let polls = others.map(|id| async move {
         let request = peer::GetNodeStatusRequest {
@@ -101,11 +127,16 @@ pub async fn should_coordinate(node: &Node) -> bool {
 pub fn served_until(node: &Node) -> Option<UnixMs> {
     let (main, now) = (node.main(), node.time());
     main.state().has_rules(rules::V6).then_some(())?;
+    if let Some(switch) = &main.state().centres()?.switch {
+        return Some(switch.since);
+    }
     let branch = node.branch().map(|branch| branch.state());
     if branch.is_some_and(|state| !shadow::is_branch(&state) && state.open_session(now).is_ok()) {
         return Some(now);
     }
-    Some(now.minus(main.inner.contact.age()?.as_millis().try_into().ok()?))
+    let heard = now.minus(main.inner.contact.age()?.as_millis().try_into().ok()?);
+    // A node that led the last switchover has heard from no leader since long before it.
+    Some(heard.max(main.state().header().clock))
 }
 
 /// The authority for a claim, and whether to make it.
