@@ -197,6 +197,8 @@ suite("passkeys", SESSION_ONE, ({ deployment, visit }) => {
     assert.equal(await tab.has('#add button[value="passkey"], #recovery button'), false);
     await tab.click('tbody tr:first-child a[href$="/remove"]');
     await tab.shows("#removal-stays", "repeated afterwards");
+    await tab.goto("/forgot");
+    await tab.shows("#no-reset", "would be discarded");
     await tab.goto("/recover");
     await tab.shows("#no-recovery", "a used code would work again");
 

@@ -310,6 +310,7 @@ impl Client {
                 login_id: begun.login_id,
                 factor: Some(Factor::Card(proof)),
                 client_address: ADDRESS.to_owned(),
+                user_agent: String::new(),
             };
             node.verify_factor(request(verify)).await
         });

@@ -3,6 +3,9 @@
 (() => {
   if (!window.PublicKeyCredential) return;
   for (const part of document.querySelectorAll("[data-passkey]")) part.hidden = part.dataset.passkey === "without";
+  // Without this script the default is an app, because a passkey would not work.
+  const preferred = document.querySelector("[data-preferred] input");
+  if (preferred) preferred.checked = true;
   const box = document.querySelector(".passkey");
   if (!box) return;
   const [form, data] = [box.closest("form"), box.dataset];

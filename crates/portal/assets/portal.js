@@ -10,6 +10,10 @@ addEventListener("pageshow", (event) => {
   if (event.persisted) location.reload();
 });
 
+const printButton = document.querySelector("#print");
+printButton?.removeAttribute("hidden");
+printButton?.addEventListener("click", () => print());
+
 // Adds a show-password button to each password field.
 for (const box of document.querySelectorAll(".password")) {
   const input = box.querySelector("input");

@@ -53,7 +53,8 @@ impl CookieKeys {
     }
 
     /// Encrypts a value. It can be decrypted only for the same `purpose`.
-    pub(crate) fn encrypt(&self, purpose: &str, value: &impl Serialize) -> Option<String> {
+    #[must_use]
+    pub fn encrypt(&self, purpose: &str, value: &impl Serialize) -> Option<String> {
         let salt = random::<SALT_LEN>().ok()?;
         let mut data = serde_json::to_vec(value).ok()?;
         let (key, nonce) = message_key(self.0.first()?, &salt)?;
@@ -62,7 +63,9 @@ impl CookieKeys {
         Some(BASE64URL_NOPAD.encode(&[salt.as_slice(), &data].concat()))
     }
 
-    pub(crate) fn decrypt<T: DeserializeOwned>(&self, purpose: &str, text: &str) -> Option<T> {
+    /// Decrypts a value that `encrypt` returned for this `purpose`.
+    #[must_use]
+    pub fn decrypt<T: DeserializeOwned>(&self, purpose: &str, text: &str) -> Option<T> {
         let bytes = BASE64URL_NOPAD.decode(text.as_bytes()).ok()?;
         let (salt, encrypted) = bytes.split_at_checked(SALT_LEN)?;
         self.0.iter().find_map(|master| {

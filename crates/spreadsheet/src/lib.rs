@@ -188,6 +188,8 @@ struct RawRow {
     width: Option<usize>,
     /// The non-empty cells by column index: trimmed text, or why the cell has no reliable text.
     cells: Vec<(usize, Result<String, &'static str>)>,
+    /// The cells of a workbook that hold a date, as `2027-06-30`. In `cells`, they are errors.
+    dates: Vec<(usize, String)>,
     /// The reasons to check the row, if it turns out to hold data.
     warnings: Vec<NoteKind>,
 }

@@ -65,6 +65,11 @@ struct HeaderCell {
 }
 
 impl Column {
+    /// Whether a date is expected here. In any other column, it is a damaged value.
+    fn holds_dates(&self) -> bool {
+        self.name.ends_with("_date")
+    }
+
     fn is_named(&self, name_key: &str) -> bool {
         let own = self.name.chars().filter(char::is_ascii_alphanumeric);
         own.eq(name_key.chars()) || self.aliases.contains(&name_key)
@@ -326,7 +331,11 @@ impl<'a, const N: usize> TableReader<'a, N> {
             }) else {
                 continue;
             };
-            let problem = match text {
+            let date = row
+                .dates
+                .iter()
+                .find(|(at, _)| *at == index && column.holds_dates());
+            let problem = match date.map_or(text, |(_, date)| Ok(date.clone())) {
                 Ok(text) if text.len() <= VALUE_BYTES_MAX => {
                     *value = Some(text);
                     continue;

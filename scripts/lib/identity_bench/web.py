@@ -199,6 +199,8 @@ def leave_page(response: Response, answers: Answers, used: set[str]) -> tuple[st
         raise response.unexpected("not a page")
     page = Page(response)
     for form in page.forms:
+        if "saved" in form.inputs:  # tidemark's set-up ends with recovery codes.
+            return form.action, urlencode(form.values | {"saved": "yes"})
         if known := {name: answers[name] for name in form.inputs if name in answers}:
             if used >= known.keys():
                 raise response.unexpected("with the same form again")
@@ -207,7 +209,7 @@ def leave_page(response: Response, answers: Answers, used: set[str]) -> tuple[st
             return form.action, urlencode(form.values | typed)
     if refresh := re.search(r"(?i)url=['\"]?([^'\"]+)", page.refresh):
         return refresh[1], None
-    # tidemark's landing page offers a login with a smartcard too, and its set-up ends with recovery codes.
-    if link := next((link for link in page.links if re.search(r"[?&](option=[^&]*otp|saved=)", link)), None):
+    # tidemark's landing page offers a login with a smartcard too.
+    if link := next((link for link in page.links if re.search(r"[?&]option=[^&]*otp", link)), None):
         return link, None
     raise response.unexpected("with no way to continue")

@@ -61,6 +61,7 @@ impl FrontEnd<'_> {
             email: "au@harbour.example".to_owned(),
             card: None,
             roles: Vec::new(),
+            leaving_date: String::new(),
         };
         let request = CreateChangeRequestRequest {
             account: name.to_owned(),

@@ -57,6 +57,7 @@ impl FrontEnd<'_> {
             factor: Some(prove(&begun).await),
             login_id: begun.login_id,
             client_address: CLIENT_ADDRESS.to_owned(),
+            user_agent: String::new(),
         };
         // Never retry after an unknown outcome: the code may be spent.
         self.pool

@@ -75,6 +75,7 @@ pub(crate) async fn verify(
         login_id: login_id.to_owned(),
         factor: Some(factor),
         client_address: client_address.to_owned(),
+        user_agent: String::new(),
     };
     let endpoint = cluster.front().into_iter().next().unwrap();
     let mut client = AuthServiceClient::new(endpoint.channel);

@@ -119,6 +119,7 @@ export class Visitor {
   async saveRecoveryCodes() {
     this.person.recoveryCodes = await this.tab.page.locator("#recovery-codes code").allInnerTexts();
     assert.equal(new Set(this.person.recoveryCodes).size, 10);
+    await this.tab.page.check("#saved");
     await this.tab.click("#continue");
   }
 

@@ -89,6 +89,7 @@ impl Cluster {
             login_id: login_id.to_owned(),
             factor: Some(factor),
             client_address: ADDRESS.to_owned(),
+            user_agent: String::new(),
         }
     }
 

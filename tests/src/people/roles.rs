@@ -84,6 +84,34 @@ impl Cluster {
         Ok(made?.name)
     }
 
+    /// Requests the person's leaving date as a batch.
+    ///
+    /// # Panics
+    /// If the request is rejected.
+    pub async fn upload_leaver(&self, maker: &Token, person: &Person) {
+        let by = Admin::Token(maker);
+        let change = Some(admin::staff_row::Change::LeavingDate(
+            "2023-06-30".to_owned(),
+        ));
+        let message = admin::CreateStaffRequestsRequest {
+            request_id: self.id(),
+            rows: vec![admin::StaffRow {
+                user_id: person.id.to_owned(),
+                change,
+            }],
+            reason: "resigned".to_owned(),
+            client_address: by.address(),
+            validate_only: false,
+        };
+        call(&by.endpoints(self), |channel| {
+            let message = by.request(message.clone());
+            let mut client = ChangeRequestServiceClient::new(channel);
+            async move { client.create_staff_requests(message).await }
+        })
+        .await
+        .unwrap();
+    }
+
     /// Removes a role on the serving line.
     ///
     /// # Errors

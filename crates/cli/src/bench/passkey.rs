@@ -72,6 +72,7 @@ impl PasskeyLogin {
                 signature: signed.signature,
                 user_handle: passkey.user_handle.clone(),
             }),
+            user_agent: String::new(),
         };
         let response = node.log_in_with_passkey(request(message)).await;
         let response = response.map_err(failure_key)?.into_inner();

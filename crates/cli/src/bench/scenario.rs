@@ -180,6 +180,7 @@ async fn log_in(population: &Population, client: usize) -> Result<(Person, Strin
         login_id: begun.login_id,
         factor: Some(Factor::Code(person.code()?)),
         client_address: address(client),
+        user_agent: String::new(),
     };
     let verified = node.verify_factor(request(verify)).await;
     let verified = verified.map_err(failure_key)?.into_inner();

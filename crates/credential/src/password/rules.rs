@@ -15,6 +15,11 @@ pub const LENGTH_MIN_ALONE: usize = 15;
 /// A shorter one could occur by chance, so it is rejected only if it is the whole password.
 pub const NAME_LENGTH_MIN: usize = 4;
 
+/// Up to this many digits and symbols around a common password leave it common.
+const AFFIX_LENGTH_MAX: usize = 6;
+/// A shorter word could occur by chance in a random password.
+const STEM_LENGTH_MIN: usize = 4;
+
 /// Common passwords, in lower case and sorted by bytes. See `common-passwords.LICENSE`.
 static COMMON: LazyLock<Vec<&'static str>> =
     LazyLock::new(|| include_str!("common-passwords.txt").lines().collect());
@@ -79,7 +84,7 @@ pub fn check(password: &Password, strength: Strength, person: &Person<'_>) -> Re
     }
     // Ignore case, so that `Password1` counts as the common password `password1`.
     let folded = folded(password.text());
-    if is_common(&folded) {
+    if is_predictable(&folded) {
         return Err(Refusal::Common);
     }
     if contains(&folded, person.user_id) {
@@ -95,6 +100,57 @@ pub fn check(password: &Password, strength: Strength, person: &Person<'_>) -> Re
         }
     }
     Ok(())
+}
+
+/// Whether it is a common password, even if it is repeated, has look-alikes in place of letters, or
+/// has a few digits and symbols around it. Guessing tools try these variants first.
+fn is_predictable(folded: &str) -> bool {
+    let is_affix = |byte: &u8| byte.is_ascii() && !byte.is_ascii_alphabetic();
+    let leading = folded.bytes().take_while(is_affix).count();
+    let trailing = folded.bytes().rev().take_while(is_affix).count();
+    let cuts = (0..=leading.min(AFFIX_LENGTH_MAX)).flat_map(|start| {
+        (0..=trailing.min(AFFIX_LENGTH_MAX - start)).map(move |end| (start, end))
+    });
+    cuts.filter_map(|(start, end)| folded.get(start..folded.len() - end))
+        .any(|stem| {
+            // Most short numbers are on the list, and any long number contains one.
+            let has_letter = !stem.bytes().all(|byte| is_affix(&byte));
+            let unit = repeated_unit(stem);
+            stem.len()
+                >= if has_letter {
+                    STEM_LENGTH_MIN
+                } else {
+                    LENGTH_MIN
+                }
+                && (is_common(stem)
+                    || is_common(unit)
+                    || (has_letter && is_common(&without_look_alikes(unit))))
+        })
+}
+
+/// Returns the shortest text of which `text` is a whole number of copies.
+fn repeated_unit(text: &str) -> &str {
+    let mut units = (1..=text.len() / 2).filter_map(|length| text.get(..length));
+    units
+        .find(|unit| {
+            text.as_bytes()
+                .chunks(unit.len())
+                .all(|part| part == unit.as_bytes())
+        })
+        .unwrap_or(text)
+}
+
+fn without_look_alikes(text: &str) -> Zeroizing<String> {
+    let mut plain = Zeroizing::new(String::with_capacity(text.len()));
+    plain.extend(text.chars().map(|point| match point {
+        '@' | '4' => 'a',
+        '3' => 'e',
+        '1' | '!' => 'i',
+        '0' => 'o',
+        '$' | '5' => 's',
+        other => other,
+    }));
+    plain
 }
 
 fn is_common(folded: &str) -> bool {
@@ -178,6 +234,29 @@ mod tests {
             "1q2w3e4r",
         ] {
             assert_eq!(checked(wire), Err(Refusal::Common), "{wire}");
+        }
+    }
+
+    #[test]
+    fn s18_common_password_is_rejected_if_it_is_repeated_or_decorated() {
+        for wire in [
+            "Password123!",
+            "passwordpassword",
+            "P@ssw0rd2027",
+            "!!Welcome1",
+            "Summer2026!",
+            "qwertyqwerty1!",
+            "12345678!",
+        ] {
+            assert_eq!(checked(wire), Err(Refusal::Common), "{wire}");
+        }
+        for wire in [
+            "summer rain on the ferry",
+            "dragon 83#19-4477",
+            "潮汐password線",
+            "73918264",
+        ] {
+            assert_eq!(checked(wire), Ok(()), "{wire}");
         }
     }
 

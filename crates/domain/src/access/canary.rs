@@ -190,6 +190,7 @@ pub(crate) fn reset(
                 email: None,
                 card: None,
                 roles: Default::default(),
+                leaves_on: None,
             };
             let account = new.into_account(context.now, Vec::new());
             (Kind::AccountCreated, account)

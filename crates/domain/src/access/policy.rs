@@ -103,6 +103,9 @@ pub struct Policy {
     /// Whether people may create and use recovery codes.
     #[serde(default = "enabled", skip_serializing_if = "Clone::clone")]
     pub recovery_codes: bool,
+    /// Whether people may reset their own forgotten password. It needs rules version 6.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub self_service_reset: bool,
     /// Whether delegated administrators must log in and step up with a passkey or a card.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub phishing_resistant_administrators: bool,
@@ -176,6 +179,7 @@ impl Default for Policy {
             drill_rto_ms: None,
             drill_rpo_ms: None,
             recovery_codes: true,
+            self_service_reset: false,
             phishing_resistant_administrators: false,
             passkeys: None,
         }
@@ -188,6 +192,7 @@ impl Policy {
     pub fn for_new_cluster() -> Self {
         Self {
             totp_early_ms: 5 * SECOND_MS,
+            self_service_reset: true,
             ..Self::default()
         }
     }

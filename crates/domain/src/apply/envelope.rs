@@ -152,7 +152,9 @@ impl Command {
                     .max(needed_if(needs_v3, V3))
                     .max(needed_if(policy.has_authenticator_settings(), V5))
                     .max(needed_if(
-                        allow_list::is_enforced(policy) || adds_language,
+                        allow_list::is_enforced(policy)
+                            || adds_language
+                            || policy.self_service_reset,
                         V6,
                     ));
                 declare("SetPolicy", Kind::PolicySet, rules, Removes::Policy).plain()

@@ -517,6 +517,8 @@ pub enum Rejection {
     RecoveryCodesOff,
     /// Recovery codes cannot be created or used on a branch.
     RecoveryOnBranch,
+    /// The person cannot reset their own password now.
+    PasswordResetRefused,
     /// A must-repeat item of this kind blocks the account, or the credential that was used.
     OnHold(crate::audit::RepeatReason),
 }

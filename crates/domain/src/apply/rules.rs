@@ -48,4 +48,5 @@ pub(crate) fn for_new_account(account: &Imported) -> u32 {
     let card = account.card.as_ref();
     needed_if(card.is_some_and(|(number, _)| number.needs_rules_v2()), V2)
         .max(needed_if(!account.roles.is_empty(), V5))
+        .max(needed_if(account.leaves_on.is_some(), V6))
 }

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::Disruption;
 use crate::auth::authenticator::AuthenticatorId;
 use crate::auth::factor::ChannelKind;
+use crate::directory::account::leaving::LeavingDate;
 use crate::primitives::digest::Digest;
 use crate::sso::role::Role;
 use crate::topology::cluster::KeyPin;
@@ -62,6 +63,8 @@ pub enum Facts {
     },
     /// This role was granted or removed.
     Role(Role),
+    /// The account's new leaving date, or the one that caused its suspension.
+    LeavingDate(Option<Box<LeavingDate>>),
     /// This authenticator was added, renamed or removed, or this passkey was used for a login.
     Authenticator {
         /// Its id within the account.
@@ -95,6 +98,7 @@ impl Facts {
             | Self::Loss { .. }
             | Self::ChangeRequest { .. }
             | Self::Role(_)
+            | Self::LeavingDate(_)
             | Self::WitnessChange(_)
             | Self::WitnessRecord(_)
             | Self::Authenticator { .. }

@@ -81,6 +81,8 @@ pub enum Kind {
     AccountCreated,
     /// A suspended account was resumed.
     AccountResumed,
+    /// An account's leaving date was set or cleared.
+    LeavingDateSet,
     /// An account's failure counters were cleared.
     AccountUnlocked,
     /// An account's display name was changed.
@@ -263,6 +265,8 @@ pub enum Kind {
     RecoveryCodesCreated,
     /// A person presented a recovery code, to replace a lost authenticator.
     RecoveryCodeUsed,
+    /// A person presented the proofs to reset their own forgotten password.
+    PasswordResetBegun,
     /// A node registered its own signing key, or renewed the key's endorsement.
     NodeKeyRegistered,
     /// Must-repeat items were taken from records that a rollover, a promotion or a restore dropped.
@@ -311,6 +315,7 @@ impl Kind {
             | Self::OtpRevoked
             | Self::AccountCreated
             | Self::AccountResumed
+            | Self::LeavingDateSet
             | Self::AccountUnlocked
             | Self::AccountRenamed
             | Self::AccountDeleted
@@ -393,6 +398,7 @@ impl Kind {
             | Self::TokenTouched
             | Self::ActivationRequested
             | Self::InitiationBegun
+            | Self::PasswordResetBegun
             | Self::PasswordRehashed
             | Self::StepUpBegun
             | Self::StepUpVerified

@@ -89,6 +89,8 @@ pub enum RepeatReason {
     AuthenticatorRemoval,
     /// The account was reported stolen.
     Theft,
+    /// A leaving date was set, or brought forward.
+    LeavingDate,
     /// The card was registered again, which replaced it or its password.
     CardReplacement,
     /// New recovery codes replaced the earlier ones.

@@ -56,6 +56,9 @@ pub struct Token {
     pub session: SessionId,
     /// The person's IP address at login, as reported by the front end.
     pub address: Option<IpAddr>,
+    /// The person's browser and operating system. It needs rules version 6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub browser: Option<String>,
     /// The step-up or channel replacement that is in progress for this token. There is at most one.
     pub procedure: Option<ProcedureId>,
     /// A copy of `Participant::endings` from when the token was issued. The token is valid only
@@ -326,6 +329,14 @@ impl Tokens {
             self.live.change(&id, |token| {
                 token.ends_at = closes.min(token.issued_at.plus(life_ms))
             });
+        }
+    }
+
+    /// Makes the account's tokens expire by `latest`.
+    pub(crate) fn shorten(&mut self, account: &AccountId, latest: UnixMs) {
+        for id in &self.stored_ids(account) {
+            self.live
+                .change(id, |token| token.ends_at = token.ends_at.min(latest));
         }
     }
 

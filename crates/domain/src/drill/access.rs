@@ -55,6 +55,10 @@ fn lookup(state: &State, item: &MustRepeat, removal: &Removal) -> Option<bool> {
         Removal::Suspension => account
             .map(Account::active)
             .or(firm.map(|one| one.active()))?,
+        Removal::Leaving(date) => account?
+            .leaving
+            .as_ref()
+            .is_none_or(|own| own.ends_at > date.ends_at),
         Removal::Deletion => !hold::blocks_all(state, &item.of),
         Removal::TwoFactor(named) => is_old(otp?.initiated_at, *named),
         Removal::Password(method, named) => {
@@ -188,6 +192,7 @@ fn breaks_policy_rule(policy: &Policy, rule: &PolicyRule) -> Option<bool> {
         PolicyRule::EmailHold(least) => policy.email_hold_ms < *least,
         PolicyRule::Approvals(least) => policy.approvals < *least,
         PolicyRule::RevocationListRequired => !policy.revocation_list_required,
+        PolicyRule::NoSelfServiceReset => policy.self_service_reset,
         PolicyRule::NoRecoveryCodes => policy.recovery_codes,
         PolicyRule::PhishingResistantAdministrators => !policy.phishing_resistant_administrators,
         PolicyRule::NoScope(option, scope) => policy.institution().offers().any(|offer| {

@@ -152,6 +152,7 @@ const NOT_CHANGES: &[Kind] = &[
     Kind::TokenTouched,
     Kind::ActivationRequested,
     Kind::InitiationBegun,
+    Kind::PasswordResetBegun,
     Kind::PasswordRehashed,
     Kind::StepUpBegun,
     Kind::StepUpVerified,
@@ -279,6 +280,7 @@ fn stable_fields(account: &Account) -> impl PartialEq + '_ {
         subject,
         roles,
         methods,
+        leaving,
     } = account;
     let email = email.as_ref().map(|email| {
         let Email {
@@ -324,7 +326,7 @@ fn stable_fields(account: &Account) -> impl PartialEq + '_ {
         participant,
         class,
         title,
-        status,
+        (status, leaving),
         methods,
         email,
         card,

@@ -195,6 +195,7 @@ fn grants(row: &Row, removal: &Removal) -> bool {
             row.method.is_none_or(|one| one == *method)
         }
         (Kind::AccountResumed | Kind::ParticipantResumed, Removal::Suspension)
+        | (Kind::LeavingDateSet, Removal::Leaving(_))
         | (Kind::CardRegistered, Removal::Card(_))
         | (Kind::GoLiveSet, Removal::GoLive(_))
         | (Kind::PolicySet, Removal::Policy(_))

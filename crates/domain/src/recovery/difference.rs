@@ -163,6 +163,12 @@ fn account_parts(account: &Account) -> Parts {
         part("login methods", &account.methods),
     ]);
     parts.extend((!account.active()).then(|| part("suspension", &true)));
+    parts.extend(
+        account
+            .leaving
+            .iter()
+            .map(|date| part("leaving date", &date.day)),
+    );
     let codes = account.otp.iter().flat_map(|otp| &otp.inventory.recovery);
     parts.extend(codes.map(|codes| part("recovery codes", &codes.created_at)));
     parts
@@ -212,6 +218,12 @@ fn access(account: &Account) -> Parts {
 pub(super) fn recovered(state: &State, saved: &Account, account: &Account) -> Vec<String> {
     let (had, has) = (access(saved), access(account));
     let mut details = restrictions(state, &account.status, &account.methods);
+    details.extend(
+        account
+            .leaving
+            .iter()
+            .map(|date| format!("UNTIL {}", date.day)),
+    );
     details.extend(
         had.keys()
             .filter(|name| !has.contains_key(*name))

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::{RecoveryPlan, Scope, batch, check_no_branch};
 use crate::apply::outcome::Rejection;
 use crate::apply::rules;
-use crate::audit::{Head, Kind, Row, Verdict};
+use crate::audit::{Facts, Head, Kind, Row, Verdict};
 use crate::auth::factor::{Channel, ChannelKind, Method, Reset};
 use crate::auth::migration::ParticipantTerms;
 use crate::directory::account::{Account, By, Status};
@@ -290,6 +290,11 @@ fn change_account(account: &mut Account, row: &Row) {
         (Kind::Initiated, _) => account.revoke_otp(),
         (Kind::EmailSet, _) => drop_address(account),
         (Kind::AccountResumed, _) => account.status = Status::Active,
+        (Kind::LeavingDateSet, _) => {
+            if let Some(Facts::LeavingDate(date)) = row.facts.as_deref() {
+                account.leaving.clone_from(date);
+            }
+        }
         (Kind::RoleGranted, _) => account.roles.extend(row.role().cloned()),
         _ => {}
     }

@@ -40,7 +40,7 @@ pub(super) fn bind(state: &State, item: &MustRepeat) -> Vec<Removal> {
         for own in counterparts(state, item, removal).unwrap_or_default() {
             // These stay bound although they have no effect now: a resume, or the waiver of another
             // item, must not lift them.
-            let stays = own.is_rule() || own == Removal::Suspension;
+            let stays = own.is_rule() || matches!(own, Removal::Suspension | Removal::Leaving(_));
             if (stays || is_present(state, &item.of, &own)) && !bound.contains(&own) {
                 bound.push(own);
             }
@@ -141,6 +141,7 @@ fn find(state: &State, of: &AccessTarget, removal: &Removal) -> Option<bool> {
         (Removal::Suspension, AccessTarget::Participant(id)) => state.firm(id)?.active(),
         (Removal::Deletion, AccessTarget::Participant(id)) => state.firm(id).is_some(),
         (Removal::Suspension, _) => account?.active(),
+        (Removal::Leaving(date), _) => date.is_stricter_for(account?),
         (Removal::Deletion, _) => account.is_some(),
         (Removal::TwoFactor(at), _) => Some(otp?.initiated_at) == *at,
         (Removal::Password(method, at), _) => Some(account?.password(*method)?.set_at) == *at,

@@ -235,6 +235,7 @@ fn from_account(
         (Reason::Suspension, _) => vec![Removal::Suspension],
         (Reason::RoleRemoval, Some(Facts::Role(role))) => vec![Removal::Role(role.clone())],
         (Reason::MethodDisabled, _) => vec![Removal::Method(method, after.methods.get(method))],
+        (Reason::LeavingDate, _) => Vec::from_iter(after.leaving.clone().map(Removal::Leaving)),
         (Reason::Deletion, _) => vec![Removal::Deletion],
         (Reason::OtpRevocation, _) => vec![two_factor],
         (Reason::EmailCompromised, _) => {

@@ -63,9 +63,10 @@ pub fn blocks(state: &State, of: &AccessTarget, removal: &Removal) -> bool {
 #[must_use]
 pub fn blocks_all(state: &State, of: &AccessTarget) -> bool {
     match state.has_rules(rules::V6) {
-        true => {
-            on(state, of).any(|(_, held)| matches!(held, Removal::Suspension | Removal::Deletion))
-        }
+        true => on(state, of).any(|(_, held)| {
+            matches!(held, Removal::Suspension | Removal::Deletion)
+                || matches!(held, Removal::Leaving(date) if date.ends_at <= state.header.clock)
+        }),
         false => state.holds.get(of).is_some(),
     }
 }
@@ -119,6 +120,7 @@ pub(crate) fn login_refusal(state: &State, account: &Account, method: Method) ->
     let mut all = on_account(state, account).chain(service);
     let found = all.find(|(_, held)| match (held, method) {
         (Removal::Suspension | Removal::Deletion, _) => true,
+        (Removal::Leaving(date), _) => date.ends_at <= now,
         (Removal::Method(held, switch), _) => *held == method && switch.off(method, now).is_some(),
         (Removal::GoLive(go_live), Method::Smartcard) => {
             let go_live = Some(go_live.clone());

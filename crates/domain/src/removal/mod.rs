@@ -42,6 +42,7 @@ use crate::auth::factor::{ChannelKind, Method};
 use crate::auth::migration::{GoLive, Switch};
 use crate::auth::portal::Portal;
 use crate::auth::revocation::List;
+use crate::directory::account::leaving::LeavingDate;
 use crate::primitives::digest::Digest;
 use crate::primitives::id::CardNumber;
 use crate::primitives::time::UnixMs;
@@ -73,6 +74,8 @@ pub enum Removal {
     Suspension,
     /// The account or participant was deleted.
     Deletion,
+    /// Every login of the account after this date.
+    Leaving(Box<LeavingDate>),
     /// The password, authenticators and recovery codes of the initiation at this time.
     TwoFactor(Option<UnixMs>),
     /// The method's password that was set at this time.
@@ -130,6 +133,7 @@ impl fmt::Display for Removal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Suspension | Self::Deletion => "every login",
+            Self::Leaving(date) => return write!(f, "every login after {}", date.day),
             Self::TwoFactor(_) => "the password and all authenticators",
             Self::Password(Method::Otp, _) => "the password, and with it all 2FA logins",
             Self::Password(Method::Smartcard, _) => "the card's password",

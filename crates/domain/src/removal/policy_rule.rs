@@ -59,6 +59,8 @@ pub enum PolicyRule {
     RevocationListRequired,
     /// `recovery_codes` is off.
     NoRecoveryCodes,
+    /// `self_service_reset` is off.
+    NoSelfServiceReset,
     /// `phishing_resistant_administrators` is on.
     PhishingResistantAdministrators,
     /// This login option no longer grants this scope.
@@ -94,6 +96,7 @@ impl PolicyRule {
             revocation_list_required,
             totp_early_ms,
             recovery_codes,
+            self_service_reset,
             phishing_resistant_administrators,
             passkeys,
             institution: _, // Read below, with its default.
@@ -126,6 +129,7 @@ impl PolicyRule {
         ];
         rules.extend(revocation_list_required.then_some(Self::RevocationListRequired));
         rules.extend((!recovery_codes).then_some(Self::NoRecoveryCodes));
+        rules.extend((!self_service_reset).then_some(Self::NoSelfServiceReset));
         rules.extend(
             phishing_resistant_administrators.then_some(Self::PhishingResistantAdministrators),
         );
@@ -209,6 +213,7 @@ impl PolicyRule {
             Self::Approvals(least) => policy.approvals = policy.approvals.max(*least),
             Self::RevocationListRequired => policy.revocation_list_required = true,
             Self::NoRecoveryCodes => policy.recovery_codes = false,
+            Self::NoSelfServiceReset => policy.self_service_reset = false,
             Self::PhishingResistantAdministrators => {
                 policy.phishing_resistant_administrators = true
             }
@@ -251,6 +256,7 @@ impl fmt::Display for PolicyRule {
             Self::Approvals(least) => write!(f, "approvals below {least}"),
             Self::RevocationListRequired => f.write_str("cards without a revocation list"),
             Self::NoRecoveryCodes => f.write_str("recovery codes"),
+            Self::NoSelfServiceReset => f.write_str("resets of one's own password"),
             Self::PhishingResistantAdministrators => f.write_str("administrators' logins by code"),
             Self::NoScope(option, scope) => write!(f, "the scope {scope} of the option {option}"),
             Self::NoOrigin(origin) => write!(f, "passkeys at {origin}"),

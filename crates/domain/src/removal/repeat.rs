@@ -62,6 +62,7 @@ pub(super) fn repeat(
             .detail(&retired.reason);
         match (removal, of) {
             (Removal::Role(role), _) => event.facts = Some(Facts::Role(role)),
+            (Removal::Leaving(date), _) => event.facts = Some(Facts::LeavingDate(Some(date))),
             (Removal::Authenticator(id, kind), _) => {
                 event.facts = Some(Facts::Authenticator { id, kind })
             }
@@ -145,6 +146,12 @@ pub(crate) fn remove_from(
         (Removal::Suspension, _) => {
             account.status = Status::Suspended { at, by };
             Kind::AccountSuspended
+        }
+        (Removal::Leaving(date), _) => {
+            if date.is_stricter_for(account) {
+                account.leaving = Some(date.clone());
+            }
+            Kind::LeavingDateSet
         }
         (Removal::TwoFactor(_), _) => {
             account.revoke_otp();

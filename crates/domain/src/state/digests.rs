@@ -60,6 +60,7 @@ impl DigestInputs {
             by_participant: _, // An index of `accounts`.
             admins: _,         // An index of `accounts`.
             by_card: _,        // An index of `accounts`.
+            leavers: _,        // An index of `accounts`.
             by_passkey: _,     // An index of `accounts`.
             change_requests,
             reviews,

@@ -195,6 +195,8 @@ pub struct State {
     pub(crate) by_card: OrdMap<CardNumber, AccountId>,
     /// The owner of each passkey, by `passkey::index_key`.
     pub(crate) by_passkey: OrdMap<Digest, AccountId>,
+    /// The active accounts that have a leaving date, by its end.
+    pub(crate) leavers: OrdSet<(UnixMs, AccountId)>,
     pub(crate) change_requests: ChangeRequests,
     pub(crate) reviews: Expiring<Review>,
     pub(crate) migration: Digested<Migration>,
@@ -275,6 +277,7 @@ impl State {
             admins: OrdSet::new(),
             by_card: OrdMap::new(),
             by_passkey: OrdMap::new(),
+            leavers: OrdSet::new(),
             change_requests: ChangeRequests::default(),
             reviews: Expiring::default(),
             migration: Digested::new(Migration::default()),

@@ -366,6 +366,14 @@ impl State {
             self.by_passkey
                 .extend(has.into_iter().map(|key| (key, id.clone())));
         }
+        let leaves = |one: &Account| Some(one.leaving.as_ref().filter(|_| one.active())?.ends_at);
+        let (had, has) = (former.as_deref().and_then(leaves), leaves(stored));
+        if had != has {
+            if let Some(at) = had {
+                self.leavers.remove(&(at, id.clone()));
+            }
+            self.leavers.extend(has.map(|at| (at, id.clone())));
+        }
         let card = |account: &Account| account.card.as_ref().map(|card| card.number.clone());
         let (had, has) = (former.as_deref().and_then(card), card(stored));
         if had != has {

@@ -151,6 +151,7 @@ impl State {
             by_participant: _, // An index of `accounts`.
             admins: _,         // An index of `accounts`.
             by_card: _,        // An index of `accounts`.
+            leavers: _,        // An index of `accounts`.
             by_passkey: _,     // An index of `accounts`.
             change_requests,
             reviews,

@@ -10,7 +10,7 @@ use proto::admin::v1::{
     RevokeAuthenticatorRequest, RevokeCardRequest, SuspendAccountRequest, UpdateAccountRequest,
 };
 
-use super::accounts::{account_name, user_url};
+use super::accounts::{account_name, firm_roles, user_url};
 use super::authenticators::{self, AuthenticatorRow};
 use super::offers::Offers;
 use crate::i18n::ConsoleTexts;
@@ -36,11 +36,12 @@ pub(super) enum Action {
     ResetChannel,
     ResetBoth,
     AllowMethod,
+    SetLeavingDate,
     Delete,
 }
 
 /// Every action with the last segment of its URL, in the order of the menus.
-pub(super) const ACTIONS: [(&str, Action); 18] = [
+pub(super) const ACTIONS: [(&str, Action); 19] = [
     ("stolen", Action::ReportStolen),
     ("rename", Action::Rename),
     ("issue-code", Action::IssueCode),
@@ -58,6 +59,7 @@ pub(super) const ACTIONS: [(&str, Action); 18] = [
     ("reset-channel", Action::ResetChannel),
     ("reset-both", Action::ResetBoth),
     ("allow-method", Action::AllowMethod),
+    ("leaving-date", Action::SetLeavingDate),
     ("delete", Action::Delete),
 ];
 
@@ -87,6 +89,7 @@ impl Action {
             Self::ResetChannel => (t.reset_channel, t.reset_channel_text),
             Self::ResetBoth => (t.reset_both, t.reset_channel_text),
             Self::AllowMethod => (t.allow_method, ""),
+            Self::SetLeavingDate => (t.set_leaving_date, t.set_leaving_date_text),
             Self::Delete => (t.delete, t.delete_text),
         }
     }
@@ -146,6 +149,8 @@ struct ActionPage<'a> {
 struct CreatePage<'a> {
     v: &'a Visit,
     t: &'a ConsoleTexts,
+    /// Each role's checkbox and label.
+    roles: Vec<(String, String)>,
 }
 
 pub(super) async fn show(v: Visit, Path((id, action)): Path<(String, String)>) -> Reply {
@@ -167,6 +172,9 @@ pub(super) async fn show(v: Visit, Path((id, action)): Path<(String, String)>) -
     }
     if matches!(action, Action::RevokeAuthenticator | Action::ReportStolen) {
         warnings.extend(login.on_branch.then_some(t.revoke_on_branch));
+    }
+    if action == Action::Resume && !offers.account.leaving_date.is_empty() {
+        warnings.push(t.resume_clears_date);
     }
     let page = ActionPage {
         v: &v,
@@ -197,6 +205,7 @@ pub(super) async fn submit(v: Visit, Path((id, action)): Path<(String, String)>)
         Action::ResetChannel => Some(Act::ResetChannel(Plain {})),
         Action::ResetBoth => Some(Act::ResetBoth(Plain {})),
         Action::AllowMethod => Some(Act::AllowMethod(chosen_method(&v)?)),
+        Action::SetLeavingDate => Some(Act::SetLeavingDate(v.field("leaving_date").to_owned())),
         Action::Delete => Some(Act::Delete(Plain {})),
         Action::GrantRole => Some(Act::GrantRole(v.required("role")?)),
         Action::RemoveRole => {
@@ -309,9 +318,12 @@ async fn revoke_authenticator(v: &Visit, login: &Login, id: &str, reason: String
 }
 
 pub(super) async fn show_create(v: Visit) -> Reply {
-    v.login().await?;
+    let roles = firm_roles(&v, &v.login().await?).await?.into_iter();
+    let roles = roles
+        .map(|(role, label)| (format!("role-{role}"), label))
+        .collect();
     let t = ConsoleTexts::get(v.language());
-    v.page(t.create, Width::Narrow, &CreatePage { v: &v, t })
+    v.page(t.create, Width::Narrow, &CreatePage { v: &v, t, roles })
         .await
 }
 
@@ -325,9 +337,17 @@ pub(super) async fn create(v: Visit) -> Reply {
     let is_malformed = matches!(&existing, Err(failure) if failure.is("MALFORMED_NAME"));
     form.ensure(!is_malformed, "user_id", texts.bad_user_id);
     form.ensure(existing.is_err(), "user_id", texts.id_taken);
+    let roles = firm_roles(&v, &login)
+        .await?
+        .into_iter()
+        .map(|(role, _)| role);
     let account = NewAccount {
         title: form.required("title"),
         email: v.field("email").trim().to_owned(),
+        roles: roles
+            .filter(|role| !v.field(&format!("role-{role}")).is_empty())
+            .collect(),
+        leaving_date: v.field("leaving_date").to_owned(),
         ..NewAccount::default()
     };
     // This catches only slips. The cluster applies the full rules.
@@ -337,6 +357,16 @@ pub(super) async fn create(v: Visit) -> Reply {
         account.email.is_empty() || is_plausible,
         "email",
         texts.bad_email,
+    );
+    // A node of an earlier release would ignore the date, and create a user who never leaves.
+    let is_supported = v
+        .info()
+        .await
+        .is_some_and(|info| info.leaving_dates_enabled);
+    form.ensure(
+        is_supported || account.leaving_date.is_empty(),
+        "leaving_date",
+        ConsoleTexts::get(v.language()).leaving_date_needs_upgrade,
     );
     let request = CreateChangeRequestRequest {
         account: account_name(&login, user_id.trim()),
@@ -348,7 +378,12 @@ pub(super) async fn create(v: Visit) -> Reply {
     };
     form.finish()?;
     let reply = create_request(&v, &login, request).await;
-    reply.map_err(|failure| failure.beside("OTHER_PARTICIPANT", "user_id", texts.id_taken))
+    let is_over = ConsoleTexts::get(v.language()).leaving_date_over;
+    reply.map_err(|failure| {
+        failure
+            .beside("OTHER_PARTICIPANT", "user_id", texts.id_taken)
+            .beside("BAD_VALUES", "leaving_date", is_over)
+    })
 }
 
 async fn create_request(v: &Visit, login: &Login, request: CreateChangeRequestRequest) -> Reply {

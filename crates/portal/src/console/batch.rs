@@ -36,11 +36,7 @@ pub(super) async fn show(v: Visit, Path(id): Path<String>) -> Reply {
         .zip(requests.first())
         .ok_or(Failure::NotFound)?;
     let approvable = batch::approvable(&requests);
-    let title = if first.grants_role {
-        t.role_batch
-    } else {
-        t.batch
-    };
+    let title = first.batch_title;
     let page = BatchPage {
         v: &v,
         t,

@@ -149,6 +149,7 @@ impl Offers {
                     | (Action::ResetPassword, Act::ResetPassword(_))
                     | (Action::ResetChannel, Act::ResetChannel(_))
                     | (Action::ResetBoth, Act::ResetBoth(_))
+                    | (Action::SetLeavingDate, Act::SetLeavingDate(_))
                     | (Action::Delete, Act::Delete(_))
             )
         })
@@ -179,7 +180,11 @@ impl Offers {
                 !self.methods(action).is_empty()
             }
             Action::GrantRole | Action::RemoveRole => !self.roles(action).is_empty(),
-            Action::ReportStolen | Action::Rename | Action::SetEmail | Action::Delete => true,
+            Action::ReportStolen
+            | Action::Rename
+            | Action::SetEmail
+            | Action::SetLeavingDate
+            | Action::Delete => true,
         }
     }
 

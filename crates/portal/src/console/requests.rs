@@ -6,7 +6,7 @@ use proto::account::v1::{Account, ChangeReason, Channel, Method};
 use proto::admin::v1::change_act::Act;
 use proto::admin::v1::{
     ChangeRequest, ChangeRequestState, GetChangeRequestRequest, ListChangeRequestsRequest,
-    RejectChangeRequestRequest, WithdrawChangeRequestRequest,
+    NewAccount, RejectChangeRequestRequest, WithdrawChangeRequestRequest,
 };
 
 use super::accounts::{Tag, user_url};
@@ -52,6 +52,8 @@ pub(super) struct RequestView<'a> {
     pub(super) rejection_reason: &'a str,
     batch_size: u32,
     pub(super) grants_role: bool,
+    pub(super) sets_leaving_date: bool,
+    pub(super) batch_title: &'static str,
     /// The rest of what the checker approves, and the decision if there is one.
     facts: Vec<(&'static str, String)>,
 }
@@ -63,10 +65,13 @@ impl<'a> RequestView<'a> {
         let (title, old, new) = describe(v, t, act, subject.unwrap_or(&nobody));
         let is_open = request.state() == ChangeRequestState::Open;
         let mut facts = Vec::new();
-        if let Some(Act::Create(new)) = act
-            && !new.roles.is_empty()
+        if let (Some(Act::Resume(_)), Some(account), true) = (act, subject, is_open)
+            && !account.leaving_date.is_empty()
         {
-            facts.push((t.roles, new.roles.join(", ")));
+            facts.push((
+                t.leaving_date,
+                format!("{} · {}", account.leaving_date, t.resume_clears_date),
+            ));
         }
         facts.push((t.reason, request.reason.clone()));
         match request.change_reason() {
@@ -105,6 +110,13 @@ impl<'a> RequestView<'a> {
             rejection_reason: &request.rejection_reason,
             batch_size: request.batch_size,
             grants_role: matches!(act, Some(Act::GrantRole(_))),
+            sets_leaving_date: matches!(act, Some(Act::SetLeavingDate(_))),
+            batch_title: match act {
+                Some(Act::GrantRole(_)) => t.role_batch,
+                Some(Act::Create(_)) => t.joiner_batch,
+                Some(Act::SetLeavingDate(_)) => t.leaver_batch,
+                _ => t.batch,
+            },
             maker: format::actor(&request.maker),
             created: v.time(request.create_time),
             state: match request.state() {
@@ -138,7 +150,12 @@ fn describe(
     let status = Tag::status(t, account.status()).text;
     let kinds = super::authenticators::kinds(v, t, account);
     match act {
-        Some(Act::Create(new)) => (t.create, t.none.to_owned(), or_none(&new.email)),
+        Some(Act::Create(new)) => (t.create, t.none.to_owned(), describe_joiner(t, new)),
+        Some(Act::SetLeavingDate(day)) => (
+            t.set_leaving_date,
+            or_none(&account.leaving_date),
+            or_none(day),
+        ),
         Some(Act::Resume(_)) => texts(t.resume, status, t.active),
         Some(Act::Unlock(it)) => (t.unlock, method(*it, t.has_failures), method(*it, t.active)),
         Some(Act::SetEmail(email)) => (t.set_email, or_none(&account.email), email.clone()),
@@ -165,6 +182,25 @@ fn describe(
         }
         None => texts(t.request, "", ""),
     }
+}
+
+/// Everything that a new user would get, so that the checker of a batch sees it in one row.
+pub(super) fn describe_joiner(t: &ConsoleTexts, new: &NewAccount) -> String {
+    let mut text = if new.email.is_empty() {
+        t.stage_no_email
+    } else {
+        &new.email
+    }
+    .to_owned();
+    for (term, value) in [
+        (t.roles, &new.roles.join(", ")),
+        (t.leaving_date, &new.leaving_date),
+    ] {
+        if !value.is_empty() {
+            text.push_str(&format!(" · {term}: {value}"));
+        }
+    }
+    text
 }
 
 fn obstacle(t: &ConsoleTexts, request: &ChangeRequest) -> Option<&'static str> {

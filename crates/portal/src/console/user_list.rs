@@ -122,9 +122,9 @@ pub(super) async fn grant(v: Visit) -> Reply {
     if users.is_empty() {
         return Err(Failure::Invalid(t.select_somebody));
     }
-    let records = (1_u32..).zip(users).map(|(line, id)| spreadsheet::Record {
+    let records = (1_u32..).zip(users).map(|(line, id)| upload::FileRow {
         line,
-        values: [Some(id), Some(role.clone())],
+        values: vec![id, role.clone()],
         problem: None,
     });
     let rows = (records.collect(), 0, Vec::new());

@@ -10,7 +10,7 @@ use super::actions::{ACTIONS, Action};
 use super::authenticators::{self, AuthenticatorRow};
 use super::offers::Offers;
 use super::requests::RequestView;
-use crate::i18n::ConsoleTexts;
+use crate::i18n::{CommonTexts, ConsoleTexts};
 use crate::user::HoldNote;
 use crate::web::{Reply, Tone, Visit, Width, format};
 
@@ -49,8 +49,9 @@ struct UserPage<'a> {
     user: UserRow<'a>,
     facts: Vec<(&'a str, String)>,
     authenticators: Vec<AuthenticatorRow<'a>>,
-    /// Time, method and address.
-    logins: Vec<(String, &'a str, &'a str)>,
+    c: &'a CommonTexts,
+    /// Time, method, address and browser.
+    logins: Vec<(String, &'a str, &'a str, &'a str)>,
     /// A heading, and each action's URL segment and title.
     menus: [(&'a str, Vec<(&'a str, &'a str)>); 2],
 }
@@ -73,6 +74,7 @@ pub(super) async fn show(v: Visit, Path(id): Path<String>) -> Reply {
             v.time(token.create_time),
             method,
             token.client_address.as_str(),
+            format::or_none(&token.browser),
         )
     });
     let menu = |with_approval: bool| {
@@ -105,6 +107,7 @@ pub(super) async fn show(v: Visit, Path(id): Path<String>) -> Reply {
         authenticators: authenticators::rows(&v, account),
         notes: notes.collect(),
         pending: pending.map(|it| RequestView::new(&v, t, it)).collect(),
+        c: v.common(),
         logins: logins.collect(),
         menus: [(t.at_once, menu(false)), (t.with_approval, menu(true))],
     };
@@ -131,6 +134,9 @@ fn facts(v: &Visit, t: &ConsoleTexts, account: &Account) -> Vec<(&'static str, S
             t.recovery_codes,
             authenticators::recovery_state(v, t, codes),
         ));
+    }
+    if !account.leaving_date.is_empty() {
+        facts.push((t.leaving_date, account.leaving_date.clone()));
     }
     if account.email_codes_from_time.is_some() {
         facts.push((t.codes_from, v.time(account.email_codes_from_time)));

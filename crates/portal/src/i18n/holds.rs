@@ -8,6 +8,7 @@ pub(crate) fn why(h: &HoldTexts, change_kind: &str) -> &'static str {
     match change_kind {
         "AccountSuspended" => h.why_suspended,
         "AccountReportedStolen" => h.why_stolen,
+        "LeavingDateSet" => h.why_left,
         "AccountDeleted" => h.why_deleted,
         "ParticipantSuspended" | "ParticipantDeleted" => h.why_firm,
         "OtpRevoked" => h.why_revoked,

@@ -32,6 +32,8 @@ struct AccountPage<'a> {
     unconfirmed_email: Option<UnconfirmedEmail>,
     p: &'a AuthenticatorTexts,
     reminder: &'a str,
+    /// The page of new recovery codes that the person has yet to confirm.
+    unsaved_codes: Option<String>,
     holds: Vec<HoldNote>,
 }
 
@@ -68,6 +70,8 @@ struct LoginRow<'a> {
     started: String,
     ends: String,
     ends_idle: String,
+    address: &'a str,
+    browser: &'a str,
     method: &'a str,
     access: String,
     current: bool,
@@ -98,6 +102,9 @@ pub(super) async fn show(v: Visit) -> Reply {
         unconfirmed_email,
         p: AuthenticatorTexts::get(v.language()),
         reminder,
+        unsaved_codes: Flow::with_codes_of(&v, login.user_id())
+            .map(|flow| flow.url())
+            .next(),
         holds: HoldNote::list(&v, &own.holds, &own.authenticators),
     };
     v.page(t.account, Width::Wide, &page).await
@@ -185,6 +192,8 @@ pub(super) async fn show_logins(v: Visit) -> Reply {
         started: v.time(token.create_time),
         ends: v.time(token.expire_time),
         ends_idle: v.time(token.idle_expire_time),
+        address: format::or_none(&token.client_address),
+        browser: format::or_none(&token.browser),
         method: format::method(v.common(), token.method(), token.channel()),
         access: scope_names(&v, &token.scopes),
         current: token.current,

@@ -4,7 +4,7 @@ use axum::extract::Path;
 use axum::response::Response;
 use proto::auth::v1::{verify_factor_request, verify_step_up_request};
 
-use super::authenticators::{change, passkey, recovery};
+use super::authenticators::{change, forgotten, passkey, recovery};
 use super::client_request::ClientRequest;
 use super::flow::{Flow, FlowStage};
 use super::{REJECTED, channel, enrol, login, setup, step_up};
@@ -26,6 +26,8 @@ pub(super) async fn show(v: Visit, Path(id): Path<String>) -> Reply {
         FlowStage::StepUp(pending) => step_up::show(&v, &flow, pending).await,
         FlowStage::ChooseChannel { .. } => channel::show_choice(&v).await,
         FlowStage::Authorise(pending) => change::show(&v, &flow, pending).await,
+        FlowStage::ProveReset(pending) => forgotten::show_proof(&v, &flow, pending).await,
+        FlowStage::ResetPassword(pending) => forgotten::show_password(&v, &flow, pending).await,
         FlowStage::ShowCodes(new) => recovery::show_codes(&v, &flow, new).await,
     }
 }
@@ -62,6 +64,13 @@ pub(super) async fn submit(v: Visit, Path(id): Path<String>) -> Reply {
             channel::choose(&v, &flow, step_up_id).await
         }
         (FlowStage::Authorise(pending), "authorise") => change::submit(&v, &flow, pending).await,
+        (FlowStage::ShowCodes(new), "codes") => recovery::confirm_codes(&v, &flow, new).await,
+        (FlowStage::ProveReset(pending), "prove") => {
+            forgotten::submit_proof(&v, &flow, pending).await
+        }
+        (FlowStage::ResetPassword(pending), "password") => {
+            forgotten::set_password(&v, &flow, pending).await
+        }
         // Another tab has moved the flow on since this form was shown.
         _ => Ok(v.redirect(&flow.url())),
     };
@@ -118,11 +127,15 @@ async fn accept_card(v: &Visit, flow: &Flow, proof: String) -> Reply {
             step_up::verify(v, flow, pending, factor).await
         }
         FlowStage::Activation(pending) => return setup::accept_card(v, flow, pending, proof).await,
+        FlowStage::ProveReset(pending) => {
+            return forgotten::accept_card(v, flow, pending, proof).await;
+        }
         FlowStage::Login(_)
         | FlowStage::StepUp(_)
         | FlowStage::Enrol(_)
         | FlowStage::Authorise(_)
         | FlowStage::ShowCodes(_)
+        | FlowStage::ResetPassword(_)
         | FlowStage::ChooseChannel { .. } => Ok(v.redirect(&flow.url())),
     };
     // A card's challenge counts once, so the flow cannot be retried.

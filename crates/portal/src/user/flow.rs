@@ -44,6 +44,8 @@ pub(super) enum FlowStage {
     ChooseChannel { step_up_id: String },
     Authorise(PendingChange),
     ShowCodes(NewCodes),
+    ProveReset(PendingProof),
+    ResetPassword(PendingReset),
 }
 
 /// Waits for the second factor.
@@ -66,6 +68,22 @@ pub(super) struct PendingActivation {
     pub(super) card_url: Option<String>,
     /// Set once the cluster has accepted the mailed code.
     pub(super) accepted: Option<AcceptedCode>,
+}
+
+/// Waits for the mailed code and the app or card of a person who has forgotten their password.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct PendingProof {
+    pub(super) user_id: String,
+    pub(super) card_url: Option<String>,
+    /// The mailed code as typed, while the browser visits the card listener.
+    pub(super) code: String,
+}
+
+/// Waits for that person's new password.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct PendingReset {
+    pub(super) user_id: String,
+    pub(super) token: String,
 }
 
 /// A right activation code, and what the cluster says that its account needs.
@@ -210,10 +228,9 @@ pub(crate) enum AuthenticatorChange {
     CreateRecoveryCodes,
 }
 
-/// New recovery codes, on the way to the page that shows them.
+/// New recovery codes, until the person confirms that they are saved.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct NewCodes {
-    /// Empty once they have been shown.
     pub(super) codes: Vec<String>,
     pub(super) user_id: String,
     pub(super) after_setup: bool,
@@ -272,6 +289,11 @@ impl Flow {
         (unix_seconds().saturating_sub(flow.saved) <= LIFETIME_SECONDS).then_some(flow)
     }
 
+    /// Iterates over the flows that hold unconfirmed recovery codes of this person.
+    pub(super) fn with_codes_of(v: &Visit, user_id: &str) -> impl Iterator<Item = Self> {
+        cookie_names(v).filter_map(|name| Self::load(v, name.strip_prefix(COOKIE_PREFIX)?)).filter(move |flow| matches!(&flow.step, FlowStage::ShowCodes(new) if new.user_id == user_id))
+    }
+
     /// Loads a flow for a browser that returns from the card listener.
     pub(super) fn load_after_card(v: &Visit, id: &str) -> Option<Self> {
         let mut flow = Self::load(v, id)?;
@@ -281,6 +303,11 @@ impl Flow {
 
     /// Moves to another step and redirects to it.
     pub(super) fn advance(&self, v: &Visit, step: FlowStage) -> Reply {
+        if let FlowStage::ShowCodes(new) = &step {
+            // The new codes have voided any earlier ones.
+            Self::with_codes_of(v, &new.user_id).for_each(|earlier| earlier.finish(v));
+        }
+
         let flow = Self {
             id: self.id.clone(),
             area: self.area,

@@ -112,10 +112,10 @@ pub(super) async fn show(v: Visit) -> Reply {
             ],
         ),
         label: match is_for_client && !v.is_dms() {
-            true => method_title(t, option.method()).to_owned(),
+            true => method_title(t, option.method(), can).to_owned(),
             false => format!(
                 "{} – {}",
-                method_title(t, option.method()),
+                method_title(t, option.method(), can),
                 translation(language, option.label.as_ref())
             ),
         },
@@ -177,9 +177,11 @@ pub(crate) async fn begin_for_client(v: &Visit, client: &ClientRequest) -> Reply
     Ok(v.redirect(&format::url(&page, &[("next", &next)])))
 }
 
-pub(super) fn method_title(t: &UserTexts, method: Method) -> &'static str {
+pub(super) fn method_title(t: &UserTexts, method: Method, can: Features) -> &'static str {
     if method == Method::Smartcard {
         t.with_card
+    } else if can.passkeys {
+        t.with_passkey
     } else {
         t.with_otp
     }

@@ -43,12 +43,14 @@ struct LoginPage<'a> {
     can: Features,
     requirement: Option<Requirement>,
     challenge_path: &'a str,
+    forgot: String,
     recover: String,
 }
 
 #[derive(Template)]
 #[template(path = "user/code.html")]
 struct CodePage<'a> {
+    title: &'a str,
     v: &'a Visit,
     t: &'a UserTexts,
     user_id: &'a str,
@@ -74,7 +76,7 @@ pub(super) async fn show(v: Visit) -> Reply {
     let page = LoginPage {
         v: &v,
         t,
-        title: method_title(t, option.method()),
+        title: method_title(t, option.method(), can),
         s: SsoTexts::get(v.language()),
         application: &client.label,
         access: translation(v.language(), option.label.as_ref()),
@@ -86,6 +88,7 @@ pub(super) async fn show(v: Visit) -> Reply {
         can,
         requirement: requirement.filter(|_| !by_card),
         challenge_path: passkey::CHALLENGE_PATH,
+        forgot: sibling_url(&v, "forgot", &option),
         recover: sibling_url(&v, "recover", &option),
     };
     let mut response = v.page(page.title, Width::Narrow, &page).await?;
@@ -113,6 +116,7 @@ async fn log_in_with_passkey(v: &Visit, option: &LandingOption) -> Reply {
     let request = LogInWithPasskeyRequest {
         option: option.option.clone(),
         passkey: Some(passkey::assertion(v)?),
+        user_agent: v.user_agent().to_owned(),
         ..Default::default()
     };
     let p = AuthenticatorTexts::get(v.language());
@@ -179,6 +183,11 @@ pub(super) async fn show_factor(v: &Visit, flow: &Flow, pending: &PendingLogin) 
     let t = UserTexts::get(v.language());
     let (can, restart) = (Features::read(v).await, flow.restart_url());
     let page = CodePage {
+        title: if pending.passkey.is_some() {
+            t.passkey_or_code_title
+        } else {
+            t.code_title
+        },
         v,
         t,
         user_id: &pending.user_id,
@@ -188,7 +197,7 @@ pub(super) async fn show_factor(v: &Visit, flow: &Flow, pending: &PendingLogin) 
         passkey: pending.passkey.as_ref().map(ToString::to_string),
         recover: restart.replacen("/login", "/recover", 1),
     };
-    let mut response = v.page(t.code_title, Width::Narrow, &page).await?;
+    let mut response = v.page(page.title, Width::Narrow, &page).await?;
     allow_destination(v, &mut response);
     Ok(response)
 }
@@ -212,6 +221,7 @@ pub(super) async fn verify(
     let request = VerifyFactorRequest {
         login_id: pending.login_id.clone(),
         factor: Some(factor),
+        user_agent: v.user_agent().to_owned(),
         ..Default::default()
     };
     let has_expired = || v.config().cluster.request_ids().now_ms() >= pending.expires_ms;

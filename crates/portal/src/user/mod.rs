@@ -28,7 +28,7 @@ pub(crate) use landing::begin_for_client;
 pub(crate) use refusal::Refusal;
 pub(crate) use step_up::begin as begin_step_up;
 
-use self::authenticators::{passkey, recovery};
+use self::authenticators::{forgotten, passkey, recovery};
 use crate::web::{Area, Visit};
 
 /// The cluster's reason for any wrong password, code, passkey or card.
@@ -45,6 +45,7 @@ pub(crate) fn routes() -> Router {
             ("/login", get(login::show).post(login::begin)),
             ("/logout", get(account::show_logout).post(account::log_out)),
             ("/setup", get(setup::show).post(setup::request_code)),
+            ("/forgot", get(forgotten::show).post(forgotten::start)),
             ("/recover", get(recovery::show).post(recovery::begin)),
             ("/continue/{id}", get(dispatch::show).post(dispatch::submit)),
             ("/refused/{id}", get(refusal::show_for_proxy)),

@@ -1,15 +1,23 @@
-//! Reading and writing the portal's cookies.
+//! Reading and writing the portal's cookies, including the choice of language.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
 use axum::http::HeaderMap;
-use axum::http::header::{COOKIE, SET_COOKIE};
+use axum::http::header::{ACCEPT_LANGUAGE, COOKIE, SET_COOKIE};
+use axum::http::request::Parts;
 use cookie::time::Duration;
 use cookie::{Cookie, SameSite};
 
+use super::form::Fields;
 use crate::config::CookieSecurity;
+use crate::i18n::{Language, Languages};
 
+const LANGUAGE_COOKIE: &str = "language";
+const LANGUAGE_SECONDS: i64 = 365 * 86_400;
+/// Holds an application's `ui_locales` for the length of a login.
+const LOCALE_COOKIE: &str = "locale";
+const LOCALE_SECONDS: i64 = 30 * 60;
 const PREFIX: &str = "__Host-tidemark-";
 /// Browsers refuse a `__Host-` cookie that is not `Secure`.
 const PLAIN_PREFIX: &str = "tidemark-";
@@ -92,6 +100,44 @@ fn pairs(headers: &HeaderMap) -> impl Iterator<Item = &[u8]> {
     let lines = headers.get_all(COOKIE).iter();
     let pairs = lines.flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
     pairs.map(<[u8]>::trim_ascii)
+}
+
+/// The `lang` parameter wins and is remembered. Then come an application's `ui_locales`, the
+/// remembered choice and `Accept-Language`.
+pub(super) fn select_language(
+    offered: &Languages,
+    request: &Parts,
+    query: &Fields,
+    jar: &CookieJar,
+) -> Language {
+    if let Some(language) = query.get("lang").and_then(|tag| offered.find(tag)) {
+        jar.set(
+            LANGUAGE_COOKIE,
+            language.tag().to_owned(),
+            Some(LANGUAGE_SECONDS),
+        );
+        jar.remove(LOCALE_COOKIE);
+        return language;
+    }
+    let locales = query.get("ui_locales").unwrap_or_default();
+    if let Some(language) = locales.split(' ').find_map(|tag| offered.find(tag)) {
+        jar.set(
+            LOCALE_COOKIE,
+            language.tag().to_owned(),
+            Some(LOCALE_SECONDS),
+        );
+        return language;
+    }
+    let remembered = jar.get(LOCALE_COOKIE).or(jar.get(LANGUAGE_COOKIE));
+    let remembered = remembered.and_then(|tag| offered.find(tag));
+    remembered.unwrap_or_else(|| {
+        let header = request.headers.get(ACCEPT_LANGUAGE);
+        offered.negotiate(
+            header
+                .and_then(|value| value.to_str().ok())
+                .unwrap_or_default(),
+        )
+    })
 }
 
 /// This machine's time. It dates only forms and cookies; the cluster decides when a login ends.

@@ -225,6 +225,7 @@ fn explain(error: &client::Error, language: Language, submitted: bool) -> String
         "AUTHENTICATOR_EXISTS" => p.exists,
         "AUTHENTICATOR_LIMIT" => p.limit,
         "LAST_AUTHENTICATOR" => p.last,
+        "PASSWORD_RESET_REFUSED" => p.reset_refused,
         "RECOVERY_CODES_OFF" => p.codes_off,
         "RECOVERY_ON_BRANCH" => p.codes_on_branch,
         reason if reason.starts_with("MALFORMED_") => texts.bad_value,

@@ -74,6 +74,7 @@ pub(super) fn rejected(error: &client::Error, language: Language) -> Option<(&st
         "MALFORMED_USER_ID" | "MALFORMED_NAME" => ("user_id", texts.bad_user_id),
         "ACCOUNT_EXISTS" | "ID_USED_BEFORE" => ("user_id", texts.id_taken),
         "MALFORMED_EMAIL" => ("email", texts.bad_email),
+        "MALFORMED_LEAVING_DATE" => ("leaving_date", texts.bad_leaving_date),
         "MALFORMED_TITLE" => ("title", texts.bad_name),
         "MALFORMED_REASON" => ("reason", texts.bad_reason),
         "MALFORMED_PASSWORD" => ("password", texts.password_too_long),

@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 use url::Url;
 
 const LIFETIME_SECONDS: i64 = 3600;
-/// The fields that are refilled after an error, besides the ticks of authenticators to keep. No
+/// The fields that are refilled after an error, besides the ticks. No
 /// password or one-time password is among them.
-const KEPT_FIELDS: [&str; 9] = [
+const KEPT_FIELDS: [&str; 12] = [
     "user_id",
     "second_half",
     "channel",
@@ -19,9 +19,16 @@ const KEPT_FIELDS: [&str; 9] = [
     "title",
     "email",
     "reason",
+    "role",
+    "grant",
+    "leaving_date",
 ];
+/// The names of checkboxes start with these: authenticators to keep, roles and users.
+const TICK_PREFIXES: [&str; 3] = ["keep-", "role-", "user-"];
 /// Keeps the refilled values small enough for a cookie.
 const KEPT_BYTES_MAX: usize = 1200;
+/// The same for a cookie that holds no errors.
+const UNSENT_BYTES_MAX: usize = 2200;
 
 /// The decoded fields of a form or a query string.
 #[derive(Default, Serialize, Deserialize)]
@@ -38,9 +45,14 @@ impl Fields {
 
     /// Returns the fields to refill the form with.
     pub(super) fn kept(&self) -> Self {
-        let mut room = KEPT_BYTES_MAX;
-        let names = self.0.keys().map(String::as_str);
-        let names = names.filter(|name| KEPT_FIELDS.contains(name) || name.starts_with("keep-"));
+        self.kept_within(KEPT_BYTES_MAX)
+    }
+
+    fn kept_within(&self, mut room: usize) -> Self {
+        let ticks = self.0.keys().map(String::as_str);
+        let ticks =
+            ticks.filter(|name| TICK_PREFIXES.iter().any(|prefix| name.starts_with(prefix)));
+        let names = KEPT_FIELDS.into_iter().chain(ticks);
         let kept = names.filter_map(|name| {
             let value = self.get(name)?;
             room = room.checked_sub(serde_json::to_string(&(name, value)).ok()?.len())?;
@@ -57,6 +69,9 @@ pub(super) struct FormToken {
     pub(super) browser: String,
     /// Identifies the login that the page was shown to; empty if there was none.
     pub(super) login: String,
+    /// The resource name of that login's account.
+    #[serde(default)]
+    pub(super) account: String,
     /// The page that holds the form. An error leads back to it. Its `next` parameter can be long,
     /// so it is left out here, and restored from the URL that the form is sent to.
     pub(super) page: String,
@@ -68,6 +83,29 @@ impl FormToken {
 
     pub(super) fn is_expired(&self, now: i64) -> bool {
         now.saturating_sub(self.issued) > LIFETIME_SECONDS
+    }
+}
+
+/// The input of a form that was refused because it, or its login, had expired. It waits in a cookie
+/// until the same person opens the form again, and is never submitted for them.
+#[derive(Serialize, Deserialize)]
+pub(super) struct UnsentForm {
+    pub(super) account: String,
+    pub(super) page: String,
+    pub(super) kept: Fields,
+}
+
+impl UnsentForm {
+    pub(super) const COOKIE: &str = "unsent";
+    pub(super) const SECONDS: i64 = LIFETIME_SECONDS;
+
+    /// Returns `None` for a form that was shown to nobody in particular.
+    pub(super) fn new(token: &FormToken, form: &Fields) -> Option<Self> {
+        (!token.account.is_empty()).then(|| Self {
+            account: token.account.clone(),
+            page: token.page.clone(),
+            kept: form.kept_within(UNSENT_BYTES_MAX),
+        })
     }
 }
 

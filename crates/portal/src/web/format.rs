@@ -35,6 +35,10 @@ pub(crate) fn time_as(
     }
 }
 
+pub(crate) fn or_none(text: &str) -> &str {
+    if text.is_empty() { NONE } else { text }
+}
+
 /// Returns the id at the end of a resource name.
 pub(crate) fn last_segment(name: &str) -> &str {
     name.rsplit('/').next().unwrap_or_default()

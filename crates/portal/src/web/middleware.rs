@@ -13,7 +13,7 @@ use axum::response::{IntoResponse, Response};
 
 use super::cookies::unix_seconds;
 use super::failure::Failure;
-use super::form::is_cross_origin;
+use super::form::{UnsentForm, is_cross_origin};
 use super::format;
 use super::layout::{Notice, Tone, Width};
 use super::site::Site;
@@ -136,6 +136,10 @@ async fn check_form(visit: &Visit, headers: &HeaderMap, complete: bool) -> Optio
             let is_logout = visit.url_without(&["lang", "next"]).ends_with("/logout");
             let expired = token.is_expired(unix_seconds()) && !is_logout;
             let notice = || Notice::new(Tone::Bad, texts.form_expired);
+            if expired {
+                // The login has usually ended too, so the page will lead to the login first.
+                visit.keep_unsent_form();
+            }
             return expired.then(|| visit.redirect_with(&token.page, notice()));
         }
         _ => (StatusCode::FORBIDDEN, texts.form_rejected),
@@ -153,11 +157,17 @@ async fn report(visit: &Visit, failure: &Failure) -> Response {
             .allowed_destination(&page)
             .unwrap_or_default();
         let landing = format::url(visit.home(), &[("next", &next)]);
-        if visit.login_cookie().is_none() {
-            return visit.redirect(&landing);
-        }
         visit.remove_login_cookie();
-        return visit.failed(&landing, failure, None);
+        let unsent = visit.load::<UnsentForm>(UnsentForm::COOKIE);
+        if visit.submitted().is_some() || unsent.is_some_and(|form| form.page == page) {
+            visit.keep_unsent_form();
+            let notice = Notice::new(Tone::Warning, visit.common().form_after_login_ended);
+            return visit.redirect_with(&landing, notice);
+        }
+        return match visit.login_cookie() {
+            Some(_) => visit.failed(&landing, failure, None),
+            None => visit.redirect(&landing),
+        };
     }
     if let Some(page) = form_page {
         return visit.failed(&page, failure, None);
@@ -213,8 +223,10 @@ fn finish(visit: &Visit, mut response: Response) -> Response {
 /// Whether a page of an area is on the way from an OpenID Connect client and back. A popup loses its
 /// opener if any response on that way, even a redirect, has an opener policy.
 fn may_be_in_popup(path: &str, next: &str) -> bool {
-    let is_login = matches!(path, "" | "/" | "/login" | "/setup" | "/recover")
-        || path.starts_with("/continue/");
+    let is_login = matches!(
+        path,
+        "" | "/" | "/login" | "/setup" | "/recover" | "/forgot"
+    ) || path.starts_with("/continue/");
     path.starts_with("/oauth2/")
         || path == "/card/return"
         || (is_login && next.contains(RESUME_PATH))

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use askama::Template;
 use axum::extract::FromRequestParts;
-use axum::http::header::ACCEPT_LANGUAGE;
+use axum::http::header::USER_AGENT;
 use axum::http::request::Parts;
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use jiff::tz::TimeZone;
@@ -16,27 +16,23 @@ use proto::token::v1::{Denial, Introspection};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::cookies::{CookieJar, unix_seconds};
+use super::cookies::{CookieJar, select_language, unix_seconds};
 use super::failure::{Failure, Reply};
 use super::fields;
-use super::form::{Fields, FormToken};
+use super::form::{Fields, FormToken, UnsentForm};
 use super::format;
 use super::layout::{HeaderUser, Layout, Notice, Tone, Width, console_sections};
 use super::session::{Area, LOGIN_SCOPE, Login, LoginCookie};
 use super::site::Site;
 use crate::cluster::{Deadline, ServiceInfo, is_closed};
 use crate::config::Config;
-use crate::i18n::{CommonTexts, Language, Languages, translation};
+use crate::i18n::{CommonTexts, Language, translation};
 use crate::keys::random_id;
 
 const BROWSER_COOKIE: &str = "browser";
-const LANGUAGE_COOKIE: &str = "language";
-const LANGUAGE_SECONDS: i64 = 365 * 86_400;
-/// Holds an application's `ui_locales` for the length of a login.
-const LOCALE_COOKIE: &str = "locale";
-const LOCALE_SECONDS: i64 = 30 * 60;
 const FLASH_COOKIE: &str = "flash";
 const FLASH_SECONDS: i64 = 60;
+const USER_AGENT_CHARS_MAX: usize = 512;
 
 /// What a redirect passes to the next page.
 #[derive(Serialize, Deserialize)]
@@ -73,8 +69,9 @@ struct Context {
     issued: OnceLock<String>,
     /// Whether the login lives on a branch. Set once the cluster has confirmed the login.
     on_branch: OnceLock<bool>,
-    /// Set if the page has no language switch.
-    keeps_language: OnceLock<()>,
+    user_agent: String,
+    /// Whether `flash` holds the input of an `UnsentForm`.
+    is_restored: bool,
 }
 
 impl Visit {
@@ -119,6 +116,25 @@ impl Visit {
             &jar,
         );
         let zone = format::zone(institution.map_or("", |known| known.time_zone.as_str()));
+        let user_agent = request
+            .headers
+            .get(USER_AGENT)
+            .and_then(|value| value.to_str().ok());
+        let cookie = LoginCookie::read(&jar, keys, area);
+        let unsent = jar
+            .get(UnsentForm::COOKIE)
+            .and_then(|text| keys.decrypt(UnsentForm::COOKIE, text));
+        let restored = unsent.filter(|form: &UnsentForm| {
+            is_page
+                && page == Some(form.page.as_str())
+                && cookie
+                    .as_ref()
+                    .is_some_and(|login| login.account == form.account)
+        });
+        let restored = restored.map(|form| Flash {
+            notice: Notice::new(Tone::Warning, CommonTexts::get(language).form_restored),
+            kept: form.kept,
+        });
         Some(Self(Arc::new(Context {
             info,
             area,
@@ -127,12 +143,19 @@ impl Visit {
             address,
             page_deadline: is_page.then_some(page_deadline),
             page: page.unwrap_or("/").to_owned(),
-            cookie: LoginCookie::read(&jar, keys, area),
-            flash: flash.and_then(|text| keys.decrypt(FLASH_COOKIE, text)),
+            cookie,
+            is_restored: restored.is_some(),
+            flash: flash
+                .and_then(|text| keys.decrypt(FLASH_COOKIE, text))
+                .or(restored),
             submitted: submitted.filter(|token: &FormToken| token.browser == browser),
             issued: OnceLock::new(),
             on_branch: OnceLock::new(),
-            keeps_language: OnceLock::new(),
+            user_agent: user_agent
+                .unwrap_or_default()
+                .chars()
+                .take(USER_AGENT_CHARS_MAX)
+                .collect(),
             query,
             form,
             jar,
@@ -179,6 +202,11 @@ impl Visit {
             let token = FormToken {
                 browser: context.browser.clone(),
                 login: login.unwrap_or_default(),
+                account: context
+                    .cookie
+                    .as_ref()
+                    .map(|one| one.account.clone())
+                    .unwrap_or_default(),
                 page: self.url_without(&["lang", "next"]),
                 issued: unix_seconds(),
             };
@@ -242,11 +270,9 @@ impl Visit {
         layout.for_drills = self.is_for_drills();
         let url = self.url_without_language();
         let separator = if url.contains('?') { '&' } else { '?' };
-        let may_switch = context.keeps_language.get().is_none();
+
         let offered = self.config().brand.offered(self.institution());
-        let others = offered
-            .iter()
-            .filter(|other| may_switch && *other != context.language);
+        let others = offered.iter().filter(|other| *other != context.language);
         layout.other_languages = others
             .map(|other| (other, format!("{url}{separator}lang={}", other.tag())))
             .collect();
@@ -256,6 +282,9 @@ impl Visit {
             layout.brand = translation(context.language, name);
         }
         if let Some(cookie) = context.cookie.as_ref().filter(|_| confirmed.is_some()) {
+            if context.is_restored {
+                context.jar.remove(UnsentForm::COOKIE);
+            }
             layout.user = Some(HeaderUser {
                 id: format::last_segment(&cookie.account),
                 name: &cookie.name,
@@ -272,9 +301,19 @@ impl Visit {
         layout.render()
     }
 
-    /// For a page that is shown only once, which the switch would lose.
-    pub(crate) fn hide_language_switch(&self) {
-        self.0.keeps_language.get_or_init(|| ());
+    pub(crate) fn user_agent(&self) -> &str {
+        &self.0.user_agent
+    }
+
+    /// Keeps the submitted input until the person opens its form again.
+    pub(super) fn keep_unsent_form(&self) {
+        if let Some(unsent) = self
+            .submitted()
+            .and_then(|token| UnsentForm::new(token, &self.0.form))
+            && let Err(failure) = self.store(UnsentForm::COOKIE, &unsent, Some(UnsentForm::SECONDS))
+        {
+            failure.log();
+        }
     }
 
     pub(crate) fn asset_version(&self) -> &str {
@@ -529,6 +568,10 @@ impl Visit {
             .call(message, Some(token), &address)
             .await
         {
+            // `LoginRequired` would claim that nothing was changed.
+            Err(error) if M::METHOD.writes && error.outcome_unknown() => {
+                Err(Failure::Cluster(Box::new(error)))
+            }
             Err(error) if is_closed(&error) => Err(Failure::LoginRequired),
             result => Ok(result?),
         }
@@ -542,42 +585,4 @@ impl<S: Sync> FromRequestParts<S> for Visit {
         let visit = parts.extensions.get().cloned();
         visit.ok_or(Failure::Internal("a route is outside the page middleware"))
     }
-}
-
-/// The `lang` parameter wins and is remembered. Then come an application's `ui_locales`, the
-/// remembered choice and `Accept-Language`.
-fn select_language(
-    offered: &Languages,
-    request: &Parts,
-    query: &Fields,
-    jar: &CookieJar,
-) -> Language {
-    if let Some(language) = query.get("lang").and_then(|tag| offered.find(tag)) {
-        jar.set(
-            LANGUAGE_COOKIE,
-            language.tag().to_owned(),
-            Some(LANGUAGE_SECONDS),
-        );
-        jar.remove(LOCALE_COOKIE);
-        return language;
-    }
-    let locales = query.get("ui_locales").unwrap_or_default();
-    if let Some(language) = locales.split(' ').find_map(|tag| offered.find(tag)) {
-        jar.set(
-            LOCALE_COOKIE,
-            language.tag().to_owned(),
-            Some(LOCALE_SECONDS),
-        );
-        return language;
-    }
-    let remembered = jar.get(LOCALE_COOKIE).or(jar.get(LANGUAGE_COOKIE));
-    let remembered = remembered.and_then(|tag| offered.find(tag));
-    remembered.unwrap_or_else(|| {
-        let header = request.headers.get(ACCEPT_LANGUAGE);
-        offered.negotiate(
-            header
-                .and_then(|value| value.to_str().ok())
-                .unwrap_or_default(),
-        )
-    })
 }

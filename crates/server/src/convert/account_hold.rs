@@ -36,6 +36,10 @@ pub(crate) fn holds(state: &State, account: &Account) -> Vec<AccountHold> {
         });
         found.extend(waiting.map(|item| (item, &suspension)));
     }
+    // A leaving date blocks nothing until it is over.
+    found.retain(
+        |(_, held)| !matches!(held, Removal::Leaving(date) if state.header().clock < date.ends_at),
+    );
     let mut holds: Vec<_> = found
         .into_iter()
         .filter_map(|(item, held)| to_message(state, item, held))
@@ -89,7 +93,7 @@ fn to_message(state: &State, item: &Item, held: &Removal) -> Option<AccountHold>
 
 fn access(held: &Removal) -> Option<HeldAccess> {
     Some(match held {
-        Removal::Suspension | Removal::Deletion => HeldAccess::AllLogins,
+        Removal::Suspension | Removal::Deletion | Removal::Leaving(_) => HeldAccess::AllLogins,
         Removal::TwoFactor(_)
         | Removal::Password(Method::Otp, _)
         | Removal::Method(Method::Otp, _) => HeldAccess::OtpLogins,
@@ -129,6 +133,7 @@ pub(crate) fn drop_cause(cause: Cause) -> DropCause {
 pub(crate) fn change_kind(reason: RepeatReason) -> Kind {
     match reason {
         RepeatReason::Suspension => Kind::AccountSuspended,
+        RepeatReason::LeavingDate => Kind::LeavingDateSet,
         RepeatReason::Theft => Kind::AccountReportedStolen,
         RepeatReason::Deletion => Kind::AccountDeleted,
         RepeatReason::ParticipantSuspension => Kind::ParticipantSuspended,

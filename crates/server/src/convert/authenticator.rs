@@ -127,6 +127,7 @@ pub(crate) mod tests {
             passwords_set: 1,
             last_login: None,
             taken_at: None,
+            leaving: None,
             last_counters: None,
             methods: Default::default(),
             subject: None,

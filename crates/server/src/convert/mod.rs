@@ -15,6 +15,7 @@ use domain::auth::change::Reason;
 use domain::auth::factor::{ChannelKind, Method, Otp, Reset};
 use domain::auth::migration::{Methods, Switch};
 use domain::auth::portal::Portal;
+use domain::directory::account::leaving::has_left;
 use domain::directory::account::{Account, Class, SetUp, Stage, Status};
 use domain::primitives::digest::Digest;
 use domain::primitives::id::{AccountId, ParticipantId};
@@ -445,6 +446,7 @@ pub fn account(state: &State, stored: &Account) -> account::Account {
         roles: stored.roles.iter().map(ToString::to_string).collect(),
         authenticators: authenticator::authenticators(stored),
         recovery_codes: Some(authenticator::recovery_codes(state, stored)),
+        leaving_date: text_or_empty(stored.leaving.as_ref().map(|date| date.day)),
         holds: account_hold::holds(state, stored),
     }
 }
@@ -458,6 +460,7 @@ pub(crate) fn account_status(state: &State, stored: &Account) -> account::Accoun
     match &stored.status {
         Status::Suspended { .. } => account::AccountStatus::Suspended,
         Status::Deleted { .. } => account::AccountStatus::Deleted,
+        Status::Active if has_left(state, stored) => account::AccountStatus::Suspended,
         Status::Active if state.is_held(stored) => account::AccountStatus::Held,
         Status::Active if locked => account::AccountStatus::Locked,
         Status::Active => account::AccountStatus::Active,

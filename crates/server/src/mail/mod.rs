@@ -176,6 +176,8 @@ pub enum Letter {
     ConfirmationCode(Code, UnixMs),
     /// The mailed half of an activation code, and the proof that the person needs with it.
     ActivationCode(Half, UnixMs, (RequiredProof, SetUp)),
+    /// The code for a reset of one's own forgotten password.
+    ResetCode(Half, UnixMs),
     /// A notice, which tells a person about an event on their account.
     Notice(Notice),
 }
@@ -187,7 +189,7 @@ impl Letter {
     fn priority(&self) -> Priority {
         match self {
             Self::LoginCode(..) | Self::ConfirmationCode(..) => Priority::Login,
-            Self::ActivationCode(..) => Priority::Activation,
+            Self::ActivationCode(..) | Self::ResetCode(..) => Priority::Activation,
             Self::Notice(..) => Priority::Notice,
         }
     }
@@ -197,7 +199,7 @@ impl Letter {
         match self {
             Self::LoginCode(..) => "login-code",
             Self::ConfirmationCode(..) => "channel-code",
-            Self::ActivationCode(..) => "activation-code",
+            Self::ActivationCode(..) | Self::ResetCode(..) => "activation-code",
             Self::Notice(..) => "notice",
         }
     }
@@ -208,6 +210,7 @@ impl Letter {
             Self::LoginCode(..) => t.login_subject,
             Self::ConfirmationCode(..) => t.confirmation_subject,
             Self::ActivationCode(..) => t.activation_subject,
+            Self::ResetCode(..) => t.reset_subject,
             Self::Notice(notice) => notice.subject(language),
         }
     }
@@ -217,6 +220,7 @@ impl Letter {
         match self {
             Self::LoginCode(_, expiry)
             | Self::ConfirmationCode(_, expiry)
+            | Self::ResetCode(_, expiry)
             | Self::ActivationCode(_, expiry, _) => Some(expiry),
             Self::Notice(_) => None,
         }
@@ -233,6 +237,10 @@ impl Letter {
             Self::ConfirmationCode(code, expiry) => {
                 let wording = (t.confirmation_purpose, t.confirmation_advice);
                 code::text(t, wording, (code.text(), *expiry), context)
+            }
+            Self::ResetCode(half, expiry) => {
+                let wording = (t.reset_purpose, t.reset_advice);
+                code::text(t, wording, (&half.text(), *expiry), context)
             }
             Self::ActivationCode(half, expiry, (proof, set_up)) => {
                 let advice = code::activation_advice(t, *proof, *set_up);
@@ -253,7 +261,10 @@ impl Letter {
     fn message_id(&self, context: &MailContext) -> String {
         match self {
             Self::Notice(notice) => notice.message_id().to_owned(),
-            Self::LoginCode(..) | Self::ConfirmationCode(..) | Self::ActivationCode(..) => {
+            Self::LoginCode(..)
+            | Self::ConfirmationCode(..)
+            | Self::ActivationCode(..)
+            | Self::ResetCode(..) => {
                 let line = context
                     .line
                     .as_ref()
@@ -391,7 +402,9 @@ impl Outbox {
         let pending = match letter {
             Letter::LoginCode(..) => &self.pending_logins,
             Letter::ConfirmationCode(..) => &self.pending_confirmations,
-            Letter::ActivationCode(..) | Letter::Notice(..) => &self.pending_others,
+            Letter::ActivationCode(..) | Letter::ResetCode(..) | Letter::Notice(..) => {
+                &self.pending_others
+            }
         };
         let Ok(permit) = Arc::clone(pending).try_acquire_owned() else {
             let error = DeliveryStep::Queue.failed(FailureCause::QueueFull);

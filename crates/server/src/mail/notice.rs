@@ -59,6 +59,7 @@ impl Notice {
             Kind::AuthenticatorAdded(_) => t.subject_added,
             Kind::AuthenticatorRemoved(_) => t.subject_removed,
             Kind::RecoveryCodeUsed(_) | Kind::ColleagueRecovered(_) => t.subject_recovery,
+            Kind::OwnPasswordReset | Kind::ColleagueResetPassword(_) => t.subject_own_reset,
             Kind::Initiated
             | Kind::PasswordChanged(_)
             | Kind::AuthenticatorRenamed(_)
@@ -156,6 +157,8 @@ fn describe(t: &NoticeTexts, kind: &Kind, zone: &Zone) -> String {
         Kind::RecoveryCodesCreated => t.recovery_codes_created,
         Kind::RecoveryCodeUsed(left) => return t.recovery_code_used(&left.to_string()),
         Kind::ColleagueRecovered(person) => return t.colleague_recovered(&person.to_string()),
+        Kind::OwnPasswordReset => t.own_password_reset,
+        Kind::ColleagueResetPassword(person) => return t.colleague_reset_password(person.as_str()),
         Kind::RequestsWaiting => t.requests_waiting,
         Kind::SuspiciousAttempts => t.suspicious_attempts,
         Kind::Locked => t.locked,

@@ -260,6 +260,8 @@ fn kinds() -> Vec<Kind> {
         Kind::AuthenticatorRenamed(ChannelKind::Email),
         Kind::RecoveryCodesCreated,
         Kind::RecoveryCodeUsed(9),
+        Kind::OwnPasswordReset,
+        Kind::ColleagueResetPassword("C00001U2".parse().unwrap()),
         Kind::ColleagueRecovered("C00001U2".parse().unwrap()),
     ]
 }

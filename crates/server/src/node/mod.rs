@@ -253,6 +253,7 @@ impl Node {
                 _ = stopping.wait_for(|stopping| *stopping) => {}
             }
         });
+        tasks.spawn("leavers", crate::tasks::leavers::run(edge.clone()));
         tasks.spawn("logouts", logouts.run(edge.clone()));
         tasks.spawn("keys", key_watcher::run(edge.clone()));
         tasks.spawn("key file", key_loader.run(edge.clone()));

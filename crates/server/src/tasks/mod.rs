@@ -3,6 +3,7 @@
 pub mod checkpoints;
 pub(crate) mod key_loader;
 pub(crate) mod key_watcher;
+pub(crate) mod leavers;
 pub(crate) mod logouts;
 pub(crate) mod node_facts;
 pub(crate) mod node_key;

@@ -162,6 +162,7 @@ fn log_in(copy: &mut State, account: &AccountId) -> Option<()> {
         proof: Proof::Card(Some(card)),
         codes: 1,
         token: Digest([13; 32]),
+        browser: None,
     };
     let answer = apply(copy, front_end, Command::Login(verify)).ok()?;
     matches!(answer, Answer::TokenIssued(_)).then_some(())

@@ -73,6 +73,7 @@ fn rows(shared: &Shared) -> Result<(Vec<Imported>, Vec<Verifier>), ActionError> 
             card: Some((card, sealed.map_err(text)?)),
             id,
             roles: Default::default(),
+            leaves_on: None,
         });
         verifiers.push(verifier);
     }

@@ -185,6 +185,9 @@ impl<'a, 'b> SheetRows<'a, 'b> {
                 self.row.line = line;
                 self.row_bytes = 0;
             }
+            self.row
+                .dates
+                .extend(cell_date(cell.get_value()).map(|date| (column, date)));
             match cell_text(cell.get_value(), self.cells.styles().get(style)) {
                 Ok(text) => {
                     self.row_bytes += text.len();
@@ -202,6 +205,20 @@ impl<'a, 'b> SheetRows<'a, 'b> {
         let last = std::mem::take(&mut self.row);
         Ok(Some(last).filter(|row| row.line > 0))
     }
+}
+
+fn cell_date(value: &DataRef<'_>) -> Option<String> {
+    if let DataRef::DateTimeIso(text) = value {
+        return text.get(.."2027-06-30".len()).map(str::to_owned);
+    }
+    let DataRef::DateTime(serial) = value else {
+        return None;
+    };
+    // A spreadsheet's days run from 1900 to 9999.
+    (serial.is_datetime() && (1.0..2_958_466.0).contains(&serial.as_f64())).then(|| {
+        let (year, month, day, ..) = serial.to_ymd_hms_milli();
+        format!("{year:04}-{month:02}-{day:02}")
+    })
 }
 
 /// The text that the spreadsheet shows in a cell, or why it cannot be known.

@@ -86,6 +86,7 @@ async fn account_is_created_and_deleted_and_its_id_cannot_be_reused_r10() {
             email: "new@harbour.example".to_owned(),
             card: None,
             roles: Vec::new(),
+            leaving_date: String::new(),
         })
     };
     let resource = "participants/C00001/users/C00001U9";

@@ -88,6 +88,7 @@ async fn registering_a_card_and_its_password_hash_takes_two_operators_s25() {
         email: String::new(),
         card: Some(card()),
         roles: Vec::new(),
+        leaving_date: String::new(),
     });
     let new = "participants/C00001/users/C00001U9".to_owned();
     for (resource, operation) in [(new, create), (LEE.resource(), Act::RegisterCard(card()))] {

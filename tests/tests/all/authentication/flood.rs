@@ -216,6 +216,7 @@ async fn call_unauthenticated_rpcs(
         login_id: UNKNOWN_ID.to_owned(),
         factor: None,
         client_address: address(),
+        user_agent: String::new(),
     };
     reasons.push(rejection_reason(
         client.verify_factor(request(verify)).await,

@@ -11,6 +11,7 @@ mod new_user;
 mod openid;
 mod requests;
 mod robustness;
+mod routine;
 mod setup;
 mod users;
 

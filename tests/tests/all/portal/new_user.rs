@@ -58,6 +58,7 @@ async fn a_new_user_gets_a_welcome_mail_that_says_how_to_start() {
         email: "au@harbour.example".to_owned(),
         card: None,
         roles: Vec::new(),
+        leaving_date: String::new(),
     });
     let name = "participants/C00001/users/C00001U9";
     cluster.apply_change(admins, name, create).await;

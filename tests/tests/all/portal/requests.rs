@@ -5,7 +5,7 @@ use tests::cast::{CHAN, CHEUNG, HO, LAU, LEE, NG, SIT, WONG};
 use super::Site;
 use super::browser::{Browser, Page};
 
-async fn two_administrators() -> (Site, Browser, Browser) {
+pub(super) async fn two_administrators() -> (Site, Browser, Browser) {
     let site = Box::pin(Site::pair()).await;
     site.cluster.sets_up_app(&CHEUNG).await;
     site.cluster.sets_up_app(&SIT).await;
@@ -17,7 +17,7 @@ async fn upload(browser: &Browser, file: &str) -> Page {
     upload_at(browser, "/dms/requests/upload", file).await
 }
 
-async fn upload_at(browser: &Browser, url: &str, file: &str) -> Page {
+pub(super) async fn upload_at(browser: &Browser, url: &str, file: &str) -> Page {
     let form = browser.get(url).await;
     let token = form.between("name=\"form\" value=\"", "\"");
     let parts = [("form", token), ("reason", "migration"), ("file", file)].map(|(name, value)| {
@@ -32,14 +32,14 @@ async fn upload_at(browser: &Browser, url: &str, file: &str) -> Page {
     }
 }
 
-async fn submit(browser: &Browser, preview: &Page) -> Page {
+pub(super) async fn submit(browser: &Browser, preview: &Page) -> Page {
     let rows = preview.between("name=\"rows\" value=\"", "\"");
     let rows = rows.replace("&#34;", "\"");
     let fields = [("reason", "migration"), ("rows", &rows)];
     browser.submit(preview, &fields).await
 }
 
-async fn approve(site: &Site, checker: &Browser, page: &Page) -> Page {
+pub(super) async fn approve(site: &Site, checker: &Browser, page: &Page) -> Page {
     let shown = page.body.split("name=\"shown\" value=\"").nth(1);
     let shown = shown.map_or("", |rest| rest.split('"').next().unwrap());
     let fields = [("decision", "approve"), ("shown", shown)];

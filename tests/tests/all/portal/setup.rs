@@ -61,8 +61,12 @@ async fn save_codes(browser: &Browser, page: &Page) -> (Vec<String>, Page) {
         .map(|item| item.split_once('<').unwrap().0.to_owned())
         .collect();
     assert_eq!(codes.len(), 10, "{page:#?}");
-    let next = page.between("id=\"continue\" href=\"", "\"");
-    (codes, browser.get(next).await)
+    (
+        codes,
+        browser
+            .submit(page, &[("step", "codes"), ("saved", "yes")])
+            .await,
+    )
 }
 
 /// Returns the mail that holds this code.

@@ -85,6 +85,7 @@ impl Fixture {
             login_id: login_id.to_owned(),
             factor: Some(Factor::BrowserCardProof(proof.to_owned())),
             client_address: "192.0.2.1".to_owned(),
+            user_agent: String::new(),
         };
         let verified = self.auth.clone().verify_factor(message).await;
         let refused = verified.inspect_err(|it| assert_eq!(reason(it), "CREDENTIALS_REJECTED"));

@@ -155,6 +155,7 @@ pub(super) async fn log_in_with(
         login_id: begun.login_id,
         factor: Some(Factor::Card(proof)),
         client_address: "192.0.2.1".to_owned(),
+        user_agent: String::new(),
     };
     Ok(client.verify_factor(message).await?.into_inner())
 }

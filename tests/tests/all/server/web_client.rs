@@ -162,6 +162,7 @@ async fn grpc_web_client_receives_responses_statuses_and_error_details() {
             login_id: begun.login_id,
             factor: Some(Factor::Code("123456".to_owned())),
             client_address: CLAIMED_ADDRESS.to_owned(),
+            user_agent: String::new(),
         })
         .await
         .unwrap_err();

@@ -151,8 +151,11 @@ async fn call_in_session_2(cluster: &Cluster, path: &str, leftovers: &mut Branch
         | "auth.v1.AuthenticatorService/RenameAuthenticator"
         | "auth.v1.AuthenticatorService/RemoveAuthenticator"
         | "admin.v1.AccountService/RevokeAuthenticator" => {}
-        // A branch refuses these two, which `passkeys::write_on_branch` checks.
+        // A branch refuses these, which `passkeys::write_on_branch` checks.
         "auth.v1.AuthenticatorService/CreateRecoveryCodes"
+        | "auth.v1.AuthenticatorService/RequestPasswordReset"
+        | "auth.v1.AuthenticatorService/BeginPasswordReset"
+        | "auth.v1.AuthenticatorService/ConfirmPasswordReset"
         | "auth.v1.AuthenticatorService/BeginRecovery" => {}
         "operator.v1.CanaryService/BeginCanaryInitiation" => {
             Box::pin(super::canaries::write_on_branch(cluster)).await;
@@ -384,6 +387,10 @@ async fn call_in_session_2(cluster: &Cluster, path: &str, leftovers: &mut Branch
             let maker = cluster.with_card(&CHEUNG).await;
             Box::pin(cluster.upload_and_withdraw(&maker, &LEE)).await;
             leftovers.tokens.push(maker);
+        }
+        "admin.v1.ChangeRequestService/CreateStaffRequests" => {
+            let maker = cluster.with_card(&CHEUNG).await;
+            Box::pin(cluster.upload_leaver(&maker, &LEE)).await;
         }
         // Called with the removal below.
         "admin.v1.ChangeRequestService/CreateRoleRequests" => {}

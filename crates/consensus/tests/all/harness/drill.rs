@@ -100,6 +100,7 @@ impl Drill {
             email: (drill.cluster.mails_notices).then(|| format!("u{number}@firm.example")),
             card: None,
             roles: Default::default(),
+            leaves_on: None,
         });
         let firms = vec![Participant::new(firm.clone(), "A".into())];
         let (approve, entries) = super::import_of(vec![(firms, accounts.collect())]);

@@ -110,6 +110,7 @@ pub(crate) fn encrypted_values<'a>(
         by_participant: _, // An index.
         admins: _,         // An index.
         by_card: _,        // An index.
+        leavers: _,        // An index.
         by_passkey: _,     // An index.
         change_requests,
         reviews: _,       // Descriptions of past operations.
@@ -188,6 +189,7 @@ pub(crate) fn account_secrets(
         last_login: _,    // A time.
         taken_at: _,      // A time.
         methods: _,       // Switches.
+        leaving: _,       // A date.
         last_counters: _, // Counts.
     } = account;
 
@@ -325,6 +327,7 @@ fn verifier_of(password: &Password) -> &Sealed {
 
 pub(crate) fn imported_card_verifier(account: &Imported) -> Option<&Sealed> {
     let Imported {
+        leaves_on: _,   // A date.
         id: _,          // Directory data.
         participant: _, // Directory data.
         class: _,       // Directory data.
@@ -365,6 +368,7 @@ pub(crate) fn requested_card_verifier(act: &Act) -> Option<&Sealed> {
         | Act::ResetBoth
         | Act::Delete
         | Act::AllowMethod(_)
+        | Act::SetLeavingDate(_)
         | Act::GrantRole(_) => None,
     }
 }
@@ -408,6 +412,7 @@ fn in_procedure(kind: &change::Kind) -> Option<(ProcedureSecret, &Sealed)> {
 pub(crate) fn in_setting(setting: &SetUpTarget) -> Option<(ProcedureSecret, &Sealed)> {
     match setting {
         SetUpTarget::Channel(channel) | SetUpTarget::Recovery(channel) => in_channel(channel),
+        SetUpTarget::ForgottenPassword(_) => None,
         SetUpTarget::Password { code } => Some((ProcedureSecret::Code, code.as_ref()?)),
     }
 }
@@ -502,6 +507,7 @@ fn requested_card_verifier_mut(act: &mut Act) -> Option<&mut Sealed> {
         | Act::ResetBoth
         | Act::Delete
         | Act::AllowMethod(_)
+        | Act::SetLeavingDate(_)
         | Act::GrantRole(_) => None,
     }
 }
@@ -521,6 +527,7 @@ fn in_procedure_mut(kind: &mut change::Kind) -> Option<&mut Sealed> {
                 in_channel_mut(channel)
             }
             SetUpTarget::Password { code } => code.as_mut(),
+            SetUpTarget::ForgottenPassword(_) => None,
         },
         change::Kind::StepUp { code, .. } => code.as_mut(),
         change::Kind::Replacement { channel, .. } => in_channel_mut(channel),

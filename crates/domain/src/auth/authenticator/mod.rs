@@ -75,6 +75,10 @@ pub struct Inventory {
     /// authenticators. It needs rules version 6.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub needs_confirmation: bool,
+    /// A password's version, and the wrong app codes that were entered to reset it. It needs rules
+    /// version 6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reset_failures: Option<(u64, u32)>,
 }
 
 impl Inventory {

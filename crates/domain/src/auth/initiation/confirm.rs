@@ -77,7 +77,13 @@ pub(super) fn confirm(
             (password, code.is_some()),
             input.proof,
         ),
-        (SetUpTarget::Channel(_) | SetUpTarget::Password { .. } | SetUpTarget::Recovery(_), ..) => {
+        (
+            SetUpTarget::Channel(_)
+            | SetUpTarget::Password { .. }
+            | SetUpTarget::Recovery(_)
+            | SetUpTarget::ForgottenPassword(_),
+            ..,
+        ) => {
             let problem = "a new password belongs to an initiation and to a password's reset";
             Err(Rejection::BadValues(vec![problem.to_owned()]))
         }

@@ -9,9 +9,12 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
+mod activation;
 mod confirm;
+pub mod forgotten;
 mod second_proof;
 
+pub use activation::{Activation, Challenge};
 use confirm::{Confirmation, confirm};
 
 use crate::access::canary;
@@ -26,16 +29,14 @@ use crate::apply::rules::{V1, V2, V5, V6, for_card, for_code};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
 use crate::auth::authenticator::recovery::{self, Recovery};
-use crate::auth::authenticator::{Additions, FactorProof, passkey};
+use crate::auth::authenticator::{Additions, AuthenticatorId, FactorProof, passkey};
 use crate::auth::card::{self, CardRejection};
 use crate::auth::change::{self, PROCEDURES_MAX, Procedure};
 use crate::auth::factor::{CardProof, CodeProof, Method, NewChannel, Sealed, Verdict};
 use crate::auth::login::{self, Subject};
 use crate::directory::account::{Account, SetUp};
-use crate::primitives::id::{AccountId, FrontEndId, ProcedureId};
-use crate::primitives::table::{Expires, Record};
+use crate::primitives::id::{FrontEndId, ProcedureId};
 use crate::primitives::time::UnixMs;
-use crate::removal::hold::{self, Credential};
 use crate::schedule::calendar;
 use crate::state::State;
 
@@ -43,100 +44,6 @@ use crate::state::State;
 pub const TRIES_MAX: u8 = 5;
 /// The window of the rate limit on activation mails.
 pub const HOUR_MS: u64 = 3_600_000;
-
-/// An account's unused activation codes, which let its owner set up 2FA.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Activation {
-    /// The account being activated.
-    pub account: AccountId,
-    /// The encrypted code that was mailed, if any.
-    pub mailed: Option<Sealed>,
-    /// When the mailed code expires.
-    pub mailed_ends: UnixMs,
-    /// The second half of the activation code, encrypted, if an administrator has issued one.
-    pub issued: Option<Sealed>,
-    /// When the administrator's half of the code expires.
-    pub issued_ends: UnixMs,
-    /// The serial rises with each new code, so that `apply` can reject a check that was made
-    /// against an older code.
-    pub serial: u32,
-    /// The number of failed attempts so far.
-    pub tries: u8,
-    /// The number of codes mailed in the current one-hour window.
-    pub mailed_count: u32,
-    /// The start of the one-hour window in which `mailed_count` is counted.
-    pub hour_began: UnixMs,
-    /// The challenge that the person can sign with a smartcard, instead of entering the card's
-    /// password. Set when a code is mailed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub challenge: Option<Challenge>,
-}
-
-/// A challenge that the person signs with a smartcard and submits with the mailed code. It expires
-/// with that code.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Challenge {
-    /// The single-use nonce to sign.
-    #[serde(with = "serde_bytes")]
-    pub nonce: [u8; 16],
-    /// The expiry time, which is part of the signed data.
-    pub ends_at: UnixMs,
-}
-
-impl Record for Activation {
-    type Key = AccountId;
-    const TABLE: &'static str = "activation";
-    fn key(&self) -> AccountId {
-        self.account.clone()
-    }
-}
-
-impl Expires for Activation {
-    fn expires(&self) -> UnixMs {
-        self.mailed_ends
-            .max(self.issued_ends)
-            .max(self.hour_began.plus(HOUR_MS))
-    }
-}
-
-impl Activation {
-    pub(crate) fn new(account: AccountId, now: UnixMs) -> Self {
-        Self {
-            account,
-            mailed: None,
-            mailed_ends: now,
-            issued: None,
-            issued_ends: now,
-            serial: 0,
-            tries: 0,
-            mailed_count: 0,
-            hour_began: now,
-            challenge: None,
-        }
-    }
-
-    /// Returns the mailed code, if it is still valid.
-    #[must_use]
-    pub fn mailed(&self, now: UnixMs) -> Option<&Sealed> {
-        self.mailed
-            .as_ref()
-            .filter(|_| now < self.mailed_ends && self.tries < TRIES_MAX)
-    }
-
-    /// Returns the card's challenge, if the mailed code is still valid.
-    #[must_use]
-    pub fn challenge(&self, now: UnixMs) -> Option<Challenge> {
-        self.mailed(now).and(self.challenge)
-    }
-
-    /// Returns the administrator's half of the code, if it is still valid.
-    #[must_use]
-    pub fn issued(&self, now: UnixMs) -> Option<&Sealed> {
-        self.issued
-            .as_ref()
-            .filter(|_| now < self.issued_ends && self.tries < TRIES_MAX)
-    }
-}
 
 /// The factor being set up, with the secret that verifies the confirmation code.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -150,6 +57,8 @@ pub enum SetUpTarget {
     },
     /// An authenticator in place of lost ones, after a recovery code.
     Recovery(NewChannel),
+    /// A forgotten password, after the proof of this authenticator, or else of the card.
+    ForgottenPassword(Option<AuthenticatorId>),
 }
 
 /// The second credential that a person must present with the mailed activation code.
@@ -258,11 +167,14 @@ pub enum Command {
     },
     /// Presents the password and a recovery code, and starts a set-up. It needs rules version 5.
     Recover(Box<Recovery>),
+    /// A step in the reset of one's own forgotten password. It needs rules version 6.
+    Forgotten(Box<forgotten::Command>),
 }
 
 impl Command {
     pub(crate) fn descriptor(&self) -> Descriptor<'_> {
         match self {
+            Self::Forgotten(step) => step.descriptor(),
             Self::Request { code, .. } => {
                 declare("RequestActivation", Kind::ActivationRequested, V1, Nothing).encrypted(code)
             }
@@ -270,6 +182,7 @@ impl Command {
                 setting, second, ..
             } => {
                 let rules = match (setting, second) {
+                    (SetUpTarget::ForgottenPassword(_), _) => V6,
                     (SetUpTarget::Channel(NewChannel::Passkey) | SetUpTarget::Recovery(_), _)
                     | (_, SecondProof::PasswordAndHalf { .. }) => V5,
                     (_, SecondProof::CardSignature(card)) => for_card(card.as_ref()),
@@ -329,7 +242,15 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
             subject,
             code,
             nonce,
-        } => request(state, context, &front_end, subject, code.as_ref(), *nonce),
+        } => activation::request(
+            state,
+            context,
+            &front_end,
+            subject,
+            (code.as_ref(), *nonce),
+            |_, account| account.set_up().is_some(),
+        ),
+        Command::Forgotten(step) => forgotten::apply(state, context, &front_end, step),
         Command::Begin {
             procedure,
             subject,
@@ -399,9 +320,9 @@ fn may_initiate<'a>(
     command: &Command,
 ) -> Result<&'a FrontEndId, Rejection> {
     let front_end = login::front_end(context)?;
-    // A session without initiation still lets people replace a lost authenticator.
+    // A session without initiation still lets people replace a lost authenticator or password.
     let is_recovery = match command {
-        Command::Recover(_) => true,
+        Command::Recover(_) | Command::Forgotten(_) => true,
         Command::Confirm { procedure, .. } | Command::ConfirmWith { procedure, .. } => {
             let kind = state.procedure(procedure, context.now).map(|one| &one.kind);
             matches!(
@@ -418,56 +339,6 @@ fn may_initiate<'a>(
         calendar::Initiation::Deny if !is_recovery => Err(Rejection::InitiationDenied),
         calendar::Initiation::Allow | calendar::Initiation::Deny => Ok(front_end),
     }
-}
-
-/// Stores an activation code if the account can be set up at this front end. The caller gets the
-/// same response either way (R8).
-fn request(
-    state: &mut State,
-    context: &Context<'_>,
-    front_end: &FrontEndId,
-    subject: &Subject,
-    code: Option<&Sealed>,
-    nonce: [u8; 16],
-) -> Effect {
-    let event = login::event_about(state, Kind::ActivationRequested, subject);
-    let now = context.now;
-    let ends_at = now.plus(state.policy.activation_life_ms);
-    let account = subject
-        .account()
-        .and_then(|id| state.account(id))
-        .filter(|account| login::may_set_up(state, account))
-        .filter(|account| login::serves_class(state, front_end, account.class))
-        .filter(|account| account.set_up().is_some())
-        .filter(|account| hold::refusal(state, account, Credential::Address).is_none())
-        .filter(|account| {
-            account
-                .email
-                .as_ref()
-                .is_some_and(|email| email.gets_codes(now))
-        });
-    let mut send_code = false;
-    if let (Some(account), Some(code)) = (account, code) {
-        let mut activation = state
-            .activation(&account.id, now)
-            .cloned()
-            .unwrap_or_else(|| Activation::new(account.id.clone(), now));
-        if now.since(activation.hour_began) >= HOUR_MS {
-            activation.hour_began = now;
-            activation.mailed_count = 0;
-        }
-        if activation.mailed_count < state.policy.activations_an_hour {
-            activation.mailed = Some(code.clone());
-            activation.serial = activation.serial.saturating_add(1);
-            activation.mailed_ends = ends_at;
-            activation.challenge = Some(Challenge { nonce, ends_at });
-            activation.mailed_count = activation.mailed_count.saturating_add(1);
-            activation.tries = 0;
-            state.short_lived.activations.set(activation);
-            send_code = true;
-        }
-    }
-    Effect::done(Answer::ActivationNoted { send_code, ends_at }, event)
 }
 
 /// The results of the server's checks of the activation codes.

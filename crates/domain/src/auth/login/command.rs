@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{PasskeyLogin, Subject};
 use crate::apply::descriptor::{Descriptor, Removes::Nothing, declare};
-use crate::apply::rules::{V1, V2, V5, for_card, for_code, needed_if};
+use crate::apply::rules::{V1, V2, V5, V6, for_card, for_code, needed_if};
 use crate::audit::Kind;
 use crate::auth::authenticator::passkey::Assertion;
 use crate::auth::card::CardRejection;
@@ -54,6 +54,9 @@ pub enum Command {
         codes: u8,
         /// The hash of the token to issue.
         token: TokenId,
+        /// The person's browser and operating system. It needs rules version 6.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        browser: Option<String>,
     },
     /// Records how many attempts a node rejected without checking them, over about one minute.
     /// Throttled attempts get no individual records (accounts.md, "Audit").
@@ -103,7 +106,7 @@ impl Command {
             Self::Resend { code, .. } => {
                 declare("ResendCode", Kind::CodeResent, V1, Nothing).encrypted(code)
             }
-            Self::Verify { proof, .. } => {
+            Self::Verify { proof, browser, .. } => {
                 let rules = match proof {
                     Proof::Card(card) => for_card(card.as_ref()),
                     Proof::RejectedCard(_) => V2,
@@ -111,14 +114,16 @@ impl Command {
                     Proof::Code(code) => for_code(code),
                     Proof::None => V1,
                 };
+                let rules = rules.max(needed_if(browser.is_some(), V6));
                 declare("VerifyFactor", Kind::LoginVerified, rules, Nothing).plain()
             }
             Self::Unheard { .. } => declare("Unheard", Kind::AttemptsUnheard, V1, Nothing).plain(),
             Self::Rehash { verifier, .. } => {
                 declare("Rehash", Kind::PasswordRehashed, V1, Nothing).encrypted([verifier])
             }
-            Self::Passkey(..) => {
-                declare("LogInWithPasskey", Kind::LoginVerified, V5, Nothing).plain()
+            Self::Passkey(login) => {
+                let rules = if login.browser.is_some() { V6 } else { V5 };
+                declare("LogInWithPasskey", Kind::LoginVerified, rules, Nothing).plain()
             }
         }
     }

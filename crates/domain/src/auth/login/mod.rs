@@ -14,6 +14,7 @@ pub use command::{Command, Proof};
 pub use mail_limit::{MAILS_PER_HOUR_MAX, MailCounter, STEP_UP_MAILS_PER_HOUR_MAX};
 pub(crate) use mail_limit::{may_mail, may_mail_step_up, refund_step_up};
 pub use passwordless::PasskeyLogin;
+pub(crate) use passwordless::check_challenge;
 use rehash::rehash;
 use verify::{own_login, verify};
 
@@ -26,7 +27,7 @@ use crate::audit::{Event, Kind};
 use crate::auth::attempts::{Attempts, FORGOTTEN_AFTER_MS};
 use crate::auth::factor::{Channel, ChannelKind, Method, Sealed, Verdict};
 use crate::auth::portal::{LandingOption, Portal};
-use crate::directory::account::{Account, Class};
+use crate::directory::account::{Account, Class, leaving};
 use crate::directory::participant;
 use crate::primitives::digest::Digest;
 use crate::primitives::id::{AccountId, FrontEndId, LoginId};
@@ -189,7 +190,14 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
             proof,
             codes,
             token,
-        } => verify(state, context, (login, *codes), proof, token),
+            browser,
+        } => verify(
+            state,
+            context,
+            (login, *codes),
+            proof,
+            (token, browser.as_deref()),
+        ),
         Command::Passkey(login) => passwordless::log_in(state, context, login),
         Command::Unheard { counts } => record_unchecked_attempts(context, counts),
         Command::Rehash {
@@ -444,14 +452,18 @@ fn mails_codes(state: &State, login: &Login, now: UnixMs) -> bool {
 #[must_use]
 pub fn may_log_in(state: &State, account: &Account) -> bool {
     let hold = AccessTarget::Account(account.id.clone());
-    account.active() && !state.is_deleted(account) && !hold::blocks_all(state, &hold)
+    is_in_use(state, account) && !hold::blocks_all(state, &hold)
+}
+
+fn is_in_use(state: &State, account: &Account) -> bool {
+    account.active() && !state.is_deleted(account) && !leaving::has_left(state, account)
 }
 
 /// Whether the account's factors are checked. From rules version 6, they are for an account on hold
 /// too, so that the person can then be given the reason.
 fn may_authenticate(state: &State, account: &Account) -> bool {
     match state.has_rules(apply::rules::V6) {
-        true => account.active() && !state.is_deleted(account),
+        true => is_in_use(state, account),
         false => may_log_in(state, account),
     }
 }

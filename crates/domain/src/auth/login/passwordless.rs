@@ -33,6 +33,9 @@ pub struct PasskeyLogin {
     pub proof: Option<(AccountId, Assertion)>,
     /// The hash of the token to issue.
     pub token: TokenId,
+    /// The person's browser and operating system. It needs rules version 6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub browser: Option<String>,
 }
 
 pub(super) fn log_in(state: &mut State, context: &Context<'_>, login: &PasskeyLogin) -> Effect {
@@ -48,7 +51,10 @@ pub(super) fn log_in(state: &mut State, context: &Context<'_>, login: &PasskeyLo
     let event = event.at(option.portal(), option.method());
     let admitted = front_end(context).and_then(|front_end| {
         check_option(state, context, front_end, option)?;
-        check_challenge(state, context, login)?;
+        if state.policy.passkeys.is_some() && option.method() != Method::Otp {
+            return Err(Rejection::NotAllowed);
+        }
+        check_challenge(state, context, login.challenge, login.generation)?;
         let session = verify::admit(state, context, (option.method(), false), &login.token)?;
         Ok((front_end, session))
     });
@@ -88,6 +94,7 @@ pub(super) fn log_in(state: &mut State, context: &Context<'_>, login: &PasskeyLo
         option,
         front_end,
         address: login.address,
+        browser: login.browser.as_deref(),
         factor: Factor::PasskeyAlone,
         channel: Some((assertion.authenticator, ChannelKind::Passkey)),
         overdue: None,
@@ -95,17 +102,17 @@ pub(super) fn log_in(state: &mut State, context: &Context<'_>, login: &PasskeyLo
     verify::finish(state, context, person, (&session, &login.token), event)
 }
 
-fn check_challenge(
+/// Checks that a challenge, which the server read at this generation, is valid and unused.
+pub(crate) fn check_challenge(
     state: &State,
     context: &Context<'_>,
-    login: &PasskeyLogin,
+    challenge: UsedChallenge,
+    generation: u64,
 ) -> Result<(), Rejection> {
-    let (used, challenge) = (&state.short_lived.challenges, login.challenge);
+    let used = &state.short_lived.challenges;
     if state.policy.passkeys.is_none() {
         Err(Rejection::PasskeysOff)
-    } else if login.option.method() != Method::Otp {
-        Err(Rejection::NotAllowed)
-    } else if login.generation != state.header.generation
+    } else if generation != state.header.generation
         || challenge.ends_at <= context.now
         || used.get(&challenge.nonce, context.now).is_some()
     {

@@ -18,7 +18,7 @@ use crate::auth::portal::{LandingOption, Portal};
 use crate::auth::revocation;
 use crate::auth::token::{TOKENS_MAX, Token, TokenId};
 use crate::auth::used_steps;
-use crate::directory::account::Account;
+use crate::directory::account::{Account, leaving};
 use crate::directory::participant;
 use crate::line::LineId;
 use crate::primitives::id::{FrontEndId, LoginId};
@@ -46,7 +46,7 @@ pub(super) fn verify(
     context: &Context<'_>,
     (id, codes): (&LoginId, u8),
     proof: &Proof,
-    token: &TokenId,
+    (token, browser): (&TokenId, Option<&str>),
 ) -> Effect {
     let mut login = match own_login(state, context, id) {
         Ok(login) => login,
@@ -117,6 +117,7 @@ pub(super) fn verify(
         option: login.option,
         front_end: &login.front_end,
         address: login.address,
+        browser,
         factor,
         channel,
         overdue: overdue(state, proof, context.now),
@@ -156,6 +157,7 @@ pub(super) struct Authenticated<'a> {
     pub(super) option: LandingOption,
     pub(super) front_end: &'a FrontEndId,
     pub(super) address: Option<IpAddr>,
+    pub(super) browser: Option<&'a str>,
     pub(super) factor: Factor,
     pub(super) channel: Option<(AuthenticatorId, ChannelKind)>,
     /// The refusal of a card whose revocation lists are overdue.
@@ -317,6 +319,7 @@ fn issue(
     let (portal, method) = (login.option.portal(), login.option.method());
     let (account, channel) = (&login.account, login.channel.map(|(_, kind)| kind));
     let ends_at = session.closes.min(now.plus(state.policy.token_life_ms));
+    let ends_at = leaving::limit(state, account, ends_at);
     let functions = match (session.business_functions_open, portal) {
         (true, _) => BusinessFunctions::Open,
         (false, Portal::Ccms) => BusinessFunctions::NotAvailable,
@@ -337,6 +340,7 @@ fn issue(
         front_end: login.front_end.clone(),
         session: session.id.clone(),
         address: login.address,
+        browser: login.browser.map(str::to_owned),
         procedure: None,
         endings: state
             .participant(&account.participant)

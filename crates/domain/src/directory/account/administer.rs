@@ -3,7 +3,7 @@
 //! A delegated administrator manages the participant's users. An operator manages delegated
 //! administrators, and can remove anyone's access.
 
-use super::{Account, By, Class, Command, Status, import, review, roles, stolen};
+use super::{Account, By, Class, Command, Status, import, leaving, review, roles, stolen};
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect, rules};
@@ -60,6 +60,7 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
                 Err(rejection) => reject_for_account(rejection, event, account),
             }
         }
+        Command::SuspendLeavers => leaving::suspend_due(state, context),
         Command::ReportStolen {
             account,
             token,

@@ -69,6 +69,8 @@ pub enum Command {
         /// The reason, for the audit trail.
         reason: String,
     },
+    /// The leader suspends accounts whose leaving date is over. It needs rules version 6.
+    SuspendLeavers,
     /// Suspends the account, and ends its logins, credentials and waiting requests. It needs rules
     /// version 6.
     ReportStolen {
@@ -190,6 +192,7 @@ impl Command {
             Self::ApproveImport { .. }
             | Self::Import { .. }
             | Self::ImportRoles { .. }
+            | Self::SuspendLeavers
             | Self::Review { .. } => None,
         }
     }
@@ -213,6 +216,13 @@ impl Command {
             Self::Suspend { .. } => {
                 declare("Suspend", Kind::AccountSuspended, V1, Removes::Accounts).plain()
             }
+            Self::SuspendLeavers => declare(
+                "SuspendLeavers",
+                Kind::AccountSuspended,
+                V6,
+                Removes::Accounts,
+            )
+            .plain(),
             Self::ReportStolen { .. } => declare(
                 "ReportAccountStolen",
                 Kind::AccountReportedStolen,

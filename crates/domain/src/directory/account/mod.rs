@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 mod administer;
 mod command;
 pub mod import;
+pub mod leaving;
 pub mod review;
 pub mod roles;
 pub(crate) mod stolen;
@@ -26,6 +27,7 @@ use crate::primitives::id::{AccountId, CardNumber, OperatorId, ParticipantId};
 use crate::primitives::table::Record;
 use crate::primitives::time::UnixMs;
 use crate::recovery::LastCounters;
+use crate::schedule::calendar::Day;
 use crate::sso::role::Role;
 use crate::sso::subject::SubjectId;
 use crate::state::State;
@@ -205,6 +207,9 @@ pub struct Account {
     /// The person's roles in applications.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub roles: BTreeSet<Role>,
+    /// The date after which access ends. It needs rules version 6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leaving: Option<Box<leaving::LeavingDate>>,
     /// A deleted account's counters, from rules version 6 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_counters: Option<Box<LastCounters>>,
@@ -335,6 +340,7 @@ impl Account {
         self.taken_at = None;
         self.methods = Methods::default();
         self.roles = BTreeSet::new();
+        self.leaving = None;
         self.revoke_otp();
         self.attempts = BTreeMap::new();
     }
@@ -403,6 +409,9 @@ pub struct Imported {
     /// The person's roles in applications. Needs rules version 5.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub roles: BTreeSet<Role>,
+    /// The last day with access. Only a change request has one. It needs rules version 6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leaves_on: Option<Day>,
 }
 
 impl Imported {
@@ -424,6 +433,7 @@ impl Imported {
             methods: Methods::default(),
             subject: None,
             roles: self.roles,
+            leaving: None,
             last_counters: None,
         };
         if let Some((number, verifier)) = self.card {

@@ -34,6 +34,7 @@ pub(super) fn current_digest(state: &State, account: &AccountId, act: &Act) -> O
         }
         Act::Delete => encode(&account.title),
         Act::AllowMethod(method) => encode(&account.methods.get(*method)),
+        Act::SetLeavingDate(_) => encode(&account.leaving),
         Act::GrantRole(role) => encode(&account.roles.contains(role)),
     };
     Some(Digest::of("tidemark change request basis", &[&part]))
@@ -44,8 +45,16 @@ pub(super) fn current_digest(state: &State, account: &AccountId, act: &Act) -> O
 pub(super) fn outdated(state: &State, request: &ChangeRequest) -> bool {
     let account = state.account(&request.account);
     let taken_at = account.and_then(|account| account.taken_at);
+    // A leaving date removes access even from an account that is suspended already.
+    let date = account.and_then(|account| account.leaving.as_ref());
+    let taken_at = taken_at.max(
+        date.map(|date| date.ends_at)
+            .filter(|at| *at <= state.header.clock),
+    );
     let taken = match request.act {
         Act::Create(_) | Act::Delete => false,
+        // A first or an earlier date grants nothing.
+        Act::SetLeavingDate(Some(day)) if date.is_none_or(|date| day < date.day) => false,
         Act::Resume
         | Act::Unlock(_)
         | Act::SetEmail(_)
@@ -54,6 +63,7 @@ pub(super) fn outdated(state: &State, request: &ChangeRequest) -> bool {
         | Act::ResetChannel
         | Act::ResetBoth
         | Act::AllowMethod(_)
+        | Act::SetLeavingDate(_)
         | Act::GrantRole(_) => taken_at.is_some_and(|at| request.made_at < at),
     };
     // Older versions stored no hash of the fields (`basis`), so their requests skip the comparison.

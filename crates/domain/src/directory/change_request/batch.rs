@@ -9,14 +9,15 @@ use super::decide::{self, NewRequest, Person};
 use super::{Act, ChangeRequest, Decision, carry_out, limit};
 use crate::apply::outcome::{self, Answer, Rejection};
 use crate::apply::{Context, Effect};
-use crate::audit::Event;
+use crate::audit::{Event, Kind};
 use crate::auth::change;
 use crate::auth::token::TokenId;
-use crate::directory::account::By;
+use crate::directory::account::{By, Imported};
 use crate::primitives::digest::Digest;
 use crate::primitives::encoding::encode;
 use crate::primitives::id::{AccountId, ChangeRequestId, ParticipantId};
 use crate::primitives::time::UnixMs;
+use crate::schedule::calendar::Day;
 use crate::sso::role::Role;
 use crate::state::State;
 
@@ -45,11 +46,34 @@ pub struct NewGrant {
     pub role: Role,
 }
 
-/// One request of a batch, of either kind.
+/// A joiner or a leaver, with the id for its request.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StaffChange {
+    /// A new user.
+    Joiner(ChangeRequestId, Box<Imported>),
+    /// A user's last day with access.
+    Leaver(ChangeRequestId, AccountId, Day),
+}
+
+impl StaffChange {
+    /// Returns it as a request of a batch.
+    #[must_use]
+    pub fn change(&self) -> NewChange<'_> {
+        let (id, account, act) = match self {
+            Self::Joiner(id, new) => (*id, &new.id, Act::Create(new.clone())),
+            Self::Leaver(id, account, day) => (*id, account, Act::SetLeavingDate(Some(*day))),
+        };
+        NewChange { id, account, act }
+    }
+}
+
+/// One request of a batch, of any kind.
 #[derive(Debug)]
 pub struct NewChange<'a> {
-    id: ChangeRequestId,
-    account: &'a AccountId,
+    /// The new request's id.
+    pub id: ChangeRequestId,
+    /// The user.
+    pub account: &'a AccountId,
     act: Act,
 }
 
@@ -79,11 +103,11 @@ impl NewGrant {
 
 /// Identifies the requests that exclude each other. Approving one of two addresses would outdate
 /// the other, so a user gets one at a time, but may wait for several roles.
-fn subject<'a>(account: &'a AccountId, act: &'a Act) -> Option<(&'a AccountId, Option<&'a Role>)> {
+fn subject<'a>(account: &'a AccountId, act: &'a Act) -> (&'a AccountId, Kind, Option<&'a Role>) {
     if let Act::GrantRole(role) = act {
-        return Some((account, Some(role)));
+        return (account, act.kind(), Some(role));
     }
-    matches!(act, Act::SetEmail(_)).then_some((account, None))
+    (account, act.kind(), None)
 }
 
 /// The step-up that approves exactly these requests. A request never changes, so its id stands for

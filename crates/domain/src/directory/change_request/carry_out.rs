@@ -8,11 +8,12 @@ use crate::auth::attempts::Attempts;
 use crate::auth::change::{Reason, compromise};
 use crate::auth::factor::{Card, Method, Reset};
 use crate::auth::migration::Switch;
-use crate::directory::account::{Account, By, Email, Status, roles};
+use crate::directory::account::{Account, By, Email, Status, leaving, roles};
 use crate::directory::notice;
 use crate::primitives::id::CardNumber;
 use crate::primitives::time::UnixMs;
 use crate::removal::hold::{self, Credential};
+use crate::schedule::calendar::Day;
 use crate::state::State;
 
 /// Checks that the change is possible and that `by` may request or approve it. This runs when the
@@ -40,7 +41,11 @@ pub(super) fn validate(
     };
     match &request.act {
         Act::Create(_) | Act::Delete => {}
-        Act::Resume => reject_if_unchanged(account.active())?,
+        Act::Resume => reject_if_unchanged(account.active() && !leaving::has_left(state, account))?,
+        Act::SetLeavingDate(day) => {
+            reject_if_unchanged(account.leaving.as_ref().map(|date| date.day) == *day)?;
+            check_leaving_date(state, *day, UnixMs(0))?;
+        }
         Act::Unlock(method) => {
             let failures = account.attempts.get(method);
             reject_if_unchanged(failures.is_none_or(Attempts::is_clear))?;
@@ -95,8 +100,18 @@ fn validate_new_account(
     if let Some(problem) = roles::new_account_problem(state, account) {
         return Err(Rejection::RoleRefused(problem));
     }
+    check_leaving_date(state, account.leaves_on, state.header.clock)?;
     match &account.card {
         Some((number, _)) => check_card_unused(state, number, None),
+        None => Ok(()),
+    }
+}
+
+fn check_leaving_date(state: &State, day: Option<Day>, after: UnixMs) -> Result<(), Rejection> {
+    match day.filter(|day| leaving::end_of(state, *day) <= Some(after)) {
+        Some(day) => Err(Rejection::BadValues(vec![format!(
+            "the leaving date {day} is over, or out of range"
+        )])),
         None => Ok(()),
     }
 }
@@ -152,7 +167,14 @@ pub(super) fn carry_out(
             state.outbox.note(&account, notice::Kind::Welcome);
         }
         Act::Create(_) => {}
-        Act::Resume => account.status = Status::Active,
+        Act::Resume => {
+            account.status = Status::Active;
+            account.leaving.take_if(|date| date.ends_at <= now);
+        }
+        Act::SetLeavingDate(day) => {
+            let detail = format!("{}: {}", leaving::describe(*day), request.reason);
+            event = leaving::set(state, &mut account, *day, checker).detail(detail);
+        }
         Act::Unlock(method) => account.attempts_mut(*method).unlock(now),
         Act::SetEmail(address) => {
             let first = Email::first(address.clone(), now, maker_and_checker);
@@ -193,6 +215,9 @@ pub(super) fn carry_out(
             event = roles::event(event.kind, &account, role, &request.reason);
         }
     }
+    if let Some(new) = request.act.new_account() {
+        leaving::set(state, &mut account, new.leaves_on, checker);
+    }
     if request.act.resets() || account.deleted() || matches!(request.act, Act::RegisterCard { .. })
     {
         state.short_lived.tokens.end_for_account(&account.id);
@@ -222,6 +247,7 @@ fn repeat(request: &ChangeRequest, account: &Account) -> Option<RepeatReason> {
         | Act::Unlock(_)
         | Act::RegisterCard { .. }
         | Act::AllowMethod(_)
+        | Act::SetLeavingDate(_)
         | Act::GrantRole(_) => None,
     }
 }

@@ -11,7 +11,7 @@ use crate::apply::{Context, Effect, rules};
 use crate::audit::Event;
 use crate::auth::token::{self, TokenId};
 use crate::auth::{change, login};
-use crate::directory::account::{By, Class};
+use crate::directory::account::{By, Class, leaving};
 use crate::directory::{notice, participant};
 use crate::primitives::digest::Digest;
 use crate::primitives::id::{AccountId, ChangeRequestId, ParticipantId};
@@ -92,6 +92,12 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
         }
         Command::MakeGrants { grants, reason, .. } => {
             let changes: Vec<_> = grants.iter().map(batch::NewGrant::change).collect();
+            batch::make(state, context.now, &person, (&changes, reason), event)
+        }
+        Command::MakeStaffChanges {
+            changes, reason, ..
+        } => {
+            let changes: Vec<_> = changes.iter().map(batch::StaffChange::change).collect();
             batch::make(state, context.now, &person, (&changes, reason), event)
         }
         Command::DecideMany {
@@ -352,6 +358,7 @@ fn maker_still_authorised(state: &State, request: &ChangeRequest) -> bool {
     match &request.maker {
         By::Account(id) => state.account(id).is_some_and(|account| {
             account.active()
+                && !leaving::has_left(state, account)
                 && participant::allows_login(state, account)
                 && account.class == Class::DelegatedAdmin
                 && account.participant == request.participant
@@ -433,6 +440,9 @@ pub(super) fn approve(
     {
         login::refund_step_up(state, checker);
     }
+    let former_date = state
+        .account(&request.account)
+        .and_then(|one| one.leaving.clone());
     let done = carry_out::carry_out(state, now, &request, &person.by);
     state.change_requests.set(ChangeRequest {
         decided: Some((Decision::Approved, person.by.clone(), now)),
@@ -444,6 +454,12 @@ pub(super) fn approve(
     let carry = state.header.line.carry();
     let mut effect = Effect::done(Answer::Changed { carry }, event);
     effect.events.push(done.by(&person.by));
+    if matches!(request.act, Act::Create(_) | Act::Resume)
+        && let Some(account) = state.account(&request.account)
+        && account.leaving != former_date
+    {
+        effect.events.push(leaving::event(account).by(&person.by));
+    }
     effect
 }
 
@@ -517,6 +533,9 @@ fn request_detail(request: &ChangeRequest, reason: &str) -> String {
     let (kind, id) = (request.act.kind(), request.id);
     if let Act::GrantRole(role) = &request.act {
         return format!("{kind} ({id}) {role}: {reason}");
+    }
+    if let Act::SetLeavingDate(day) = request.act {
+        return format!("{kind} ({id}): {}: {reason}", leaving::describe(day));
     }
     format!("{kind} ({id}): {reason}")
 }

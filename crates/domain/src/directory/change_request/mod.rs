@@ -18,7 +18,9 @@ mod erase;
 mod limit;
 
 pub(crate) use basis::outdate_grants;
-pub use batch::{BATCH_MAX, NewAddress, NewChange, NewGrant, batch_refusals, batch_step_up};
+pub use batch::{
+    BATCH_MAX, NewAddress, NewChange, NewGrant, StaffChange, batch_refusals, batch_step_up,
+};
 pub(crate) use decide::apply;
 pub use decide::approval_refusal;
 pub(crate) use erase::erase_personal_data;
@@ -33,7 +35,7 @@ use crate::apply::descriptor::{
     Removes::{self, Nothing},
     declare,
 };
-use crate::apply::rules::{V1, V2, V5, for_new_account, needed_if};
+use crate::apply::rules::{V1, V2, V5, V6, for_new_account, needed_if};
 use crate::audit;
 use crate::auth::change;
 use crate::auth::factor::{Method, Sealed};
@@ -43,6 +45,7 @@ use crate::primitives::digest::{Digest, SetHash};
 use crate::primitives::id::{AccountId, CardNumber, ChangeRequestId, ParticipantId};
 use crate::primitives::table::{Expires, Expiring, Record};
 use crate::primitives::time::UnixMs;
+use crate::schedule::calendar::Day;
 use crate::sso::role::Role;
 
 /// Maximum waiting requests per participant. As many finished ones are kept. Before rules version 6,
@@ -85,6 +88,8 @@ pub enum Act {
     AllowMethod(Method),
     /// Grants a role in an application. Needs rules version 5.
     GrantRole(Role),
+    /// Sets or clears the last day with access. Needs rules version 6.
+    SetLeavingDate(Option<Day>),
 }
 
 impl Act {
@@ -103,6 +108,7 @@ impl Act {
             Self::Delete => audit::Kind::AccountDeleted,
             Self::AllowMethod(_) => audit::Kind::MethodsSet,
             Self::GrantRole(_) => audit::Kind::RoleGranted,
+            Self::SetLeavingDate(_) => audit::Kind::LeavingDateSet,
         }
     }
 
@@ -128,6 +134,7 @@ impl Act {
             | Self::ResetBoth
             | Self::Delete
             | Self::AllowMethod(_)
+            | Self::SetLeavingDate(_)
             | Self::GrantRole(_) => false,
         }
     }
@@ -151,6 +158,7 @@ impl Act {
             | Self::ResetBoth
             | Self::Delete
             | Self::AllowMethod(_)
+            | Self::SetLeavingDate(_)
             | Self::GrantRole(_) => false,
         }
     }
@@ -167,6 +175,7 @@ impl Act {
             | Self::RegisterCard { .. }
             | Self::Delete
             | Self::AllowMethod(_)
+            | Self::SetLeavingDate(_)
             | Self::GrantRole(_) => false,
         }
     }
@@ -285,6 +294,7 @@ impl ChangeRequest {
             | Act::ResetBoth
             | Act::Delete
             | Act::AllowMethod(_)
+            | Act::SetLeavingDate(_)
             | Act::GrantRole(_) => {}
         }
         Digest::of(
@@ -437,6 +447,15 @@ pub enum Command {
         /// The administrator's token.
         token: TokenId,
     },
+    /// Creates a request for each joiner or leaver, or none if one is refused.
+    MakeStaffChanges {
+        /// The joiners and leavers.
+        changes: Vec<StaffChange>,
+        /// The maker's reason.
+        reason: String,
+        /// The administrator's token.
+        token: TokenId,
+    },
     /// Decides all of the requests alike, or none if one is refused.
     DecideMany {
         /// The requests' ids.
@@ -496,6 +515,14 @@ impl Command {
                 Nothing,
             )
             .plain(),
+            // An administrator cannot register a card, so no joiner has an encrypted value.
+            Self::MakeStaffChanges { .. } => declare(
+                "CreateStaffRequests",
+                audit::Kind::ChangeRequested,
+                V6,
+                Nothing,
+            )
+            .plain(),
             Self::DecideMany { decision, .. } => {
                 let kind = match decision {
                     Decision::Approved => audit::Kind::ChangeApproved,
@@ -515,6 +542,7 @@ impl Command {
             | Self::Withdraw { token, .. } => token.as_ref(),
             Self::MakeAddresses { token, .. }
             | Self::MakeGrants { token, .. }
+            | Self::MakeStaffChanges { token, .. }
             | Self::DecideMany { token, .. } => Some(token),
         }
     }
@@ -524,6 +552,7 @@ fn for_change(act: &Act) -> u32 {
     match act {
         Act::Create(account) => for_new_account(account),
         Act::GrantRole(_) => V5,
+        Act::SetLeavingDate(_) => V6,
         Act::RegisterCard { number, .. } => needed_if(number.needs_rules_v2(), V2),
         Act::Resume
         | Act::Unlock(_)

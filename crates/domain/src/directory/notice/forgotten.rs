@@ -96,6 +96,7 @@ fn change_of(reason: RepeatReason) -> Option<audit::Kind> {
         RepeatReason::EmailCompromised => audit::Kind::EmailSet,
         RepeatReason::RoleRemoval => audit::Kind::RoleRemoved,
         RepeatReason::AuthenticatorRemoval => audit::Kind::AuthenticatorRemoved,
+        RepeatReason::LeavingDate => audit::Kind::LeavingDateSet,
         RepeatReason::Theft => audit::Kind::AccountReportedStolen,
         RepeatReason::ParticipantSuspension
         | RepeatReason::RevocationList

@@ -126,6 +126,10 @@ pub enum Kind {
     RecoveryCodeUsed(usize),
     /// To the firm's administrators: this account used a recovery code.
     ColleagueRecovered(AccountId),
+    /// The person reset their own forgotten password. Needs rules version 6.
+    OwnPasswordReset,
+    /// To the firm's administrators: this account did so. Needs rules version 6.
+    ColleagueResetPassword(AccountId),
     /// The account was reported stolen. Needs rules version 6.
     ReportedStolen,
     /// The deleted account was recovered from a backup. Needs rules version 6.
@@ -167,6 +171,8 @@ impl Kind {
             Self::RecoveryCodesCreated => "recovery-codes-created",
             Self::RecoveryCodeUsed(_) => "recovery-code-used",
             Self::ColleagueRecovered(_) => "colleague-recovered",
+            Self::OwnPasswordReset => "own-password-reset",
+            Self::ColleagueResetPassword(_) => "colleague-reset-password",
             Self::ReportedStolen => "reported-stolen",
             Self::Recovered => "recovered",
         }
@@ -412,7 +418,11 @@ impl Outbox {
 
     /// Whether the rate limit allows this notice. If so, counts it.
     fn check_rate_limit(&mut self, due: &StagedNotice, at: UnixMs, zone: &Zone) -> bool {
-        let key = (due.account.clone(), due.kind.name().to_owned());
+        let mut key = (due.account.clone(), due.kind.name().to_owned());
+        // Other people's resets must not hide this one from the administrators.
+        if let Kind::ColleagueResetPassword(person) = &due.kind {
+            key.1 = format!("{} {person}", key.1);
+        }
         let mut history = self
             .history
             .get(&key, at)
@@ -447,6 +457,7 @@ pub fn notifies_when_discarded(kind: audit::Kind) -> bool {
             Audited::ChangeRequested
                 | Audited::ChangeRejected
                 | Audited::ChangeWithdrawn
+                | Audited::LeavingDateSet
                 | Audited::AccountsImported
                 | Audited::ParticipantSet
                 | Audited::ParticipantSuspended

@@ -166,6 +166,7 @@ impl MustRepeat {
             Reason::ChannelReset => "the channel was reset as lost or compromised",
             Reason::EmailCompromised => "the e-mail address was changed as lost or compromised",
             Reason::RevocationList => "smartcards were revoked by newer revocation lists",
+            Reason::LeavingDate => "a leaving date was set",
             Reason::Theft => "the account was reported stolen",
             Reason::RecoveryCodesVoided => "the recovery codes were replaced",
             Reason::CallerRetirement => "the caller was retired",

@@ -103,6 +103,7 @@ pub fn is_repeated(
         | RepeatReason::AuthenticatorRemoval
         | RepeatReason::RevocationList
         | RepeatReason::Theft
+        | RepeatReason::LeavingDate
         | RepeatReason::CardReplacement
         | RepeatReason::RecoveryCodesVoided
         | RepeatReason::ParticipantDeletion

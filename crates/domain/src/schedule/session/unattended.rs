@@ -196,6 +196,7 @@ fn serve_through(state: &mut State, now: UnixMs, opens: UnixMs) -> Option<()> {
     (are_business && follows).then(|| {
         let life_ms = state.policy.token_life_ms;
         state.short_lived.tokens.extend(opens, next.closes, life_ms);
+        crate::directory::account::leaving::limit_all_tokens(state);
         continue_as(state, current, Session { opens: now, ..next }, now);
     })
 }

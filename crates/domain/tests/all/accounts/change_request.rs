@@ -33,6 +33,7 @@ pub(crate) fn new_user(firm: &str, name: &str) -> Act {
         email: Some(format!("{name}@example.com")),
         card: None,
         roles: Default::default(),
+        leaves_on: None,
     }))
 }
 
@@ -242,6 +243,7 @@ fn id_of_a_deleted_account_cannot_be_used_again() {
         email: None,
         card: None,
         roles: Default::default(),
+        leaves_on: None,
     };
     let imported = world.import(&[], &[row]);
     assert!(matches!(refused(&imported), Rejection::ImportConflicts(_)));

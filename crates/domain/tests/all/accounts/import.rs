@@ -29,6 +29,7 @@ fn own_administrator(name: &str, firm: &str) -> Imported {
         email: Some("ann@example.com".into()),
         card: None,
         roles: Default::default(),
+        leaves_on: None,
     }
 }
 

@@ -288,6 +288,7 @@ fn deleting_a_firm_deletes_its_accounts_and_reserves_its_id() {
         email: None,
         card: None,
         roles: Default::default(),
+        leaves_on: None,
     };
     for participants in [vec![], vec![Participant::new(firm("A"), "A".into())]] {
         let refusal = world.import(&participants, std::slice::from_ref(&person));
@@ -317,6 +318,7 @@ fn large_firm_is_deleted_immediately_and_its_accounts_erased_in_batches() {
             email: Some(format!("{number}@example.com")),
             card: None,
             roles: Default::default(),
+            leaves_on: None,
         })
         .collect();
     let large = [Participant::new(firm("L"), "large".into())];

@@ -279,6 +279,7 @@ fn newcomer(roles: &[&str]) -> Imported {
         email: None,
         card: None,
         roles: roles.iter().copied().map(role).collect(),
+        leaves_on: None,
     }
 }
 

@@ -116,6 +116,7 @@ fn paused_request_can_be_retried_with_the_same_id() {
             proof: world.factor("AU2", Method::Otp),
             codes: 1,
             token: Digest([3; 32]),
+            browser: None,
         };
         let envelope = Envelope {
             at: world.now,

@@ -75,6 +75,7 @@ fn login_with_a_token_id_already_in_use_is_rejected_s30() {
         proof,
         codes: 1,
         token,
+        browser: None,
     };
     let rejection = world.rejected(&front(), domain::Command::Login(verify));
     assert_eq!(rejection, Rejection::AlreadyDone);
@@ -421,6 +422,7 @@ fn pending_login_fails_after_a_password_change() {
         proof: Proof::Code(CodeProof::Step(Some(totp::step(world.now)))),
         codes: 1,
         token: domain::Digest::of("token", &[b"thief"]),
+        browser: None,
     };
     let outcome = world.submit(&front(), domain::Command::Login(verify));
     assert_eq!(

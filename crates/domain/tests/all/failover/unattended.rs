@@ -99,6 +99,19 @@ fn drill_without_its_secondary_is_skipped_and_nobody_is_logged_out_i14() {
 }
 
 #[test]
+fn skipped_drill_extends_no_token_beyond_a_leaving_date() {
+    let mut world = ordered(always_open(V6));
+    let date = domain::directory::change_request::Act::SetLeavingDate("2023-06-10".parse().ok());
+    world.apply_change("AU1", date);
+    use_grant(&mut world, RecordUse::Degrade, 1);
+    world.at(SATURDAY_2200.minus(MINUTE));
+    let token = world.card_token("AU1");
+    world.done(&node(), skip(Some(1)));
+    let token = world.state.tokens().get(&token, world.now).unwrap();
+    assert_eq!(token.ends_at, SATURDAY_2300.plus(HOUR));
+}
+
+#[test]
 fn drill_is_not_skipped_while_the_secondary_could_open_it_without_the_witness_r18() {
     let mut announced = ordered(always_open(V6));
     announce(&mut announced);

@@ -43,6 +43,7 @@ fn busy() -> World {
             proof: domain::auth::login::Proof::Code(code),
             codes: 1,
             token,
+            browser: None,
         }),
     );
     world.suspend(&operator("ann"), None, "AU2");

@@ -166,6 +166,7 @@ fn retrying_a_completed_login_revokes_the_token_that_its_lost_response_carried()
             ))),
             codes: 1,
             token,
+            browser: None,
         }),
         address: None,
     };
@@ -337,6 +338,7 @@ fn import_with_too_many_rows_reports_the_row_limit_and_no_other_errors() {
         email: None,
         card: None,
         roles: Default::default(),
+        leaves_on: None,
     };
     let conflicts = |rejection| match rejection {
         Rejection::ImportConflicts(rows) => rows,

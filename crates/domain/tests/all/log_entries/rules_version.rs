@@ -28,7 +28,10 @@ fn commands_added_in_rules_version_2_are_rejected_until_the_cluster_upgrades_to_
     let drill = "[[day]]\ndate = 2023-06-12\n[[day.session]]\nid = 'd'\ncentre = 'west'\n\
                  opens = '21:00'\ncloses = '22:00'\npurpose = 'drill'";
     let policy = Command::SetPolicy {
-        policy: Policy::for_new_cluster(),
+        policy: Policy {
+            self_service_reset: false,
+            ..Policy::for_new_cluster()
+        },
         seen: None,
     };
     for command in [

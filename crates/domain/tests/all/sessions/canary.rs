@@ -132,6 +132,7 @@ fn verify(world: &World, login: LoginId, token: TokenId) -> Command {
         proof: Proof::Code(current_code(world)),
         codes: 1,
         token,
+        browser: None,
     })
 }
 

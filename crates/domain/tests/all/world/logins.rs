@@ -41,6 +41,7 @@ impl World {
             proof,
             codes,
             token,
+            browser: None,
         });
         let outcome = self.submit(&front(), command);
         if issued(&outcome) {
@@ -74,6 +75,7 @@ impl World {
             proof: Proof::Code(CodeProof::Step(Some(step))),
             codes: 1,
             token,
+            browser: None,
         };
         let outcome = self.submit(front_end, Command::Login(verify));
         if issued(&outcome) {

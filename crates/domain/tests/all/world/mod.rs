@@ -219,6 +219,7 @@ impl World {
                         )
                     }),
                     roles: Default::default(),
+                    leaves_on: None,
                 });
             }
         }

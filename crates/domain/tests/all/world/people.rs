@@ -72,6 +72,7 @@ impl World {
                 proof,
                 codes: 1,
                 token,
+                browser: None,
             }),
         );
         if let ApplyResult::Done(_) = outcome.result {

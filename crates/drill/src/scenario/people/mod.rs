@@ -114,6 +114,7 @@ impl<'a> People<'a> {
             login_id: begun.login_id,
             factor: Some(factor),
             client_address: ADDRESS.to_owned(),
+            user_agent: String::new(),
         };
         let response = front
             .send(message, rpc!(AuthServiceClient::verify_factor))

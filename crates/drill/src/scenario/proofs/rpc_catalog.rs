@@ -11,7 +11,7 @@ use toolkit::exit::Failure;
 
 /// The RPCs that need no login. They ignore a token, or their success does not show that one was
 /// accepted.
-const PRE_LOGIN: [&str; 15] = [
+const PRE_LOGIN: [&str; 18] = [
     "tidemark.auth.v1.AuthService.ListLandingOptions",
     "tidemark.auth.v1.AuthService.BeginLogin",
     "tidemark.auth.v1.AuthService.VerifyFactor",
@@ -22,6 +22,9 @@ const PRE_LOGIN: [&str; 15] = [
     "tidemark.auth.v1.AuthenticatorService.GetPasskeyChallenge",
     "tidemark.auth.v1.AuthenticatorService.LogInWithPasskey",
     "tidemark.auth.v1.AuthenticatorService.BeginRecovery",
+    "tidemark.auth.v1.AuthenticatorService.RequestPasswordReset",
+    "tidemark.auth.v1.AuthenticatorService.BeginPasswordReset",
+    "tidemark.auth.v1.AuthenticatorService.ConfirmPasswordReset",
     "tidemark.oidc.v1.ProviderService.GetKeySet",
     "tidemark.oidc.v1.ProviderService.Authorize",
     "tidemark.oidc.v1.ProviderService.CallEndpoint",

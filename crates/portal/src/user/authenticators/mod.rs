@@ -1,6 +1,7 @@
 //! A person's own authenticators: the list, renaming, and the start of every other change.
 
 pub(super) mod change;
+pub(super) mod forgotten;
 pub(super) mod holds;
 pub(super) mod keep;
 pub(super) mod passkey;
@@ -30,6 +31,7 @@ pub(super) struct Features {
     /// Whether passkeys work at this portal's origin.
     pub(super) passkeys: bool,
     pub(super) recovery_codes: bool,
+    pub(super) self_service_reset: bool,
     /// On a branch, passkeys cannot be created, and recovery codes neither created nor used.
     pub(super) on_branch: bool,
     /// Whether the policy requires a passkey or a card of everybody in this area.
@@ -44,6 +46,7 @@ impl Features {
         Self {
             passkeys: info.passkey_origins.contains(&v.config().origin()),
             recovery_codes: info.recovery_codes_enabled,
+            self_service_reset: info.self_service_reset && !info.for_drills,
             on_branch: info.session.as_ref().is_some_and(|session| {
                 session.open && session.carry_forward() == CarryForward::DiscardedAtRollover
             }),

@@ -3,6 +3,8 @@
 //! The form and its errors are the same whether or not the account exists.
 
 use askama::Template;
+use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
+use axum::response::IntoResponse;
 use proto::account::v1::{Authenticator, Channel};
 use proto::auth::v1::BeginRecoveryRequest;
 
@@ -36,10 +38,11 @@ struct RecoverPage<'a> {
 #[derive(Template)]
 #[template(path = "user/recovery_codes.html")]
 struct CodesPage<'a> {
+    v: &'a Visit,
     t: &'a UserTexts,
     p: &'a AuthenticatorTexts,
     new: &'a NewCodes,
-    next: String,
+    download: String,
 }
 
 /// Explains why recovery codes can be neither created nor used now.
@@ -142,30 +145,62 @@ pub(in crate::user) fn summarise(one: &Authenticator) -> ExistingAuthenticator {
     }
 }
 
-/// Shows new codes, and drops them from the flow's cookie. The next visit ends the flow.
+/// Shows or downloads new codes. They stay in the flow's cookie, so that a reload cannot lose them.
 pub(in crate::user) async fn show_codes(v: &Visit, flow: &Flow, new: &NewCodes) -> Reply {
+    // A portal of release 0.3.0 empties the list once it has shown it.
     if new.codes.is_empty() {
-        flow.finish(v);
-        let url = match new.after_setup {
-            true => url_after_setup(v, &flow.restart_url()).await,
-            false => flow.restart_url(),
-        };
-        return Ok(v.done(&url, &new.notice));
+        return leave_codes(v, flow, new).await;
     }
-    let shown = NewCodes {
-        codes: Vec::new(),
-        ..new.clone()
-    };
-    flow.advance(v, FlowStage::ShowCodes(shown))?;
-    v.hide_language_switch();
+    if !new.after_setup && v.login().await?.user_id() != new.user_id {
+        return Err(Failure::NotFound);
+    }
     let p = AuthenticatorTexts::get(v.language());
+    if !v.query("download").is_empty() {
+        let headers = [
+            (CONTENT_TYPE, "text/plain; charset=utf-8"),
+            (
+                CONTENT_DISPOSITION,
+                "attachment; filename=\"recovery-codes.txt\"",
+            ),
+        ];
+        let lines = [
+            p.codes,
+            &new.user_id,
+            v.config().public_url.as_str(),
+            p.codes_lead,
+            "",
+            &new.codes.join("\r\n"),
+            "",
+        ];
+        return Ok((headers, lines.join("\r\n")).into_response());
+    }
     let page = CodesPage {
+        v,
         t: UserTexts::get(v.language()),
         p,
         new,
-        next: format::url(&flow.url(), &[("saved", "yes")]),
+        download: format::url(&flow.url(), &[("download", "yes")]),
     };
     v.page(p.codes_save, Width::Narrow, &page).await
+}
+
+pub(in crate::user) async fn confirm_codes(v: &Visit, flow: &Flow, new: &NewCodes) -> Reply {
+    if v.field("saved").is_empty() {
+        return Err(Failure::field(
+            "saved",
+            AuthenticatorTexts::get(v.language()).codes_confirm,
+        ));
+    }
+    leave_codes(v, flow, new).await
+}
+
+async fn leave_codes(v: &Visit, flow: &Flow, new: &NewCodes) -> Reply {
+    flow.finish(v);
+    let url = match new.after_setup {
+        true => url_after_setup(v, &flow.restart_url()).await,
+        false => flow.restart_url(),
+    };
+    Ok(v.done(&url, &new.notice))
 }
 
 #[cfg(test)]

@@ -131,6 +131,15 @@ pub(super) fn recovery_on_branch() -> ErrorSpec {
     .about("session")
 }
 
+pub(super) fn password_reset_refused() -> ErrorSpec {
+    ErrorSpec::precondition(
+        "PASSWORD_RESET_REFUSED",
+        "you cannot reset your own password now: the service or this session does not offer it, \
+         your account is suspended, on hold or being reset, or its e-mail address has just \
+         changed; ask your administrator for a reset",
+    )
+}
+
 pub(super) fn origin_refused(origin: &str) -> ErrorSpec {
     let printable = |c: char| if c.is_ascii_graphic() { c } else { '?' };
     let shown = origin.chars().take(ORIGIN_CHARS_MAX);

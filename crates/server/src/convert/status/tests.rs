@@ -162,6 +162,7 @@ fn end_user_errors() -> Vec<Status> {
         Rejection::NoSuchAuthenticator,
         Rejection::RecoveryCodesOff,
         Rejection::RecoveryOnBranch,
+        Rejection::PasswordResetRefused,
         Rejection::OnHold(domain::audit::RepeatReason::Suspension),
     ];
     let refusals = [

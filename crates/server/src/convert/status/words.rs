@@ -100,6 +100,10 @@ const CHINESE: &[(&str, &str)] = &[
         "RECOVERY_ON_BRANCH",
         "本節的變更不獲保留，已使用的復原碼會再次生效，因此本節不可使用或建立復原碼。你的復原碼未被使用。請待主數據中心恢復服務後（通常為下一個營業日）再試；在此之前，請使用其他驗證器，或請管理員重設",
     ),
+    (
+        "PASSWORD_RESET_REFUSED",
+        "你現時不能自行重設密碼：服務或本節不提供此功能，或帳戶已暫停、待覆核、正在重設，或剛更改電郵地址。請聯絡管理員重設",
+    ),
     ("PROCEDURE_ENDED", START_AGAIN),
     ("ALREADY_DONE", START_AGAIN),
     ("LINE_CHANGED", START_AGAIN),

@@ -29,6 +29,7 @@ fn state(variant: u64) -> State {
             passwords_set: 0,
             last_login: Some(UnixMs(value % 17)),
             taken_at: None,
+            leaving: None,
             last_counters: None,
             methods: Default::default(),
             subject: None,

@@ -78,6 +78,7 @@ impl ParsedAccount {
             email: self.email.clone(),
             card: None,
             roles: self.roles.clone(),
+            leaves_on: None,
         }
     }
 }
@@ -479,5 +480,6 @@ fn encrypt_row(edge: &Edge, row: ParsedAccount) -> Result<Imported, Refusal> {
         email: row.email,
         card,
         roles: row.roles,
+        leaves_on: None,
     })
 }

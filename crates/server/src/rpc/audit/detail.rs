@@ -5,7 +5,8 @@ use domain::audit::{Kind, Row, Verdict};
 use domain::sso::role::Role;
 
 /// The kinds whose whole detail is the reason that a person gave.
-const REASON_ONLY: [Kind; 17] = [
+const REASON_ONLY: [Kind; 18] = [
+    Kind::LeavingDateSet,
     Kind::AccountCreated,
     Kind::AccountSuspended,
     Kind::AccountReportedStolen,

@@ -33,6 +33,9 @@ service! {
         remove,
         create_recovery_codes,
         initiation::recovery::begin,
+        initiation::forgotten::request,
+        initiation::forgotten::begin,
+        initiation::forgotten::confirm,
     ],
 }
 

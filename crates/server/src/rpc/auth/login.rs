@@ -355,6 +355,7 @@ pub(super) async fn verify(
         proof,
         codes,
         token: token.digest(),
+        browser: super::browser::for_token(&state, &call.body.user_agent),
     };
     let applied = edge
         .propose(&call, &line, Some(key), domain::Command::Login(command))
@@ -420,6 +421,7 @@ async fn verify_on_main_line(
         // The command requires a token, but the main line issues none in a drill. Pass a random
         // one.
         token: Token::random(edge.entropy()).digest(),
+        browser: None,
     });
     let applied = edge.propose(call, &main, Some(key), command).await;
     let accepted = applied.map_err(hide_unknown_login)?.answer == Answer::Nothing;

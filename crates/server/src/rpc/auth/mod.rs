@@ -1,6 +1,7 @@
 //! `AuthService`: maps its RPCs to handlers, and serves the landing page and a person's own tokens.
 
 pub(super) mod authenticators;
+mod browser;
 pub(super) mod canary;
 pub(crate) mod change;
 pub(crate) mod initiation;
@@ -211,6 +212,8 @@ async fn landing_options(
         institution: Some(institution(languages, &state)),
         for_drills: call.is_shadow,
         passkey_origins: passkeys.map_or_else(Vec::new, |settings| settings.origins.clone()),
+        self_service_reset: policy.self_service_reset,
+        leaving_dates_enabled: state.has_rules(rules::V6),
         recovery_codes_enabled: policy.recovery_codes && state.has_rules(rules::V5),
         phishing_resistant_administrators: policy.phishing_resistant_administrators,
     })
@@ -271,6 +274,8 @@ fn own_token(state: &State, token: &Token, current: bool, now: UnixMs) -> auth::
         create_time: Some(convert::time(token.issued_at)),
         expire_time: Some(convert::time(expiry)),
         idle_expire_time: Some(convert::time(expiry.min(token.idle_until))),
+        client_address: convert::text_or_empty(token.address),
+        browser: token.browser.clone().unwrap_or_default(),
         current,
     }
 }

@@ -8,11 +8,11 @@ use std::sync::Arc;
 use consensus::Line;
 use credential::keys::keyring::Keyring;
 use credential::secret::Token;
-use domain::auth::authenticator::passkey::UsedChallenge;
+use domain::auth::authenticator::passkey::{Assertion, UsedChallenge};
 use domain::auth::factor::Method;
 use domain::auth::login::{Command, PasskeyLogin};
 use domain::primitives::encoding::encode;
-use domain::{Answer, Digest, State, UnixMs};
+use domain::{AccountId, Answer, Digest, State, UnixMs};
 use proto::auth::v1 as auth;
 
 use super::login::{self, LoginLines};
@@ -97,6 +97,24 @@ pub(super) async fn challenge(
     })
 }
 
+/// Returns the challenge, and the owner and signature if both are valid. Propose the result even if
+/// they are not: an earlier attempt may have used the challenge, and a retry must get its result.
+pub(super) fn verify(
+    edge: &Edge,
+    call: &CallHead,
+    (line, state): (&Line, &State),
+    response: &PasskeyResponse<'_>,
+) -> (UsedChallenge, Option<(AccountId, Assertion)>) {
+    let challenge = ChallengeCodec::new(edge, call, line, state).read(response.challenge());
+    let proof = challenge.and_then(|_| {
+        let owner = response.owner();
+        // `apply` checks the allow-list, so that the person gets the reason.
+        let assertion = response.verify_signature(owner, response.challenge())?;
+        Some((owner?.id.clone(), assertion))
+    });
+    (challenge.unwrap_or(EXPIRED), proof)
+}
+
 /// Verifies the passkey and issues a token. In a shadow drill, the main line decides first.
 pub(super) async fn log_in(
     edge: &Edge,
@@ -117,23 +135,16 @@ pub(super) async fn log_in(
         .ok_or_else(|| Refusal::malformed(Field::Other("option"), should_be))?;
     let response = PasskeyResponse::read(&lines.state, message, now)?;
     edge.throttle().charge(&call, address)?;
-    // Propose even if the challenge is invalid. An earlier attempt may have used it, and a retry
-    // must get that attempt's result.
-    let challenge = ChallengeCodec::new(edge, &call, &line, &state).read(response.challenge());
-    let mut proof = challenge.and_then(|_| {
-        let owner = response.owner();
-        // `apply` checks the allow-list, so that the person gets the reason.
-        let assertion = response.verify_signature(owner, response.challenge())?;
-        Some((owner?.id.clone(), assertion))
-    });
+    let (challenge, mut proof) = verify(edge, &call, (&line, &state), &response);
     let command = |state: &State, proof, token: &Token| {
         domain::Command::Login(Command::Passkey(Box::new(PasskeyLogin {
             option,
             address,
-            challenge: challenge.unwrap_or(EXPIRED),
+            challenge,
             generation: state.header().generation,
             proof,
             token: token.digest(),
+            browser: super::browser::for_token(state, &body.user_agent),
         })))
     };
     if call.is_shadow {

@@ -457,6 +457,7 @@ impl Person {
             login_id: begun.login_id.clone(),
             factor: Some(Factor::Code(code.clone())),
             client_address: self.address.clone(),
+            user_agent: String::new(),
         };
         let before = self
             .generation_at(self.node, &on)

@@ -5,6 +5,7 @@ use credential::webauthn::software::SoftwarePasskey;
 use proto::account::v1::Channel;
 use proto::admin::v1::account_service_client::AccountServiceClient;
 use proto::admin::v1::{ReportAccountStolenRequest, RevokeAuthenticatorRequest};
+use proto::auth::v1::{self as auth, authenticator_service_client::AuthenticatorServiceClient};
 use proto::line::v1::CarryForward;
 use tests::calls::send;
 use tests::cast::{OTP, Person, SIT};
@@ -28,11 +29,44 @@ pub(crate) async fn prepare(cluster: &Cluster) -> Credentials {
     Credentials { passkey, codes }
 }
 
+async fn assert_no_password_reset(cluster: &Cluster) {
+    let message = auth::RequestPasswordResetRequest {
+        request_id: cluster.id(),
+        user_id: SIT.id.to_owned(),
+        portal: proto::account::v1::Portal::Dms.into(),
+        ..Default::default()
+    };
+    let call = rpc!(AuthenticatorServiceClient::request_password_reset);
+    assert_eq!(
+        refused(send(&cluster.front(), &message, call).await),
+        "PASSWORD_RESET_REFUSED"
+    );
+    let message = auth::BeginPasswordResetRequest {
+        request_id: cluster.id(),
+        ..Default::default()
+    };
+    let call = rpc!(AuthenticatorServiceClient::begin_password_reset);
+    assert_eq!(
+        refused(send(&cluster.front(), &message, call).await),
+        "PASSWORD_RESET_REFUSED"
+    );
+    let message = auth::ConfirmPasswordResetRequest {
+        request_id: cluster.id(),
+        ..Default::default()
+    };
+    let call = rpc!(AuthenticatorServiceClient::confirm_password_reset);
+    assert_eq!(
+        refused(send(&cluster.front(), &message, call).await),
+        "PASSWORD_RESET_REFUSED"
+    );
+}
+
 /// Returns the token with which the changes were made.
 pub(crate) async fn write_on_branch(cluster: &Cluster, held: &mut Credentials) -> Token {
     let Credentials { passkey, codes } = held;
     let begun = begin_recovery(cluster, &SIT, (OTP, &codes[0]), Channel::Authenticator).await;
     assert_eq!(refused(begun), "RECOVERY_ON_BRANCH");
+    Box::pin(assert_no_password_reset(cluster)).await;
     let token = log_in_alone(cluster, &SIT, passkey).await.unwrap();
     for app in ["first", "second"] {
         let stepped = step_up(cluster, &token, StepUpBy::Passkey(passkey)).await;

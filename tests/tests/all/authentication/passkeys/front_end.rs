@@ -162,6 +162,7 @@ pub(super) async fn present(
         client_address: ADDRESS.to_owned(),
         option: person.otp_option().to_owned(),
         passkey: Some(assertion),
+        user_agent: String::new(),
     };
     let call = rpc!(AuthenticatorServiceClient::log_in_with_passkey);
     let response = Box::pin(send(front, &message, call)).await?;

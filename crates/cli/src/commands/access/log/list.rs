@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use consensus::storage::{export, image};
+use domain::auth::initiation::forgotten::{self, ResetProof};
 use domain::auth::login::Subject;
 use domain::auth::token::TokenId;
 use domain::auth::{change, initiation, login, migration, token};
@@ -178,6 +179,19 @@ impl People {
             initiation::Command::Begin {
                 procedure, subject, ..
             } => self.begin_procedure(*procedure, subject),
+            initiation::Command::Forgotten(step) => match &**step {
+                forgotten::Command::Request { subject, .. } => named(subject),
+                forgotten::Command::Begin { procedure, proof } => {
+                    let subject = match proof {
+                        ResetProof::Mailed { subject, .. } => subject.clone(),
+                        ResetProof::Passkey { signed, .. } => Subject::Known(signed.clone()?.0),
+                    };
+                    self.begin_procedure(*procedure, &subject)
+                }
+                forgotten::Command::Confirm { procedure, .. } => {
+                    self.procedures.get(procedure).cloned()
+                }
+            },
             initiation::Command::Recover(recovery) => {
                 self.begin_procedure(recovery.procedure, &recovery.subject)
             }
@@ -212,6 +226,12 @@ impl People {
                 let made = grants.iter().map(|it| (it.id, it.account.to_string()));
                 self.requests.extend(made);
                 Some(format!("{} requests", grants.len()))
+            }
+            change_request::Command::MakeStaffChanges { changes, .. } => {
+                let made = changes.iter().map(change_request::StaffChange::change);
+                self.requests
+                    .extend(made.map(|it| (it.id, it.account.to_string())));
+                Some(format!("{} requests", changes.len()))
             }
             change_request::Command::DecideMany { ids, .. } => {
                 Some(format!("{} requests", ids.len()))

@@ -8,7 +8,11 @@ use serde_json::{Value, json};
 use crate::render::Output;
 
 /// Keys that the node omits while they have their default, each with its comment.
-const OMITTED_KEYS: [(&str, &str); 2] = [
+const OMITTED_KEYS: [(&str, &str); 3] = [
+    (
+        "self_service_reset",
+        "# To let people reset a forgotten password:\n# self_service_reset = true\n",
+    ),
     (
         "recovery_codes",
         "# To turn recovery codes off:\n# recovery_codes = false\n",

@@ -367,6 +367,7 @@ async fn create(flags: &Create, output: Output) -> Result<(), Failure> {
         email: flags.email.clone().unwrap_or_default(),
         card,
         roles: flags.role.iter().map(ToString::to_string).collect(),
+        leaving_date: String::new(),
     });
     let node = Operator::serving(&flags.connection).await?;
     let seen = (flags.name.as_str(), None);

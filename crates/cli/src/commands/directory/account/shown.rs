@@ -29,6 +29,7 @@ pub(super) struct Row {
     reset: Option<&'static str>,
     last_login: String,
     roles: Vec<String>,
+    leaving_date: Option<String>,
     etag: String,
     holds: Vec<String>,
     #[serde(flatten)]
@@ -75,6 +76,7 @@ pub(super) fn row(account: &Account) -> Row {
         },
         last_login: wire::local(account.last_login_time.as_ref()),
         roles: account.roles.clone(),
+        leaving_date: Some(account.leaving_date.clone()).filter(|day| !day.is_empty()),
         etag: account.etag.clone(),
         holds: Vec::from_iter(account.holds.iter().map(|it| it.description.clone())),
         inventory: Inventory::new(account),
@@ -196,6 +198,9 @@ pub(super) async fn show(flags: &Show, output: Output) -> Result<(), Failure> {
         let mut text = table(std::slice::from_ref(&row)).text();
         if !row.roles.is_empty() {
             text.push_str(&format!("\nroles: {}", row.roles.join(" ")));
+        }
+        if let Some(day) = &row.leaving_date {
+            text.push_str(&format!("\nleaving date: {day}"));
         }
         for hold in &row.holds {
             text.push_str(&format!("\non hold: {hold}"));

@@ -172,6 +172,7 @@ impl<'a> FrontEnd<'a> {
             login_id: begun.login_id,
             factor: Some(Factor::Code(code.trim().to_owned())),
             client_address: CLIENT_ADDRESS.to_owned(),
+            user_agent: String::new(),
         };
         let call = rpc!(AuthServiceClient::verify_factor);
         let verified = self.pool.at_most_once().send(message, call).await;

@@ -84,8 +84,14 @@ fn act(request: &ChangeRequest) -> String {
                 [] => String::new(),
                 roles => format!(", roles {}", roles.join(" ")),
             };
-            format!("create, {email}, {card}{roles}: {}", new.title)
+            let leaves = match new.leaving_date.as_str() {
+                "" => String::new(),
+                day => format!(", leaving date {day}"),
+            };
+            format!("create, {email}, {card}{roles}{leaves}: {}", new.title)
         }
+        Act::SetLeavingDate(day) if day.is_empty() => "clear the leaving date".to_owned(),
+        Act::SetLeavingDate(day) => format!("set the leaving date {day}"),
         Act::Resume(_) => "resume".to_owned(),
         Act::Unlock(method) => match Method::try_from(*method) {
             Ok(Method::Smartcard) => "unlock the smartcard".to_owned(),
@@ -123,7 +129,11 @@ fn values(request: &ChangeRequest) -> serde_json::Value {
         Act::Create(new) => serde_json::json!({
             "kind": "create", "title": new.title, "email": new.email,
             "card": new.card.as_ref().map(|card| &card.number), "roles": new.roles,
+            "leaving_date": new.leaving_date,
         }),
+        Act::SetLeavingDate(day) => {
+            serde_json::json!({ "kind": "set_leaving_date", "leaving_date": day })
+        }
         Act::Resume(_) => plain("resume"),
         Act::Unlock(value) => method("unlock", *value),
         Act::SetEmail(address) => serde_json::json!({

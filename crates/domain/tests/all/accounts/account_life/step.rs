@@ -408,6 +408,7 @@ pub(super) fn newcomer(who: &str, has_card: bool) -> Imported {
         email: Some(format!("{who}@example.com")),
         card: has_card.then(|| (CardNumber::parse(&card).unwrap(), sealed(PASSWORDS[0]))),
         roles: Default::default(),
+        leaves_on: None,
     }
 }
 

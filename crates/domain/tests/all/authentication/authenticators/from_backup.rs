@@ -96,6 +96,26 @@ fn waive_all(world: &mut World, history: &SessionId) {
 }
 
 #[test]
+fn account_returns_with_its_latest_leaving_date() {
+    let mut world = ready();
+    let set = |day: &str| Change::SetLeavingDate(day.parse().ok());
+    world.apply_change("AU2", set("2023-06-20"));
+    let backup = world.state.clone();
+    for who in ["AU1", "AU2"] {
+        world.apply_change(who, set("2023-06-30"));
+    }
+    delete_firm(&mut world);
+    assert_eq!(person(&world, "AU1").leaving, None);
+    recover_from(&mut world, &backup, firm());
+    for who in ["AU1", "AU2"] {
+        assert_eq!(
+            person(&world, who).leaving.unwrap().day.to_string(),
+            "2023-06-30"
+        );
+    }
+}
+
+#[test]
 fn credentials_return_but_no_token_spent_code_or_lower_counter() {
     let mut world = ready();
     let (app, key) = (ids(&world, "AU1")[0], add(&mut world, "AU1", PASSKEY));
@@ -342,6 +362,7 @@ fn newcomer(name: &str, firm: &str, card: Option<&str>) -> Imported {
         email: None,
         card: card.map(|number| (domain::CardNumber::parse(number).unwrap(), sealed("monday"))),
         roles: Default::default(),
+        leaves_on: None,
     }
 }
 

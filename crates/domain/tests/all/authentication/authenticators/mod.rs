@@ -2,7 +2,9 @@
 //! as the server.
 
 mod allow_list;
+mod forgotten;
 mod from_backup;
+mod leaving;
 mod passkeys;
 mod phishing;
 mod recovery;
@@ -256,6 +258,7 @@ fn passwordless(world: &mut World, who: &str, assertion: Assertion) -> PasskeyLo
         generation: world.state.header().generation,
         proof: Some((id(who), assertion)),
         token: Digest::of("token", &[&world.next_id()]),
+        browser: None,
     }
 }
 

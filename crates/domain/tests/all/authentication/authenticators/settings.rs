@@ -152,6 +152,7 @@ fn new_commands_and_settings_need_rules_version_5() {
             proof,
             codes: 1,
             token: Digest::ZERO,
+            browser: None,
         })
     };
     let verify_step_up = |proof| {

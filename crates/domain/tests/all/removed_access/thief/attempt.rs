@@ -398,6 +398,7 @@ impl Attempt {
                     generation: world.state.header().generation,
                     proof: Some((id(VICTIM), assertion(*key))),
                     token: Digest::of("token", &[&world.next_id()]),
+                    browser: None,
                 };
                 send(
                     world,

@@ -30,6 +30,7 @@ fn to_message(state: &State, token: &Token, now: UnixMs) -> admin::AccountToken 
         scopes: access::scopes(state, token, now),
         front_end: token.front_end.to_string(),
         client_address: address.unwrap_or_default(),
+        browser: token.browser.clone().unwrap_or_default(),
         create_time: Some(convert::time(token.issued_at)),
         expire_time: Some(convert::time(token.ends_at)),
         idle_expire_time: Some(convert::time(token.idle_until)),

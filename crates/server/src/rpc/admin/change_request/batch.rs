@@ -7,15 +7,16 @@ use domain::apply::request::Key;
 use domain::auth::token::Token;
 use domain::directory::account::Class;
 use domain::directory::change_request::{
-    BATCH_MAX, Command, Decision, NewAddress, NewChange, NewGrant, batch_refusals,
+    BATCH_MAX, Command, Decision, NewAddress, NewChange, NewGrant, StaffChange, batch_refusals,
 };
 use domain::primitives::id::ChangeRequestId;
 use domain::{AccountId, Rejection, State, UnixMs};
 use proto::account::v1::Account;
 use proto::admin::v1 as admin;
+use proto::admin::v1::staff_row::Change;
 
 use super::shared_address::{self, WantedAddress};
-use super::{name_of, read_email, read_name};
+use super::{name_of, read_account, read_day, read_email, read_name};
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
@@ -206,6 +207,91 @@ pub(super) async fn create_grants(
         response.name = convert::text_or_empty(grants.first().map(|it| name_of(it.id)));
         let command = domain::Command::ChangeRequest(Command::MakeGrants {
             grants,
+            reason,
+            token: token.id,
+        });
+        carry_forward::propose(edge, &call, &line, (key, false), command).await?
+    };
+    response.carry_forward = convert::carry(carry).into();
+    response.notice = edge.notice_text(carry);
+    Ok(response)
+}
+
+fn read_staff_change(
+    edge: &Edge,
+    (key, maker): (&Key, &Token),
+    (index, row): (usize, &admin::StaffRow),
+) -> Result<StaffChange, Refusal> {
+    let (request, id) = (request_id(edge, key, index), read_user_id(&row.user_id)?);
+    match &row.change {
+        Some(Change::Joiner(new)) if new.card.is_none() => {
+            let name = convert::AccountName {
+                participant: maker.participant.clone(),
+                class: Class::User,
+                id,
+            };
+            Ok(StaffChange::Joiner(
+                request,
+                read_account(edge, new, &name)?,
+            ))
+        }
+        Some(Change::LeavingDate(day)) => Ok(StaffChange::Leaver(request, id, read_day(day)?)),
+        Some(Change::Joiner(_)) | None => Err(Refusal::malformed(
+            Field::Other("rows"),
+            "joiners without a card, or leaving dates",
+        )),
+    }
+}
+
+fn joiner_address(row: &Result<StaffChange, Refusal>) -> Option<WantedAddress> {
+    let Ok(StaffChange::Joiner(_, new)) = row else {
+        return None;
+    };
+    Some((new.id.clone(), new.email.clone()?))
+}
+
+pub(super) async fn create_staff(
+    edge: &Edge,
+    call: RpcCall<admin::CreateStaffRequestsRequest>,
+) -> Result<admin::CreateStaffRequestsResponse, Refusal> {
+    let body = &call.body;
+    let (key, _) = edge.begin_write(&call, &body.request_id, &body.client_address)?;
+    let (line, state) = edge.router().read_latest(&call).await?;
+    let now = edge.now(&state);
+    let token = administrator(&call, &state, now)?;
+    state
+        .require_rules(domain::apply::rules::V6)
+        .map_err(|why| Refusal::rejected(why, now))?;
+    check_size(body.rows.len(), "rows")?;
+    let reason = call.reason(&body.reason)?;
+    if reason.is_empty() {
+        return Err(Refusal::malformed(Field::Other("reason"), "set"));
+    }
+    let rows = body.rows.iter().enumerate();
+    let rows: Vec<_> = rows
+        .map(|row| read_staff_change(edge, (&key, token), row))
+        .collect();
+    let mut response = admin::CreateStaffRequestsResponse::default();
+    let carry = if body.validate_only {
+        edge.reads()
+            .record(&call, &state, "validate only", rows.len())?;
+        let addresses: Vec<_> = rows.iter().map(joiner_address).collect();
+        let wanted = addresses.iter().flatten().cloned().collect();
+        let shared = shared_address::find(edge, &state, (&token.participant, now), wanted).await?;
+        let refusals = refusals(&state, now, token, rows, StaffChange::change);
+        let checks = body.rows.iter().zip(refusals).zip(addresses);
+        let checks = checks.map(|((row, refusal), address)| admin::EmailRowCheck {
+            subject: subject(&state, token, &row.user_id),
+            refusal,
+            address_shared: address.is_some_and(|one| shared.contains(&one)),
+        });
+        response.checks = checks.collect();
+        line.reference().line.carry()
+    } else {
+        let changes = rows.into_iter().collect::<Result<Vec<_>, _>>()?;
+        response.name = convert::text_or_empty(changes.first().map(|it| name_of(it.change().id)));
+        let command = domain::Command::ChangeRequest(Command::MakeStaffChanges {
+            changes,
             reason,
             token: token.id,
         });

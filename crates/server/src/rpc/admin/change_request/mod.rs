@@ -9,6 +9,7 @@ use domain::auth::factor::{Method, Sealed};
 use domain::directory::account::{By, Imported};
 use domain::directory::change_request::{Act, ChangeRequest, Command, Decision, verifier_digest};
 use domain::primitives::id::{CardNumber, ChangeRequestId};
+use domain::schedule::calendar::Day;
 use domain::{Carry, Rejection, UnixMs};
 use prost_types::Timestamp;
 use proto::account::v1::ChangeReason;
@@ -46,6 +47,7 @@ service! {
         withdraw,
         batch::create,
         batch::create_grants,
+        batch::create_staff,
         batch::decide,
         review::list,
         review::review,
@@ -150,6 +152,7 @@ fn card(requested: &RequestedAct) -> Option<&admin::NewCard> {
         | RequestedAct::ResetBoth(_)
         | RequestedAct::Delete(_)
         | RequestedAct::AllowMethod(_)
+        | RequestedAct::SetLeavingDate(_)
         | RequestedAct::GrantRole(_) => None,
     }
 }
@@ -157,25 +160,8 @@ fn card(requested: &RequestedAct) -> Option<&admin::NewCard> {
 /// Converts the requested change to its domain type, and encrypts its secrets.
 fn read_act(edge: &Edge, requested: &RequestedAct, name: &AccountName) -> Result<Act, Refusal> {
     Ok(match requested {
-        RequestedAct::Create(new) => {
-            let card = match &new.card {
-                Some(card) => Some(read_card(edge, card, name)?),
-                None => None,
-            };
-            let roles = new.roles.iter().map(|text| convert::read_role(text));
-            Act::Create(Box::new(Imported {
-                id: name.id.clone(),
-                participant: name.participant.clone(),
-                class: name.class,
-                title: read_title(&new.title)?,
-                email: match new.email.trim() {
-                    "" => None,
-                    address => Some(read_email(address)?),
-                },
-                card,
-                roles: roles.collect::<Result<_, _>>()?,
-            }))
-        }
+        RequestedAct::Create(new) => Act::Create(read_account(edge, new, name)?),
+        RequestedAct::SetLeavingDate(day) => Act::SetLeavingDate(read_leaving_date(day)?),
         RequestedAct::Resume(_) => Act::Resume,
         RequestedAct::Unlock(method) => Act::Unlock(convert::required_method(*method, "unlock")?),
         RequestedAct::SetEmail(address) => Act::SetEmail(read_email(address.trim())?),
@@ -191,6 +177,58 @@ fn read_act(edge: &Edge, requested: &RequestedAct, name: &AccountName) -> Result
         RequestedAct::AllowMethod(method) => {
             Act::AllowMethod(convert::required_method(*method, "allow_method")?)
         }
+    })
+}
+
+fn read_account(
+    edge: &Edge,
+    new: &admin::NewAccount,
+    name: &AccountName,
+) -> Result<Box<Imported>, Refusal> {
+    let card = match &new.card {
+        Some(card) => Some(read_card(edge, card, name)?),
+        None => None,
+    };
+    let roles = new.roles.iter().map(|text| convert::read_role(text));
+    Ok(Box::new(Imported {
+        id: name.id.clone(),
+        participant: name.participant.clone(),
+        class: name.class,
+        title: read_title(&new.title)?,
+        email: match new.email.trim() {
+            "" => None,
+            address => Some(read_email(address)?),
+        },
+        card,
+        roles: roles.collect::<Result<_, _>>()?,
+        leaves_on: read_leaving_date(&new.leaving_date)?,
+    }))
+}
+
+fn read_leaving_date(text: &str) -> Result<Option<Day>, Refusal> {
+    (!text.trim().is_empty())
+        .then(|| read_day(text))
+        .transpose()
+}
+
+/// Reads a date that starts with its year. In any other order, day and month could be confused.
+fn read_day(text: &str) -> Result<Day, Refusal> {
+    let parts: Vec<_> = text.trim().split(['-', '/']).collect();
+    let parse = || {
+        let [year, month, day] = parts.as_slice() else {
+            return None;
+        };
+        let year: i16 = year
+            .parse()
+            .ok()
+            .filter(|year| (2000..2200).contains(year))?;
+        Day::new(year, month.parse().ok()?, day.parse().ok()?)
+    };
+    parse().ok_or_else(|| {
+        Refusal::malformed(
+            Field::Other("leaving_date"),
+            "a date from 2000 to 2199, such as 2027-06-30",
+        )
     })
 }
 
@@ -285,7 +323,9 @@ fn act_to_message(act: &Act) -> RequestedAct {
             email: new.email.clone().unwrap_or_default(),
             card: new.card.as_ref().map(|(number, _)| card(number)),
             roles: new.roles.iter().map(ToString::to_string).collect(),
+            leaving_date: convert::text_or_empty(new.leaves_on),
         }),
+        Act::SetLeavingDate(day) => RequestedAct::SetLeavingDate(convert::text_or_empty(*day)),
         Act::Resume => RequestedAct::Resume(plain),
         Act::Unlock(method) => RequestedAct::Unlock(convert::method(*method).into()),
         Act::SetEmail(address) => RequestedAct::SetEmail(address.clone()),

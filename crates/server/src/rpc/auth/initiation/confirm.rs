@@ -153,7 +153,7 @@ fn prove(
         (Some((account, SetUpTarget::Channel(channel) | SetUpTarget::Recovery(channel))), _) => {
             Some((account, channel))
         }
-        (None, _) => None,
+        (None | Some((_, SetUpTarget::ForgottenPassword(_))), _) => None,
     };
     let entered = (body.code.as_str(), body.new_passkey.as_ref());
     new_factor_proof(edge, (line, state), id, new, entered)

@@ -3,9 +3,11 @@
 use credential::keys::associated::{ActivationHalf, AssociatedData};
 use credential::otp::code::{Code, Half};
 use credential::pki::card::Challenge;
+use domain::apply::request::Key;
 use domain::auth::authenticator::passkey::{SecondHalf, is_required};
 use domain::auth::factor::{ChannelKind, NewChannel, Sealed, Verdict};
 use domain::auth::initiation::{self, Command, RequiredProof, SecondProof, SetUpTarget};
+use domain::auth::login::Subject;
 use domain::auth::portal::Portal;
 use domain::directory::account::{Account, SetUp};
 use domain::primitives::id::{AccountId, ProcedureId};
@@ -13,6 +15,7 @@ use domain::{Answer, State, UnixMs};
 use proto::auth::v1 as auth;
 
 mod confirm;
+pub(super) mod forgotten;
 pub(super) mod recovery;
 mod second;
 
@@ -24,7 +27,7 @@ use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::factor::{self, ClaimedUser};
 use crate::edge::passkey::{self, Purpose};
-use crate::edge::request::RpcCall;
+use crate::edge::request::{CallHead, RpcCall};
 use crate::edge::{self, AppliedCommand, Edge, card};
 use crate::mail::Letter;
 
@@ -36,11 +39,39 @@ pub(super) async fn request(
 ) -> Result<auth::RequestActivationResponse, Refusal> {
     let body = &call.body;
     let key = call.key(&body.request_id, edge.keyring())?;
-    let portal = convert::required_portal(body.portal)?;
-    let address = call.client_address(&body.client_address)?;
-    let (line, state) = edge.router().read_latest(&call).await?;
-    edge.throttle().charge(&call, address)?;
-    let claimed = ClaimedUser::look_up(edge, &state, &body.user_id)?;
+    let step = |subject, code, nonce| Command::Request {
+        subject,
+        code,
+        nonce,
+    };
+    let challenge = mail_code(
+        edge,
+        (&call, key),
+        (&body.user_id, body.portal, &body.client_address),
+        step,
+    )
+    .await?;
+    Ok(auth::RequestActivationResponse {
+        card_challenge: Some(card::offer(edge, &call.caller, &challenge)),
+        message: Some(crate::convert::text::translated(
+            &edge.parts().languages,
+            &|t| t.activation_requested.to_owned(),
+        )),
+    })
+}
+
+/// Proposes `step` with a new code, and mails the code if it was stored. Returns the card's challenge.
+async fn mail_code(
+    edge: &Edge,
+    (call, key): (&CallHead, Key),
+    (user_id, portal, client_address): (&str, i32, &str),
+    step: fn(Subject, Option<Sealed>, [u8; 16]) -> Command,
+) -> Result<Challenge, Refusal> {
+    let portal = convert::required_portal(portal)?;
+    let address = call.client_address(client_address)?;
+    let (line, state) = edge.router().read_latest(call).await?;
+    edge.throttle().charge(call, address)?;
+    let claimed = ClaimedUser::look_up(edge, &state, user_id)?;
     let half = Half::random(edge.entropy());
     let associated = AssociatedData::activation(&claimed.binding_id(), ActivationHalf::Mailed);
     let encrypted = factor::encrypt(edge, half.as_bytes(), &associated)?;
@@ -49,13 +80,13 @@ pub(super) async fn request(
         .as_ref()
         .filter(|account| account.class == portal.class());
     let nonce = edge.derive_bytes("activation nonce", &key);
-    let command = Command::Request {
-        subject: claimed.subject.clone(),
-        code: portal_account.map(|_| encrypted.clone()),
+    let command = step(
+        claimed.subject.clone(),
+        portal_account.map(|_| encrypted.clone()),
         nonce,
-    };
+    );
     let command = domain::Command::Initiation(command);
-    let applied = edge.propose(&call, &line, Some(key), command).await?;
+    let applied = edge.propose(call, &line, Some(key), command).await?;
     let Answer::ActivationNoted { send_code, ends_at } = applied.answer else {
         return Err(edge::unexpected(&applied.answer));
     };
@@ -63,14 +94,7 @@ pub(super) async fn request(
         mail_half(edge, &line.state(), account, &encrypted, half, applied.at);
     }
     let challenge = initiation::Challenge { nonce, ends_at };
-    let challenge = card_challenge(&line, portal, claimed.user_id, challenge);
-    Ok(auth::RequestActivationResponse {
-        card_challenge: Some(card::offer(edge, &call.caller, &challenge)),
-        message: Some(crate::convert::text::translated(
-            &edge.parts().languages,
-            &|t| t.activation_requested.to_owned(),
-        )),
-    })
+    Ok(card_challenge(&line, portal, claimed.user_id, challenge))
 }
 
 /// Builds the card challenge that accompanies a mailed code. Its `option` is `initiation`.
@@ -106,9 +130,11 @@ fn mail_half(
         return;
     };
     if let Some(email) = &account.email {
-        let set_up = account.set_up().unwrap_or(SetUp::Both);
-        let needs = (RequiredProof::for_account(account), set_up);
-        let letter = Letter::ActivationCode(half, activation.mailed_ends, needs);
+        let (proof, expiry) = (RequiredProof::for_account(account), activation.mailed_ends);
+        let letter = match account.set_up() {
+            Some(set_up) => Letter::ActivationCode(half, expiry, (proof, set_up)),
+            None => Letter::ResetCode(half, expiry),
+        };
         edge.mail(email, letter, state, entry);
     }
 }
@@ -257,7 +283,9 @@ impl PendingSetUp {
                 let challenge = Purpose::NewPassword(procedure).challenge(&reference);
                 (None, passkey::offer_to(state, account, challenge))
             }
-            SetUpTarget::Channel(_) | SetUpTarget::Recovery(_) => (None, None),
+            SetUpTarget::Channel(_)
+            | SetUpTarget::Recovery(_)
+            | SetUpTarget::ForgottenPassword(_) => (None, None),
         };
         let otp = account.otp.as_ref();
         let unconfirmed_authenticators =

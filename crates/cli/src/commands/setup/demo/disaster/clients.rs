@@ -117,6 +117,7 @@ impl Clients {
                 signature: card.sign(&challenge).map_err(unusable)?,
             })),
             client_address: ADDRESS.to_owned(),
+            user_agent: String::new(),
         };
         let verify = rpc!(AuthServiceClient::verify_factor);
         let login = front.send(message, verify).await?;

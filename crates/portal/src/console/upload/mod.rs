@@ -1,169 +1,20 @@
-//! Requests many e-mail addresses or roles at once, after a preview with each row's problem.
+//! Requests many e-mail addresses, roles, joiners or leavers at once, after a preview.
+
+mod subject;
 
 use askama::Template;
-use proto::account::v1::Account;
-use proto::admin::v1::{CreateEmailRequestsRequest, CreateRoleRequestsRequest, EmailRow, RoleRow};
-use spreadsheet::{Column, Layout, Note, NoteKind, ReadError, ReadErrorKind, Record};
+use spreadsheet::{Layout, Note, NoteKind, ReadError, ReadErrorKind};
 
+pub(super) use self::subject::Subject;
+use self::subject::{Row, RowCheck, SubjectTexts, cell};
 use super::accounts::{Tag, firm_roles};
+use super::requests::describe_joiner;
 use crate::batch::BATCH_MAX;
 use crate::i18n::ConsoleTexts;
 use crate::web::{Failure, Login, Reply, Tone, Visit, Width, format, uploaded_file};
 
-const ADDRESSES: Layout<2> = Layout {
-    name: "users",
-    sheet_flag: "",
-    columns: [
-        Column {
-            name: "id",
-            aliases: &["userid", "用戶識別碼"],
-            required: true,
-            keywords: &[],
-        },
-        Column {
-            name: "email",
-            aliases: &["emailaddress", "電郵地址"],
-            required: true,
-            keywords: &[],
-        },
-    ],
-    excluded_by: &[],
-};
-const ROLES: Layout<2> = Layout {
-    name: "roles",
-    sheet_flag: "",
-    columns: [
-        Column {
-            name: "user_id",
-            aliases: &["id", "用戶識別碼"],
-            required: true,
-            keywords: &[],
-        },
-        Column {
-            name: "role",
-            aliases: &["roles", "角色"],
-            required: true,
-            keywords: &[],
-        },
-    ],
-    excluded_by: &[],
-};
 /// The most characters of a cell that the preview shows. No valid value is longer.
 const SHOWN_CHARACTERS_MAX: usize = 254;
-
-/// The kind of value that each row gives a user.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Subject {
-    Addresses,
-    Roles,
-}
-
-/// The URL and the texts that differ between the subjects.
-struct SubjectTexts {
-    url: &'static str,
-    title: &'static str,
-    lead: &'static str,
-    file_hint: &'static str,
-    file_header: &'static str,
-    no_rows: &'static str,
-    too_many_rows: &'static str,
-    summary: fn(&ConsoleTexts, &str, &str, &str) -> String,
-    caution: &'static str,
-    unchanged: &'static str,
-    changed: &'static str,
-}
-
-/// A user id, and an address or a role.
-type Row = (String, String);
-
-/// The cluster's result for one row.
-struct RowCheck {
-    user: Account,
-    refusal: String,
-    address_shared: bool,
-}
-
-impl Subject {
-    /// Both subjects share one path, because only that path accepts a file.
-    fn from_url(v: &Visit) -> Self {
-        match v.query("for") {
-            "roles" => Self::Roles,
-            _ => Self::Addresses,
-        }
-    }
-
-    fn texts(self, t: &ConsoleTexts) -> SubjectTexts {
-        match self {
-            Self::Addresses => SubjectTexts {
-                url: "/dms/requests/upload",
-                title: t.upload,
-                lead: t.upload_lead,
-                file_hint: t.file_hint,
-                file_header: t.file_header,
-                no_rows: t.no_rows,
-                too_many_rows: t.too_many_rows,
-                summary: ConsoleTexts::preview_summary,
-                caution: t.choosers_barred,
-                unchanged: t.row_same,
-                changed: t.upload_changed,
-            },
-            Self::Roles => SubjectTexts {
-                url: "/dms/requests/upload?for=roles",
-                title: t.role_upload,
-                lead: t.role_upload_lead,
-                file_hint: t.role_file_hint,
-                file_header: t.role_file_header,
-                no_rows: t.role_no_rows,
-                too_many_rows: t.role_too_many_rows,
-                summary: ConsoleTexts::role_summary,
-                caution: t.with_approval_text,
-                unchanged: t.row_has_role,
-                changed: t.role_changed,
-            },
-        }
-    }
-
-    /// Makes the requests and returns the name of one, or only validates the rows.
-    async fn send(
-        self,
-        (v, login): (&Visit, &Login),
-        rows: Vec<Row>,
-        reason: String,
-        validate_only: bool,
-    ) -> Result<(String, Vec<RowCheck>), Failure> {
-        let rows = rows.into_iter();
-        if self == Self::Roles {
-            let rows = rows.map(|(user_id, role)| RoleRow { user_id, role });
-            let request = CreateRoleRequestsRequest {
-                rows: rows.collect(),
-                reason,
-                validate_only,
-                ..Default::default()
-            };
-            let made = v.call_as(&login.token, request).await?;
-            let checks = made.checks.into_iter().map(|check| RowCheck {
-                user: check.subject.unwrap_or_default(),
-                refusal: check.refusal,
-                address_shared: false,
-            });
-            return Ok((made.name, checks.collect()));
-        }
-        let rows = rows.map(|(user_id, email)| EmailRow { user_id, email });
-        let request = CreateEmailRequestsRequest {
-            rows: rows.collect(),
-            reason,
-            validate_only,
-            ..Default::default()
-        };
-        let made = v.call_as(&login.token, request).await?;
-        let checks = made.checks.into_iter().map(|check| RowCheck {
-            user: check.subject.unwrap_or_default(),
-            refusal: check.refusal,
-            address_shared: check.address_shared,
-        });
-        Ok((made.name, checks.collect()))
-    }
-}
 
 #[derive(Template)]
 #[template(path = "console/upload.html")]
@@ -192,11 +43,19 @@ struct PreviewPage<'a> {
     valid_json: String,
 }
 
+/// A row of a file, or a user who was selected in the list.
+pub(super) struct FileRow {
+    pub(super) line: u32,
+    pub(super) values: Row,
+    pub(super) problem: Option<String>,
+}
+
 struct PreviewRow {
+    values: Row,
     line: u32,
     user_id: String,
     value: String,
-    /// The user's resource name; empty if there is no such user.
+    /// The user's resource name, or a joiner's id; empty if there is no such user.
     account: String,
     name: String,
     old: String,
@@ -214,7 +73,7 @@ enum RowOutcome {
 }
 
 impl PreviewRow {
-    fn new(t: &ConsoleTexts, subject: Subject, record: &Record<2>, check: RowCheck) -> Self {
+    fn new(t: &ConsoleTexts, subject: Subject, record: &FileRow, check: RowCheck) -> Self {
         let problem = |text| (RowOutcome::Problem, Tag::new(text, Tone::Bad));
         let fault = record.problem.as_deref().unwrap_or_default();
         let (outcome, result) = match check.refusal.as_str() {
@@ -232,20 +91,37 @@ impl PreviewRow {
             "MALFORMED_ROLE" => problem(t.row_bad_role),
             "ROLE_REFUSED" => problem(t.row_no_role),
             "DUPLICATE_REQUEST" => problem(t.row_duplicate),
+            "MALFORMED_LEAVING_DATE" => problem(t.row_bad_date),
+            "BAD_VALUES" => problem(t.leaving_date_over),
+            "MALFORMED_TITLE" => problem(t.row_bad_name),
+            "MALFORMED_USER_ID" if subject == Subject::Joiners => problem(t.row_bad_id),
+            "ACCOUNT_EXISTS" | "ID_USED_BEFORE" => problem(t.row_id_taken),
             "TOO_MANY" => problem(t.row_no_room),
             _ => problem(t.row_no_user),
         };
-        let (user, (user_id, value)) = (check.user, row_of(record));
-        let shorten = |text: &str| text.chars().take(SHOWN_CHARACTERS_MAX).collect();
+        let shorten = |text: &str| -> String { text.chars().take(SHOWN_CHARACTERS_MAX).collect() };
+        let (user, values) = (check.user, record.values.clone());
+        let (user_id, second) = (shorten(&cell(&values, 0)), shorten(&cell(&values, 1)));
+        let (account, name, value) = match subject == Subject::Joiners {
+            true => (
+                user_id.to_uppercase(),
+                second,
+                describe_joiner(t, &subject::joiner(&values)),
+            ),
+            false => (user.name, user.title, second),
+        };
         Self {
+            values,
             line: record.line,
-            user_id: shorten(&user_id),
-            value: shorten(&value),
-            account: user.name,
-            name: user.title,
+            user_id,
+            value,
+            account,
+            name,
             old: match subject {
                 Subject::Addresses => user.email,
                 Subject::Roles => user.roles.join(", "),
+                Subject::Joiners => String::new(),
+                Subject::Leavers => user.leaving_date,
             },
             outcome,
             result,
@@ -253,20 +129,16 @@ impl PreviewRow {
     }
 }
 
-fn row_of(record: &Record<2>) -> Row {
-    let [user_id, value] = record.values.clone().map(Option::unwrap_or_default);
-    (user_id, value)
-}
-
 pub(super) async fn show(v: Visit) -> Reply {
     let (login, t) = (v.login().await?, ConsoleTexts::get(v.language()));
     let subject = Subject::from_url(&v);
     let hint = match subject {
         Subject::Addresses => t.upload_routine.to_owned(),
-        Subject::Roles => {
+        Subject::Leavers => t.leaver_hint.to_owned(),
+        Subject::Roles | Subject::Joiners => {
             let roles = firm_roles(&v, &login).await?;
             let roles: Vec<String> = roles.into_iter().map(|(role, _)| role).collect();
-            t.role_choices(&roles.join(", "))
+            t.role_choices(format::or_none(&roles.join(", ")))
         }
     };
     let page = UploadPage {
@@ -291,6 +163,8 @@ pub(super) async fn submit(v: Visit) -> Reply {
         "DUPLICATE_REQUEST",
         "ALREADY_SO",
         "NO_SUCH_ACCOUNT",
+        "ACCOUNT_EXISTS",
+        "BAD_VALUES",
         "ROLE_REFUSED",
     ];
     let (name, _) = match subject.send((&v, &login), rows, reason, false).await {
@@ -304,17 +178,31 @@ pub(super) async fn submit(v: Visit) -> Reply {
 }
 
 /// The rows that have a value, the number of those that have none, and the notes on the file.
-type UploadedRows = (Vec<Record<2>>, usize, Vec<Note>);
+type UploadedRows = (Vec<FileRow>, usize, Vec<Note>);
 
 fn read_rows(file: Vec<u8>, encoding: &str, subject: Subject) -> Result<UploadedRows, ReadError> {
+    match subject {
+        Subject::Addresses => read_table(file, encoding, &subject::ADDRESSES),
+        Subject::Roles => read_table(file, encoding, &subject::ROLES),
+        Subject::Joiners => read_table(file, encoding, &subject::JOINERS),
+        Subject::Leavers => read_table(file, encoding, &subject::LEAVERS),
+    }
+}
+
+fn read_table<const N: usize>(
+    file: Vec<u8>,
+    encoding: &str,
+    layout: &Layout<N>,
+) -> Result<UploadedRows, ReadError> {
     let (mut records, mut blank) = (Vec::new(), 0);
     let encoding = spreadsheet::parse_encoding(encoding).ok();
-    let layout = match subject {
-        Subject::Addresses => &ADDRESSES,
-        Subject::Roles => &ROLES,
-    };
     let notes = spreadsheet::read_upload(file, encoding, layout, &mut |record| {
-        if record.problem.is_none() && row_of(&record).1.is_empty() {
+        let record = FileRow {
+            line: record.line,
+            values: record.values.map(Option::unwrap_or_default).into(),
+            problem: record.problem,
+        };
+        if record.problem.is_none() && record.values.iter().skip(1).all(String::is_empty) {
             blank += 1;
         } else if records.len() <= BATCH_MAX {
             records.push(record);
@@ -348,7 +236,7 @@ pub(super) async fn preview(
     reason: String,
 ) -> Reply {
     let t = ConsoleTexts::get(v.language());
-    let rows = records.iter().map(row_of).collect();
+    let rows = records.iter().map(|row| row.values.clone()).collect();
     let (_, checks) = subject.send((v, login), rows, reason, true).await?;
     let rows = records.iter().zip(checks);
     let mut rows: Vec<_> = rows
@@ -358,7 +246,7 @@ pub(super) async fn preview(
     rows.sort_by_key(|row| row.outcome);
     let with = |outcome| rows.iter().filter(move |row| row.outcome == outcome);
     let valid = with(RowOutcome::Shared).chain(with(RowOutcome::Valid));
-    let valid: Vec<_> = valid.map(|it| (&it.user_id, &it.value)).collect();
+    let valid: Vec<_> = valid.map(|it| &it.values).collect();
     let skipped = with(RowOutcome::Unchanged).count() + blank;
     let page = PreviewPage {
         v,
@@ -383,6 +271,7 @@ fn warning(t: &ConsoleTexts, note: &Note) -> Option<String> {
     let text = match note.kind {
         // The downloaded list of users has this column.
         NoteKind::UnknownColumns if note.items == ["\"name\""] => return None,
+        NoteKind::Dates if note.column == Some(subject::DATE_COLUMN) => return None,
         NoteKind::EncodingOverridden
         | NoteKind::SheetChosen
         | NoteKind::EmptyRows
@@ -419,18 +308,23 @@ fn explain(t: &ConsoleTexts, texts: &SubjectTexts, error: &ReadError) -> String 
     }
 }
 
-/// If a file gives one user two addresses, either may be the wrong one. A user can have two roles.
+/// If a file gives one user two addresses or dates, either may be wrong. A user can have two roles.
 fn leave_out_repeated_users(t: &ConsoleTexts, subject: Subject, rows: &mut [PreviewRow]) {
     let keys = rows.iter();
     let keys: Vec<_> = keys
-        .map(|it| (it.account.clone(), it.value.clone()))
+        .map(|it| {
+            (
+                it.account.clone(),
+                it.values.get(1..).map(<[String]>::to_vec),
+            )
+        })
         .collect();
     for (index, row) in rows.iter_mut().enumerate() {
         // One row is enough if the others have the same value.
-        let excludes = |(other, (account, value)): (usize, &(String, String))| {
-            let conflicts = match *value == row.value {
+        let excludes = |(other, (account, value)): (usize, &(String, Option<Row>))| {
+            let conflicts = match value.as_deref() == row.values.get(1..) {
                 true => other < index,
-                false => subject == Subject::Addresses,
+                false => subject != Subject::Roles,
             };
             *account == row.account && conflicts
         };
