@@ -17,7 +17,7 @@ use heck::ToUpperCamelCase as _;
 
 const ENGLISH: &str = "catalogues/en.ftl";
 /// These groups are looked up by the names in audit records, so they get no table.
-const BY_NAME: [&str; 3] = ["did", "do", "cause"];
+const BY_NAME: [&str; 5] = ["did", "do", "cause", "why", "fix"];
 
 #[derive(Default)]
 struct TableCode {

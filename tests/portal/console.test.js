@@ -145,6 +145,24 @@ suite("the console", MONDAY, ({ visit }) => {
     await tab.shows(`tr:has-text("${sit.id} suspended ${ng.id}.")`, "on leave");
   });
 
+  test("login help explains a refusal from its reference", async () => {
+    const { tab } = maker;
+    const caller = await visit(ng);
+    await caller.openLogin("otp");
+    await caller.tab.submit({ user_id: ng.id, password: "not the password" });
+    await caller.tab.submit({ code: "00000000" });
+    await tab.goto("/dms/help");
+    await tab.submit({ q: await caller.tab.text("#notice code") });
+    await tab.shows("#person", ng.id);
+    await tab.shows("#happened", "Remedy");
+    await tab.submit({ q: wong.id });
+    await tab.shows("#earlier", "The password was wrong");
+    await tab.goto(`/dms/help?q=${wong.id}&lang=zh-Hant`);
+    await tab.shows("#earlier", "密碼錯誤");
+    await tab.goto("/dms/help?q=two+words&lang=en");
+    await tab.shows("#q-error", "twelve digits");
+  });
+
   test("a user's login does not open the console", async () => {
     await user.tab.goto("/dms/users");
     assert.equal(user.tab.path, "/dms");

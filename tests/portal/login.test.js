@@ -201,7 +201,7 @@ suite("logging in", MONDAY, ({ deployment, visit }) => {
       await user.tab.submit({ user_id: id, password: "not the password" });
       await user.tab.submit({ code: "000000" });
       await user.tab.shows("#notice", "is not correct");
-      texts.push((await user.tab.text("body")).replace(id, "ID").replace(/Reference: [\da-f-]{36}/, "Reference"));
+      texts.push((await user.tab.text("body")).replace(id, "ID").replace(/Reference: [\d-]{14}/, "Reference"));
     }
     assert.deepEqual(texts, [texts[0], texts[0], texts[0]]);
   });

@@ -60,6 +60,17 @@ impl Language {
             .find_map(|catalogue| catalogue.format(id, values)?.ok())
     }
 
+    /// Returns the description and the remedy of a refused login's cause. A newer node may report a
+    /// cause that has no text here, which is then described by its name.
+    #[must_use]
+    pub fn explain_cause(self, name: &str) -> (String, String) {
+        let text = |group| self.find(&format!("{group}-{name}"), &[]);
+        (
+            text("why").unwrap_or_else(|| name.to_owned()),
+            text("fix").unwrap_or_default(),
+        )
+    }
+
     fn constant(self, id: &str) -> &'static str {
         self.find(id, &[]).unwrap_or_default().leak()
     }

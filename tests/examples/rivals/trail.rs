@@ -9,12 +9,15 @@ use std::path::Path;
 use consensus::storage::audit::Trail;
 use consensus::storage::snapshot::Folder;
 use consensus::storage::{image, layout};
+use domain::audit::help_desk::{Attempt, Cause, LoginTag, Reference};
 use domain::audit::{Head, Kind, Row, Verdict};
 use domain::{AccountId, ParticipantId, State};
 
 const ACCOUNTS: u64 = 100_000;
 const ACCOUNTS_PER_PARTICIPANT: u64 = 1_000;
 const BATCH_ROWS: u64 = 100;
+/// The time between records. Ten million then span 58 days.
+const INTERVAL_MS: u64 = 500;
 
 /// The arguments of `rivals grow-trail`.
 #[derive(clap::Args)]
@@ -80,9 +83,19 @@ impl Growth {
             let mut head = trail.head();
             let batch = (0..BATCH_ROWS).map(|_| {
                 let mut row = login(last, head);
+                row.at = last
+                    .at
+                    .minus(self.records.saturating_sub(head.sequence) * INTERVAL_MS);
                 let added = head.sequence - start;
                 if added.is_multiple_of(spacing) && added / spacing < self.matches {
                     row.account = Some(self.account.clone());
+                    row.verdict = Verdict::Failed;
+                    row.attempt = Some(Box::new(Attempt {
+                        reference: Some(Reference::new(row.at, &head.hash.0)),
+                        login: Some(LoginTag::from_nonce(&u128::from(added).to_le_bytes())),
+                        cause: Some(Cause::WrongPassword),
+                        ..Attempt::default()
+                    }));
                 }
                 head = row.head();
                 row

@@ -7,7 +7,6 @@ pub mod planted;
 pub mod request;
 pub mod rules;
 
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use crate::access::approval::Approval;
@@ -17,6 +16,7 @@ use crate::apply::envelope::{Actor, Command, Envelope};
 use crate::apply::outcome::{Answer, Outcome, Rejection};
 use crate::apply::request::{ExecutedRequest, RequestLookup, RequestStatus};
 use crate::audit::disruption::{self, ServiceBefore};
+use crate::audit::help_desk::{Attempt, Reference, diagnose};
 use crate::audit::{self, Event, Kind, Verdict};
 use crate::auth::token::TokenId;
 use crate::auth::{change, initiation, login, token};
@@ -193,7 +193,7 @@ pub fn apply(state: &mut State, line: &LineId, at: LogId, envelope: &Envelope) -
     let audit = record(
         state,
         &context,
-        envelope.address,
+        envelope,
         effect.result.clone(),
         effect.events,
     );
@@ -282,7 +282,10 @@ fn execute(
                 return Effect::rejected(rejection, Event::new(kind));
             }
             RequestStatus::ExecutedRequest(record) => {
-                let event = Event::new(Kind::Repeated).detail(&*record.method.0);
+                let mut event = Event::new(Kind::Repeated).detail(&*record.method.0);
+                let (request, first) = ((context.actor, Some(key)), &record.outcome);
+                event.attempt.retry_of =
+                    Reference::for_refusal(request, &first.result, first.clock);
                 let unseen = record.token;
                 let result = record.outcome.result.clone();
                 let secret = record.held_secret;
@@ -375,11 +378,11 @@ fn remove_ended(state: &mut State, now: UnixMs) {
 fn record(
     state: &mut State,
     context: &Context<'_>,
-    address: Option<IpAddr>,
+    envelope: &Envelope,
     result: outcome::Result,
     events: Vec<Event>,
 ) -> Vec<audit::Row> {
-    let verdict = match result {
+    let verdict = match &result {
         outcome::Result::Done(_) => Verdict::Done,
         outcome::Result::FailedAttempt(_) => Verdict::Failed,
         outcome::Result::Rejected(rejection) => Verdict::Rejected(rejection.code()),
@@ -389,9 +392,23 @@ fn record(
     let done = verdict == Verdict::Done;
     let has_facts = state.header.rules_version >= rules::V5;
     // Only a front end sees the person. Any other caller could name an address of its choice.
-    let address = address.filter(|_| has_facts && matches!(context.actor, Actor::FrontEnd(_)));
+    let address = envelope
+        .address
+        .filter(|_| has_facts && matches!(context.actor, Actor::FrontEnd(_)));
     let mut rows = Vec::with_capacity(events.len());
+    let request = (context.actor, envelope.request);
+    let mut reference = Reference::for_refusal(request, &result, state.header.clock);
     for event in events {
+        let mut attempt = event.attempt;
+        // A retry within the same second has no reference of its own.
+        let own = reference
+            .take()
+            .filter(|own| attempt.retry_of != Some(*own));
+        attempt.reference = attempt.reference.or(own);
+        let has_attempt = state.has_rules(rules::V6) && attempt != Attempt::default();
+        if attempt.retry_of.is_none() {
+            diagnose::complete(&mut attempt, &result);
+        }
         let actor = String::from(&*context.caller);
         // An event that names nobody may be about another firm, which must not see the address.
         let address = address.filter(|_| event.by.is_some());
@@ -416,6 +433,7 @@ fn record(
             approved: event.approved.filter(|_| done).map(Box::new),
             facts: event.facts.filter(|_| has_facts).map(Box::new),
             address,
+            attempt: has_attempt.then(|| Box::new(attempt)),
             removed: event.removed.map(Box::new),
         };
         state.header.audit = row.head();

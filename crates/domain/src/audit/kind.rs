@@ -139,6 +139,12 @@ pub enum Kind {
     LoginBegun,
     /// A code was sent again.
     CodeResent,
+    /// The delivery of a login's or an activation's code succeeded or was given up.
+    CodeMailed,
+    /// The card listener rejected a browser's smartcard.
+    CardRejected,
+    /// Somebody looked up why a person cannot log in.
+    LoginLookedUp,
     /// A login's second factor was checked.
     LoginVerified,
     /// A count of login attempts that were rejected without being checked. Outside a session, no
@@ -391,6 +397,9 @@ impl Kind {
             | Self::ActUnreviewed
             | Self::LoginBegun
             | Self::CodeResent
+            | Self::CodeMailed
+            | Self::CardRejected
+            | Self::LoginLookedUp
             | Self::LoginVerified
             | Self::AttemptsUnheard
             | Self::ConnectivityCompleted

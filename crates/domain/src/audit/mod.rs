@@ -3,6 +3,7 @@
 
 pub(crate) mod disruption;
 mod facts;
+pub mod help_desk;
 mod kind;
 pub mod retention;
 
@@ -15,6 +16,7 @@ pub use facts::Facts;
 pub use kind::Kind;
 
 use crate::access::approval::{self, Approval};
+use crate::audit::help_desk::{Attempt, Cause, LoginTag};
 use crate::auth::authenticator::AuthenticatorId;
 use crate::auth::factor::{ChannelKind, Method};
 use crate::auth::portal::Portal;
@@ -127,6 +129,7 @@ pub(crate) struct Event {
     pub(crate) detail: Option<String>,
     pub(crate) approved: Option<Approved>,
     pub(crate) facts: Option<Facts>,
+    pub(crate) attempt: Attempt,
     pub(crate) removed: Option<RemovedAccess>,
 }
 
@@ -144,6 +147,7 @@ impl Event {
             detail: None,
             approved: None,
             facts: None,
+            attempt: Attempt::default(),
             removed: None,
         }
     }
@@ -190,6 +194,17 @@ impl Event {
 
     pub(crate) fn facts(mut self, facts: Facts) -> Self {
         self.facts = Some(facts);
+        self
+    }
+
+    pub(crate) fn cause(mut self, cause: impl Into<Option<Cause>>) -> Self {
+        self.attempt.cause = cause.into();
+        self
+    }
+
+    /// Marks the event as a step of the login whose challenge has this nonce.
+    pub(crate) fn in_login(mut self, nonce: &[u8; 16]) -> Self {
+        self.attempt.login = Some(LoginTag::from_nonce(nonce));
         self
     }
 
@@ -257,6 +272,9 @@ pub struct Row {
     /// The person's IP address, as a front end reported it. Written from rules version 5 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address: Option<IpAddr>,
+    /// The reference and cause of a refusal, and a login's progress. Written from rules version 6 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub attempt: Option<Box<Attempt>>,
     /// Exactly what the command removed. Written from rules version 6 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub removed: Option<Box<RemovedAccess>>,

@@ -171,6 +171,7 @@ pub(super) fn conflicts(state: &State, account: &Account) -> Vec<Removal> {
     let undeclared = account.roles.iter().filter(|role| {
         let application = state.sso.application(&role.application);
         application.is_none_or(|one| !one.settings.roles.contains(&role.name))
+            && !crate::audit::help_desk::is_role(state, role)
     });
     found.extend(undeclared.cloned().map(Removal::Role));
     found

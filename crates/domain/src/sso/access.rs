@@ -188,6 +188,14 @@ pub fn scopes(state: &State, token: &Token, now: UnixMs) -> Vec<String> {
         .collect()
 }
 
+/// Returns the registered settings of the application that offers the option.
+pub(crate) fn settings_for_option(state: &State, option: LandingOption) -> Option<&Settings> {
+    settings_of(
+        state,
+        state.policy.institution().offer(option.id())?.application,
+    )
+}
+
 /// Refuses a login if its option's application does not admit the person. A released front end
 /// checks only that a token was issued.
 pub(crate) fn login_refusal(
@@ -196,8 +204,7 @@ pub(crate) fn login_refusal(
     option: LandingOption,
     factor: Factor,
 ) -> Option<Rejection> {
-    let offer = state.policy.institution().offer(option.id())?;
-    let settings = settings_of(state, offer.application).filter(|_| !account.id.is_canary())?;
+    let settings = settings_for_option(state, option).filter(|_| !account.id.is_canary())?;
     Some(match settings.admit(state, account, factor).err()? {
         Denial::Phishable => Rejection::PhishingResistantRequired,
         Denial::Participant | Denial::NoRole | Denial::Method | Denial::LoginTooOld => {

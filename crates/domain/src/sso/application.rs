@@ -159,6 +159,12 @@ impl Settings {
             format!("a label has 1 to {TITLE_BYTES_MAX} bytes, on one line"),
         );
         refuse(
+            id.as_str() == crate::audit::help_desk::APPLICATION
+                && state.has_rules(crate::apply::rules::V6)
+                && state.sso.application(id).is_none(),
+            format!("the id {id} is reserved for the help-desk role"),
+        );
+        refuse(
             self.roles.len() > DECLARED_MAX,
             format!("an application has at most {DECLARED_MAX} roles"),
         );

@@ -12,6 +12,7 @@ use super::subject::SubjectId;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::planted::{self, Fault};
 use crate::apply::{Context, Effect, rules};
+use crate::audit::help_desk::{Reference, diagnose};
 use crate::audit::{Event, Kind};
 use crate::auth::login::front_end;
 use crate::auth::token::{self, ACTIVITY_MS_MIN, Token, TokenId};
@@ -253,6 +254,10 @@ pub(super) fn authorize(
     let account = state.account(&token.account);
     let Some(account) = account.filter(|_| is_admitted && access::serves_client(state, client))
     else {
+        let cause = |one| diagnose::application(state, &application.settings, one, token.factor());
+        let mut event = event.cause(account.and_then(cause));
+        event.attempt.application = Some(id.clone());
+        event.attempt.reference = Some(Reference::new(now, &new.code.0));
         return Ok(Effect::rejected(Rejection::ApplicationDenied, event));
     };
     if !is_valid_request(state, client, new) {

@@ -270,7 +270,9 @@ impl State {
             .take_while(move |(owner, _)| owner == firm)
             .filter(|(_, id)| !excluded.contains(&By::Account(id.clone())))
             .filter_map(|(_, id)| self.accounts.get(id))
-            .filter(|account| account.active())
+            .filter(|account| {
+                account.active() && crate::audit::help_desk::role_of(self, account).is_none()
+            })
     }
 
     fn has_accounts(&self, firm: &ParticipantId) -> bool {

@@ -81,6 +81,7 @@ pub(super) fn row(second: u64, kind: Kind, account: Option<usize>) -> Row {
         method: Some(Method::Otp),
         repeat: (kind == Kind::AccountSuspended).then_some(RepeatReason::Suspension),
         removed: None,
+        attempt: None,
         detail: None,
         approval: None,
         approved: None,

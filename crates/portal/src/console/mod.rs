@@ -44,6 +44,7 @@ pub(crate) fn routes() -> Router {
             crate::web::UPLOAD_PATH,
             get(upload::show).post(upload::submit),
         )
+        .route("/dms/help", get(audit::help_desk::show))
         .route("/dms/reviews", get(reviews::list).post(reviews::submit))
         .route(
             "/dms/readiness",

@@ -141,7 +141,11 @@ pub(super) async fn list(v: Visit) -> Reply {
         ConsoleTexts::get(v.language()),
         ListTexts::get(v.language()),
     );
-    let roles = firm_roles(&v, &login).await?;
+    let roles = match firm_roles(&v, &login).await {
+        // This is the console's start page, but help-desk staff administer nobody.
+        Err(failure) if failure.is("NOT_ALLOWED") => return Ok(v.redirect("/dms/help")),
+        roles => roles?,
+    };
     let (sort, order) = match v.query("sort").trim_start_matches('-') {
         "name" => ("name", AccountOrder::Title),
         "email" => ("email", AccountOrder::Email),

@@ -8,7 +8,7 @@ use proto::admin::v1::ListAccountTokensRequest;
 use super::accounts::{Tag, stage, user_url};
 use super::actions::{ACTIONS, Action};
 use super::authenticators::{self, AuthenticatorRow};
-use super::offers::Offers;
+use super::offers::{Note, Offers};
 use super::requests::RequestView;
 use crate::i18n::{CommonTexts, ConsoleTexts};
 use crate::user::HoldNote;
@@ -27,14 +27,24 @@ impl<'a> UserRow<'a> {
         Self {
             account,
             url: user_url(&account.user_id),
-            status: match account.status() == AccountStatus::Active && !account.holds.is_empty() {
-                true => Tag::new(t.partly_held, Tone::Warning),
-                false => Tag::status(t, account.status()),
+            status: match account.status() == AccountStatus::Active {
+                true if wait_end(v, account).is_some() => Tag::new(t.must_wait, Tone::Warning),
+                true if !account.holds.is_empty() => Tag::new(t.partly_held, Tone::Warning),
+                true | false => Tag::status(t, account.status()),
             },
             stage: stage(t, account.stage()),
             last_login: v.time(account.last_login_time),
         }
     }
+}
+
+/// When the account's wait after wrong passwords ends, if it has one now.
+fn wait_end(v: &Visit, account: &Account) -> Option<String> {
+    let now = v.config().cluster.request_ids().now_ms() / 1_000;
+    let end = account
+        .wait_end_time
+        .filter(|end| end.seconds >= now.cast_signed())?;
+    Some(format::time_as("%H:%M:%S", v.zone(), Some(end)))
 }
 
 #[derive(Template)]
@@ -87,7 +97,13 @@ pub(super) async fn show(v: Visit, Path(id): Path<String>) -> Reply {
             .map(|(segment, action)| (segment, action.texts(t).0))
             .collect()
     };
-    let notes = offers.notes(t).into_iter().map(|note| {
+    let wait = wait_end(&v, account)
+        .filter(|_| account.status() == AccountStatus::Active)
+        .map(|end| Note {
+            text: t.must_wait_until(&end),
+            remedy: Some(Action::Unlock).filter(|unlock| offers.has(*unlock)),
+        });
+    let notes = wait.into_iter().chain(offers.notes(t)).map(|note| {
         let remedy = ACTIONS.iter().find(|(_, it)| Some(*it) == note.remedy);
         (note.text, remedy.map(|(url, it)| (*url, it.texts(t).0)))
     });

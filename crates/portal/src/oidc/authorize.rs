@@ -95,6 +95,7 @@ async fn authorize(v: &Visit, mut request: ClientRequest, logins: BrowserLogins)
                 cause: refusal.cause(),
                 application: &refusal.label,
                 detail: &refusal.detail,
+                reference: &refusal.reference,
                 return_url: &refusal.return_url,
                 switch_url: &switch_url,
             };

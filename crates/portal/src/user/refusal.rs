@@ -16,6 +16,7 @@ pub(crate) struct Refusal<'a> {
     pub(crate) application: &'a str,
     /// An explanation in English for the application's developer.
     pub(crate) detail: &'a str,
+    pub(crate) reference: &'a str,
     pub(crate) return_url: &'a str,
     /// Where to log in as somebody else.
     pub(crate) switch_url: &'a str,

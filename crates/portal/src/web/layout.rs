@@ -88,9 +88,15 @@ pub(super) struct Section {
     pub(super) waiting: u32,
 }
 
-pub(super) fn console_sections(texts: &CommonTexts, page: &str, requests: u32) -> Vec<Section> {
+/// `requests` is `None` for help-desk staff, who get only their own sections.
+pub(super) fn console_sections(
+    texts: &CommonTexts,
+    page: &str,
+    requests: Option<u32>,
+) -> Vec<Section> {
     let sections = [
         ("/dms/users", texts.nav_users),
+        ("/dms/help", texts.nav_help),
         ("/dms/requests", texts.nav_requests),
         ("/dms/reviews", texts.nav_reviews),
         ("/dms/readiness", texts.nav_readiness),
@@ -101,9 +107,15 @@ pub(super) fn console_sections(texts: &CommonTexts, page: &str, requests: u32) -
         url,
         label,
         current: page.starts_with(url),
-        waiting: if url == "/dms/requests" { requests } else { 0 },
+        waiting: requests.filter(|_| url == "/dms/requests").unwrap_or(0),
     };
-    sections.map(section).into()
+    let is_offered =
+        |one: &Section| requests.is_some() || matches!(one.url, "/dms/help" | "/dms/account");
+    sections
+        .into_iter()
+        .map(section)
+        .filter(is_offered)
+        .collect()
 }
 
 /// A whole HTML page. Render it with [`askama::Template::render`].

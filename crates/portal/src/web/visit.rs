@@ -320,8 +320,8 @@ impl Visit {
         &self.0.site.assets.version
     }
 
-    /// The number of requests that this administrator could approve. A page can do without it.
-    async fn approvable_requests(&self, cookie: &LoginCookie) -> u32 {
+    /// The number of requests that this administrator could approve. `None` for help-desk staff.
+    async fn approvable_requests(&self, cookie: &LoginCookie) -> Option<u32> {
         let firm = cookie.account.split('/').nth(1).unwrap_or_default();
         let request = proto::admin::v1::ListChangeRequestsRequest {
             parent: format!("participants/{firm}"),
@@ -330,8 +330,10 @@ impl Visit {
             page_size: 1,
             ..Default::default()
         };
-        let found = self.call_as(&cookie.token, request).await;
-        found.map_or(0, |found| found.approvable_count)
+        match self.call_as(&cookie.token, request).await {
+            Err(failure) if failure.is("NOT_ALLOWED") => None,
+            found => Some(found.map_or(0, |found| found.approvable_count)),
+        }
     }
 
     /// The page's URL without `lang`, which would override a later choice.

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::Query;
+use domain::audit::help_desk::Observation;
 use domain::auth::card::CardRejection;
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use hyper::body::Incoming;
@@ -28,6 +29,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
 use crate::config::reloadable::Reloadable;
+use crate::edge::monitor::login_report::LoginReporter;
 use crate::edge::{Edge, card};
 use crate::transport::listener::DescriptorBudget;
 use page::CardProblem;
@@ -156,6 +158,18 @@ fn exchange(
     }
     let rejected = |reason| {
         tracing::info!(front_end = %ticket.front_end, "card listener rejected a card: {reason}");
+        // A ticket can be presented again and again, so the number of records is limited.
+        if let Some((account, login)) = ticket.login()
+            && edge.throttle().refused.record_individually(None)
+        {
+            let reporter = LoginReporter {
+                node: edge.node().id(),
+                line: edge.router().serving_line(),
+                account,
+                login: Some(login),
+            };
+            tokio::spawn(reporter.report(Observation::Card(reason)));
+        }
         failed(CardProblem::Rejected(reason))
     };
     let card = card::check_presented(edge, &main, chain, now).map_err(rejected)?;

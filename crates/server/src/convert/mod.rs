@@ -448,6 +448,14 @@ pub fn account(state: &State, stored: &Account) -> account::Account {
         recovery_codes: Some(authenticator::recovery_codes(state, stored)),
         leaving_date: text_or_empty(stored.leaving.as_ref().map(|date| date.day)),
         holds: account_hold::holds(state, stored),
+        wait_end_time: stored
+            .attempts
+            .keys()
+            .filter_map(|method| {
+                domain::audit::help_desk::obstacles::wait_end(stored, *method, state.header().clock)
+            })
+            .max()
+            .map(time),
     }
 }
 

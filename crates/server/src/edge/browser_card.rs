@@ -13,14 +13,17 @@ use credential::keys::associated::AssociatedData;
 use credential::keys::keyring::Keyring;
 use credential::pki::card::Challenge;
 use data_encoding::BASE64URL_NOPAD;
+use domain::audit::help_desk::LoginTag;
 use domain::auth::card::CardRejection;
 use domain::auth::factor::CardProof;
 use domain::primitives::encoding::{decode, encode};
-use domain::{Digest, FrontEndId, UnixMs};
+use domain::{AccountId, Digest, FrontEndId, UnixMs};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 const PROOF_TTL_MS: u64 = 60_000;
+/// Longer than any user id.
+const USER_ID_CHARS: usize = 49;
 /// Maximum length, in bytes, of an encrypted ticket or card proof. Longer text is not decoded.
 const TEXT_BYTES_MAX: usize = 8 * 1024;
 
@@ -45,6 +48,8 @@ impl CardUrls {
             challenge: fingerprint(challenge),
             front_end: front_end.clone(),
             expires_at: challenge.expires_at,
+            user_id: format!("{:USER_ID_CHARS$.USER_ID_CHARS$}", challenge.user_id),
+            nonce: BASE64URL_NOPAD.encode(&challenge.nonce),
         };
         let ticket = cipher.write(&ticket, &AssociatedData::card_ticket())?;
         Some(format!("{}/card?ticket={ticket}", self.listener))
@@ -58,6 +63,20 @@ pub(crate) struct CardTicket {
     challenge: Digest,
     pub(crate) front_end: FrontEndId,
     pub(crate) expires_at: UnixMs,
+    /// The typed user id, padded with spaces. Release 0.3.0 writes neither it nor the nonce.
+    #[serde(default)]
+    user_id: String,
+    #[serde(default)]
+    nonce: String,
+}
+
+impl CardTicket {
+    /// The claimed account, which may not exist, and its login.
+    pub(crate) fn login(&self) -> Option<(AccountId, LoginTag)> {
+        let nonce = BASE64URL_NOPAD.decode(self.nonce.as_bytes()).ok()?;
+        let tag = LoginTag::from_nonce(&nonce.try_into().ok()?);
+        Some((AccountId::parse(self.user_id.trim_end()).ok()?, tag))
+    }
 }
 
 #[derive(Serialize, Deserialize)]

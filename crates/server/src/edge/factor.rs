@@ -31,6 +31,8 @@ use crate::edge::Edge;
 
 /// Maximum length of a user id in a request, in bytes. No account has a longer one.
 const USER_ID_BYTES_MAX: usize = 256;
+/// How many expired TOTP steps are searched. It covers a clock that is one time zone behind.
+const EXPIRED_STEPS: u64 = 124;
 
 /// The user id that a client sent, and its account, if any. An unknown id goes through the same
 /// steps as a real one.
@@ -408,6 +410,36 @@ pub fn own_code_proof(
         proof = CodeProof::Mailed { matched: true };
     }
     Ok(proof)
+}
+
+/// Returns the expired step at which the account's last used app showed this code. Later steps are
+/// never tried, because a match would tell the help desk a code that is going to work.
+pub(crate) fn expired_step(
+    edge: &Edge,
+    account: Option<&Account>,
+    typed: &str,
+    now: UnixMs,
+) -> Result<Option<u64>, Refusal> {
+    let Ok(typed) = Code::parse(typed) else {
+        return Ok(None);
+    };
+    let otp = account.and_then(|account| account.otp.as_deref());
+    let app = otp
+        .into_iter()
+        .flat_map(|otp| otp.authenticators())
+        .filter(|(_, channel)| channel.kind() == ChannelKind::Authenticator)
+        .max_by_key(|(label, _)| label.last_used.unwrap_or(label.created_at));
+    let seed = match (account, app) {
+        (Some(account), Some((_, Channel::Authenticator { seed, .. }))) => {
+            Some(decrypt_seed(edge, &account.id, seed)?)
+        }
+        _ => None,
+    };
+    let decoy = Seed::random(edge.entropy());
+    let latest = now.minus((LOOKBACK_STEPS + 1) * domain::auth::totp::STEP_MS);
+    let key = seed.as_ref().unwrap_or(&decoy);
+    let step = totp::matched_step(key, Parameters::default(), &typed, latest, EXPIRED_STEPS);
+    Ok(step.map_err(Refusal::internal)?.filter(|_| seed.is_some()))
 }
 
 /// Verifies a typed code against an OTP channel that is being set up.

@@ -17,6 +17,7 @@ use credential::pki::card::Anchors;
 use domain::access::policy::SupportText;
 use domain::apply::outcome;
 use domain::apply::request::Key;
+use domain::audit::help_desk::{Observation, Reference};
 use domain::directory::account::Email;
 use domain::topology::cluster;
 use domain::{Actor, Answer, Command, Digest, Envelope, LogId, Outcome, State, UnixMs};
@@ -29,6 +30,7 @@ use crate::config::authenticator::AuthenticatorIssuer;
 use crate::config::reloadable::Reloadable;
 use crate::convert::status::{self, Refusal};
 use crate::edge::account_index::AccountIndex;
+use crate::edge::monitor::login_report::LoginReporter;
 use crate::edge::monitor::logouts::LogoutStats;
 use crate::edge::monitor::progress::ProgressTracker;
 use crate::edge::monitor::revocation_fetches::RevocationFetches;
@@ -269,12 +271,34 @@ impl Edge {
 
     /// Queues a mail with a one-time code. `entry` is the log entry that stored the code, and
     /// `state` must already include it.
-    pub fn mail(&self, to: &Email, mut letter: Letter, state: &State, entry: LogId) {
+    pub fn mail(&self, to: &Email, letter: Letter, state: &State, entry: LogId) {
+        self.mail_and_report(to, letter, (state, entry), None);
+    }
+
+    /// As `mail`, and has the reporter record the mail's fate.
+    pub(crate) fn mail_and_report(
+        &self,
+        to: &Email,
+        mut letter: Letter,
+        (state, entry): (&State, LogId),
+        reporter: Option<LoginReporter>,
+    ) {
         if let Some(expiry) = letter.expiry_mut() {
             *expiry = state.expiry_in_session(*expiry);
         }
         let context = MailContext::for_entry(state, entry);
-        self.parts().outbox.post(&to.address, letter, context);
+        let stopped = self.stopped();
+        let report = move |fate| async move {
+            let Some(reporter) = reporter else { return };
+            tokio::select! {
+                biased;
+                () = stopped => {}
+                () = reporter.report(Observation::Mail(fate)) => {}
+            }
+        };
+        self.parts()
+            .outbox
+            .post_then(&to.address, letter, context, report);
     }
 
     /// The support contact that error messages refer people to (R11).
@@ -302,8 +326,14 @@ impl Edge {
     /// Converts a refusal to a gRPC status, with the cluster's support contact and time zone.
     #[must_use]
     pub fn status(&self, refusal: Refusal) -> Status {
+        self.status_with(refusal, None)
+    }
+
+    /// As `status`, with the reference of the refusal's audit record, if it has one.
+    pub(crate) fn status_with(&self, refusal: Refusal, recorded: Option<Reference>) -> Status {
         let state = self.node().main().state();
-        status::from_refusal_in_zone(refusal, &self.support(), &state.calendar().zone)
+        let when = (self.now(&state), &state.calendar().zone);
+        status::from_refusal_at(refusal, &self.support(), when, recorded)
     }
 
     /// Runs the first checks on a logged-in person's write: validates the request id, then calls
@@ -367,6 +397,13 @@ impl Edge {
             | line::Error::Storage(_)
             | line::Error::TooLarge { .. } => self.router().line_error(line, error),
         })?;
+        if let Some(reference) = Reference::for_refusal(
+            (&call.caller.actor(), request),
+            &outcome.result,
+            outcome.clock,
+        ) {
+            call.reference.get_or_init(|| reference);
+        }
         into_applied(outcome)
     }
 

@@ -94,6 +94,7 @@ fn row(kind: Kind, actor: &str, detail: String) -> Row {
         approved: None,
         facts: None,
         address: None,
+        attempt: None,
     }
 }
 

@@ -71,6 +71,8 @@ pub struct CallHead {
     pub proxied_address: Option<IpAddr>,
     /// The person's address, set by `client_address`.
     pub(crate) address: OnceLock<IpAddr>,
+    /// The reference of the call's first refusal that has an audit record.
+    pub(crate) reference: Arc<OnceLock<domain::audit::help_desk::Reference>>,
     /// Whether the leader confirmed the call's first `view_main` read. If not, the `gate`
     /// middleware marks the response as unconfirmed.
     pub(crate) read_consistency: Arc<OnceLock<ReadConsistency>>,
@@ -102,6 +104,7 @@ impl CallHead {
                 .get::<ProxiedAddress>()
                 .map(|ProxiedAddress(address)| *address),
             address: OnceLock::new(),
+            reference: Arc::default(),
             read_consistency,
         })
     }

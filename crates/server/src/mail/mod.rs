@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use credential::otp::code::{Code, Half};
 use domain::access::policy::SupportText;
+use domain::audit::help_desk::Cause;
 use domain::auth::initiation::RequiredProof;
 use domain::auth::institution::Institution;
 use domain::directory::account::SetUp;
@@ -399,6 +400,17 @@ impl Outbox {
     /// Mails a code in the background, and retries transient failures. The recipient's address is
     /// never logged.
     pub fn post(&self, to: &str, letter: Letter, context: MailContext) {
+        self.post_then(to, letter, context, |_| async {});
+    }
+
+    /// As `post`, and then passes the mail's fate to `report`.
+    pub(crate) fn post_then<F: Future<Output = ()> + Send + 'static>(
+        &self,
+        to: &str,
+        letter: Letter,
+        context: MailContext,
+        report: impl FnOnce(Cause) -> F + Send + 'static,
+    ) {
         let pending = match letter {
             Letter::LoginCode(..) => &self.pending_logins,
             Letter::ConfirmationCode(..) => &self.pending_confirmations,
@@ -411,15 +423,23 @@ impl Outbox {
             self.stats
                 .record_failure(&letter.message_id(&context), &error);
             self.abandon(&letter, &context, &error);
+            tokio::spawn(report(Cause::MailFailed));
             return;
         };
         let (outbox, to) = (self.clone(), to.to_owned());
         tokio::spawn(async move {
             tokio::time::sleep(AFTER_RESPONSE).await;
+            let mut fate = Cause::MailAccepted;
             if let Err(error) = outbox.send_with_retries(&to, &letter, &context).await {
                 outbox.abandon(&letter, &context, &error);
+                fate = if error.is_refusal() {
+                    Cause::MailRefused
+                } else {
+                    Cause::MailFailed
+                };
             }
             drop(permit);
+            report(fate).await;
         });
     }
 

@@ -46,7 +46,9 @@ impl Notice {
     pub(super) fn subject(&self, language: Language) -> &'static str {
         let t = NoticeTexts::get(language);
         match &self.notice.kind {
-            Kind::SuspiciousAttempts | Kind::Locked => t.subject_failed_logins,
+            Kind::SuspiciousAttempts | Kind::Locked | Kind::PasswordConfirmed(_) => {
+                t.subject_failed_logins
+            }
             Kind::NotCarriedForward {
                 restriction: Some(Restriction::Held),
                 ..
@@ -162,6 +164,7 @@ fn describe(t: &NoticeTexts, kind: &Kind, zone: &Zone) -> String {
         Kind::RequestsWaiting => t.requests_waiting,
         Kind::SuspiciousAttempts => t.suspicious_attempts,
         Kind::Locked => t.locked,
+        Kind::PasswordConfirmed(reader) => return t.password_confirmed(&reader.to_string()),
         Kind::NotCarriedForward {
             session,
             changes,

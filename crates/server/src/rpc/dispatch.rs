@@ -116,11 +116,12 @@ fn erase<M: Wire, R: 'static, Out: 'static>(run: Typed<M, R>, encode: fn(R) -> O
     Arc::new(move |edge, mut request| {
         let body = M::from_wire(std::mem::take(request.get_mut()))?;
         let (head, _) = split(edge, request)?;
+        let reference = Arc::clone(&head.reference);
         let running = run(edge, RpcCall { head, body });
         Ok(Box::pin(async move {
             match running.await {
                 Ok(response) => Ok(encode(response)),
-                Err(refusal) => Err(edge.status(refusal)),
+                Err(refusal) => Err(edge.status_with(refusal, reference.get().copied())),
             }
         }))
     })

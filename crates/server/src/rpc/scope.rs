@@ -1,5 +1,6 @@
 //! The accounts that a caller may administer.
 
+use domain::audit::help_desk;
 use domain::directory::account::{Account, Class};
 use domain::{AccountId, ParticipantId, Rejection, State, UnixMs};
 
@@ -29,9 +30,9 @@ impl AdminScope {
             Caller::Operator(_) | Caller::Script(_) => Ok(Self::All),
             Caller::FrontEnd(..) => {
                 let token = call.live_token(state, now)?;
-                match token.class {
-                    Class::DelegatedAdmin => Ok(Self::UsersOf(token.participant.clone())),
-                    Class::User => Err(Refusal::rejected(Rejection::NotAllowed, now)),
+                match help_desk::administers(state, token) {
+                    true => Ok(Self::UsersOf(token.participant.clone())),
+                    false => Err(Refusal::rejected(Rejection::NotAllowed, now)),
                 }
             }
             Caller::BackEnd(_) | Caller::Node(_) => {

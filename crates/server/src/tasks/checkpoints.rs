@@ -342,6 +342,7 @@ mod tests {
             method: None,
             repeat: None,
             removed: None,
+            attempt: None,
             detail: None,
             approval: None,
             approved: None,

@@ -47,7 +47,7 @@ fn refusal(status: &Status) -> String {
     let details = status.get_error_details();
     let info = details.error_info().unwrap();
     let mut metadata: BTreeMap<_, _> = info.metadata.iter().collect();
-    assert_eq!(metadata.remove(&"reference".to_owned()).unwrap().len(), 36);
+    assert_eq!(metadata.remove(&"reference".to_owned()).unwrap().len(), 14);
     // Include all other details. The count shows that there are no further ones.
     let others = (
         details.localized_message(),

@@ -5,6 +5,7 @@ mod console;
 mod drills;
 mod dropped;
 mod forward_auth;
+pub(crate) mod help_desk;
 mod languages;
 mod lists;
 mod new_user;

@@ -270,6 +270,15 @@ async fn failed_card_tls_authentication_returns_an_error_page_and_no_login_proof
         .unwrap();
     assert!(!it.logs_in(&login, &proof).await);
     refuses(it.holder(&card), &path, "revoked").await;
+    tests::cluster::until("the card's record", async || {
+        let events = it.cluster.audit(it.cluster.operators(1), "main").await;
+        events.into_iter().find(|one| {
+            one.kind == "CardRejected"
+                && one.account == "KAY01"
+                && one.detail_json.contains("CardRevoked")
+        })
+    })
+    .await;
 
     advance(&it.cluster, at(18, 30)).await;
     refuses(it.holder(&card), &path, "has expired").await;

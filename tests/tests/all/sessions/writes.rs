@@ -174,6 +174,12 @@ async fn call_in_session_2(cluster: &Cluster, path: &str, leftovers: &mut Branch
             let code = cluster.mailed(&LEE, "login-code").await;
             leftovers.logins.push((begun.login_id, code));
         }
+        "audit.v1.AuditService/ExplainLogin" => {
+            let admin = cluster.with_card(&CHEUNG).await;
+            crate::portal::help_desk::explain(cluster, &admin, CHAN.id)
+                .await
+                .unwrap();
+        }
         "auth.v1.AuthService/VerifyFactor" => {
             leftovers.tokens.push(cluster.with_card(&CHAN).await);
             leftovers.tokens.push(cluster.with_card(&MAK).await);

@@ -45,8 +45,9 @@ fn every_text_of_the_catalogue_is_used() {
     let members: BTreeSet<&str> = members
         .filter_map(|rest| rest.split(|c| !is_name(c)).next())
         .collect();
-    let variants =
-        read("crates/domain/src/audit/kind.rs") + &read("crates/domain/src/apply/outcome.rs");
+    let variants = read("crates/domain/src/audit/kind.rs")
+        + &read("crates/domain/src/apply/outcome.rs")
+        + &read("crates/domain/src/audit/help_desk/cause.rs");
     let variants: BTreeSet<&str> = variants.split(|c| !is_name(c)).collect();
     let catalogue = read("crates/texts/catalogues/en.ftl");
     let ids: Vec<_> = catalogue
@@ -57,7 +58,9 @@ fn every_text_of_the_catalogue_is_used() {
     let unused: Vec<_> = ids
         .into_iter()
         .filter(|(group, name)| match *group {
-            "did" | "do" | "cause" => !variants.contains(name.split('-').next().unwrap()),
+            "did" | "do" | "cause" | "why" | "fix" => {
+                !variants.contains(name.split('-').next().unwrap())
+            }
             _ => !members.contains(name.replace('-', "_").as_str()),
         })
         .collect();

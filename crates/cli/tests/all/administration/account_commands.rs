@@ -79,6 +79,25 @@ fn assert_readiness_json(cluster: &Cluster) {
     assert_eq!(printed["accounts"][0], person);
 }
 
+fn assert_explains_logins(cluster: &Cluster) {
+    let explain = ["account", "explain", "c00001u4"];
+    cluster.expect(
+        &explain,
+        0,
+        &["has no e-mail address", "who: The firm's administrators"],
+    );
+    let printed = json(cluster, &explain);
+    assert_eq!(
+        printed["obstacles"].as_array().unwrap().last().unwrap()["cause"],
+        "NoEmail"
+    );
+    cluster.expect(
+        &["account", "explain", "1234", "5678", "9012"],
+        PRE_CHECK,
+        &["no record"],
+    );
+}
+
 /// Checks that alice's two removals of access each need exactly one review by another operator.
 fn assert_removals_need_review(cluster: &Cluster) {
     let waiting = |more: &[&str]| {
@@ -212,6 +231,7 @@ fn operator_commands_manage_the_whole_account_lifecycle_s26_s34_r10() {
     assert!(listed(&cluster, &["--status", "locked"]).is_empty());
     assert!(listed(&cluster, &["--status", "deleted"]).is_empty());
     assert_readiness_json(&cluster);
+    assert_explains_logins(&cluster);
 
     // Removing access takes effect immediately. A repeated revocation reports `ALREADY`.
     let end = ["account", "end-tokens", DA, "--reason", "a forgotten desk"];

@@ -8,6 +8,7 @@ use super::{PasskeyLogin, Subject};
 use crate::apply::descriptor::{Descriptor, Removes::Nothing, declare};
 use crate::apply::rules::{V1, V2, V5, V6, for_card, for_code, needed_if};
 use crate::audit::Kind;
+use crate::audit::help_desk::{LookUp, Report};
 use crate::auth::authenticator::passkey::Assertion;
 use crate::auth::card::CardRejection;
 use crate::auth::factor::{CardProof, CodeProof, Method, Sealed, Verdict};
@@ -77,6 +78,10 @@ pub enum Command {
     },
     /// Logs in with a passkey alone. It needs rules version 5.
     Passkey(Box<PasskeyLogin>),
+    /// Records a mail's fate or a rejected card. It needs rules version 6.
+    Report(Report),
+    /// Counts and records a help desk's look-up. It needs rules version 6.
+    LookUp(LookUp),
 }
 
 /// The result of the server's check of the second factor.
@@ -84,6 +89,11 @@ pub enum Command {
 pub enum Proof {
     /// A one-time password.
     Code(CodeProof),
+    /// An app's code that is too old. It counts as a wrong code, and needs rules version 6.
+    ExpiredCode {
+        /// The TOTP step that it matched.
+        step: u64,
+    },
     /// A card that signed this login's nonce; `None` if its chain or signature was invalid.
     Card(Option<CardProof>),
     /// A card that the server rejected, with the reason for the audit trail. It needs rules version
@@ -111,6 +121,7 @@ impl Command {
                     Proof::Card(card) => for_card(card.as_ref()),
                     Proof::RejectedCard(_) => V2,
                     Proof::Passkey(_) => V5,
+                    Proof::ExpiredCode { .. } => V6,
                     Proof::Code(code) => for_code(code),
                     Proof::None => V1,
                 };
@@ -125,6 +136,9 @@ impl Command {
                 let rules = if login.browser.is_some() { V6 } else { V5 };
                 declare("LogInWithPasskey", Kind::LoginVerified, rules, Nothing).plain()
             }
+Self::Report(report) => declare("ReportLogin", report.kind(), V6, Nothing).plain(),
+            Self::LookUp(_) => declare("ExplainLogin", Kind::LoginLookedUp, V6, Nothing).plain(),
+            
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Limits how many codes are mailed to one account in an hour.
+//! Limits how many codes are mailed to one account in an hour, and counts its look-ups.
 
 use serde::{Deserialize, Serialize};
 
@@ -25,6 +25,9 @@ pub struct MailCounter {
     /// counted here instead of in `count`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub step_ups: Option<u32>,
+    /// The number of the account's own help-desk look-ups in the current window.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub look_ups: Option<u32>,
     /// When the window ends.
     pub ends_at: UnixMs,
 }
@@ -75,6 +78,13 @@ pub(crate) fn refund_step_up(state: &mut State, account: &AccountId) {
     });
 }
 
+/// Counts a look-up. `help_desk::Reader::admit` enforces the limit.
+pub(crate) fn count_look_up(state: &mut State, reader: &AccountId, now: UnixMs) {
+    count_mail(state, reader, now, u32::MAX, |it| {
+        it.look_ups.get_or_insert(0)
+    });
+}
+
 fn count_mail(
     state: &mut State,
     account: &AccountId,
@@ -87,6 +97,7 @@ fn count_mail(
         account: account.clone(),
         count: 0,
         step_ups: None,
+        look_ups: None,
         ends_at: now.plus(HOUR_MS),
     });
     let count = counter(&mut mailed);

@@ -12,7 +12,7 @@ mod verify;
 
 pub use command::{Command, Proof};
 pub use mail_limit::{MAILS_PER_HOUR_MAX, MailCounter, STEP_UP_MAILS_PER_HOUR_MAX};
-pub(crate) use mail_limit::{may_mail, may_mail_step_up, refund_step_up};
+pub(crate) use mail_limit::{count_look_up, may_mail, may_mail_step_up, refund_step_up};
 pub use passwordless::PasskeyLogin;
 pub(crate) use passwordless::check_challenge;
 use rehash::rehash;
@@ -23,6 +23,7 @@ use crate::access::registration::CallerId;
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{self, Context, Effect};
+use crate::audit::help_desk::diagnose;
 use crate::audit::{Event, Kind};
 use crate::auth::attempts::{Attempts, FORGOTTEN_AFTER_MS};
 use crate::auth::factor::{Channel, ChannelKind, Method, Sealed, Verdict};
@@ -199,6 +200,8 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
             (token, browser.as_deref()),
         ),
         Command::Passkey(login) => passwordless::log_in(state, context, login),
+        Command::Report(report) => report.apply(state, context),
+        Command::LookUp(look_up) => look_up.apply(state, context),
         Command::Unheard { counts } => record_unchecked_attempts(context, counts),
         Command::Rehash {
             account,
@@ -339,6 +342,10 @@ fn begin(
         ends_at: login.ends_at,
         send_code,
     };
+    let mut event = event
+        .in_login(&login.nonce)
+        .cause(diagnose::first_step(state, &login));
+    event.attempt.mail = diagnose::mail(state, &login, send_code, context.now);
     let right = login.password_right.is_some();
     state.short_lived.logins.set(login);
     if right {
@@ -495,6 +502,8 @@ fn resend(state: &mut State, context: &Context<'_>, id: &LoginId, code: Option<&
         ends_at: login.ends_at,
         send_code,
     };
+    let mut event = event.in_login(&login.nonce);
+    event.attempt.mail = diagnose::mail(state, &login, send_code, context.now);
     state.short_lived.logins.set(login);
     Effect::done(answer, event)
 }

@@ -8,6 +8,7 @@ use super::verify::{self, Authenticated};
 use super::{Subject, check_option, event_about, front_end, may_authenticate};
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
+use crate::audit::help_desk::{Cause, diagnose};
 use crate::audit::{Event, Kind};
 use crate::auth::authenticator::passkey::{Assertion, UsedChallenge};
 use crate::auth::authenticator::{allow_list, with_facts};
@@ -48,7 +49,9 @@ pub(super) fn log_in(state: &mut State, context: &Context<'_>, login: &PasskeyLo
         || Event::new(Kind::LoginVerified),
         |owner| event_about(state, Kind::LoginVerified, &owner),
     );
-    let event = event.at(option.portal(), option.method());
+    let event = event
+        .at(option.portal(), option.method())
+        .in_login(&login.challenge.nonce);
     let admitted = front_end(context).and_then(|front_end| {
         check_option(state, context, front_end, option)?;
         if state.policy.passkeys.is_some() && option.method() != Method::Otp {
@@ -66,19 +69,31 @@ pub(super) fn log_in(state: &mut State, context: &Context<'_>, login: &PasskeyLo
     let found = login.proof.as_ref();
     let Some((account, assertion)) = found.and_then(|(id, one)| Some((state.account(id)?, *one)))
     else {
-        return failed(event, "unknown passkey, or invalid signature");
+        return failed(
+            event.cause(Cause::PasskeyUnknown),
+            "unknown passkey, or invalid signature",
+        );
     };
     let mut account = account.clone();
     state.short_lived.challenges.set(login.challenge);
     let event = with_facts(event, assertion.authenticator, ChannelKind::Passkey);
     let is_allowed = may_authenticate(state, &account);
+    let cause = diagnose::status(state, &account)
+        .or_else(|| diagnose::missing_credential(&account, Method::Otp))
+        .or_else(|| diagnose::passkey(state, &account, Some(assertion)));
     // A reset of the password suspends 2FA logins until the person has set a new one.
     let otp = account.otp.as_mut();
     let Some(otp) = otp.filter(|otp| is_allowed && otp.reset.is_none()) else {
-        return failed(event, "passkey accepted; the account may not log in");
+        return failed(
+            event.cause(cause),
+            "passkey accepted; the account may not log in",
+        );
     };
     let Some(passkey) = otp.check_passkey(assertion) else {
-        return failed(event, "passkey removed, or its counter did not advance");
+        return failed(
+            event.cause(cause),
+            "passkey removed, or its counter did not advance",
+        );
     };
     if allow_list::refuses(&state.policy, passkey) {
         let refusal = Answer::Refused(Box::new(Rejection::PasskeyNotAllowed));

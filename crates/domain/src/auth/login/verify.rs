@@ -8,6 +8,7 @@ use crate::apply::outcome::{Answer, BusinessFunctions, IssuedToken, Rejection};
 use crate::apply::planted::{self, Fault};
 use crate::apply::rules;
 use crate::apply::{Context, Effect};
+use crate::audit::help_desk::diagnose;
 use crate::audit::{Event, Kind};
 use crate::auth::authenticator::AuthenticatorId;
 use crate::auth::authenticator::{self, allow_list, passkey};
@@ -54,6 +55,7 @@ pub(super) fn verify(
     };
     let (portal, method) = (login.option.portal(), login.option.method());
     let event = event_about(state, Kind::LoginVerified, &login.subject).at(portal, method);
+    let event = event.in_login(&login.nonce);
     let is_code = method == Method::Otp && !matches!(proof, Proof::Passkey(_));
     let session = match admit(state, context, (method, is_code), token) {
         Ok(session) => session,
@@ -74,6 +76,7 @@ pub(super) fn verify(
         right.filter(|(account, _)| may_authenticate(state, account))
     else {
         let event = with_card_reason(state, event, &login, proof);
+        let event = event.cause(diagnose::second_step(state, &login, proof, context.now));
         // A passkey's signature cannot be guessed, so a failure does not count towards the lock.
         let is_excused = matches!(proof, Proof::Passkey(_))
             || matches!(proof, Proof::Code(code) if used_steps::is_under_floor(state, *code));
@@ -108,9 +111,11 @@ pub(super) fn verify(
             (Factor::Passkey, authenticator::with_facts(event, id, kind))
         }
         Proof::Card(_) => (Factor::Card, event),
-        Proof::Code(_) | Proof::Passkey(None) | Proof::RejectedCard(_) | Proof::None => {
-            (Factor::Code, event)
-        }
+        Proof::Code(_)
+        | Proof::ExpiredCode { .. }
+        | Proof::Passkey(None)
+        | Proof::RejectedCard(_)
+        | Proof::None => (Factor::Code, event),
     };
     let person = Authenticated {
         account,
@@ -201,6 +206,7 @@ pub(super) fn finish(
     state.put_account(account.clone());
     match refusal {
         Some(refusal) => {
+            let event = with_cause(state, event, &person, &refusal);
             let event = event.detail(format!("refused: {}", refusal.code()));
             Effect::failed(Answer::Refused(Box::new(refusal)), event)
         }
@@ -216,6 +222,32 @@ pub(super) fn finish(
     }
 }
 
+/// Adds the cause of an authenticated person's refusal, and the application whose rule it was.
+fn with_cause(
+    state: &State,
+    mut event: Event,
+    person: &Authenticated<'_>,
+    why: &Rejection,
+) -> Event {
+    let is_rule = matches!(
+        why,
+        Rejection::ApplicationDenied | Rejection::PhishingResistantRequired
+    );
+    if is_rule
+        && let Some(settings) = crate::sso::access::settings_for_option(state, person.option)
+        && let Some(cause) = diagnose::application(state, settings, &person.account, person.factor)
+    {
+        event.attempt.application = Some(settings.id.clone());
+        return event.cause(cause);
+    }
+    event.cause(diagnose::account_refusal(
+        state,
+        &person.account,
+        why,
+        state.header.clock,
+    ))
+}
+
 /// Adds the reason why a card login failed to the audit event. The reason for rejecting a card does
 /// not depend on the password, so a reader of the audit trail cannot test passwords without the
 /// card.
@@ -226,7 +258,8 @@ fn with_card_reason(state: &State, event: Event, login: &Login, proof: &Proof) -
         (Proof::Card(card_proof), Some(account)) => {
             card::check_holder(state, account, card_proof.as_ref()).err()
         }
-        (Proof::Card(_), None) | (Proof::Code(_) | Proof::Passkey(_) | Proof::None, _) => {
+        (Proof::Card(_), None)
+        | (Proof::Code(_) | Proof::ExpiredCode { .. } | Proof::Passkey(_) | Proof::None, _) => {
             return event;
         }
     };
@@ -283,7 +316,11 @@ fn use_factor(
 fn overdue(state: &State, proof: &Proof, now: UnixMs) -> Option<Rejection> {
     match proof {
         Proof::Card(card_proof) => revocation::overdue(state, card_proof.as_ref(), now),
-        Proof::Code(_) | Proof::Passkey(_) | Proof::RejectedCard(_) | Proof::None => None,
+        Proof::Code(_)
+        | Proof::ExpiredCode { .. }
+        | Proof::Passkey(_)
+        | Proof::RejectedCard(_)
+        | Proof::None => None,
     }
 }
 

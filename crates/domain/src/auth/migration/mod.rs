@@ -361,6 +361,14 @@ pub fn admit(state: &State, method: Method, now: UnixMs) -> Result<(), Rejection
     }
 }
 
+/// Whether the session is open to all, or the account's participant is enrolled for it.
+pub(crate) fn is_admitted(state: &State, account: &Account, session: &Session) -> bool {
+    let terms = state.terms(&account.participant);
+    !session.enrolled_only
+        || terms.is_some_and(|terms| terms.enrolled.contains(&session.id))
+        || crate::schedule::session::shadow::is_enrolled(state, &session.id, account)
+}
+
 /// Returns why the account cannot use this method in this session, if it cannot. Reveal the result
 /// only after authentication.
 pub(crate) fn refusal(
@@ -373,10 +381,8 @@ pub(crate) fn refusal(
     let terms = state.terms(&account.participant);
     let of_firm = || terms.and_then(|terms| terms.methods.get(method).off(method, now));
     let off = account.methods.get(method).off(method, now);
-    let enrolled = terms.is_some_and(|terms| terms.enrolled.contains(&session.id))
-        || crate::schedule::session::shadow::is_enrolled(state, &session.id, account);
     off.or_else(of_firm).or_else(|| {
-        (session.enrolled_only && !enrolled).then(|| Rejection::NotEnrolled {
+        (!is_admitted(state, account, session)).then(|| Rejection::NotEnrolled {
             text: session.not_enrolled_text.clone(),
             text_zh_hant: session.not_enrolled_text_zh_hant.clone(),
         })

@@ -7,6 +7,7 @@ use super::{Account, By, Class, Command, Status, import, leaving, review, roles,
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect, rules};
+use crate::audit::help_desk;
 use crate::audit::{Event, Kind, RepeatReason};
 use crate::auth::authenticator::{self, AuthenticatorId, passkey};
 use crate::auth::change;
@@ -192,7 +193,7 @@ fn authorise_target(
         }
         (Actor::FrontEnd(_), Some(token)) => {
             let token = token::presented(state, context, token)?;
-            if token.class != Class::DelegatedAdmin {
+            if !help_desk::administers(state, token) {
                 return Err(Rejection::NotAllowed);
             }
             let account = state

@@ -16,6 +16,7 @@ use super::{By, Class};
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{self, Answer, Rejection};
 use crate::apply::{Context, Effect};
+use crate::audit::help_desk;
 use crate::audit::{Event, Kind};
 use crate::auth::token::{self, TokenId};
 use crate::primitives::id::{AccountId, ParticipantId};
@@ -211,12 +212,12 @@ fn reviewer(
         (Actor::Operator(operator), None) => Ok((By::Operator(operator.clone()), None)),
         (Actor::FrontEnd(_), Some(token)) => {
             let token = token::presented(state, context, token)?;
-            match token.class {
-                Class::DelegatedAdmin => {
+            match help_desk::administers(state, token) {
+                true => {
                     let by = By::Account(token.account.clone());
                     Ok((by, Some(token.participant.clone())))
                 }
-                Class::User => Err(Rejection::NotAllowed),
+                false => Err(Rejection::NotAllowed),
             }
         }
         (

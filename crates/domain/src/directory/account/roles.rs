@@ -1,8 +1,9 @@
 //! Validates the grant of a role, and removes a role.
 
-use super::{Account, By, Imported};
+use super::{Account, By, Class, Imported};
 use crate::apply::Effect;
 use crate::apply::outcome::{Answer, Rejection};
+use crate::audit::help_desk;
 use crate::audit::{Event, Facts, Kind, RepeatReason};
 use crate::directory::change_request;
 use crate::primitives::time::UnixMs;
@@ -18,6 +19,10 @@ const LISTED_MAX: usize = 16;
 pub fn grant_problem(state: &State, account: &Account, role: &Role) -> Option<String> {
     let id = &role.application;
     let cause = match state.sso.application(id).map(|known| &known.settings) {
+        None if help_desk::is_role(state, role) => match account.class {
+            Class::DelegatedAdmin => return None,
+            Class::User => "it is only for administrators' accounts".to_owned(),
+        },
         None => format!("the application {id} is not registered"),
         Some(settings) if settings.portal.class() != account.class => {
             format!("{id} is for another class of account")

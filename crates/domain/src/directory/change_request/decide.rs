@@ -9,6 +9,7 @@ use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect, rules};
 use crate::audit::Event;
+use crate::audit::help_desk;
 use crate::auth::token::{self, TokenId};
 use crate::auth::{change, login};
 use crate::directory::account::{By, Class, leaving};
@@ -157,7 +158,7 @@ fn person(
         (Actor::FrontEnd(_), Some(token)) => {
             state.open_session(context.now)?;
             let token = token::presented(state, context, token)?;
-            if token.class != Class::DelegatedAdmin {
+            if !help_desk::administers(state, token) {
                 return Err(Rejection::NotAllowed);
             }
             Ok(Person {
@@ -361,6 +362,7 @@ fn maker_still_authorised(state: &State, request: &ChangeRequest) -> bool {
                 && !leaving::has_left(state, account)
                 && participant::allows_login(state, account)
                 && account.class == Class::DelegatedAdmin
+                && help_desk::role_of(state, account).is_none()
                 && account.participant == request.participant
         }),
         By::Operator(id) => state

@@ -17,7 +17,7 @@ use crate::apply::{Context, Effect};
 use crate::audit::{self, Event};
 use crate::auth::factor::{ChannelKind, Method};
 use crate::auth::token::TokenId;
-use crate::directory::account::Account;
+use crate::directory::account::{Account, By};
 use crate::line::LogId;
 use crate::primitives::digest::SetHash;
 use crate::primitives::id::{AccountId, SessionId};
@@ -99,6 +99,8 @@ pub enum Kind {
     SuspiciousAttempts,
     /// Repeated failures locked a password or a channel.
     Locked,
+    /// This person's look-up showed that a login had the right password. Needs rules version 6.
+    PasswordConfirmed(By),
     /// Changes made in a session at the secondary were discarded at rollover.
     NotCarriedForward {
         /// The session.
@@ -162,6 +164,7 @@ impl Kind {
             Self::RequestsWaiting => "requests-waiting",
             Self::SuspiciousAttempts => "suspicious-attempts",
             Self::Locked => "locked",
+            Self::PasswordConfirmed(_) => "password-confirmed",
             Self::NotCarriedForward { .. } => "not-carried-forward",
             Self::Reminder => "reminder",
             Self::Welcome => "welcome",
@@ -184,7 +187,7 @@ impl Kind {
     fn count_max(&self) -> u32 {
         let is_once = matches!(
             self,
-            Self::SuspiciousAttempts | Self::Locked | Self::Reminder
+            Self::SuspiciousAttempts | Self::Locked | Self::PasswordConfirmed(_) | Self::Reminder
         );
         if is_once { 1 } else { PER_HOUR_MAX }
     }

@@ -9,6 +9,7 @@ use super::{Kind, NOTICES_MAX};
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
 use crate::audit::Event;
+use crate::audit::help_desk;
 use crate::auth::token::{self, Token, TokenId};
 use crate::directory::account::{Account, Class, Stage};
 use crate::directory::participant;
@@ -58,9 +59,9 @@ fn authorise(
     }
     state.open_session(context.now)?;
     let token = token::presented(state, context, token)?;
-    match token.class {
-        Class::DelegatedAdmin => Ok(Some(token.clone())),
-        Class::User => Err(Rejection::NotAllowed),
+    match help_desk::administers(state, token) {
+        true => Ok(Some(token.clone())),
+        false => Err(Rejection::NotAllowed),
     }
 }
 

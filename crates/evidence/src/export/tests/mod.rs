@@ -52,6 +52,7 @@ fn rows(from: Head, count: u64) -> Vec<Row> {
                 method: None,
                 repeat: None,
                 removed: None,
+                attempt: None,
                 detail: None,
                 approval: None,
                 approved: None,

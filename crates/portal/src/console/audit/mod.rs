@@ -1,6 +1,7 @@
 //! The firm's audit events, newest first, as a page and as a CSV download.
 
 pub(super) mod dropped;
+pub(super) mod help_desk;
 mod sentence;
 pub(super) mod sessions;
 mod topic;

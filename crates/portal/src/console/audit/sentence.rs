@@ -62,6 +62,9 @@ impl Description {
         if !event.application.is_empty() {
             notes.push(texts.application(&event.application));
         }
+        if !event.reference.is_empty() {
+            notes.push(texts.reference(&event.reference));
+        }
         if !event.role.is_empty() {
             notes.push(texts.role(&event.role));
         }

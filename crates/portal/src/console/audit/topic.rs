@@ -16,6 +16,8 @@ impl Topic {
                 "LoginBegun",
                 "LoginVerified",
                 "CodeResent",
+                "CardRejected",
+                "LoginLookedUp",
                 "ConnectivityCompleted",
                 "LoggedOut",
                 "LoginContinued",
@@ -81,7 +83,7 @@ impl Topic {
                 "ActApproved",
                 "MigrationProposed",
             ],
-            Self::Mail => &["RemindersSent", "NoticeSent", "NoticeGivenUp"],
+            Self::Mail => &["CodeMailed", "RemindersSent", "NoticeSent", "NoticeGivenUp"],
         }
     }
 }

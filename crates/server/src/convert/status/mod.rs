@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use consensus::replication::line;
 use domain::access::policy::SupportText;
+use domain::audit::help_desk::{Cause, Reference};
 use domain::primitives::id::{CentreName, NodeId, SessionId};
 use domain::schedule::calendar::Zone;
 use domain::{Rejection, UnixMs};
@@ -321,21 +322,46 @@ impl From<credential::keys::encryption::Error> for Refusal {
 /// Converts a refusal to a gRPC status that names the `support` contact.
 #[must_use]
 pub fn from_refusal(refusal: Refusal, support: &SupportText) -> Status {
-    from_refusal_in_zone(refusal, support, &Zone::default())
+    from_refusal_at(refusal, support, (UnixMs(0), &Zone::default()), None)
 }
 
-/// As [`from_refusal`], but shows the times in the message in the time zone `zone`.
-#[must_use]
-pub fn from_refusal_in_zone(refusal: Refusal, support: &SupportText, zone: &Zone) -> Status {
+/// Creates the reference of a refusal that has no audit record. Unless it holds a cause that the
+/// caller is told anyway, it looks like a recorded one (S23).
+fn unrecorded_reference(reason: &str, code: tonic::Code, now: UnixMs) -> Reference {
     #[cfg(not(feature = "simulation"))]
-    let reference = Uuid::new_v4();
+    let seed = Uuid::new_v4();
     // A random id would make two simulation runs with the same seed differ.
     #[cfg(feature = "simulation")]
-    let reference = Uuid::nil();
-    if let Refusal::Internal(fault) = &refusal {
+    let seed = Uuid::nil();
+    let cause = match reason {
+        "RATE_LIMITED" => Cause::TooManyAttempts,
+        "SESSION_CLOSED" => Cause::SessionClosed,
+        "CENTRE_NOT_SERVING" | "HASHING_QUEUE_FULL" => Cause::Unavailable,
+        _ if code == tonic::Code::Unavailable => Cause::Unavailable,
+        _ => Cause::Other,
+    };
+    Reference::unrecorded(now, cause).unwrap_or_else(|| Reference::new(now, seed.as_bytes()))
+}
+
+/// As [`from_refusal`], but shows the times in the message in the time zone `zone`. `recorded` is
+/// the reference in the refusal's audit record.
+#[must_use]
+pub fn from_refusal_at(
+    refusal: Refusal,
+    support: &SupportText,
+    (now, zone): (UnixMs, &Zone),
+    recorded: Option<Reference>,
+) -> Status {
+    let fault = if let Refusal::Internal(fault) = &refusal {
+        Some(fault.clone())
+    } else {
+        None
+    };
+    let mut spec = spec::from_refusal(refusal);
+    let reference = recorded.unwrap_or_else(|| unrecorded_reference(&spec.reason, spec.code, now));
+    if let Some(fault) = fault {
         tracing::error!(%reference, fault, "internal error in a request");
     }
-    let mut spec = spec::from_refusal(refusal);
     spec.message = zone.localise(&spec.message);
     let mut details = ErrorDetails::new();
     let mut metadata = HashMap::from([

@@ -34,7 +34,7 @@ fn every_grpc_error_carries_a_reason_a_support_contact_and_a_reference_id_r11() 
         assert!(!info.reason.is_empty());
         assert_eq!(info.metadata["support"], "hotline 2211 6688");
         assert_eq!(info.metadata["support_zh_hant"], "熱線 2211 6688");
-        assert!(Uuid::parse_str(&info.metadata["reference"]).is_ok());
+        assert!(Reference::parse(&info.metadata["reference"]).is_some());
     }
 }
 

@@ -1,6 +1,7 @@
 //! This node's view of the cluster: peers' reports, replication lag, and a branch's changes.
 
 pub(crate) mod halt;
+pub(crate) mod login_report;
 pub(crate) mod logouts;
 pub(crate) mod progress;
 pub(crate) mod revocation_fetches;

@@ -22,6 +22,7 @@ mod coverage;
 mod detail;
 mod dropped;
 mod evidence;
+mod explain;
 mod export;
 mod filter;
 mod list;
@@ -37,6 +38,7 @@ const ROWS_PER_READ: u32 = 4_096;
 service! {
     unary: [
         list::list,
+        explain::explain,
         export::checkpoint,
         coverage::list_trails,
         matrix::matrix,
@@ -227,6 +229,9 @@ pub(super) fn event(row: &Row) -> wire::AuditEvent {
         related_kind: detail::related_kind(row).unwrap_or_default().to_owned(),
         method: row.method.map(convert::method).unwrap_or_default().into(),
         refusal: detail::refusal(row).unwrap_or_default().to_owned(),
+        reference: convert::text_or_empty(
+            row.attempt.as_ref().and_then(|it| it.reference.as_ref()),
+        ),
         role: detail::role(row).unwrap_or_default(),
         application: detail::application(row).unwrap_or_default().to_owned(),
         channel: convert::channel(row.authenticator().map(|(_, kind)| kind)).into(),

@@ -127,6 +127,7 @@ fn relayed<T>(call: &CallHead, body: T) -> RpcCall<T> {
         deadline: call.deadline,
         proxied_address: None,
         address: call.address.clone(),
+        reference: Arc::clone(&call.reference),
         read_consistency: Arc::clone(&call.read_consistency),
     };
     RpcCall { head, body }

@@ -16,6 +16,8 @@ use credential::pki::card::Challenge;
 use credential::secret::Token;
 use domain::apply::outcome::IssuedToken;
 use domain::apply::request::Key;
+use domain::apply::rules;
+use domain::audit::help_desk::LoginTag;
 use domain::auth::factor::{CodeProof, Method, Verdict};
 use domain::auth::institution::Offer;
 use domain::auth::login::{Command, Login, Proof, wait_until};
@@ -34,6 +36,7 @@ use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::card::{self, CardEvidence, CardVerdict};
 use crate::edge::factor::{self, ClaimedUser};
+use crate::edge::monitor::login_report::LoginReporter;
 use crate::edge::passkey::{self, PasskeyResponse, Purpose};
 use crate::edge::request::{CallHead, RpcCall};
 use crate::edge::veto::MainLineVeto;
@@ -129,11 +132,24 @@ impl LoginLines {
 
     fn mail_code(&self, edge: &Edge, state: &State, login: &Login, code: Code, entry: LogId) {
         let account = login.subject.account().and_then(|id| state.account(id));
-        if let Some(email) = account.and_then(|account| account.email.as_ref()) {
+        if let Some(account) = account
+            && let Some(email) = &account.email
+        {
             // A code is useless once its login has expired.
             let letter = Letter::LoginCode(code, login.code_ends.min(login.ends_at));
+            let reporter = LoginReporter {
+                node: edge.node().id(),
+                line: self.deciding.clone(),
+                account: account.id.clone(),
+                login: Some(LoginTag::from_nonce(&login.nonce)),
+            };
             // The issuing line decides whether the mail is marked as part of a drill.
-            edge.mail(email, letter, &self.issuing().state(), entry);
+            edge.mail_and_report(
+                email,
+                letter,
+                (&self.issuing().state(), entry),
+                Some(reporter),
+            );
         }
     }
 }
@@ -501,14 +517,16 @@ fn prove(
                 None => Proof::Card(None),
             })
         }
-        (Method::Otp, _, Some(Factor::Code(code))) => {
-            Ok(Proof::Code(code_proof(edge, state, login, code, now)?))
-        }
+        (Method::Otp, _, Some(Factor::Code(code))) => code_proof(edge, state, login, code, now),
         (Method::Otp, _, Some(Factor::Passkey(message))) => {
             let response = PasskeyResponse::read(state, message, now)?;
             let challenge = Purpose::Login(login.id, login.nonce).challenge(&line.reference());
             let account = login.subject.account().and_then(|id| state.account(id));
-            Ok(Proof::Passkey(response.verify(account, &challenge.0)))
+            // From rules version 6, `apply` checks the allow-list, and records it as the cause.
+            Ok(Proof::Passkey(match state.has_rules(rules::V6) {
+                true => response.verify_signature(account, &challenge.0),
+                false => response.verify(account, &challenge.0),
+            }))
         }
         (Method::Smartcard | Method::Otp, ..) => Ok(Proof::None),
     }
@@ -520,12 +538,16 @@ fn code_proof(
     login: &Login,
     typed: &str,
     now: UnixMs,
-) -> Result<CodeProof, Refusal> {
+) -> Result<Proof, Refusal> {
     let account = login.subject.account().and_then(|id| state.account(id));
     let associated = AssociatedData::login_code(&factor::binding_id(account), login.id);
     let mailed = login.code.as_ref().filter(|_| account.is_some());
     let mailed = mailed.map(|encrypted| (encrypted, &associated));
-    factor::own_code_proof(edge, account, mailed, typed, now)
+    let proof = factor::own_code_proof(edge, account, mailed, typed, now)?;
+    // Search for a right code too, so that the timing is the same (S23).
+    let expired = factor::expired_step(edge, account, typed, now)?;
+    let expired = expired.filter(|_| proof == CodeProof::Step(None) && state.has_rules(rules::V6));
+    Ok(expired.map_or(Proof::Code(proof), |step| Proof::ExpiredCode { step }))
 }
 
 fn issued_token(

@@ -5,6 +5,7 @@
 
 use credential::jose::opaque::OpaqueToken;
 use data_encoding::BASE64URL_NOPAD;
+use domain::audit::help_desk::Reference;
 use domain::auth::factor::{Factor, Method};
 use domain::auth::token::Token;
 use domain::directory::account::Class;
@@ -203,7 +204,7 @@ impl<'a> VerifiedRequest<'a> {
         if !provider.serves(known) {
             let detail = "this is a drill or a session with closed business functions, and the \
                           client is not registered with --allow-drills";
-            return Ok(self.refuse(&demands, Cause::Drill, detail));
+            return Ok(self.refuse(&demands, Cause::Drill, detail, None));
         }
         let start_time = body.start_time.as_ref().and_then(convert::read_time);
         let log_in = || self.require_login(&demands, start_time.unwrap_or(now));
@@ -229,14 +230,21 @@ impl<'a> VerifiedRequest<'a> {
             };
         }
         let admitted = known.settings.admit_login(state, login, now);
+        let mut reference = None;
+        if matches!(admitted, Err(Denial::Participant | Denial::NoRole))
+            && !demands.is_silent
+            && state.has_rules(domain::apply::rules::V6)
+        {
+            reference = self.record_denial(login, request.clone()).await;
+        }
         match admitted.and(known.latest.settings.admit_login(state, login, now)) {
             Err(Denial::Participant) => {
                 let detail = "the application is not open to the person's participant";
-                Ok(self.refuse(&demands, Cause::Participant, detail))
+                Ok(self.refuse(&demands, Cause::Participant, detail, reference))
             }
             Err(Denial::NoRole) => {
                 let detail = "the person holds none of the application's roles";
-                Ok(self.refuse(&demands, Cause::NoRole, detail))
+                Ok(self.refuse(&demands, Cause::NoRole, detail, reference))
             }
             Ok(()) if demands.accepts(login.factor()) => {
                 match self.issue_code(login, request).await {
@@ -295,7 +303,7 @@ impl<'a> VerifiedRequest<'a> {
             .ok_or_else(|| ProtocolError::new(code, problem))
     }
 
-    async fn issue_code(&self, login: &Token, request: Request) -> Result<Next, Refusal> {
+    fn new_code(&self, login: &Token, request: Request) -> (OpaqueToken, sso::Command) {
         let entropy = self.provider.edge.entropy();
         let (mut id, mut sid) = (AuthorizationId([0; 16]), Sid([0; 16]));
         entropy.fill(&mut id.0);
@@ -309,6 +317,25 @@ impl<'a> VerifiedRequest<'a> {
             issuer: self.provider.issuer.clone(),
             request,
         }));
+        (code, command)
+    }
+
+    /// Proposes a code that `apply` will refuse, only for the audit record. Nobody gets the code.
+    async fn record_denial(&self, login: &Token, request: Request) -> Option<Reference> {
+        let (code, command) = self.new_code(login, request);
+        let result = self.provider.propose(Command::Sso(command)).await;
+        let Err(Refusal::Rejected {
+            rejection: Rejection::ApplicationDenied,
+            clock,
+        }) = result
+        else {
+            return None;
+        };
+        Some(Reference::new(clock, &code.digest().0))
+    }
+
+    async fn issue_code(&self, login: &Token, request: Request) -> Result<Next, Refusal> {
+        let (code, command) = self.new_code(login, request);
         self.provider.propose(Command::Sso(command)).await?;
         let url = self.response_url(("code", code.reveal().as_str()), None);
         Ok(Next::RedirectUrl(url))
@@ -341,7 +368,13 @@ impl<'a> VerifiedRequest<'a> {
         })
     }
 
-    fn refuse(&self, demands: &LoginDemands, cause: Cause, detail: &str) -> Next {
+    fn refuse(
+        &self,
+        demands: &LoginDemands,
+        cause: Cause,
+        detail: &str,
+        reference: Option<Reference>,
+    ) -> Next {
         let return_url = self.error_url(&ProtocolError::new("access_denied", detail));
         if demands.is_silent {
             return Next::RedirectUrl(return_url);
@@ -351,6 +384,7 @@ impl<'a> VerifiedRequest<'a> {
             label: self.known.settings.label.clone(),
             detail: detail.to_owned(),
             return_url,
+            reference: convert::text_or_empty(reference.as_ref()),
             portal: convert::portal(self.known.settings.portal).into(),
         })
     }

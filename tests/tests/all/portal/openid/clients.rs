@@ -226,6 +226,15 @@ async fn users_login_opens_neither_an_administrators_client_nor_one_that_needs_a
     assert_eq!(trading.error(&p.browser, &[SILENT]).await, "access_denied");
     let page = trading.authorize(&p.browser, &[]).await;
     assert_refusal_page(&page, 403, "You need a role");
+    let cluster = &p.site.cluster;
+    let admin = Box::pin(cluster.with_card(&CHEUNG)).await;
+    let found =
+        crate::portal::help_desk::explain(cluster, &admin, page.between("Reference: <code>", "<"));
+    let result = found.await.unwrap().attempts.remove(0).result.unwrap();
+    assert_eq!(
+        [result.cause, result.application],
+        ["NoRole", "The trading"]
+    );
 }
 
 async fn address_that_an_administrator_has_just_set_is_not_sent(p: &Provider) {

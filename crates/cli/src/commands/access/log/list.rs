@@ -169,6 +169,8 @@ impl People {
                 Some(owner)
             }
             login::Command::Rehash { account, .. } => Some(account.to_string()),
+            login::Command::Report(report) => Some(report.account.to_string()),
+            login::Command::LookUp(look_up) => look_up.account.as_ref().map(ToString::to_string),
             login::Command::Unheard { .. } => None,
         }
     }

@@ -23,6 +23,9 @@ pub enum Account {
         after_help = "Example:\n  tidemark account readiness --participant C00001 --accounts"
     )]
     Readiness(Readiness),
+    /// Explain why a person cannot log in, with the remedy and who can apply it.
+    #[command(after_help = "Example:\n  tidemark account explain 6391-2074-8815")]
+    Explain(Explain),
     /// E-mail a reminder to people who have not set up 2FA, at most once a day each.
     #[command(after_help = "Example:\n  tidemark account remind --dry-run")]
     Remind(Remind),
@@ -80,6 +83,16 @@ pub struct ImportRoles {
     pub connection: Connection,
     #[command(flatten)]
     pub change: Change,
+}
+
+/// Flags of `account explain`.
+#[derive(Debug, Clone, Args)]
+pub struct Explain {
+    /// The reference on the person's error page, or their user id.
+    #[arg(required = true, value_name = "REFERENCE_OR_ID")]
+    pub query: Vec<String>,
+    #[command(flatten)]
+    pub connection: Connection,
 }
 
 /// Flags of `account remind`.

@@ -7,6 +7,7 @@ use crate::render::Output;
 
 pub mod args;
 mod authenticators;
+mod explain;
 mod flow;
 mod import;
 pub(super) mod person;
@@ -30,6 +31,7 @@ pub async fn run(flags: &Account, output: Output) -> Result<(), Failure> {
             already(&flags.change, result, output)
         }
         Account::Readiness(flags) => readiness::run(flags, output).await,
+        Account::Explain(flags) => explain::run(flags, output).await,
         Account::Remind(flags) => remind::run(flags, output).await,
         Account::Reviews(flags) => review::list(flags, output).await,
         Account::Review(flags) => already(&flags.change, review::run(flags, output).await, output),

@@ -87,7 +87,7 @@ pub enum AccountCommand {
     )]
     RegisterCard(RegisterCard),
     /// Request a role for a delegated administrator. Users get roles from their firm's
-    /// administrators, or by `account import-roles`.
+    /// administrators, or by `account import-roles`. Hotline staff need `tidemark/help-desk`.
     #[command(
         after_help = "Example:\n  tidemark account grant-role C00001A1 billing/viewer --reason \
          \"pays the invoices\""

@@ -5,6 +5,7 @@ mod allow_list;
 mod forgotten;
 mod from_backup;
 mod leaving;
+mod help_desk;
 mod passkeys;
 mod phishing;
 mod recovery;

@@ -110,7 +110,9 @@ pub(super) fn check_declared(
 ) -> Result<(), Refusal> {
     let Some(role) = role else { return Ok(()) };
     let application = state.sso().application(&role.application);
-    if application.is_some_and(|known| known.settings.roles.contains(&role.name)) {
+    if application.is_some_and(|known| known.settings.roles.contains(&role.name))
+        || domain::audit::help_desk::is_role(state, role)
+    {
         return Ok(());
     }
     let problem = format!("no application declares the role {role}");

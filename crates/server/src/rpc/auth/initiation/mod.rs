@@ -26,6 +26,7 @@ use super::canary;
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::factor::{self, ClaimedUser};
+use crate::edge::monitor::login_report::LoginReporter;
 use crate::edge::passkey::{self, Purpose};
 use crate::edge::request::{CallHead, RpcCall};
 use crate::edge::{self, AppliedCommand, Edge, card};
@@ -91,7 +92,7 @@ async fn mail_code(
         return Err(edge::unexpected(&applied.answer));
     };
     if let (true, Some(account)) = (send_code, portal_account) {
-        mail_half(edge, &line.state(), account, &encrypted, half, applied.at);
+        mail_half(edge, &line, account, &encrypted, half, applied.at);
     }
     let challenge = initiation::Challenge { nonce, ends_at };
     Ok(card_challenge(&line, portal, claimed.user_id, challenge))
@@ -118,12 +119,13 @@ fn card_challenge(
 /// another value that is not stored, so it sends nothing.
 fn mail_half(
     edge: &Edge,
-    state: &State,
+    line: &consensus::Line,
     account: &Account,
     encrypted: &Sealed,
     half: Half,
     entry: domain::LogId,
 ) {
+    let state = &*line.state();
     let activation = state.activation(&account.id, edge.now(state));
     let Some(activation) = activation.filter(|stored| stored.mailed.as_ref() == Some(encrypted))
     else {
@@ -135,7 +137,14 @@ fn mail_half(
             Some(set_up) => Letter::ActivationCode(half, expiry, (proof, set_up)),
             None => Letter::ResetCode(half, expiry),
         };
-        edge.mail(email, letter, state, entry);
+        
+        let reporter = LoginReporter {
+            node: edge.node().id(),
+            line: line.clone(),
+            account: account.id.clone(),
+            login: None,
+        };
+        edge.mail_and_report(email, letter, (state, entry), Some(reporter));
     }
 }
 

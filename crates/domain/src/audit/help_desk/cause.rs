@@ -1,0 +1,139 @@
+//! The causes of a refused login, and who can remedy each.
+
+use serde::{Deserialize, Serialize};
+
+use crate::directory::account::Class;
+
+/// Who can apply a remedy.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Helper {
+    /// No remedy is needed.
+    Nobody,
+    /// The account's owner.
+    Person,
+    /// The owner, or else the firm's administrators.
+    PersonOrAdministrators,
+    /// The owner, or else the operators.
+    PersonOrOperators,
+    /// The firm's administrators.
+    Administrators,
+    /// The operators.
+    Operators,
+}
+
+macro_rules! causes {
+    ($($name:ident => $helper:ident,)*) => {
+        /// What happened to a login or its mail, or what blocks one. Audit records store the names.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+        #[allow(missing_docs, reason = "the catalogues explain each, as `why-NAME` and `fix-NAME`")]
+        pub enum Cause {
+            $($name,)*
+        }
+
+        impl Cause {
+            /// Every cause.
+            pub const ALL: &[Self] = &[$(Self::$name,)*];
+
+            fn properties(self) -> (&'static str, Helper) {
+                match self {
+                    $(Self::$name => (stringify!($name), Helper::$helper),)*
+                }
+            }
+        }
+    };
+}
+
+causes! {
+    LoggedIn => Nobody,
+    UnknownUser => Person,
+    WrongPassword => PersonOrAdministrators,
+    Waiting => PersonOrAdministrators,
+    PasswordLocked => Administrators,
+    CodesLocked => Administrators,
+    Withheld => Nobody,
+    PasswordChanged => Person,
+    PasswordReset => Person,
+    AuthenticatorsReset => Person,
+    NoAuthenticator => PersonOrAdministrators,
+    NotSetUp => PersonOrAdministrators,
+    NoEmail => Administrators,
+    NoSecondFactor => Person,
+    WrongAppCode => PersonOrAdministrators,
+    SlowClock => Person,
+    CodeReused => Person,
+    WrongMailedCode => Person,
+    MailedCodeExpired => Person,
+    PasskeyOnly => Person,
+    Expired => Person,
+    MailQueued => Person,
+    MailAccepted => PersonOrAdministrators,
+    MailRefused => Administrators,
+    MailFailed => Operators,
+    MailLimit => Person,
+    EmailJustChanged => Person,
+    PasskeyUnknown => PersonOrAdministrators,
+    PasskeyCounter => PersonOrAdministrators,
+    PasskeyNotAllowed => PersonOrAdministrators,
+    PasswordRequired => Person,
+    PasskeyRequired => PersonOrAdministrators,
+    NoCard => PersonOrOperators,
+    CardMissing => Person,
+    WrongCardPassword => PersonOrOperators,
+    CardExpired => Operators,
+    CardRevoked => Operators,
+    OtherCard => PersonOrOperators,
+    CardInvalid => PersonOrOperators,
+    RevocationsOverdue => Operators,
+    Suspended => Administrators,
+    Deleted => Administrators,
+    OnHold => Operators,
+    FirmSuspended => Operators,
+    NotEnrolled => Operators,
+    MethodOffForAccount => Administrators,
+    MethodOffForFirm => PersonOrOperators,
+    MethodOff => Person,
+    WrongPortal => Person,
+    NoRole => Administrators,
+    ApplicationClosed => Operators,
+    ApplicationNeedsCard => Person,
+    ApplicationNeedsOtp => Person,
+    TooManyAttempts => Person,
+    SessionClosed => Person,
+    CodesPaused => Person,
+    Unavailable => PersonOrOperators,
+    ProofRejected => Person,
+    Other => Person,
+}
+
+impl Cause {
+    /// The stable name.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        self.properties().0
+    }
+
+    /// Who can remedy it for an account of this class. Operators manage administrators (R9).
+    #[must_use]
+    pub fn helper(self, class: Class) -> Helper {
+        match (self.properties().1, class) {
+            (Helper::Administrators, Class::DelegatedAdmin) => Helper::Operators,
+            (Helper::PersonOrAdministrators, Class::DelegatedAdmin) => Helper::PersonOrOperators,
+            (helper, _) => helper,
+        }
+    }
+
+    /// Whether it implies a right password, although no second factor was proved.
+    pub(super) fn follows_right_password(self) -> bool {
+        matches!(
+            self,
+            Self::PasswordChanged
+                | Self::NoSecondFactor
+                | Self::WrongAppCode
+                | Self::SlowClock
+                | Self::CodeReused
+                | Self::WrongMailedCode
+                | Self::MailedCodeExpired
+                | Self::PasskeyOnly
+        )
+    }
+}

@@ -1,0 +1,118 @@
+//! Joins an account's audit records into attempts, as a help desk may see them.
+
+use super::{Attempt, Cause, diagnose, obstacles};
+use crate::audit::{Kind, Row, Verdict};
+use crate::auth::factor::Method;
+use crate::directory::account::Account;
+use crate::primitives::time::UnixMs;
+
+/// The result of one attempt.
+#[derive(Debug, Clone, Copy)]
+pub struct AttemptSummary<'a> {
+    /// The record of its last step.
+    pub row: &'a Row,
+    /// That record's facts.
+    pub facts: &'a Attempt,
+    /// What happened.
+    pub cause: Cause,
+    /// The fate of its last mailed code, unless that is the cause.
+    pub mail: Option<Cause>,
+    /// Whether the reader learns that the password was right, and whoever typed it was not told.
+    pub confirms_password: bool,
+}
+
+/// Summarises an account's records, which come newest first. Each refusal is one attempt, and so is
+/// each login that had none.
+#[must_use]
+pub fn summarise<'a>(
+    rows: &'a [Row],
+    account: Option<&Account>,
+    now: UnixMs,
+) -> Vec<AttemptSummary<'a>> {
+    let steps = || {
+        rows.iter()
+            .filter_map(|row| Some((row, row.attempt.as_deref()?)))
+    };
+    let mut found: Vec<AttemptSummary<'a>> = Vec::new();
+    for (position, (row, facts)) in steps().enumerate() {
+        let is_same_login = |other: &Attempt| facts.login.is_some() && other.login == facts.login;
+        let is_continued = found.iter().any(|later| is_same_login(later.facts));
+        let is_side_step =
+            matches!(row.kind, Kind::CodeMailed | Kind::CodeResent) && facts.login.is_some();
+        if facts.reference.is_none() && (is_continued || is_side_step) {
+            continue;
+        }
+        // A code that was requested after a refusal does not explain it.
+        let is_resent = |(at, (other, its)): &(usize, (&Row, &Attempt))| {
+            *at < position
+                && row.kind == Kind::LoginVerified
+                && other.kind == Kind::CodeResent
+                && is_same_login(its)
+        };
+        let later = steps()
+            .enumerate()
+            .filter(is_resent)
+            .last()
+            .map_or(0, |(at, _)| at + 1);
+        let mut related = steps()
+            .skip(later)
+            .filter(|(_, other)| is_same_login(other));
+        let mail = related.find_map(|(_, other)| other.mail);
+        found.push(AttemptSummary::new(row, facts, mail).unless_guessed_at(account, now));
+    }
+    found
+}
+
+impl<'a> AttemptSummary<'a> {
+    fn new(row: &'a Row, facts: &'a Attempt, mut mail: Option<Cause>) -> Self {
+        let mut cause = match (facts.cause, row.method) {
+            (Some(cause), _) => cause,
+            _ if row.kind == Kind::LoginVerified && row.verdict == Verdict::Done => Cause::LoggedIn,
+            (None, Some(Method::Smartcard)) => Cause::CardMissing,
+            (None, Some(Method::Otp)) => Cause::NoSecondFactor,
+            (None, None) => facts.mail.unwrap_or(Cause::Other),
+        };
+        // Only a right password has a mail.
+        let confirms_password = match cause == Cause::LoggedIn {
+            true => {
+                mail = None;
+                false
+            }
+            false => cause.follows_right_password() || mail.is_some(),
+        };
+        if matches!(cause, Cause::NoSecondFactor | Cause::WrongMailedCode) {
+            let failure =
+                mail.take_if(|fate| !matches!(fate, Cause::MailQueued | Cause::MailAccepted));
+            cause = failure.unwrap_or(cause);
+        }
+        Self {
+            row,
+            facts,
+            cause,
+            mail,
+            confirms_password,
+        }
+    }
+
+    /// Hides everything that depends on the password while the account has a wait or a lock.
+    fn unless_guessed_at(mut self, account: Option<&Account>, now: UnixMs) -> Self {
+        let is_throttled = account
+            .zip(self.row.method)
+            .is_some_and(|(account, method)| {
+                account.locked(method)
+                    || diagnose::has_locked_codes(account, method)
+                    || obstacles::wait_end(account, method, now).is_some()
+            });
+        if is_throttled && self.cause != Cause::LoggedIn {
+            let is_independent =
+                |cause: &Cause| !cause.follows_right_password() && *cause != Cause::WrongPassword;
+            self.cause = self
+                .facts
+                .cause
+                .filter(is_independent)
+                .unwrap_or(Cause::Withheld);
+            (self.mail, self.confirms_password) = (None, false);
+        }
+        self
+    }
+}

@@ -1,0 +1,43 @@
+//! Writes what only this node saw of a login to the audit trail, for the help desk.
+
+use consensus::{Line, Proposal};
+use domain::apply::rules;
+use domain::audit::help_desk::{LoginTag, Observation, Report};
+use domain::auth::login;
+use domain::{AccountId, Actor, Command, NodeId};
+
+/// Reports on one login, or on one activation code.
+pub(crate) struct LoginReporter {
+    pub(crate) node: NodeId,
+    pub(crate) line: Line,
+    pub(crate) account: AccountId,
+    pub(crate) login: Option<LoginTag>,
+}
+
+impl LoginReporter {
+    /// Makes one attempt. Without the record, the help desk is shown that no result was reported.
+    pub(crate) async fn report(self, observed: Observation) {
+        let Self {
+            node,
+            line,
+            account,
+            login,
+        } = self;
+        if !line.state().has_rules(rules::V6) {
+            return;
+        }
+        let proposal = Proposal {
+            actor: Actor::Node(node),
+            request: None,
+            command: Command::Login(login::Command::Report(Report {
+                account,
+                login,
+                observed,
+            })),
+            address: None,
+        };
+        if let Err(error) = line.propose(proposal).await {
+            tracing::debug!(%error, "a report on a login was not recorded");
+        }
+    }
+}

@@ -1,0 +1,111 @@
+//! Builds the parts of an `ExplainLoginResponse`.
+
+use domain::audit::help_desk::history::AttemptSummary;
+use domain::audit::help_desk::{Cause, Helper, Reader, Reference, obstacles};
+use domain::directory::account::{Account, Class};
+use domain::{State, UnixMs};
+use proto::account::v1::HeldAccess;
+use proto::audit::v1 as wire;
+
+use crate::convert;
+use crate::rpc::audit::detail;
+
+fn finding(cause: Cause, class: Class) -> wire::Finding {
+    let helper = match cause.helper(class) {
+        Helper::Nobody => wire::Helper::Unspecified,
+        Helper::Person => wire::Helper::Person,
+        Helper::PersonOrAdministrators => wire::Helper::PersonOrAdministrators,
+        Helper::PersonOrOperators => wire::Helper::PersonOrOperators,
+        Helper::Administrators => wire::Helper::Administrators,
+        Helper::Operators => wire::Helper::Operators,
+    };
+    wire::Finding {
+        cause: cause.name().to_owned(),
+        helper: helper.into(),
+        ..Default::default()
+    }
+}
+
+pub(super) fn attempt(state: &State, summary: &AttemptSummary<'_>) -> wire::LoginAttempt {
+    let AttemptSummary {
+        row, facts, cause, ..
+    } = *summary;
+    let class = row.class.unwrap_or(Class::User);
+    let application = facts
+        .application
+        .as_ref()
+        .and_then(|id| state.sso().application(id));
+    let card = row
+        .detail
+        .as_deref()
+        .filter(|_| cause == Cause::CardInvalid);
+    let code = detail::refusal(row).filter(|_| cause == Cause::Other);
+    wire::LoginAttempt {
+        time: Some(convert::time(row.at)),
+        reference: convert::text_or_empty(facts.reference.as_ref()),
+        client_address: convert::text_or_empty(row.address.as_ref()),
+        result: Some(wire::Finding {
+            method: row.method.map(convert::method).unwrap_or_default().into(),
+            application: convert::text_or_empty(application.map(|one| &one.settings.label)),
+            detail: card.or(code).unwrap_or_default().to_owned(),
+            ..finding(cause, class)
+        }),
+        mail: summary.mail.map(|fate| finding(fate, class)),
+    }
+}
+
+/// Describes a refusal that wrote no record, from its reference alone.
+pub(super) fn unrecorded(reference: Reference, now: UnixMs) -> Option<wire::LoginAttempt> {
+    Some(wire::LoginAttempt {
+        result: Some(finding(reference.unrecorded_cause()?, Class::User)),
+        time: Some(convert::time(reference.second(now).start)),
+        reference: reference.to_string(),
+        ..Default::default()
+    })
+}
+
+/// Describes the account and what blocks it now.
+pub(super) fn for_account(
+    state: &State,
+    reader: &Reader,
+    account: &Account,
+    now: UnixMs,
+) -> wire::ExplainLoginResponse {
+    let holds = convert::account_hold::holds(state, account).into_iter();
+    let holds = holds
+        .filter(|hold| hold.access() != HeldAccess::WaitingRequests)
+        .map(|hold| wire::Finding {
+            detail: hold.description,
+            ..finding(Cause::OnHold, account.class)
+        });
+    let others = obstacles::list(state, account, now)
+        .into_iter()
+        .map(|one| wire::Finding {
+            method: one.method.map(convert::method).unwrap_or_default().into(),
+            end_time: one.until.map(convert::time),
+            ..finding(one.cause, account.class)
+        });
+    let public = &state.policy().institution().applications;
+    let rules = obstacles::applications(state, account)
+        // A firm cannot list the clients that are closed to it.
+        .filter(|(settings, _)| {
+            reader.firm.is_none()
+                || settings.is_open_to(account)
+                || public.iter().any(|one| one.id == settings.id.as_str())
+        })
+        .map(|(settings, cause)| wire::Finding {
+            application: settings.label.clone(),
+            ..finding(cause, account.class)
+        });
+    let firm = state.participant(&account.participant);
+    let live = Some(account).filter(|account| !state.is_deleted(account));
+    wire::ExplainLoginResponse {
+        account: convert::account_name(&account.participant, account.class, &account.id),
+        title: convert::text_or_empty(live.map(|one| &one.title)),
+        participant_title: convert::text_or_empty(firm.map(|one| &one.title)),
+        email: convert::text_or_empty(live.and_then(|one| Some(&one.email.as_ref()?.address))),
+        obstacles: holds.chain(others).collect(),
+        application_rules: rules.collect(),
+        ..Default::default()
+    }
+}
