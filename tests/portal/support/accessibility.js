@@ -13,7 +13,7 @@ export const DESKTOP = { width: 1100, height: 700 };
 function describePage() {
   const all = (selector) => [...document.querySelectorAll(selector)];
   const path = location.pathname.replace(/(continue|requests)\/.*/, "$1").replace(/C\d{5}\w+/, "id");
-  const parts = all("#notice, #secondary-banner, #closed, #function-status, #key, #issued-code, #card-link, #verdict, #wait, #application, #refusal, #return, #problem, #way-back, #gap, .hold, .fork, .error, .password button, main input, main table");
+  const parts = all("#notice, #secondary-banner, #closed, #function-status, #key, #issued-code, #card-link, #verdict, #wait, #application, #refusal, #return, #problem, #way-back, #gap, #happened, #earlier, #q-error, .hold, .fork, .error, .password button, main input, main table");
   return {
     language: document.documentElement.lang,
     title: document.title.replace(/ – .*|C\d{5}\w+/g, ""),
