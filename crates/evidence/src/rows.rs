@@ -79,7 +79,7 @@ pub struct Cell {
     pub class: String,
     /// The account.
     pub account: String,
-    /// `smartcard` or `OTP`.
+    /// `smartcard` or `OTP`. An evidence report also has `passkey`.
     pub method: String,
     /// Logins tried.
     pub tried: u32,

@@ -50,6 +50,7 @@ fn text(assessment: &Assessment) -> String {
     let line = |(label, value): (&str, String)| label.to_lowercase() + ": " + &value + "\n";
     let effects: String = witness.chain(effects).map(line).collect();
     let provenance: String = assessment.provenance().into_iter().map(line).collect();
+    let summary = assessment.summary.join("\n");
     let logouts = logouts_text(&assessment.contents.logouts);
     let owner = match assessment.institution.as_str() {
         "" => String::new(),
@@ -60,7 +61,8 @@ fn text(assessment: &Assessment) -> String {
         assessment.cluster, assessment.cluster_title
     );
     format!(
-        "{}  {}: {}\ncluster: {cluster}\n{failures}\n{}{logouts}\n\nRTO: {rto}\nRPO: {rpo}\n{effects}\
+        "{}  {}: {}\ncluster: {cluster}\n\n{summary}\n{failures}\n{}{logouts}\n\n\
+         RTO: {rto}\nRPO: {rpo}\n{effects}\
          signature: valid, key {}\n{provenance}submitted by {}, signed {}",
         assessment.result.word(),
         assessment.title,

@@ -3,6 +3,7 @@
 mod fixture;
 mod logouts;
 mod outage;
+mod overview;
 mod repeats;
 mod shadow;
 mod signers;

@@ -64,7 +64,7 @@ fn seconds(drill: &Drill) -> Vec<u64> {
 
 /// The primary stops at 10 s, and the runner opens at 70 s. The branch serves from 72 s to 100 s.
 /// The rollover at 104 s pauses codes until 135 s. The prober sees none of this.
-fn pausing_drill() -> Drill {
+pub(super) fn pausing_drill() -> Drill {
     let refused = Row {
         verdict: Verdict::Rejected("CodesPaused".to_owned()),
         actor: "front-end/web-1".to_owned(),

@@ -85,9 +85,9 @@ pub struct ParticipantRow {
     pub participant: String,
     /// Its name.
     pub name: String,
-    /// Accounts that logged in and that tried: users by OTP and by smartcard, then administrators.
+    /// Accounts that logged in and that tried: users by OTP, passkey and smartcard, then administrators.
     #[serde(skip)]
-    pub(crate) accounts: [(u32, u32); 4],
+    pub(crate) accounts: [(u32, u32); 6],
     /// Its best result.
     pub result: Participation,
 }
@@ -342,14 +342,27 @@ impl Contents {
         }
         // A shadow drill refuses the firms that it does not admit, so they did not fail the test.
         let shadow = facts.plan().and_then(|plan| plan.shadow.as_ref());
-        for ((participant, account, class, method), count) in &audit.logins {
+        let cells = audit.logins.iter().flat_map(|(key, count)| {
+            let parts = count.split_passkeys().into_iter().zip([false, true]);
+            parts.filter_map(move |(count, is_passkey)| Some((key, count?, is_passkey)))
+        });
+        for ((participant, account, class, method), count, is_passkey) in cells {
             let is_admitted = shadow.is_none_or(|shadow| shadow.participants.contains(participant));
             if !is_admitted && count.passed == 0 {
                 continue;
             }
             let row: &mut ParticipantRow = rows.entry(participant).or_default();
-            let [user_otp, user_card, admin_otp, admin_card] = &mut row.accounts;
+            let [
+                user_otp,
+                user_passkey,
+                user_card,
+                admin_otp,
+                admin_passkey,
+                admin_card,
+            ] = &mut row.accounts;
             let (accounts, class, method) = match (class, method) {
+                (Class::User, _) if is_passkey => (user_passkey, "user", "passkey"),
+                (Class::DelegatedAdmin, _) if is_passkey => (admin_passkey, "DA", "passkey"),
                 (Class::User, Method::Otp) => (user_otp, "user", "OTP"),
                 (Class::User, Method::Smartcard) => (user_card, "user", "smartcard"),
                 (Class::DelegatedAdmin, Method::Otp) => (admin_otp, "DA", "OTP"),

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::bundle::{BundleSubject, ClusterFacts, Extract};
 use domain::audit::{Head, Kind, Row, Verdict};
-use domain::auth::factor::Method;
+use domain::auth::factor::{ChannelKind, Method};
 use domain::directory::account::Class;
 use domain::{AccountId, ParticipantId, UnixMs};
 
@@ -86,6 +86,8 @@ impl ChainCheck {
 pub(crate) struct LoginCount {
     pub(crate) tried: u32,
     pub(crate) passed: u32,
+    /// Those of the passed logins that used a passkey.
+    by_passkey: u32,
     pub(crate) completed: bool,
 }
 
@@ -94,6 +96,29 @@ impl LoginCount {
         let passed = u32::from(row.verdict == Verdict::Done);
         self.tried = self.tried.saturating_add(1);
         self.passed = self.passed.saturating_add(passed);
+        if matches!(row.authenticator(), Some((_, ChannelKind::Passkey))) {
+            self.by_passkey = self.by_passkey.saturating_add(passed);
+        }
+    }
+
+    /// Splits off the logins with a passkey. A failure's record may not name one, so it counts
+    /// for the passkey only if nothing else passed.
+    pub(crate) fn split_passkeys(self) -> [Option<Self>; 2] {
+        let part = |tried, passed| {
+            Some(Self {
+                tried,
+                passed,
+                ..self
+            })
+        };
+        match self.by_passkey {
+            0 => [Some(self), None],
+            count if count == self.passed => [None, Some(self)],
+            count => [
+                part(self.tried - count, self.passed - count),
+                part(count, count),
+            ],
+        }
     }
 }
 

@@ -124,12 +124,18 @@ impl Impact {
         for one in self.outages.iter().take(SHOWN_MAX) {
             outage.push_str(&format!("; {} from {}", duration(one.ms), one.at));
         }
-        let refused = format!(
-            "at least {} in the audit trails because of the outage; the signing node refused at \
-             least {} more logins or other calls. Attempts that reached another node, or none, \
-             are not counted",
-            self.refused_logins_at_least, self.refused_calls_at_least
-        );
+        let refused = match (self.refused_logins_at_least, self.refused_calls_at_least) {
+            (0, 0) => "none recorded".to_owned(),
+            (logins, 0) => format!("{logins} recorded"),
+            (logins, calls) => format!(
+                "{} recorded, of which {calls} may have been other requests",
+                logins.saturating_add(calls)
+            ),
+        };
+        let refused = match self.outage_ms {
+            0 => refused,
+            _ => format!("{refused}; during an outage, not every attempt leaves a record"),
+        };
         let tokens = self.tokens_ended.map(|count| count.to_string());
         let missed = self.missed_drills.iter();
         let missed: Vec<String> = missed
@@ -139,7 +145,7 @@ impl Impact {
             ("Total outage", outage),
             ("Refused logins", refused),
             (
-                "Ended tokens",
+                "Active logins ended",
                 tokens.unwrap_or_else(|| "unknown".to_owned()),
             ),
         ];

@@ -6,6 +6,7 @@ pub(crate) mod claims;
 pub(crate) mod contents;
 mod extracts;
 pub(crate) mod impact;
+mod overview;
 pub(crate) mod recovery;
 mod repeats;
 pub(crate) mod signers;
@@ -71,6 +72,8 @@ pub struct Assessment {
     pub result: Verdict,
     /// The name of the event, such as `Planned drill S2-2023-06-10`.
     pub title: String,
+    /// Five sentences for a manager: the event, the logins, the outage, the data and the actions.
+    pub summary: [String; 5],
     /// The cluster's uuid.
     pub cluster: String,
     /// The cluster's title.
@@ -108,6 +111,9 @@ pub struct Assessment {
     pub contents: Contents,
     #[serde(skip)]
     pub(crate) timeline: Timeline,
+    /// The time of a role change.
+    #[serde(skip)]
+    changed_at: Option<domain::UnixMs>,
     #[serde(skip)]
     pub(crate) facts: ClusterFacts,
     #[serde(skip)]
@@ -218,7 +224,9 @@ impl Assessment {
             contents.describe(label, value);
         }
 
-        Ok(Self {
+        let mut assessment = Self {
+            summary: Default::default(),
+            changed_at: audit.after_fork.as_ref().map(|row| row.at),
             schema: Self::SCHEMA,
             result: overall(&claims),
             title: title(&facts, &run, audit.after_fork.as_ref()),
@@ -241,7 +249,9 @@ impl Assessment {
             timeline: Timeline::new(&facts, &audit, &run),
             facts,
             run,
-        })
+        };
+        assessment.summary = overview::sentences(&assessment);
+        Ok(assessment)
     }
 
     /// The signers and the timestamp, as labelled values for people.

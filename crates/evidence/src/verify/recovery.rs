@@ -24,6 +24,9 @@ pub struct Objective {
     /// False if no target could have been missed.
     #[serde(skip)]
     is_tested: bool,
+    /// The outage by the audit trails, which is shown if nothing confirmed that it had ended.
+    #[serde(skip)]
+    recorded_ms: Option<u64>,
 }
 
 impl Objective {
@@ -34,6 +37,7 @@ impl Objective {
             basis,
             method: method.into(),
             is_tested: true,
+            recorded_ms: None,
         }
     }
 
@@ -64,7 +68,11 @@ impl Objective {
             // The records show that the primary went on serving. Any other drill moves the service,
             // and only a client can show that it arrived.
             None if is_shadow && samples.is_empty() => total,
-            None => probed,
+            None => Self {
+                recorded_ms: total.recorded_ms,
+                method: format!("by the audit trails only: {}", probed.method),
+                ..probed
+            },
         }
     }
 
@@ -79,7 +87,10 @@ impl Objective {
                 "a session was due and nobody served it when the bundle was signed",
             ),
         };
-        Self::new(measured, Basis::Recomputed, method)
+        Self {
+            recorded_ms: Some(impact.outage_ms),
+            ..Self::new(measured, Basis::Recomputed, method)
+        }
     }
 
     /// A drill's data loss.
@@ -222,8 +233,11 @@ impl Objective {
     /// The measurement, for people.
     #[must_use]
     pub fn measured_text(&self) -> String {
-        self.measured_ms
-            .map_or_else(|| "not measured".to_owned(), duration)
+        match (self.measured_ms, self.recorded_ms) {
+            (Some(ms), _) => duration(ms),
+            (None, Some(ms)) => format!("{}, unconfirmed", duration(ms)),
+            (None, None) => "not measured".to_owned(),
+        }
     }
 
     /// The target, for people.

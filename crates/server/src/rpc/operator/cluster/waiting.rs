@@ -1,6 +1,7 @@
 //! Reports pending work for the status: queued mail, approvals, reviews and holds.
 
 use domain::access::approval::Act;
+use domain::directory::account::By;
 use domain::{State, UnixMs};
 use proto::operator::v1 as operator;
 
@@ -90,9 +91,12 @@ pub(super) fn witness_change(state: &State, now: UnixMs) -> Option<String> {
     })
 }
 
-/// Describes the removals of access that await review by a second person, if there are any.
+/// Describes the removals of access that await review by a second person, if there are any. Those
+/// that a firm's administrators made are that firm's work.
 pub(super) fn reviews(state: &State, now: UnixMs) -> Option<String> {
-    let unreviewed = state.reviews(now).filter(|act| act.reviewed.is_none());
+    let unreviewed = state
+        .reviews(now)
+        .filter(|act| act.reviewed.is_none() && matches!(act.by, By::Operator(_)));
     let acts = match unreviewed.count() {
         0 => return None,
         1 => "1 removal of access awaits".to_owned(),

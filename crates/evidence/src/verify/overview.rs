@@ -1,0 +1,256 @@
+//! The five sentences that open a report, for a reader who reads nothing else.
+
+use domain::schedule::session::{Ending, Plan};
+
+use super::claims::{Claim, LOGINS, LossList};
+use super::contents::{LocalTime, one_line};
+use super::recovery::duration;
+use super::{Assessment, repeats};
+use crate::bundle::BundleSubject;
+use crate::counted;
+use crate::proof::{Severity, Verdict};
+
+/// What took place, who logged in, the outage, the fate of the data, and what needs action.
+pub(super) fn sentences(a: &Assessment) -> [String; 5] {
+    [event(a), logins(a), outage(a), data(a), actions(a)]
+}
+
+fn is_shadow(a: &Assessment) -> bool {
+    a.facts.plan().is_some_and(|plan| plan.shadow.is_some())
+}
+
+/// Whether a branch ran, but left no records.
+fn is_branch_unknown(a: &Assessment) -> bool {
+    a.facts.plan().is_some_and(|plan| {
+        plan.boundary.is_some() && plan.sealed.iter().all(|sealed| sealed.evidence.is_none())
+    })
+}
+
+fn event(a: &Assessment) -> String {
+    let first = a
+        .timeline
+        .milestones
+        .first()
+        .map_or(a.timeline.start, |one| one.at);
+    let at = match a.facts.subject {
+        BundleSubject::Session(ref plan) => plan.session.opens,
+        BundleSubject::Period => first,
+        BundleSubject::RoleChange { .. } => a.changed_at.unwrap_or(first),
+    };
+    let day = LocalTime::new(&a.facts.zone).format(at, "%-d %B %Y");
+    let aim = match &a.facts.subject {
+        BundleSubject::RoleChange { .. } => {
+            let how = match a.loss_list {
+                Some(_) => "an emergency failover",
+                None => "a planned switchover",
+            };
+            return format!(
+                "On {day}, the other data centre took over the login service in {how}."
+            );
+        }
+        BundleSubject::Period => {
+            "moving the login service to the secondary data centre and back".to_owned()
+        }
+        BundleSubject::Session(plan) => {
+            let primary = match (&plan.shadow, &plan.unplanned) {
+                (Some(_), _) => "beside normal service",
+                (None, Some(_)) => "without the primary",
+                (None, None) => "with the primary paused",
+            };
+            format!(
+                "serving logins from the secondary data centre, {}, {primary}",
+                plan.session.centre
+            )
+        }
+    };
+    let ending = match a.facts.plan().and_then(Plan::ending) {
+        Some(Ending::Missed) => "nobody started it",
+        Some(Ending::Cancelled) => "it was cancelled",
+        Some(Ending::Forced(_) | Ending::Lost) => "it was abandoned",
+        None if a
+            .failed()
+            .any(|claim| claim.severity == Severity::Incomplete) =>
+        {
+            "it was not completed"
+        }
+        None => return format!("The drill of {day} rehearsed {aim}."),
+    };
+    format!("The drill of {day} was to rehearse {aim}, but {ending}.")
+}
+
+fn logins(a: &Assessment) -> String {
+    if is_branch_unknown(a) {
+        return "Who logged in is unknown, because the secondary's records are missing.".to_owned();
+    }
+    let accounts = a
+        .contents
+        .matrix
+        .chunk_by(|one, next| one.account == next.account);
+    let tried = accounts.clone().count();
+    let passed = accounts
+        .filter(|cells| cells.iter().any(|cell| cell.passed > 0))
+        .count();
+    let when = match a.facts.subject {
+        BundleSubject::RoleChange { .. } => "in the first minute afterwards",
+        BundleSubject::Session(_) | BundleSubject::Period => "during the drill",
+    };
+    let is_probed = a
+        .claims
+        .iter()
+        .any(|claim| claim.id == LOGINS && claim.result == Verdict::Pass);
+    match tried {
+        0 if is_probed => format!("Only test accounts logged in {when}."),
+        0 => format!("No participant logged in {when}."),
+        _ => format!(
+            "Of {} who tried to log in {when}, {passed} succeeded.",
+            counted(tried, "user")
+        ),
+    }
+}
+
+fn outage(a: &Assessment) -> String {
+    let Some(impact) = &a.impact else {
+        return match a.rto.measured_ms {
+            Some(ms) => format!("The longest measured interruption lasted {}.", duration(ms)),
+            None => "The records do not show whether logins were interrupted.".to_owned(),
+        };
+    };
+    let time = duration(impact.outage_ms);
+    let mut text = match (impact.is_over, impact.outage_ms) {
+        (false, _) => {
+            format!("Logins had been unavailable for {time}, and still were, when this was signed")
+        }
+        (true, 0) => "The records show no outage during service hours".to_owned(),
+        (true, _) => format!("The records show that logins were unavailable for {time}"),
+    };
+    if let Some(wait) = a.rto.measured_ms.filter(|ms| *ms > impact.outage_ms) {
+        text += &format!(" (a test client waited up to {})", duration(wait));
+    }
+    text + &match impact.tokens_ended {
+        Some(0) => ", and nobody was logged out.".to_owned(),
+        Some(count) => format!(", and {} ended early.", counted(count, "active login")),
+        None => ", and it is unknown how many people were logged out.".to_owned(),
+    }
+}
+
+fn data(a: &Assessment) -> String {
+    let (lost, discarded) = (a.contents.lost.len(), a.contents.discarded.len());
+    let loss = match (a.loss_list, a.rpo.measured_ms) {
+        _ if a.severity() == Some(Severity::Mismatch) => {
+            return "A check failed, so this report does not show that the data is intact."
+                .to_owned();
+        }
+        (Some(LossList::NotListed | LossList::Provisional), _) => {
+            "It is not yet known which changes were lost".to_owned()
+        }
+        (Some(LossList::Final) | None, _) if lost > 0 => {
+            format!("The service lost {}", counted(lost, "change"))
+        }
+        (_, Some(0)) => "No confirmed change was lost".to_owned(),
+        (_, Some(ms)) => format!("Up to {} of changes were lost", duration(ms)),
+        (_, None) if is_shadow(a) => "The real data stayed at the primary".to_owned(),
+        (_, None) => "No test client checked for lost changes".to_owned(),
+    };
+    match discarded {
+        _ if is_branch_unknown(a) => {
+            format!("{loss}; changes at the secondary are unknown, and are not kept.")
+        }
+        0 => format!("{loss}."),
+        _ => format!(
+            "{loss}; as planned, the drill discarded {} made at the secondary.",
+            counted(discarded, "change")
+        ),
+    }
+}
+
+fn remedy(a: &Assessment, claim: &Claim) -> String {
+    let missed = |what: &str, objective: &super::Objective| match objective.measured_ms {
+        Some(_) => format!(
+            "find out why the {what} exceeded its target of {}",
+            objective.target_text()
+        ),
+        None => format!("confirm the {what}, because its target counts as missed until then"),
+    };
+    match (claim.id.as_str(), claim.severity, a.loss_list) {
+        ("rto", ..) => return missed("outage", &a.rto),
+        ("rpo", ..) => return missed("data loss", &a.rpo),
+        (repeats::ANSWERS, ..) => "repeat or waive the removals of access that are on hold",
+        (repeats::EFFECT, ..) => "remove the access again that a repeat left in place",
+        (_, Severity::Mismatch, _) => "have the operators investigate the failed checks",
+        (_, Severity::Incomplete, _) => "find out why the drill was not completed, and repeat it",
+        (_, Severity::Loss, Some(LossList::NotListed | LossList::Provisional)) => {
+            "reinstate the old primary to establish the loss"
+        }
+        (_, Severity::Loss, _) => "review the lost changes with the participants",
+    }
+    .to_owned()
+}
+
+fn actions(a: &Assessment) -> String {
+    let mut actions = Vec::new();
+    for action in a.failed().map(|claim| remedy(a, claim)) {
+        if !actions.contains(&action) {
+            actions.push(action);
+        }
+    }
+    let unconfirmed = a.contents.logouts.iter().filter(|one| !one.is_confirmed());
+    let clients = one_line(&Vec::from_iter(unconfirmed.map(|one| one.client.as_str())).join(", "));
+    let firms = a.contents.participants.iter();
+    let firms = firms
+        .filter(|one| one.result == super::contents::Participation::Failed)
+        .count();
+    let missed = a
+        .impact
+        .as_ref()
+        .map_or(0, |impact| impact.missed_drills.len());
+    let is_gap_open = a
+        .facts
+        .repeats
+        .as_ref()
+        .is_some_and(|it| it.gap.is_some() && !it.is_gap_accepted);
+    let others = [
+        (
+            a.impact.as_ref().is_some_and(|impact| !impact.is_over),
+            "restore the login service".to_owned(),
+        ),
+        (
+            a.result == Verdict::NotTested,
+            "repeat the drill with somebody logging in".to_owned(),
+        ),
+        (
+            a.not_tested().any(|claim| claim.id == repeats::EFFECT),
+            "check that the repeated removals of access took effect".to_owned(),
+        ),
+        (
+            is_gap_open,
+            "establish which removals of access are missing".to_owned(),
+        ),
+        (
+            !clients.is_empty(),
+            format!("check that people from the drill are logged out of {clients}"),
+        ),
+        (
+            firms > 0,
+            format!(
+                "contact {} whose logins all failed",
+                counted(firms, "participant")
+            ),
+        ),
+        (
+            missed > 0,
+            format!(
+                "review {} that never ran",
+                counted(missed, "scheduled drill")
+            ),
+        ),
+    ];
+    actions.extend(
+        others
+            .into_iter()
+            .filter_map(|(applies, text)| applies.then_some(text)),
+    );
+    match actions.is_empty() {
+        true => "Nothing needs action.".to_owned(),
+        false => format!("Action is needed: {}.", actions.join("; ")),
+    }
+}
