@@ -163,6 +163,19 @@ suite("the console", MONDAY, ({ visit }) => {
     await tab.shows("#q-error", "twelve digits");
   });
 
+  test("the access review lists administrators and unused accounts, and downloads the report", async () => {
+    const { tab } = maker;
+    await tab.goto("/dms/audit/access.csv?date=2999-01-01");
+    await tab.shows("#date-error", "earlier date");
+    await tab.goto("/dms/audit/access");
+    await tab.shows("#administrators", sit.id);
+    const button = 'form[action$=".csv"] button';
+    const [download] = await Promise.all([tab.page.waitForEvent("download"), tab.page.click(button)]);
+    assert.ok(readFileSync(await download.path(), "utf8").includes(wong.id));
+    await tab.click('form[action="/dms/users"] button');
+    await tab.shows("main table", "C00001U7");
+  });
+
   test("a user's login does not open the console", async () => {
     await user.tab.goto("/dms/users");
     assert.equal(user.tab.path, "/dms");

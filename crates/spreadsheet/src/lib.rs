@@ -14,10 +14,12 @@ mod lines;
 mod note;
 mod table;
 mod workbook;
+mod write;
 
 pub use lines::parse_encoding;
 pub use note::{Note, NoteKind};
 pub use table::{Column, Layout, Record};
+pub use write::{id_cell, text_cell};
 
 const MIB: u64 = 1024 * 1024;
 /// Largest file. A million accounts with password hashes take about 200 MiB, or 400 MiB in UTF-16.

@@ -58,6 +58,7 @@ const INPUTS: &[(&str, &str)] = &[
 
 /// The commands and ids of the arguments that are written once, from start to end.
 const OUTPUTS: &[(&str, &str)] = &[
+    ("audit access", "file"),
     ("audit export", "file"),
     ("backup take", "out"),
     ("centre reinstate", "out"),

@@ -12,6 +12,7 @@ use crate::statement::Statement;
 
 const PURPOSE: &str = "tidemark node attestation v1";
 const BUNDLE_PURPOSE: &str = "tidemark evidence bundle v1";
+const ACCESS_PURPOSE: &str = "tidemark access report v1";
 const NODE_PURPOSE: &str = "tidemark node signature v1";
 /// The start of the JSON member that holds a node's own signature.
 const NODE_MEMBER: &str = r#","node_signature":""#;
@@ -87,6 +88,22 @@ pub fn sign_bundle(keyring: &Keyring, content: &Digest) -> Option<Vec<u8>> {
 #[must_use]
 pub fn is_bundle_signature(key: &PublicKey, content: &Digest, signature: &[u8]) -> bool {
     key.verifies(&bundle_bytes(content), signature)
+}
+
+/// Signs the content hash of an access report. Returns `None` if the active key is not loaded.
+#[must_use]
+pub fn sign_access_report(keyring: &Keyring, content: &Digest) -> Option<Vec<u8>> {
+    keyring.sign_labelled(&access_bytes(content))
+}
+
+/// Whether `key` signed an access report with this content hash.
+#[must_use]
+pub fn is_access_report_signature(key: &PublicKey, content: &Digest, signature: &[u8]) -> bool {
+    key.verifies(&access_bytes(content), signature)
+}
+
+fn access_bytes(content: &Digest) -> Vec<u8> {
+    Statement::new(ACCESS_PURPOSE).bytes(&content.0).finish()
 }
 
 fn bundle_bytes(content: &Digest) -> Vec<u8> {

@@ -15,6 +15,7 @@ use crate::apply::descriptor::Descriptor;
 use crate::apply::envelope::{Actor, Command, Envelope};
 use crate::apply::outcome::{Answer, Outcome, Rejection};
 use crate::apply::request::{ExecutedRequest, RequestLookup, RequestStatus};
+use crate::audit::access::recorder::AccessBefore;
 use crate::audit::disruption::{self, ServiceBefore};
 use crate::audit::help_desk::{Attempt, Reference, diagnose};
 use crate::audit::{self, Event, Kind, Verdict};
@@ -167,6 +168,7 @@ pub fn apply(state: &mut State, line: &LineId, at: LogId, envelope: &Envelope) -
         // gone. Never lower it, even if `request_life_ms` grows, or a retry could run twice.
         let expired_before = now.minus(state.policy.request_life_ms);
         state.header.requests_from = state.header.requests_from.max(expired_before);
+        let access = AccessBefore::capture(state, line);
         let endings = EndingsCursor::new(state);
         remove_ended(state, now);
         let before = ServiceBefore::capture(state, command);
@@ -179,6 +181,9 @@ pub fn apply(state: &mut State, line: &LineId, at: LogId, envelope: &Envelope) -
         session::shadow::cancel_for_real_work(state, &context, &mut effect);
         state.erase_some();
         endings.end_client_logins(state);
+        if let Some(before) = access {
+            before.compare(state, &context, command, &mut effect);
+        }
         effect
     };
     // In a shadow drill the main line keeps serving and sends the mail, so the branch must send
@@ -412,6 +417,11 @@ fn record(
         let actor = String::from(&*context.caller);
         // An event that names nobody may be about another firm, which must not see the address.
         let address = address.filter(|_| event.by.is_some());
+        // Even somebody's refused command erases accounts of a deleted participant.
+        let (verdict, address) = match event.kind == Kind::AccessChanged {
+            true => (&Verdict::Done, None),
+            false => (&verdict, address),
+        };
         let row = audit::Row {
             sequence: state.header.audit.sequence,
             previous: state.header.audit.hash,
@@ -429,6 +439,7 @@ fn record(
             method: event.method,
             repeat: event.repeat,
             detail: event.detail,
+            access: event.access.map(Box::new),
             approval: approval.take().cloned().map(Box::new),
             approved: event.approved.filter(|_| done).map(Box::new),
             facts: event.facts.filter(|_| has_facts).map(Box::new),

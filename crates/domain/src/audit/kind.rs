@@ -71,6 +71,12 @@ pub enum Kind {
     HoldsAnswered,
     /// Participants and accounts were imported.
     AccountsImported,
+    /// One account of an import, with its methods and roles.
+    AccountImported,
+    /// Access changed through an operation that has no record of its own for this target.
+    AccessChanged,
+    /// An upgraded cluster began to record changes of access.
+    AccessBaseline,
     /// An account was suspended.
     AccountSuspended,
     /// An account was reported stolen, which suspended it and revoked all its credentials.
@@ -356,6 +362,9 @@ impl Kind {
             | Self::ClockAdvanced
             | Self::ClockRepaired
             | Self::RulesRaised
+            | Self::AccessBaseline
+            | Self::AccessChanged
+            | Self::AccountImported
             | Self::CalendarSet
             | Self::PolicySet
             | Self::ProtectionDegraded

@@ -1,6 +1,7 @@
 //! Audit records, which form one hash chain per line. The state holds only the chain's length and
 //! last hash. Records hold no secrets.
 
+pub mod access;
 pub(crate) mod disruption;
 mod facts;
 pub mod help_desk;
@@ -128,6 +129,7 @@ pub(crate) struct Event {
     pub(crate) repeat: Option<RepeatReason>,
     pub(crate) detail: Option<String>,
     pub(crate) approved: Option<Approved>,
+    pub(crate) access: Option<access::AccessRecord>,
     pub(crate) facts: Option<Facts>,
     pub(crate) attempt: Attempt,
     pub(crate) removed: Option<RemovedAccess>,
@@ -146,6 +148,7 @@ impl Event {
             repeat: None,
             detail: None,
             approved: None,
+            access: None,
             facts: None,
             attempt: Attempt::default(),
             removed: None,
@@ -265,6 +268,9 @@ pub struct Row {
     /// The approved operation, if this record describes its execution.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub approved: Option<Box<Approved>>,
+    /// The entry's effect on access. Written on the main line from rules version 6 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub access: Option<Box<access::AccessRecord>>,
     /// Structured data for verification tools. Written from rules version 5 on (see
     /// `apply::rules`).
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -272,7 +272,7 @@ impl<V: Expires> Expiring<V> {
 mod tests {
     use super::*;
 
-    #[derive(Debug, Clone, PartialEq, Serialize)]
+    #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
     struct Item {
         id: u8,
         until: u64,
@@ -300,6 +300,20 @@ mod tests {
         let rebuilt: Table<Item> = table.iter().cloned().collect();
         assert_eq!(table.hash().digest(), rebuilt.hash().digest());
         assert_eq!(table.len(), 1);
+    }
+
+    /// Audit records rest on this, and nodes share different parts of their tables.
+    #[test]
+    fn changed_keys_finds_every_change_next_to_shared_parts() {
+        let before: Table<Item> = (0..=u8::MAX).map(|id| Item { id, until: 5 }).collect();
+        for (removed, id) in
+            (0..=u8::MAX).flat_map(|id| (0..id).step_by(37).map(move |low| (low, id)))
+        {
+            let mut after = before.clone();
+            after.remove(&removed);
+            after.set(Item { id, until: 6 });
+            assert!(before.changed_keys(&after).eq(&[removed, id]));
+        }
     }
 
     #[test]

@@ -108,7 +108,7 @@ impl Terms {
 
     /// Returns the approvals of a recovery that has begun. After an interruption fewer accounts are
     /// left, so the difference is not compared.
-    fn approvals(&self, state: &State, now: UnixMs) -> Result<ApprovalMap, Rejection> {
+    pub(crate) fn approvals(&self, state: &State, now: UnixMs) -> Result<ApprovalMap, Rejection> {
         let pending = self
             .scope
             .pending(state)

@@ -35,9 +35,20 @@ pub fn on<'a>(
     state: &'a State,
     of: &AccessTarget,
 ) -> impl Iterator<Item = (&'a Item, &'a Removal)> + use<'a> {
+    items(state, of).flat_map(|item| item.blocked(state).map(move |removal| (item, removal)))
+}
+
+/// Iterates over all that the target's hold covers, even if the target lacks it at the moment.
+pub(crate) fn stored<'a>(
+    state: &'a State,
+    of: &AccessTarget,
+) -> impl Iterator<Item = &'a Removal> + use<'a> {
+    items(state, of).flat_map(|item| &item.held)
+}
+
+fn items<'a>(state: &'a State, of: &AccessTarget) -> impl Iterator<Item = &'a Item> + use<'a> {
     let keys = state.holds.get(of).into_iter().flat_map(|hold| &hold.items);
-    let items = keys.filter_map(|(history, number)| ledger::item(state, history, *number));
-    items.flat_map(|item| item.blocked(state).map(move |removal| (item, removal)))
+    keys.filter_map(|(history, number)| ledger::item(state, history, *number))
 }
 
 /// Like `on`, for an account and its participant.

@@ -351,6 +351,11 @@ fn raise_rules(state: &mut State, context: &Context<'_>, to: u32) -> Effect {
     }
     let mut effect = Effect::done(Answer::Nothing, event);
     effect.events.extend(set_rules(state, to));
+    if from < V6 && to >= V6 {
+        effect
+            .events
+            .push(crate::audit::access::recorder::baseline(state));
+    }
     effect
 }
 

@@ -11,6 +11,7 @@ use domain::audit::{Head, Kind, Row, Verdict};
 use domain::primitives::encoding;
 use domain::{LineId, LogId, UnixMs};
 
+pub mod access_report;
 mod acts;
 mod approvals;
 pub mod dropped;

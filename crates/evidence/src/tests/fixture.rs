@@ -83,6 +83,7 @@ pub(super) fn row(second: u64, kind: Kind, account: Option<usize>) -> Row {
         removed: None,
         attempt: None,
         detail: None,
+        access: None,
         approval: None,
         approved: None,
         facts: None,

@@ -1,5 +1,6 @@
 //! Tests of verifying evidence bundles and of rendering their reports.
 
+mod access_report;
 mod fixture;
 mod logouts;
 mod outage;

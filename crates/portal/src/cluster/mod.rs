@@ -6,6 +6,8 @@ use std::time::Duration;
 use client::{Error, Pool, RequestIds, Timeouts};
 use proto::Rpc;
 use proto::account::v1::Portal;
+use proto::audit::v1::audit_service_client::AuditServiceClient;
+use proto::audit::v1::{AccessReportSummary, ExportAccessReportRequest};
 use proto::auth::v1::{ListLandingOptionsRequest, ListLandingOptionsResponse};
 use proto::call::{Connection, Pending};
 use proto::token::v1::{Denial, IntrospectTokenRequest, Introspection};
@@ -13,6 +15,13 @@ use tokio::time::{Instant, sleep};
 
 /// The most that a node sends. A large firm's results of a session come near it.
 const RESPONSE_BYTES_MAX: usize = 8 << 20;
+/// An access report of about 100,000 accounts.
+const REPORT_BYTES_MAX: usize = 64 << 20;
+const REPORT_TIMEOUTS: Timeouts = Timeouts {
+    call: Duration::from_secs(40),
+    attempt: Duration::from_secs(25),
+    ..CALL_TIMEOUTS
+};
 
 /// Long enough to ride out an election or a switchover, short enough for a person to wait.
 const CALL_TIMEOUTS: Timeouts = Timeouts {
@@ -116,6 +125,33 @@ impl Cluster {
             pool = pool.at_most_once().with_timeouts(SINGLE_ATTEMPT_TIMEOUTS);
         }
         Box::pin(pool.send(message, send::<M>)).await
+    }
+
+    /// Downloads a whole access report. Returns `None` if it is too large.
+    pub(crate) async fn access_report(
+        &self,
+        message: ExportAccessReportRequest,
+        token: &str,
+    ) -> Result<Option<(Vec<u8>, AccessReportSummary)>, Error> {
+        let pool = self.front.with_token(token).with_timeouts(REPORT_TIMEOUTS);
+        let download = |channel, request| async move {
+            let response = AuditServiceClient::new(channel)
+                .export_access_report(request)
+                .await?;
+            let (mut parts, mut file) = (response.into_inner(), Vec::new());
+            while let Some(part) = parts.message().await? {
+                file.extend(part.chunk);
+                if part.summary.is_some() || file.len() > REPORT_BYTES_MAX {
+                    return Ok(tonic::Response::new(
+                        part.summary.map(|summary| (file, summary)),
+                    ));
+                }
+            }
+            Err(tonic::Status::unavailable(
+                "the report ends before its signature",
+            ))
+        };
+        Box::pin(pool.send(message, download)).await
     }
 
     /// Checks a token and restarts its idle timeout. An inactive token yields the denial of the

@@ -82,39 +82,33 @@ impl Csv {
         Self(format!("\u{feff}{}\r\n", headings.join(",")))
     }
 
-    /// Adds a row that starts with a user id. A spreadsheet would turn an id such as `007` into a
-    /// number, so that one is written as a text formula, which the import's reader understands.
+    /// Adds a row that starts with a user id.
     pub(super) fn push_user(&mut self, user_id: &str, cells: &[&str]) {
-        let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
-        if user_id.starts_with(|c: char| c.is_ascii_digit()) && user_id.chars().all(is_plain) {
-            self.0 += &format!("\"=\"\"{user_id}\"\"\",");
-            self.push(cells);
-        } else {
-            self.push(&[&[user_id], cells].concat());
-        }
+        self.push_after(vec![spreadsheet::id_cell(user_id)], cells);
     }
 
-    /// Quotes every cell, and keeps spreadsheets from running a cell as a formula.
     pub(super) fn push(&mut self, cells: &[&str]) {
-        let quoted = cells.iter().map(|cell| {
-            let formula = cell
-                .trim_start()
-                .starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']);
-            let guard = if formula { "'" } else { "" };
-            format!("\"{guard}{}\"", cell.replace('"', "\"\""))
-        });
-        self.0 += &quoted.collect::<Vec<_>>().join(",");
+        self.push_after(Vec::new(), cells);
+    }
+
+    fn push_after(&mut self, mut row: Vec<String>, cells: &[&str]) {
+        row.extend(cells.iter().copied().map(spreadsheet::text_cell));
+        self.0 += &row.join(",");
         self.0 += "\r\n";
     }
 
     pub(super) fn download(self, file_name: &str) -> Response {
-        let disposition = format!("attachment; filename=\"{file_name}\"");
-        let headers = [
-            (CONTENT_TYPE, "text/csv; charset=utf-8".to_owned()),
-            (CONTENT_DISPOSITION, disposition),
-        ];
-        (headers, self.0).into_response()
+        csv_download(file_name, self.0.into_bytes())
     }
+}
+
+pub(super) fn csv_download(file_name: &str, file: Vec<u8>) -> Response {
+    let disposition = format!("attachment; filename=\"{file_name}\"");
+    let headers = [
+        (CONTENT_TYPE, "text/csv; charset=utf-8".to_owned()),
+        (CONTENT_DISPOSITION, disposition),
+    ];
+    (headers, file).into_response()
 }
 
 /// Calls `visit` with each of the firm's users that match the filter, by user id.

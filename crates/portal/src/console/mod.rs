@@ -54,6 +54,8 @@ pub(crate) fn routes() -> Router {
         .route("/dms/missing-email.csv", get(readiness::download_missing))
         .route("/dms/audit", get(audit::list))
         .route("/dms/audit.csv", get(audit::download))
+        .route(audit::access::PATH, get(audit::access::show))
+        .route("/dms/audit/access.csv", get(audit::access::download))
         .route(audit::dropped::PATH, get(audit::dropped::list))
         .route("/dms/audit/sessions", get(audit::sessions::list))
         .route("/dms/audit/sessions/{id}", get(audit::sessions::show))

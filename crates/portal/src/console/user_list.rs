@@ -81,6 +81,14 @@ fn passkeys(l: &ListTexts) -> [Choice<bool>; 2] {
     ]
 }
 
+/// Zero without that filter, and `None` if its value is not valid.
+fn unused_days(v: &Visit) -> Option<u32> {
+    match v.query("unused").trim() {
+        "" => Some(0),
+        days => days.parse().ok().filter(|days| *days > 0),
+    }
+}
+
 /// The search for the filters in the URL, without its order and page.
 fn search(v: &Visit, login: &Login) -> SearchAccountsRequest {
     let t = ConsoleTexts::get(v.language());
@@ -97,6 +105,7 @@ fn search(v: &Visit, login: &Login) -> SearchAccountsRequest {
         stages: stage.iter().map(|one| i32::from(*one)).collect(),
         role: v.query("role").to_owned(),
         has_passkey: passkey.map(|one| one.2),
+        unused_days: unused_days(v).unwrap_or_default(),
         ..Default::default()
     }
 }
@@ -164,6 +173,8 @@ pub(super) async fn list(v: Visit) -> Reply {
     let (mut errors, mut found) = (FilterErrors::default(), SearchAccountsResponse::default());
     if query.chars().count() > QUERY_CHARS_MAX {
         errors.0.push(("q", l.query_too_long));
+    } else if unused_days(&v).is_none() {
+        errors.0.push(("unused", l.bad_days));
     } else {
         found = v.call_as(&login.token, request.clone()).await?;
     }
@@ -174,8 +185,8 @@ pub(super) async fn list(v: Visit) -> Reply {
         found = v.call_as(&login.token, request).await?;
     }
 
-    let kept =
-        ["q", "status", "stage", "passkey", "role", "sort"].map(|name| (name, v.query(name)));
+    let kept = ["q", "status", "stage", "passkey", "role", "unused", "sort"]
+        .map(|name| (name, v.query(name)));
     let [filters @ .., _] = kept;
     let column = |(label, key): (&'static str, Option<&str>)| {
         let is_sorted = key == Some(sort);

@@ -90,6 +90,7 @@ fn row(kind: Kind, actor: &str, detail: String) -> Row {
         repeat: None,
         removed: None,
         detail: Some(detail),
+        access: None,
         approval: None,
         approved: None,
         facts: None,

@@ -344,6 +344,7 @@ mod tests {
             removed: None,
             attempt: None,
             detail: None,
+            access: None,
             approval: None,
             approved: None,
             facts: None,

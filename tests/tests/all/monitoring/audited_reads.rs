@@ -128,6 +128,10 @@ fn message(rpc: &Rpc, fixture: &ReadFixture<'_>) -> ReadCase {
             Recorded(message.encode_to_vec())
         }
         "audit.v1.AuditService/ListDroppedChanges" => Recorded(Vec::new()),
+        "audit.v1.AuditService/ExportAccessReport" => {
+            let (parent, when) = (all, None);
+            Recorded(audit::ExportAccessReportRequest { parent, when }.encode_to_vec())
+        }
         "audit.v1.AuditService/GetCheckpoint" => {
             let line = "main".to_owned();
             Recorded(audit::GetCheckpointRequest { line }.encode_to_vec())

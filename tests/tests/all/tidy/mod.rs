@@ -60,6 +60,7 @@ const LAYERS: [(&str, &[&str]); 20] = [
             "outbound",
             "proto",
             "texts",
+            "spreadsheet",
             "consensus",
         ],
     ),

@@ -60,6 +60,28 @@ fn assert_only_old_evidence_has_a_gap(cluster: &Cluster) {
     assert_eq!(code, 0, "{text}");
 }
 
+/// Writes an access report, and verifies it offline. Both give the same exit code.
+fn access_report(cluster: &Cluster, when: &[&str], code: i32, word: &str) {
+    let (path, keys) = (
+        cluster.path("access.csv"),
+        cluster.expect(&words("key list"), 0, &[]),
+    );
+    let key = keys
+        .split_whitespace()
+        .find(|word| word.len() == 64)
+        .unwrap();
+    let file = path.to_str().unwrap();
+    cluster.expect(&with(&["audit", "access", file], when), code, &[word]);
+    let verify = ["audit", "verify", file, "--key", key];
+    cluster.expect(&verify, code, &["signature good", word]);
+    fs::write(
+        file,
+        fs::read_to_string(file).unwrap().replace("2023", "2024"),
+    )
+    .unwrap();
+    cluster.expect(&verify, MISMATCH, &["was altered"]);
+}
+
 fn fail_over_and_reinstate(cluster: &mut Cluster) {
     cluster.kill(&[1]);
     let promote = words("centre promote --to west --confirm west --node 2 --reason test");
@@ -132,10 +154,19 @@ fn archived_records_leave_every_node_and_still_verify_with_the_live_trail() {
     );
     cluster.expect(&words("audit verify"), 0, &["PARTIAL"]);
     cluster.expect(&["audit", "list", "--line", SESSION], 0, &["SessionClosed"]);
+    access_report(&cluster, &["--on", "2023-06-30"], 0, ":59:59+");
+    access_report(&cluster, &[], 0, "older origins are unknown: records 0 to");
+    access_report(
+        &cluster,
+        &["--at", "2023-06-10 22:00"],
+        LOSS,
+        "are archived; this shows",
+    );
     assert_only_old_evidence_has_a_gap(&cluster);
 
     fail_over_and_reinstate(&mut cluster);
     eventually(&cluster, &verify, "whole");
+    access_report(&cluster, &["--on", "2023-06-30"], 0, "are archived");
     set_date(&cluster, "2023-08-20");
     archive(&cluster, 0, "the nodes now delete them");
     for node in NODES {

@@ -25,6 +25,9 @@ pub struct Selector {
     pub from: Option<UnixMs>,
     /// The latest time, exclusive.
     pub until: Option<UnixMs>,
+    /// Only the rows that the access report reads. `participant` then also matches those that name
+    /// no participant.
+    pub access_only: bool,
     /// Searches backwards from the end of the range.
     pub newest_first: bool,
 }

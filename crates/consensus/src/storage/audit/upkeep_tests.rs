@@ -440,3 +440,33 @@ async fn audit_search_index_is_not_created_until_the_first_segment_file_is_close
     task.abort();
     indexed.unwrap();
 }
+
+#[tokio::test]
+async fn search_for_changes_of_access_reads_only_their_blocks() {
+    let (mut rows, mut head) = (chain(97), Head::default());
+    for (at, firm) in [(30, participant(1)), (400, participant(2)), (700, None)] {
+        (rows[at].kind, rows[at].participant) = (domain::audit::Kind::AccessBaseline, firm);
+    }
+    for row in &mut rows {
+        (row.previous, row.verdict) = (head.hash, domain::audit::Verdict::Done);
+        row.access = None;
+        head = row.head();
+    }
+    let data = tempfile::tempdir().unwrap();
+    let trails = Trails::new(data.path());
+    let trail = trails.for_line(&sample::main_line()).unwrap();
+    write(&trail, &rows);
+    Upkeep::new(trails).pass().await;
+    for (participant, expected) in [(None, &[700, 400, 30][..]), (participant(1), &[700, 30])] {
+        let selector = Selector {
+            participant,
+            access_only: true,
+            newest_first: true,
+            ..Selector::default()
+        };
+        let mut found = trail.search(0..u64::MAX, &selector, 1_000).unwrap().rows;
+        assert_eq!(found.len(), TAIL_ROWS + 3 * expected.len());
+        found.retain(domain::audit::access::is_relevant);
+        assert!(found.iter().map(|row| &row.sequence).eq(expected));
+    }
+}

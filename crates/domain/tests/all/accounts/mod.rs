@@ -1,5 +1,6 @@
 //! Accounts and participants, and the requests that change them.
 
+pub(crate) mod access_history;
 pub(crate) mod account_life;
 pub(crate) mod batch_requests;
 pub(crate) mod change_request;

@@ -364,3 +364,68 @@ fn each_role_removed_on_a_branch_is_an_item_that_only_its_own_removal_repeats() 
     main.done(&ann, repeated(item));
     assert_eq!(main.state.holds().count(), 0);
 }
+
+#[test]
+fn access_report_gives_each_role_of_a_batch_its_own_maker() {
+    use super::access_history::{assert_report_matches, origin, report};
+    let (mut world, maker, checker) = with_roles();
+    let third = account::Imported {
+        id: id("AD3"),
+        participant: "A".parse().unwrap(),
+        class: account::Class::DelegatedAdmin,
+        title: "AD3".to_owned(),
+        email: None,
+        card: Some((
+            domain::CardNumber::parse("CARD-AD3").unwrap(),
+            sealed("friday"),
+        )),
+        roles: BTreeSet::new(),
+    };
+    let user = account::Imported {
+        id: id("AU9"),
+        class: account::Class::User,
+        card: None,
+        roles: [role(CLERK)].into(),
+        ..third.clone()
+    };
+    world.import(&[], &[third, user]);
+    assert_eq!(
+        world.rows.last().unwrap().detail.as_deref(),
+        Some("roles: ccms/clerk")
+    );
+    import_roles(&mut world, &["dan", "ben"], &[("AU2", CLERK)]).unwrap();
+    let other = world.card_token("AD3");
+    let ids = [(maker, DEALER), (other, CLERK)]
+        .map(|(by, text)| make(&mut world, by, "AU1", text))
+        .into();
+    world.step_up(checker, batch_step_up(&ids));
+    let command = change_request::Command::DecideMany {
+        ids,
+        decision: Decision::Approved,
+        token: checker,
+    };
+    world.done(&front(), Command::ChangeRequest(command));
+
+    // Roles that their application no longer declares go without a command for the account.
+    let past = world.state.clone();
+    world.at(world.now.plus(MINUTE));
+    declare(&mut world, &["boss"], &[]);
+    assert_report_matches(&world, &past, "undeclared");
+    let report = report(&world, past.header().clock);
+    for (who, role, expected) in [
+        ("AU1", DEALER, "RoleGranted: AD1 / AD2"),
+        ("AU1", CLERK, "RoleGranted: AD3 / AD2"),
+        (
+            "AU2",
+            CLERK,
+            "RoleGranted: operator dan / operator dan, operator ben",
+        ),
+        (
+            "AU9",
+            CLERK,
+            "AccountsImported: operator ann / operator ann, operator ben",
+        ),
+    ] {
+        assert_eq!(origin(&report, who, role), expected);
+    }
+}

@@ -189,3 +189,15 @@ fn only_an_operator_can_reset_the_cluster_clock_and_only_if_it_is_ahead() {
     assert_eq!(world.state.header().clock, NINE);
     assert!(world.state.tokens().get(&token, NINE).is_some());
 }
+
+#[test]
+fn access_report_includes_a_change_under_a_wrong_clock_from_the_repair_on() {
+    use crate::accounts::access_history::{assert_report_matches, report};
+    let mut world = monday();
+    world.at(NINE.plus(8 * HOUR));
+    world.suspend(&operator("ann"), None, "AU1");
+    repair(&mut world, NINE.plus(10 * MINUTE));
+    assert_report_matches(&world, &world.state, "repaired");
+    assert!(report(&world, world.now).gaps.is_empty());
+    assert!(report(&world, NINE.plus(MINUTE)).gaps[0].contains("clock was wrong"));
+}

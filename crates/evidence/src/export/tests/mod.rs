@@ -54,6 +54,7 @@ fn rows(from: Head, count: u64) -> Vec<Row> {
                 removed: None,
                 attempt: None,
                 detail: None,
+                access: None,
                 approval: None,
                 approved: None,
                 facts: None,

@@ -1,5 +1,6 @@
 //! The firm's audit events, newest first, as a page and as a CSV download.
 
+pub(super) mod access;
 pub(super) mod dropped;
 pub(super) mod help_desk;
 mod sentence;

@@ -98,6 +98,7 @@ fn chinese_spacing(sentence: &str) -> String {
 fn variant<'a>(event: &AuditEvent, kind: &'a str) -> &'a str {
     let is_off = event.method() != Method::Unspecified || event.kind.starts_with("Act");
     match kind {
+        "AccessChanged" if event.account.is_empty() => "AccessChanged-firm",
         "MethodsSet" if event.account.is_empty() => kind,
         "MethodsSet" if is_off => "MethodsSet-off",
         "MethodsSet" => "MethodsSet-on",

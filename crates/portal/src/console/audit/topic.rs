@@ -52,6 +52,8 @@ impl Topic {
             ],
             Self::Accounts => &[
                 "AccountCreated",
+                "AccountImported",
+                "AccessChanged",
                 "AccountReportedStolen",
                 "RemovalListed",
                 "RemovalRepeated",

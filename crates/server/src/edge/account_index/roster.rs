@@ -115,8 +115,10 @@ impl Entry {
 pub(crate) struct Search {
     /// Words that must all occur, as typed.
     pub(crate) query: String,
-    /// Leaves out delegated administrators.
-    pub(crate) users_only: bool,
+    /// Matches only accounts of this class.
+    pub(crate) class: Option<Class>,
+    /// Matches only accounts without a login at this time or later.
+    pub(crate) unused_since: Option<UnixMs>,
     /// `Unspecified` matches all accounts that are not deleted.
     pub(crate) status: AccountStatus,
     /// Empty matches every stage.
@@ -145,7 +147,7 @@ impl Search {
             && self
                 .has_passkey
                 .is_none_or(|has| has == summary.has_passkey)
-            && (!self.users_only || summary.class == Class::User)
+            && self.class.is_none_or(|class| class == summary.class)
             && (self.stages.is_empty() || self.stages.contains(&summary.stage))
     }
 }
@@ -232,6 +234,7 @@ impl Roster {
             let entry = &**entry;
             if entry.byte_pairs & pairs == pairs
                 && search.accepts(&entry.summary)
+                && (search.unused_since.is_none() || entry.last_login < search.unused_since)
                 && (search.role.as_ref()).is_none_or(|role| entry.roles.contains(role))
                 && (words.is_empty() || words.iter().all(|word| entry.text.contains(word)))
             {

@@ -68,7 +68,8 @@ fn search_selects_accounts_with_a_passkey_or_without() {
     let found = |has_passkey: Option<bool>| {
         let (ids, _) = roster.search(&Search {
             query: String::new(),
-            users_only: false,
+            class: None,
+            unused_since: None,
             status: Default::default(),
             stages: Vec::new(),
             role: None,

@@ -106,7 +106,7 @@ impl Filter {
             participant: self.own.clone().or_else(|| self.participant.clone()),
             from: self.from,
             until: self.until,
-            newest_first: false,
+            ..Selector::default()
         }
     }
 

@@ -45,7 +45,7 @@ service! {
         sessions::list,
         dropped::list,
     ],
-    download: [watch::watch, export::export, evidence::export],
+    download: [watch::watch, export::export, evidence::export, export::access::export],
 }
 
 /// An audit trail to read from.

@@ -16,6 +16,9 @@ pub enum Audit {
     /// Write a trail to a file that anyone with the public key can verify.
     #[command(after_help = "Example:\n  tidemark audit export main.audit")]
     Export(Export),
+    /// Write a signed CSV file of who had which access on a date. Exits with 6 if it is incomplete.
+    #[command(after_help = "Example:\n  tidemark audit access access.csv --on 2023-06-30")]
+    Access(Access),
     /// List events of all epochs, oldest first. Exits with 6 if the node lacks some.
     #[command(
         after_help = "Example:\n  tidemark audit list --account C00001U1 --from \"2023-06-10 \
@@ -75,7 +78,7 @@ pub struct Archive {
 /// Flags of `audit verify`.
 #[derive(Debug, Clone, Args)]
 pub struct Verify {
-    /// An exported trail to verify offline. No profile is needed.
+    /// An exported trail or an access report to verify offline. No profile is needed.
     pub file: Option<PathBuf>,
     /// A trusted public key, as `tidemark key list` prints it.
     #[arg(long = "key", value_name = "HEX")]
@@ -104,6 +107,24 @@ pub struct Export {
     pub line: String,
     /// The file to write.
     pub file: PathBuf,
+    #[command(flatten)]
+    pub connection: Connection,
+}
+
+/// Flags of `audit access`.
+#[derive(Debug, Clone, Args)]
+pub struct Access {
+    /// The file to write.
+    pub file: PathBuf,
+    /// Report the end of this day. Default: now.
+    #[arg(long, value_name = "DATE")]
+    pub on: Option<domain::schedule::calendar::Day>,
+    /// Report this local time, such as `2023-06-30 12:00`.
+    #[arg(long, value_name = "TIME", conflicts_with = "on")]
+    pub at: Option<crate::render::local_time::LocalTime>,
+    /// Only this participant's accounts.
+    #[arg(long, value_name = "ID", value_parser = crate::value::participant)]
+    pub participant: Option<String>,
     #[command(flatten)]
     pub connection: Connection,
 }

@@ -26,6 +26,7 @@ mod coverage;
 mod feed;
 pub(crate) mod list;
 mod position;
+mod report;
 mod retention;
 mod watch;
 
@@ -42,6 +43,7 @@ pub async fn run(flags: &Audit, output: Output) -> Result<(), Failure> {
     match flags {
         Audit::Verify(flags) => verify(flags, output).await,
         Audit::Export(flags) => export(flags, output).await,
+        Audit::Access(flags) => report::run(flags, output).await,
         Audit::List(flags) => list::run(flags, output).await,
         Audit::Retention(flags) => {
             crate::commands::already(&flags.change, retention::run(flags, output).await, output)
@@ -143,6 +145,9 @@ fn verify_file(path: &Path, flags: &Verify, output: Output) -> Result<(), Failur
     let wrong = |fault: Fault| archive::mismatch(path, &fault);
     let mut file = crate::stream::open_binary(path)?;
     let beginning = archive::read_part(&mut file, path)?;
+    if evidence::export::access_report::is_report(&beginning) {
+        return report::verify(beginning.as_slice().chain(file), path, flags, output);
+    }
     let first = match Reader::default().take(&beginning).map_err(wrong)?.first() {
         Some(Record::Row(row)) => row.sequence,
         Some(Record::Checkpoint(_)) | None => 0,

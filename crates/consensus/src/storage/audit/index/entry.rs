@@ -13,6 +13,7 @@
 
 use std::ops::Range;
 
+use domain::audit::access;
 use domain::{AccountId, ParticipantId, UnixMs};
 
 use crate::storage::audit::segment::{self, Segment};
@@ -20,7 +21,7 @@ use crate::storage::audit::{Error, Selector};
 
 /// The encoding's version, which is part of every key. Raise it when the encoding changes, so that
 /// older entries are rebuilt.
-pub(super) const FORMAT: u8 = 1;
+pub(super) const FORMAT: u8 = 2;
 const BUCKETS: u8 = 64;
 const BLOCK_BITS: u32 = 7;
 const BLOCKS_MAX: u64 = 1 << BLOCK_BITS;
@@ -61,6 +62,32 @@ impl Term {
         account
             .into_iter()
             .chain(participant.map(|id| hash(1, id.as_str())))
+    }
+
+    /// Marks every row that the access report reads.
+    const ACCESS: Self = Self(0xacce_55ed);
+
+    /// Marks those of them that name this participant, or that name none.
+    fn access(participant: Option<&ParticipantId>) -> Self {
+        let id = participant.map_or("", ParticipantId::as_str);
+        Self(crc32c::crc32c_append(
+            Self::ACCESS.0.rotate_left(8),
+            id.as_bytes(),
+        ))
+    }
+
+    /// Returns a bit for each block that has this term.
+    fn blocks(self, value: impl Fn(Slot) -> Option<Vec<u8>>) -> Option<u128> {
+        let bucket = value(self.bucket())?;
+        let (postings, _) = bucket.as_chunks();
+        let start = postings.partition_point(|at| u32::from_le_bytes(*at) < self.tag());
+        let postings = postings
+            .get(start..)?
+            .iter()
+            .copied()
+            .map(u32::from_le_bytes);
+        let own = postings.take_while(|posting| posting & !BLOCK_MASK == self.tag());
+        Some(own.fold(0, |blocks, posting| blocks | 1 << (posting & BLOCK_MASK)))
     }
 
     fn bucket(self) -> Slot {
@@ -127,7 +154,11 @@ impl Entry {
             if let Some((_, times)) = entry.blocks.last_mut() {
                 times.include(row.at);
             }
-            for term in Term::all(row.account.as_ref(), row.participant.as_ref()) {
+            let access = access::is_relevant(row)
+                .then(|| [Term::ACCESS, Term::access(row.participant.as_ref())]);
+            for term in Term::all(row.account.as_ref(), row.participant.as_ref())
+                .chain(access.into_iter().flatten())
+            {
                 if let Some(bucket) = entry.buckets.get_mut(usize::from(term.bucket().0)) {
                     bucket.push(term.tag() | block);
                 }
@@ -173,19 +204,19 @@ pub(super) fn select(
         }
     }
     // Bit n is set while block n may still hold a matching row.
-    let mut selected = u128::MAX;
-    for term in Term::all(selector.account.as_ref(), selector.participant.as_ref()) {
-        let bucket = value(term.bucket())?;
-        let (postings, _) = bucket.as_chunks();
-        let start = postings.partition_point(|at| u32::from_le_bytes(*at) < term.tag());
-        let postings = postings.get(start..)?.iter().copied();
-        selected &= postings
-            .map(u32::from_le_bytes)
-            .take_while(|posting| posting & !BLOCK_MASK == term.tag())
-            .fold(0, |blocks, posting| blocks | 1 << (posting & BLOCK_MASK));
-        if selected == 0 {
-            return Some(Vec::new());
-        }
+    let (mut selected, participant) = match (selector.access_only, selector.participant.as_ref()) {
+        (false, participant) => (u128::MAX, participant),
+        (true, None) => (Term::ACCESS.blocks(&value)?, None),
+        (true, own) => (
+            Term::access(own).blocks(&value)? | Term::access(None).blocks(&value)?,
+            None,
+        ),
+    };
+    for term in Term::all(selector.account.as_ref(), participant) {
+        selected &= term.blocks(&value)?;
+    }
+    if selected == 0 {
+        return Some(Vec::new());
     }
     let table = numbers(&value(Slot::BLOCKS)?);
     let block_rows = rows_per_block(segment);

@@ -194,3 +194,33 @@ fn options(world: &World, who: &str) -> [domain::auth::portal::LandingOption; 2]
 
 /// An account id and a login method, which together identify a password.
 type PasswordKey = (String, Method);
+
+#[test]
+fn access_report_equals_the_state_after_any_past_step() {
+    let config = Config {
+        cases: 30,
+        ..config()
+    };
+    let ran = runner(config).run(&histories(), |history| {
+        let (mut world, coverage) = (World::in_session_1(), Coverage::default());
+        let mut model = ReferenceModel::from_world(&world);
+        let (mut admins, mut past) = (Admins::log_in(&mut world), Vec::new());
+        for step in history.session_1 {
+            admins = admins.refresh(&mut world);
+            run_step(
+                &mut world,
+                &mut model,
+                &admins,
+                (step, &PASSWORDS),
+                &coverage,
+            );
+            past.push(world.state.clone());
+            world.at(world.now.plus(1));
+        }
+        for state in &past {
+            super::access_history::assert_report_matches(&world, state, "");
+        }
+        Ok(())
+    });
+    ran.unwrap();
+}

@@ -455,3 +455,24 @@ fn an_open_branch_and_a_backup_of_a_dropped_history_are_refused() {
     );
     assert_refused_for(&mut world, &node(), entry(&plan.batches[0]), open);
 }
+
+#[test]
+fn access_report_shows_a_recovered_firm_before_during_and_after_its_deletion() {
+    use crate::accounts::access_history::{assert_report_matches, origin, report};
+    let mut world = ready();
+    let backup = world.state.clone();
+    tick(&mut world);
+    delete_firm(&mut world);
+    let deleted = world.state.clone();
+    tick(&mut world);
+    recover_from(&mut world, &backup, firm());
+    let is_empty = |past| assert_report_matches(&world, past, "recovery").is_empty();
+    assert_eq!(
+        [&backup, &deleted, &world.state].map(is_empty),
+        [false, true, false]
+    );
+    assert_eq!(
+        origin(&report(&world, world.now), "AU1", "user"),
+        "AccountRecovered: operator ann / operator ann, operator ben"
+    );
+}

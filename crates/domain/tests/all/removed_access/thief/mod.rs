@@ -18,6 +18,7 @@
     reason = "the seed and the number of histories come from the environment, and are printed"
 )]
 
+mod access_report;
 mod attempt;
 mod cases;
 mod changes;

@@ -1,6 +1,8 @@
 //! Searches, sorts and counts one participant's accounts.
 
-use proto::account::v1::{AccountStatus, Stage};
+use domain::UnixMs;
+use domain::directory::account::Class;
+use proto::account::v1::{Account, AccountStatus, Stage};
 use proto::admin::v1 as admin;
 
 use crate::convert;
@@ -12,6 +14,7 @@ use crate::rpc::paging;
 use crate::rpc::scope::AdminScope;
 
 const QUERY_BYTES_MAX: usize = 256;
+const DAY_MS: u64 = 24 * 3_600_000;
 
 pub(super) async fn search(
     edge: &Edge,
@@ -28,25 +31,53 @@ pub(super) async fn search(
         let what = format!("participant {firm}");
         return Err(Refusal::NotFound { what });
     }
-    let search = read_search(body, &scope)?;
+    let search = read_search(body, &scope, now)?;
     let mut about = format!(
         "{} {:?} {:?} {:?}",
         body.parent, search.query, search.status, search.stages
     );
     about.extend(search.role.as_ref().map(|role| format!(" {role}")));
     about.extend(search.has_passkey.map(|has| format!(" passkey={has}")));
+    about.extend(
+        search
+            .unused_since
+            .map(|at| format!(" unused_since={}", at.0)),
+    );
+    about.extend(body.administrators.then_some(" administrators"));
     let index = edge.account_index();
     let found = index.read(&state, &firm, move |roster| roster.search(&search));
     let (ids, total) = found.await?;
     edge.reads().record(&call, &state, &about, ids.len())?;
     let accounts = ids.iter().filter_map(|id| state.account(id));
+    let accounts = accounts.map(|one| match scope.contains(one) {
+        true => convert::account(&state, one),
+        false => for_colleague(convert::account(&state, one)),
+    });
     Ok(admin::SearchAccountsResponse {
-        accounts: accounts.map(|one| convert::account(&state, one)).collect(),
+        accounts: accounts.collect(),
         total_size: u32::try_from(total).unwrap_or(u32::MAX),
     })
 }
 
-fn read_search(body: &admin::SearchAccountsRequest, scope: &AdminScope) -> Result<Search, Refusal> {
+/// The part of an administrator's account that the firm's other administrators may read.
+fn for_colleague(account: Account) -> Account {
+    Account {
+        name: account.name,
+        user_id: account.user_id,
+        account_class: account.account_class,
+        title: account.title,
+        email: account.email,
+        status: account.status,
+        last_login_time: account.last_login_time,
+        ..Account::default()
+    }
+}
+
+fn read_search(
+    body: &admin::SearchAccountsRequest,
+    scope: &AdminScope,
+    now: UnixMs,
+) -> Result<Search, Refusal> {
     let unknown = |name| Refusal::malformed(Field::Other(name), "a value defined in the API");
     if body.query.len() > QUERY_BYTES_MAX {
         let should_be = format!("at most {QUERY_BYTES_MAX} bytes");
@@ -62,7 +93,12 @@ fn read_search(body: &admin::SearchAccountsRequest, scope: &AdminScope) -> Resul
     let skip = usize::try_from(body.skip).unwrap_or(usize::MAX);
     Ok(Search {
         query: body.query.clone(),
-        users_only: matches!(scope, AdminScope::UsersOf(_)),
+        class: match body.administrators {
+            true => Some(Class::DelegatedAdmin),
+            false => matches!(scope, AdminScope::UsersOf(_)).then_some(Class::User),
+        },
+        unused_since: (body.unused_days > 0)
+            .then(|| now.minus(u64::from(body.unused_days) * DAY_MS)),
         status: AccountStatus::try_from(body.status).map_err(|_| unknown("status"))?,
         stages,
         role: convert::read_optional_role(&body.role)?,

@@ -1,5 +1,7 @@
 //! Exports an audit trail as a signed file, and signs the current head of a trail's hash chain.
 
+pub(super) mod access;
+
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::path::PathBuf;

@@ -1,5 +1,7 @@
 //! Tests the console's user list, readiness page and audit pages, and the limits of their RPCs.
 
+mod access;
+
 use client::{request_as, rpc};
 use proto::account::v1::AccountClass;
 use proto::admin::v1::account_service_client::AccountServiceClient;
@@ -203,17 +205,17 @@ async fn audit_is_written_in_sentences_newest_first_and_can_be_filtered_and_expo
     assert!(rows[0].contains("C00001U3 could not log in.") && rows[0].contains(ADDRESS));
     assert!(rows[1].contains("The password was wrong"), "{rows:?}");
 
-    // The two pages and the export hold the same 60 events.
+    // The two pages and the export hold the same 60 events, and the import.
     let first = admin.get(&format!("/dms/audit?user={}", CHAN.id)).await;
     let older = follow(&admin, &first, "\" rel=\"next\"").await;
     assert_eq!(
         (table_rows(&first).len(), table_rows(&older).len()),
-        (50, 10)
+        (50, 11)
     );
     assert!(table_rows(&first)[0].contains("completed the connectivity test"));
     assert!(table_rows(&older)[9].contains("entered the right password"));
     let export = follow(&admin, &older, "\">Download CSV").await;
-    assert_eq!(export.body.lines().count(), 61);
+    assert_eq!(export.body.lines().count(), 62);
     let export = admin.get("/dms/audit.csv").await;
     export.assert_has("\"'=left: <b>today</b>\",\"127.0.0.1\",\"AccountSuspended\"");
     assert!(!export.body.contains(LAU.id));

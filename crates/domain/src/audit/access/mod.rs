@@ -1,0 +1,247 @@
+//! The history of access: who had which account, login method and role at any past time.
+//!
+//! `facts` reduces the state to the facts that decide access. `recorder` compares them before and
+//! after each main-line entry, so no command has to declare its effect. [`AccessReplay`] starts from
+//! the current state and undoes those changes, so archiving older records never alters a result.
+
+pub(crate) mod recorder;
+mod replay;
+mod report;
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+pub use self::replay::{AccessReplay, Origin};
+pub use self::report::{AccessLine, AccessReport, AccountAccess};
+use super::{Facts, Kind, Row, Verdict};
+use crate::auth::authenticator::AuthenticatorId;
+use crate::auth::factor::{ChannelKind, Method, Reset};
+use crate::auth::migration::{GoLive, Methods, Switch};
+use crate::directory::account::{Account, Status};
+use crate::primitives::digest::Digest;
+use crate::primitives::id::SessionId;
+use crate::primitives::time::UnixMs;
+use crate::removal::Removal;
+use crate::removal::hold::{self, Credential};
+use crate::schedule::session::AccessTarget;
+use crate::sso::role::Role;
+use crate::state::State;
+
+/// A credential or a role of an account.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Entitlement {
+    /// The smartcard whose number has this short digest.
+    Card(String),
+    /// The authenticator that was added at this time.
+    Authenticator(AuthenticatorId, ChannelKind, UnixMs),
+    /// A role in an application.
+    Role(Role),
+}
+
+/// One fact about an account, a participant, an application or the service.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum AccessFact {
+    /// It exists, and is not deleted.
+    Exists,
+    /// It is not suspended.
+    Active,
+    /// It is suspended.
+    Suspended,
+    /// A hold blocks all its logins.
+    Held,
+    /// It has this credential or role.
+    Has(Entitlement),
+    /// A hold blocks this credential or role.
+    OnHold(Entitlement),
+    /// Its 2FA password was reset, and no new one is set.
+    PasswordReset,
+    /// The method is switched off from the first time until the second.
+    SwitchedOff(Method, UnixMs, Option<UnixMs>),
+}
+
+/// The operation behind a change, and the people behind the operation.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Authority {
+    /// The operation.
+    pub event: Kind,
+    /// The maker of the request, the first operator who signed, or whoever acted alone.
+    pub requested_by: String,
+    /// The checker, or all operators who signed. Empty if no approval was needed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub approved_by: Vec<String>,
+}
+
+/// The difference that a log entry made to one target's facts.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AccessChange {
+    /// The target.
+    pub of: AccessTarget,
+    /// The facts that began to hold.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub added: Vec<AccessFact>,
+    /// The facts that ceased to hold.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ended: Vec<AccessFact>,
+    /// Who caused it.
+    pub authority: Authority,
+}
+
+/// A period in which another line may have served changes that the main line lacks.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DroppedPeriod {
+    /// The branch's session, or `promotion-N`.
+    pub history: SessionId,
+    /// Its start.
+    pub from: UnixMs,
+    /// Its end; `None` if an old primary may have gone on serving.
+    pub until: Option<UnixMs>,
+    /// Set for a promotion that accepted no loss. It counts only if a loss is found later.
+    pub is_lossless: bool,
+}
+
+/// The part of an audit record that the access report reads.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AccessRecord {
+    /// Access changed.
+    Changed(AccessChange),
+    /// Another line's changes were dropped.
+    Dropped(DroppedPeriod),
+}
+
+/// Whether the access report needs the record. One without a participant concerns all of them.
+#[must_use]
+pub fn is_relevant(row: &Row) -> bool {
+    let is_marker = matches!(
+        row.kind,
+        Kind::AccessBaseline | Kind::ClockRepaired | Kind::LossFound
+    );
+    row.verdict == Verdict::Done && (row.access.is_some() || is_marker || is_reinstatement(row))
+}
+
+fn is_reinstatement(row: &Row) -> bool {
+    matches!(row.facts.as_deref(), Some(Facts::Reinstatement { .. }))
+}
+
+/// Returns the target's own facts. They never depend on the clock, because only a log entry can
+/// record a change.
+fn facts(state: &State, of: &AccessTarget) -> BTreeSet<AccessFact> {
+    let mut facts = BTreeSet::new();
+    match of {
+        AccessTarget::Account(id) if !id.is_canary() => {
+            if let Some(account) = state.account(id) {
+                add_account(&mut facts, state, account);
+            }
+        }
+        AccessTarget::Participant(id) if !id.is_canary() => {
+            let firm = state.participant(id).into_iter();
+            facts.extend(firm.flat_map(|firm| status_facts(&firm.status)));
+            let terms = state.terms(id).into_iter();
+            facts.extend(terms.flat_map(|terms| switch_facts(terms.methods)));
+        }
+        AccessTarget::Service => {
+            let migration = state.migration();
+            facts.extend(method_off(Method::Otp, migration.otp));
+            facts.extend(migration.go_live.iter().flat_map(|it| cards_off(state, it)));
+        }
+        AccessTarget::Application(_) => {}
+        AccessTarget::Account(_)
+        | AccessTarget::Participant(_)
+        | AccessTarget::Cards
+        | AccessTarget::Caller(_)
+        | AccessTarget::Grant(_) => return facts,
+    }
+    facts.extend(hold::blocks_all(state, of).then_some(AccessFact::Held));
+    facts.extend(hold::stored(state, of).filter_map(|held| match (held, of) {
+        (Removal::Method(method, switch), _) => method_off(*method, *switch),
+        (Removal::GoLive(go_live), _) => cards_off(state, go_live),
+        (Removal::Role(role), _) => Some(AccessFact::OnHold(Entitlement::Role(role.clone()))),
+        _ => None,
+    }));
+    facts
+}
+
+fn add_account(facts: &mut BTreeSet<AccessFact>, state: &State, account: &Account) {
+    // No `..` in this pattern: a new field must become a fact, or be ignored with a reason.
+    let Account {
+        status,
+        card,
+        otp,
+        methods,
+        roles,
+        // These never change, and outlast a deletion.
+        id: _,
+        participant: _,
+        class: _,
+        subject: _,
+        // A deletion must erase these, so the trail cannot hold them.
+        title: _,
+        email: _,
+        // These grant nothing. A lock only follows from somebody's failed attempts.
+        attempts: _,
+        passwords_set: _,
+        last_login: _,
+        taken_at: _,
+        last_counters: _,
+    } = account;
+    facts.extend(status_facts(status).chain(switch_facts(*methods)));
+    facts.extend(
+        roles
+            .iter()
+            .cloned()
+            .map(Entitlement::Role)
+            .map(AccessFact::Has),
+    );
+    let is_reset = otp
+        .as_ref()
+        .is_some_and(|otp| otp.reset == Some(Reset::Password));
+    facts.extend(is_reset.then_some(AccessFact::PasswordReset));
+    let card = card.iter().map(|card| {
+        let number = Digest::of("tidemark card", &[card.number.as_str().as_bytes()]);
+        (
+            Entitlement::Card(number.short()),
+            Credential::Password(Method::Smartcard),
+        )
+    });
+    let authenticators = otp.iter().flat_map(|otp| otp.authenticators());
+    let authenticators = authenticators.map(|(label, channel)| {
+        let one = Entitlement::Authenticator(label.id, channel.kind(), label.created_at);
+        (one, Credential::Authenticator(label.id))
+    });
+    for (one, credential) in card.chain(authenticators) {
+        if hold::refusal(state, account, credential).is_some() {
+            facts.insert(AccessFact::OnHold(one.clone()));
+        }
+        facts.insert(AccessFact::Has(one));
+    }
+}
+
+fn status_facts(status: &Status) -> impl Iterator<Item = AccessFact> {
+    let fact = match status {
+        Status::Active => Some(AccessFact::Active),
+        Status::Suspended { .. } => Some(AccessFact::Suspended),
+        Status::Deleted { .. } => None,
+    };
+    fact.into_iter().flat_map(|fact| [AccessFact::Exists, fact])
+}
+
+fn switch_facts(methods: Methods) -> impl Iterator<Item = AccessFact> {
+    let both = [Method::Smartcard, Method::Otp].into_iter();
+    both.filter_map(move |method| method_off(method, methods.get(method)))
+}
+
+fn method_off(method: Method, switch: Switch) -> Option<AccessFact> {
+    let (from, until) = match switch {
+        Switch::On => return None,
+        Switch::Off => (UnixMs(0), None),
+        Switch::OffFrom(from) => (from, None),
+        Switch::OnFrom(until) => (UnixMs(0), Some(until)),
+    };
+    Some(AccessFact::SwitchedOff(method, from, until))
+}
+
+fn cards_off(state: &State, go_live: &GoLive) -> Option<AccessFact> {
+    go_live.approval.as_ref()?;
+    let from = state.calendar.zone.start_of(go_live.date)?;
+    method_off(Method::Smartcard, Switch::OffFrom(from))
+}

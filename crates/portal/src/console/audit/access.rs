@@ -1,0 +1,142 @@
+//! The access review: the firm's administrators, and its access report for any date.
+
+use askama::Template;
+use proto::account::v1::AccountClass;
+use proto::admin::v1::SearchAccountsRequest;
+use proto::audit::v1::ExportAccessReportRequest;
+use proto::audit::v1::export_access_report_request::When;
+
+use crate::console::lists::{self, FilterErrors, Pager};
+use crate::console::users::UserRow;
+use crate::i18n::{ConsoleTexts, ListTexts};
+use crate::web::{Failure, Login, Reply, Visit, Width, format};
+
+pub(in crate::console) const PATH: &str = "/dms/audit/access";
+
+#[derive(Template)]
+#[template(path = "console/access.html")]
+struct AccessPage<'a> {
+    v: &'a Visit,
+    t: &'a ConsoleTexts,
+    l: &'a ListTexts,
+    errors: FilterErrors,
+    /// The link to a report that turned out to be incomplete, and its gaps.
+    incomplete: Option<(String, Vec<String>)>,
+    rows: Vec<UserRow<'a>>,
+    pager: Pager,
+}
+
+pub(in crate::console) async fn show(v: Visit) -> Reply {
+    page(&v, &v.login().await?, FilterErrors::default(), None).await
+}
+
+async fn page(
+    v: &Visit,
+    login: &Login,
+    errors: FilterErrors,
+    incomplete: Option<(String, Vec<String>)>,
+) -> Reply {
+    let (t, l) = (
+        ConsoleTexts::get(v.language()),
+        ListTexts::get(v.language()),
+    );
+    let page = lists::page_number(v);
+    let request = SearchAccountsRequest {
+        parent: login.participant(),
+        administrators: true,
+        skip: lists::rows_before(page),
+        page_size: lists::PAGE_ROWS.cast_signed(),
+        ..Default::default()
+    };
+    let found = v.call_as(&login.token, request).await?;
+    // A node of an earlier release ignores the filter.
+    if found
+        .accounts
+        .iter()
+        .any(|one| one.account_class() == AccountClass::User)
+    {
+        return Err(Failure::Invalid(l.after_upgrade));
+    }
+    let rows = found
+        .accounts
+        .iter()
+        .map(|one| UserRow::new(v, t, one))
+        .collect();
+    let pager = Pager::new(
+        l,
+        (
+            page.min(lists::last_page(found.total_size)),
+            found.total_size,
+        ),
+        PATH,
+        &[],
+    );
+    let body = AccessPage {
+        v,
+        t,
+        l,
+        errors,
+        incomplete,
+        rows,
+        pager,
+    };
+    v.page(l.access_review, Width::Wide, &body).await
+}
+
+/// Sends the report. An incomplete one is explained first.
+pub(in crate::console) async fn download(v: Visit) -> Reply {
+    let (login, l) = (v.login().await?, ListTexts::get(v.language()));
+    let date = v.query("date").trim();
+    let request = ExportAccessReportRequest {
+        parent: login.participant(),
+        when: (!date.is_empty()).then(|| When::Date(date.to_owned())),
+    };
+    let (file, summary) = match v
+        .config()
+        .cluster
+        .access_report(request, &login.token)
+        .await
+    {
+        Err(error) if error.reason() == Some("MALFORMED_DATE") => {
+            return page(
+                &v,
+                &login,
+                FilterErrors(vec![("date", l.bad_past_date)]),
+                None,
+            )
+            .await;
+        }
+        Err(error)
+            if error.code() == tonic::Code::Unimplemented
+                || error.reason() == Some("UPGRADE_INCOMPLETE") =>
+        {
+            return Err(Failure::Invalid(l.after_upgrade));
+        }
+        found => found?.ok_or(Failure::Invalid(
+            ConsoleTexts::get(v.language()).export_too_large,
+        ))?,
+    };
+    if !summary.gaps.is_empty() && v.query("incomplete") != "yes" {
+        let url = format::url(
+            "/dms/audit/access.csv",
+            &[("date", date), ("incomplete", "yes")],
+        );
+        return page(
+            &v,
+            &login,
+            FilterErrors::default(),
+            Some((url, summary.gaps)),
+        )
+        .await;
+    }
+    let day = format::time_as("%Y-%m-%d", v.zone(), summary.time);
+    let mark = if summary.gaps.is_empty() {
+        ""
+    } else {
+        "-incomplete"
+    };
+    Ok(lists::csv_download(
+        &format!("access-{day}{mark}.csv"),
+        file,
+    ))
+}
