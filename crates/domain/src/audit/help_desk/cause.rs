@@ -85,6 +85,7 @@ causes! {
     CardInvalid => PersonOrOperators,
     RevocationsOverdue => Operators,
     Suspended => Administrators,
+    Left => Administrators,
     Deleted => Administrators,
     OnHold => Operators,
     FirmSuspended => Operators,

@@ -21,6 +21,9 @@ pub(crate) fn status(state: &State, account: &Account) -> Option<Cause> {
     if state.is_deleted(account) {
         return Some(Cause::Deleted);
     }
+    if crate::directory::account::leaving::has_left(state, account) {
+        return Some(Cause::Left);
+    }
     (!account.active()).then_some(Cause::Suspended)
 }
 
