@@ -186,7 +186,8 @@ impl Model for HandoverModel {
                     return None;
                 };
                 state.requests.insert((tenure.primary, request));
-                state.was_link_cut |= is_cut;
+                // A claim also shows that a centre has lost contact.
+                state.was_link_cut |= is_cut || record.grant.is_some();
             }
             HandoverAction::Store(centre) => state.has_write[centre] |= state.runs(centre),
             HandoverAction::Acknowledge => {
