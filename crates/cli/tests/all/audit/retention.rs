@@ -95,6 +95,12 @@ fn fail_over_and_reinstate(cluster: &mut Cluster) {
         LOSS,
         &["west is the primary"],
     );
+    archive(cluster, PRE_CHECK, "a promotion may have lost a hold");
+    cluster.expect_two_approvals(
+        &words("audit retention --lift-hold --node 2 --reason test"),
+        LOSS,
+        "done",
+    );
     archive(cluster, PRE_CHECK, "east awaits reinstatement");
     cluster.spawn(&[1]);
     until("the old primary is fenced", || {

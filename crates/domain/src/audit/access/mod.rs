@@ -48,6 +48,8 @@ pub enum AccessFact {
     Active,
     /// It is suspended.
     Suspended,
+    /// Its leaving date is over at this time.
+    Leaves(UnixMs),
     /// A hold blocks all its logins.
     Held,
     /// It has this credential or role.
@@ -154,6 +156,7 @@ fn facts(state: &State, of: &AccessTarget) -> BTreeSet<AccessFact> {
     facts.extend(hold::blocks_all(state, of).then_some(AccessFact::Held));
     facts.extend(hold::stored(state, of).filter_map(|held| match (held, of) {
         (Removal::Method(method, switch), _) => method_off(*method, *switch),
+        (Removal::Leaving(date), _) => Some(AccessFact::Leaves(date.ends_at)),
         (Removal::GoLive(go_live), _) => cards_off(state, go_live),
         (Removal::Role(role), _) => Some(AccessFact::OnHold(Entitlement::Role(role.clone()))),
         _ => None,
@@ -169,6 +172,7 @@ fn add_account(facts: &mut BTreeSet<AccessFact>, state: &State, account: &Accoun
         otp,
         methods,
         roles,
+        leaving,
         // These never change, and outlast a deletion.
         id: _,
         participant: _,
@@ -192,6 +196,7 @@ fn add_account(facts: &mut BTreeSet<AccessFact>, state: &State, account: &Accoun
             .map(Entitlement::Role)
             .map(AccessFact::Has),
     );
+    facts.extend(leaving.iter().map(|date| AccessFact::Leaves(date.ends_at)));
     let is_reset = otp
         .as_ref()
         .is_some_and(|otp| otp.reset == Some(Reset::Password));

@@ -292,6 +292,7 @@ fn fit(event: &Event, fact: &AccessFact) -> u8 {
         )
         | (AccessFact::Has(Entitlement::Card(_)), Kind::CardRegistered, _)
         | (AccessFact::SwitchedOff(..), Kind::MethodsSet, _)
+        | (AccessFact::Leaves(_), Kind::LeavingDateSet, _)
         | (AccessFact::PasswordReset, Kind::PasswordReset, _)
         | (AccessFact::Held | AccessFact::OnHold(_), Kind::RemovalListed, _) => 3,
         (_, Kind::AccountCreated | Kind::AccountRecovered | Kind::AccountDeleted, _) => 2,

@@ -28,7 +28,7 @@ pub struct AccessReport {
 pub struct AccountAccess<'a> {
     /// The account as it is today.
     pub account: &'a Account,
-    /// `active`, `suspended`, `participant-suspended` or `on-hold`.
+    /// `active`, `suspended`, `left`, `participant-suspended` or `on-hold`.
     pub status: &'static str,
     /// The account itself, its status, its login methods and its roles.
     pub lines: Vec<AccessLine>,
@@ -93,6 +93,11 @@ impl AccessReport {
         let mut statuses = statuses.iter();
         let (status, since) =
             statuses.find_map(|(of, fact, word)| Some((*word, find(of, fact)?)))?;
+        // Access ends by the clock, before the leader suspends the account.
+        let left = own
+            .iter()
+            .find(|(fact, _)| matches!(fact, AccessFact::Leaves(at) if *at <= self.at));
+        let (status, since) = left.map_or((status, since), |(_, origin)| ("left", origin));
         let class = match account.class {
             Class::User => "user",
             Class::DelegatedAdmin => "administrator",

@@ -136,9 +136,8 @@ impl Command {
                 let rules = if login.browser.is_some() { V6 } else { V5 };
                 declare("LogInWithPasskey", Kind::LoginVerified, rules, Nothing).plain()
             }
-Self::Report(report) => declare("ReportLogin", report.kind(), V6, Nothing).plain(),
+            Self::Report(report) => declare("ReportLogin", report.kind(), V6, Nothing).plain(),
             Self::LookUp(_) => declare("ExplainLogin", Kind::LoginLookedUp, V6, Nothing).plain(),
-            
         }
     }
 }

@@ -57,6 +57,12 @@ fn expected(state: &State) -> Vec<String> {
         let first =
             |words: &[(bool, &'static str)]| words.iter().find(|it| it.0).map_or("", |it| it.1);
         let status = first(&[
+            (
+                hold::on_account(state, one)
+                    .any(|(_, held)| matches!(held, Removal::Leaving(date) if date.ends_at <= now))
+                    || domain::directory::account::leaving::has_left(state, one),
+                "left",
+            ),
             (!one.active(), "suspended"),
             (
                 !state.firm(participant).unwrap().active(),
@@ -219,6 +225,7 @@ fn erasure_by_a_strangers_failed_login_is_recorded_without_the_stranger() {
         id: id(&format!("AX{number}")),
         participant: "A".parse().unwrap(),
         class: Class::User,
+        leaves_on: None,
         title: "X".to_owned(),
         email: None,
         card: None,
@@ -288,5 +295,18 @@ fn go_live_blocks_cards_from_its_date_without_a_record_on_that_day() {
         past.iter()
             .map(is_off)
             .eq([false, false, false, false, true, false])
+    );
+}
+
+#[test]
+fn leaver_has_left_at_midnight_even_before_the_suspension() {
+    let mut world = World::in_session_1();
+    world.apply_change("AU1", Act::SetLeavingDate("2023-06-11".parse().ok()));
+    let before = world.state.clone();
+    world.at(MONDAY_0800);
+    assert_report_matches(&world, &before, "before the date");
+    assert_eq!(
+        origin(&report(&world, world.now), "AU1", "left"),
+        "LeavingDateSet: AD1 / AD2"
     );
 }

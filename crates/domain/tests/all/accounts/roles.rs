@@ -373,6 +373,7 @@ fn access_report_gives_each_role_of_a_batch_its_own_maker() {
         id: id("AD3"),
         participant: "A".parse().unwrap(),
         class: account::Class::DelegatedAdmin,
+        leaves_on: None,
         title: "AD3".to_owned(),
         email: None,
         card: Some((

@@ -212,7 +212,7 @@ impl Failover {
 
     async fn store_claim(&self, standing: EpochStanding, ends_freeze: bool) -> Result<(), Error> {
         match standing.releasable().filter(|_| ends_freeze) {
-            Some(freeze) => self.unfreeze(standing, freeze.id).await,
+            Some(freeze) => Box::pin(self.unfreeze(standing, freeze.id)).await,
             None => self.promise(standing).await,
         }
     }

@@ -4,8 +4,8 @@
 mod allow_list;
 mod forgotten;
 mod from_backup;
-mod leaving;
 mod help_desk;
+mod leaving;
 mod passkeys;
 mod phishing;
 mod recovery;

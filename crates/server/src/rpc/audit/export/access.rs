@@ -36,7 +36,7 @@ static FIRM_PERMITS: Semaphore = Semaphore::const_new(2);
 
 type Part = Result<wire::ExportAccessReportResponse, tonic::Status>;
 
-pub(super) async fn export(
+pub(in crate::rpc::audit) async fn export(
     edge: &Edge,
     call: RpcCall<wire::ExportAccessReportRequest>,
 ) -> Result<ResponseStream<wire::ExportAccessReportResponse>, Refusal> {

@@ -137,7 +137,7 @@ fn mail_half(
             Some(set_up) => Letter::ActivationCode(half, expiry, (proof, set_up)),
             None => Letter::ResetCode(half, expiry),
         };
-        
+
         let reporter = LoginReporter {
             node: edge.node().id(),
             line: line.clone(),
