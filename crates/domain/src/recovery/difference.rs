@@ -229,7 +229,9 @@ pub(super) fn recovered(state: &State, saved: &Account, account: &Account) -> Ve
             .filter(|name| !has.contains_key(*name))
             .map(|name| format!("WITHOUT {name}")),
     );
-    details.extend(has.into_keys());
+    let mut kept = has.into_keys();
+    details.extend(kept.next().map(|first| format!("with {first}")));
+    details.extend(kept);
     details
 }
 

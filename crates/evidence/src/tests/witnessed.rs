@@ -76,6 +76,7 @@ fn report_of_an_automatic_promotion_is_complete_without_the_old_primary() {
     assert_eq!(failed(&drill), []);
     let assessment = drill.assess();
     assert_eq!(assessment.title, "Failover by automatic promotion");
+    assert!(assessment.summary[4].contains("both data centres are in service again"));
     assert_eq!(assessment.verdict().1, "Completed without loss");
     for id in ["approvals", "witness-grant", "loss"] {
         assert_eq!(result_of(&assessment, id), Verdict::Pass, "{id}");

@@ -143,7 +143,7 @@ impl Impact {
             .collect();
         let mut lines = vec![
             ("Total outage", outage),
-            ("Refused logins", refused),
+            ("Logins refused by the outage", refused),
             (
                 "Active logins ended",
                 tokens.unwrap_or_else(|| "unknown".to_owned()),

@@ -44,9 +44,7 @@ fn event(a: &Assessment) -> String {
                 Some(_) => "an emergency failover",
                 None => "a planned switchover",
             };
-            return format!(
-                "On {day}, the other data centre took over the login service in {how}."
-            );
+            return format!("On {day}, one data centre took over the login service in {how}.");
         }
         BundleSubject::Period => {
             "moving the login service to the secondary data centre and back".to_owned()
@@ -209,6 +207,11 @@ fn actions(a: &Assessment) -> String {
         .as_ref()
         .is_some_and(|it| it.gap.is_some() && !it.is_gap_accepted);
     let others = [
+        (
+            // The bundle does not show the cluster's present state.
+            matches!(a.facts.subject, BundleSubject::RoleChange { .. }) && a.loss_list.is_some(),
+            "have the operators confirm that both data centres are in service again".to_owned(),
+        ),
         (
             a.impact.as_ref().is_some_and(|impact| !impact.is_over),
             "restore the login service".to_owned(),

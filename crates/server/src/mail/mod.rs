@@ -432,7 +432,7 @@ impl Outbox {
             let mut fate = Cause::MailAccepted;
             if let Err(error) = outbox.send_with_retries(&to, &letter, &context).await {
                 outbox.abandon(&letter, &context, &error);
-                fate = if error.is_refusal() {
+                fate = if error.is_refusal() && !error.is_transient() {
                     Cause::MailRefused
                 } else {
                     Cause::MailFailed

@@ -112,6 +112,10 @@ mod tests {
                 if rpc.service == "tidemark.oidc.v1.ProviderService" {
                     continue;
                 }
+                // A repeated look-up must be counted and audited again.
+                if method.name() == "ExplainLogin" {
+                    continue;
+                }
                 // Repeating an upload stores nothing twice.
                 if method.is_client_streaming() {
                     continue;

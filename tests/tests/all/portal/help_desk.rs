@@ -287,6 +287,7 @@ async fn reference_survives_a_retry_and_a_rollover_and_holds_are_explained() {
     cluster.at("2023-06-10 23:00").await;
     cluster.closed().await;
     // Nobody answers the must-repeat items, so they become holds.
+    cluster.send_to(tests::cluster::EAST);
     cluster.serves_at("2023-06-12 08:00").await;
 
     let admin = cluster.with_card(&CHEUNG).await;

@@ -116,9 +116,9 @@ async fn set_up_survives_an_error_on_every_page_and_ends_at_the_login_where_it_b
     assert!(!form.body.contains(OTP), "{form:#?}");
 
     let shown = finish(&browser, &form, &site.code(&WONG).await).await;
-    let reloading = browser.snapshot();
+
     let (codes, login) = save_codes(&browser, &shown).await;
-    assert!(!reloading.get(&shown.url).await.body.contains(&codes[0]));
+    assert!(!browser.get(&shown.url).await.body.contains(&codes[0]));
     assert_eq!(login.url, "/login?option=ccms-otp-reports&user=C00001U2");
     login.assert_has("wait until your app shows the next one");
     login.assert_has("value=\"C00001U2\"");

@@ -153,7 +153,10 @@ fn facts(state: &State, of: &AccessTarget) -> BTreeSet<AccessFact> {
         | AccessTarget::Caller(_)
         | AccessTarget::Grant(_) => return facts,
     }
-    facts.extend(hold::blocks_all(state, of).then_some(AccessFact::Held));
+    // Not `hold::blocks_all`: with a held leaving date, that depends on the clock.
+    let is_held = hold::on(state, of)
+        .any(|(_, held)| matches!(held, Removal::Suspension | Removal::Deletion));
+    facts.extend(is_held.then_some(AccessFact::Held));
     facts.extend(hold::stored(state, of).filter_map(|held| match (held, of) {
         (Removal::Method(method, switch), _) => method_off(*method, *switch),
         (Removal::Leaving(date), _) => Some(AccessFact::Leaves(date.ends_at)),

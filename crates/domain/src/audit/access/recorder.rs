@@ -269,7 +269,8 @@ impl ChangeWriter {
         } else if let Some(by) = event
             .by
             .as_ref()
-            .filter(|_| authority.approved_by.is_empty())
+            // A listed removal names only the last person who acted in the dropped history.
+            .filter(|_| authority.approved_by.is_empty() && event.kind != Kind::RemovalListed)
         {
             authority.requested_by.clone_from(by);
         }

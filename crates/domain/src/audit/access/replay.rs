@@ -16,7 +16,7 @@ use crate::schedule::session::AccessTarget;
 use crate::state::State;
 
 /// The audit record with which a fact began to hold.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Origin {
     /// Its number.
     pub sequence: u64,
@@ -75,8 +75,13 @@ impl PastFacts {
             at: row.at,
             authority: change.authority.clone(),
         });
+        let unblocks = change.ended.iter().any(|fact| {
+            *fact == AccessFact::Held || matches!(fact, AccessFact::Leaves(at) if *at <= row.at)
+        });
         for (fact, known) in self.get_mut(&change.of) {
-            if known.is_none() && change.added.contains(fact) {
+            if known.is_none()
+                && (change.added.contains(fact) || (unblocks && *fact == AccessFact::Active))
+            {
                 *known = Some(Arc::clone(&origin));
             }
         }

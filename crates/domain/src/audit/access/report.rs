@@ -93,11 +93,26 @@ impl AccessReport {
         let mut statuses = statuses.iter();
         let (status, since) =
             statuses.find_map(|(of, fact, word)| Some((*word, find(of, fact)?)))?;
-        // Access ends by the clock, before the leader suspends the account.
-        let left = own
+        let of_firm = find(&firm, &AccessFact::Active).filter(|_| status == "active");
+        let since = since
             .iter()
-            .find(|(fact, _)| matches!(fact, AccessFact::Leaves(at) if *at <= self.at));
-        let (status, since) = left.map_or((status, since), |(_, origin)| ("left", origin));
+            .chain(of_firm.into_iter().flatten())
+            .max_by_key(|one| one.sequence)
+            .cloned();
+        // Access ends by the clock, before the leader suspends the account.
+        let left = own.iter().find_map(|(fact, origin)| {
+            let AccessFact::Leaves(at) = *fact else {
+                return None;
+            };
+            let dated = |set: &Origin| {
+                Arc::new(Origin {
+                    at: at.max(set.at),
+                    ..set.clone()
+                })
+            };
+            (at <= self.at).then(|| ("left", origin.as_deref().map(dated)))
+        });
+        let (status, since) = left.unwrap_or((status, since));
         let class = match account.class {
             Class::User => "user",
             Class::DelegatedAdmin => "administrator",
@@ -110,7 +125,7 @@ impl AccessReport {
         };
         let mut lines = vec![
             line("account", class, None, created),
-            line("status", status, None, since),
+            line("status", status, None, &since),
         ];
         for (fact, origin) in own.iter() {
             let AccessFact::Has(one) = fact else { continue };

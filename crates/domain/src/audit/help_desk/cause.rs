@@ -87,6 +87,7 @@ causes! {
     Suspended => Administrators,
     Left => Administrators,
     Deleted => Administrators,
+    FirmDeleted => Operators,
     OnHold => Operators,
     FirmSuspended => Operators,
     NotEnrolled => Operators,
@@ -103,6 +104,7 @@ causes! {
     CodesPaused => Person,
     Unavailable => PersonOrOperators,
     ProofRejected => Person,
+    ResetRefused => Administrators,
     Other => Person,
 }
 
@@ -121,6 +123,10 @@ impl Cause {
             (Helper::PersonOrAdministrators, Class::DelegatedAdmin) => Helper::PersonOrOperators,
             (helper, _) => helper,
         }
+    }
+
+    pub(crate) fn is_lock(self) -> bool {
+        matches!(self, Self::PasswordLocked | Self::CodesLocked)
     }
 
     /// Whether it implies a right password, although no second factor was proved.

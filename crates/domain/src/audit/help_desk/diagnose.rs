@@ -19,7 +19,8 @@ use crate::state::State;
 /// Why the account cannot log in at all.
 pub(crate) fn status(state: &State, account: &Account) -> Option<Cause> {
     if state.is_deleted(account) {
-        return Some(Cause::Deleted);
+        let firm = state.firm(&account.participant);
+        return Some(firm.map_or(Cause::FirmDeleted, |_| Cause::Deleted));
     }
     if crate::directory::account::leaving::has_left(state, account) {
         return Some(Cause::Left);
@@ -228,6 +229,7 @@ pub(super) fn rejection(why: &Rejection) -> Cause {
         Rejection::RateLimited { .. } => Cause::TooManyAttempts,
         Rejection::CodesPaused { .. } => Cause::CodesPaused,
         Rejection::ProcedureEnded => Cause::Expired,
+        Rejection::PasswordResetRefused => Cause::ResetRefused,
         Rejection::WrongPortal => Cause::WrongPortal,
         Rejection::NotEnrolled { .. } => Cause::NotEnrolled,
         Rejection::MethodOff { .. } => Cause::MethodOff,

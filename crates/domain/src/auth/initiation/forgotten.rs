@@ -12,6 +12,7 @@ use crate::apply::descriptor::{Descriptor, Removes, declare};
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::rules::V6;
 use crate::apply::{Context, Effect};
+use crate::audit::help_desk::Cause;
 use crate::audit::{Event, Kind};
 use crate::auth::authenticator::passkey::{self, Assertion, UsedChallenge};
 use crate::auth::authenticator::{AuthenticatorId, allow_list, with_facts};
@@ -163,6 +164,11 @@ fn can_use_mailed_code(state: &State, account: &Account) -> bool {
     is_eligible(state, account) && (has_app || account.card.is_some())
 }
 
+/// Tells the help desk why no code is mailed. The person's response is the same either way.
+fn unmailed_cause(state: &State, subject: &Subject) -> Option<Cause> {
+    (!can_use_mailed_code(state, state.account(subject.account()?)?)).then_some(Cause::ResetRefused)
+}
+
 pub(super) fn apply(
     state: &mut State,
     context: &Context<'_>,
@@ -176,14 +182,20 @@ pub(super) fn apply(
             subject,
             code,
             nonce,
-        } => Ok(activation::request(
-            state,
-            context,
-            front_end,
-            subject,
-            (code.as_ref(), *nonce),
-            can_use_mailed_code,
-        )),
+        } => {
+            let mut effect = activation::request(
+                state,
+                context,
+                front_end,
+                subject,
+                (code.as_ref(), *nonce),
+                can_use_mailed_code,
+            );
+            for event in &mut effect.events {
+                event.attempt.cause = unmailed_cause(state, subject);
+            }
+            Ok(effect)
+        }
         Command::Begin { procedure, proof } => {
             begin(state, context, (front_end, *procedure), proof)
         }
@@ -236,7 +248,8 @@ fn begin(
             if matches!(device, DeviceProof::App(_)) {
                 used_steps::check_not_paused(state, context.now)?;
             }
-            event = login::event_about(state, event.kind, subject);
+            event = login::event_about(state, event.kind, subject)
+                .cause(unmailed_cause(state, subject));
             if let DeviceProof::RejectedCard(reason) = device {
                 event = card::with_reason(state, event, Some(*reason));
             }
@@ -261,7 +274,9 @@ fn begin(
         .err()
         .or(refusal)
     {
-        let event = event.detail(format!("refused: {}", refusal.code()));
+        let event = event
+            .detail(format!("refused: {}", refusal.code()))
+            .cause(Cause::ResetRefused);
         return Ok(Effect::failed(Answer::Refused(Box::new(refusal)), event));
     }
     let ends_at = context.now.plus(state.policy.code_life_ms);

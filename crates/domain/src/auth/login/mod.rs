@@ -346,7 +346,15 @@ fn begin(
         .in_login(&login.nonce)
         .cause(diagnose::first_step(state, &login));
     event.attempt.mail = diagnose::mail(state, &login, send_code, context.now);
-    let right = login.password_right.is_some();
+    // A firm reads this record, which must not tell it whether a locked account's password was right.
+    let lock = event
+        .attempt
+        .cause
+        .filter(|cause| cause.is_lock() && state.has_rules(apply::rules::V6));
+    if let Some(lock) = lock {
+        event = event.detail(format!("refused: {}", lock.name()));
+    }
+    let right = login.password_right.is_some() && lock.is_none();
     state.short_lived.logins.set(login);
     if right {
         Effect::done(answer, event)

@@ -305,6 +305,15 @@ fn leaver_has_left_at_midnight_even_before_the_suspension() {
     let before = world.state.clone();
     world.at(MONDAY_0800);
     assert_report_matches(&world, &before, "before the date");
+    let since = |world: &World, who| {
+        let report = report(world, world.now);
+        let one = report
+            .accounts()
+            .find(|one| one.account.id == id(who))
+            .unwrap();
+        one.lines[1].origin.as_ref().unwrap().at
+    };
+    assert_eq!(since(&world, "AU1"), MONDAY_0800.minus(8 * HOUR));
     assert_eq!(
         origin(&report(&world, world.now), "AU1", "left"),
         "LeavingDateSet: AD1 / AD2"

@@ -231,8 +231,10 @@ impl<'a> VerifiedRequest<'a> {
         }
         let admitted = known.settings.admit_login(state, login, now);
         let mut reference = None;
-        if matches!(admitted, Err(Denial::Participant | Denial::NoRole))
-            && !demands.is_silent
+        if matches!(
+            admitted,
+            Err(Denial::Participant | Denial::NoRole | Denial::Method | Denial::Phishable)
+        ) && !demands.is_silent
             && state.has_rules(domain::apply::rules::V6)
         {
             reference = self.record_denial(login, request.clone()).await;

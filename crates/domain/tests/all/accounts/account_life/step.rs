@@ -356,7 +356,8 @@ fn run_approved_change(
         return;
     }
     match act {
-        Act::Resume => coverage.note("resumed"), Act::SetLeavingDate(_) => unreachable!("no step sets one"),
+        Act::Resume => coverage.note("resumed"),
+        Act::SetLeavingDate(_) => unreachable!("no step sets one"),
         Act::Unlock(_) => coverage.note("unlocked"),
         Act::SetEmail(_) => coverage.note("address set"),
         Act::GrantRole(_) => coverage.note("role granted"),

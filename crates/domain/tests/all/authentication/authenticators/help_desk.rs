@@ -139,6 +139,10 @@ fn during_a_lock_neither_cause_nor_mail_depends_on_the_password() {
         for password in [PASSWORD, "wrong"] {
             world.begin_login("AU1", OtpOnline, password);
             assert_eq!(shown(&world, "AU1", 1), (cause, None, false));
+            assert_eq!(
+                world.rows.last().unwrap().verdict,
+                domain::audit::Verdict::Failed
+            );
             world.verify_login(NO_CODE);
             assert_eq!(shown(&world, "AU1", 2), (cause, None, false));
             assert_eq!(blocked_by(&world, "AU1"), [cause]);

@@ -147,9 +147,11 @@ fn date_set_on_a_branch_is_held_and_then_repeated_i13() {
     main.start(AFTER_DRILL, SATURDAY_2300);
     main.at(MIDNIGHT.minus(MINUTE));
     let token = main.card_token("AU1");
+    let before = main.state.clone();
     assert!(main.is_live(token));
     main.at(MIDNIGHT);
     assert!(!main.is_live(token) && !gets_in(&mut main, "AU1"));
+    crate::accounts::access_history::assert_report_matches(&main, &before, "before a held date");
     main.done(
         &operator("ann"),
         Command::Removal(domain::removal::Command::Repeat {
