@@ -190,6 +190,7 @@ impl Person {
             card_number: text(self.card),
             card_verifier: text(self.card.map(|_| verifier)),
             roles: Vec::new(),
+            ..AccountRow::default()
         }
     }
 }
@@ -228,6 +229,12 @@ impl Authenticators {
     /// Issues a software card to each account with a card number, valid for a year around `now`.
     #[must_use]
     pub fn with_cards(profile: &Profile, now: UnixMs) -> Self {
+Self::with_cards_for(&ALL, profile, now)
+}
+
+/// The same for other people.
+#[must_use]
+pub fn with_cards_for(people: &[&Person], profile: &Profile, now: UnixMs) -> Self {
         let authority = profile.file().cards.as_ref().unwrap();
         let authority = Authority::load(
             &profile.text(&authority.cert).unwrap(),
@@ -240,7 +247,7 @@ impl Authenticators {
             not_after: now.plus(year_ms),
         };
         let mut pockets = Self::default();
-        for person in ALL {
+        for person in people {
             if let Some(number) = person.card {
                 let number = CardNumber::parse(number).unwrap();
                 let card = SoftwareCard::issue(&authority, &number, person.id, validity).unwrap();

@@ -18,7 +18,7 @@ mod write;
 
 pub use lines::parse_encoding;
 pub use note::{Note, NoteKind};
-pub use table::{Column, Layout, Record};
+pub use table::{Column, Layout, Mapping, Record};
 pub use write::{id_cell, text_cell};
 
 const MIB: u64 = 1024 * 1024;
@@ -43,23 +43,65 @@ pub const UNCALCULATED: &str = "its formula was never calculated; recalculate th
                                 spreadsheet program and save it, or enter the value";
 const SAVE_AGAIN: &str = "save it as CSV UTF-8, or as an .xlsx workbook without a password";
 
+/// A file or a pipe whose start has been read, so that a caller can recognise other formats.
+pub struct OpenFile {
+    start: Vec<u8>,
+    rest: File,
+}
+
+impl OpenFile {
+    /// Reads the start.
+    ///
+    /// # Errors
+    /// If the file is unreadable or too large.
+    pub fn new(mut rest: File) -> Result<Self, ReadError> {
+        if rest.metadata()?.len() > FILE_BYTES_MAX {
+            return Err(ReadError::too_large());
+        }
+        let mut start = Vec::new();
+        (&mut rest).take(SAMPLE_BYTES).read_to_end(&mut start)?;
+        Ok(Self { start, rest })
+    }
+
+    /// Returns up to the first MiB.
+    #[must_use]
+    pub fn start(&self) -> &[u8] {
+        &self.start
+    }
+
+    /// Reads the whole file.
+    ///
+    /// # Errors
+    /// If it is unreadable or too large.
+    pub fn into_bytes(self) -> Result<Vec<u8>, ReadError> {
+        read_rest(self.start, self.rest)
+    }
+
+    fn into_reader(self) -> impl Read {
+        Cursor::new(self.start).chain(self.rest)
+    }
+}
+
 /// Passes each data row of a file to `visit`, and returns notes on skipped and doubtful parts.
 /// `encoding` applies to text that is not Unicode, and `sheet` to a workbook.
 ///
 /// # Errors
 /// If the file as a whole cannot be read, or `visit` fails.
 pub fn read_file<const N: usize>(
-    file: File,
+    file: OpenFile,
     encoding: Option<&'static Encoding>,
     sheet: Option<&str>,
     layout: &Layout<N>,
     visit: &mut dyn FnMut(Record<N>) -> Result<(), ReadError>,
 ) -> Result<Vec<Note>, ReadError> {
-    if file.metadata()?.len() > FILE_BYTES_MAX {
-        return Err(ReadError::too_large());
-    }
     let workbook = (sheet, FILE_UNPACKED_BYTES_MAX);
-    read(Box::new(file), encoding, workbook, layout, visit)
+    read(
+        Box::new(file.into_reader()),
+        encoding,
+        workbook,
+        layout,
+        visit,
+    )
 }
 
 /// Like [`read_file`], for a file that a server has received. The caller limits its size.
@@ -96,13 +138,22 @@ fn read<const N: usize>(
         let lines = lines::Lines::new(sample, input, encoding)?;
         return delimited::read(lines, layout, visit);
     }
-    let mut bytes = sample;
+    workbook::read(
+        &read_rest(sample, input)?,
+        sheet,
+        unpacked_bytes_max,
+        layout,
+        visit,
+    )
+}
+
+fn read_rest(mut bytes: Vec<u8>, input: impl Read) -> Result<Vec<u8>, ReadError> {
     let left = FILE_BYTES_MAX + 1 - bytes.len() as u64;
     input.take(left).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > FILE_BYTES_MAX {
         return Err(ReadError::too_large());
     }
-    workbook::read(&bytes, sheet, unpacked_bytes_max, layout, visit)
+    Ok(bytes)
 }
 
 /// A fault that makes the whole file unusable, so it is reported once and not for every row.

@@ -36,6 +36,21 @@ pub struct Layout<const N: usize> {
     pub columns: [Column; N],
     /// Columns that together mark another kind of table, which has these columns too.
     pub excluded_by: &'static [Column],
+    /// The optional columns whose absence needs no note.
+    pub rare: &'static [&'static str],
+    /// Other headers for the columns, in order of preference.
+    pub mappings: Vec<Mapping>,
+}
+
+/// Reads an expected column from under another header.
+#[derive(Debug, Clone)]
+pub struct Mapping {
+    /// The column's documented name.
+    pub column: &'static str,
+    /// The header in the file; empty to read none.
+    pub header: String,
+    /// Whether it applies only if the file lacks the column. Otherwise it replaces the column.
+    pub is_fallback: bool,
 }
 
 /// A data row.
@@ -115,10 +130,35 @@ impl Header {
                 key,
             }
         });
-        Self {
+        let mut header = Self {
             line: row.line,
             width: row.width,
             cells: cells.collect(),
+        };
+        for mapping in &layout.mappings {
+            if let Some(position) = layout
+                .columns
+                .iter()
+                .position(|column| column.name == mapping.column)
+            {
+                header.map(position, mapping);
+            }
+        }
+        header
+    }
+
+    fn map(&mut self, position: usize, mapping: &Mapping) {
+        if mapping.is_fallback && self.named(position).next().is_some() {
+            return;
+        }
+        let wanted = key(&mapping.header);
+        for cell in &mut self.cells {
+            let is_free = !mapping.is_fallback || cell.position.is_none();
+            if is_free && !wanted.is_empty() && cell.key == wanted {
+                cell.position = Some(position);
+            } else if cell.position == Some(position) {
+                cell.position = None;
+            }
         }
     }
 
@@ -276,8 +316,16 @@ impl<'a, const N: usize> TableReader<'a, N> {
                 self.note(*kind, row.line);
             }
             let record = self.record(row);
-            for (damage, value) in self.damage.iter_mut().zip(&record.values) {
-                damage.check(record.line, value.as_deref().unwrap_or_default());
+            let values = record.values.iter().zip(&self.layout.columns);
+            for (damage, (value, column)) in self.damage.iter_mut().zip(values) {
+                let value = value.as_deref().unwrap_or_default();
+                if !column
+                    .keywords
+                    .iter()
+                    .any(|word| word.eq_ignore_ascii_case(value))
+                {
+                    damage.check(record.line, value);
+                }
             }
             return (self.visit)(record);
         }
@@ -376,7 +424,10 @@ impl<'a, const N: usize> TableReader<'a, N> {
         ));
         let (header, columns) = (&self.header, self.layout.columns.iter().enumerate());
         let absent = columns.filter(|(position, _)| header.named(*position).next().is_none());
-        let absent = absent.map(|(_, column)| column.name);
+        // A column that only some exports have is not missed.
+        let absent = absent
+            .map(|(_, column)| column.name)
+            .filter(|name| !self.layout.rare.contains(name));
         notes.extend(Note::listing(NoteKind::AbsentColumns, absent));
         if self.data_rows == 0 {
             notes.push(Note::new(NoteKind::NoRows));

@@ -464,6 +464,8 @@ console-email = E-mail address
 console-email-optional = E-mail address (optional)
 console-email-hint = The user needs one to set up 2FA.
 console-status = Status
+console-login-name = Login name
+console-credentials-imported = Credentials imported
 console-stage = 2FA
 console-last-login = Last login
 console-reason = Reason
@@ -1173,7 +1175,7 @@ do-NoticeGivenUp = give up mailing a notice to { $user }
 desk-query = Reference or user ID
 desk-look-up = Look up
 desk-lead = Ask for the twelve digits on the person's error page. Check who is calling before you say whether a password was right. Every look-up is recorded.
-desk-bad-query = Enter a reference of twelve digits, or one user ID.
+desk-bad-query = Enter a reference of twelve digits, or one user ID or login name.
 desk-too-many = You have reached the limit of look-ups for this hour. Try again later, or ask a colleague.
 desk-needs-upgrade = Look-ups work once the service's upgrade is complete.
 desk-unknown = Nothing was found among the people whom you can look up. Check each character. If a reference is right, the person may have mistyped their user ID when logging in: look up the ID. Refusals whose page gave the reason, such as a weak password, are not recorded.
@@ -1494,6 +1496,9 @@ notice-reported-stolen =
 notice-suspended = Your account was suspended.
 notice-resumed = Your account was reactivated. You can log in again.
 notice-deleted = Your account was deleted.
+notice-credentials-imported =
+    Your account was moved here from another login service, with your password or authenticators. The staff who moved it could have seen them, so change your password and replace your authenticator app soon.
+    Log in as before. If you had no second factor, set up two-factor authentication on the login page first. A suspension still applies.
 notice-recovered =
     Your deleted account was recovered from a backup. Log in as before, and create new recovery codes if you had any: the old ones no longer work.
     If you cannot log in, speak to your administrator or support. A password or authenticator that you changed recently must be set up again, and a suspension still applies.

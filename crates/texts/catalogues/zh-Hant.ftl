@@ -454,6 +454,8 @@ console-email = 電郵地址
 console-email-optional = 電郵地址（選填）
 console-email-hint = 用戶須有電郵地址才可設定雙重身份驗證。
 console-status = 狀態
+console-login-name = 登入名稱
+console-credentials-imported = 登入憑證匯入時間
 console-stage = 雙重身份驗證
 console-last-login = 上次登入
 console-reason = 原因
@@ -1155,7 +1157,7 @@ do-NoticeGivenUp = 因郵件被拒收而放棄向 { $user } 寄出通知
 desk-query = 參考編號或用戶識別碼
 desk-look-up = 查詢
 desk-lead = 請用戶提供錯誤頁面上的十二位數字。透露密碼是否正確之前，須先核實來電者的身份。每次查詢均有紀錄。
-desk-bad-query = 請輸入十二位數字的參考編號，或一個用戶識別碼。
+desk-bad-query = 請輸入十二位數字的參考編號，或一個用戶識別碼或登入名稱。
 desk-too-many = 你已達本小時的查詢上限。請稍後再試，或請同事協助。
 desk-needs-upgrade = 系統完成升級後方可查詢。
 desk-unknown = 在你可查詢的用戶中找不到紀錄，請逐字核對。如參考編號無誤，用戶可能在登入時輸入了錯誤的用戶識別碼，請改以識別碼查詢。頁面已說明原因的拒絕（例如密碼太弱）不會記錄。
@@ -1461,6 +1463,9 @@ notice-reported-stolen =
 notice-suspended = 你的帳戶已被暫停使用。
 notice-resumed = 你的帳戶已恢復使用。
 notice-deleted = 你的帳戶已被刪除。
+notice-credentials-imported =
+    你的帳戶已連同密碼或驗證器從另一登入服務遷移至此。負責遷移的人員有可能看過這些資料，請盡快更改密碼及更換驗證器應用程式。
+    請照常登入。如你以往只用密碼，請先在登入頁設定雙重身份驗證。暫停的帳戶仍然暫停。
 notice-recovered =
     你已被刪除的帳戶已從備份復原。請照常登入；舊的復原碼已失效，如曾建立，請重新建立。
     如未能登入，請聯絡你的管理員或支援人員。最近更改過的密碼或驗證器須重新設定，暫停的帳戶仍然暫停。

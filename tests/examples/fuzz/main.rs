@@ -12,6 +12,7 @@
 
 mod cards;
 mod csv;
+mod exports;
 mod messages;
 mod oidc;
 mod peers;
@@ -68,7 +69,16 @@ async fn main() {
     let seed: u64 = seed.map_or_else(fuzz::random_seed, |text| text.parse().unwrap());
     let only = arguments.next();
     let read = TARGETS.each_ref().map(|target| target.name);
-    let all = ["messages", "peers", "csv", "cards", "oidc", "records"];
+    let all = [
+        "messages",
+        "peers",
+        "csv",
+        "keycloak",
+        "directories",
+        "cards",
+        "oidc",
+        "records",
+    ];
     for target in all.into_iter().chain(read) {
         if only.as_deref().is_some_and(|only| only != target) {
             continue;
@@ -89,6 +99,8 @@ async fn main() {
             ("peers", Some(cluster)) => peers::fuzz_peers(cluster, &mut run).await,
             ("records", Some(cluster)) => records::fuzz_records(cluster, &mut run).await,
             ("csv", _) => csv::fuzz_csv(&mut run),
+            ("keycloak", _) => exports::fuzz_keycloak(&mut run),
+            ("directories", _) => exports::fuzz_directories(&mut run),
             ("cards", _) => cards::fuzz_cards(&mut run),
             ("oidc", _) => oidc::fuzz_oidc(&mut run),
             _ => fuzz_corpus(target, &mut run),

@@ -137,6 +137,7 @@ async fn import(cluster: &Cluster, user_ids: &[String], with_email: bool) {
         card_number: format!("K{user_id}"),
         card_verifier: verifier.clone(),
         roles: Vec::new(),
+        ..AccountRow::default()
     };
     for part in user_ids.chunks(IMPORT_ROWS_MAX) {
         cluster

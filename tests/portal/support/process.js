@@ -12,8 +12,8 @@ const POLL_MS = 50;
 for (const signal of ["SIGHUP", "SIGINT", "SIGTERM"]) process.once(signal, () => process.exit(1));
 
 /** Polls until `condition` returns a truthy value, and returns that value. */
-export async function until(what, condition) {
-  const deadline = Date.now() + DEADLINE_MS;
+export async function until(what, condition, deadlineMs = DEADLINE_MS) {
+  const deadline = Date.now() + deadlineMs;
   for (;;) {
     const value = await condition();
     if (value) return value;
@@ -36,7 +36,7 @@ export function run(program, args, { codes = [0], ...options } = {}) {
 /** A server process whose output goes to a file. */
 export class Server {
   /** Resolves once `isReady(output)` shows that this process has bound its ports. */
-  static async start(program, args, log, isReady, options = {}) {
+  static async start(program, args, log, isReady, { deadlineMs, ...options } = {}) {
     const server = new Server();
     const file = openSync(log, "w");
     server.child = spawn(program, args, { stdio: ["ignore", file, file], ...options });
@@ -48,7 +48,7 @@ export class Server {
       const output = readFileSync(log, "utf8");
       if (server.child.exitCode !== null) throw new Error(`${program} did not start:\n${output}`);
       return isReady(output);
-    });
+    }, deadlineMs);
     return server;
   }
 

@@ -195,6 +195,7 @@ impl Population {
                 card_number: format!("K{id}"),
                 card_verifier: verifier.clone(),
                 roles: Vec::new(),
+                ..AccountRow::default()
             };
             let rows = Rows {
                 participants: vec![firm.clone()],

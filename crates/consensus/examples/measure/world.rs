@@ -69,6 +69,7 @@ pub(crate) fn account(number: u32) -> Imported {
         )),
         roles: Default::default(),
         leaves_on: None,
+        transfer: None,
     }
 }
 

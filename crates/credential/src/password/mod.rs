@@ -114,6 +114,13 @@ impl Verifier {
         }
     }
 
+    /// Whether a check takes longer than for an unknown user id, and so reveals the account (S23).
+    #[must_use]
+    pub fn is_costly(&self) -> bool {
+        self.work_kib() > Params::STANDARD.work_kib()
+            || matches!(&self.hash, ParsedHash::Foreign(hash) if hash.has_uncounted_work())
+    }
+
     /// Whether the next successful login should replace this hash (S21). That is so if it is in
     /// another system's format, or has less memory, fewer passes, or a shorter salt or output than
     /// a new hash.

@@ -64,7 +64,7 @@ pub fn verify_creation(
         credential_id: credential.id.to_vec(),
         public_key: credential.public_key.to_vec(),
         rp_id: settings.rp_id.clone(),
-        user_handle,
+        user_handle: user_handle.to_vec(),
         counter: data.counter,
         verifies_user: data.has(USER_VERIFIED),
         is_syncable: data.has(BACKUP_ELIGIBLE),
@@ -72,6 +72,15 @@ pub fn verify_creation(
         is_attested: !attested_by.is_empty(),
         attested_by,
     })
+}
+
+/// Whether a passkey from another system has a usable key, and ids within WebAuthn's limits.
+#[must_use]
+pub fn is_importable(credential_id: &[u8], public_key: &[u8], user_handle: &[u8]) -> bool {
+    (1..=1023).contains(&credential_id.len())
+        && (1..=64).contains(&user_handle.len())
+        && public_key.len() <= 2048
+        && CoseKey::parse_new(public_key).is_ok()
 }
 
 /// An authenticator's response to a challenge.

@@ -159,7 +159,7 @@ fn passkey_of_each_algorithm_enrols_and_only_its_own_signature_verifies() {
             credential_id: device.id.clone(),
             public_key: device.cose_key.clone(),
             rp_id: RP_ID.to_owned(),
-            user_handle: HANDLE,
+            user_handle: HANDLE.to_vec(),
             counter: 258,
             verifies_user: false,
             is_syncable: false,

@@ -57,7 +57,7 @@ fn unverified_passkey(text: &str) -> Passkey {
         credential_id: credential.id.to_vec(),
         public_key: credential.public_key.to_vec(),
         rp_id: RP_ID.to_owned(),
-        user_handle: HANDLE,
+        user_handle: HANDLE.to_vec(),
         counter: 0,
         verifies_user: false,
         is_syncable: false,

@@ -191,6 +191,7 @@ pub(crate) fn reset(
                 card: None,
                 roles: Default::default(),
                 leaves_on: None,
+                transfer: None,
             };
             let account = new.into_account(context.now, Vec::new());
             (Kind::AccountCreated, account)

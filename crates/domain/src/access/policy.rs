@@ -106,6 +106,9 @@ pub struct Policy {
     /// Whether people may reset their own forgotten password. It needs rules version 6.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub self_service_reset: bool,
+    /// Whether imports may no longer carry credentials. It cannot be undone, and needs rules version 6.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub credential_import_closed: bool,
     /// Whether delegated administrators must log in and step up with a passkey or a card.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub phishing_resistant_administrators: bool,
@@ -180,6 +183,7 @@ impl Default for Policy {
             drill_rpo_ms: None,
             recovery_codes: true,
             self_service_reset: false,
+            credential_import_closed: false,
             phishing_resistant_administrators: false,
             passkeys: None,
         }

@@ -154,6 +154,7 @@ impl Command {
                     .max(needed_if(
                         allow_list::is_enforced(policy)
                             || adds_language
+                            || policy.credential_import_closed
                             || policy.self_service_reset,
                         V6,
                     ));

@@ -49,4 +49,5 @@ pub(crate) fn for_new_account(account: &Imported) -> u32 {
     needed_if(card.is_some_and(|(number, _)| number.needs_rules_v2()), V2)
         .max(needed_if(!account.roles.is_empty(), V5))
         .max(needed_if(account.leaves_on.is_some(), V6))
+        .max(needed_if(account.transfer.is_some(), V6))
 }

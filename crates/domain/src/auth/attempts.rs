@@ -76,6 +76,10 @@ pub struct Attempts {
     /// When the counters were last cleared by an unlock.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unlocked_at: Option<UnixMs>,
+    /// The waits of the account's login name. Shared waits would reveal which id a name belongs to.
+    /// It needs rules version 6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub by_name: Option<Box<Attempts>>,
 }
 
 impl Attempts {
@@ -106,12 +110,16 @@ impl Attempts {
         let none = FailureCounter::default();
         self.consecutive == 0
             && self.strangers == none
+            && self.by_name.as_deref().is_none_or(Self::is_clear)
             && self.known.values().all(|known| known.count == none)
     }
 
     /// Clears all failure counters. Addresses with a recent successful login keep their separate
     /// counters.
     pub fn unlock(&mut self, now: UnixMs) {
+        if let Some(named) = &mut self.by_name {
+            named.unlock(now);
+        }
         self.unlocked_at = Some(now);
         self.consecutive = 0;
         self.strangers = FailureCounter::default();
@@ -125,11 +133,18 @@ impl Attempts {
         let known = self.known.values().map(|known| &known.count);
         let mut counts = known.chain([&self.strangers]);
         counts.any(|count| count.failed_at > now)
+            || self
+                .by_name
+                .as_ref()
+                .is_some_and(|named| named.failed_after(now))
     }
 
     /// Corrects for a clock that was ahead: moves each failure dated after `now` back by `ms`,
     /// together with the end of its wait.
     pub(crate) fn set_back(&mut self, now: UnixMs, ms: u64) {
+        if let Some(named) = &mut self.by_name {
+            named.set_back(now, ms);
+        }
         let known = self.known.values_mut().map(|known| &mut known.count);
         for count in known.chain([&mut self.strangers]) {
             if count.failed_at > now {
@@ -137,6 +152,24 @@ impl Attempts {
                 count.wait_until = count.wait_until.minus(ms);
             }
         }
+    }
+
+    pub(crate) fn forget_addresses(&mut self) {
+        self.known.clear();
+        if let Some(named) = &mut self.by_name {
+            named.forget_addresses();
+        }
+    }
+
+    /// Records an attempt in the waits of the id or of the name, and in the lock that they share.
+    pub(crate) fn record(&mut self, is_by_name: bool, attempt: impl FnOnce(&mut Self)) {
+        if !is_by_name {
+            return attempt(self);
+        }
+        let named = self.by_name.get_or_insert_default();
+        named.consecutive = self.consecutive;
+        attempt(named);
+        self.consecutive = std::mem::take(&mut named.consecutive);
     }
 
     /// Counts a failure.

@@ -193,6 +193,7 @@ fn breaks_policy_rule(policy: &Policy, rule: &PolicyRule) -> Option<bool> {
         PolicyRule::Approvals(least) => policy.approvals < *least,
         PolicyRule::RevocationListRequired => !policy.revocation_list_required,
         PolicyRule::NoSelfServiceReset => policy.self_service_reset,
+        PolicyRule::NoCredentialImport => !policy.credential_import_closed,
         PolicyRule::NoRecoveryCodes => policy.recovery_codes,
         PolicyRule::PhishingResistantAdministrators => !policy.phishing_resistant_administrators,
         PolicyRule::NoScope(option, scope) => policy.institution().offers().any(|offer| {

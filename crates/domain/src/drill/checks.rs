@@ -282,6 +282,7 @@ fn stable_fields(account: &Account) -> impl PartialEq + '_ {
         passwords_set: _, // Reflected in the passwords' versions.
         last_login: _,    // A login changes it.
         taken_at: _,      // Only the time of another change.
+        transfer: _,      // Changes only with an initiation or a deletion.
         last_counters: _, // Set only by a deletion.
         subject,
         roles,

@@ -150,6 +150,7 @@ impl Batch {
 /// An id from a history that a promotion dropped can belong to somebody else now.
 pub(super) fn is_same_person(one: &Account, other: &Account) -> bool {
     (one.subject, &one.participant, one.class) == (other.subject, &other.participant, other.class)
+        && one.name_digest() == other.name_digest()
 }
 
 /// Returns the account's roles that no longer exist, and its credentials that somebody else has now.

@@ -23,7 +23,7 @@ pub struct LastCounters {
 impl LastCounters {
     pub(crate) fn from_account(account: &Account) -> Self {
         let (otp, mut attempts) = (account.otp.as_deref(), account.attempts.clone());
-        attempts.values_mut().for_each(|one| one.known.clear());
+        attempts.values_mut().for_each(Attempts::forget_addresses);
         let passkeys = otp.into_iter().flat_map(|otp| otp.passkeys());
         Self {
             attempts,

@@ -61,6 +61,8 @@ pub enum PolicyRule {
     NoRecoveryCodes,
     /// `self_service_reset` is off.
     NoSelfServiceReset,
+    /// `credential_import_closed` is on.
+    NoCredentialImport,
     /// `phishing_resistant_administrators` is on.
     PhishingResistantAdministrators,
     /// This login option no longer grants this scope.
@@ -97,6 +99,7 @@ impl PolicyRule {
             totp_early_ms,
             recovery_codes,
             self_service_reset,
+            credential_import_closed,
             phishing_resistant_administrators,
             passkeys,
             institution: _, // Read below, with its default.
@@ -130,6 +133,7 @@ impl PolicyRule {
         rules.extend(revocation_list_required.then_some(Self::RevocationListRequired));
         rules.extend((!recovery_codes).then_some(Self::NoRecoveryCodes));
         rules.extend((!self_service_reset).then_some(Self::NoSelfServiceReset));
+        rules.extend(credential_import_closed.then_some(Self::NoCredentialImport));
         rules.extend(
             phishing_resistant_administrators.then_some(Self::PhishingResistantAdministrators),
         );
@@ -214,6 +218,7 @@ impl PolicyRule {
             Self::RevocationListRequired => policy.revocation_list_required = true,
             Self::NoRecoveryCodes => policy.recovery_codes = false,
             Self::NoSelfServiceReset => policy.self_service_reset = false,
+            Self::NoCredentialImport => policy.credential_import_closed = true,
             Self::PhishingResistantAdministrators => {
                 policy.phishing_resistant_administrators = true
             }
@@ -257,6 +262,7 @@ impl fmt::Display for PolicyRule {
             Self::RevocationListRequired => f.write_str("cards without a revocation list"),
             Self::NoRecoveryCodes => f.write_str("recovery codes"),
             Self::NoSelfServiceReset => f.write_str("resets of one's own password"),
+            Self::NoCredentialImport => f.write_str("imports of credentials"),
             Self::PhishingResistantAdministrators => f.write_str("administrators' logins by code"),
             Self::NoScope(option, scope) => write!(f, "the scope {scope} of the option {option}"),
             Self::NoOrigin(origin) => write!(f, "passkeys at {origin}"),

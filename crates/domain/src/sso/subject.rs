@@ -6,7 +6,9 @@
 //! derived from that and from the first cluster's id.
 
 use std::fmt;
+use std::sync::{Arc, OnceLock};
 
+use imbl::OrdSet;
 use serde::{Deserialize, Serialize};
 
 use crate::apply::rules;
@@ -27,6 +29,13 @@ impl fmt::Display for SubjectId {
 }
 
 impl SubjectId {
+    /// Parses a UUID in lower case. Applications compare the text, so no other form is accepted.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        let id = Self(text.parse::<ClusterId>().ok()?.0);
+        (id.to_string() == text).then_some(id)
+    }
+
     /// Returns the account's id.
     #[must_use]
     pub fn from_account(state: &State, account: &Account) -> Self {
@@ -40,13 +49,39 @@ impl SubjectId {
     }
 }
 
-/// Stores a new account, with a new subject id from rules version 5 on.
+/// The subject ids of all accounts, including deleted ones. Only imports need it, so it is built on
+/// first use, and shared by the states that have the same accounts.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct SubjectIndex(Arc<OnceLock<OrdSet<SubjectId>>>);
+
+impl SubjectIndex {
+    pub(crate) fn add(&mut self, account: &Account) {
+        let own = Arc::make_mut(&mut self.0);
+        match (own.get_mut(), account.subject) {
+            (Some(all), Some(subject)) => all.extend([subject]),
+            (None, _) | (_, None) => *own = OnceLock::new(),
+        }
+    }
+}
+
+/// Whether an account has or had this id.
+pub(crate) fn is_taken(state: &State, subject: SubjectId) -> bool {
+    let build = || {
+        state
+            .accounts()
+            .map(|one| SubjectId::from_account(state, one))
+            .collect()
+    };
+    state.subjects.0.get_or_init(build).contains(&subject)
+}
+
+/// Stores a new account. From rules version 5 on, it gets a subject id unless it has brought one.
 pub(crate) fn put_new_account(state: &mut State, mut account: Account) {
     let origin = (state.reference(), state.header.clock, &account.id);
     let subject = state
         .has_rules(rules::V5)
         .then(|| SubjectId::derive(&origin));
-    account.subject = subject;
+    account.subject = account.subject.or(subject);
     state.put_account(account);
 }
 

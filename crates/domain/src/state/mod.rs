@@ -49,7 +49,7 @@ use crate::primitives::time::UnixMs;
 use crate::removal::{hold, ledger};
 use crate::schedule::calendar::{Calendar, Day};
 use crate::schedule::session::{Approvals, Hold, Plan};
-use crate::sso::SingleSignOn;
+use crate::sso::{SingleSignOn, subject::SubjectIndex};
 use crate::topology::centre::Centres;
 use crate::topology::cluster::Founding;
 use crate::topology::promotion::PromotionOrder;
@@ -193,6 +193,9 @@ pub struct State {
     /// An index of delegated administrators, which avoids scanning a participant's many users.
     pub(crate) admins: OrdSet<(ParticipantId, AccountId)>,
     pub(crate) by_card: OrdMap<CardNumber, AccountId>,
+    /// The owner of each login name, by `login_name::digest`. Deleted accounts stay in it.
+    pub(crate) by_name: OrdMap<Digest, AccountId>,
+    pub(crate) subjects: SubjectIndex,
     /// The owner of each passkey, by `passkey::index_key`.
     pub(crate) by_passkey: OrdMap<Digest, AccountId>,
     /// The active accounts that have a leaving date, by its end.
@@ -276,6 +279,8 @@ impl State {
             by_participant: OrdSet::new(),
             admins: OrdSet::new(),
             by_card: OrdMap::new(),
+            by_name: OrdMap::new(),
+            subjects: SubjectIndex::default(),
             by_passkey: OrdMap::new(),
             leavers: OrdSet::new(),
             change_requests: ChangeRequests::default(),

@@ -339,6 +339,12 @@ impl State {
         let Some(stored) = self.accounts.get(&id) else {
             return;
         };
+        // An account's name and subject id never change.
+        if former.is_none() {
+            self.by_name
+                .extend(stored.name_digest().map(|name| (name, id.clone())));
+            self.subjects.add(stored);
+        }
         // Write the indexes only if they change, which is rare, to keep entries fast.
         let is_indexed = !stored.deleted();
         if former.as_ref().is_some_and(|former| !former.deleted()) != is_indexed {

@@ -152,6 +152,8 @@ impl State {
             admins: _,         // An index of `accounts`.
             by_card: _,        // An index of `accounts`.
             leavers: _,        // An index of `accounts`.
+            by_name: _,        // An index of `accounts`.
+            subjects: _,       // An index of `accounts`.
             by_passkey: _,     // An index of `accounts`.
             change_requests,
             reviews,

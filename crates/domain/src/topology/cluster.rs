@@ -457,6 +457,10 @@ pub(crate) fn set_policy(
     {
         return Effect::rejected(rejection, event);
     }
+    if state.policy.credential_import_closed && !policy.credential_import_closed {
+        let problem = "credential_import_closed cannot be undone; keep it true".to_owned();
+        return Effect::rejected(Rejection::BadValues(vec![problem]), event);
+    }
     // Check here, in log order, that the policy is still the one that the caller saw. If the server
     // checked before proposing the entry, two concurrent callers could both pass.
     if expected.is_some_and(|expected| *expected != state.policy.digest()) {

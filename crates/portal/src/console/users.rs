@@ -151,6 +151,15 @@ fn facts(v: &Visit, t: &ConsoleTexts, account: &Account) -> Vec<(&'static str, S
             authenticators::recovery_state(v, t, codes),
         ));
     }
+    if !account.login_name.is_empty() {
+        facts.push((t.login_name, account.login_name.clone()));
+    }
+    if account.credentials_import_time.is_some() {
+        facts.push((
+            t.credentials_imported,
+            v.time(account.credentials_import_time),
+        ));
+    }
     if !account.leaving_date.is_empty() {
         facts.push((t.leaving_date, account.leaving_date.clone()));
     }

@@ -16,6 +16,8 @@ use crate::keys::random_id;
 use crate::web::{Area, Failure, Reply, Visit, Width, format, unix_seconds};
 
 const COOKIE_PREFIX: &str = "flow-";
+/// The longest login name.
+pub(super) const USER_ID_CHARS_MAX: usize = 128;
 /// As long as an activation code is valid by default. The cluster ends most steps sooner.
 const LIFETIME_SECONDS: i64 = 30 * 60;
 /// Proxies limit the `Cookie` header, by default to 8 KiB in nginx.

@@ -169,7 +169,10 @@ pub(super) async fn begin(v: Visit) -> Reply {
     let pending = PendingLogin {
         login_id: begun.login_id,
         expires_ms,
-        user_id: user_id.chars().take(64).collect(),
+        user_id: user_id
+            .chars()
+            .take(crate::user::flow::USER_ID_CHARS_MAX)
+            .collect(),
         card_url: card_url.transpose()?,
         passkey,
     };

@@ -99,7 +99,11 @@ pub(super) async fn request_code(v: Visit) -> Reply {
         .as_ref()
         .map(|challenge| challenge.user_id.clone());
     let pending = PendingActivation {
-        user_id: normalised.unwrap_or(user_id).chars().take(64).collect(),
+        user_id: normalised
+            .unwrap_or(user_id)
+            .chars()
+            .take(crate::user::flow::USER_ID_CHARS_MAX)
+            .collect(),
         card_url: card_url(challenge),
         accepted: None,
     };

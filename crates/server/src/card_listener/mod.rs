@@ -159,7 +159,7 @@ fn exchange(
     let rejected = |reason| {
         tracing::info!(front_end = %ticket.front_end, "card listener rejected a card: {reason}");
         // A ticket can be presented again and again, so the number of records is limited.
-        if let Some((account, login)) = ticket.login()
+        if let Some((account, login)) = ticket.login(&main)
             && edge.throttle().refused.record_individually(None)
         {
             let reporter = LoginReporter {

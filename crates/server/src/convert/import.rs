@@ -2,17 +2,31 @@
 
 use std::collections::BTreeSet;
 
+use credential::password::Verifier;
+use credential::secret::Seed;
+use credential::{typed, webauthn};
+use domain::auth::authenticator::passkey::Passkey;
 use domain::directory::account::Class;
 use domain::directory::account::import::{Row, Terms, part_digest, verifiers_digest};
+use domain::directory::account::login_name::LoginName;
+use domain::directory::account::transfer::TransferDetails;
 use domain::sso::role::Role;
+use domain::sso::subject::SubjectId;
 use domain::{AccountId, CardNumber, Digest, ParticipantId};
 use proto::account::v1::AccountClass;
-use proto::admin::v1::{AccountRow, ParticipantRow};
+use proto::admin::v1::{AccountRow, ImportedPasskey, ParticipantRow};
 
-/// Returns one hash over the smartcard password hashes of these accounts.
+/// Returns one hash over the password hashes and app secrets of these accounts.
 #[must_use]
 pub fn verifiers(accounts: &[AccountRow]) -> Digest {
-    verifiers_digest(accounts.iter().map(|row| row.card_verifier.as_bytes()))
+    verifiers_digest(accounts.iter().flat_map(|row| {
+        let others = [&row.password_hash, &row.totp_secret]
+            .into_iter()
+            .filter(|text| !text.is_empty());
+        std::iter::once(&row.card_verifier)
+            .chain(others)
+            .map(String::as_bytes)
+    }))
 }
 
 /// Returns the hash of one part (batch of rows) of an import.
@@ -45,8 +59,12 @@ pub fn part(participants: &[ParticipantRow], accounts: &[AccountRow]) -> Digest 
         texts.filter_map(|text| text.trim().parse().ok()).collect()
     };
     let roles: Vec<_> = accounts.iter().map(roles_of).collect();
-    let rows = accounts.iter().zip(&people).zip(&roles);
-    let rows = rows.map(|((row, normalised), roles)| {
+    let transfers: Vec<_> = accounts
+        .iter()
+        .map(|row| ParsedTransfer::read(row).ok().flatten())
+        .collect();
+    let rows = accounts.iter().zip(&people).zip(&roles).zip(&transfers);
+    let rows = rows.map(|(((row, normalised), roles), transfer)| {
         let [id, participant, card] = normalised;
         Row {
             id,
@@ -59,6 +77,7 @@ pub fn part(participants: &[ParticipantRow], accounts: &[AccountRow]) -> Digest 
             email: row.email.trim(),
             card,
             roles,
+            transfer: transfer.as_ref().map(|one| &one.details),
         }
     });
     let firms = firms.iter().map(|(id, title)| (id.as_str(), *title));
@@ -91,4 +110,70 @@ pub fn terms<'a>(
         accounts: count(accounts),
         parts,
     }
+}
+
+/// The data that a row brings from another system, before its secrets are encrypted.
+pub(crate) struct ParsedTransfer {
+    pub(crate) details: TransferDetails,
+    pub(crate) verifier: Option<Verifier>,
+    pub(crate) seeds: Vec<Seed>,
+}
+
+impl ParsedTransfer {
+    /// Returns `None` if the row has no such data. An error has its column, and quotes no value.
+    pub(crate) fn read(row: &AccountRow) -> Result<Option<Self>, (&'static str, String)> {
+        fn given(text: &str) -> Option<&str> {
+            (!text.is_empty()).then_some(text)
+        }
+        let name = given(&row.login_name).map(|text| LoginName::parse(&typed::identifier(text)));
+        let subject = given(&row.sub)
+            .map(|text| SubjectId::parse(text).ok_or("must be a UUID in lower case"));
+        let verifier = given(&row.password_hash).map(Verifier::parse).transpose();
+        let verifier = verifier.map_err(|error| ("password_hash", error.to_string()))?;
+        let seeds: Result<Vec<_>, _> = row
+            .totp_secret
+            .split_terminator(';')
+            .map(Seed::parse)
+            .collect();
+        let seeds =
+            seeds.map_err(|_| ("totp_secret", "must be 16 to 64 bytes in base32".to_owned()))?;
+        let passkeys: Option<Vec<_>> = row.passkeys.iter().map(read_passkey).collect();
+        let details = TransferDetails {
+            is_suspended: row.suspended,
+            name: name
+                .transpose()
+                .map_err(|error| ("login_name", error.to_string()))?,
+            subject: subject
+                .transpose()
+                .map_err(|error| ("sub", error.to_owned()))?,
+            is_email_confirmed: row.email_verified,
+            has_password: verifier.is_some(),
+            apps: seeds.len(),
+            passkeys: passkeys
+                .ok_or_else(|| ("passkeys", "a key or an id is not usable".to_owned()))?,
+        };
+        Ok((details != TransferDetails::default()).then_some(Self {
+            details,
+            verifier,
+            seeds,
+        }))
+    }
+}
+
+fn read_passkey(key: &ImportedPasskey) -> Option<Passkey> {
+    let is_usable = webauthn::is_importable(&key.credential_id, &key.public_key, &key.user_handle)
+        && key.rp_id.len() <= 253
+        && key.rp_id.bytes().all(|byte| byte.is_ascii_graphic());
+    is_usable.then(|| Passkey {
+        credential_id: key.credential_id.clone(),
+        public_key: key.public_key.clone(),
+        rp_id: key.rp_id.clone(),
+        user_handle: key.user_handle.clone(),
+        counter: key.counter,
+        verifies_user: key.verifies_user,
+        is_syncable: false,
+        model: [0; 16],
+        is_attested: false,
+        attested_by: Vec::new(),
+    })
 }

@@ -447,6 +447,12 @@ pub fn account(state: &State, stored: &Account) -> account::Account {
         authenticators: authenticator::authenticators(stored),
         recovery_codes: Some(authenticator::recovery_codes(state, stored)),
         leaving_date: text_or_empty(stored.leaving.as_ref().map(|date| date.day)),
+        login_name: text_or_empty(stored.login_name()),
+        credentials_import_time: stored
+            .transfer
+            .as_ref()
+            .and_then(|record| record.credentials_at)
+            .map(time),
         holds: account_hold::holds(state, stored),
         wait_end_time: stored
             .attempts

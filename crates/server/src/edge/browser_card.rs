@@ -16,14 +16,15 @@ use data_encoding::BASE64URL_NOPAD;
 use domain::audit::help_desk::LoginTag;
 use domain::auth::card::CardRejection;
 use domain::auth::factor::CardProof;
+use domain::directory::account::login_name;
 use domain::primitives::encoding::{decode, encode};
 use domain::{AccountId, Digest, FrontEndId, UnixMs};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 const PROOF_TTL_MS: u64 = 60_000;
-/// Longer than any user id.
-const USER_ID_CHARS: usize = 49;
+/// Longer than any user id or login name.
+const USER_ID_CHARS: usize = login_name::BYTES_MAX + 1;
 /// Maximum length, in bytes, of an encrypted ticket or card proof. Longer text is not decoded.
 const TEXT_BYTES_MAX: usize = 8 * 1024;
 
@@ -72,10 +73,12 @@ pub(crate) struct CardTicket {
 
 impl CardTicket {
     /// The claimed account, which may not exist, and its login.
-    pub(crate) fn login(&self) -> Option<(AccountId, LoginTag)> {
+    pub(crate) fn login(&self, state: &domain::State) -> Option<(AccountId, LoginTag)> {
         let nonce = BASE64URL_NOPAD.decode(self.nonce.as_bytes()).ok()?;
         let tag = LoginTag::from_nonce(&nonce.try_into().ok()?);
-        Some((AccountId::parse(self.user_id.trim_end()).ok()?, tag))
+        let typed = self.user_id.trim_end();
+        let known = login_name::find(state, typed).map(|account| account.id.clone());
+        Some((known.or_else(|| AccountId::parse(typed).ok())?, tag))
     }
 }
 

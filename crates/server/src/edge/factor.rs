@@ -18,7 +18,7 @@ use credential::secret::{Malformed, Password, Seed};
 use domain::auth::authenticator::{AUTHENTICATORS_MAX, recovery};
 use domain::auth::factor::{Channel, ChannelKind, CodeProof, Method, NewChannel, Sealed, Verdict};
 use domain::auth::login::Subject;
-use domain::directory::account::Account;
+use domain::directory::account::{Account, login_name};
 use domain::primitives::id::{AccountId, ProcedureId};
 use domain::{Digest, LineId, Rejection, State, UnixMs};
 use proto::auth::v1 as auth;
@@ -39,8 +39,7 @@ const EXPIRED_STEPS: u64 = 124;
 pub struct ClaimedUser {
     /// The account's id, or a keyed digest of the user id if there is no such account.
     pub subject: Subject,
-    /// The user id, normalised and in capitals. A card signs this form, but the signature is
-    /// verified against the account's id, so the two must be equal.
+    /// The typed user id or login name, normalised and in capitals. A card signs this form.
     pub user_id: String,
     /// The account, if there is one.
     pub account: Option<Account>,
@@ -63,11 +62,12 @@ impl ClaimedUser {
         // Compute the digest for known ids too, so that timing does not reveal whether an account
         // exists.
         let digest = unknown_user_digest(edge, state, &user_id);
-        let account = AccountId::parse(typed)
-            .ok()
-            .and_then(|id| state.account(&id).cloned());
+        let account = login_name::find(state, typed).cloned();
         Ok(Self {
             subject: match &account {
+                Some(account) if account.id.as_str() != user_id => {
+                    Subject::Named(account.id.clone())
+                }
                 Some(account) => Subject::Known(account.id.clone()),
                 None => Subject::Unknown(digest),
             },

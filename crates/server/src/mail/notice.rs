@@ -75,6 +75,7 @@ impl Notice {
             | Kind::Resumed
             | Kind::Deleted
             | Kind::Recovered
+            | Kind::CredentialsImported
             | Kind::CardRegistered
             | Kind::CardRevoked
             | Kind::Unlocked(_)
@@ -137,6 +138,7 @@ fn describe(t: &NoticeTexts, kind: &Kind, zone: &Zone) -> String {
         Kind::OtpRevoked => t.otp_revoked,
         Kind::ReportedStolen => t.reported_stolen,
         Kind::Recovered => t.recovered,
+        Kind::CredentialsImported => t.credentials_imported,
         Kind::Suspended => t.suspended,
         Kind::Resumed => t.resumed,
         Kind::Deleted => t.deleted,

@@ -241,6 +241,7 @@ fn kinds() -> Vec<Kind> {
         Kind::CardRevoked,
         Kind::ReportedStolen,
         Kind::Recovered,
+        Kind::CredentialsImported,
         Kind::Unlocked(Method::Otp),
         Kind::Unlocked(Method::Smartcard),
         Kind::MethodsChanged,

@@ -74,6 +74,7 @@ fn rows(shared: &Shared) -> Result<(Vec<Imported>, Vec<Verifier>), ActionError> 
             id,
             roles: Default::default(),
             leaves_on: None,
+            transfer: None,
         });
         verifiers.push(verifier);
     }

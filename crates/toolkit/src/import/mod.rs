@@ -3,6 +3,9 @@
 //! Every bad row is listed with its line. Conflicts with the cluster's state, such as ids that
 //! exist already, are left to a node.
 
+mod columns;
+mod keycloak;
+mod person;
 pub mod spreadsheet;
 
 use std::collections::BTreeSet;
@@ -10,16 +13,19 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
-use credential::password::Verifier;
 use credential::typed;
 use domain::sso::role::Role;
-use domain::{AccountId, CardNumber, ParticipantId};
-use proto::account::v1::AccountClass;
+use domain::{AccountId, ParticipantId};
 use proto::admin::v1::{AccountRow, ParticipantRow};
 
 use crate::exit::Failure;
-use crate::import::spreadsheet::{Column, Layout, Note, NoteKind, ReadError, Record, Source};
+use crate::import::spreadsheet::{Column, Layout, Note, NoteKind, Source};
+pub use columns::{AccountOptions, parse_mapping};
+use person::{AccountValidator, Person};
+pub use person::{Finding, FindingKind};
 
+#[cfg(test)]
+mod export_tests;
 #[cfg(test)]
 mod tests;
 #[cfg(test)]
@@ -51,22 +57,8 @@ const PARTICIPANTS: Layout<2> = Layout {
     sheet_flag: "--participants-sheet",
     columns: [PARTICIPANT, column("name", &["participantname"], true)],
     excluded_by: &[ID, CLASS],
-};
-
-const ACCOUNTS: Layout<8> = Layout {
-    name: "accounts",
-    sheet_flag: "--sheet",
-    columns: [
-        PARTICIPANT,
-        ID,
-        CLASS,
-        column("name", &[], true),
-        column("email", &["emailaddress"], false),
-        column("roles", &[], false),
-        column("card", &["cardnumber"], false),
-        column("card_password_phc", &["cardpasswordhash"], false),
-    ],
-    excluded_by: &[],
+    rare: &[],
+    mappings: Vec::new(),
 };
 
 const ROLES: Layout<2> = Layout {
@@ -77,6 +69,8 @@ const ROLES: Layout<2> = Layout {
         column("role", &["roles"], true),
     ],
     excluded_by: &[],
+    rare: &[],
+    mappings: Vec::new(),
 };
 
 /// The rows of both files.
@@ -116,6 +110,8 @@ pub struct ImportFiles {
     pub problems: Vec<Problem>,
     /// Notes on rows, columns and sheets that were skipped, and warnings of doubtful values.
     pub notes: Vec<String>,
+    /// The people who must enrol again, the dropped data and the costly hashes.
+    pub findings: Vec<Finding>,
 }
 
 /// Reads both files, if all their rows are valid.
@@ -205,18 +201,24 @@ impl ImportFiles {
     /// # Errors
     /// If a file as a whole cannot be read, is too large or is ambiguous.
     pub fn read(accounts: Source<'_>, participants: Option<Source<'_>>) -> Result<Self, Failure> {
+        Self::read_with(accounts, participants, &AccountOptions::default())
+    }
+
+    /// Like [`Self::read`], with the choices for another system's export.
+    ///
+    /// # Errors
+    /// As [`Self::read`].
+    pub fn read_with(
+        accounts: Source<'_>,
+        participants: Option<Source<'_>>,
+        options: &AccountOptions,
+    ) -> Result<Self, Failure> {
         let mut files = Self::default();
         let mut participant_notes = match participants {
             Some(source) => files.read_participants(source)?,
             None => Vec::new(),
         };
-        let mut account_notes = files.read_accounts(accounts)?;
-        // Many clusters have no roles, so the lack of that column needs no note.
-        account_notes.retain_mut(|note| {
-            let is_absent = note.kind == NoteKind::AbsentColumns;
-            note.items.retain(|item| !is_absent || item != "roles");
-            !is_absent || !note.items.is_empty()
-        });
+        let mut account_notes = files.read_accounts(accounts, options)?;
         if let Some(source) = participants {
             if source.path == accounts.path {
                 drop_sheet_warning(&mut participant_notes, &account_notes);
@@ -272,21 +274,37 @@ impl ImportFiles {
         Ok(notes)
     }
 
-    fn read_accounts(&mut self, source: Source<'_>) -> Result<Vec<Note>, Failure> {
+    fn read_accounts(
+        &mut self,
+        source: Source<'_>,
+        options: &AccountOptions,
+    ) -> Result<Vec<Note>, Failure> {
+        let file = source.open()?;
         let mut validator = AccountValidator::default();
-        source.read(&ACCOUNTS, &mut |record| {
-            check_card_columns(&record)?;
-            let line = record.line;
-            match validator.validate(record) {
-                Ok(row) => self.rows.accounts.push(row),
+        let mut add = |person: Person| {
+            let line = person.row.line;
+            match validator.validate(person) {
+                Ok((row, findings)) => {
+                    self.rows.accounts.push(row);
+                    self.findings.extend(findings);
+                }
                 Err(problems) => {
                     for text in problems {
                         self.report(source.path, line, text);
                     }
                 }
             }
-            Ok(())
-        })
+        };
+        let notes = if keycloak::is_json(file.start()) {
+            let dropped = keycloak::read(file, options, &mut add);
+            self.findings
+                .extend(dropped.map_err(|error| source.failure(error))?);
+            Vec::new()
+        } else {
+            columns::read(file, source, options, &mut add).map_err(|error| source.failure(error))?
+        };
+        self.findings.sort_by_key(|finding| finding.kind);
+        Ok(notes)
     }
 }
 
@@ -328,82 +346,6 @@ fn encoding_note<'a>(
     Some(format!(
         "{path}: the name on line {line} reads \"{name}\"; if that is wrong, change --encoding"
     ))
-}
-
-/// Reports a missing half of the card's two columns once, and not for every row.
-fn check_card_columns(record: &Record<8>) -> Result<(), ReadError> {
-    let (found, missing) = match &record.values {
-        [.., Some(card), None] if !card.is_empty() => ("card", "card_password_phc"),
-        [.., None, Some(hash)] if !hash.is_empty() => ("card_password_phc", "card"),
-        _ => return Ok(()),
-    };
-    Err(ReadError::new(
-        format!("column {found} has a value, but the header has no column {missing}"),
-        "add the column, or remove both to import the accounts without cards",
-    )
-    .at(record.line))
-}
-
-/// Validates account rows, and remembers their ids and cards to find duplicates.
-#[derive(Default)]
-struct AccountValidator {
-    ids: BTreeSet<AccountId>,
-    cards: BTreeSet<CardNumber>,
-}
-
-impl AccountValidator {
-    fn validate(&mut self, record: Record<8>) -> Result<AccountRow, Vec<String>> {
-        if let Some(problem) = record.problem {
-            return Err(vec![problem]);
-        }
-        let [participant, id, class, name, email, roles, card, hash] =
-            record.values.map(Option::unwrap_or_default);
-        let mut row = AccountRow {
-            line: record.line,
-            title: typed::name(&name),
-            email,
-            card_verifier: hash,
-            ..AccountRow::default()
-        };
-        let mut problems = Vec::new();
-        match typed::identifier(&class).to_ascii_lowercase().as_str() {
-            "user" => row.set_account_class(AccountClass::User),
-            "da" => row.set_account_class(AccountClass::DelegatedAdmin),
-            _ => problems.push(format!("class: \"{class}\" is neither user nor da")),
-        }
-        match parse_id::<ParticipantId>(&participant) {
-            Ok(participant) => row.participant_id = participant.to_string(),
-            Err(error) => problems.push(format!("participant: {error}")),
-        }
-        match parse_unique_id(&id, &mut self.ids) {
-            Ok(id) => row.user_id = id.to_string(),
-            Err(error) => problems.push(format!("id: {error}")),
-        }
-        input::email::validate_cell(&row.email).unwrap_or_else(|problem| problems.push(problem));
-        match parse_roles(&roles) {
-            Ok(roles) => row.roles = roles.iter().map(ToString::to_string).collect(),
-            Err(error) => problems.push(format!("roles: {error}")),
-        }
-        if card.is_empty() != row.card_verifier.is_empty() {
-            problems.push("card and card_password_phc go together".to_owned());
-        }
-        if !card.is_empty() {
-            match parse_unique_id(&card, &mut self.cards) {
-                Ok(card) => row.card_number = card.to_string(),
-                Err(error) => problems.push(format!("card: {error}")),
-            }
-        }
-        if !row.card_verifier.is_empty()
-            && let Err(error) = Verifier::parse(&row.card_verifier)
-        {
-            problems.push(format!("card_password_phc: {error}"));
-        }
-        if problems.is_empty() {
-            Ok(row)
-        } else {
-            Err(problems)
-        }
-    }
 }
 
 fn parse_id<T: FromStr<Err: fmt::Display>>(text: &str) -> Result<T, String> {

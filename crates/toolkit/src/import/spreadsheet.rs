@@ -4,7 +4,8 @@ use std::path::Path;
 
 use encoding_rs::Encoding;
 pub use spreadsheet::{
-    Column, FILE_BYTES_MAX, Layout, Note, NoteKind, ReadError, Record, parse_encoding,
+    Column, FILE_BYTES_MAX, Layout, Mapping, Note, NoteKind, OpenFile, ReadError, ReadErrorKind,
+    Record, parse_encoding, read_file,
 };
 
 use crate::exit::Failure;
@@ -37,15 +38,22 @@ impl<'a> Source<'a> {
         layout: &Layout<N>,
         visit: &mut dyn FnMut(Record<N>) -> Result<(), ReadError>,
     ) -> Result<Vec<Note>, Failure> {
+        read_file(self.open()?, self.encoding, self.sheet, layout, visit)
+            .map_err(|error| self.failure(error))
+    }
+
+    pub(super) fn open(&self) -> Result<OpenFile, Failure> {
         let file = crate::stream::open(self.path).map_err(ReadError::from);
-        file.and_then(|file| spreadsheet::read_file(file, self.encoding, self.sheet, layout, visit))
-            .map_err(|error| {
-                let line = error
-                    .line
-                    .map(|line| format!(":{line}"))
-                    .unwrap_or_default();
-                let what = format!("{}{line}: {}", self.path.display(), error.what);
-                Failure::pre_check(what).next(error.next)
-            })
+        file.and_then(OpenFile::new)
+            .map_err(|error| self.failure(error))
+    }
+
+    pub(super) fn failure(&self, error: ReadError) -> Failure {
+        let line = error
+            .line
+            .map(|line| format!(":{line}"))
+            .unwrap_or_default();
+        Failure::pre_check(format!("{}{line}: {}", self.path.display(), error.what))
+            .next(error.next)
     }
 }

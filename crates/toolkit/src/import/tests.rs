@@ -9,6 +9,8 @@ use std::io::{Cursor, Write as _};
 
 use zip::write::SimpleFileOptions;
 
+use proto::account::v1::AccountClass;
+
 use super::*;
 use crate::import::spreadsheet::{FILE_BYTES_MAX, parse_encoding};
 

@@ -155,6 +155,7 @@ async fn import_needs_two_operators_to_approve_the_same_rows_s34() {
         card_number: "k41".to_owned(),
         card_verifier: card.to_owned(),
         roles: Vec::new(),
+        ..AccountRow::default()
     };
     let own = verifier(CARD, cheap());
     let import = async |operator, rows: &[AccountRow]| {

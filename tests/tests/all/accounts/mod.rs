@@ -3,6 +3,7 @@
 pub(crate) mod administration;
 pub(crate) mod granting_access;
 pub(crate) mod lists;
+pub(crate) mod moving_in;
 pub(crate) mod notices;
 pub(crate) mod participants;
 pub(crate) mod reminders;

@@ -101,6 +101,7 @@ impl Drill {
             card: None,
             roles: Default::default(),
             leaves_on: None,
+            transfer: None,
         });
         let firms = vec![Participant::new(firm.clone(), "A".into())];
         let (approve, entries) = super::import_of(vec![(firms, accounts.collect())]);

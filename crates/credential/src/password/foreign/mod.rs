@@ -92,6 +92,11 @@ impl ForeignHash {
         }
     }
 
+    /// Whether a check takes noticeable time that `argon2_work_kib` leaves out.
+    pub(crate) fn has_uncounted_work(&self) -> bool {
+        matches!(self.scheme, Scheme::Bcrypt { .. } | Scheme::Pbkdf2(..))
+    }
+
     /// Whether `password` matches this hash, compared in constant time.
     pub(crate) fn matches(
         &self,

@@ -111,6 +111,8 @@ pub(crate) fn encrypted_values<'a>(
         admins: _,         // An index.
         by_card: _,        // An index.
         leavers: _,        // An index.
+        by_name: _,        // An index of `accounts`.
+        subjects: _,       // An index of `accounts`.
         by_passkey: _,     // An index.
         change_requests,
         reviews: _,       // Descriptions of past operations.
@@ -190,6 +192,7 @@ pub(crate) fn account_secrets(
         taken_at: _,      // A time.
         methods: _,       // Switches.
         leaving: _,       // A date.
+        transfer: _,      // A name and a mark.
         last_counters: _, // Counts.
     } = account;
 
@@ -327,6 +330,7 @@ fn verifier_of(password: &Password) -> &Sealed {
 
 pub(crate) fn imported_card_verifier(account: &Imported) -> Option<&Sealed> {
     let Imported {
+        transfer: _,    // Never stored. The descriptor of `Import` lists its secrets.
         leaves_on: _,   // A date.
         id: _,          // Directory data.
         participant: _, // Directory data.

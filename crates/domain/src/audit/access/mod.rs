@@ -189,6 +189,7 @@ fn add_account(facts: &mut BTreeSet<AccessFact>, state: &State, account: &Accoun
         passwords_set: _,
         last_login: _,
         taken_at: _,
+        transfer: _,
         last_counters: _,
     } = account;
     facts.extend(status_facts(status).chain(switch_facts(*methods)));

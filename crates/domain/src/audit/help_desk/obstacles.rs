@@ -25,9 +25,12 @@ pub struct Obstacle {
 #[must_use]
 pub fn wait_end(account: &Account, method: Method, now: UnixMs) -> Option<UnixMs> {
     let attempts = account.attempts.get(&method)?;
-    let addresses = attempts.known.keys().copied().map(Some).chain([None]);
-    addresses
-        .filter_map(|address| attempts.wait_until(address, now))
+    std::iter::once(attempts)
+        .chain(attempts.by_name.as_deref())
+        .flat_map(|counters| {
+            let addresses = counters.known.keys().copied().map(Some).chain([None]);
+            addresses.filter_map(move |address| counters.wait_until(address, now))
+        })
         .max()
 }
 

@@ -32,8 +32,9 @@ pub struct Passkey {
     /// The relying party id for which it was created.
     pub rp_id: String,
     /// Its own user handle. A shared one would let a new passkey overwrite an older one on a device.
+    /// An imported passkey keeps the handle that it had.
     #[serde(with = "serde_bytes")]
-    pub user_handle: [u8; 16],
+    pub user_handle: Vec<u8>,
     /// The last signature counter.
     pub counter: u32,
     /// Whether it may be used without the password, when the device verifies the user.

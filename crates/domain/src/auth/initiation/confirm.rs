@@ -60,6 +60,7 @@ pub(super) fn confirm(
     let now = context.now;
     let kind = match account.set_up() {
         _ if is_recovery => Kind::ChannelReplaced,
+        _ if !account.is_initiated() => Kind::Initiated,
         Some(SetUp::Password) => Kind::PasswordChanged,
         Some(SetUp::Channel) => Kind::ChannelReplaced,
         Some(SetUp::Both) | None => Kind::Initiated,
@@ -105,6 +106,9 @@ pub(super) fn confirm(
     otp.changed_at = now;
     account.attempts.remove(&Method::Otp);
     account.otp = Some(Box::new(otp));
+    if let Some(record) = &mut account.transfer {
+        record.lacks_factor = false;
+    }
     let kept = input.additions.kept.as_slice();
     let kept = input.additions.is_confirmed.then_some(kept);
     let removals = match compromise::confirm(state, &mut account, (kept, Some(proved_id)), false) {

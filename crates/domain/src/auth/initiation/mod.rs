@@ -263,7 +263,7 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
             let opened = Procedure {
                 id: *procedure,
                 account: match subject {
-                    Subject::Known(id) => id.clone(),
+                    Subject::Known(id) | Subject::Named(id) => id.clone(),
                     Subject::Unknown(_) => {
                         let event = login::event_about(state, Kind::InitiationBegun, subject);
                         return Effect::failed(Answer::CredentialsRejected, event);

@@ -63,14 +63,22 @@ pub enum Subject {
     /// The keyed hash of a user id that matches no account. The id itself is not stored, because it
     /// may be a password typed in the wrong field.
     Unknown(Digest),
+    /// An account whose login name was typed. Names exist from rules version 6 on.
+    Named(AccountId),
 }
 
 impl Subject {
+    /// Whether a login name was typed.
+    #[must_use]
+    pub fn is_named(&self) -> bool {
+        matches!(self, Self::Named(_))
+    }
+
     /// Returns the account's id, if the account exists.
     #[must_use]
     pub fn account(&self) -> Option<&AccountId> {
         match self {
-            Self::Known(id) => Some(id),
+            Self::Known(id) | Self::Named(id) => Some(id),
             Self::Unknown(_) => None,
         }
     }
@@ -247,7 +255,7 @@ pub(crate) fn front_end<'a>(context: &Context<'a>) -> Result<&'a FrontEndId, Rej
 /// Creates an audit event attributed to the claimed user id.
 pub(crate) fn event_about(state: &State, kind: Kind, subject: &Subject) -> Event {
     match subject {
-        Subject::Known(id) => match state.account(id) {
+        Subject::Known(id) | Subject::Named(id) => match state.account(id) {
             Some(account) => Event::for_account(kind, account).by(id),
             None => Event::new(kind).by(id),
         },
@@ -287,6 +295,10 @@ pub fn wait_until(
 ) -> Option<UnixMs> {
     match subject {
         Subject::Known(id) => state.account(id)?.wait_until(method, address, now),
+        Subject::Named(id) => {
+            let attempts = state.account(id)?.attempts.get(&method)?;
+            attempts.by_name.as_ref()?.wait_until(address, now)
+        }
         Subject::Unknown(id) => [*id, shared_counter_id(id)]
             .into_iter()
             .filter_map(|id| state.unknown(&(id, method), now))
@@ -371,14 +383,16 @@ pub(crate) fn check_password(
     verdict: Verdict,
 ) -> Option<u64> {
     match subject {
-        Subject::Known(id) => {
+        Subject::Known(id) | Subject::Named(id) => {
             let mut account = state.account(id)?.clone();
             let right = account
                 .password(method)
                 .filter(|password| verdict.matches(password) && !account.locked(method))
                 .map(|password| password.version);
             if right.is_none() {
-                account.attempts_mut(method).fail(address, now);
+                account
+                    .attempts_mut(method)
+                    .record(subject.is_named(), |counters| counters.fail(address, now));
                 state.put_account(account);
             }
             right

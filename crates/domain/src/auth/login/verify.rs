@@ -96,7 +96,9 @@ pub(super) fn verify(
     state.short_lived.logins.remove(id);
     account
         .attempts_mut(method)
-        .succeed(login.address, context.now);
+        .record(login.subject.is_named(), |counters| {
+            counters.succeed(login.address, context.now)
+        });
     let mailed_at = login.code_ends.minus(state.policy.code_life_ms);
     let is_current = account
         .email
@@ -400,7 +402,7 @@ fn issue(
             channel,
             functions,
             carry: state.header.line.carry(),
-            initiation_required: account.otp.is_none(),
+            initiation_required: !account.is_initiated(),
             ends_at,
             session: session.id.clone(),
         })),

@@ -204,8 +204,13 @@ impl Command {
             }
             Self::Import { accounts, .. } => {
                 let rules = accounts.iter().map(for_new_account).max().unwrap_or(V1);
-                declare("Import", Kind::AccountsImported, rules, Nothing)
-                    .encrypted(accounts.iter().filter_map(imported_card_verifier))
+                let transfers = accounts.iter().filter_map(|row| row.transfer.as_ref());
+                declare("Import", Kind::AccountsImported, rules, Nothing).encrypted(
+                    accounts
+                        .iter()
+                        .filter_map(imported_card_verifier)
+                        .chain(transfers.flat_map(|one| one.secrets())),
+                )
             }
             Self::ImportRoles { .. } => {
                 declare("ImportRoles", Kind::AccountsImported, V5, Nothing).plain()

@@ -8,11 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::transfer::{TransferCheck, TransferDetails};
 use super::{Account, By, Class, IMPORT_ROWS_MAX, Imported, roles};
 use crate::access::approval::{self, Act};
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
+use crate::directory::notice::{self, NOTICES_MAX};
 use crate::directory::participant::Participant;
 use crate::primitives::digest::Digest;
 use crate::primitives::id::AccountId;
@@ -71,7 +73,7 @@ pub struct Part {
     pub import: Digest,
     /// The part's position, from 0.
     pub index: u32,
-    /// The hash of this part's card password hashes, which the log entry holds only encrypted.
+    /// The hash of this part's password hashes and app secrets, which the log entry holds only encrypted.
     pub verifiers: Digest,
 }
 
@@ -92,6 +94,8 @@ pub struct Row<'a> {
     pub card: &'a str,
     /// The person's roles.
     pub roles: &'a BTreeSet<Role>,
+    /// The data from another system, if any.
+    pub transfer: Option<&'a TransferDetails>,
 }
 
 impl<'a> Row<'a> {
@@ -110,6 +114,7 @@ impl<'a> Row<'a> {
                 .map(|(card, _)| card.as_str())
                 .unwrap_or_default(),
             roles: &account.roles,
+            transfer: account.transfer.as_ref().map(|one| &one.details),
         }
     }
 }
@@ -161,6 +166,13 @@ pub fn part_digest<'a>(
         let rows = accounts.iter();
         let grants = rows.flat_map(|row| row.roles.iter().map(move |role| (row.id, role)));
         digests.push(roles_digest(grants));
+    }
+    if accounts.iter().any(|row| row.transfer.is_some()) {
+        digests.extend(
+            accounts
+                .iter()
+                .map(|row| row.transfer.map_or(Digest::ZERO, TransferDetails::digest)),
+        );
     }
     let digests: Vec<&[u8]> = digests.iter().map(|digest| digest.0.as_slice()).collect();
     Digest::of("tidemark import part", &digests)
@@ -304,8 +316,16 @@ pub(super) fn import_part(
             firms += 1;
         }
     }
-    for account in accounts {
-        let account = account.clone().into_account(context.now, by.clone());
+    for row in accounts {
+        let mut account = row.clone().into_account(context.now, by.clone());
+        if let Some((transfer, operator)) = row.transfer.as_ref().zip(by.first()) {
+            transfer.apply_to(&mut account, context.now, operator);
+        }
+        if account.otp.is_some() {
+            state
+                .outbox
+                .note(&account, notice::Kind::CredentialsImported);
+        }
         crate::sso::subject::put_new_account(state, account);
     }
     let people = u32::try_from(accounts.len()).unwrap_or(u32::MAX);
@@ -333,6 +353,17 @@ fn conflicts(state: &State, participants: &[Participant], accounts: &[Imported])
             ));
         }
     }
+    // A full queue would drop these notices, or older warnings.
+    let mailed = accounts
+        .iter()
+        .filter(|row| row.email.is_some())
+        .filter_map(|row| row.transfer.as_ref());
+    let notices = mailed.filter(|one| one.details.has_credentials()).count();
+    if notices > NOTICES_MAX.saturating_sub(state.outbox.len()) {
+        conflicts
+            .push("the queue of notices is full; import the rest once they are mailed".to_owned());
+    }
+    let mut transfers = TransferCheck::default();
     for account in accounts {
         let id = &account.id;
         let firm = &account.participant;
@@ -348,6 +379,9 @@ fn conflicts(state: &State, participants: &[Participant], accounts: &[Imported])
             conflicts.push(format!("{id}: the card {card} belongs to another account"));
         }
         conflicts.extend(roles::new_account_problem(state, account));
+        let details = account.transfer.as_ref().map(|one| &one.details);
+        let found = transfers.conflicts(state, (id, account.card.is_some()), details);
+        conflicts.extend(found.into_iter().map(|(_, text)| text));
         if conflicts.len() >= CONFLICTS_LISTED_MAX {
             break;
         }

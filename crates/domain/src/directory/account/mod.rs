@@ -10,9 +10,11 @@ mod administer;
 mod command;
 pub mod import;
 pub mod leaving;
+pub mod login_name;
 pub mod review;
 pub mod roles;
 pub(crate) mod stolen;
+pub mod transfer;
 
 pub(crate) use administer::apply;
 pub use command::Command;
@@ -213,6 +215,9 @@ pub struct Account {
     /// A deleted account's counters, from rules version 6 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_counters: Option<Box<LastCounters>>,
+    /// The login name and the mark of imported credentials. It needs rules version 6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub transfer: Option<Box<transfer::TransferRecord>>,
 }
 
 impl Record for Account {
@@ -251,12 +256,29 @@ impl Account {
     /// Returns the account's migration stage.
     #[must_use]
     pub fn stage(&self) -> Stage {
-        match (&self.otp, &self.card, &self.email) {
-            (Some(_), Some(_), _) => Stage::Initiated,
-            (Some(_), None, _) => Stage::TwoFactorOnly,
-            (None, _, Some(_)) => Stage::EmailRegistered,
-            (None, _, None) => Stage::NoEmail,
+        match (self.is_initiated(), &self.card, &self.email) {
+            (true, Some(_), _) => Stage::Initiated,
+            (true, None, _) => Stage::TwoFactorOnly,
+            (false, _, Some(_)) => Stage::EmailRegistered,
+            (false, _, None) => Stage::NoEmail,
         }
+    }
+
+    /// Whether both factors were set up or imported. One may have been reset since.
+    #[must_use]
+    pub fn is_initiated(&self) -> bool {
+let lacks_factor = self.transfer.as_ref().is_some_and(|record| record.lacks_factor);
+self.otp.as_ref().is_some_and(|otp| otp.reset.is_none() || !lacks_factor)
+}
+
+    /// Returns the login name, if the account has one.
+    #[must_use]
+    pub fn login_name(&self) -> Option<&str> {
+        Some(self.transfer.as_ref()?.name.as_ref()?.as_str())
+    }
+
+    pub(crate) fn name_digest(&self) -> Option<Digest> {
+        self.transfer.as_ref()?.name_digest
     }
 
     /// Whether the account may log in.
@@ -341,6 +363,9 @@ impl Account {
         self.methods = Methods::default();
         self.roles = BTreeSet::new();
         self.leaving = None;
+        if let Some(record) = &mut self.transfer {
+            record.name = None;
+        }
         self.revoke_otp();
         self.attempts = BTreeMap::new();
     }
@@ -412,6 +437,9 @@ pub struct Imported {
     /// The last day with access. Only a change request has one. It needs rules version 6.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leaves_on: Option<Day>,
+    /// The data from another system. Only an import has it. It needs rules version 6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub transfer: Option<Box<transfer::Transfer>>,
 }
 
 impl Imported {
@@ -435,6 +463,7 @@ impl Imported {
             roles: self.roles,
             leaving: None,
             last_counters: None,
+            transfer: None,
         };
         if let Some((number, verifier)) = self.card {
             account.card = Some(Box::new(Card {

@@ -89,7 +89,10 @@ fn validate_new_account(
     state: &State,
     account: &crate::directory::account::Imported,
 ) -> Result<(), Rejection> {
-    match state.account(&account.id) {
+    if account.transfer.is_some() {
+        return Err(Rejection::NotAllowed);
+    }
+    match crate::directory::account::login_name::find(state, account.id.as_str()) {
         Some(existing) if existing.deleted() => return Err(Rejection::IdUsedBefore),
         Some(_) => return Err(Rejection::AccountExists),
         None => {}

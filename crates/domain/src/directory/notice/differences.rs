@@ -16,7 +16,10 @@ pub(super) fn notices<'a>(former: &'a Account, now: &'a Account) -> Vec<(Kind, &
     }
     let mut kinds = Vec::new();
     kinds.extend(status_notice(&former.status, &now.status));
-    kinds.extend(otp_notices(former.otp.as_deref(), now.otp.as_deref()));
+    match now.is_initiated() && !former.is_initiated() {
+        true => kinds.push(Kind::Initiated),
+        false => kinds.extend(otp_notices(former.otp.as_deref(), now.otp.as_deref())),
+    }
     kinds.extend(card_notice(former, now));
     kinds.extend(failure_notices(former, now));
     kinds.extend(unlock_notices(former, now));
@@ -50,8 +53,7 @@ fn status_notice(former: &Status, now: &Status) -> Option<Kind> {
 
 fn otp_notices(former: Option<&Otp>, now: Option<&Otp>) -> Vec<Kind> {
     match (former, now) {
-        (None, None) => Vec::new(),
-        (None, Some(_)) => vec![Kind::Initiated],
+        (None, _) => Vec::new(),
         (Some(_), None) => vec![Kind::OtpRevoked],
         (Some(former), Some(now)) => {
             let reset = match now.reset {
@@ -183,6 +185,7 @@ fn max_failures(attempts: &Attempts) -> u32 {
         .known
         .values()
         .map(|known| known.count.failures)
+        .chain(attempts.by_name.as_deref().map(max_failures))
         .fold(
             attempts.consecutive.max(attempts.strangers.failures),
             u32::max,

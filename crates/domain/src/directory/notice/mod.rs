@@ -116,6 +116,8 @@ pub enum Kind {
     Reminder,
     /// The account was created by a change request. Needs rules version 5.
     Welcome,
+    /// The account was imported with credentials. Needs rules version 6.
+    CredentialsImported,
     /// An authenticator of this kind was added. No notice has its name, which an intruder may choose.
     AuthenticatorAdded(ChannelKind),
     /// An authenticator of this kind was removed.
@@ -168,6 +170,7 @@ impl Kind {
             Self::NotCarriedForward { .. } => "not-carried-forward",
             Self::Reminder => "reminder",
             Self::Welcome => "welcome",
+            Self::CredentialsImported => "credentials-imported",
             Self::AuthenticatorAdded(_) => "authenticator-added",
             Self::AuthenticatorRemoved(_) => "authenticator-removed",
             Self::AuthenticatorRenamed(_) => "authenticator-renamed",

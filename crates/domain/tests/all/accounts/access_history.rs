@@ -230,6 +230,7 @@ fn erasure_by_a_strangers_failed_login_is_recorded_without_the_stranger() {
         email: None,
         card: None,
         roles: Default::default(),
+        transfer: None,
     };
     world.import(&[], &Vec::from_iter((0..100).map(account)));
     world.suspend_firm("ann", "A");

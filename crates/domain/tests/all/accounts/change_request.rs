@@ -34,6 +34,7 @@ pub(crate) fn new_user(firm: &str, name: &str) -> Act {
         card: None,
         roles: Default::default(),
         leaves_on: None,
+        transfer: None,
     }))
 }
 
@@ -244,6 +245,7 @@ fn id_of_a_deleted_account_cannot_be_used_again() {
         card: None,
         roles: Default::default(),
         leaves_on: None,
+        transfer: None,
     };
     let imported = world.import(&[], &[row]);
     assert!(matches!(refused(&imported), Rejection::ImportConflicts(_)));

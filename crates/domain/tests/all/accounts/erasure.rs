@@ -24,6 +24,7 @@ fn with_requests(version: u32) -> World {
         card: None,
         roles: Default::default(),
         leaves_on: None,
+        transfer: None,
     };
     let [maker, checker] = ["AD1", "AD2"].map(|who| Some(world.card_token(who)));
     let (request, _) = world.make(&front(), maker, "AU9", Act::Create(Box::new(new)));

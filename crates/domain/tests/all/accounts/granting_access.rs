@@ -156,6 +156,7 @@ fn with_a_card(firm: &str, new: &str) -> [(String, Act); 2] {
         card: Some((number("CHOSEN-1"), sealed("chosen"))),
         roles: Default::default(),
         leaves_on: None,
+        transfer: None,
     }));
     let register = Act::RegisterCard {
         number: number("CHOSEN-2"),

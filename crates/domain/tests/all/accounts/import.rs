@@ -30,6 +30,7 @@ fn own_administrator(name: &str, firm: &str) -> Imported {
         card: None,
         roles: Default::default(),
         leaves_on: None,
+        transfer: None,
     }
 }
 

@@ -289,6 +289,7 @@ fn deleting_a_firm_deletes_its_accounts_and_reserves_its_id() {
         card: None,
         roles: Default::default(),
         leaves_on: None,
+        transfer: None,
     };
     for participants in [vec![], vec![Participant::new(firm("A"), "A".into())]] {
         let refusal = world.import(&participants, std::slice::from_ref(&person));
@@ -319,6 +320,7 @@ fn large_firm_is_deleted_immediately_and_its_accounts_erased_in_batches() {
             card: None,
             roles: Default::default(),
             leaves_on: None,
+            transfer: None,
         })
         .collect();
     let large = [Participant::new(firm("L"), "large".into())];

@@ -280,6 +280,7 @@ fn newcomer(roles: &[&str]) -> Imported {
         card: None,
         roles: roles.iter().copied().map(role).collect(),
         leaves_on: None,
+        transfer: None,
     }
 }
 
@@ -381,6 +382,7 @@ fn access_report_gives_each_role_of_a_batch_its_own_maker() {
             sealed("friday"),
         )),
         roles: BTreeSet::new(),
+        transfer: None,
     };
     let user = account::Imported {
         id: id("AU9"),

@@ -339,6 +339,7 @@ fn import_with_too_many_rows_reports_the_row_limit_and_no_other_errors() {
         card: None,
         roles: Default::default(),
         leaves_on: None,
+        transfer: None,
     };
     let conflicts = |rejection| match rejection {
         Rejection::ImportConflicts(rows) => rows,

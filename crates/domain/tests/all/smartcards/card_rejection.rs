@@ -136,6 +136,7 @@ fn card_rejection_reason_is_not_audited_until_the_cluster_upgrades_from_rules_ve
         card: Some(("ida@bank".parse().unwrap(), sealed("friday"))),
         roles: Default::default(),
         leaves_on: None,
+        transfer: None,
     };
     assert_eq!(world.import(&[], &[account]).result, incomplete);
 }

@@ -23,6 +23,7 @@ fn create(world: &mut World) -> SubjectId {
         card: None,
         roles: BTreeSet::new(),
         leaves_on: None,
+        transfer: None,
     };
     let [maker, checker] = ["AD1", "AD2"].map(|who| Some(world.card_token(who)));
     let (change, _) = world.make(&front(), maker, "AU5", Act::Create(Box::new(person)));

@@ -220,6 +220,7 @@ impl World {
                     }),
                     roles: Default::default(),
                     leaves_on: None,
+                    transfer: None,
                 });
             }
         }

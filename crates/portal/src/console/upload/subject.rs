@@ -52,6 +52,8 @@ const fn layout<const N: usize>(name: &'static str, columns: [Column; N]) -> Lay
         sheet_flag: "",
         columns,
         excluded_by: &[],
+        rare: &[],
+        mappings: Vec::new(),
     }
 }
 

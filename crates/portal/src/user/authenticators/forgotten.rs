@@ -86,7 +86,11 @@ pub(in crate::user) async fn start(v: Visit) -> Reply {
     };
     let challenge = v.call(request).await?.card_challenge.unwrap_or_default();
     let pending = PendingProof {
-        user_id: challenge.user_id.chars().take(TYPED_CHARS_MAX).collect(),
+        user_id: challenge
+            .user_id
+            .chars()
+            .take(crate::user::flow::USER_ID_CHARS_MAX)
+            .collect(),
         card_url: card_url(Some(challenge)),
         code: String::new(),
     };

@@ -102,7 +102,11 @@ pub(in crate::user) async fn begin(v: Visit) -> Reply {
         kind: EnrolmentKind::Recovery {
             codes_left: begun.codes_left_count,
         },
-        user_id: user_id.trim().chars().take(64).collect(),
+        user_id: user_id
+            .trim()
+            .chars()
+            .take(crate::user::flow::USER_ID_CHARS_MAX)
+            .collect(),
         authenticator: initiation.authenticator.map(Into::into),
         by_mail,
         deadline: initiation.expire_time.map(|at| at.seconds),

@@ -7,6 +7,7 @@ use credential::password::Verifier;
 use domain::auth::factor::Method;
 use domain::directory::account::import::{Part, Terms, check_roles};
 use domain::directory::account::roles::new_account_problem;
+use domain::directory::account::transfer::{Transfer, TransferCheck, TransferDetails};
 use domain::directory::account::{Account, Class, IMPORT_ROWS_MAX, Imported, TITLE_BYTES_MAX};
 use domain::directory::participant::Participant;
 use domain::primitives::id::{AccountId, CardNumber, ParticipantId};
@@ -16,7 +17,7 @@ use proto::account::v1::AccountClass;
 use proto::admin::v1 as admin;
 
 use crate::convert;
-use crate::convert::import::verifiers;
+use crate::convert::import::{ParsedTransfer, verifiers};
 use crate::convert::status::{Field, Refusal};
 use crate::edge::approvals::{self, approval_request};
 use crate::edge::factor;
@@ -27,6 +28,10 @@ use crate::rpc::service;
 service! {
     unary: [approve, import, import_roles],
 }
+
+/// Stands in for a missing password. Nobody knows a password whose hash is all zeros.
+const NO_PASSWORD: &[u8] = b"$argon2id$v=19$m=19456,t=2,p=1$AAAAAAAAAAAAAAAAAAAAAA$\
+    AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA";
 
 /// The parsed rows of an import, and the problems found in them.
 #[derive(Default)]
@@ -53,6 +58,7 @@ struct ParsedAccount {
     email: Option<String>,
     card: Option<(CardNumber, Verifier)>,
     roles: BTreeSet<Role>,
+    transfer: Option<ParsedTransfer>,
 }
 
 impl ParsedAccount {
@@ -67,6 +73,22 @@ impl ParsedAccount {
             && existing.email.as_ref().map(|email| &email.address) == self.email.as_ref()
             && card == self.card.as_ref().map(|(number, _)| number)
             && self.roles.is_subset(&existing.roles)
+            && self.details().is_none_or(|details| {
+                let imported_at = existing
+                    .transfer
+                    .as_ref()
+                    .and_then(|record| record.credentials_at);
+                details.name.as_ref().map(|name| name.as_str()) == existing.login_name()
+                    && details
+                        .subject
+                        .is_none_or(|sub| existing.subject == Some(sub))
+                    && !(details.is_suspended && existing.active())
+                    && (imported_at.is_some() || !details.has_credentials())
+            })
+    }
+
+    fn details(&self) -> Option<&TransferDetails> {
+        self.transfer.as_ref().map(|one| &one.details)
     }
 
     fn without_card(&self) -> Imported {
@@ -79,6 +101,7 @@ impl ParsedAccount {
             card: None,
             roles: self.roles.clone(),
             leaves_on: None,
+            transfer: None,
         }
     }
 }
@@ -152,6 +175,10 @@ impl ParsedRows {
         }
         let email = self.email(row);
         let card = self.card(row);
+        let transfer = ParsedTransfer::read(row).unwrap_or_else(|(column, text)| {
+            self.add_problem(row.line, column, text);
+            None
+        });
         let roles = row.roles.iter();
         let roles = roles.filter_map(|text| self.role(row.line, "roles", text));
         let roles: BTreeSet<Role> = roles.collect();
@@ -172,6 +199,7 @@ impl ParsedRows {
                 email,
                 card,
                 roles,
+                transfer,
             });
         }
     }
@@ -241,6 +269,7 @@ impl ParsedRows {
     fn compare(&mut self, state: &State) {
         let mut conflicts = Vec::new();
         let mut imported = Vec::new();
+        let mut transfers = TransferCheck::default();
         for firm in &self.participants {
             let existing = state.participant(&firm.row.id);
             if existing.is_some_and(Participant::deleted) {
@@ -269,7 +298,21 @@ impl ParsedRows {
                 ));
             }
             if existing.is_some() {
-                conflicts.push((row.line, "user_id", format!("{} exists already", row.id)));
+                let mut text = format!("{} exists already", row.id);
+                if existing.is_some_and(Account::active)
+                    && row.details().is_some_and(|one| one.is_suspended)
+                {
+                    text.push_str(" and is active; run tidemark account suspend");
+                }
+                conflicts.push((row.line, "user_id", text));
+            } else {
+                let found =
+                    transfers.conflicts(state, (&row.id, row.card.is_some()), row.details());
+                conflicts.extend(
+                    found
+                        .into_iter()
+                        .map(|(column, text)| (row.line, column, text)),
+                );
             }
             if let Some(problem) = new_account_problem(state, &row.without_card()) {
                 conflicts.push((row.line, "roles", problem));
@@ -339,6 +382,10 @@ async fn import(
     let (line, state) = edge.router().read_latest(&call).await?;
     for (_, verifier) in rows.accounts.iter().filter_map(|row| row.card.as_ref()) {
         factor::require_verifiable(edge, &state, verifier)?;
+    }
+    if rows.accounts.iter().any(|row| row.transfer.is_some()) {
+        let upgraded = state.require_rules(domain::apply::rules::V6);
+        upgraded.map_err(|why| Refusal::rejected(why, edge.now(&state)))?;
     }
     if body.dry_run {
         rows.compare(&state);
@@ -472,6 +519,7 @@ fn encrypt_row(edge: &Edge, row: ParsedAccount) -> Result<Imported, Refusal> {
             Some((number, encrypted))
         }
     };
+    let transfer = row.transfer.map(|one| encrypt_transfer(edge, &row.id, one));
     Ok(Imported {
         id: row.id,
         participant: row.participant,
@@ -481,5 +529,30 @@ fn encrypt_row(edge: &Edge, row: ParsedAccount) -> Result<Imported, Refusal> {
         card,
         roles: row.roles,
         leaves_on: None,
+        transfer: transfer.transpose()?.map(Box::new),
+    })
+}
+
+fn encrypt_transfer(
+    edge: &Edge,
+    id: &AccountId,
+    parsed: ParsedTransfer,
+) -> Result<Transfer, Refusal> {
+    let hash = parsed
+        .verifier
+        .as_ref()
+        .map_or(NO_PASSWORD, Verifier::as_bytes);
+    let verifier = parsed
+        .details
+        .has_credentials()
+        .then(|| factor::encrypt(edge, hash, &AssociatedData::verifier(id, Method::Otp)));
+    let seeds = parsed
+        .seeds
+        .iter()
+        .map(|seed| factor::encrypt(edge, seed.as_bytes(), &AssociatedData::seed(id)));
+    Ok(Transfer {
+        verifier: verifier.transpose()?,
+        seeds: seeds.collect::<Result<_, _>>()?,
+        details: parsed.details,
     })
 }

@@ -500,17 +500,20 @@ fn prove(
     match (login.option.method(), card, submitted) {
         (Method::Smartcard, Some(proof), _) => {
             let account = login.subject.account();
+            let holder = account.and_then(|id| state.account(id));
+            let name = holder
+                .filter(|_| login.subject.is_named())
+                .and_then(|one| one.login_name());
             let challenge = Challenge {
                 line: line.reference(),
                 portal: login.option.portal(),
                 option: login.option.id().to_owned(),
-                user_id: account
-                    .map_or_else(|| factor::binding_id(None).to_string(), ToString::to_string),
+                user_id: name
+                    .map_or_else(|| factor::binding_id(holder).to_string(), str::to_uppercase),
                 nonce: login.nonce,
                 expires_at: login.ends_at,
             };
             // Verify for unknown user ids too, for equal timing (S23), but discard the result.
-            let holder = account.and_then(|id| state.account(id));
             let verdict = CardVerdict::verify(edge, state, holder, proof, Some(&challenge), now);
             Ok(match account {
                 Some(_) => verdict.into_proof(Proof::Card, Proof::RejectedCard),

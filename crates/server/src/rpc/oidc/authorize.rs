@@ -9,11 +9,12 @@ use domain::audit::help_desk::Reference;
 use domain::auth::factor::{Factor, Method};
 use domain::auth::token::Token;
 use domain::directory::account::Class;
+use domain::directory::account::login_name::LoginName;
 use domain::sso::access::{Denial, LOGIN_SCOPE};
 use domain::sso::authorization::{AuthorizationId, NONCE_BYTES_MAX, NewAuthorization, Request};
 use domain::sso::client_login::Sid;
 use domain::sso::subject::SubjectId;
-use domain::{AccountId, Command, Digest, Rejection, UnixMs, sso};
+use domain::{Command, Digest, Rejection, UnixMs, sso};
 use proto::oidc::v1 as wire;
 use proto::oidc::v1::authorize_response::Next;
 use proto::oidc::v1::refusal::Cause;
@@ -358,7 +359,7 @@ impl<'a> VerifiedRequest<'a> {
             .first()
             .filter(|_| demands.methods.len() == 1);
         let hint = self.parameters.get("login_hint").unwrap_or_default();
-        let hint = hint.filter(|hint| AccountId::parse(hint).is_ok());
+        let hint = hint.filter(|hint| LoginName::parse(hint).is_ok());
         Next::Login(wire::LoginRequired {
             portal: convert::portal(settings.portal).into(),
             application: settings.id.to_string(),

@@ -69,7 +69,10 @@ impl Claims {
         if scopes.profile {
             let firm = state.participant(&account.participant);
             claims.set_text("name", Some(account.title.as_str()));
-            claims.set("preferred_username", account.id.as_str());
+            claims.set(
+                "preferred_username",
+                account.login_name().unwrap_or(account.id.as_str()),
+            );
             claims.set_text("participant_name", firm.map(|firm| firm.title.as_str()));
         }
         // Administrators can set any address, and some clients identify people by it.

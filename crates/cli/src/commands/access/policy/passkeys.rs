@@ -8,7 +8,11 @@ use serde_json::{Value, json};
 use crate::render::Output;
 
 /// Keys that the node omits while they have their default, each with its comment.
-const OMITTED_KEYS: [(&str, &str); 3] = [
+const OMITTED_KEYS: [(&str, &str); 4] = [
+    (
+        "credential_import_closed",
+        "# To refuse credentials in imports, for good:\n# credential_import_closed = true\n",
+    ),
     (
         "self_service_reset",
         "# To let people reset a forgotten password:\n# self_service_reset = true\n",
@@ -68,6 +72,9 @@ pub(super) fn warnings(old: &Policy, new: &Policy) -> Vec<String> {
              /dms/recover or account reset-channel. Count them first: tidemark account readiness"
                 .to_owned(),
         );
+    }
+    if new.credential_import_closed && !old.credential_import_closed {
+        warnings.push("no import can ever carry credentials again, including cards".to_owned());
     }
     if old.recovery_codes && !new.recovery_codes {
         warnings.push("existing recovery codes will be refused".to_owned());

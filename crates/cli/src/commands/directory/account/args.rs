@@ -43,10 +43,23 @@ pub enum Account {
 /// Flags of `account import`.
 #[derive(Debug, Clone, Args)]
 pub struct Import {
-    /// The accounts, as CSV or .xlsx of at most 512 MiB. Columns: participant,id,class,name and
-    /// optionally email,card,card_password_phc,roles.
+    /// The accounts, as CSV, .xlsx or Keycloak's export, of at most 512 MiB. Columns:
+    /// participant,id,class,name and optionally email, card, card_password_phc, roles, status,
+    /// login_name, sub, password_hash and totp_secret.
     pub accounts: PathBuf,
-    /// The participants, in the same formats. Columns: participant,name.
+    /// The firm of all accounts, for an export of Keycloak, Active Directory or Entra.
+    #[arg(long, value_name = "ID", value_parser = crate::value::participant)]
+    pub participant: Option<String>,
+    /// Read a column from under another header, or ignore it if HEADER is empty. Can be repeated.
+    #[arg(long, value_name = "COLUMN=HEADER", value_parser = crate::import::parse_mapping)]
+    pub column: Vec<crate::import::spreadsheet::Mapping>,
+    /// The host of Keycloak's login page, if the realm names no RP ID for its passkeys.
+    #[arg(long, value_name = "HOST")]
+    pub passkey_rp_id: Option<String>,
+    /// The application that takes Keycloak's realm roles. Without it, they are dropped.
+    #[arg(long, value_name = "APPLICATION")]
+    pub realm_roles: Option<String>,
+    /// The participants, as CSV or .xlsx. Columns: participant,name.
     #[arg(long, value_name = "FILE")]
     pub participants: Option<PathBuf>,
     /// The encoding of text files that are not UTF-8 or UTF-16: big5, gb18030, windows-1252 and

@@ -30,6 +30,8 @@ pub(super) struct Row {
     last_login: String,
     roles: Vec<String>,
     leaving_date: Option<String>,
+    login_name: Option<String>,
+    credentials_imported: Option<String>,
     etag: String,
     holds: Vec<String>,
     #[serde(flatten)]
@@ -77,6 +79,11 @@ pub(super) fn row(account: &Account) -> Row {
         last_login: wire::local(account.last_login_time.as_ref()),
         roles: account.roles.clone(),
         leaving_date: Some(account.leaving_date.clone()).filter(|day| !day.is_empty()),
+        login_name: Some(account.login_name.clone()).filter(|name| !name.is_empty()),
+        credentials_imported: account
+            .credentials_import_time
+            .as_ref()
+            .map(|at| wire::local(Some(at))),
         etag: account.etag.clone(),
         holds: Vec::from_iter(account.holds.iter().map(|it| it.description.clone())),
         inventory: Inventory::new(account),
@@ -198,6 +205,12 @@ pub(super) async fn show(flags: &Show, output: Output) -> Result<(), Failure> {
         let mut text = table(std::slice::from_ref(&row)).text();
         if !row.roles.is_empty() {
             text.push_str(&format!("\nroles: {}", row.roles.join(" ")));
+        }
+        if let Some(name) = &row.login_name {
+            text.push_str(&format!("\nlogin name: {name}"));
+        }
+        if let Some(at) = &row.credentials_imported {
+            text.push_str(&format!("\ncredentials imported: {at}"));
         }
         if let Some(day) = &row.leaving_date {
             text.push_str(&format!("\nleaving date: {day}"));

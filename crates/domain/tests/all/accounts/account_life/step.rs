@@ -410,6 +410,7 @@ pub(super) fn newcomer(who: &str, has_card: bool) -> Imported {
         card: has_card.then(|| (CardNumber::parse(&card).unwrap(), sealed(PASSWORDS[0]))),
         roles: Default::default(),
         leaves_on: None,
+        transfer: None,
     }
 }
 

@@ -66,14 +66,14 @@ fn run(world: &mut World, batches: &[Batch]) {
     }
 }
 
-fn recover_from(world: &mut World, backup: &State, scope: Scope) -> RecoveryPlan {
+pub(super) fn recover_from(world: &mut World, backup: &State, scope: Scope) -> RecoveryPlan {
     let plan = plan(world, backup, scope);
     approve(world, &plan, &["ann", "ben"]);
     run(world, &plan.batches);
     plan
 }
 
-fn person(world: &World, who: &str) -> Account {
+pub(super) fn person(world: &World, who: &str) -> Account {
     world.state.account(&id(who)).unwrap().clone()
 }
 
@@ -353,7 +353,7 @@ fn a_gap_holds_the_accounts_and_the_hold_outlives_another_deletion_i13() {
     }
 }
 
-fn newcomer(name: &str, firm: &str, card: Option<&str>) -> Imported {
+pub(super) fn newcomer(name: &str, firm: &str, card: Option<&str>) -> Imported {
     Imported {
         id: id(name),
         participant: firm.parse().unwrap(),
@@ -363,6 +363,7 @@ fn newcomer(name: &str, firm: &str, card: Option<&str>) -> Imported {
         card: card.map(|number| (domain::CardNumber::parse(number).unwrap(), sealed("monday"))),
         roles: Default::default(),
         leaves_on: None,
+        transfer: None,
     }
 }
 

@@ -5,6 +5,7 @@ mod allow_list;
 mod forgotten;
 mod from_backup;
 mod help_desk;
+mod imported;
 mod leaving;
 mod passkeys;
 mod phishing;
@@ -179,7 +180,7 @@ fn new_passkey(world: &mut World) -> Passkey {
         credential_id: world.next_id().to_vec(),
         public_key: b"a public key".to_vec(),
         rp_id: RP_ID.to_owned(),
-        user_handle: world.next_id(),
+        user_handle: world.next_id().to_vec(),
         counter: 0,
         verifies_user: true,
         is_syncable: false,

@@ -423,7 +423,7 @@ fn enrolment(world: &mut World, kind: ChannelKind) -> (NewChannel, FactorProof) 
                 credential_id: world.next_id().to_vec(),
                 public_key: b"a public key".to_vec(),
                 rp_id: RP_ID.to_owned(),
-                user_handle: world.next_id(),
+                user_handle: world.next_id().to_vec(),
                 counter: 0,
                 verifies_user: true,
                 is_syncable: false,

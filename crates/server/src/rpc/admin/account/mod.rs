@@ -114,7 +114,15 @@ async fn list(
     let mut filter = call.body.filter.clone().unwrap_or_default();
     // Leave a malformed id in the filter, where it matches no account. Clearing it would match them
     // all.
-    if let Ok(id) = AccountId::parse(&credential::typed::identifier(&filter.user_id)) {
+    let typed = credential::typed::identifier(&filter.user_id);
+    let known = domain::directory::account::login_name::find(&state, &typed)
+        .filter(|one| {
+            participant
+                .as_ref()
+                .is_none_or(|firm| *firm == one.participant)
+        })
+        .map(|one| one.id.clone());
+    if let Some(id) = known.or_else(|| AccountId::parse(&typed).ok()) {
         filter.user_id = id.to_string();
     }
     let matcher = matcher(&filter)?;

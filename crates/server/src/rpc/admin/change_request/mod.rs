@@ -202,6 +202,7 @@ fn read_account(
         card,
         roles: roles.collect::<Result<_, _>>()?,
         leaves_on: read_leaving_date(&new.leaving_date)?,
+        transfer: None,
     }))
 }
 

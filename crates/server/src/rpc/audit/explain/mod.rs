@@ -8,6 +8,7 @@ use domain::apply::rules;
 use domain::audit::Row;
 use domain::audit::help_desk::{Cause, LookUp, Reader, Reference, history};
 use domain::auth::login;
+use domain::directory::account::login_name::{self, LoginName};
 use domain::{AccountId, Command, UnixMs};
 use proto::audit::v1 as wire;
 
@@ -32,7 +33,7 @@ pub(super) async fn explain(
     let reader = Reader::admit(&state, &call.caller.actor(), live, now)
         .and_then(|reader| state.require_rules(rules::V6).map(|()| reader))
         .map_err(|why| Refusal::rejected(why, now))?;
-    let (id, reference) = read_query(&call.body.query)?;
+    let (id, reference) = read_query(&state, &call.body.query)?;
     let visible = |id: &AccountId| {
         state
             .account(id)
@@ -99,16 +100,20 @@ pub(super) async fn explain(
     })
 }
 
-fn read_query(query: &str) -> Result<(Option<AccountId>, Option<Reference>), Refusal> {
+fn read_query(
+    state: &domain::State,
+    query: &str,
+) -> Result<(Option<AccountId>, Option<Reference>), Refusal> {
     let query = identifier(if query.len() <= QUERY_BYTES_MAX {
         query
     } else {
         ""
     });
-    match (AccountId::parse(&query).ok(), Reference::parse(&query)) {
-        (None, None) => Err(Refusal::malformed(
+    let id = login_name::find(state, &query).map(|account| account.id.clone());
+    match (id, Reference::parse(&query)) {
+        (None, None) if LoginName::parse(&query).is_err() => Err(Refusal::malformed(
             Field::Other("query"),
-            "a reference of twelve digits, or a user id",
+            "a reference of twelve digits, a user id or a login name",
         )),
         parsed => Ok(parsed),
     }

@@ -197,6 +197,7 @@ pub(super) async fn begin(
             let half = second_half(edge, &state, Some(account), &body.passkey_second_half)?;
             let holder = CodeHolder {
                 account,
+                typed: &claimed.user_id,
                 activation,
                 portal,
                 address,

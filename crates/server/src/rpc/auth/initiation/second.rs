@@ -53,6 +53,8 @@ impl<'a> SubmittedProof<'a> {
 /// A person who has submitted the correct mailed code.
 pub(super) struct CodeHolder<'a> {
     pub(super) account: &'a Account,
+    /// The id or the name that the person typed, which a card signs.
+    pub(super) typed: &'a str,
     pub(super) activation: &'a Activation,
     pub(super) portal: Portal,
     pub(super) address: Option<IpAddr>,
@@ -96,7 +98,7 @@ impl CodeHolder<'_> {
             }
             SubmittedProof::Card(signed) => {
                 let open = self.activation.challenge(now).map(|challenge| {
-                    card_challenge(line, self.portal, account.id.to_string(), challenge)
+                    card_challenge(line, self.portal, self.typed.to_owned(), challenge)
                 });
                 let verdict =
                     CardVerdict::verify(edge, state, Some(account), signed, open.as_ref(), now);

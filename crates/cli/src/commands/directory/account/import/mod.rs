@@ -25,12 +25,14 @@ use crate::args::Change;
 use crate::commands::directory::account::args::Import;
 use crate::exit::{Exit, Failure};
 use crate::import::spreadsheet::Source;
-use crate::import::{self, ImportFiles, ROWS_MAX, Rows};
+use crate::import::{self, AccountOptions, Finding, ImportFiles, ROWS_MAX, Rows};
 use crate::operator::Operator;
 use crate::render::{Output, progress};
 
 /// Parts in flight at once, so that a node validates one while another waits for fsync.
 const IN_FLIGHT: usize = 8;
+/// The budget of `transfer_bytes` per part. A node accepts messages of 1 MiB.
+const TRANSFER_BYTES_MAX: usize = 256 * 1024;
 /// Parts between two progress lines.
 const PARTS_PER_LINE: usize = 10;
 
@@ -46,7 +48,19 @@ fn read_files(flags: &Import, output: Output) -> Result<ImportFiles, Failure> {
         encoding: flags.encoding,
         sheet: flags.participants_sheet.as_deref(),
     });
-    let mut files = ImportFiles::read(accounts, participants)?;
+    let options = AccountOptions {
+        participant: flags.participant.clone(),
+        columns: flags.column.clone(),
+        passkey_rp_id: flags.passkey_rp_id.clone(),
+        realm_roles: flags.realm_roles.clone(),
+    };
+    let mut files = ImportFiles::read_with(accounts, participants, &options)?;
+    if !flags.change.dry_run && !files.findings.is_empty() {
+        output.note(&format!(
+            "warnings of lost factors, dropped data or costly hashes: {}; --dry-run lists them",
+            files.findings.len()
+        ));
+    }
     for note in &files.notes {
         output.note(note);
     }
@@ -75,6 +89,7 @@ pub(super) async fn run(flags: &Import, output: Output) -> Result<(), Failure> {
         mut rows,
         problems,
         notes,
+        findings,
     } = read_files(flags, output)?;
     // A retry would conflict with its own imported rows. The first run has checked them.
     let checks = flags.change.dry_run || flags.change.request_id.is_none();
@@ -107,7 +122,7 @@ pub(super) async fn run(flags: &Import, output: Output) -> Result<(), Failure> {
         checked.problems.extend(problems);
         checked.problems.sort();
         if flags.change.dry_run || !checked.problems.is_empty() {
-            return importer.report(&checked, &notes);
+            return importer.report(&checked, &notes, &findings);
         }
         if !checked.imported.is_empty() {
             rows.accounts
@@ -159,6 +174,17 @@ struct Part<'a> {
     accounts: &'a [AccountRow],
 }
 
+/// The size of a row's data from another system. Other rows count nothing, so that earlier releases
+/// split the same file alike.
+fn transfer_bytes(row: &AccountRow) -> usize {
+    let keys = row.passkeys.iter().map(|key| {
+        key.credential_id.len() + key.public_key.len() + key.rp_id.len() + key.user_handle.len()
+    });
+    let roles = row.roles.iter().filter(|_| !row.login_name.is_empty());
+    let texts = roles.chain([&row.login_name, &row.password_hash, &row.totp_secret]);
+    texts.map(String::len).chain(keys).sum()
+}
+
 /// Splits the rows into self-contained parts, each small enough for one log entry.
 fn parts(rows: &Rows) -> Vec<Part<'_>> {
     let firms: BTreeMap<&str, &ParticipantRow> = rows
@@ -170,12 +196,17 @@ fn parts(rows: &Rows) -> Vec<Part<'_>> {
     let mut part = Part::default();
     let mut named: BTreeSet<&str> = BTreeSet::new();
     let mut ever_named: BTreeSet<&str> = BTreeSet::new();
+    let mut bytes = 0;
     for (index, row) in rows.accounts.iter().enumerate() {
         // An account may add two rows: its own and its participant's.
-        if part.participants.len() + part.accounts.len() + 2 > ROWS_MAX {
+        if part.participants.len() + part.accounts.len() + 2 > ROWS_MAX
+            || bytes > TRANSFER_BYTES_MAX
+        {
+            bytes = 0;
             parts.push(std::mem::take(&mut part));
             named.clear();
         }
+        bytes += transfer_bytes(row);
         let firm = firms.get(row.participant_id.as_str());
         if let Some(firm) = firm.filter(|_| named.insert(&row.participant_id)) {
             ever_named.insert(&row.participant_id);
@@ -267,7 +298,12 @@ impl Importer<'_> {
     }
 
     /// Reports the check's result, for a dry run or for an import that was refused.
-    fn report(&self, checked: &Checked, notes: &[String]) -> Result<(), Failure> {
+    fn report(
+        &self,
+        checked: &Checked,
+        notes: &[String],
+        findings: &[Finding],
+    ) -> Result<(), Failure> {
         if self.flags.change.dry_run {
             let problems: Vec<String> = checked.problems.iter().map(ToString::to_string).collect();
             let document = serde_json::json!({
@@ -277,12 +313,16 @@ impl Importer<'_> {
                 "skipped": checked.imported.len(),
                 "problems": problems,
                 "notes": notes,
+                "findings": findings,
             });
             self.output.data(&document, || {
-                format!(
+                let verdict = format!(
                     "{} participants and {} accounts would be imported",
                     checked.participants, checked.accounts
-                )
+                );
+                let lines =
+                    std::iter::once(verdict).chain(findings.iter().map(ToString::to_string));
+                lines.collect::<Vec<_>>().join("\n")
             })?;
         }
         if checked.problems.is_empty() {
@@ -450,6 +490,23 @@ mod tests {
             }
         }
         assert_eq!(ids.len(), rows.accounts.len());
+    }
+
+    #[test]
+    fn rows_with_large_passkeys_are_split_by_size() {
+        let mut rows = rows(1, 400);
+        let key = proto::admin::v1::ImportedPasskey {
+            credential_id: vec![1; 1_000],
+            ..Default::default()
+        };
+        for row in &mut rows.accounts {
+            row.passkeys = vec![key.clone(); 3];
+        }
+        let counts: Vec<usize> = parts(&rows)
+            .iter()
+            .map(|part| part.accounts.len())
+            .collect();
+        assert_eq!(counts, [88, 88, 88, 88, 48]);
     }
 
     #[test]

@@ -1,0 +1,59 @@
+//! Login names, which people may type in place of their user id.
+
+use serde::{Deserialize, Serialize};
+
+use super::Account;
+use crate::primitives::digest::Digest;
+use crate::primitives::id::AccountId;
+use crate::primitives::text::is_misleading;
+use crate::state::State;
+
+/// Maximum length of a login name, in bytes.
+pub const BYTES_MAX: usize = 128;
+
+/// A name such as `ann.lee@firm.example`. It keeps its case, which comparisons ignore.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LoginName(String);
+
+/// The error for text that is not a login name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "a login name has 1 to {BYTES_MAX} bytes, starts with a letter or digit, and has no space, \
+     slash or control character"
+)]
+pub struct MalformedName;
+
+impl LoginName {
+    /// Parses text that has been normalised as at login.
+    ///
+    /// # Errors
+    /// If it is empty, too long or has an invalid character.
+    pub fn parse(text: &str) -> Result<Self, MalformedName> {
+        let is_invalid = |c: char| is_misleading(c) || c.is_whitespace() || "/\u{fffd}".contains(c);
+        let is_valid = text.len() <= BYTES_MAX
+            && text.starts_with(char::is_alphanumeric)
+            && !text.contains(is_invalid);
+        is_valid.then(|| Self(text.to_owned())).ok_or(MalformedName)
+    }
+
+    /// Returns the name as it was imported.
+    #[must_use]
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+/// Identifies a name or a user id in their shared namespace. It uses no key, because a deleted
+/// account's name could not be hashed again after a rotation.
+#[must_use]
+pub fn digest(text: &str) -> Digest {
+    Digest::of("tidemark login name", &[text.to_uppercase().as_bytes()])
+}
+
+/// Returns the account, even a deleted one, that has this user id or login name.
+#[must_use]
+pub fn find<'a>(state: &'a State, text: &str) -> Option<&'a Account> {
+    let named = state.by_name.get(&digest(text));
+    let id = AccountId::parse(&text.to_uppercase()).ok();
+    state.account(named.or(id.as_ref())?)
+}

@@ -1,0 +1,254 @@
+//! Accounts that bring a login name, a subject id and credentials from another system.
+
+use super::from_backup::{newcomer, person, recover_from};
+use super::*;
+use domain::auth::login::Subject;
+use domain::directory::account::login_name::{self, LoginName};
+use domain::directory::account::transfer::{Transfer, TransferDetails};
+use domain::directory::account::{Imported, Stage};
+use domain::recovery::Scope;
+use domain::sso::subject::SubjectId;
+
+const NAME: &str = "ann.lee";
+const SUB: SubjectId = SubjectId([9; 16]);
+
+fn row(who: &str, details: TransferDetails) -> Imported {
+    let transfer = Transfer {
+        verifier: details.has_credentials().then(|| sealed(PASSWORD)),
+        seeds: vec![sealed("seed"); details.apps],
+        details,
+    };
+    Imported {
+        email: Some("new@example.com".to_owned()),
+        transfer: Some(Box::new(transfer)),
+        ..newcomer(who, "A", None)
+    }
+}
+
+fn named(name: &str) -> TransferDetails {
+    TransferDetails {
+        name: LoginName::parse(name).ok(),
+        ..Default::default()
+    }
+}
+
+fn with_password() -> TransferDetails {
+    TransferDetails {
+        has_password: true,
+        ..Default::default()
+    }
+}
+
+/// `AN1` has a name, a subject id, a password, an app and a passkey.
+fn moved_in() -> World {
+    let mut world = ready();
+    let passkeys = vec![new_passkey(&mut world)];
+    let details = TransferDetails {
+        subject: Some(SUB),
+        has_password: true,
+        apps: 1,
+        passkeys,
+        ..named(NAME)
+    };
+    assert!(is_done(&world.import(&[], &[row("AN1", details)]).result));
+    world
+}
+
+#[track_caller]
+fn assert_conflict(world: &mut World, rows: &[Imported], text: &str) {
+    let before = world.state.digests().account;
+    let result = format!("{:?}", world.import(&[], rows).result);
+    assert!(result.contains(text), "{result}");
+    assert_eq!(world.state.digests().account, before);
+}
+
+#[test]
+fn credentials_work_and_the_account_is_marked_and_notified() {
+    let mut world = moved_in();
+    assert_notified(&mut world, "AN1", Notice::CredentialsImported);
+    let account = person(&world, "AN1");
+    assert_eq!(account.subject, Some(SUB));
+    assert!(account.transfer.unwrap().credentials_at.is_some());
+    let own = ids(&world, "AN1");
+    assert!(accepts_app(&mut world, "AN1", own[0]));
+    assert!(log_in_alone(&mut world, "AN1", own[1]).is_some());
+    world.import(
+        &[],
+        &[row(
+            "AN2",
+            TransferDetails {
+                is_suspended: true,
+                apps: 1,
+                ..with_password()
+            },
+        )],
+    );
+    let app = ids(&world, "AN2")[0];
+    assert!(!accepts_app(&mut world, "AN2", app));
+}
+
+#[test]
+fn password_alone_only_serves_as_the_second_proof() {
+    let mut world = ready();
+    world.import(&[], &[row("AN1", with_password())]);
+    assert_eq!(person(&world, "AN1").stage(), Stage::EmailRegistered);
+    assert!(!issued(&log_in(
+        &mut world,
+        "AN1",
+        Proof::Code(CodeProof::Mailed { matched: true })
+    )));
+    take_notices(&mut world);
+    set_up_again(&mut world, "AN1");
+    assert_notified(&mut world, "AN1", Notice::Initiated);
+    assert_eq!(person(&world, "AN1").stage(), Stage::TwoFactorOnly);
+}
+
+#[test]
+fn name_and_sub_stay_reserved_after_deletion_and_return_from_a_backup() {
+    let mut world = moved_in();
+    let backup = world.state.clone();
+    tick(&mut world);
+    world.apply_change("AN1", Change::Delete);
+    assert_eq!(person(&world, "AN1").login_name(), None);
+    let mut loaded = world.clone();
+    loaded.state = domain::State::from_rows(world.state.rows()).unwrap();
+    for mut world in [world.clone(), loaded] {
+        for name in ["ANN.lee", "au1"] {
+            assert_conflict(
+                &mut world,
+                &[row("AN2", named(name))],
+                "login name is or was",
+            );
+        }
+        assert_conflict(
+            &mut world,
+            &[row("AN2", named("an3")), newcomer("AN3", "A", None)],
+            "login name",
+        );
+        assert_conflict(&mut world, &[newcomer(NAME, "A", None)], "login name");
+        for sub in [
+            SUB,
+            SubjectId::from_account(&world.state, &person(&world, "AU1")),
+        ] {
+            assert_conflict(
+                &mut world,
+                &[row(
+                    "AN2",
+                    TransferDetails {
+                        subject: Some(sub),
+                        ..Default::default()
+                    },
+                )],
+                "sub is or was",
+            );
+        }
+        let create = Change::Create(Box::new(newcomer(NAME, "A", None)));
+        assert_eq!(
+            world.make(&operator("ann"), None, NAME, create).1.result,
+            refused(Rejection::IdUsedBefore)
+        );
+    }
+    recover_from(&mut world, &backup, Scope::Account(id("AN1")));
+    let found = login_name::find(&world.state, NAME).unwrap();
+    assert_eq!(
+        (found.login_name(), found.subject, found.active()),
+        (Some(NAME), Some(SUB), true)
+    );
+}
+
+#[test]
+fn name_and_id_share_the_lock_but_each_waits_like_an_unknown_id_s23() {
+    let mut world = moved_in();
+    let subjects = [
+        Subject::Named(id("AN1")),
+        Subject::Known(id("AN1")),
+        Subject::Unknown(Digest([3; 32])),
+    ];
+    let wait = |world: &World, subject| {
+        login::wait_until(&world.state, subject, Method::Otp, None, world.now)
+    };
+    for subject in &subjects {
+        for _ in 0..10 {
+            assert_eq!(wait(&world, subject), None);
+            let begin = login::Command::Begin {
+                login: domain::LoginId(world.next_id()),
+                subject: subject.clone(),
+                option: OtpOnline,
+                address: None,
+                verdict: Verdict::Wrong,
+                code: None,
+                nonce: world.next_id(),
+            };
+            world.submit(&front(), Command::Login(begin));
+        }
+        assert!(wait(&world, subject).is_some());
+    }
+    assert_eq!(person(&world, "AN1").attempts[&Method::Otp].consecutive, 20);
+    world.apply_change("AN1", Change::Unlock(Method::Otp));
+    assert_eq!(wait(&world, &subjects[0]), None);
+}
+
+#[test]
+fn passkey_must_be_new_and_for_a_listed_domain() {
+    let mut world = moved_in();
+    let known = passkey(&world, "AN1", ids(&world, "AN1")[1]);
+    let foreign = Passkey {
+        rp_id: "other.example".to_owned(),
+        ..new_passkey(&mut world)
+    };
+    for (key, text) in [(known, "registered already"), (foreign, "former_rp_ids")] {
+        assert_conflict(
+            &mut world,
+            &[row(
+                "AN2",
+                TransferDetails {
+                    passkeys: vec![key],
+                    ..with_password()
+                },
+            )],
+            text,
+        );
+    }
+}
+
+#[test]
+fn transfer_needs_its_own_approval_and_rules_version_6() {
+    let mut world = ready();
+    let approved = terms(&[(&[], &[row("AN1", named(NAME))])]);
+    for who in ["ann", "ben"] {
+        world.approve_import(who, &approved);
+    }
+    let other = entry(
+        &approved,
+        0,
+        &[],
+        &[row(
+            "AN1",
+            TransferDetails {
+                apps: 1,
+                ..named(NAME)
+            },
+        )],
+    );
+    assert_eq!(
+        world.rejected(&operator("ann"), other),
+        Rejection::ApprovalDiffers
+    );
+    assert_conflict(
+        &mut World::in_session_1_under(5),
+        &[row("AN1", named(NAME))],
+        "UpgradeIncomplete",
+    );
+}
+
+#[test]
+fn closed_import_takes_accounts_but_no_credentials() {
+    let mut world = ready();
+    change_policy(&mut world, |policy| policy.credential_import_closed = true);
+    for new in [row("AN1", with_password()), newcomer("AN1", "A", Some("K99"))] {
+        assert_conflict(&mut world, &[new], "closed for good");
+    }
+    assert!(is_done(
+        &world.import(&[], &[row("AN1", named(NAME))]).result
+    ));
+}

@@ -1,0 +1,249 @@
+//! Converts Keycloak's passwords, apps and passkeys. No message quotes their data.
+
+use std::collections::BTreeMap;
+
+use credential::password::Verifier;
+use credential::secret::Seed;
+use credential::webauthn;
+use data_encoding::BASE64_NOPAD;
+use domain::auth::authenticator::AUTHENTICATORS_MAX;
+use proto::admin::v1::ImportedPasskey;
+use serde::Deserialize;
+use zeroize::Zeroizing;
+
+use super::{Realm, User};
+use crate::import::AccountOptions;
+use crate::import::person::{FindingKind, Person, printable};
+use crate::import::spreadsheet::ReadError;
+
+const DATA_BYTES_MAX: usize = 64 * 1024;
+const DAMAGED: &str = "its data is missing or damaged";
+const PASSWORDLESS: &str = "webauthn-passwordless";
+
+/// Both kinds of data are JSON inside a string.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct Credential {
+    #[serde(rename = "type")]
+    kind: String,
+    secret_data: Option<String>,
+    credential_data: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct SecretData {
+    value: String,
+    salt: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct HashData {
+    algorithm: String,
+    hash_iterations: i64,
+    additional_parameters: Option<BTreeMap<String, Vec<String>>>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct AppData {
+    sub_type: String,
+    digits: u32,
+    period: u32,
+    algorithm: String,
+    secret_encoding: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct PasskeyData {
+    credential_id: String,
+    credential_public_key: String,
+    counter: u32,
+}
+
+fn parse<T: serde::de::DeserializeOwned>(text: Option<&str>) -> Result<T, &'static str> {
+    let text = text.filter(|text| text.len() <= DATA_BYTES_MAX);
+    serde_json::from_str(text.ok_or(DAMAGED)?).map_err(|_| DAMAGED)
+}
+
+/// Decodes base64 and base64url.
+fn decode(text: &str) -> Result<Vec<u8>, &'static str> {
+    let text = text
+        .trim_end_matches('=')
+        .replace('-', "+")
+        .replace('_', "/");
+    BASE64_NOPAD.decode(text.as_bytes()).map_err(|_| DAMAGED)
+}
+
+impl Credential {
+    /// Returns the hash in PHC form.
+    fn password(&self) -> Result<String, String> {
+        let secret: SecretData = parse(self.secret_data.as_deref())?;
+        let data: HashData = parse(self.credential_data.as_deref())?;
+        let (passes, parameters) = (
+            data.hash_iterations,
+            data.additional_parameters.unwrap_or_default(),
+        );
+        let parameter = |name: &str| {
+            parameters
+                .get(name)
+                .and_then(|all| all.first())
+                .ok_or(DAMAGED)
+        };
+        let phc = |scheme: String| {
+            let salt = secret
+                .salt
+                .as_deref()
+                .unwrap_or_default()
+                .trim_end_matches('=');
+            format!("${scheme}${salt}${}", secret.value.trim_end_matches('='))
+        };
+        let hash = match data.algorithm.as_str() {
+            "argon2" => {
+                let version = match parameter("version")?.as_str() {
+                    "1.3" => 19,
+                    "1.0" => 16,
+                    _ => return Err(DAMAGED.to_owned()),
+                };
+                let (kind, memory, lanes) = (
+                    parameter("type")?,
+                    parameter("memory")?,
+                    parameter("parallelism")?,
+                );
+                phc(format!(
+                    "argon2{kind}$v={version}$m={memory},t={passes},p={lanes}"
+                ))
+            }
+            name @ ("pbkdf2" | "pbkdf2-sha256" | "pbkdf2-sha512") => {
+                phc(format!("{name}$i={passes}"))
+            }
+            "bcrypt" => secret.value.clone(),
+            _ => return Err("its hash algorithm is not supported".to_owned()),
+        };
+        Verifier::parse(&hash).map_err(|error| error.to_string())?;
+        Ok(hash)
+    }
+
+    fn app(&self) -> Result<Seed, &'static str> {
+        let secret: SecretData = parse(self.secret_data.as_deref())?;
+        let data: AppData = parse(self.credential_data.as_deref())?;
+        if (
+            data.sub_type.as_str(),
+            data.algorithm.as_str(),
+            data.digits,
+            data.period,
+        ) != ("totp", "HmacSHA1", 6, 30)
+        {
+            return Err("only TOTP with SHA-1, six digits and 30 seconds is supported");
+        }
+        let seed = match data.secret_encoding {
+            None => Seed::from_bytes(Zeroizing::new(secret.value.into_bytes())),
+            Some(name) if name.eq_ignore_ascii_case("base32") => Seed::parse(&secret.value),
+            Some(_) => return Err("its secret has an unknown encoding"),
+        };
+        seed.map_err(|_| "its secret does not have 16 to 64 bytes")
+    }
+
+    fn passkey(&self, user: &User, rp_id: &str) -> Result<ImportedPasskey, &'static str> {
+        let data: PasskeyData = parse(self.credential_data.as_deref())?;
+        let key = ImportedPasskey {
+            credential_id: decode(&data.credential_id)?,
+            public_key: decode(&data.credential_public_key)?,
+            rp_id: rp_id.to_ascii_lowercase(),
+            user_handle: user.id.clone().into_bytes(),
+            counter: data.counter,
+            verifies_user: self.kind == PASSWORDLESS,
+        };
+        let is_usable =
+            webauthn::is_importable(&key.credential_id, &key.public_key, &key.user_handle);
+        is_usable
+            .then_some(key)
+            .ok_or("it is not a valid ES256, EdDSA or RS256 key")
+    }
+
+    /// Returns a passkey's RP ID, and whether the realm required it to be discoverable.
+    fn policy<'a>(
+        &self,
+        realm: &'a Realm,
+        options: &'a AccountOptions,
+    ) -> Result<(&'a str, bool), ReadError> {
+        let (rp_id, resident, older) = match self.kind == PASSWORDLESS {
+            true => (
+                &realm.web_authn_policy_passwordless_rp_id,
+                &realm.web_authn_policy_passwordless_resident_key,
+                &realm.web_authn_policy_passwordless_require_resident_key,
+            ),
+            false => (
+                &realm.web_authn_policy_rp_id,
+                &realm.web_authn_policy_resident_key,
+                &realm.web_authn_policy_require_resident_key,
+            ),
+        };
+        let rp_id = Some(rp_id)
+            .filter(|id| !id.is_empty())
+            .or(options.passkey_rp_id.as_ref());
+        let rp_id = rp_id.ok_or_else(|| ReadError::new("the realm has passkeys, but does not name their host",
+"add --passkey-rp-id with the host of Keycloak's login page, or drop them with --column passkeys="))?;
+        Ok((rp_id, resident == "required" || older == "Yes"))
+    }
+}
+
+/// Adds the user's credentials to the person, and a finding for each that cannot be kept.
+pub(super) fn read(
+    person: &mut Person,
+    user: &User,
+    realm: &Realm,
+    options: &AccountOptions,
+) -> Result<(), ReadError> {
+    let (mut apps, mut doubtful) = (Vec::new(), 0);
+    let is_temporary = user
+        .required_actions
+        .iter()
+        .any(|name| name == "UPDATE_PASSWORD");
+    for credential in &user.credentials {
+        let is_full = apps.len() + person.row.passkeys.len() >= AUTHENTICATORS_MAX;
+        match credential.kind.as_str() {
+            "password" if options.header("password_hash").is_some() => {}
+            "otp" if options.header("totp_secret").is_some() => {}
+            "webauthn" | PASSWORDLESS if options.header("passkeys").is_some() => {}
+            "password" if is_temporary => {
+                person.drops("the password: it had to be changed, so others may know it")
+            }
+            "password" if person.row.password_hash.is_empty() => match credential.password() {
+                Ok(hash) => person.row.password_hash = hash,
+                Err(why) => person.drops(format!("the password: {why}")),
+            },
+            "otp" | "webauthn" | PASSWORDLESS if is_full => person.drops(format!(
+                "an authenticator beyond the first {AUTHENTICATORS_MAX}"
+            )),
+            "otp" => match credential.app() {
+                Ok(seed) => apps.push(seed.text().to_string()),
+                Err(why) => person.drops(format!("an app: {why}")),
+            },
+            "webauthn" | PASSWORDLESS => {
+                let (rp_id, is_discoverable) = credential.policy(realm, options)?;
+                match credential.passkey(user, rp_id) {
+                    Ok(key) => {
+                        person.row.passkeys.push(key);
+                        doubtful += usize::from(!is_discoverable);
+                    }
+                    Err(why) => person.drops(format!("a passkey: {why}")),
+                }
+            }
+            other => person.drops(format!("a credential of type {}", printable(other))),
+        }
+    }
+    if doubtful > 0 {
+        let remedy = match doubtful < apps.len() + person.row.passkeys.len() {
+            true => "another authenticator remains",
+            false => "run account reset-channel",
+        };
+        let text = format!(
+            "a passkey works only if it is discoverable, which the realm did not require; if it fails, {remedy}"
+        );
+        person.findings.push((FindingKind::Enrol, text));
+    }
+    person.row.totp_secret = apps.join(";");
+    Ok(())
+}
