@@ -14,7 +14,8 @@ const RP_ID = HOST_NAMES[0];
 const LOGIN = "/login?option=ccms-otp-reports";
 const PASSKEY = "#passkey-button";
 
-const person = (name, ...enrols) => ({ id: name, name, email: `${name.split("@")[0]}@firm.example`, password: "tide pools at seven", base: "", enrols });
+/** `id` is the text that they type at the portal, which ignores case. */
+const person = (name, ...enrols) => ({ id: name.toUpperCase(), name, email: `${name.split("@")[0]}@firm.example`, password: "tide pools at seven", base: "", enrols });
 const ann = person("ann.lee@firm.example", "CONFIGURE_TOTP", "webauthn-register-passwordless");
 const lou = person("lou", "CONFIGURE_TOTP");
 const pat = person("pat@firm.example");

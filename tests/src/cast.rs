@@ -229,12 +229,12 @@ impl Authenticators {
     /// Issues a software card to each account with a card number, valid for a year around `now`.
     #[must_use]
     pub fn with_cards(profile: &Profile, now: UnixMs) -> Self {
-Self::with_cards_for(&ALL, profile, now)
-}
+        Self::with_cards_for(&ALL, profile, now)
+    }
 
-/// The same for other people.
-#[must_use]
-pub fn with_cards_for(people: &[&Person], profile: &Profile, now: UnixMs) -> Self {
+    /// The same for other people.
+    #[must_use]
+    pub fn with_cards_for(people: &[&Person], profile: &Profile, now: UnixMs) -> Self {
         let authority = profile.file().cards.as_ref().unwrap();
         let authority = Authority::load(
             &profile.text(&authority.cert).unwrap(),

@@ -285,6 +285,13 @@ fn read_person(record: Record<COLUMNS>, options: &AccountOptions) -> Person {
         Some(is_verified) => row.email_verified = is_verified,
         None => problems.push("email_verified: must be true or false".to_owned()),
     }
+    if options.participant.is_some()
+        && [&status, &enabled, &disabled, &control]
+            .iter()
+            .all(|value| value.is_none())
+    {
+        person.drops("the status, which the file lacks, so the account counts as enabled; map it with --column enabled=HEADER");
+    }
     read_status(&mut person, [status, enabled, disabled, control, expires]);
     read_apps(&mut person, &totp.unwrap_or_default());
     person

@@ -236,7 +236,11 @@ fn columns_are_mapped_and_names_collide_with_ids() {
     assert_eq!(files.rows.accounts[0].totp_secret, SECRET);
     assert_findings(
         &files,
-        &["enrol again: b: has no password;", "no notice: b"],
+        &[
+            "enrol again: b: has no password;",
+            "no notice: b",
+            "dropped: b: the status",
+        ],
     );
     let problems: Vec<_> = files.problems.iter().map(|one| one.text.as_str()).collect();
     assert_eq!(

@@ -15,7 +15,8 @@ const SECRET: &str = "MFRGGZDFMZTWQ2LKNNWG23TPOBYXE43U";
 /// Their `id` is the text that they type.
 const ANN: Person = Person {
     id: "Ann.Lee@firm.example",
-    email: Some("ann@firm.example"), card: Some("K99"),
+    email: Some("ann@firm.example"),
+    card: Some("K99"),
     ..YIP
 };
 const PAT: Person = Person {
@@ -51,8 +52,12 @@ async fn login_name_works_everywhere_and_no_secret_reaches_the_disk() {
     cluster
         .imports(Vec::new(), vec![with_card, row("N2", &PAT, &hash, "")])
         .await;
-let cards = tests::cast::Authenticators::with_cards_for(&[&ANN], cluster.profile(), cluster.now().await);
-*cluster.authenticators() = cards;
+    let cards = tests::cast::Authenticators::with_cards_for(
+        &[&ANN],
+        cluster.profile(),
+        cluster.now().await,
+    );
+    *cluster.authenticators() = cards;
     cluster.authenticators().enrol_app(&ANN, APP, SECRET);
     assert!(
         cluster

@@ -267,9 +267,14 @@ impl Account {
     /// Whether both factors were set up or imported. One may have been reset since.
     #[must_use]
     pub fn is_initiated(&self) -> bool {
-let lacks_factor = self.transfer.as_ref().is_some_and(|record| record.lacks_factor);
-self.otp.as_ref().is_some_and(|otp| otp.reset.is_none() || !lacks_factor)
-}
+        let lacks_factor = self
+            .transfer
+            .as_ref()
+            .is_some_and(|record| record.lacks_factor);
+        self.otp
+            .as_ref()
+            .is_some_and(|otp| otp.reset.is_none() || !lacks_factor)
+    }
 
     /// Returns the login name, if the account has one.
     #[must_use]

@@ -245,7 +245,10 @@ fn transfer_needs_its_own_approval_and_rules_version_6() {
 fn closed_import_takes_accounts_but_no_credentials() {
     let mut world = ready();
     change_policy(&mut world, |policy| policy.credential_import_closed = true);
-    for new in [row("AN1", with_password()), newcomer("AN1", "A", Some("K99"))] {
+    for new in [
+        row("AN1", with_password()),
+        newcomer("AN1", "A", Some("K99")),
+    ] {
         assert_conflict(&mut world, &[new], "closed for good");
     }
     assert!(is_done(
