@@ -26,7 +26,7 @@ const fn flag(name: &'static str, aliases: &'static [&'static str]) -> Column {
     }
 }
 
-const ACCOUNTS: Layout<COLUMNS> = Layout {
+pub(super) const ACCOUNTS: Layout<COLUMNS> = Layout {
     name: "accounts",
     sheet_flag: "--sheet",
     columns: [

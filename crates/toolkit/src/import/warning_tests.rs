@@ -194,10 +194,16 @@ fn workbook_is_read_from_a_pipe() {
     let writing = std::thread::spawn(move || writer.write_all(&bytes));
     let file = std::fs::File::from(std::os::fd::OwnedFd::from(reader));
     let mut lines = Vec::new();
-    ::spreadsheet::read_file(file, None, None, &ACCOUNTS, &mut |record| {
-        lines.push(record.line);
-        Ok(())
-    })
+    ::spreadsheet::read_file(
+        ::spreadsheet::OpenFile::new(file).unwrap(),
+        None,
+        None,
+        &columns::ACCOUNTS,
+        &mut |record| {
+            lines.push(record.line);
+            Ok(())
+        },
+    )
     .unwrap();
     writing.join().unwrap().unwrap();
     assert_eq!(lines, [4, 6]);
