@@ -3,7 +3,10 @@
 usage: check_examples.py BUILT_EXAMPLES_FOLDER
 """
 
+import json
+import os
 import re
+import shutil
 import socket
 import subprocess
 import sys
@@ -170,10 +173,43 @@ def stops_when_the_line_has_changed(example: Example) -> None:
     assert "may have been applied" not in outcome.stderr, outcome
 
 
+def run_grpcurl_guide(cluster: Cluster, person: Person, is_code_right: bool) -> Outcome:
+    guide = (Path(__file__).parents[2] / "docs/login/front-end.md").read_text("utf-8")
+    script = guide.split("### Try it with grpcurl")[1].split("```")[1].removeprefix("bash")
+    variables = {"NODE": cluster.addresses["east"], "USER_ID": person.user_id, "BINARY": cluster.binary}
+    with subprocess.Popen(
+        ["timeout", str(WAIT_SECONDS), "bash", "-ec", 'tidemark() { "$BINARY" "$@"; }' + script],
+        cwd=cluster.folder,
+        env={**os.environ, **variables},
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+        text=True,
+    ) as process:
+        print(PASSWORD, file=process.stdin, flush=True)
+        code = cluster.mailed_code(person)
+        if not is_code_right:
+            code = code[:-1] + str((int(code[-1]) + 1) % 10)
+        stdout, stderr = process.communicate(code + "\n")
+    return Outcome(process.returncode, stdout, stderr)
+
+
+def check_grpcurl_guide(cluster: Cluster, person: Person) -> None:
+    if not (shutil.which("grpcurl") and shutil.which("jq")):
+        print("skipped: the guide's login needs grpcurl and jq (TIDEMARK_INSTALL=yes installs them)")
+        return
+    outcome = run_grpcurl_guide(cluster, person, is_code_right=True)
+    assert outcome.status == 0 and json.loads(outcome.stdout)["accessToken"], outcome
+    outcome = run_grpcurl_guide(cluster, person, is_code_right=False)
+    assert '"reason": "CREDENTIALS_REJECTED"' in outcome.stderr and "@error" not in outcome.stderr, outcome
+    print("ok: the guide's grpcurl login works, and decodes error details")
+
+
 def main() -> None:
     built = Path(sys.argv[1])
     with running_cluster() as cluster:
-        people = cluster.add_people(2, account.CHANNEL_EMAIL)
+        people = cluster.add_people(3, account.CHANNEL_EMAIL)
+        check_grpcurl_guide(cluster, people.pop())
         runs = [
             ([sys.executable, str(built / "python/login.py")], "east", "west"),
             (["node", str(built / "typescript/dist/src/login.js")], "west", "east"),

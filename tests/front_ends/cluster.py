@@ -74,7 +74,7 @@ class Cluster:
         self.profile = folder / "cluster/profile.toml"
         self.addresses: dict[str, str] = {}
         binary = os.environ["TIDEMARK_BIN"]
-        self._binary = os.path.abspath(shutil.which(binary) or binary)
+        self.binary = os.path.abspath(shutil.which(binary) or binary)
         self._processes: list[subprocess.Popen[bytes]] = []
         self._mail_lock = threading.Lock()
         self._codes: dict[str, str] = {}
@@ -105,7 +105,7 @@ class Cluster:
     def run(self, *args: str) -> str:
         """Runs a command as an operator, and returns its stdout."""
         done = subprocess.run(
-            [self._binary, *args],
+            [self.binary, *args],
             cwd=self.folder,
             env={**os.environ, "TIDEMARK_PROFILE": str(self.profile)},
             capture_output=True,
@@ -121,7 +121,7 @@ class Cluster:
         """Starts a server, and returns the address that the pattern `ready` finds in its log."""
         log = self.folder / f"{name}.log"
         with log.open("wb") as output:
-            command = [self._binary, *args]
+            command = [self.binary, *args]
             process = subprocess.Popen(command, cwd=self.folder, stdout=output, stderr=output)
         self._processes.append(process)
 

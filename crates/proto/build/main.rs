@@ -31,6 +31,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         out.join("descriptors.bin"),
         compiler.encode_file_descriptor_set(),
     )?;
+    let details = PathBuf::from(env::var("CARGO_MANIFEST_DIR")?).join("details");
+    fs::write(out.join("sources.rs"), embedded(&[&root, &details])?)?;
     let pool = compiler.descriptor_pool();
     let redaction = secrets::Redaction::new(&pool)?;
     fs::write(out.join("redacted.rs"), redaction.code)?;
@@ -43,6 +45,23 @@ fn main() -> Result<(), Box<dyn Error>> {
         .bytes([".tidemark.peer"])
         .compile_fds(compiler.file_descriptor_set())?;
     Ok(())
+}
+
+/// Returns the expression for `SOURCES`.
+fn embedded(roots: &[&Path]) -> Result<String, Box<dyn Error>> {
+    let mut files = Vec::new();
+    for root in roots {
+        let mut paths = Vec::new();
+        collect(root, &mut paths)?;
+        for path in paths {
+            files.push((
+                path.strip_prefix(root)?.display().to_string(),
+                fs::read_to_string(&path)?,
+            ));
+        }
+    }
+    files.sort();
+    Ok(format!("&{files:?}"))
 }
 
 /// Returns the value of an option from `options.proto`, if it is set.

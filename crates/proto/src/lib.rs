@@ -35,3 +35,6 @@ mod redacted {
 /// The compiled descriptors of every package, with our method options, for
 /// reflection.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
+
+/// The import path and the text of every `.proto` file, including those of error details.
+pub const SOURCES: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/sources.rs"));

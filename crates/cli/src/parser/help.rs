@@ -16,6 +16,7 @@ pub const GROUPS: [(&str, &[&str]); 6] = [
             "login",
             "completions",
             "manual",
+            "protos",
         ],
     ),
     (

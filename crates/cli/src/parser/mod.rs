@@ -10,7 +10,7 @@ use crate::commands::cluster::{
 };
 use crate::commands::directory::{account, login, method, participant, request, revocation, token};
 use crate::commands::sessions::{calendar, drill, session};
-use crate::commands::setup::{certificate, demo, init, manual, serve};
+use crate::commands::setup::{certificate, demo, init, manual, protos, serve};
 use crate::exit::Failure;
 use crate::render::{Format, Output};
 
@@ -137,6 +137,9 @@ pub enum Command {
     /// Write a man page for every command.
     #[command(after_help = "Example:\n  tidemark manual --dir man/man1")]
     Manual(manual::Manual),
+    /// Write the gRPC definitions, including those of error details.
+    #[command(after_help = "Example:\n  tidemark protos --dir proto")]
+    Protos(protos::Protos),
     /// Verify, export, list or watch the audit trail.
     #[command(subcommand)]
     Audit(audit::args::Audit),
@@ -204,6 +207,7 @@ impl Command {
                 Ok(())
             }
             Self::Manual(flags) => manual::run(&flags, Tidemark::command(), output),
+            Self::Protos(flags) => protos::run(&flags, output),
             Self::Audit(flags) => audit::run(&flags, output).await,
             Self::Caller(flags) => Box::pin(caller::run(&flags, output)).await,
             Self::Application(flags) => Box::pin(application::run(&flags, output)).await,

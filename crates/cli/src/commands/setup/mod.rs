@@ -6,6 +6,7 @@ pub mod init;
 pub mod manual;
 pub(crate) mod notify;
 pub mod portal;
+pub mod protos;
 pub mod serve;
 mod stop;
 pub mod witness;
