@@ -10,6 +10,8 @@ addEventListener("pageshow", (event) => {
   if (event.persisted) location.reload();
 });
 
+document.querySelector("#form-post form")?.requestSubmit();
+
 const printButton = document.querySelector("#print");
 printButton?.removeAttribute("hidden");
 printButton?.addEventListener("click", () => print());

@@ -113,14 +113,19 @@ export async function startSpring(site) {
     ["port: 443", `port: ${place.port}`],
   ]);
   writeFileSync(`${place.folder}/application.yml`, shipped);
+  await startJar(site, place, "spring/target/payments.jar", "Started Payments", { CLIENT_SECRET: secret });
+  return new SpringClient(site, place.origin);
+}
+
+/** Runs a Spring application that reaches and trusts the portal. */
+export async function startJar(site, place, jar, readyText, variables = {}) {
   const [store, password] = [`${place.folder}/trust.p12`, "public"];
   await run("keytool", ["-importcert", "-noprompt", "-file", site.files.ca, "-keystore", store, "-storepass", password]);
   const args = [
     ...[`-Djavax.net.ssl.trustStore=${store}`, `-Djavax.net.ssl.trustStorePassword=${password}`],
     ...[`-Dhttps.proxyHost=${HOST}`, `-Dhttps.proxyPort=${site.proxyPort}`, `-Djava.io.tmpdir=${place.folder}`],
-    ...["-XX:TieredStopAtLevel=1", "-Xmx256m", "-jar", `${PORTAL_PROGRAMS}/spring/target/payments.jar`],
+    ...["-XX:TieredStopAtLevel=1", "-Xmx256m", "-jar", `${PORTAL_PROGRAMS}/${jar}`],
   ];
-  const options = { cwd: place.folder, env: { ...site.environment, CLIENT_SECRET: secret } };
-  site.deployment.servers.spring = await Server.start("java", args, place.log, (output) => output.includes("Started Payments"), options);
-  return new SpringClient(site, place.origin);
+  const options = { cwd: place.folder, env: { ...site.environment, ...variables } };
+  site.deployment.servers[jar] = await Server.start("java", args, place.log, (output) => output.includes(readyText), options);
 }

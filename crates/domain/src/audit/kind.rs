@@ -243,6 +243,10 @@ pub enum Kind {
     ApplicationRegistered,
     /// An application's OpenID Connect client was retired.
     ClientRetired,
+    /// A client's replaced secret was stopped before its overlap was over.
+    SecretOverlapEnded,
+    /// Operators admitted a client to a business session at the secondary.
+    ClientAdmitted,
     /// Keys for signing ID tokens were published.
     SigningKeyAdded,
     /// A client was given a code for a person's login.
@@ -455,6 +459,8 @@ impl Kind {
             | Self::AuditArchived
             | Self::ApplicationRegistered
             | Self::ClientRetired
+            | Self::SecretOverlapEnded
+            | Self::ClientAdmitted
             | Self::SigningKeyAdded
             | Self::ClientAuthorized
             | Self::ClientTokenIssued

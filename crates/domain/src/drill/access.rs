@@ -133,6 +133,10 @@ fn lookup(state: &State, item: &MustRepeat, removal: &Removal) -> Option<bool> {
             let own = Digest::of("tidemark removed client", &[&encoding::encode(&secret)]);
             secret.is_some() && (Some(own) == *named || is_old(client?.since, None))
         }
+        Removal::SecretOverlap(named) => {
+            let secret = Some(client?.overlap(now)?.hash);
+            Digest::of("tidemark removed client", &[&encoding::encode(&secret)]) == *named
+        }
         Removal::Grant => grant?.withdrawn.is_none(),
         Removal::Policy(rule) => breaks_policy_rule(state.policy(), rule)?,
         Removal::Application(rule) => breaks_application_rule(&application?.settings, rule)?,
@@ -229,5 +233,9 @@ fn breaks_application_rule(settings: &Settings, rule: &ApplicationRule) -> Optio
         ApplicationRule::RequireAuthentication => client?.is_public(),
         ApplicationRule::RequirePkce => client?.waive_pkce,
         ApplicationRule::NoDrills => client?.allow_drills,
+        ApplicationRule::NoRealDays => client?.options.real_days,
+        ApplicationRule::NoAudience(api) => client?.options.audiences.contains(api),
+        ApplicationRule::IdleTimeout(most) => client?.options.idle_timeout_s > *most,
+        ApplicationRule::NoKeepAlive => !client?.options.is_passive,
     })
 }

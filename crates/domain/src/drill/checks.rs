@@ -197,6 +197,8 @@ const NOT_CHANGES: &[Kind] = &[
     Kind::AuditArchived,
     Kind::ApplicationRegistered,
     Kind::ClientRetired,
+    Kind::SecretOverlapEnded,
+    Kind::ClientAdmitted,
     Kind::SigningKeyAdded,
     Kind::ClientAuthorized,
     Kind::ClientTokenIssued,

@@ -6,12 +6,14 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::dropped;
+use super::{Removal, bind, dropped, hold};
 use crate::auth::factor::Method;
 use crate::auth::portal::Portal;
 use crate::primitives::id::{ApplicationId, ParticipantId};
-use crate::sso::application::Settings;
+use crate::schedule::session::AccessTarget;
+use crate::sso::application::{self, Settings};
 use crate::sso::client::{Authentication, Client, PublicKey};
+use crate::sso::options::ClientOptions;
 use crate::state::State;
 
 /// One restriction that new settings added. Applying it never allows anything.
@@ -41,6 +43,14 @@ pub enum ApplicationRule {
     RequirePkce,
     /// The client no longer takes part in drills.
     NoDrills,
+    /// The client no longer works in business sessions at the secondary.
+    NoRealDays,
+    /// This API may no longer introspect the client's tokens.
+    NoAudience(ApplicationId),
+    /// The client's idle timeout is at most this many seconds, or else the policy's.
+    IdleTimeout(Option<u32>),
+    /// The client's background requests no longer keep a login alive.
+    NoKeepAlive,
 }
 
 /// Returns the settings in force. An institution's application admits everybody until it is
@@ -63,6 +73,21 @@ pub(super) fn settings(state: &State, id: &ApplicationId) -> Option<Settings> {
         max_login_age_s: None,
         client: None,
     })
+}
+
+/// Blocks the client, or only its replaced secret, for as long as a must-repeat item holds it.
+pub(super) fn hold_credentials(state: &mut State, id: &ApplicationId) {
+    let of = AccessTarget::Application(id.clone());
+    let held: Vec<Removal> = hold::on(state, &of).map(|(_, held)| held.clone()).collect();
+    application::restrict(state, id, |known| {
+        known.is_held = held
+            .iter()
+            .any(|one| matches!(one, Removal::Client(_) | Removal::ClientSecret(_)));
+        if let Some(old) = &mut known.old_secret {
+            old.is_held =
+                held.contains(&Removal::SecretOverlap(bind::secret_digest(Some(old.hash))));
+        }
+    });
 }
 
 impl ApplicationRule {
@@ -96,6 +121,7 @@ impl ApplicationRule {
                 post_logout_uris,
                 waive_pkce,
                 allow_drills,
+                options,
                 // These decide nobody's access.
                 issuer: _,
                 backchannel_logout_uri: _,
@@ -110,6 +136,23 @@ impl ApplicationRule {
             rules.extend((!new.is_public()).then_some(Self::RequireAuthentication));
             rules.extend((!waive_pkce).then_some(Self::RequirePkce));
             rules.extend((!allow_drills).then_some(Self::NoDrills));
+            let ClientOptions {
+                is_api: _, // Each lost redirect URI has its rule.
+                audiences,
+                real_days,
+                idle_timeout_s,
+                is_passive,
+            } = options;
+            rules.extend(
+                old.options
+                    .audiences
+                    .difference(audiences)
+                    .cloned()
+                    .map(Self::NoAudience),
+            );
+            rules.extend((!real_days).then_some(Self::NoRealDays));
+            rules.push(Self::IdleTimeout(*idle_timeout_s));
+            rules.extend(is_passive.then_some(Self::NoKeepAlive));
         }
         rules.retain(|rule| rule.would_change(before));
         rules
@@ -143,6 +186,12 @@ impl ApplicationRule {
             }),
             Self::RequirePkce => client(&|own| own.waive_pkce = false),
             Self::NoDrills => client(&|own| own.allow_drills = false),
+            Self::NoRealDays => client(&|own| own.options.real_days = false),
+            Self::NoAudience(api) => client(&|own| own.options.audiences.retain(|one| one != api)),
+            Self::IdleTimeout(most) => client(&|own| {
+                own.options.idle_timeout_s = own.options.idle_timeout_s.min(*most);
+            }),
+            Self::NoKeepAlive => client(&|own| own.options.is_passive = true),
             Self::RequireRole => settings.require_role = true,
             Self::OnlyParticipants(firms) if settings.participants.is_empty() => {
                 settings.participants.clone_from(firms);
@@ -190,6 +239,10 @@ impl fmt::Display for ApplicationRule {
             Self::RequireAuthentication => "use as a public client",
             Self::RequirePkce => "requests without PKCE",
             Self::NoDrills => "logins in drills",
+            Self::NoRealDays => "logins on real days at the secondary",
+            Self::NoAudience(api) => return write!(f, "use of its tokens at {api}"),
+            Self::IdleTimeout(_) => "the longer idle timeout",
+            Self::NoKeepAlive => "keeping logins alive in the background",
         })
     }
 }

@@ -106,6 +106,14 @@ fn counterparts(state: &State, item: &MustRepeat, removal: Removal) -> Option<Ve
             (known.key != kept && is_older(known.since))
                 .then_some(Removal::Caller(Some(known.key)))?
         }
+        // This line has replaced the secret since, but may have kept it for an overlap.
+        (Removal::Client(named) | Removal::ClientSecret(named), AccessTarget::Application(id))
+            if client(id, named).is_none() =>
+        {
+            let old = state.sso.application(id)?.old_secret?;
+            let own = secret_digest(Some(old.hash));
+            (is_older(old.since) || named == Some(own)).then_some(Removal::SecretOverlap(own))?
+        }
         (Removal::Client(named), AccessTarget::Application(id)) => {
             Removal::Client(client(id, named)?)
         }
@@ -179,6 +187,9 @@ fn find(state: &State, of: &AccessTarget, removal: &Removal) -> Option<bool> {
         (Removal::ClientSecret(digest), AccessTarget::Application(id)) => {
             client(id)?.secret.is_some() && Some(client_digest(client(id)?)) == *digest
         }
+        (Removal::SecretOverlap(digest), AccessTarget::Application(id)) => {
+            secret_digest(Some(client(id)?.overlap(now)?.hash)) == *digest
+        }
         (Removal::Grant, AccessTarget::Grant(id)) => state.grants.get(id, now)?.withdrawn.is_none(),
         (Removal::Policy(_), _)
         | (Removal::Unknown(_), AccessTarget::Service | AccessTarget::Cards) => true,
@@ -196,6 +207,7 @@ fn find(state: &State, of: &AccessTarget, removal: &Removal) -> Option<bool> {
             | Removal::Portal(_)
             | Removal::Client(_)
             | Removal::ClientSecret(_)
+            | Removal::SecretOverlap(_)
             | Removal::Grant
             | Removal::Application(_),
             _,
@@ -218,10 +230,11 @@ fn codes<'a>(state: &State, account: &'a Account) -> Option<&'a RecoveryCodes> {
 
 /// Identifies a client by its secret. Without one, the digest never changes.
 pub(super) fn client_digest(known: &Application) -> Digest {
-    Digest::of(
-        "tidemark removed client",
-        &[&encoding::encode(&known.secret)],
-    )
+    secret_digest(known.secret)
+}
+
+pub(super) fn secret_digest(hash: Option<Digest>) -> Digest {
+    Digest::of("tidemark removed client", &[&encoding::encode(&hash)])
 }
 
 fn switch(state: &State, of: &AccessTarget, method: Method) -> Option<Switch> {

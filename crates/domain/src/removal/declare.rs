@@ -152,6 +152,14 @@ fn compare(
                 vec![client],
             )
         }
+        (Removes::Application(id), Kind::SecretOverlapEnded) => {
+            let old = before.sso.application(id)?.old_secret?;
+            (
+                AccessTarget::Application(id.clone()),
+                Reason::ApplicationRestriction,
+                vec![Removal::SecretOverlap(bind::secret_digest(Some(old.hash)))],
+            )
+        }
         (Removes::Application(id), Kind::ApplicationRegistered) => {
             let removals = from_application(id, before, after).unwrap_or_default();
             (

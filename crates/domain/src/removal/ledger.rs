@@ -560,9 +560,7 @@ fn refresh_settings(state: &mut State, of: &AccessTarget) {
         hold::on(state, of).for_each(|(_, held)| settings.tighten(held));
     }
     if let AccessTarget::Application(id) = of {
-        let is_held = hold::on(state, of)
-            .any(|(_, held)| matches!(held, Removal::Client(_) | Removal::ClientSecret(_)));
-        application::restrict(state, id, |known| known.is_held = is_held);
+        super::application_rule::hold_credentials(state, id);
     }
     match settings {
         Some(Baseline::Policy(mut policy)) => {

@@ -117,6 +117,8 @@ pub enum Removal {
     Client(Option<Digest>),
     /// The client's secret, identified by a digest of its hash.
     ClientSecret(Option<Digest>),
+    /// A client's replaced secret, during its overlap.
+    SecretOverlap(Digest),
     /// A script's grant.
     Grant,
     /// The policy was tightened.
@@ -159,6 +161,7 @@ impl fmt::Display for Removal {
             Self::Portal(portal) => return write!(f, "its logins for the {}", portal.class()),
             Self::Client(_) => "the client",
             Self::ClientSecret(_) => "the client's old secret",
+            Self::SecretOverlap(_) => "the overlap of the client's replaced secret",
             Self::Grant => "the grant",
             Self::Policy(rule) => return rule.fmt(f),
             Self::Application(rule) => return rule.fmt(f),

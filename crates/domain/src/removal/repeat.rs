@@ -265,6 +265,9 @@ fn from_other(
         (Removal::ClientSecret(_), AccessTarget::Application(id)) => {
             application::restrict(state, id, |known| known.secret = None);
         }
+        (Removal::SecretOverlap(_), AccessTarget::Application(id)) => {
+            application::restrict(state, id, |known| known.old_secret = None);
+        }
         (Removal::Role(role), AccessTarget::Application(id)) => {
             let mut settings = state.sso.application(id)?.settings.clone();
             settings.roles.remove(&role.name);

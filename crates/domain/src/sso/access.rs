@@ -13,6 +13,8 @@ use crate::line::LineId;
 use crate::primitives::id::{ApplicationId, RoleName};
 use crate::primitives::time::UnixMs;
 use crate::removal::hold;
+use crate::schedule::calendar::Purpose;
+use crate::schedule::session::shadow;
 use crate::state::State;
 
 /// The scope that every login has, whatever its option. It grants nothing.
@@ -95,11 +97,30 @@ pub fn functions_open(state: &State) -> bool {
     plan.is_none_or(|plan| plan.session.business_functions_open)
 }
 
+/// Whether this state is a branch that serves real business.
+#[must_use]
+pub fn is_real_day(state: &State) -> bool {
+    let plan = state.header.current.as_ref().and_then(|id| state.plan(id));
+    state.header.line != LineId::Main
+        && !shadow::is_branch(state)
+        && functions_open(state)
+        && plan.is_some_and(|plan| plan.session.purpose == Purpose::Business)
+}
+
+/// Whether this state serves every client, whatever its settings.
+#[must_use]
+pub fn is_ordinary_session(state: &State) -> bool {
+    state.header.line == LineId::Main && functions_open(state)
+}
+
 /// Whether the client may have logins from this state. A stock client would treat a drill's login
 /// as real, so it must opt in.
 #[must_use]
-pub fn serves_client(state: &State, client: &Client) -> bool {
-    client.allow_drills || (state.header.line == LineId::Main && functions_open(state))
+pub fn serves_client(state: &State, id: &ApplicationId, client: &Client) -> bool {
+    let is_admitted = || state.sso.application(id).is_some_and(|own| own.is_admitted);
+    client.allow_drills
+        || is_ordinary_session(state)
+        || (is_real_day(state) && (client.options.real_days || is_admitted()))
 }
 
 /// Whether the client's application would still admit the login. Its age no longer matters.
@@ -115,7 +136,7 @@ pub(super) fn still_admits(state: &State, login: &ClientLogin) -> bool {
             .admit(state, account, token.factor())
             .is_ok()
     };
-    let serves = |client| serves_client(state, client);
+    let serves = |client| serves_client(state, &login.client, client);
     application.client().is_some_and(serves) && state.account(&login.account).is_some_and(admits)
 }
 

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::client::{Authentication, Client};
+use super::exception::{ClientException, OldSecret};
 use super::role::DECLARED_MAX;
 use super::{access, client_login, subject};
 use crate::access::approval::{self, Act};
@@ -77,6 +78,12 @@ pub struct Application {
     /// Whether a must-repeat item holds the client or its secret.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_held: bool,
+    /// The secret that was replaced with an overlap, even if that is over.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub old_secret: Option<OldSecret>,
+    /// Whether operators have admitted the client to this branch.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_admitted: bool,
 }
 
 impl Record for Application {
@@ -94,14 +101,47 @@ impl Application {
         let client = self.settings.client.as_ref();
         client.filter(|_| self.retired.is_none() && !self.is_held)
     }
+
+    /// Returns the replaced secret, until its overlap is over.
+    #[must_use]
+    pub fn overlap(&self, now: UnixMs) -> Option<OldSecret> {
+        self.old_secret.filter(|old| now < old.ends_at)
+    }
+
+    /// Whether this is the hash of the client's secret, or of a replaced one that still works.
+    #[must_use]
+    pub fn accepts_secret(&self, hash: Digest, now: UnixMs) -> bool {
+        self.secret == Some(hash)
+            || self
+                .overlap(now)
+                .is_some_and(|old| old.hash == hash && !old.is_held)
+    }
 }
 
-fn joined(items: &BTreeSet<impl ToString>) -> String {
+pub(super) fn joined(items: &BTreeSet<impl ToString>) -> String {
     let items: Vec<String> = items.iter().map(ToString::to_string).collect();
     items.join(" ")
 }
 
 impl Settings {
+    /// Returns the operation that registers these settings.
+    #[must_use]
+    pub fn act(&self, new_secret: bool, overlap_s: Option<u32>) -> Act {
+        let settings = Box::new(self.clone());
+        match overlap_s.filter(|_| new_secret) {
+            Some(seconds) => Act::Client(ClientException::Overlap(settings, seconds)),
+            None => Act::Application(settings, new_secret),
+        }
+    }
+
+    /// Whether its client has a setting that needs rules version 6.
+    #[must_use]
+    pub fn has_options(&self) -> bool {
+        self.client
+            .iter()
+            .any(|client| !client.options.is_default())
+    }
+
     /// Returns the arguments that operators sign, without `new_secret`.
     #[must_use]
     pub fn arguments(&self) -> Vec<(&'static str, String)> {
@@ -140,7 +180,9 @@ impl Settings {
         self.has_secret() && (new_secret || known.is_none_or(|known| known.secret.is_none()))
     }
 
-    fn has_secret(&self) -> bool {
+    /// Whether its client authenticates with a secret.
+    #[must_use]
+    pub fn has_secret(&self) -> bool {
         let client = self.client.as_ref();
         client.is_some_and(|client| client.authentication == Authentication::Secret)
     }
@@ -150,6 +192,11 @@ impl Settings {
     pub fn problems(&self, state: &State) -> Vec<String> {
         let id = &self.id;
         let mut problems: Vec<_> = self.client.iter().flat_map(Client::problems).collect();
+        problems.extend(
+            self.client
+                .iter()
+                .flat_map(|client| client.options.problems(state, self)),
+        );
         let mut refuse = |is_wrong: bool, problem: String| {
             problems.extend(is_wrong.then_some(problem));
         };
@@ -194,9 +241,17 @@ impl Settings {
             ),
             Some(_) => refuse(self.portal != Portal::Ccms, format!("{id} is for users")),
             None => {
+                // Deduplication records store this text, so earlier rules keep theirs.
+                let or_api = if state.has_rules(crate::apply::rules::V6) {
+                    " or --api"
+                } else {
+                    ""
+                };
                 refuse(
                     self.client.is_none(),
-                    format!("the institution has no application {id}, so it needs a redirect URI"),
+                    format!(
+                        "the institution has no application {id}, so it needs a redirect URI{or_api}"
+                    ),
                 );
                 refuse(
                     self.single_sign_on && self.client.is_some(),
@@ -227,7 +282,7 @@ pub fn pending_key(id: &ApplicationId) -> String {
 pub(super) fn register(
     state: &mut State,
     context: &Context<'_>,
-    (settings, new_secret): (&Settings, bool),
+    (settings, new_secret, overlap_s): (&Settings, bool, Option<u32>),
     secret: Digest,
     reason: &str,
 ) -> Result<Effect, Rejection> {
@@ -236,6 +291,9 @@ pub(super) fn register(
     let mut problems = settings.problems(state);
     if new_secret && !settings.has_secret() {
         problems.push(format!("{} has no secret to replace", settings.id));
+    }
+    if overlap_s.is_some() && !new_secret {
+        problems.push("an overlap needs a new secret".to_owned());
     }
     if !problems.is_empty() {
         return Err(Rejection::BadValues(problems));
@@ -248,7 +306,12 @@ pub(super) fn register(
         None if state.sso.applications.len() >= APPLICATIONS_MAX => return Err(Rejection::TooMany),
         Some(_) | None => {}
     }
-    let act = Act::Application(Box::new(settings.clone()), new_secret);
+    let old_secret = match overlap_s {
+        Some(seconds) => Some(OldSecret::keep(known.as_ref(), seconds, context.now)?),
+        None if new_secret || !settings.has_secret() => None,
+        None => known.as_ref().and_then(|known| known.overlap(context.now)),
+    };
+    let act = settings.act(new_secret, overlap_s);
     let counted = approval::Target::Named(pending_key(&settings.id), act).record(state, context)?;
     let detail = format!("application {}: {reason}", settings.id);
     let approved = Answer::Approved {
@@ -273,6 +336,8 @@ pub(super) fn register(
         approvers: counted.by.keys().cloned().collect(),
         retired: None,
         is_held: false,
+        old_secret,
+        is_admitted: false,
     });
     enforce(state, settings);
     let arguments = settings.arguments().into_iter();
@@ -281,6 +346,7 @@ pub(super) fn register(
         .map(|(name, value)| format!("{name} {value:.200}"))
         .collect();
     detail.extend(effect.holds_secret.then(|| "new secret".to_owned()));
+    detail.extend(overlap_s.map(|seconds| format!("overlap {seconds} s")));
     let event = Event::new(Kind::ApplicationRegistered).detail(detail.join("; "));
     effect.events.push(event.approved(counted.act));
     Ok(effect)
@@ -289,6 +355,7 @@ pub(super) fn register(
 /// Ends the roles and the logins that newly stored settings no longer allow.
 fn enforce(state: &mut State, settings: &Settings) {
     subject::pin_first_cluster(state);
+    client_login::limit_idle_time(state, &settings.id);
     let changed = remove_undeclared_roles(state, settings);
     let issuer = settings.client.as_ref().map(|client| &client.issuer);
     client_login::end_where(state, |state, login| {
@@ -309,6 +376,8 @@ pub(crate) fn put_settings(state: &mut State, settings: Settings) {
         approvers: Vec::new(),
         retired: None,
         is_held: false,
+        old_secret: None,
+        is_admitted: false,
     });
     state.sso.applications.set(Application {
         settings: settings.clone(),
@@ -327,6 +396,7 @@ pub(crate) fn restrict(
         return 0;
     };
     change(&mut known);
+    known.old_secret = known.secret.and(known.old_secret);
     let is_stopped = known.client().is_none();
     // Before the change, because only a working client is notified of logouts.
     let count = client_login::end_where(state, |_, login| is_stopped && login.client == *id);

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::access;
 use super::application::Application;
-use super::client::{Client, SHADOW_ISSUER_PATH, URL_BYTES_MAX};
+use super::client::{Client, SHADOW_ISSUER_PATH, URL_BYTES_MAX, is_registered_uri};
 use super::client_login::{CLIENT_LOGINS_MAX, ClientLogin, Sid};
 use super::subject::SubjectId;
 use crate::apply::outcome::{Answer, Rejection};
@@ -66,6 +66,12 @@ pub struct Request {
     pub nonce: Option<String>,
     /// The PKCE challenge: the SHA-256 of the verifier.
     pub challenge: Option<Digest>,
+    /// Whether it has `prompt=none`. It needs rules version 6.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_silent: bool,
+    /// Whether the `acr` claim is `phr`, as the client requested. It needs rules version 6.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub reports_phr: bool,
 }
 
 /// The arguments of `Command::Authorize`.
@@ -214,8 +220,17 @@ pub(super) fn event(kind: Kind, token: &Token) -> Event {
 }
 
 /// Extends the login's idle timeout: a person who works in a client is not idle.
-fn touch(state: &mut State, token: &Token, now: UnixMs) {
-    let idle_until = now.plus(state.policy.token_idle_ms);
+fn touch(
+    state: &mut State,
+    token: &Token,
+    (client, is_background): (&ApplicationId, bool),
+    now: UnixMs,
+) {
+    let client = state.sso.application(client).and_then(Application::client);
+    let Some(client) = client.filter(|one| !(is_background && one.options.is_passive)) else {
+        return;
+    };
+    let idle_until = now.plus(client.options.idle_ms(state));
     if idle_until.since(token.idle_until) >= ACTIVITY_MS_MIN {
         state.short_lived.tokens.touch(&token.id, idle_until);
     }
@@ -233,7 +248,7 @@ fn is_valid_request(state: &State, client: &Client, new: &NewAuthorization) -> b
         false => new.issuer == client.issuer,
     };
     is_issuer
-        && client.redirect_uris.contains(redirect_uri)
+        && is_registered_uri(state, &client.redirect_uris, redirect_uri)
         && (challenge.is_some() || client.waive_pkce)
         && nonce.as_ref().map_or(0, String::len) <= NONCE_BYTES_MAX
 }
@@ -252,7 +267,7 @@ pub(super) fn authorize(
     let event = event(Kind::ClientAuthorized, &token).detail(id.as_str());
     let is_admitted = application.settings.admit_login(state, &token, now).is_ok();
     let account = state.account(&token.account);
-    let Some(account) = account.filter(|_| is_admitted && access::serves_client(state, client))
+    let Some(account) = account.filter(|_| is_admitted && access::serves_client(state, id, client))
     else {
         let cause = |one| diagnose::application(state, &application.settings, one, token.factor());
         let mut event = event.cause(account.and_then(cause));
@@ -304,7 +319,7 @@ pub(super) fn authorize(
         access: Vec::new(),
         refresh: Vec::new(),
     });
-    touch(state, &token, now);
+    touch(state, &token, (id, new.request.is_silent), now);
     Ok(Effect::done(Answer::Nothing, event))
 }
 
@@ -431,7 +446,7 @@ pub(super) fn refresh(
     found.access.retain(|(_, ends)| now < *ends);
     keep(&mut found.access, access, now.plus(ACCESS_LIFE_MS));
     state.sso.authorizations.set(found);
-    touch(state, &token, now);
+    touch(state, &token, (client, true), now);
     Ok(done)
 }
 

@@ -2,8 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::options::ClientOptions;
 use crate::apply::outcome::{Answer, Rejection};
-use crate::apply::{Context, Effect};
+use crate::apply::{Context, Effect, rules};
 use crate::audit::{Event, Kind};
 use crate::auth::login::front_end;
 use crate::primitives::digest::Digest;
@@ -32,7 +33,7 @@ pub struct Client {
     pub issuer: String,
     /// How the client authenticates.
     pub authentication: Authentication,
-    /// The exact URIs that may receive a code.
+    /// The URIs that may receive a code; see `is_registered_uri`.
     pub redirect_uris: Vec<String>,
     /// The exact URIs to which a person may return after logging out.
     pub post_logout_uris: Vec<String>,
@@ -46,6 +47,9 @@ pub struct Client {
     pub algorithm: Algorithm,
     /// Whether it accepts logins on a branch, and in a session with closed business functions.
     pub allow_drills: bool,
+    /// Its further settings.
+    #[serde(default, skip_serializing_if = "ClientOptions::is_default")]
+    pub options: ClientOptions,
 }
 
 /// How a client authenticates at the token endpoint.
@@ -91,6 +95,12 @@ impl Client {
         self.authentication == Authentication::None
     }
 
+    /// Whether it works in a business session at the secondary.
+    #[must_use]
+    pub fn serves_real_days(&self) -> bool {
+        self.allow_drills || self.options.real_days
+    }
+
     pub(super) fn arguments(&self) -> Vec<(&'static str, String)> {
         let authentication = match &self.authentication {
             Authentication::Secret => "secret".to_owned(),
@@ -102,7 +112,7 @@ impl Client {
             }
         };
         let backchannel = self.backchannel_logout_uri.clone();
-        vec![
+        let mut arguments = vec![
             ("issuer", self.issuer.clone()),
             ("authentication", authentication),
             ("redirect URIs", self.redirect_uris.join(" ")),
@@ -112,7 +122,9 @@ impl Client {
             ("waive PKCE", self.waive_pkce.to_string()),
             ("algorithm", self.algorithm.name().to_owned()),
             ("allow drills", self.allow_drills.to_string()),
-        ]
+        ];
+        arguments.extend(self.options.arguments());
+        arguments
     }
 
     pub(super) fn problems(&self) -> Vec<String> {
@@ -138,7 +150,11 @@ impl Client {
         if let Some(url) = &self.url {
             check("URL", url, UrlRule::Web);
         }
-        if !(1..=URIS_MAX).contains(&self.redirect_uris.len()) {
+        if self.options.is_api {
+            if self.is_public() || !self.redirect_uris.is_empty() {
+                problems.push("an API has a secret or a key, and no redirect URI".to_owned());
+            }
+        } else if !(1..=URIS_MAX).contains(&self.redirect_uris.len()) {
             problems.push(format!("a client has 1 to {URIS_MAX} redirect URIs"));
         }
         if self.post_logout_uris.len() > URIS_MAX {
@@ -157,6 +173,25 @@ impl Client {
         }
         problems
     }
+}
+
+/// Whether `uri` is one of `registered`. Only a loopback URI's port may differ, because a native
+/// application listens on any free one (RFC 8252, section 7.3).
+#[must_use]
+pub fn is_registered_uri(state: &State, registered: &[String], uri: &str) -> bool {
+    let loopback = split_loopback(uri).filter(|_| state.has_rules(rules::V6));
+    registered
+        .iter()
+        .any(|one| one == uri || (loopback.is_some() && split_loopback(one) == loopback))
+}
+
+/// Returns the text before and after the port of an HTTP loopback URI.
+fn split_loopback(uri: &str) -> Option<(&str, &str)> {
+    let mut origins = ["http://127.0.0.1", "http://[::1]", "http://localhost"].into_iter();
+    let (origin, rest) = origins.find_map(|one| Some((one, uri.strip_prefix(one)?)))?;
+    let (port, path) = rest.split_at_checked(rest.find(['/', '?']).unwrap_or(rest.len()))?;
+    let is_port = |text: &str| !text.starts_with(['+', '0']) && text.parse::<u16>().is_ok();
+    (port.is_empty() || port.strip_prefix(':').is_some_and(is_port)).then_some((origin, path))
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -10,7 +10,7 @@ use super::subject::SubjectId;
 use crate::access::registration::CallerId;
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
-use crate::apply::{Context, Effect};
+use crate::apply::{Context, Effect, rules};
 use crate::audit::disruption::tokens_removable_until;
 use crate::audit::{Event, Kind};
 use crate::auth::token::{self, Ending, TokenId};
@@ -110,6 +110,28 @@ pub(crate) fn end_for_account(state: &mut State, account: &AccountId, client: &A
     end_all(state, &logins);
 }
 
+/// Applies a client's shortened idle timeout to the logins that it has already extended.
+pub(super) fn limit_idle_time(state: &mut State, client: &ApplicationId) {
+    if !state.has_rules(rules::V6) {
+        return;
+    }
+    let now = state.header.clock;
+    let logins = state.sso.logins.iter().filter(|one| one.client == *client);
+    for id in logins.map(|one| one.login).collect::<Vec<_>>() {
+        let clients =
+            of_login(state, &id).filter_map(|one| state.sso.application(&one.client)?.client());
+        let longest = clients.map(|one| one.options.idle_ms(state)).max();
+        let limit = now.plus(longest.unwrap_or(state.policy.token_idle_ms));
+        if state
+            .tokens()
+            .get(&id, now)
+            .is_some_and(|token| token.idle_until > limit)
+        {
+            state.short_lived.tokens.touch(&id, limit);
+        }
+    }
+}
+
 /// The position in the stream of ended tokens before a log entry. Following that stream covers
 /// every way in which a login can end.
 pub(crate) struct EndingsCursor {
@@ -202,7 +224,10 @@ pub fn refused_by_main(branch: &State, main: &State, now: UnixMs) -> Vec<(TokenI
             latest
                 .settings
                 .admit(branch, branch.account(&login.account)?, token.factor());
-        let is_admitted = admitted.is_ok() && latest.client().is_some_and(|one| one.allow_drills);
+        let is_admitted = admitted.is_ok()
+            && latest
+                .client()
+                .is_some_and(|one| super::access::serves_client(branch, &login.client, one));
         let person = (&login.account, token.method());
         Some(
             (latest.since >= own.since && !is_admitted)

@@ -10,7 +10,9 @@ pub mod application;
 pub mod authorization;
 pub mod client;
 pub mod client_login;
+pub mod exception;
 pub mod logout;
+pub mod options;
 pub mod role;
 pub mod signing_key;
 pub mod subject;
@@ -21,19 +23,21 @@ use self::application::{Application, Settings};
 use self::authorization::{Authorization, AuthorizationId, NewAuthorization, Redemption};
 use self::client::UsedAssertion;
 use self::client_login::{ClientLogin, Sid};
+use self::exception::ClientException;
 use self::logout::{Logout, LogoutTally};
 use self::signing_key::SigningKey;
+use crate::access::approval::Act;
 use crate::apply::descriptor::{
     Descriptor,
     Removes::{self, Nothing},
     declare,
 };
-use crate::apply::rules::V5;
+use crate::apply::rules::{V5, V6};
 use crate::apply::{Context, Effect};
 use crate::audit::Kind;
 use crate::auth::token::TokenId;
 use crate::primitives::digest::{Digest, SetHash};
-use crate::primitives::id::ApplicationId;
+use crate::primitives::id::{ApplicationId, SessionId};
 use crate::primitives::table::{Expiring, Table};
 use crate::primitives::time::UnixMs;
 use crate::state::State;
@@ -159,7 +163,7 @@ impl SingleSignOn {
     }
 }
 
-/// The commands of single sign-on. All need rules version 5.
+/// The commands of single sign-on. All need at least rules version 5.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
     /// Approves an application's settings. Takes effect once enough operators have approved them.
@@ -168,6 +172,9 @@ pub enum Command {
         settings: Box<Settings>,
         /// Whether to replace the client's secret.
         new_secret: bool,
+        /// How long the replaced secret still works, in seconds.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        overlap_s: Option<u32>,
         /// The hash of a fresh secret. The last approval stores it if `Settings::takes_secret`.
         secret: Digest,
         /// The reason, for the audit trail.
@@ -177,6 +184,22 @@ pub enum Command {
     Retire {
         /// The application.
         application: ApplicationId,
+        /// The reason, for the audit trail.
+        reason: String,
+    },
+    /// Stops a replaced secret before its overlap is over.
+    EndOverlap {
+        /// The application.
+        application: ApplicationId,
+        /// The reason, for the audit trail.
+        reason: String,
+    },
+    /// Approves a client's admission to the running business session at the secondary.
+    Admit {
+        /// The application.
+        application: ApplicationId,
+        /// The session.
+        session: SessionId,
         /// The reason, for the audit trail.
         reason: String,
     },
@@ -233,12 +256,45 @@ pub enum Command {
 }
 
 impl Command {
+    /// Returns the operation that this command approves, if any.
+    pub(crate) fn act(&self) -> Option<Act> {
+        if let Self::Register {
+            settings,
+            new_secret,
+            overlap_s,
+            ..
+        } = self
+        {
+            return Some(settings.act(*new_secret, *overlap_s));
+        }
+        let Self::Admit {
+            application,
+            session,
+            ..
+        } = self
+        else {
+            return None;
+        };
+        Some(Act::Client(ClientException::Admission(
+            application.clone(),
+            session.clone(),
+        )))
+    }
+
     pub(crate) fn descriptor(&self) -> Descriptor<'_> {
         match self {
-            Self::Register { settings, .. } => declare(
+            Self::Register {
+                settings,
+                overlap_s,
+                ..
+            } => declare(
                 "RegisterApplication",
                 Kind::ActApproved,
-                V5,
+                if settings.has_options() || overlap_s.is_some() {
+                    V6
+                } else {
+                    V5
+                },
                 Removes::Application(&settings.id),
             )
             .plain(),
@@ -249,11 +305,24 @@ impl Command {
                 Removes::Application(application),
             )
             .plain(),
+            Self::EndOverlap { application, .. } => declare(
+                "EndSecretOverlap",
+                Kind::SecretOverlapEnded,
+                V6,
+                Removes::Application(application),
+            )
+            .plain(),
+            Self::Admit { .. } => declare("AdmitClient", Kind::ActApproved, V6, Nothing).plain(),
             Self::AddKey(..) => {
                 declare("AddSigningKey", Kind::SigningKeyAdded, V5, Nothing).plain()
             }
-            Self::Authorize(..) => {
-                declare("Authorize", Kind::ClientAuthorized, V5, Nothing).plain()
+            Self::Authorize(new) => {
+                let rules = if new.request.is_silent || new.request.reports_phr {
+                    V6
+                } else {
+                    V5
+                };
+                declare("Authorize", Kind::ClientAuthorized, rules, Nothing).plain()
             }
             Self::Redeem(..) => declare("RedeemCode", Kind::ClientTokenIssued, V5, Nothing).plain(),
             Self::Refresh { .. } => {
@@ -285,9 +354,25 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
         Command::Register {
             settings,
             new_secret,
+            overlap_s,
             secret,
             reason,
-        } => application::register(state, context, (settings, *new_secret), *secret, reason),
+        } => application::register(
+            state,
+            context,
+            (settings, *new_secret, *overlap_s),
+            *secret,
+            reason,
+        ),
+        Command::EndOverlap {
+            application,
+            reason,
+        } => exception::end_overlap(state, context, application, reason),
+        Command::Admit {
+            application,
+            session,
+            reason,
+        } => exception::admit(state, context, (application, session), reason),
         Command::Retire {
             application,
             reason,

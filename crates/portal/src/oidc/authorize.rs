@@ -2,19 +2,30 @@
 //!
 //! No login page redirects here by itself, so a request that keeps failing cannot loop.
 
+use askama::Template;
+use axum::http::StatusCode;
+use axum::response::IntoResponse;
 use prost_types::Timestamp;
 use proto::oidc::v1::authorize_response::Next;
 use proto::oidc::v1::refusal::Cause;
-use proto::oidc::v1::{AuthorizeRequest, BrowserLogins};
+use proto::oidc::v1::{AuthorizeRequest, BrowserLogins, FormPost};
 
 use super::{PARAMETERS_BYTES_MAX, browser_logins, login_cookie};
 use crate::cluster::is_closed;
+use crate::i18n::SsoTexts;
 use crate::user::{ClientRequest, Refusal, begin_for_client};
-use crate::web::{Area, Failure, Reply, Visit, format, unix_seconds};
+use crate::web::{Area, Failure, Reply, Visit, Width, allow_any_form_target, format, unix_seconds};
 
 /// A login has this long, including a 2FA set-up. Later, a URL from the browser's history counts as
 /// a new request, which an old login does not satisfy if the client demands a new one.
 const START_TIME_SECONDS: i64 = 3600;
+
+#[derive(Template)]
+#[template(path = "oidc/form_post.html")]
+struct FormPostPage<'a> {
+    s: &'a SsoTexts,
+    form: &'a FormPost,
+}
 
 pub(super) async fn begin(v: Visit) -> Reply {
     let request = ClientRequest {
@@ -57,6 +68,11 @@ async fn authorize(v: &Visit, mut request: ClientRequest, logins: BrowserLogins)
     };
     let next = match v.read(message).await {
         Ok(response) => response.next,
+        // No node has verified the redirect URI, and the client wants no page.
+        Err(Failure::Cluster(error)) if is_closed(&error) && is_silent(&request.parameters) => {
+            let text = "no session is open, and the client_id and redirect_uri cannot be verified";
+            return Ok((StatusCode::SERVICE_UNAVAILABLE, text).into_response());
+        }
         // The landing page shows the hours, and leads on to the client once a session is open.
         Err(Failure::Cluster(error)) if is_closed(&error) => {
             let landing = format::url(request.area().home(), &[("next", &request.url(v)?)]);
@@ -66,6 +82,14 @@ async fn authorize(v: &Visit, mut request: ClientRequest, logins: BrowserLogins)
     };
     match next.ok_or(Failure::Internal("Authorize returned no next step"))? {
         Next::RedirectUrl(url) => Ok(v.redirect(&url)),
+        Next::FormPost(form) => {
+            let s = SsoTexts::get(v.language());
+            let mut response = v
+                .page(s.back, Width::Narrow, &FormPostPage { s, form: &form })
+                .await?;
+            allow_any_form_target(&mut response);
+            Ok(response)
+        }
         Next::Login(login) => {
             let area = Area::from_portal(login.portal()).unwrap_or(Area::Ccms);
             let request = ClientRequest {
@@ -97,11 +121,17 @@ async fn authorize(v: &Visit, mut request: ClientRequest, logins: BrowserLogins)
                 detail: &refusal.detail,
                 reference: &refusal.reference,
                 return_url: &refusal.return_url,
+                return_form: refusal.return_form.as_ref(),
                 switch_url: &switch_url,
             };
             page.show(v).await
         }
     }
+}
+
+fn is_silent(parameters: &str) -> bool {
+    let mut pairs = url::form_urlencoded::parse(parameters.as_bytes());
+    pairs.any(|(name, value)| name == "prompt" && value.split(' ').any(|one| one == "none"))
 }
 
 async fn bad_request(v: &Visit, detail: &str) -> Reply {

@@ -27,7 +27,7 @@ const ASSERTION_ALGORITHMS: &str = "RS256 PS256 ES256";
 const LISTS: [(&str, &str); 16] = [
     ("scopes_supported", "openid profile email"),
     ("response_types_supported", "code"),
-    ("response_modes_supported", "query"),
+    ("response_modes_supported", "query form_post"),
     ("grant_types_supported", "authorization_code refresh_token"),
     ("code_challenge_methods_supported", "S256"),
     ("subject_types_supported", "public"),

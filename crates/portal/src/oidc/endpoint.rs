@@ -117,6 +117,8 @@ async fn serve(
         cluster.call_without_hedging(message, deadline).await
     } else if endpoint != Endpoint::Revocation
         && let Some(result) = batcher.call(message.clone(), deadline).await
+        // Between sessions, only a call of its own authenticates the client.
+&& (is_userinfo || !result.as_ref().is_err_and(is_closed))
     {
         result
     } else {
@@ -124,7 +126,9 @@ async fn serve(
     };
     match result {
         Ok(response) => relay(response),
-        Err(error) if is_closed(&error) => relay(after_close(endpoint)),
+        Err(error) if is_closed(&error) => {
+            after_close(endpoint).map_or_else(|| failed(error), relay)
+        }
         Err(error) => failed(error),
     }
 }
@@ -178,7 +182,8 @@ fn relay(reply: CallEndpointResponse) -> Response {
 }
 
 /// The response while no session is open. Every code and token has ended with the last one.
-fn after_close(endpoint: Endpoint) -> CallEndpointResponse {
+/// Returns `None` if only a node may respond, because it must authenticate the client.
+fn after_close(endpoint: Endpoint) -> Option<CallEndpointResponse> {
     let ended = |code: &str| error_body(code, "the session has closed");
     let (status, json_body, challenge) = match endpoint {
         Endpoint::Token | Endpoint::Unspecified => (400, ended("invalid_grant"), ""),
@@ -187,14 +192,13 @@ fn after_close(endpoint: Endpoint) -> CallEndpointResponse {
             ended("invalid_token"),
             r#"Bearer error="invalid_token""#,
         ),
-        Endpoint::Introspection => (200, json!({ "active": false }).to_string(), ""),
-        Endpoint::Revocation | Endpoint::EndSession => (200, String::new(), ""),
+        Endpoint::Introspection | Endpoint::Revocation | Endpoint::EndSession => return None,
     };
-    CallEndpointResponse {
+    Some(CallEndpointResponse {
         status,
         json_body,
         challenge: challenge.to_owned(),
-    }
+    })
 }
 
 /// Reports a call that the cluster did not serve.
@@ -271,7 +275,7 @@ mod tests {
 
     #[test]
     fn a_token_of_a_closed_session_is_invalid_and_not_an_outage() {
-        let response = relay(after_close(Endpoint::Userinfo));
+        let response = relay(after_close(Endpoint::Userinfo).unwrap());
         assert_eq!(response.status(), StatusCode::UNAUTHORIZED);
         assert_eq!(
             response.headers()[WWW_AUTHENTICATE],
@@ -279,12 +283,10 @@ mod tests {
         );
         assert!(
             after_close(Endpoint::Token)
+                .unwrap()
                 .json_body
                 .contains("invalid_grant")
         );
-        assert_eq!(
-            after_close(Endpoint::Introspection).json_body,
-            r#"{"active":false}"#
-        );
+        assert_eq!(after_close(Endpoint::Introspection), None);
     }
 }

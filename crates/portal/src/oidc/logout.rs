@@ -24,6 +24,8 @@ struct LogoutPage<'a> {
     warning: &'a str,
     detail: &'a str,
     user_id: Option<&'a str>,
+    /// Whether the request names a login that this browser does not have.
+    is_elsewhere: bool,
 }
 
 #[derive(Template)]
@@ -84,6 +86,7 @@ pub(super) async fn begin(v: Visit) -> Reply {
         application: &checked.label,
         warning,
         detail: &checked.problem,
+        is_elsewhere: checked.is_elsewhere,
         user_id: cookie.map(|cookie| format::last_segment(&cookie.account)),
     };
     let mut response = v.page(v.common().log_out, Width::Narrow, &page).await?;

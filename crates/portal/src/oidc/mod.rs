@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::routing::get;
-use proto::oidc::v1::BrowserLogins;
+use proto::oidc::v1::{BrowserLogins, FormPost};
 
 use crate::config::RESUME_PATH;
 use crate::web::{AUTHORIZE_PATH, Area, END_SESSION_PATH, LoginCookie, Site, Visit};
@@ -54,4 +54,11 @@ fn browser_logins(v: &Visit) -> BrowserLogins {
         user_token: token(Area::Ccms).unwrap_or_default(),
         administrator_token: token(Area::Dms).unwrap_or_default(),
     }
+}
+
+/// Decodes the fields that the browser must post to a client.
+pub(crate) fn form_fields(form: &FormPost) -> Vec<(String, String)> {
+    url::form_urlencoded::parse(form.parameters.as_bytes())
+        .into_owned()
+        .collect()
 }

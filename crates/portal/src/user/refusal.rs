@@ -3,11 +3,12 @@
 use askama::Template;
 use axum::extract::Path;
 use axum::http::StatusCode;
+use proto::oidc::v1::FormPost;
 use proto::oidc::v1::refusal::Cause;
 use proto::token::v1::Denial;
 
 use crate::i18n::{SsoTexts, UserTexts};
-use crate::web::{Failure, Reply, Visit, Width, format};
+use crate::web::{Failure, Reply, Visit, Width, allow_any_form_target, format};
 
 /// A refusal to show. The page leaves out the empty fields.
 #[derive(Default)]
@@ -18,6 +19,7 @@ pub(crate) struct Refusal<'a> {
     pub(crate) detail: &'a str,
     pub(crate) reference: &'a str,
     pub(crate) return_url: &'a str,
+    pub(crate) return_form: Option<&'a FormPost>,
     /// Where to log in as somebody else.
     pub(crate) switch_url: &'a str,
 }
@@ -59,6 +61,9 @@ impl Refusal<'_> {
         };
         let mut response = v.page(title, Width::Narrow, &page).await?;
         *response.status_mut() = status;
+        if self.return_form.is_some() {
+            allow_any_form_target(&mut response);
+        }
         Ok(response)
     }
 }

@@ -114,6 +114,7 @@ fn access(held: &Removal) -> Option<HeldAccess> {
         | Removal::Portal(_)
         | Removal::Client(_)
         | Removal::ClientSecret(_)
+        | Removal::SecretOverlap(_)
         | Removal::Grant
         | Removal::Policy(_)
         | Removal::Application(_)

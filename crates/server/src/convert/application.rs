@@ -8,6 +8,7 @@ use credential::jose;
 use domain::primitives::id::Malformed;
 use domain::sso::application::Settings;
 use domain::sso::client::{Algorithm, Authentication, Client, PublicKey};
+use domain::sso::options::ClientOptions;
 use proto::operator::v1::{ApplicationSettings, ClientSettings};
 use url::Url;
 
@@ -40,6 +41,16 @@ pub fn to_message(settings: &Settings) -> ApplicationSettings {
             waive_pkce: client.waive_pkce,
             algorithm: client.algorithm.name().to_owned(),
             allow_drills: client.allow_drills,
+            api: client.options.is_api,
+            audiences: client
+                .options
+                .audiences
+                .iter()
+                .map(ToString::to_string)
+                .collect(),
+            real_days: client.options.real_days,
+            idle_timeout_seconds: client.options.idle_timeout_s.unwrap_or_default(),
+            passive: client.options.is_passive,
         }),
     }
 }
@@ -124,6 +135,13 @@ fn read_client(message: &ClientSettings) -> Result<Client, String> {
             other => return Err(format!("the algorithm {other:?} is not RS256 or ES256")),
         },
         allow_drills: message.allow_drills,
+        options: ClientOptions {
+            is_api: message.api,
+            audiences: read_ids(&message.audiences)?,
+            real_days: message.real_days,
+            idle_timeout_s: Some(message.idle_timeout_seconds).filter(|idle| *idle > 0),
+            is_passive: message.passive,
+        },
     })
 }
 
@@ -154,6 +172,10 @@ mod tests {
                 url: "https://app.example/".to_owned(),
                 algorithm: "ES256".to_owned(),
                 allow_drills: true,
+                audiences: vec!["orders".to_owned()],
+                real_days: true,
+                idle_timeout_seconds: 3_600,
+                passive: true,
                 ..ClientSettings::default()
             }),
         }

@@ -3,15 +3,16 @@
 //! Each node keeps its own read log, because a Raft entry per read would cost a round of
 //! replication and fail without a leader. A read that cannot be recorded is refused. Token checks
 //! are not recorded. The log also counts the attempts that were refused because no session was
-//! open.
+//! open, and the failed authentications of OpenID Connect clients.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use consensus::storage::audit::{self, Candidates, Selector, Trail};
 use credential::keys::checkpoint;
 use domain::audit::{Head, Kind, Row, Verdict};
-use domain::primitives::id::{AccountId, ParticipantId};
+use domain::primitives::id::{AccountId, ApplicationId, ParticipantId};
 use domain::{Actor, LogId, State, UnixMs};
 
 use crate::convert::status::Refusal;
@@ -31,6 +32,9 @@ struct ReadLogInner {
     trail_id: checkpoint::Trail,
     /// The last record's time. It keeps the times in order if the clock steps back slightly.
     last: Mutex<UnixMs>,
+    /// The clients that failed to authenticate in this minute, with their unrecorded failures.
+    /// Unregistered ids share `None`, which bounds the map.
+    client_failures: Mutex<BTreeMap<Option<ApplicationId>, u32>>,
 }
 
 /// The caller, person and RPC that a read is attributed to.
@@ -154,6 +158,7 @@ impl ReadLog {
                 node: node.id(),
             },
             last: Mutex::new(last.first().map_or(UnixMs(0), |row| row.at)),
+            client_failures: Mutex::default(),
         })))
     }
 
@@ -301,6 +306,47 @@ impl ReadLog {
         let node = Actor::Node(self.0.node.id()).to_string();
         let row = row(Kind::AttemptsUnheard, &node, detail);
         self.append(row)
+    }
+
+    /// Records a client's first failed authentication of the minute, and counts the others.
+    pub(crate) fn record_client_failure(&self, client: Option<&ApplicationId>, problem: &str) {
+        let mut counts = self
+            .0
+            .client_failures
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        let count = counts
+            .entry(client.cloned())
+            .and_modify(|count| *count = count.saturating_add(1));
+        let is_first = *count.or_default() == 0;
+        drop(counts);
+        if is_first {
+            self.append_client_failure(client, problem);
+        }
+    }
+
+    /// Records the counted failures, and starts the next minute.
+    pub(crate) fn flush_client_failures(&self) {
+        let counts = std::mem::take(
+            &mut *self
+                .0
+                .client_failures
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner),
+        );
+        for (client, count) in counts.into_iter().filter(|(_, count)| *count > 0) {
+            self.append_client_failure(client.as_ref(), &format!("{count} more"));
+        }
+    }
+
+    fn append_client_failure(&self, client: Option<&ApplicationId>, problem: &str) {
+        let client = client.map_or("an unknown client", ApplicationId::as_str);
+        tracing::warn!(client, problem, "client authentication failed");
+        let node = Actor::Node(self.0.node.id()).to_string();
+        let detail = format!("client authentication failed for {client}: {problem}");
+        if let Err(error) = self.append(row(Kind::AttemptsUnheard, &node, detail)) {
+            tracing::error!(%error, "cannot write to the read log; check the data disk");
+        }
     }
 
     fn append_or_refuse(&self, row: Row) -> Result<(), Refusal> {

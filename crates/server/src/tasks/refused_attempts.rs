@@ -30,8 +30,9 @@ pub(crate) async fn run(edge: Edge) {
 }
 
 /// Writes the counts of attempts that were refused outside a session to this node's audit trail of
-/// reads, as one record.
+/// reads, as one record. Clients' failed authentications go there too.
 pub(crate) fn record_outside_session(edge: &Edge) {
+    edge.reads().flush_client_failures();
     let counts = edge.router().outside_session.take();
     if counts.is_empty() {
         return;

@@ -63,7 +63,10 @@ impl MethodTable {
     /// only while this centre serves a session.
     #[must_use]
     pub fn follows_sessions(&self, service: &str) -> bool {
+        // The rest of its service works between sessions, so it must stay healthy then.
+        let admit = <proto::operator::v1::AdmitClientRequest as proto::Rpc>::METHOD.path;
         self.rpcs()
+            .filter(|rpc| rpc.path != admit)
             .any(|rpc| rpc.service == service && rpc.line == Target::Serving)
     }
 }
@@ -90,6 +93,7 @@ mod tests {
             .get("/tidemark.operator.v1.ClusterService/GetStatus")
             .unwrap();
         assert_eq!((rpc.line, rpc.writes), (Target::None, false));
+        assert!(!table.follows_sessions("tidemark.operator.v1.ApplicationService"));
     }
 
     #[test]

@@ -70,6 +70,7 @@ pub(crate) fn registration() -> Option<domain::Command> {
         waive_pkce: true,
         algorithm: Algorithm::Rs256,
         allow_drills: true,
+        options: domain::sso::options::ClientOptions::default(),
     };
     let settings = Settings {
         id: client_id()?,
@@ -87,6 +88,7 @@ pub(crate) fn registration() -> Option<domain::Command> {
     Some(domain::Command::Sso(Command::Register {
         settings: Box::new(settings),
         new_secret: false,
+        overlap_s: None,
         secret: Digest::ZERO,
         reason: "people".to_owned(),
     }))
@@ -153,6 +155,8 @@ fn new_authorization(line: &Line, shared: &Shared) -> Option<NewAuthorization> {
             scopes: Scopes::default(),
             nonce: None,
             challenge: None,
+            is_silent: false,
+            reports_phr: false,
         },
     })
 }

@@ -173,6 +173,7 @@ impl App {
                 waive_pkce: true,
                 algorithm: Algorithm::Rs256,
                 allow_drills: true,
+                options: domain::sso::options::ClientOptions::default(),
             }),
         };
         let act = Act::Application(Box::new(settings), false);

@@ -46,6 +46,7 @@ async fn signed(
         request_id: cluster.id(),
         settings: Some(settings),
         new_secret,
+        overlap_seconds: 0,
         reason: "test".to_owned(),
         validate_only: false,
     }

@@ -436,14 +436,13 @@ async fn call_in_session_2(cluster: &Cluster, path: &str, leftovers: &mut Branch
             leftovers.tokens.extend([token, admin]);
         }
         "oidc.v1.ProviderService/Authorize" => {
-            let token = Box::pin(crate::applications::provider_writes::write_on_branch(
-                cluster,
-            ))
-            .await;
-            leftovers.refresh_token = Some(token);
+            let write = crate::applications::provider_writes::write_on_branch(cluster);
+            leftovers.refresh_token = Some(Box::pin(write).await);
         }
         // Called with the authorization above.
         "oidc.v1.ProviderService/CallEndpoint" | "oidc.v1.ProviderService/ContinueLogin" => {}
+        // Only a business session accepts it; `sso::real_days` shows that it is discarded.
+        "operator.v1.ApplicationService/AdmitClient" => {}
         "token.v1.TokenService/IntrospectToken" => {
             let token = cluster.with_card(&CHAN).await;
             let message = token.introspection_request(token.scope(), true);

@@ -33,6 +33,7 @@ fn applications_are_registered_updated_and_retired() {
     register(&cluster);
     update(&cluster);
     other_kinds(&cluster);
+    api_and_real_days(&cluster);
     retire(&cluster);
 }
 
@@ -57,7 +58,9 @@ fn register(cluster: &Cluster) {
     let full = with(&base, &["--role", "viewer,dealer", "--timeout", "2m"]);
     let warnings = [
         "without --backchannel-logout-uri",
-        "real unplanned",
+        "without --allow-drills",
+        "--idle-timeout",
+        "--keep-alive=false",
         "would approve",
     ];
     cluster.expect(&with(&full, &["--dry-run"]), 0, &warnings);
@@ -221,6 +224,33 @@ fn other_kinds(cluster: &Cluster) {
     );
 }
 
+fn api_and_real_days(cluster: &Cluster) {
+    assert_eq!(shown(cluster, "mobile")["client"]["real_days"], true);
+    let flags = [
+        "--audience=orders",
+        "--idle-timeout=4h",
+        "--keep-alive=false",
+        "--real-days=false",
+    ];
+    let change = command("update", "mobile", &flags);
+    cluster.expect(&change, PRE_CHECK, &["register it first", "real unplanned"]);
+    cluster.expect_two_approvals(
+        &command("register", "orders", &["--api"]),
+        0,
+        "/oauth2/introspect",
+    );
+    cluster.expect_two_approvals(&change, 0, "done, 2 of 2");
+    let client = &shown(cluster, "mobile")["client"];
+    assert_eq!(client["audiences"], json!(["orders"]));
+    assert_eq!(client["idle_timeout_seconds"], 14_400);
+    assert_eq!(client["keep_alive"], false);
+    let (_, report) = cluster.operator(&["doctor"]);
+    assert!(
+        report.contains("nobody can use mobile on a real"),
+        "{report}"
+    );
+}
+
 fn retire(cluster: &Cluster) {
     let retire = command("retire", "trading", &[]);
     cluster.expect(&with(&retire, &["--dry-run"]), 0, &["would retire"]);
@@ -235,4 +265,19 @@ fn retire(cluster: &Cluster) {
         &["--redirect-uri", "https://new.example/back"],
     );
     cluster.expect_two_approvals(&again, 0, "shown only this once");
+}
+
+#[test]
+fn protos_are_written_with_the_error_details() {
+    let folder = tempfile::tempdir().unwrap();
+    let output = tidemark(&["protos", "--dir", folder.path().to_str().unwrap()]);
+    assert!(output.status.success(), "{output:?}");
+    for (root, name) in [
+        ("proto", "tidemark/auth/v1/auth_service.proto"),
+        ("crates/proto/details", "google/rpc/error_details.proto"),
+    ] {
+        let [written, source] = [folder.path(), &repository(root)]
+            .map(|base| std::fs::read_to_string(base.join(name)).unwrap());
+        assert_eq!(written, source);
+    }
 }

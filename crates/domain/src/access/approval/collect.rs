@@ -95,6 +95,7 @@ impl Target<'_> {
                 act,
                 Act::Participant(_)
                     | Act::Policy(..)
+                    | Act::Client(_)
                     | Act::DeleteCaller(_)
                     | Act::Nodes(_)
                     | Act::Witness(_)

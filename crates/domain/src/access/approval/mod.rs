@@ -118,6 +118,8 @@ pub enum Act {
     Nodes(Box<nodes::Change>),
     /// Registers an application's settings. The flag replaces its client's secret.
     Application(Box<sso::application::Settings>, bool),
+    /// Grants a client a temporary exception.
+    Client(sso::exception::ClientException),
     /// Sets, removes or overrides the witness.
     Witness(witness::Change),
     /// Waiving must-repeat items, or accepting a gap.
@@ -153,6 +155,7 @@ impl Act {
             Self::Promotion(_) => "centre.promote",
             Self::Nodes(_) => "centre.nodes",
             Self::Application(..) => "application.register",
+            Self::Client(exception) => exception.name(),
             Self::Witness(change) => change.name(),
             Self::Waiver(_) => "holds.waive",
             Self::Recovery(_) => "backup.recover",
@@ -195,6 +198,7 @@ impl Act {
             Self::Grant(terms) => terms.arguments(),
             Self::Promotion(terms) => terms.arguments(),
             Self::Nodes(change) => change.arguments(),
+            Self::Client(exception) => exception.arguments(),
             Self::Witness(change) => change.arguments(),
             Self::Waiver(waiver) => waiver.arguments(),
             Self::Recovery(terms) => terms.arguments(),
@@ -272,11 +276,7 @@ impl Act {
             Command::Centre(centre::Command::ChangeNodes { change, .. }) => {
                 Some(Self::Nodes(change.clone()))
             }
-            Command::Sso(sso::Command::Register {
-                settings,
-                new_secret,
-                ..
-            }) => Some(Self::Application(settings.clone(), *new_secret)),
+            Command::Sso(command) => command.act(),
             Command::Witness(command) => match &**command {
                 witness::Command::Change { change, .. } => Some(Self::Witness(change.clone())),
                 witness::Command::Record(..)
@@ -315,7 +315,6 @@ impl Act {
             | Command::Centre(_)
             | Command::Promote(_)
             | Command::Registration(_)
-            | Command::Sso(_)
             | Command::Removal(_)
             | Command::Script(_) => None,
         }
@@ -357,12 +356,13 @@ pub fn is_recorded_as(kind: Kind, act: &str) -> Option<bool> {
 
 /// For each kind of audit record that reports an executed operation, the names of the approvals
 /// that can authorise it (S34).
-const EXECUTED_AS: [(Kind, &[&str]); 21] = [
+const EXECUTED_AS: [(Kind, &[&str]); 22] = [
     (Kind::RetentionSet, &["retention.set"]),
     (Kind::LegalHoldLifted, &["retention.lift-hold"]),
     (Kind::BackupRecoveryBegun, &["backup.recover"]),
     (Kind::RemovalsWaived, &["holds.waive"]),
     (Kind::ApplicationRegistered, &["application.register"]),
+    (Kind::ClientAdmitted, &["application.admit"]),
     (Kind::PolicySet, &["policy.set"]),
     (Kind::AccountsImported, &["account.import"]),
     (Kind::CallerRegistered, &["registration.register"]),

@@ -54,6 +54,7 @@ pub(crate) fn declare(world: &mut World, roles: &[&str], firms: &[&str]) {
         let command = domain::sso::Command::Register {
             settings: Box::new(settings.clone()),
             new_secret: false,
+            overlap_s: None,
             secret: Digest::ZERO,
             reason: "test".to_owned(),
         };

@@ -4,6 +4,9 @@ mod admission;
 mod codes;
 mod endings;
 mod histories;
+mod options;
+mod overlap;
+mod real_days;
 mod refresh_tokens;
 mod registration;
 mod signing_keys;
@@ -69,6 +72,7 @@ pub(crate) fn settings(name: &str) -> Settings {
             waive_pkce: false,
             algorithm: Algorithm::Rs256,
             allow_drills: true,
+            options: domain::sso::options::ClientOptions::default(),
         }),
     }
 }
@@ -83,6 +87,7 @@ fn approval(settings: &Settings, new_secret: bool, secret: &str) -> Command {
     Command::Sso(Sso::Register {
         settings: Box::new(settings.clone()),
         new_secret,
+        overlap_s: None,
         secret: hash(secret),
         reason: "test".to_owned(),
     })
@@ -142,6 +147,8 @@ fn request(world: &mut World, login: TokenId, client: &str) -> NewAuthorization 
             scopes: Scopes::default(),
             nonce: None,
             challenge: Some(hash("verifier")),
+            is_silent: false,
+            reports_phr: false,
         },
     }
 }

@@ -41,7 +41,12 @@ pub(super) async fn list_own(
     }
     for own in state.sso().applications() {
         let is_listed = listed.iter().any(|one| one.id == own.settings.id.as_str());
-        if !is_listed && provider.latest(own).client().is_some() {
+        if !is_listed
+            && provider
+                .latest(own)
+                .client()
+                .is_some_and(|one| !one.options.is_api)
+        {
             applications.extend(describe(own));
         }
     }
@@ -78,6 +83,7 @@ fn describe(
         url: url.unwrap_or_default(),
         scopes: Vec::new(),
         roles: roles.map(ToString::to_string).collect(),
-        available: clients.all(|client| access::serves_client(&provider.state, client)),
+        available: clients
+            .all(|client| access::serves_client(&provider.state, &settings.id, client)),
     })
 }

@@ -19,9 +19,9 @@ use proto::oidc::v1 as wire;
 use proto::oidc::v1::authorize_response::Next;
 use proto::oidc::v1::refusal::Cause;
 
-use super::claims;
+use super::claims::{self, PHISHING_RESISTANT};
 use super::error::{Failure, ProtocolError};
-use super::parameters::{Parameters, QUERY_BYTES_MAX, with_query};
+use super::parameters::{Parameters, QUERY_BYTES_MAX, encode, with_query};
 use super::provider::{FrontEnd, KnownClient, Provider, browser_token};
 use crate::convert;
 use crate::convert::status::Refusal;
@@ -29,27 +29,36 @@ use crate::edge::Edge;
 use crate::edge::request::RpcCall;
 
 const METHODS: [Method; 2] = [Method::Otp, Method::Smartcard];
-/// The value in `acr_values` for any phishing-resistant login.
-const PHISHING_RESISTANT: &str = "phr";
 
 pub(super) async fn authorize(
     edge: &Edge,
     call: RpcCall<wire::AuthorizeRequest>,
 ) -> Result<wire::AuthorizeResponse, Refusal> {
     let (front_end, body) = FrontEnd::from_call(call)?;
-    let provider = Provider::read(edge, front_end, &body.origin).await?;
     let parameters = Parameters::parse(&body.parameters, QUERY_BYTES_MAX);
+    let prompt = parameters
+        .as_ref()
+        .ok()
+        .and_then(|all| all.list("prompt").ok());
+    let (provider, closed) = match prompt.is_some_and(|values| values.contains(&"none")) {
+        true => Provider::read_at_any_hour(edge, front_end, &body.origin).await?,
+        false => (Provider::read(edge, front_end, &body.origin).await?, None),
+    };
     let verified = match &parameters {
         Ok(parameters) => VerifiedRequest::new(&provider, parameters),
         Err(error) => Err(error.clone()),
     };
-    let next = match verified {
-        Ok(request) => match request.serve(&body).await {
+    let next = match (verified, closed) {
+        (Ok(request), Some(_)) => {
+            request.error_response(&ProtocolError::new("login_required", "no session is open"))
+        }
+        (Err(_), Some(closed)) => return Err(closed),
+        (Ok(request), None) => match request.serve(&body).await {
             Ok(next) => next,
-            Err(Failure::Protocol(error)) => Next::RedirectUrl(request.error_url(&error)),
+            Err(Failure::Protocol(error)) => request.error_response(&error),
             Err(Failure::Unserved(refusal)) => return Err(*refusal),
         },
-        Err(error) => Next::Refusal(wire::Refusal {
+        (Err(error), None) => Next::Refusal(wire::Refusal {
             cause: Cause::BadRequest.into(),
             detail: error.description,
             ..wire::Refusal::default()
@@ -132,8 +141,11 @@ fn check_flow(parameters: &Parameters<'_>) -> Result<(), ProtocolError> {
         let problem = "the only response_type is code";
         return Err(ProtocolError::new("unsupported_response_type", problem));
     }
-    if !matches!(parameters.get("response_mode")?, None | Some("query")) {
-        let problem = "the only response_mode is query";
+    if !matches!(
+        parameters.get("response_mode")?,
+        None | Some("query" | "form_post")
+    ) {
+        let problem = "the response_mode must be query or form_post";
         return Err(ProtocolError::invalid_request(problem));
     }
     if !parameters.list("scope")?.contains(&LOGIN_SCOPE) {
@@ -184,7 +196,7 @@ impl<'a> VerifiedRequest<'a> {
         let known = known.map_err(ProtocolError::invalid_client)?;
         let redirect_uri = parameters.required("redirect_uri")?;
         known
-            .check_uri(("redirect_uri", redirect_uri), |client| {
+            .check_uri(&provider.state, ("redirect_uri", redirect_uri), |client| {
                 client.redirect_uris.as_slice()
             })
             .map_err(ProtocolError::invalid_request)?;
@@ -199,12 +211,20 @@ impl<'a> VerifiedRequest<'a> {
     async fn serve(&self, body: &wire::AuthorizeRequest) -> Result<Next, Failure> {
         let (provider, known) = (self.provider, &self.known);
         let (state, now) = (&*provider.state, provider.now);
-        let request = self.read_request()?;
+        let mut request = self.read_request()?;
         let demands = self.read_demands()?;
         let hint = claims::id_token_hint(provider, self.parameters)?;
         if !provider.serves(known) {
-            let detail = "this is a drill or a session with closed business functions, and the \
-                          client is not registered with --allow-drills";
+            let detail = match sso::access::is_real_day(state) {
+                true => {
+                    "the secondary centre is serving, and the client is not registered with \
+                     --real-days; two operators can run tidemark application admit"
+                }
+                false => {
+                    "this is a drill or a session with closed business functions, and the \
+                     client is not registered with --allow-drills"
+                }
+            };
             return Ok(self.refuse(&demands, Cause::Drill, detail, None));
         }
         let start_time = body.start_time.as_ref().and_then(convert::read_time);
@@ -229,6 +249,13 @@ impl<'a> VerifiedRequest<'a> {
                 true => Err(ProtocolError::new("login_required", problem).into()),
                 false => Ok(log_in()),
             };
+        }
+        if state.has_rules(domain::apply::rules::V6) {
+            // The values are in the client's order of preference.
+            let met = [claims::acr(login.factor()), PHISHING_RESISTANT];
+            let mut wanted = self.parameters.list("acr_values")?.into_iter();
+            request.reports_phr = wanted.find(|one| met.contains(one)) == Some(PHISHING_RESISTANT);
+            request.is_silent = demands.is_silent;
         }
         let admitted = known.settings.admit_login(state, login, now);
         let mut reference = None;
@@ -274,6 +301,8 @@ impl<'a> VerifiedRequest<'a> {
             scopes: claims::read_scopes(&parameters.list("scope")?),
             nonce: nonce.map(str::to_owned),
             challenge: read_challenge(parameters, is_waived)?,
+            is_silent: false,
+            reports_phr: false,
         })
     }
 
@@ -340,8 +369,7 @@ impl<'a> VerifiedRequest<'a> {
     async fn issue_code(&self, login: &Token, request: Request) -> Result<Next, Refusal> {
         let (code, command) = self.new_code(login, request);
         self.provider.propose(Command::Sso(command)).await?;
-        let url = self.response_url(("code", code.reveal().as_str()), None);
-        Ok(Next::RedirectUrl(url))
+        Ok(self.response(("code", code.reveal().as_str()), None))
     }
 
     fn require_login(&self, demands: &LoginDemands, start_time: UnixMs) -> Next {
@@ -351,7 +379,7 @@ impl<'a> VerifiedRequest<'a> {
                 false => "the person must log in",
             };
             let error = ProtocolError::new("login_required", problem);
-            return Next::RedirectUrl(self.error_url(&error));
+            return self.error_response(&error);
         }
         let settings = self.known.settings;
         let only_method = demands
@@ -378,33 +406,45 @@ impl<'a> VerifiedRequest<'a> {
         detail: &str,
         reference: Option<Reference>,
     ) -> Next {
-        let return_url = self.error_url(&ProtocolError::new("access_denied", detail));
-        if demands.is_silent {
-            return Next::RedirectUrl(return_url);
-        }
+        let (return_url, return_form) =
+            match self.error_response(&ProtocolError::new("access_denied", detail)) {
+                Next::RedirectUrl(url) if !demands.is_silent => (url, None),
+                Next::FormPost(form) if !demands.is_silent => (String::new(), Some(form)),
+                next @ (Next::RedirectUrl(_)
+                | Next::FormPost(_)
+                | Next::Login(_)
+                | Next::Refusal(_)) => return next,
+            };
         Next::Refusal(wire::Refusal {
             cause: cause.into(),
             label: self.known.settings.label.clone(),
             detail: detail.to_owned(),
             return_url,
+            return_form,
             reference: convert::text_or_empty(reference.as_ref()),
             portal: convert::portal(self.known.settings.portal).into(),
         })
     }
 
-    fn error_url(&self, error: &ProtocolError) -> String {
-        self.response_url(("error", error.code), Some(error.description.as_str()))
+    fn error_response(&self, error: &ProtocolError) -> Next {
+        self.response(("error", error.code), Some(error.description.as_str()))
     }
 
     /// Every response has the request's `state`, and names the issuer (RFC 9207).
-    fn response_url(&self, (name, value): (&str, &str), description: Option<&str>) -> String {
+    fn response(&self, (name, value): (&str, &str), description: Option<&str>) -> Next {
         let parameters = [
             (name, Some(value)),
             ("error_description", description),
             ("state", self.parameters.get("state").unwrap_or_default()),
             ("iss", Some(self.provider.issuer.as_str())),
         ];
-        with_query(self.redirect_uri, &parameters)
+        match self.parameters.get("response_mode") {
+            Ok(Some("form_post")) => Next::FormPost(wire::FormPost {
+                url: self.redirect_uri.to_owned(),
+                parameters: encode(&parameters),
+            }),
+            Ok(_) | Err(_) => Next::RedirectUrl(with_query(self.redirect_uri, &parameters)),
+        }
     }
 }
 

@@ -2,6 +2,8 @@
 
 use credential::jose::Jwt;
 use domain::auth::factor::Factor;
+use domain::directory::account::Account;
+use domain::sso::application::Settings;
 use domain::sso::authorization::{Active, Scopes};
 use domain::sso::{access, signing_key};
 use domain::{Carry, State, UnixMs};
@@ -10,6 +12,9 @@ use serde_json::{Map, Value};
 use super::error::ProtocolError;
 use super::parameters::Parameters;
 use super::provider::Provider;
+
+/// The `acr` value for any phishing-resistant login.
+pub(super) const PHISHING_RESISTANT: &str = "phr";
 
 /// Returns the `acr` value of a login.
 pub(super) fn acr(factor: Factor) -> &'static str {
@@ -62,10 +67,7 @@ impl Claims {
         claims.set("participant", account.participant.as_str());
         claims.set("carry_forward", is_kept);
         claims.set("business_functions_open", access::functions_open(state));
-        if !settings.roles.is_empty() {
-            let roles = access::roles(state, account, &settings.id);
-            claims.set("roles", Value::from_iter(roles.map(|role| role.as_str())));
-        }
+        claims.set_roles(state, account, settings);
         if scopes.profile {
             let firm = state.participant(&account.participant);
             claims.set_text("name", Some(account.title.as_str()));
@@ -91,9 +93,32 @@ impl Claims {
         claims.set("aud", login.client.as_str());
         claims.set("sid", login.sid.to_string());
         claims.set_time("auth_time", active.authorization.auth_time);
-        claims.set("acr", acr(factor));
+        let is_phr = active.authorization.request.reports_phr && factor.resists_phishing();
+        claims.set(
+            "acr",
+            if is_phr {
+                PHISHING_RESISTANT
+            } else {
+                acr(factor)
+            },
+        );
         claims.set("amr", amr(factor).to_vec());
         claims
+    }
+
+    /// Replaces the claims that belong to the token's client with those for an API.
+    pub(super) fn address_to(&mut self, state: &State, account: &Account, api: &Settings) {
+        self.0.remove("sid");
+        self.0.remove("roles");
+        self.set("aud", api.id.as_str());
+        self.set_roles(state, account, api);
+    }
+
+    fn set_roles(&mut self, state: &State, account: &Account, settings: &Settings) {
+        if !settings.roles.is_empty() {
+            let roles = access::roles(state, account, &settings.id);
+            self.set("roles", Value::from_iter(roles.map(|role| role.as_str())));
+        }
     }
 
     pub(super) fn set(&mut self, name: &str, value: impl Into<Value>) {

@@ -62,22 +62,48 @@ fn read(header: &str, parameters: &Parameters<'_>) -> Result<(String, Credential
     Ok((id, credential))
 }
 
-/// Returns the authenticated client. It writes only to use up a valid assertion.
+/// Returns the authenticated client. A failure is recorded in the read log.
 pub(super) async fn authenticate<'a>(
     provider: &'a Provider<'_>,
     header: &str,
     parameters: &Parameters<'_>,
 ) -> Result<KnownClient<'a>, Failure> {
-    let (id, credential) = read(header, parameters)?;
-    let known = provider
-        .client(&id)
-        .map_err(ProtocolError::invalid_client)?;
+    let (id, result) = match read(header, parameters) {
+        Ok((id, credential)) => (
+            ApplicationId::parse(&id).ok(),
+            verify(provider, &id, credential).await,
+        ),
+        Err(error) => (None, Err(error.into())),
+    };
+    if let Err(Failure::Protocol(error)) = &result {
+        let id = id.filter(|id| provider.state.sso().application(id).is_some());
+        // The description quotes an unknown id, which may be a misplaced secret.
+        let problem = if id.is_some() {
+            error.description.as_str()
+        } else {
+            error.code
+        };
+        provider
+            .edge
+            .reads()
+            .record_client_failure(id.as_ref(), problem);
+    }
+    result
+}
+
+/// Checks the credential. It writes only to use up a valid assertion, and only in a session.
+async fn verify<'a>(
+    provider: &'a Provider<'_>,
+    id: &str,
+    credential: Credential,
+) -> Result<KnownClient<'a>, Failure> {
+    let known = provider.client(id).map_err(ProtocolError::invalid_client)?;
     let problem = match (&known.latest_client.authentication, credential) {
         (Authentication::None, Credential::None) if known.satisfies(Client::is_public) => {
             return Ok(known);
         }
         (Authentication::Secret, Credential::Secret(secret))
-            if known.latest.secret == Some(client_secret_digest(&secret)) =>
+            if provider.accepts_secret(&known, client_secret_digest(&secret)) =>
         {
             return Ok(known);
         }
@@ -88,7 +114,8 @@ pub(super) async fn authenticate<'a>(
             let used = check_claims(assertion.claims(), &known.settings.id, issuer, provider.now);
             let used = used.map_err(ProtocolError::invalid_client)?;
             if !client::is_assertion_used(&provider.state, &used, provider.now)
-                && provider.present(sso::Command::UseAssertion(used)).await?
+                && (provider.is_closed
+                    || provider.present(sso::Command::UseAssertion(used)).await?)
             {
                 return Ok(known);
             }

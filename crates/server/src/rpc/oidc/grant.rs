@@ -52,10 +52,11 @@ pub(super) async fn exchange(
     Ok(response(provider, key, &issued)?)
 }
 
-/// Whether the text is a PKCE verifier (RFC 7636, section 4.1).
+/// Whether the text is a PKCE verifier (RFC 7636, section 4.1). Plain base64 is accepted too,
+/// because git-credential-oauth 0.4 sends it, and only the hash is used.
 fn is_verifier(text: &str) -> bool {
-    let is_unreserved = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
-    (43..=128).contains(&text.len()) && text.bytes().all(is_unreserved)
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~+/=".contains(&byte);
+    (43..=128).contains(&text.len()) && text.bytes().all(is_allowed)
 }
 
 async fn redeem<'a>(
@@ -162,7 +163,12 @@ fn response(
     let access_token = issued.access.reveal();
     let mut payload = Claims::for_login(&provider.state, active);
     payload.set_time("iat", now);
-    payload.set_time("exp", now.plus(ACCESS_LIFE_MS));
+    let mut expiry = now.plus(ACCESS_LIFE_MS);
+    // Nothing can revoke an ID token, and some servers accept one as a credential.
+    if !sso::access::is_ordinary_session(&provider.state) {
+        expiry = expiry.min(active.token.expiry(&provider.state));
+    }
+    payload.set_time("exp", expiry);
     payload.set("at_hash", jose::at_hash(&access_token));
     payload.set_text("nonce", issued.nonce);
     let (keyring, algorithm) = (provider.edge.keyring(), active.client.algorithm);
@@ -187,9 +193,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pkce_verifier_has_43_to_128_unreserved_characters() {
+    fn pkce_verifier_has_43_to_128_unreserved_or_base64_characters() {
         assert!(is_verifier(&"a".repeat(43)) && is_verifier(&"-._~".repeat(32)));
-        for text in ["a".repeat(42), "a".repeat(129), "+".repeat(43)] {
+        assert!(is_verifier(&"a+/=".repeat(11)));
+        for text in ["a".repeat(42), "a".repeat(129), " ".repeat(43)] {
             assert!(!is_verifier(&text), "{text}");
         }
     }

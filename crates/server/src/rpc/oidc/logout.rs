@@ -4,7 +4,7 @@ use credential::jose::Jwt;
 use domain::auth::portal::Portal;
 use domain::auth::token::{self, LogoutScope, Token};
 use domain::sso::client_login::{self, ClientLogin};
-use domain::{Command, Rejection, State, sso};
+use domain::{Command, Rejection, State, UnixMs, sso};
 use proto::oidc::v1 as wire;
 
 use super::claims;
@@ -50,7 +50,9 @@ impl<'a> LogoutRequest<'a> {
             let problem = "a post_logout_redirect_uri needs an id_token_hint or a client_id";
             self.known
                 .ok_or_else(|| ProtocolError::invalid_request(problem))?
-                .check_uri((name, uri), |client| client.post_logout_uris.as_slice())
+                .check_uri(&provider.state, (name, uri), |client| {
+                    client.post_logout_uris.as_slice()
+                })
                 .map_err(ProtocolError::invalid_request)?;
             self.redirect_url = with_query(uri, &[("state", state)]);
         }
@@ -61,6 +63,15 @@ impl<'a> LogoutRequest<'a> {
     /// Returns the client login that the hint names, if it has not ended.
     fn hinted<'s>(&self, state: &'s State) -> Option<&'s ClientLogin> {
         client_login::with_sid(state, self.hint.as_ref()?.text("sid")?)
+    }
+
+    /// Whether the hint has expired. Old ID tokens are found in logs and browser histories.
+    fn is_expired(&self, now: UnixMs) -> bool {
+        let expiry = self
+            .hint
+            .as_ref()
+            .and_then(|hint| hint.claims().get("exp")?.as_u64());
+        expiry.is_none_or(|seconds| seconds <= now.0 / 1_000)
     }
 
     /// Whether the hint proves that the request comes from one of this login's clients.
@@ -103,6 +114,7 @@ pub(super) async fn check(
     let is_elsewhere = own.is_none() && request.hinted(&provider.state).is_some();
     let confirm = match own {
         Some(login) => !request.is_about(&provider.state, login),
+        None if is_elsewhere && request.is_expired(provider.now) => true,
         None => !is_certain && !token_at(portal).is_empty(),
     };
     Ok(wire::CheckLogoutResponse {

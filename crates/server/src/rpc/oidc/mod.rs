@@ -1,7 +1,7 @@
 //! `ProviderService`: the nodes' half of the OpenID Connect provider (docs/login/openid-connect.md).
 //!
 //! A handler reads the line once, and rejects from that state whatever it can, so unauthenticated
-//! requests write nothing. It builds its response from the same state. An outage is always a gRPC
+//! requests propose nothing. It builds its response from the same state. An outage is always a gRPC
 //! error: a protocol error would make a client discard tokens that are still valid.
 
 mod applications;
@@ -69,7 +69,17 @@ async fn call_endpoint(
     call: RpcCall<wire::CallEndpointRequest>,
 ) -> Result<wire::CallEndpointResponse, Refusal> {
     let (front_end, body) = FrontEnd::from_call(call)?;
-    let provider = Provider::read(edge, front_end, &body.origin).await?;
+    let provider = match matches!(
+        body.endpoint(),
+        Endpoint::Introspection | Endpoint::Revocation
+    ) {
+        true => {
+            Provider::read_at_any_hour(edge, front_end, &body.origin)
+                .await?
+                .0
+        }
+        false => Provider::read(edge, front_end, &body.origin).await?,
+    };
     respond(&provider, &body).await
 }
 

@@ -96,14 +96,19 @@ fn form_decode(text: &str) -> String {
     pairs.map(|(_, value)| value).collect()
 }
 
+/// Form-encodes the parameters that have a value.
+pub(super) fn encode(parameters: &[(&str, Option<&str>)]) -> String {
+    let present = parameters.iter();
+    let present = present.filter_map(|(name, value)| value.map(|value| (*name, value)));
+    form_urlencoded::Serializer::new(String::new())
+        .extend_pairs(present)
+        .finish()
+}
+
 /// Appends the parameters that have a value to a registered URI, and keeps its own query.
 #[must_use]
 pub fn with_query(uri: &str, parameters: &[(&str, Option<&str>)]) -> String {
-    let present = parameters.iter();
-    let present = present.filter_map(|(name, value)| value.map(|value| (*name, value)));
-    let query = form_urlencoded::Serializer::new(String::new())
-        .extend_pairs(present)
-        .finish();
+    let query = encode(parameters);
     match (query.is_empty(), uri.contains('?')) {
         (true, _) => uri.to_owned(),
         (false, true) => format!("{uri}&{query}"),

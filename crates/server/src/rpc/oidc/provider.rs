@@ -10,8 +10,10 @@ use domain::auth::token::Token;
 use domain::sso::access;
 use domain::sso::application::{Application, Settings};
 use domain::sso::authorization::{self, Active};
-use domain::sso::client::{Client, SHADOW_ISSUER_PATH};
-use domain::{Answer, ApplicationId, Command, FrontEndId, LineId, Rejection, State, UnixMs, sso};
+use domain::sso::client::{Client, SHADOW_ISSUER_PATH, is_registered_uri};
+use domain::{
+    Answer, ApplicationId, Command, Digest, FrontEndId, LineId, Rejection, State, UnixMs, sso,
+};
 use proto::oidc::v1::BrowserLogins;
 
 use super::error::quoted;
@@ -21,6 +23,7 @@ use crate::edge::request::RpcCall;
 use crate::edge::veto::MainLineVeto;
 use crate::identity::Caller;
 use crate::rpc::token;
+use crate::transport::gate::ReadConsistency;
 
 /// The calling front end.
 pub(super) struct FrontEnd {
@@ -71,14 +74,15 @@ impl KnownClient<'_> {
         condition(self.client) && condition(self.latest_client)
     }
 
-    /// Checks that the parameter `name` is exactly one of the URIs that `list` selects.
+    /// Checks that the parameter `name` is one of the URIs that `list` selects.
     pub(super) fn check_uri(
         &self,
+        state: &State,
         (name, uri): (&str, &str),
         list: fn(&Client) -> &[String],
     ) -> Result<(), String> {
         for registered in [list(self.client), list(self.latest_client)] {
-            if !registered.iter().any(|one| one == uri) {
+            if !is_registered_uri(state, registered, uri) {
                 return Err(format!(
                     "the {name} {} is not registered for the client {}. It must match one of \
                      [{}] exactly; operators can add it with tidemark application update",
@@ -99,6 +103,8 @@ pub(super) struct Provider<'a> {
     pub(super) issuer: String,
     pub(super) state: Arc<State>,
     pub(super) now: UnixMs,
+    /// Whether no session is open. The state then serves only to identify clients.
+    pub(super) is_closed: bool,
     front_end: FrontEnd,
     line: Line,
     main: Arc<State>,
@@ -116,6 +122,39 @@ impl<'a> Provider<'a> {
         let served = edge.router().read_latest(&front_end.call).await?;
         let veto = MainLineVeto::read(edge, &front_end.call).await?;
         Ok(Self::new(edge, front_end, origin, served, veto))
+    }
+
+    /// Like `read`, but between sessions it reads the main line, and also returns the refusal that
+    /// `read` would. A stale state could still accept a removed secret or URI, so none is used.
+    pub(super) async fn read_at_any_hour(
+        edge: &'a Edge,
+        front_end: FrontEnd,
+        origin: &'a str,
+    ) -> Result<(Self, Option<Refusal>), Refusal> {
+        let closed = match edge.router().read_latest(&front_end.call).await {
+            Ok(served) => {
+                let veto = MainLineVeto::read(edge, &front_end.call).await?;
+                return Ok((Self::new(edge, front_end, origin, served, veto), None));
+            }
+            Err(
+                closed @ (Refusal::ShadowClosed { .. }
+                | Refusal::Rejected {
+                    rejection: Rejection::SessionClosed { .. },
+                    ..
+                }),
+            ) => closed,
+            Err(refusal) => return Err(refusal),
+        };
+        let view = edge.router().view_main_unflagged().await;
+        let has_opened =
+            !front_end.call.is_shadow && view.state.open_session(edge.now(&view.state)).is_ok();
+        if view.consistency != ReadConsistency::Confirmed || has_opened {
+            return Err(closed);
+        }
+        let served = (edge.node().main(), view.state);
+        let mut provider = Self::new(edge, front_end, origin, served, MainLineVeto::default());
+        provider.is_closed = true;
+        Ok((provider.read_only(), Some(closed)))
     }
 
     pub(super) fn new(
@@ -141,6 +180,7 @@ impl<'a> Provider<'a> {
             main,
             veto,
             is_read_only: false,
+            is_closed: false,
         }
     }
 
@@ -206,7 +246,34 @@ impl<'a> Provider<'a> {
 
     /// Whether the client accepts logins in this session.
     pub(super) fn serves(&self, known: &KnownClient<'_>) -> bool {
-        known.satisfies(|client| access::serves_client(&self.state, client))
+        known.satisfies(|client| access::serves_client(&self.state, &known.settings.id, client))
+    }
+
+    /// Whether the secret works. Either line can end the overlap of a replaced one.
+    pub(super) fn accepts_secret(&self, known: &KnownClient<'_>, hash: Digest) -> bool {
+        let accepts = |one: &Application| one.accepts_secret(hash, self.now);
+        known.latest.secret == Some(hash)
+            || (accepts(known.latest)
+                && self
+                    .state
+                    .sso()
+                    .application(&known.settings.id)
+                    .is_some_and(accepts))
+    }
+
+    /// Whether the token's client names this API, and the API's own rules admit the login.
+    pub(super) fn is_for_api(&self, active: &Active<'_>, api: &KnownClient<'_>) -> bool {
+        let names_api = |client: &Client| client.options.audiences.contains(&api.settings.id);
+        let admits = |rules: &Settings| {
+            rules
+                .admit_login(&self.state, active.token, self.now)
+                .is_ok()
+        };
+        self.check_client(active.application)
+            .is_ok_and(|owner| owner.satisfies(names_api))
+            && self.serves(api)
+            && admits(api.settings)
+            && admits(&api.latest.settings)
     }
 
     /// Returns the live login with this token, if it came through the calling front end.
@@ -244,9 +311,9 @@ impl<'a> Provider<'a> {
         is_valid.then_some(found)
     }
 
-    /// Records activity on the login, at most once a minute. Returns false if it has ended.
-    pub(super) async fn touch(&self, login: &Token) -> Result<bool, Refusal> {
-        if !token::is_touch_due(&self.state, login, self.now) {
+    /// Records a client's activity on the login, at most once a minute. Returns false if it has ended.
+    pub(super) async fn touch(&self, client: &Client, login: &Token) -> Result<bool, Refusal> {
+        if client.options.is_passive || !token::is_touch_due(&self.state, login, self.now) {
             return Ok(true);
         }
         let call = self.writer()?;

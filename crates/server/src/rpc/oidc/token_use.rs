@@ -32,7 +32,7 @@ pub(super) async fn userinfo(
         (provider.now < expiry).then_some(active)
     });
     if let Some(active) = active
-        && provider.touch(active.token).await?
+        && provider.touch(active.client, active.token).await?
     {
         let person = Claims::for_person(&provider.state, &active);
         return Ok(person.into_json().to_string());
@@ -41,13 +41,17 @@ pub(super) async fn userinfo(
     Err(ProtocolError::new("invalid_token", problem).into())
 }
 
-/// Returns the request's `token`, if it has our form. The hint is not needed to find it.
-fn read_token(parameters: &Parameters<'_>) -> Result<Option<OpaqueToken>, ProtocolError> {
+/// Returns the request's `token`, if it can be valid. The hint is not needed to find it.
+fn read_token(
+    provider: &Provider<'_>,
+    parameters: &Parameters<'_>,
+) -> Result<Option<OpaqueToken>, ProtocolError> {
     parameters.get("token_type_hint")?;
-    Ok(OpaqueToken::parse(parameters.required("token")?))
+    Ok(OpaqueToken::parse(parameters.required("token")?).filter(|_| !provider.is_closed))
 }
 
-/// Reports on one of the client's own tokens. Any other token is inactive.
+/// Reports on one of the client's own tokens, or on an access token for which it is an audience. Any
+/// other token is inactive.
 pub(super) async fn introspect(
     provider: &Provider<'_>,
     header: &str,
@@ -57,22 +61,31 @@ pub(super) async fn introspect(
     if known.latest_client.is_public() {
         return Err(ProtocolError::invalid_client("a public client cannot introspect").into());
     }
-    let found = read_token(parameters)?.and_then(|presented| {
+    // Resource servers check only `active`, and never send this hint.
+    let expects_refresh = parameters.get("token_type_hint")? == Some("refresh_token");
+    let found = read_token(provider, parameters)?.and_then(|presented| {
         let (active, hash) = (provider.active(&presented)?, presented.digest());
         let access_expiry = active.authorization.access_expiry(hash);
         let expiry = access_expiry.or(active.authorization.refresh_expiry(hash))?;
-        let is_valid = active.client_login.client == known.settings.id && provider.now < expiry;
-        is_valid.then_some((active, expiry, access_expiry.is_some()))
+        let is_own = active.client_login.client == known.settings.id;
+        let is_visible = match access_expiry {
+            Some(_) => is_own || provider.is_for_api(&active, &known),
+            None => is_own && expects_refresh,
+        };
+        (is_visible && provider.now < expiry).then_some((active, expiry, access_expiry.is_some()))
     });
     let Some((active, expiry, is_access)) = found else {
         return Ok(INACTIVE.to_owned());
     };
-    if !provider.touch(active.token).await? {
+    if !provider.touch(known.client, active.token).await? {
         return Ok(INACTIVE.to_owned());
     }
     let mut report = Claims::for_login(&provider.state, &active);
+    if active.client_login.client != known.settings.id {
+        report.address_to(&provider.state, active.account, known.settings);
+    }
     report.set("active", true);
-    report.set("client_id", known.settings.id.as_str());
+    report.set("client_id", active.client_login.client.as_str());
     report.set(
         "scope",
         claims::scope_text(active.authorization.request.scopes),
@@ -95,7 +108,7 @@ pub(super) async fn revoke(
 ) -> Result<String, Failure> {
     let known = authenticate(provider, header, parameters).await?;
     // The main line's veto does not apply: it may be lifted, and the token must stay revoked.
-    let found = read_token(parameters)?.and_then(|presented| {
+    let found = read_token(provider, parameters)?.and_then(|presented| {
         let active = authorization::active(&provider.state, &presented.id(), provider.now)?;
         let found = active.authorization;
         let hash = presented.refresh_digest(found);

@@ -5,8 +5,10 @@ use domain::access::approval::{Act, PendingApproval};
 use domain::access::keys::Purpose;
 use domain::schedule::session::AccessTarget;
 use domain::sso::application::Application;
+use domain::sso::exception::ClientException;
 use domain::sso::{Command, logout, signing_key};
 use domain::{Answer, ApplicationId, Rejection, State, UnixMs};
+use proto::line::v1::CarryForward;
 use proto::operator::v1 as operator;
 
 use crate::convert::application::{read_settings, to_message};
@@ -20,7 +22,7 @@ use crate::rpc::service;
 use crate::tasks::key_watcher;
 
 service! {
-    unary: [list, register, retire],
+    unary: [list, register, retire, end_overlap, admit],
 }
 
 async fn register(
@@ -49,6 +51,7 @@ async fn register(
     let command = domain::Command::Sso(Command::Register {
         settings: Box::new(settings),
         new_secret: body.new_secret,
+        overlap_s: Some(body.overlap_seconds).filter(|seconds| *seconds > 0),
         secret: opaque::client_secret_digest(&secret),
         reason,
     });
@@ -88,8 +91,7 @@ async fn retire(
 ) -> Result<operator::RetireClientResponse, Refusal> {
     let body = &call.body;
     let key = call.key(&body.request_id, edge.keyring())?;
-    let application = ApplicationId::parse(&body.application)
-        .map_err(|_| Refusal::malformed(Field::Other("application"), "an application's id"))?;
+    let application = read_id(&body.application)?;
     let reason = call.reason(&body.reason)?;
     let line = edge.router().line(&call)?;
     let command = domain::Command::Sso(Command::Retire {
@@ -109,6 +111,51 @@ async fn retire(
     })
 }
 
+fn read_id(text: &str) -> Result<ApplicationId, Refusal> {
+    ApplicationId::parse(text)
+        .map_err(|_| Refusal::malformed(Field::Other("application"), "an application's id"))
+}
+
+async fn end_overlap(
+    edge: &Edge,
+    call: RpcCall<operator::EndSecretOverlapRequest>,
+) -> Result<operator::EndSecretOverlapResponse, Refusal> {
+    let body = &call.body;
+    let key = call.key(&body.request_id, edge.keyring())?;
+    let command = domain::Command::Sso(Command::EndOverlap {
+        application: read_id(&body.application)?,
+        reason: call.reason(&body.reason)?,
+    });
+    let line = edge.router().line(&call)?;
+    let request = (Some(key), WriteMode::from_flag(body.validate_only));
+    edge.propose_or_validate(&call, &line, request, command)
+        .await?;
+    Ok(operator::EndSecretOverlapResponse {
+        carry_forward: convert::carry(line.reference().line.carry()).into(),
+    })
+}
+
+async fn admit(
+    edge: &Edge,
+    call: RpcCall<operator::AdmitClientRequest>,
+) -> Result<operator::AdmitClientResponse, Refusal> {
+    let body = &call.body;
+    let request = approval_request(edge, &call)?;
+    let malformed = |_| Refusal::malformed(Field::Other("session"), "a session's id");
+    let command = domain::Command::Sso(Command::Admit {
+        application: read_id(&body.application)?,
+        session: body.session.parse().map_err(malformed)?,
+        reason: call.reason(&body.reason)?,
+    });
+    let (approval_count, needed_count) =
+        Box::pin(approvals::approve(edge, &call, request, command)).await?;
+    Ok(operator::AdmitClientResponse {
+        approval_count,
+        needed_count,
+        carry_forward: CarryForward::DiscardedAtRollover.into(),
+    })
+}
+
 async fn list(
     edge: &Edge,
     call: RpcCall<operator::ListApplicationsRequest>,
@@ -120,7 +167,7 @@ async fn list(
         return Err(Refusal::rejected(Rejection::ScriptMayNot, now));
     }
     let known = state.sso().applications();
-    let applications: Vec<_> = known.map(|known| registered(&state, known)).collect();
+    let applications: Vec<_> = known.map(|known| registered(&state, known, now)).collect();
     edge.reads()
         .record(&call, &state, "all", applications.len())?;
     Ok(operator::ListApplicationsResponse {
@@ -133,13 +180,15 @@ async fn list(
     })
 }
 
-fn registered(state: &State, known: &Application) -> operator::Application {
+fn registered(state: &State, known: &Application, now: UnixMs) -> operator::Application {
     let retired = known.retired.as_ref();
     operator::Application {
         settings: Some(to_message(&known.settings)),
         register_time: Some(convert::time(known.since)),
         approvers: known.approvers.iter().map(ToString::to_string).collect(),
         new_secret: false,
+        overlap_seconds: 0,
+        overlap_end_time: known.overlap(now).map(|old| convert::time(old.ends_at)),
         holds: account_hold::descriptions(
             state,
             &AccessTarget::Application(known.settings.id.clone()),
@@ -153,9 +202,14 @@ fn registered(state: &State, known: &Application) -> operator::Application {
 
 /// Returns the settings that a pending operation would register, unless its approvals have expired.
 fn waiting(pending: &PendingApproval, now: UnixMs) -> Option<operator::Application> {
-    let Act::Application(settings, new_secret) = &pending.act else {
-        return None;
-    };
+    let (settings, new_secret, overlap_seconds) =
+        if let Act::Application(settings, new_secret) = &pending.act {
+            (settings, *new_secret, 0)
+        } else if let Act::Client(ClientException::Overlap(settings, seconds)) = &pending.act {
+            (settings, true, *seconds)
+        } else {
+            return None;
+        };
     let valid = pending
         .by
         .iter()
@@ -164,7 +218,8 @@ fn waiting(pending: &PendingApproval, now: UnixMs) -> Option<operator::Applicati
     (!approvers.is_empty()).then(|| operator::Application {
         settings: Some(to_message(settings)),
         approvers,
-        new_secret: *new_secret,
+        new_secret,
+        overlap_seconds,
         ..operator::Application::default()
     })
 }

@@ -271,6 +271,7 @@ fn waiting(edge: &Edge, state: &State, wanted: &RegistrationFilter) -> Vec<opera
             }
             Act::Register(_)
             | Act::Application(..)
+            | Act::Client(_)
             | Act::Session(..)
             | Act::Migration(_)
             | Act::ChangeRequest(..)

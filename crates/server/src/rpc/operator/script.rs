@@ -187,6 +187,7 @@ async fn list(
         }),
         Act::Session(..)
         | Act::Application(..)
+        | Act::Client(_)
         | Act::Migration(_)
         | Act::ChangeRequest(..)
         | Act::Participant(_)

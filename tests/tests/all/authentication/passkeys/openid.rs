@@ -52,7 +52,8 @@ pub(super) async fn check(cluster: &Cluster, passkey: &mut SoftwarePasskey) {
             assert_eq!(found["acr"], ACR, "{client}{more}");
             assert_eq!(found["amr"], amr, "{client}{more}");
         }
-        claims(cluster, "app", &login, "&acr_values=phr").await;
+        let found = claims(cluster, "app", &login, "&acr_values=phr").await;
+        assert_eq!((&found["acr"], &found["amr"]), (&json!("phr"), &amr));
     }
     let found = claims(cluster, "app", &by_code, "").await;
     assert_eq!(found["acr"], "urn:tidemark:acr:otp");

@@ -171,7 +171,11 @@ async fn introspection_reports_only_the_clients_own_tokens(p: &Provider) {
     let inactive = json!({ "active": false });
     let tokens = p.flow(&[("scope", "openid profile")]).await;
     for token in [&tokens.access, &tokens.refresh] {
-        let report = p.app.introspect(token).await;
+        let fields = [
+            ("token", token.as_str()),
+            ("token_type_hint", "refresh_token"),
+        ];
+        let report = body(&p.app.call(INTROSPECT, &fields).await, 200);
         assert_eq!(report["active"], true);
         assert_eq!(report["client_id"], p.app.id);
         assert_eq!(report["scope"], "openid profile");

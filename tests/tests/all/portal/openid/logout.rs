@@ -30,6 +30,7 @@ async fn provider_passes_our_cases_for_the_logout_plans() {
             backchannel_rp_initiated_logout,
             hint_of_another_login_needs_a_confirmation,
             hint_ends_its_login_without_the_cookie,
+            expired_hint_without_the_cookie_needs_a_confirmation,
         ]
     );
     provider.end().await;
@@ -171,5 +172,19 @@ async fn hint_ends_its_login_without_the_cookie(p: &Provider) {
     let (browser, tokens) = p.new_login().await;
     let page = request_logout(&p.site.browser(), &[(HINT, tokens.id_token.as_str())]).await;
     page.assert_has("You are logged out");
+    assert_logged_out(p, &browser, &tokens).await;
+}
+
+async fn expired_hint_without_the_cookie_needs_a_confirmation(p: &Provider) {
+    let (browser, tokens) = p.new_login().await;
+    p.skip_seconds(301).await;
+    let restarted = p.site.browser();
+    let form = request_logout(&restarted, &[(HINT, tokens.id_token.as_str()), RETURN]).await;
+    assert_eq!(form.status, 200, "{form:#?}");
+    p.app.flow(&browser, &[SILENT]).await;
+    assert_eq!(
+        restarted.submit(&form, &[]).await.header("location"),
+        AFTER_LOGOUT
+    );
     assert_logged_out(p, &browser, &tokens).await;
 }

@@ -15,9 +15,11 @@ macro_rules! run_cases {
     }};
 }
 
+mod apis;
 mod basic;
 mod clients;
 mod drills;
+mod hours;
 mod jwt;
 mod logout;
 mod mistakes;

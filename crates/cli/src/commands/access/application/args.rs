@@ -38,6 +38,12 @@ pub enum Application {
         after_help = "Example:\n  tidemark application retire trading --reason \"secret leaked\""
     )]
     Retire(Retire),
+    /// Let a client work in the running business session at the secondary. Two operators must run this.
+    #[command(
+        after_help = "Example:\n  tidemark application admit trading --session day-2023-06-12 \
+        --reason \"primary lost\" --as alice"
+    )]
+    Admit(Admit),
 }
 
 /// Flags of `application show`.
@@ -77,9 +83,12 @@ pub struct Register {
 /// Flags of `application update`.
 #[derive(Debug, Clone, Args)]
 pub struct Update {
-    /// Replace the client's secret. The old one stops working at once.
+    /// Replace the client's secret. The old one stops working at once, unless you add `--overlap`.
     #[arg(long)]
     pub new_secret: bool,
+    /// Keep the old secret working for this long; at most 30 days.
+    #[arg(long, value_name = "TIME", value_parser = duration, requires = "new_secret")]
+    pub overlap: Option<Duration>,
     /// Remove this setting, or empty this list.
     #[arg(long, value_enum, value_name = "SETTING", value_delimiter = ',')]
     pub clear: Vec<Optional>,
@@ -125,7 +134,7 @@ pub struct Client {
     /// The portal's `public_url`. Default: the issuer of the registered clients.
     #[arg(long, value_name = "URL")]
     pub issuer: Option<String>,
-    /// An exact URI that may receive a code. Repeat for each. A client needs at least one.
+    /// An exact URI that may receive a code; on loopback, with any port. Repeat for each.
     #[arg(long, value_name = "URL")]
     pub redirect_uri: Vec<String>,
     /// An exact URI to which a person may return after logging out. Repeat for each.
@@ -149,9 +158,39 @@ pub struct Client {
     /// The signature algorithm of its ID tokens. Default: RS256.
     #[arg(long, value_parser = ["RS256", "ES256"], ignore_case = true)]
     pub algorithm: Option<String>,
-    /// Accept logins in sessions at the secondary, and in sessions with closed business functions.
+    /// Accept logins in drills and all other sessions at the secondary, and in sessions with closed business functions.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub allow_drills: Option<bool>,
+    /// Accept logins on a real business day at the secondary. Default for a new client: true.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub real_days: Option<bool>,
+    /// It is an API: it checks other clients' tokens, and has no redirect URI.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub api: Option<bool>,
+    /// An API that may introspect its access tokens. Repeat for each.
+    #[arg(long = "audience", value_name = "API", value_delimiter = ',')]
+    pub audiences: Vec<String>,
+    /// Keep the whole login alive for this long after the client's last activity. Default: the
+    /// policy's idle timeout.
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    pub idle_timeout: Option<Duration>,
+    /// Count its refreshes and other background requests as activity. Default: true.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub keep_alive: Option<bool>,
+}
+
+/// Flags of `application admit`.
+#[derive(Debug, Clone, Args)]
+pub struct Admit {
+    /// The application's id.
+    pub id: domain::ApplicationId,
+    /// The running session, as `status` shows it.
+    #[arg(long, value_name = "SESSION")]
+    pub session: domain::SessionId,
+    #[command(flatten)]
+    pub connection: Connection,
+    #[command(flatten)]
+    pub change: Change,
 }
 
 /// Flags of `application retire`.
@@ -159,6 +198,9 @@ pub struct Client {
 pub struct Retire {
     /// The application's id.
     pub id: String,
+    /// Only end the overlap of its replaced secret. The client keeps working.
+    #[arg(long)]
+    pub old_secret: bool,
     #[command(flatten)]
     pub connection: Connection,
     #[command(flatten)]
@@ -196,6 +238,9 @@ pub enum Optional {
     Url,
     #[value(alias = "public-key")]
     PublicKeys,
+    #[value(alias = "audience")]
+    Audiences,
+    IdleTimeout,
 }
 
 /// A program whose configuration `--print` writes.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::time::Duration;
 
 use domain::sso::application::Settings;
 use input::file::InputFile;
@@ -35,22 +36,28 @@ pub(super) fn clear(settings: &mut ApplicationSettings, setting: Optional) {
         Optional::BackchannelLogoutUri => client.backchannel_logout_uri.clear(),
         Optional::Url => client.url.clear(),
         Optional::PublicKeys => client.public_keys.clear(),
+        Optional::Audiences => client.audiences.clear(),
+        Optional::IdleTimeout => client.idle_timeout_seconds = 0,
     }
 }
 
 /// Changes the settings that the flags name. `issuers` are those of the registered clients.
+/// `real_days` applies to a client unless its flag is given.
 pub(super) fn apply(
     mut settings: ApplicationSettings,
     flags: &Register,
     issuers: &BTreeSet<&str>,
+    real_days: bool,
 ) -> Result<Settings, Failure> {
     apply_rules(&mut settings, &flags.rules);
     let mut client = settings.client.take().unwrap_or_default();
     apply_client(&mut client, &flags.client)?;
     if client != ClientSettings::default() {
-        if client.redirect_uris.is_empty() {
-            return Err(Failure::usage("a client needs a redirect URI")
-                .next("add --redirect-uri URL, with the application's callback address"));
+        client.real_days = flags.client.real_days.unwrap_or(real_days);
+        if client.redirect_uris.is_empty() && !client.api {
+            return Err(Failure::usage("a client needs a redirect URI").next(
+                "add --redirect-uri URL, with the application's callback address, or --api",
+            ));
         }
         if client.issuer.is_empty() {
             client.issuer = default_issuer(issuers)?;
@@ -72,6 +79,11 @@ fn default_issuer(issuers: &BTreeSet<&str>) -> Result<String, Failure> {
         ),
     };
     Err(Failure::usage(problem).next("add --issuer URL, with the public_url from portal.toml"))
+}
+
+/// Never rounds down to 0, which means that the setting is absent.
+pub(super) fn seconds(time: Duration) -> u32 {
+    u32::try_from(time.as_secs().max(1)).unwrap_or(u32::MAX)
 }
 
 fn set<T>(setting: &mut T, flag: Option<T>) {
@@ -98,9 +110,7 @@ fn apply_rules(settings: &mut ApplicationSettings, flags: &Rules) {
         Method::Otp => account::Method::Otp,
         Method::Smartcard => account::Method::Smartcard,
     });
-    // Never rounded down to 0, which means no limit.
-    let age = flags.max_login_age.map(|age| age.as_secs().max(1));
-    let age = age.map(|age| u32::try_from(age).unwrap_or(u32::MAX));
+    let age = flags.max_login_age.map(seconds);
     set(&mut settings.label, flags.label.clone());
     set(&mut settings.portal, portal.map(i32::from));
     set_list(&mut settings.roles, &flags.role);
@@ -131,6 +141,14 @@ fn apply_client(client: &mut ClientSettings, flags: &Client) -> Result<(), Failu
         flags.algorithm.as_deref().map(str::to_uppercase),
     );
     set(&mut client.allow_drills, flags.allow_drills);
+    set(&mut client.real_days, flags.real_days);
+    set(&mut client.api, flags.api);
+    set_list(&mut client.audiences, &flags.audiences);
+    set(
+        &mut client.idle_timeout_seconds,
+        flags.idle_timeout.map(seconds),
+    );
+    set(&mut client.passive, flags.keep_alive.map(|keeps| !keeps));
     let mut keys = Vec::new();
     for path in &flags.public_key {
         keys.extend(read_keys(path)?);
@@ -155,7 +173,7 @@ fn read_keys(path: &Path) -> Result<Vec<Vec<u8>>, Failure> {
 }
 
 /// Describes the consequences of the new settings that an operator may not expect.
-pub(super) fn warnings(old: Option<&Settings>, new: &Settings, new_secret: bool) -> Vec<String> {
+pub(super) fn warnings(old: Option<&Settings>, new: &Settings, ends_secret: bool) -> Vec<String> {
     let id = &new.id;
     let mut warnings = Vec::new();
     for role in old.iter().flat_map(|old| old.roles.difference(&new.roles)) {
@@ -188,7 +206,7 @@ pub(super) fn warnings(old: Option<&Settings>, new: &Settings, new_secret: bool)
         return warnings;
     };
     let old_client = old.and_then(|old| old.client.as_ref());
-    if new_secret || old_client.is_some_and(|old| old.authentication != client.authentication) {
+    if ends_secret || old_client.is_some_and(|old| old.authentication != client.authentication) {
         warnings.push(format!(
             "a credential of {id} that this replaces stops working at once"
         ));
@@ -200,17 +218,46 @@ pub(super) fn warnings(old: Option<&Settings>, new: &Settings, new_secret: bool)
             client.issuer
         ));
     }
-    if client.backchannel_logout_uri.is_none() {
+    if client.backchannel_logout_uri.is_none() && !client.options.is_api {
         warnings.push(format!(
             "without --backchannel-logout-uri, people may stay logged in to {id} after a logout, \
              a suspension or a drill"
         ));
     }
+    if !client.serves_real_days() {
+        warnings.push(format!(
+            "without --real-days, nobody can use {id} in a session at the secondary, including a \
+             real unplanned one"
+        ));
+    }
     if !client.allow_drills {
         warnings.push(format!(
-            "without --allow-drills, nobody can use {id} in a connectivity test or in a session at \
-             the secondary, including a real unplanned one"
+            "without --allow-drills, nobody can use {id} in a drill or a connectivity test"
         ));
     }
     warnings
+}
+
+/// Explains how a client affects the idle timeout, and the flags that change it.
+pub(super) fn idle_note(settings: &Settings) -> Option<String> {
+    let (id, options) = (&settings.id, &settings.client.as_ref()?.options);
+    let background = match options.is_passive {
+        true => "do not keep a login alive, even while the person works",
+        false => {
+            "keep the whole login alive, even from an untouched page; --keep-alive=false stops that"
+        }
+    };
+    let timeout = match options.idle_timeout_s {
+        _ if options.is_api => String::new(),
+        Some(idle) => format!(
+            " After using it, a person may be idle for {idle} s in every application, within the \
+             login's absolute limit."
+        ),
+        None => " Without activity, people are logged out after the policy's idle timeout; if it \
+                 never refreshes, set --idle-timeout."
+            .to_owned(),
+    };
+    Some(format!(
+        "background requests of {id} {background}.{timeout}"
+    ))
 }

@@ -3,6 +3,7 @@
 
 pub mod args;
 mod edit;
+mod exception;
 pub(crate) mod paste;
 mod register;
 mod registry;
@@ -20,7 +21,7 @@ use crate::exit::Failure;
 use crate::operator::Operator;
 use crate::render::{Output, Table, or_dash};
 
-/// Lists, shows, registers, updates or retires.
+/// Lists, shows, registers, updates, admits or retires.
 ///
 /// # Errors
 /// The failure, with its exit code.
@@ -28,6 +29,20 @@ pub async fn run(flags: &Application, output: Output) -> Result<(), Failure> {
     let (named, update) = match flags {
         Application::List(flags) => return list(flags, output).await,
         Application::Show(flags) => return show(flags, output).await,
+        Application::Admit(flags) => {
+            return already(
+                &flags.change,
+                Box::pin(exception::admit(flags, output)).await,
+                output,
+            );
+        }
+        Application::Retire(flags) if flags.old_secret => {
+            return already(
+                &flags.change,
+                Box::pin(exception::end_overlap(flags, output)).await,
+                output,
+            );
+        }
         Application::Retire(flags) => {
             return already(&flags.change, retire(flags, output).await, output);
         }
@@ -64,7 +79,7 @@ async fn show(flags: &Show, output: Output) -> Result<(), Failure> {
     let (known, waiting) = (registry.registered(&flags.id), registry.waiting(&flags.id));
     let entry = known.or(waiting).ok_or_else(|| not_registered(&flags.id))?;
     if let Some(program) = flags.print {
-        let lines = ClientConfig::printable(&entry.settings, "")?.lines(program);
+        let lines = ClientConfig::printable(&entry.settings, program)?.lines(program);
         output.note(&format!("{}: {}", flags.id, entry.state()));
         return output.data(&json!({ "configuration": lines }), || lines);
     }

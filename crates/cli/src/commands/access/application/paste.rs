@@ -8,6 +8,7 @@ use super::args::Program;
 use crate::exit::Failure;
 
 const SCOPES: &str = "openid profile email";
+const RESOURCE_SERVER: &str = "spring.security.oauth2.resourceserver.opaquetoken";
 const SECRET_PLACEHOLDER: &str = "PASTE_THE_CLIENT_SECRET";
 
 /// One client's side of the configuration. It has no `Debug`, because it may hold the secret.
@@ -40,8 +41,14 @@ impl<'a> ClientConfig<'a> {
     }
 
     /// Like `new`, for `--print`, whose lines are for a client with a secret.
-    pub(super) fn printable(settings: &'a Settings, secret: &'a str) -> Result<Self, Failure> {
-        let config = Self::new(settings, secret);
+    pub(super) fn printable(settings: &'a Settings, program: Program) -> Result<Self, Failure> {
+        if settings.client.iter().any(|one| one.options.is_api)
+            && !matches!(program, Program::Spring)
+        {
+            return Err(Failure::usage("for an API, --print supports only spring")
+                .next("run the command without --print"));
+        }
+        let config = Self::new(settings, "");
         let config = config.filter(|it| it.client.authentication == Authentication::Secret);
         config.ok_or_else(|| {
             Failure::usage(format!(
@@ -61,6 +68,12 @@ impl<'a> ClientConfig<'a> {
                 Authentication::Keys(_) => "(none; use private_key_jwt)",
                 Authentication::None => "(none; a public client)",
             });
+        if self.client.options.is_api {
+            return format!(
+                "introspection  {}/oauth2/introspect\nclient id      {}\nclient secret  {secret}",
+                self.issuer, self.client_id
+            );
+        }
         let pkce = if self.client.waive_pkce {
             "optional"
         } else {
@@ -96,6 +109,11 @@ impl<'a> ClientConfig<'a> {
         let provider = "spring.security.oauth2.client.provider.tidemark";
         let registration = "spring.security.oauth2.client.registration.tidemark";
         match program {
+            Program::Spring if self.client.options.is_api => format!(
+                "{RESOURCE_SERVER}.introspection-uri={issuer}/oauth2/introspect\n\
+                 {RESOURCE_SERVER}.client-id={id}\n\
+                 {RESOURCE_SERVER}.client-secret={secret}"
+            ),
             Program::Apache => format!(
                 "OIDCProviderMetadataURL {discovery}\n\
                  OIDCClientID {id}\n\

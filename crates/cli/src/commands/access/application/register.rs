@@ -1,6 +1,7 @@
 //! `application register` and `application update`: one operator's approval of new settings.
 
 use domain::access::approval::Act;
+use domain::apply::rules;
 use domain::sso::application::Settings;
 use proto::operator::v1::{RegisterApplicationRequest, RegisterApplicationResponse};
 use serde_json::json;
@@ -28,30 +29,46 @@ pub(super) async fn run(
     let seen = node.seen().await?;
     let registry = Registry::read(&node).await?;
     let known = registry.registered(id);
-    let settings = new_settings(&registry, flags, update)?;
-    if flags.print.is_some() {
-        ClientConfig::printable(&settings, "")?;
+    let is_upgraded = node.status().await?.rules_version >= rules::V6;
+    let settings = new_settings(&registry, flags, update, is_upgraded)?;
+    let overlap_s = update.and_then(|update| update.overlap).map(edit::seconds);
+    // An older node would ignore these fields, and report a wrong signature.
+    if !is_upgraded && (settings.has_options() || overlap_s.is_some()) {
+        let problem = "--api, --audience, --real-days, --idle-timeout, --keep-alive and --overlap \
+                       need every node to run release 0.4.0 or later";
+        return Err(Failure::pre_check(problem).next("finish the upgrade, or omit the flag"));
+    }
+    if let Some(program) = flags.print {
+        ClientConfig::printable(&settings, program)?;
     }
     let new_secret = update.is_some_and(|update| update.new_secret);
-    let act = Act::Application(Box::new(settings.clone()), new_secret);
+    let act = settings.act(new_secret, overlap_s);
     if let Some(waiting) = registry.waiting(id).filter(|waiting| waiting.act() != act) {
         check_start_over(waiting, &act, flags, output)?;
     }
     if let Some(known) = known.filter(|known| known.act() != act) {
         output.note(&format!("changes to {id}:{}", known.differences(&act)));
     }
-    for warning in edit::warnings(known.map(|known| &known.settings), &settings, new_secret) {
+    let ends_secret = new_secret && overlap_s.is_none();
+    for warning in edit::warnings(known.map(|known| &known.settings), &settings, ends_secret) {
         output.note(&format!("warning: {warning}"));
+    }
+    if new_secret && known.is_some_and(|known| known.record.overlap_end_time.is_some()) {
+        output.note("warning: the secret of the running overlap stops working at once");
+    }
+    if let Some(note) = edit::idle_note(&settings) {
+        output.note(&note);
     }
     let message = RegisterApplicationRequest {
         settings: Some(to_message(&settings)),
         new_secret,
+        overlap_seconds: overlap_s.unwrap_or_default(),
         reason,
         ..Default::default()
     };
     let response = node.approve(message, (&act, &seen), change, output).await;
     let response = response.map_err(|failure| {
-        let has_secret = ClientConfig::printable(&settings, "").is_ok();
+        let has_secret = settings.has_secret();
         match has_secret && failure.exit == Exit::Already && failure.next.is_none() {
             true => failure.next(format!(
                 "if the secret is lost: tidemark application update {id} --new-secret --reason TEXT"
@@ -74,11 +91,17 @@ fn new_settings(
     registry: &Registry,
     flags: &Register,
     update: Option<&Update>,
+    is_upgraded: bool,
 ) -> Result<Settings, Failure> {
     let id = flags.id.as_str();
     let known = registry.registered(id);
+    // An existing client keeps its choice, so that repeating its registration changes nothing.
+    let existing = known
+        .filter(|known| !known.is_retired())
+        .and_then(|known| known.settings.client.as_ref());
+    let real_days = existing.map_or(is_upgraded, |client| client.options.real_days);
     let Some(update) = update else {
-        let settings = edit::apply(edit::defaults(id), flags, &registry.issuers())?;
+        let settings = edit::apply(edit::defaults(id), flags, &registry.issuers(), real_days)?;
         // Registering replaces every setting, so a forgotten flag would drop a rule.
         if let Some(known) = known.filter(|known| !known.is_retired() && known.settings != settings)
         {
@@ -101,7 +124,7 @@ fn new_settings(
     for setting in &update.clear {
         edit::clear(&mut settings, *setting);
     }
-    edit::apply(settings, flags, &registry.issuers())
+    edit::apply(settings, flags, &registry.issuers(), real_days)
 }
 
 /// Approving other settings discards the waiting approvals. An operator may correct their own

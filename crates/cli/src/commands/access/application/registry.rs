@@ -90,7 +90,8 @@ impl Entry {
 
     /// The operation that registers these settings.
     pub(super) fn act(&self) -> Act {
-        Act::Application(Box::new(self.settings.clone()), self.record.new_secret)
+        let overlap_s = Some(self.record.overlap_seconds).filter(|seconds| *seconds > 0);
+        self.settings.act(self.record.new_secret, overlap_s)
     }
 
     /// The lines of the signed statement that `other` removes and adds, each after a line break.
@@ -109,6 +110,12 @@ impl Entry {
             self.state(),
             statement(&self.act())
         );
+        if let Some(end) = &self.record.overlap_end_time {
+            text.push_str(&format!(
+                "\nthe old secret's overlap ends {}",
+                wire::local(Some(end))
+            ));
+        }
         if self.record.queued_logout_count > 0 {
             let count = self.record.queued_logout_count;
             text.push_str(&format!("\n{count} back-channel logouts await delivery"));
@@ -135,6 +142,9 @@ impl Entry {
                 "backchannel_logout_uri": client.backchannel_logout_uri, "url": client.url,
                 "waive_pkce": client.waive_pkce, "algorithm": client.algorithm.name(),
                 "allow_drills": client.allow_drills,
+                "real_days": client.serves_real_days(), "api": client.options.is_api,
+                "audiences": client.options.audiences, "keep_alive": !client.options.is_passive,
+                "idle_timeout_seconds": client.options.idle_timeout_s,
             })
         });
         json!({
@@ -147,6 +157,7 @@ impl Entry {
             "waits": self.is_waiting(), "new_secret": record.new_secret,
             "retired": self.is_retired(), "queued_logouts": record.queued_logout_count,
             "holds": record.holds,
+            "overlap_ends": record.overlap_end_time.map(|end| end.to_string()),
         })
     }
 }

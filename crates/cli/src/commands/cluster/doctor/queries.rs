@@ -10,7 +10,7 @@ use proto::admin::v1::{
 use proto::audit::v1::GetCheckpointRequest;
 use proto::operator::v1::{
     GetCalendarRequest, GetCalendarResponse, GetStatusResponse, KeyStage, LintCalendarRequest,
-    ListKeysRequest,
+    ListApplicationsRequest, ListKeysRequest,
 };
 
 use super::{Check, Level, NodeProbe, grants};
@@ -46,9 +46,42 @@ pub(super) async fn of(
         "drills",
         super::drills::check(node, status).await,
     ));
+    // Under earlier rules, operators could not follow the advice.
+    if status.rules_version >= domain::apply::rules::V6 {
+        checks.extend(or_not_run("clients", clients(node).await));
+    }
     checks.extend(or_not_run("requests", requests(connection, now).await));
     checks.extend(or_not_run("reviews", reviews(connection, now).await));
     checks
+}
+
+/// Names the clients that a real business day at the secondary would lock out.
+async fn clients(node: &Operator) -> Result<Vec<Check>, Failure> {
+    let request = node.request(ListApplicationsRequest {}, None);
+    let all = match read_response(node.application().list_applications(request).await) {
+        Err(failure) if failure.reason.as_deref() == Some("SCRIPT_MAY_NOT") => Vec::new(),
+        response => response?.applications,
+    };
+    let working = all.into_iter().filter(|one| one.retire_time.is_none());
+    let locked_out: Vec<_> = working
+        .filter_map(|one| one.settings)
+        .filter(|one| {
+            one.client
+                .iter()
+                .any(|client| !client.real_days && !client.allow_drills)
+        })
+        .map(|one| one.application)
+        .collect();
+    if locked_out.is_empty() {
+        return Ok(Vec::new());
+    }
+    let found = format!(
+        "nobody can use {} on a real business day at the secondary",
+        locked_out.join(", ")
+    );
+    let next =
+        "tidemark application update ID --real-days; on such a day, tidemark application admit";
+    Ok(vec![Check::problem(Level::Warning, "clients", found, next)])
 }
 
 async fn keys(node: &Operator) -> Result<Vec<Check>, Failure> {

@@ -335,3 +335,37 @@ fn stolen_account_loses_its_credentials_on_the_chosen_lines_and_shows_the_way_ba
     });
     assert_eq!(cards(), [false, true, false]);
 }
+
+#[test]
+fn client_is_admitted_and_its_old_secret_retired_while_the_primary_is_off() {
+    let demo = std::fs::read_to_string(repository("deploy/demo/timetable.toml")).unwrap();
+    let folder = tempfile::tempdir().unwrap();
+    let timetable = folder.path().join("timetable.toml");
+    std::fs::write(&timetable, demo.replace("connectivity-test", "business")).unwrap();
+    let mut cluster = Cluster::start_nodes(&ALL, || Cluster::initialise_with(&timetable, &[]));
+    let grpc = GrpcClients::connect(&cluster);
+    let old = register_client(&cluster, "trading");
+    let rotate = words(
+        "application update trading --new-secret --overlap 24h --allow-drills=false --real-days=false",
+    );
+    cluster.expect(&rotate, 0, &["86400 s"]);
+    let done = json(&cluster, &with(&rotate, &["--as", "bob"]), 0);
+    let secret = done["client_secret"].as_str().unwrap();
+    let new = format!("client_id=trading&client_secret={secret}");
+    grpc.runtime.block_on(grpc.cluster.session_2());
+    assert!(secret_works(&grpc, &old) && secret_works(&grpc, &new));
+
+    cluster.kill(&PRIMARY);
+    let retire = words("application retire trading --old-secret");
+    until("the secondary has noticed the outage", || {
+        cluster
+            .operator(&with(&retire, &["--dry-run", "--timeout", "1s"]))
+            .0
+            == 0
+    });
+    assert_eq!(json(&cluster, &retire, 0)["line"], "branch");
+    assert!(!secret_works(&grpc, &old) && secret_works(&grpc, &new));
+    let admit = format!("application admit trading --session {S2}");
+    cluster.expect_two_approvals(&words(&admit), 0, "done, 2 of 2");
+    cluster.expect(&words(&admit), ALREADY, &[]);
+}

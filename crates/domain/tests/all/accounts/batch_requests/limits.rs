@@ -125,6 +125,7 @@ fn full_table_of_pending_approvals_refuses_only_grants_from_version_6() {
         let new_secret = Command::Sso(domain::sso::Command::Register {
             settings: Box::new(sso::settings(sso::WIKI)),
             new_secret: true,
+            overlap_s: None,
             secret: Digest::ZERO,
             reason: "leaked".to_owned(),
         });

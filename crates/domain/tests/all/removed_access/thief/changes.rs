@@ -332,6 +332,7 @@ fn by_two_operators(world: &mut World, loot: &Loot, change: Change) -> Option<()
             Command::Sso(sso::Command::Register {
                 settings,
                 new_secret: change == C::NewSecret,
+                overlap_s: None,
                 secret,
                 reason,
             })
