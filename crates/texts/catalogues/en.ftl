@@ -1330,8 +1330,8 @@ fix-Other = Follow the advice on the person's page.
 
 ## Why an operation was refused, by the code in its audit record.
 
-cause-PasswordLocked = the password is locked
-cause-CodesLocked = one-time passwords are locked
+cause-PasswordLocked = The password is locked.
+cause-CodesLocked = One-time passwords are locked.
 cause-AccountExists = The user ID is in use.
 cause-AlreadyDone = It had been done already.
 cause-AlreadyInitiated = 2FA was set up already.

@@ -1312,8 +1312,8 @@ fix-Other = 按用戶頁面上的指示處理。
 
 ## Why an operation was refused, by the code in its audit record.
 
-cause-PasswordLocked = 密碼已被鎖定
-cause-CodesLocked = 一次性密碼已被鎖定
+cause-PasswordLocked = 密碼已被鎖定。
+cause-CodesLocked = 一次性密碼已被鎖定。
 cause-AccountExists = 該用戶識別碼已被使用。
 cause-AlreadyDone = 操作早已完成。
 cause-AlreadyInitiated = 帳戶早已設定雙重身份驗證。

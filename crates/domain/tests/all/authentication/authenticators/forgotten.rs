@@ -240,6 +240,10 @@ fn suspension_compromise_or_new_address_stops_a_reset_even_after_its_proof() {
         assert!(!is_done(&world.submit(&front(), confirm).result));
         assert_eq!(otp(&world, "AU1"), before);
         assert!(!is_mailed(&mut world, "AU1"));
+        assert_eq!(
+            world.rows.last().unwrap().attempt.as_ref().unwrap().cause,
+            Some(domain::audit::help_desk::Cause::ResetRefused)
+        );
         assert_no_reset(
             by_passkey(&world, signed(&world, key)),
             &mut world,
