@@ -197,13 +197,14 @@ fn every_timetable_key_is_documented() {
 
 #[test]
 fn every_import_column_is_documented() {
-    let source = code("toolkit/src/import/mod.rs");
+    let source = code("toolkit/src/import/mod.rs") + &code("toolkit/src/import/columns.rs");
     let calls = source.split("column(\"").skip(1);
     let columns = calls.map(|rest| rest.split('"').next().unwrap().to_owned());
     assert_documented(
         &columns.collect(),
-        7,
-        &section("docs/operate/import.md", "Columns"),
+        14,
+        &(section("docs/operate/import.md", "Columns")
+            + &section("docs/operate/import.md", "Other systems")),
     );
 }
 

@@ -186,7 +186,7 @@ mod tests {
         let strict: Policy = toml::from_str(&uncommented()).unwrap();
         assert!(warnings(&strict, &strict).is_empty());
         let tightened = warnings(&Policy::default(), &strict);
-        assert_eq!(tightened.len(), 2);
+        assert_eq!(tightened.len(), 3);
         assert!(tightened[0].contains("/dms/recover"), "{tightened:?}");
         assert_eq!(
             warnings(&strict, &Policy::default()),

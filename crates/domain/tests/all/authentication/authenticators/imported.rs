@@ -143,8 +143,9 @@ fn name_and_sub_stay_reserved_after_deletion_and_return_from_a_backup() {
             );
         }
         let create = Change::Create(Box::new(newcomer(NAME, "A", None)));
+        let admin = world.card_token("AD1");
         assert_eq!(
-            world.make(&operator("ann"), None, NAME, create).1.result,
+            world.make(&front(), Some(admin), NAME, create).1.result,
             refused(Rejection::IdUsedBefore)
         );
     }
