@@ -33,7 +33,7 @@ describe("Keycloak", needs("keycloak"), () => {
       await tab.context.clearCookies();
       await until("the portal to offer passkeys", async () => (await tab.goto(LOGIN), tab.has(PASSKEY)));
       await until("the client's login page", () => payments.needsLogin(visitor));
-      await tab.click('.menu a:has-text("Login with OTP")');
+      await tab.click('.menu a:has-text("OTP")');
       await tab.click(PASSKEY);
       assert.equal(await payments.isShown(tab), ann.sub);
       await tab.context.clearCookies();
