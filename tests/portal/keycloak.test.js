@@ -18,6 +18,7 @@ const PASSKEY = "#passkey-button";
 const person = (name, ...enrols) => ({ id: name.toUpperCase(), name, email: `${name.split("@")[0]}@firm.example`, password: "tide pools at seven", base: "", enrols });
 const ann = person("ann.lee@firm.example", "CONFIGURE_TOTP", "webauthn-register-passwordless");
 const lou = person("lou", "CONFIGURE_TOTP");
+const sam = person("sam@firm.example", "webauthn-register");
 const pat = person("pat@firm.example");
 
 describe("Keycloak", needs("keycloak"), () => {
@@ -42,10 +43,11 @@ describe("Keycloak", needs("keycloak"), () => {
     }
 
     test("people enrol in Keycloak, one is disabled, and the realm is exported", async () => {
-      await keycloak.start([ann, lou, pat]);
-      for (const one of [ann, lou, pat]) {
+      await keycloak.start([ann, lou, pat, sam]);
+      for (const one of [ann, lou, pat, sam]) {
         const visitor = await visit(one, { scripts: true });
-        await (await Devices.attach(visitor.tab)).use("laptop");
+        visitor.devices = await Devices.attach(visitor.tab);
+        await visitor.devices.use("laptop");
         await keycloak.enrol(visitor.tab.page, one);
         visitors.set(one, visitor);
       }
@@ -73,6 +75,17 @@ describe("Keycloak", needs("keycloak"), () => {
       const visitor = visitors.get(pat);
       await visitor.setUp({ goal: "channel", channel: "email", proof: { current_password: pat.password } });
       assert.equal(await payments.logIn(visitor), pat.sub);
+    });
+
+    test("a second-factor key works, although it is not discoverable", async () => {
+      const visitor = visitors.get(sam);
+      const { tab, devices } = visitor;
+      assert.deepEqual((await devices.passkeys()).map((one) => one.isResidentCredential), [false]);
+      assert.ok(await payments.needsLogin(visitor));
+      await tab.click('.menu a:has-text("OTP")');
+      await tab.submit({ user_id: sam.id, password: sam.password });
+      await tab.click("#imported-key");
+      assert.equal(await payments.isShown(tab), sam.sub);
     });
 
     test("they work at the other centre too", async () => {

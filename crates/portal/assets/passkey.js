@@ -9,6 +9,8 @@
   const box = document.querySelector(".passkey");
   if (!box) return;
   const [form, data] = [box.closest("form"), box.dataset];
+  const imported = box.querySelector("#imported-key");
+  imported.hidden = !(data.get && JSON.parse(data.get).imported);
 
   const FETCH_MS = 10_000;
   const RESEND_MS = 5000;
@@ -61,8 +63,9 @@
   }
 
   /** A retry sends the same new passkey. Another would overwrite it on the device, although the cluster may have stored it. */
-  async function obtain() {
+  async function obtain(isImported) {
     const options = await loadOptions();
+    if (isImported) options.allowCredentials = options.imported.map((id) => ({ type: "public-key", id: decode(id) }));
     const last = lastCreated();
     if (last?.challenge === options.challenge) return last.fields;
     const fields = toFields(await callBrowser(options));
@@ -105,7 +108,7 @@
     autofill?.abort();
     box.querySelector(".error")?.remove();
     try {
-      send(await obtain());
+      send(await obtain(event.submitter === imported));
     } catch ({ name }) {
       const texts = { NotAllowedError: data.cancelled, AbortError: data.cancelled, NetworkError: data.unavailable };
       const text = data.create && name === "InvalidStateError" ? data.duplicate : (texts[name] ?? data.failed);

@@ -269,6 +269,7 @@ user-code-issued = Give this code to the user by voice, never by e-mail. It is s
 authenticator-passkey-hint = Recommended. Uses your fingerprint, face, PIN or security key. A fake site cannot steal it.
 authenticator-option-hint = With a passkey, or with your password and a code from your app or e-mail.
 authenticator-log-in = Log in with a passkey
+authenticator-use-imported-key = Use a key from the previous system
 authenticator-use-passkey = Use a passkey
 authenticator-create = Create a passkey
 authenticator-create-lead = Your browser will ask where to keep it: on this device, on a phone or on a security key.

@@ -259,6 +259,7 @@ user-code-issued = 請以口頭方式將此啟動碼告知用戶，切勿使用�
 authenticator-passkey-hint = 建議使用。以指紋、面容、PIN 或安全密鑰驗證，偽冒網站無法盜取。
 authenticator-option-hint = 使用通行密鑰，或使用密碼及應用程式或電郵的驗證碼。
 authenticator-log-in = 以通行密鑰登入
+authenticator-use-imported-key = 使用舊系統的密鑰
 authenticator-use-passkey = 使用通行密鑰
 authenticator-create = 建立通行密鑰
 authenticator-create-lead = 瀏覽器會詢問儲存位置：本裝置、電話或安全密鑰。

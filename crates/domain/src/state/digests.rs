@@ -57,13 +57,14 @@ impl DigestInputs {
             participants,
             erasing: _, // Derived from participants and accounts.
             accounts,
-            by_participant: _, // An index of `accounts`.
-            admins: _,         // An index of `accounts`.
-            by_card: _,        // An index of `accounts`.
-            leavers: _,        // An index of `accounts`.
-            by_name: _,        // An index of `accounts`.
-            subjects: _,       // An index of `accounts`.
-            by_passkey: _,     // An index of `accounts`.
+            by_participant: _,    // An index of `accounts`.
+            admins: _,            // An index of `accounts`.
+            by_card: _,           // An index of `accounts`.
+            leavers: _,           // An index of `accounts`.
+            by_name: _,           // An index of `accounts`.
+            subjects: _,          // An index of `accounts`.
+            imported_passkeys: _, // A count of `accounts`.
+            by_passkey: _,        // An index of `accounts`.
             change_requests,
             reviews,
             migration,

@@ -198,6 +198,7 @@ pub struct State {
     pub(crate) subjects: SubjectIndex,
     /// The owner of each passkey, by `passkey::index_key`.
     pub(crate) by_passkey: OrdMap<Digest, AccountId>,
+    pub(crate) imported_passkeys: usize,
     /// The active accounts that have a leaving date, by its end.
     pub(crate) leavers: OrdSet<(UnixMs, AccountId)>,
     pub(crate) change_requests: ChangeRequests,
@@ -282,6 +283,7 @@ impl State {
             by_name: OrdMap::new(),
             subjects: SubjectIndex::default(),
             by_passkey: OrdMap::new(),
+            imported_passkeys: 0,
             leavers: OrdSet::new(),
             change_requests: ChangeRequests::default(),
             reviews: Expiring::default(),

@@ -368,6 +368,9 @@ impl State {
             passkeys(stored),
         );
         if had != has {
+            let count = |one| crate::directory::account::transfer::passkeys(one).count();
+            self.imported_passkeys = (self.imported_passkeys + count(stored))
+                .saturating_sub(former.as_deref().map_or(0, count));
             for key in &had {
                 self.by_passkey.remove(key);
             }

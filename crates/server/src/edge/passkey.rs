@@ -7,12 +7,16 @@ use credential::webauthn::{self, Ceremony, ClientData};
 use domain::apply::rules;
 use domain::auth::authenticator::allow_list;
 use domain::auth::authenticator::passkey::{self, Assertion, Passkey, PasskeySettings};
-use domain::directory::account::Account;
+use domain::directory::account::{Account, login_name, transfer};
 use domain::primitives::encoding::encode;
 use domain::{Digest, LineRef, LoginId, ProcedureId, Rejection, State, UnixMs};
 use proto::auth::v1 as auth;
 
 use crate::convert::status::{Field, Refusal};
+use crate::edge::Edge;
+
+/// The lengths of the credential ids that every login is offered. People often have two security keys.
+const USUAL_ID_BYTES: [usize; 9] = [16, 20, 32, 32, 48, 64, 64, 96, 128];
 
 /// The operation that a challenge belongs to. It can succeed only once, so the challenge can too.
 #[derive(Debug, Clone, Copy)]
@@ -58,7 +62,49 @@ pub(crate) fn offer(settings: &PasskeySettings, challenge: &[u8]) -> auth::Passk
     auth::PasskeyChallenge {
         challenge: challenge.to_vec(),
         rp_ids: settings.rp_ids().map(str::to_owned).collect(),
+        imported_credential_ids: Vec::new(),
     }
+}
+
+fn imported_ids(account: &Account) -> Vec<Vec<u8>> {
+    transfer::passkeys(account)
+        .map(|key| key.credential_id.clone())
+        .collect()
+}
+
+/// Lists the imported keys for a login that has proved nothing yet. They appear only under the
+/// login name, if there is one: the same ids under the user id would link the two.
+pub(crate) fn disguised_ids(edge: &Edge, state: &State, typed: &str) -> Vec<Vec<u8>> {
+    if !transfer::has_passkeys(state) {
+        return Vec::new();
+    }
+    let owner = login_name::find(state, typed).filter(|one| {
+        one.login_name()
+            .is_none_or(|name| name.to_uppercase() == typed)
+    });
+    let seed = edge
+        .keyring()
+        .digest("decoy credential ids", typed.as_bytes())
+        .digest;
+    with_decoys(owner.map(imported_ids).unwrap_or_default(), seed)
+}
+
+/// Fills the list up to `USUAL_ID_BYTES`, with ids that stay the same for a seed.
+fn with_decoys(mut real: Vec<Vec<u8>>, seed: Digest) -> Vec<Vec<u8>> {
+    let mut all = Vec::new();
+    for (length, slot) in USUAL_ID_BYTES.into_iter().zip(0..=u8::MAX) {
+        let bytes = (0..=u8::MAX)
+            .flat_map(|block| Digest::of("tidemark decoy", &[&seed.0, &[slot, block]]).0);
+        let decoy = bytes.take(length).collect();
+        all.push(
+            real.iter()
+                .position(|id| id.len() == length)
+                .map_or(decoy, |at| real.remove(at)),
+        );
+    }
+    // Unusual ids come first, in case a front end must shorten the list.
+    real.extend(all);
+    real
 }
 
 /// As `offer`, if the account has a passkey that works. Use it only for an authenticated person.
@@ -72,7 +118,10 @@ pub(crate) fn offer_to(
     passkeys
         .filter(|(_, passkey)| !allow_list::refuses(state.policy(), passkey))
         .any(|(_, passkey)| settings.rp_ids().any(|rp_id| rp_id == passkey.rp_id))
-        .then(|| offer(settings, &challenge.0))
+        .then(|| auth::PasskeyChallenge {
+            imported_credential_ids: imported_ids(account),
+            ..offer(settings, &challenge.0)
+        })
 }
 
 /// Derives the user handle of the passkey that an operation creates.
@@ -285,6 +334,19 @@ mod tests {
             .flat_map(|line| purposes.map(|one| one.challenge(line)));
         let distinct: BTreeSet<Digest> = all.collect();
         assert_eq!(distinct.len(), lines.len() * purposes.len());
+    }
+
+    #[test]
+    fn list_with_two_security_keys_has_the_shape_of_an_unknown_users() {
+        let real = vec![vec![1; 64], vec![2; 64]];
+        let (known, unknown) = (
+            with_decoys(real.clone(), Digest::ZERO),
+            with_decoys(Vec::new(), Digest([1; 32])),
+        );
+        assert!(real.iter().all(|id| known.contains(id)));
+        assert!(known.iter().map(Vec::len).eq(unknown.iter().map(Vec::len)));
+        assert_eq!(BTreeSet::from_iter(known.iter().chain(&unknown)).len(), 18);
+        assert!(with_decoys(vec![vec![3; 200]], Digest::ZERO).contains(&vec![3; 200]));
     }
 
     #[test]

@@ -107,13 +107,14 @@ pub(crate) fn encrypted_values<'a>(
         participants: _,    // Names and statuses.
         erasing: _,         // An index.
         accounts,
-        by_participant: _, // An index.
-        admins: _,         // An index.
-        by_card: _,        // An index.
-        leavers: _,        // An index.
-        by_name: _,        // An index of `accounts`.
-        subjects: _,       // An index of `accounts`.
-        by_passkey: _,     // An index.
+        by_participant: _,    // An index.
+        admins: _,            // An index.
+        by_card: _,           // An index.
+        leavers: _,           // An index.
+        by_name: _,           // An index of `accounts`.
+        subjects: _,          // An index of `accounts`.
+        imported_passkeys: _, // A count of `accounts`.
+        by_passkey: _,        // An index.
         change_requests,
         reviews: _,       // Descriptions of past operations.
         migration: _,     // Settings.

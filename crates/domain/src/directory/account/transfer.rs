@@ -178,6 +178,19 @@ impl Transfer {
     }
 }
 
+/// Iterates over the account's imported passkeys. Only they have such low ids.
+pub fn passkeys(account: &Account) -> impl Iterator<Item = &Passkey> {
+    let otp = account.otp.iter().filter(|_| account.transfer.is_some());
+    otp.flat_map(|otp| otp.passkeys())
+        .filter_map(|(id, key)| (id.0 <= AUTHENTICATORS_MAX as u64).then_some(key))
+}
+
+/// Whether any account still has an imported passkey.
+#[must_use]
+pub fn has_passkeys(state: &State) -> bool {
+    state.imported_passkeys > 0
+}
+
 /// Checks the rows of one log entry against the state and each other.
 #[derive(Default)]
 pub struct TransferCheck {

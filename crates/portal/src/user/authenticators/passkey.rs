@@ -20,9 +20,9 @@ use crate::web::{Failure, Visit, format};
 pub(in crate::user) const CHALLENGE_PATH: &str = "/passkey/challenge";
 /// The users' option that no application can refuse.
 pub(in crate::user) const ACCOUNT_OPTION: &str = "openid:otp";
-/// The options wait in a flow's cookie. A passkey that is left out of the list can only be created
+/// The options wait in a flow's cookie. A passkey that is missing from the exclusions can only be created
 /// twice on one device; it is not overwritten, because each has its own user handle.
-const EXCLUDED_BYTES_MAX: usize = 900;
+const LISTED_BYTES_MAX: usize = 900;
 const REFUSED_COOKIE: &str = "refused-passkey";
 const REFUSED_SECONDS: i64 = 60;
 /// The reasons which prove that a new passkey was not stored. `PROCEDURE_ENDED` does not: it is also
@@ -99,7 +99,14 @@ pub(in crate::user) async fn request_options(
     v: &Visit,
     challenge: Option<PasskeyChallenge>,
 ) -> Option<Value> {
-    let options = get_options(host(v), &challenge?, "preferred", 300_000)?;
+    let challenge = challenge?;
+    let mut options = get_options(host(v), &challenge, "preferred", 300_000)?;
+    if !challenge.imported_credential_ids.is_empty() {
+        let ids = encode_ids(&challenge.imported_credential_ids);
+        options
+            .as_object_mut()?
+            .insert("imported".to_owned(), ids.into());
+    }
     Features::read(v).await.passkeys.then_some(options)
 }
 
@@ -125,15 +132,20 @@ fn get_options(
     }))
 }
 
-pub(in crate::user) fn creation_options(creation: PasskeyCreation) -> Value {
-    let (mut excluded, mut room) = (Vec::new(), EXCLUDED_BYTES_MAX);
-    for id in &creation.excluded_credential_ids {
+fn encode_ids(ids: &[Vec<u8>]) -> Vec<String> {
+    let (mut listed, mut room) = (Vec::new(), LISTED_BYTES_MAX);
+    for id in ids {
         let id = BASE64URL_NOPAD.encode(id);
         if let Some(left) = room.checked_sub(id.len()) {
             room = left;
-            excluded.push(id);
+            listed.push(id);
         }
     }
+    listed
+}
+
+pub(in crate::user) fn creation_options(creation: PasskeyCreation) -> Value {
+    let excluded = encode_ids(&creation.excluded_credential_ids);
     let algorithms = creation.algorithms.iter();
     let algorithms: Vec<Value> = algorithms
         .map(|algorithm| json!({ "type": "public-key", "alg": algorithm }))
@@ -220,6 +232,7 @@ mod tests {
     #[test]
     fn a_page_uses_the_first_rp_id_that_its_host_is_at_or_below() {
         let challenge = PasskeyChallenge {
+            imported_credential_ids: Vec::new(),
             challenge: vec![0xfb, 0xff],
             rp_ids: vec!["new.example".to_owned(), "old.example".to_owned()],
         };

@@ -266,9 +266,12 @@ pub(super) async fn begin(edge: &Edge, call: Begin) -> Result<auth::BeginLoginRe
         login_id: login.to_string(),
         expire_time: Some(convert::time(ends_at)),
         card_challenge: Some(card::offer(edge, &call.caller, &challenge)),
-        passkey_challenge: passkeys
-            .filter(|_| method == Method::Otp)
-            .map(|settings| passkey::offer(settings, &for_passkey.0)),
+        passkey_challenge: passkeys.filter(|_| method == Method::Otp).map(|settings| {
+            auth::PasskeyChallenge {
+                imported_credential_ids: passkey::disguised_ids(edge, &state, &challenge.user_id),
+                ..passkey::offer(settings, &for_passkey.0)
+            }
+        }),
     })
 }
 

@@ -13,7 +13,7 @@ use zeroize::Zeroizing;
 
 use super::{Realm, User};
 use crate::import::AccountOptions;
-use crate::import::person::{FindingKind, Person, printable};
+use crate::import::person::{Person, printable};
 use crate::import::spreadsheet::ReadError;
 
 const DATA_BYTES_MAX: usize = 64 * 1024;
@@ -162,30 +162,25 @@ impl Credential {
             .ok_or("it is not a valid ES256, EdDSA or RS256 key")
     }
 
-    /// Returns a passkey's RP ID, and whether the realm required it to be discoverable.
-    fn policy<'a>(
+    fn rp_id<'a>(
         &self,
         realm: &'a Realm,
         options: &'a AccountOptions,
-    ) -> Result<(&'a str, bool), ReadError> {
-        let (rp_id, resident, older) = match self.kind == PASSWORDLESS {
-            true => (
-                &realm.web_authn_policy_passwordless_rp_id,
-                &realm.web_authn_policy_passwordless_resident_key,
-                &realm.web_authn_policy_passwordless_require_resident_key,
-            ),
-            false => (
-                &realm.web_authn_policy_rp_id,
-                &realm.web_authn_policy_resident_key,
-                &realm.web_authn_policy_require_resident_key,
-            ),
+    ) -> Result<&'a str, ReadError> {
+        let rp_id = match self.kind == PASSWORDLESS {
+            true => &realm.web_authn_policy_passwordless_rp_id,
+            false => &realm.web_authn_policy_rp_id,
         };
         let rp_id = Some(rp_id)
             .filter(|id| !id.is_empty())
             .or(options.passkey_rp_id.as_ref());
-        let rp_id = rp_id.ok_or_else(|| ReadError::new("the realm has passkeys, but does not name their host",
-"add --passkey-rp-id with the host of Keycloak's login page, or drop them with --column passkeys="))?;
-        Ok((rp_id, resident == "required" || older == "Yes"))
+        rp_id.map(String::as_str).ok_or_else(|| {
+            ReadError::new(
+                "the realm has passkeys, but does not name their host",
+                "add --passkey-rp-id with the host of Keycloak's login page, or drop them with \
+                 --column passkeys=",
+            )
+        })
     }
 }
 
@@ -196,7 +191,7 @@ pub(super) fn read(
     realm: &Realm,
     options: &AccountOptions,
 ) -> Result<(), ReadError> {
-    let (mut apps, mut doubtful) = (Vec::new(), 0);
+    let mut apps = Vec::new();
     let is_temporary = user
         .required_actions
         .iter()
@@ -222,27 +217,14 @@ pub(super) fn read(
                 Err(why) => person.drops(format!("an app: {why}")),
             },
             "webauthn" | PASSWORDLESS => {
-                let (rp_id, is_discoverable) = credential.policy(realm, options)?;
+                let rp_id = credential.rp_id(realm, options)?;
                 match credential.passkey(user, rp_id) {
-                    Ok(key) => {
-                        person.row.passkeys.push(key);
-                        doubtful += usize::from(!is_discoverable);
-                    }
+                    Ok(key) => person.row.passkeys.push(key),
                     Err(why) => person.drops(format!("a passkey: {why}")),
                 }
             }
             other => person.drops(format!("a credential of type {}", printable(other))),
         }
-    }
-    if doubtful > 0 {
-        let remedy = match doubtful < apps.len() + person.row.passkeys.len() {
-            true => "another authenticator remains",
-            false => "run account reset-channel",
-        };
-        let text = format!(
-            "a passkey works only if it is discoverable, which the realm did not require; if it fails, {remedy}"
-        );
-        person.findings.push((FindingKind::Enrol, text));
     }
     person.row.totp_secret = apps.join(";");
     Ok(())

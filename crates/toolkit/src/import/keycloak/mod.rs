@@ -55,11 +55,7 @@ struct Realm {
     components: BTreeMap<String, IgnoredAny>,
     login_with_email_allowed: bool,
     web_authn_policy_rp_id: String,
-    web_authn_policy_resident_key: String,
-    web_authn_policy_require_resident_key: String,
     web_authn_policy_passwordless_rp_id: String,
-    web_authn_policy_passwordless_resident_key: String,
-    web_authn_policy_passwordless_require_resident_key: String,
 }
 
 #[derive(Deserialize)]
