@@ -77,6 +77,10 @@ impl Service {
         };
         match outage {
             None => Self::Served(session),
+            // A degraded primary skips the session, but cannot send this node that entry.
+            Some((OutageCause::Unopened, _)) if is_skipped_unseen(edge, &main, views, &session) => {
+                Self::Closed(next_session(&main, now))
+            }
             Some((_, since)) if now.since(since) < CHANGE_OVER_MS => Self::Changing(session),
             Some((cause, _)) => Self::Down(session, cause),
         }
@@ -121,6 +125,16 @@ fn served_unseen(edge: &Edge, main: &State, views: &[NodeView]) -> Option<Sessio
     }
     let (session, own) = (node.monitor().session_ahead()?, node.main().reference());
     is_led(views, |line| *line == own).then_some(Session { centre, ..session })
+}
+
+fn is_skipped_unseen(edge: &Edge, main: &State, views: &[NodeView], due: &Session) -> bool {
+    let (node, own) = (edge.node(), edge.node().main().reference());
+    node.is_at(&due.centre)
+        && main.header().protection.degraded_since.is_none()
+        && node.monitor().degraded_since().is_some()
+        && domain::schedule::session::unattended::may_skip(main, due)
+        && !calendar::interrupts_business(main, due, edge.now(main))
+        && is_led(views, |line| *line == own)
 }
 
 /// The session that has started on this line, and has not reached its closing time.
