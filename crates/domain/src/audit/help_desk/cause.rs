@@ -85,6 +85,7 @@ causes! {
     CardInvalid => PersonOrOperators,
     RevocationsOverdue => Operators,
     Suspended => Administrators,
+    Stolen => Administrators,
     Left => Administrators,
     Deleted => Administrators,
     FirmDeleted => Operators,
@@ -105,6 +106,7 @@ causes! {
     Unavailable => PersonOrOperators,
     ProofRejected => Person,
     ResetRefused => Administrators,
+    ResetTooSoon => Person,
     Other => Person,
 }
 

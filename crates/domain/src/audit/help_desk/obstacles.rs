@@ -2,10 +2,11 @@
 
 use super::{Cause, diagnose};
 use crate::apply::outcome::Rejection;
+use crate::audit::Kind;
 use crate::auth::authenticator::{allow_list, passkey};
 use crate::auth::factor::{ChannelKind, Factor, Method};
 use crate::auth::migration;
-use crate::directory::account::Account;
+use crate::directory::account::{Account, Status};
 use crate::primitives::time::UnixMs;
 use crate::sso::application::Settings;
 use crate::state::State;
@@ -45,7 +46,18 @@ pub fn list(state: &State, account: &Account, now: UnixMs) -> Vec<Obstacle> {
             until,
         }));
     };
-    add(diagnose::status(state, account), None, None);
+    let is_stolen = state.reviews(now).any(|one| {
+        one.kind == Kind::AccountReportedStolen
+            && one.account.as_ref() == Some(&account.id)
+            && matches!(account.status, Status::Suspended { at, .. } if at <= one.at)
+    });
+    add(
+        is_stolen
+            .then_some(Cause::Stolen)
+            .or_else(|| diagnose::status(state, account)),
+        None,
+        None,
+    );
     if state.is_deleted(account) {
         return found;
     }

@@ -139,19 +139,34 @@ pub fn check_available(state: &State) -> Result<(), Rejection> {
         .ok_or(Rejection::PasswordResetRefused)
 }
 
+fn has_new_address(state: &State, account: &Account) -> bool {
+    account
+        .email
+        .as_ref()
+        .zip(account.otp.as_ref())
+        .is_some_and(|(email, otp)| {
+            let was_changed = email.codes_from > email.since || email.since > otp.initiated_at;
+            was_changed
+                && state.header.clock < email.codes_from.max(email.since.plus(ADDRESS_WAIT_MS))
+        })
+}
+
+fn refusal_cause(state: &State, account: &Account) -> Cause {
+    match has_new_address(state, account) {
+        true => Cause::ResetTooSoon,
+        false => Cause::ResetRefused,
+    }
+}
+
 /// Whether nothing about the account itself calls for an administrator.
 fn is_eligible(state: &State, account: &Account) -> bool {
-    let (Some(otp), now) = (&account.otp, state.header.clock) else {
+    let Some(otp) = &account.otp else {
         return false;
     };
-    let has_new_address = account.email.as_ref().is_some_and(|email| {
-        let was_changed = email.codes_from > email.since || email.since > otp.initiated_at;
-        was_changed && now < email.codes_from.max(email.since.plus(ADDRESS_WAIT_MS))
-    });
     login::may_set_up(state, account)
         && otp.reset.is_none()
         && !otp.inventory.needs_confirmation
-        && !has_new_address
+        && !has_new_address(state, account)
         && hold::on_account(state, account).next().is_none()
         && hold::login_refusal(state, account, Method::Otp).is_none()
 }
@@ -166,7 +181,8 @@ fn can_use_mailed_code(state: &State, account: &Account) -> bool {
 
 /// Tells the help desk why no code is mailed. The person's response is the same either way.
 fn unmailed_cause(state: &State, subject: &Subject) -> Option<Cause> {
-    (!can_use_mailed_code(state, state.account(subject.account()?)?)).then_some(Cause::ResetRefused)
+    let account = state.account(subject.account()?)?;
+    (!can_use_mailed_code(state, account)).then(|| refusal_cause(state, account))
 }
 
 pub(super) fn apply(
@@ -276,7 +292,7 @@ fn begin(
     {
         let event = event
             .detail(format!("refused: {}", refusal.code()))
-            .cause(Cause::ResetRefused);
+            .cause(refusal_cause(state, account));
         return Ok(Effect::failed(Answer::Refused(Box::new(refusal)), event));
     }
     let ends_at = context.now.plus(state.policy.code_life_ms);

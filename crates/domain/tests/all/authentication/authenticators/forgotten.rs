@@ -2,6 +2,7 @@
 
 use super::*;
 use domain::apply::rules::{V5, V6};
+use domain::audit::help_desk::Cause;
 use domain::auth::attempts::CONSECUTIVE_FAILURES_MAX;
 use domain::auth::factor::CardProof;
 use domain::auth::initiation::forgotten::{
@@ -231,7 +232,10 @@ fn suspension_compromise_or_new_address_stops_a_reset_even_after_its_proof() {
         |world| world.apply_change("AU1", Change::ResetPassword),
         |world| world.apply_change("AU1", Change::SetEmail("new@example.com".into())),
     ];
-    for obstacle in obstacles {
+    let causes = [Cause::ResetRefused; 3]
+        .into_iter()
+        .chain([Cause::ResetTooSoon]);
+    for (obstacle, cause) in obstacles.into_iter().zip(causes) {
         let (mut world, key) = offered(ready());
         let (result, confirm) = begin(by_passkey(&world, signed(&world, key)), &mut world);
         assert!(is_done(&result));
@@ -242,7 +246,7 @@ fn suspension_compromise_or_new_address_stops_a_reset_even_after_its_proof() {
         assert!(!is_mailed(&mut world, "AU1"));
         assert_eq!(
             world.rows.last().unwrap().attempt.as_ref().unwrap().cause,
-            Some(domain::audit::help_desk::Cause::ResetRefused)
+            Some(cause)
         );
         assert_no_reset(
             by_passkey(&world, signed(&world, key)),

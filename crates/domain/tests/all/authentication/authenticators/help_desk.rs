@@ -363,3 +363,17 @@ fn half_upgraded_cluster_records_no_cause_and_has_no_role() {
         ApplyResult::Rejected(Rejection::RoleRefused(_))
     ));
 }
+
+#[test]
+fn stolen_account_differs_from_a_suspended_one() {
+    let mut world = with_mailbox();
+    world.suspend(&operator("ann"), None, "AU1");
+    assert_eq!(blocked_by(&world, "AU1")[0], Cause::Suspended);
+    let report = domain::directory::account::Command::ReportStolen {
+        account: id("AU1"),
+        token: None,
+        reason: "robbed".to_owned(),
+    };
+    world.done(&operator("ann"), Command::Account(report));
+    assert_eq!(blocked_by(&world, "AU1")[0], Cause::Stolen);
+}
