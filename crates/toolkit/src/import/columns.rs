@@ -13,9 +13,9 @@ use super::spreadsheet::{
 };
 use super::{CLASS, ID, PARTICIPANT, column, parse_id, parse_roles};
 
-const COLUMNS: usize = 18;
-/// The bit of Active Directory's `userAccountControl` that marks a disabled account.
-const ACCOUNT_DISABLED: u32 = 2;
+const COLUMNS: usize = 22;
+/// The bits of Active Directory's `userAccountControl` that mark a disabled or locked account.
+const ACCOUNT_DISABLED: u32 = 0x2 | 0x10;
 /// Active Directory's values for an account that never expires.
 const NEVER: [&str; 3] = ["", "0", "9223372036854775807"];
 
@@ -42,13 +42,25 @@ pub(super) const ACCOUNTS: Layout<COLUMNS> = Layout {
         column("totp_secret", &[], false),
         flag("email_verified", &[]),
         flag("status", &["accountstatus"]),
-        flag("enabled", &["accountenabled", "active"]),
+        flag(
+            "enabled",
+            &["accountenabled", "active", "isactive", "isenabled"],
+        ),
         flag(
             "disabled",
-            &["accountdisabled", "blockcredential", "suspended"],
+            &[
+                "accountdisabled",
+                "blockcredential",
+                "signinblocked",
+                "suspended",
+            ],
         ),
         column("user_account_control", &[], false),
         column("account_expires", &[], false),
+        flag("locked_out", &[]),
+        column("account_expiration_date", &[], false),
+        column("deleted_date_time", &[], false),
+        column("employee_leave_date_time", &[], false),
         column("card", &["cardnumber"], false),
         column("card_password_phc", &["cardpasswordhash"], false),
     ],
@@ -65,19 +77,22 @@ pub(super) const ACCOUNTS: Layout<COLUMNS> = Layout {
         "disabled",
         "user_account_control",
         "account_expires",
+        "locked_out",
+        "account_expiration_date",
+        "deleted_date_time",
+        "employee_leave_date_time",
     ],
     mappings: Vec::new(),
 };
 
 /// The headers of Active Directory and Entra. One export can have several for one column.
-const FALLBACKS: [(&str, &str); 7] = [
+const FALLBACKS: [(&str, &str); 6] = [
     ("id", "sAMAccountName"),
     ("name", "displayName"),
     ("email", "mail"),
     ("login_name", "userPrincipalName"),
     ("sub", "objectGUID"),
     ("sub", "objectId"),
-    ("account_expires", "AccountExpirationDate"),
 ];
 
 /// The operator's choices for another system's export.
@@ -218,6 +233,10 @@ fn read_person(record: Record<COLUMNS>, options: &AccountOptions) -> Person {
         disabled,
         control,
         expires,
+        locked,
+        expiration,
+        deleted,
+        leaves,
         card,
         card_hash,
     ] = record.values;
@@ -233,6 +252,7 @@ fn read_person(record: Record<COLUMNS>, options: &AccountOptions) -> Person {
     }
     let mut person = Person {
         is_unreadable: record.problem.is_some(),
+        has_secrets: password.is_some() || totp.is_some(),
         is_moving: participant.is_none()
             || [&login_name, &sub, &password, &totp, &enabled]
                 .iter()
@@ -292,7 +312,11 @@ fn read_person(record: Record<COLUMNS>, options: &AccountOptions) -> Person {
     {
         person.drops("the status, which the file lacks, so the account counts as enabled; map it with --column enabled=HEADER");
     }
-    read_status(&mut person, [status, enabled, disabled, control, expires]);
+    read_status(
+        &mut person,
+        [status, enabled, disabled, control, locked],
+        [expires, expiration, deleted, leaves],
+    );
     read_apps(&mut person, &totp.unwrap_or_default());
     person
 }
@@ -309,7 +333,8 @@ fn parse_flag(text: &str) -> Option<bool> {
 /// if the exporter may not read the status.
 fn read_status(
     person: &mut Person,
-    [status, enabled, disabled, control, expires]: [Option<String>; 5],
+    [status, enabled, disabled, control, locked]: [Option<String>; 5],
+    ends: [Option<String>; 4],
 ) {
     let is_off = |text: String| match text.to_ascii_lowercase().as_str() {
         "active" | "enabled" => Some(false),
@@ -332,6 +357,10 @@ fn read_status(
             "disabled: must be true or false",
         ),
         (
+            locked.as_deref().map(parse_flag),
+            "locked_out: must be true or false",
+        ),
+        (
             control.map(has_bit),
             "user_account_control: must be a number",
         ),
@@ -343,7 +372,11 @@ fn read_status(
         }
     }
     // The date's format depends on the exporter's locale, and it may have passed.
-    if expires.is_some_and(|date| !NEVER.contains(&date.as_str())) {
+    if ends
+        .iter()
+        .flatten()
+        .any(|date| !NEVER.contains(&date.as_str()))
+    {
         person.row.suspended = true;
         person.drops(
             "the expiry date, so the account is suspended; set a leaving date and resume it",

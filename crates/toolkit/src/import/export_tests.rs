@@ -94,7 +94,7 @@ fn real_export_keeps_name_sub_status_credentials_and_inherited_roles() {
         &files,
         &[
             "enrol again: pat: has no second factor",
-            "enrol again: sol: a passkey works only if",
+            "suspended: lou",
             "dropped: realm: the service user",
             "dropped: realm: the client payments",
             "dropped: realm: the role account/view-profile, held by 4",
@@ -144,6 +144,10 @@ fn composite_roles_may_form_a_cycle() {
 #[test]
 fn unusable_export_is_refused_with_its_cause_and_without_its_values() {
     for (text, cause) in [
+        (
+            r#"{"enabled":false,"users":[{}]}"#.to_owned(),
+            "realm is disabled",
+        ),
         (realm().to_string(), "does not name their host"),
         (format!("[{}]", realm()), "not one Keycloak realm"),
         (r#"{"realm":"firm"}"#.to_owned(), "has no people"),
@@ -188,6 +192,9 @@ fn disabled_account_is_suspended_and_an_unknown_status_is_an_error() {
         ("Enabled", "True", "FALSE"),
         ("status", "active", "suspended"),
         ("userAccountControl", "512", "66050"),
+        ("userAccountControl", "512", "528"),
+        ("LockedOut", "False", "True"),
+        ("IsActive", "True", "False"),
         ("Block credential", "False", "True"),
     ] {
         let files = read_bytes(format!(
@@ -255,5 +262,41 @@ fn columns_are_mapped_and_names_collide_with_ids() {
         misspelt
             .to_string()
             .contains("lacks required columns: enabled")
+    );
+}
+
+#[test]
+fn any_end_date_suspends_an_enabled_account() {
+    let text = "id,name,Enabled,accountExpires,AccountExpirationDate,deletedDateTime,employeeLeaveDateTime\n\
+                A,A,True,0,,,\nB,B,True,,1/2/2020,,\nC,C,True,,,2026-01-01,\nD,D,True,,,,2026-01-01\n";
+    assert_eq!(
+        suspended(&read_with(text, &options(&[])).unwrap()),
+        [false, true, true, true]
+    );
+}
+
+#[test]
+fn misplaced_secret_is_not_printed() {
+    for column in ["roles", "class", "email"] {
+        let text = format!("id,name,{column},totp_secret\nA,Ann,{SECRET},\n");
+        let problems = read_with(&text, &options(&[])).unwrap().problems;
+        assert!(
+            problems[0].text.starts_with(column) && !problems[0].text.contains(SECRET),
+            "{problems:?}"
+        );
+    }
+}
+
+#[test]
+fn temporary_password_is_dropped_and_an_expiry_policy_is_listed() {
+    let mut realm = realm();
+    realm["passwordPolicy"] = "forceExpiredPasswordChange(30)".into();
+    realm["users"][1]["credentials"][0]["temporary"] = true.into();
+    assert_findings(
+        &read_realm(&realm),
+        &[
+            "dropped: lou: the password",
+            "dropped: realm: the expiry of passwords",
+        ],
     );
 }

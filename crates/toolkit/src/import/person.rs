@@ -19,6 +19,8 @@ use super::{parse_id, parse_unique_id};
 pub enum FindingKind {
     /// The person must, or may have to, set up a factor.
     Enrol,
+    /// The account starts suspended.
+    Suspended,
     /// Something in the file is not imported.
     Dropped,
     /// The time of a password check reveals the account.
@@ -43,6 +45,7 @@ impl fmt::Display for Finding {
         let kind = match self.kind {
             FindingKind::Enrol => "enrol again",
             FindingKind::Dropped => "dropped",
+            FindingKind::Suspended => "suspended",
             FindingKind::CostlyHash => "costly hash",
             FindingKind::NoNotice => "no notice",
         };
@@ -60,6 +63,8 @@ pub(super) struct Person {
     pub(super) is_unreadable: bool,
     /// Whether the file comes from another login service, whose people expect to keep their factors.
     pub(super) is_moving: bool,
+    /// Whether the table has a column of secrets, which a slip may have put into another.
+    pub(super) has_secrets: bool,
 }
 
 impl Person {
@@ -171,6 +176,12 @@ impl AccountValidator {
             problems.push("passkeys: a passkey is there twice".to_owned());
         }
         person.check_hashes();
+        if person.row.suspended {
+            person.findings.push((
+                FindingKind::Suspended,
+                "cannot log in until it is resumed".to_owned(),
+            ));
+        }
         if person.is_moving {
             person.check_factors();
         }
@@ -178,11 +189,15 @@ impl AccountValidator {
             row,
             mut problems,
             findings,
+            has_secrets,
             ..
         } = person;
         if !problems.is_empty() {
             for text in problems.iter_mut().filter(|_| !row.login_name.is_empty()) {
                 text.push_str(&format!(" ({})", printable(&row.login_name)));
+            }
+            for text in problems.iter_mut().filter(|_| has_secrets) {
+                *text = without_secrets(text);
             }
             return Err(problems);
         }
@@ -226,6 +241,21 @@ impl AccountValidator {
         row.user_id = id.to_string();
         Ok(())
     }
+}
+
+/// Leaves out every word that is long enough to be a seed or a hash.
+fn without_secrets(text: &str) -> String {
+    const SECRET_CHARS_MIN: usize = 16;
+    let is_part = |c: char| c.is_ascii_alphanumeric() || "+/$=".contains(c);
+    text.split_inclusive(|c| !is_part(c))
+        .map(|word| {
+            let end = word.trim_start_matches(is_part);
+            match word.len() - end.len() >= SECRET_CHARS_MIN {
+                true => format!("…{end}"),
+                false => word.to_owned(),
+            }
+        })
+        .collect()
 }
 
 /// Shortens a text from the file, and replaces characters that could control a terminal.

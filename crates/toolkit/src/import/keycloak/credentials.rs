@@ -26,6 +26,7 @@ const PASSWORDLESS: &str = "webauthn-passwordless";
 pub(super) struct Credential {
     #[serde(rename = "type")]
     kind: String,
+    temporary: bool,
     secret_data: Option<String>,
     credential_data: Option<String>,
 }
@@ -202,7 +203,7 @@ pub(super) fn read(
             "password" if options.header("password_hash").is_some() => {}
             "otp" if options.header("totp_secret").is_some() => {}
             "webauthn" | PASSWORDLESS if options.header("passkeys").is_some() => {}
-            "password" if is_temporary => {
+            "password" if is_temporary || credential.temporary => {
                 person.drops("the password: it had to be changed, so others may know it")
             }
             "password" if person.row.password_hash.is_empty() => match credential.password() {

@@ -47,6 +47,8 @@ const BUILT_IN_CLIENTS: [&str; 6] = [
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct Realm {
+    enabled: Option<bool>,
+    password_policy: String,
     users: Vec<User>,
     federated_users: Vec<IgnoredAny>,
     groups: Vec<Group>,
@@ -168,6 +170,12 @@ fn parse(file: OpenFile) -> Result<Realm, ReadError> {
             EXPORT_AGAIN,
         ));
     }
+    if realm.enabled == Some(false) {
+        return Err(ReadError::new(
+            "the realm is disabled, so none of its people may log in",
+            "if they should, set the realm's \"enabled\" to true in the file",
+        ));
+    }
     Ok(realm)
 }
 
@@ -232,6 +240,9 @@ impl Realm {
             "its settings, keys, groups, sessions and consents, and the names of devices"
                 .to_owned(),
         ];
+        if self.password_policy.contains("forceExpiredPasswordChange") {
+            dropped.push("the expiry of passwords, so expired ones work again".to_owned());
+        }
         let clients = self.clients.iter().map(|client| client.client_id.as_str());
         let clients = clients.filter(|id| !BUILT_IN_CLIENTS.contains(id));
         dropped.extend(
