@@ -77,7 +77,8 @@ pub(super) async fn introspect(
     let Some((active, expiry, is_access)) = found else {
         return Ok(INACTIVE.to_owned());
     };
-    if !provider.touch(known.client, active.token).await? {
+    // An untouched page may poll its API too.
+    if !active.client.options.is_passive && !provider.touch(known.client, active.token).await? {
         return Ok(INACTIVE.to_owned());
     }
     let mut report = Claims::for_login(&provider.state, &active);

@@ -186,14 +186,18 @@ async fn failed_authentication_is_recorded_without_secrets(p: &Provider) {
 
 /// It lets every login reach its idle timeout, so it runs last.
 async fn passive_client_does_not_keep_the_login_alive(p: &Provider) {
+    let api = register_api(p, "polled", |_, _| ()).await;
     let passive = p
-        .register("passive", |_, client| client.passive = true)
+        .register("passive", |_, client| {
+            (client.passive, client.audiences) = (true, vec!["polled".to_owned()])
+        })
         .await;
     passive.flow(&p.browser, &[]).await;
     p.skip_seconds(600).await;
     let tokens = passive.flow(&p.browser, &[SILENT]).await;
     passive.assert_valid(&tokens).await;
     assert_eq!(passive.introspect(&tokens.access).await["active"], true);
+    assert_eq!(api.introspect(&tokens.access).await["active"], true);
     p.skip_seconds(301).await;
     passive.assert_invalid(&tokens).await;
 }
