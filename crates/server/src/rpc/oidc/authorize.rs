@@ -438,14 +438,25 @@ impl<'a> VerifiedRequest<'a> {
             ("state", self.parameters.get("state").unwrap_or_default()),
             ("iss", Some(self.provider.issuer.as_str())),
         ];
-        match self.parameters.get("response_mode") {
-            Ok(Some("form_post")) => Next::FormPost(wire::FormPost {
+        match wants_form_post(self.parameters) {
+            true => Next::FormPost(wire::FormPost {
                 url: self.redirect_uri.to_owned(),
                 parameters: encode(&parameters),
             }),
-            Ok(_) | Err(_) => Next::RedirectUrl(with_query(self.redirect_uri, &parameters)),
+            false => Next::RedirectUrl(with_query(self.redirect_uri, &parameters)),
         }
     }
+}
+
+/// A request object is refused, but it may be the only place that says how to deliver the refusal.
+fn wants_form_post(parameters: &Parameters<'_>) -> bool {
+    let in_object = || {
+        let payload = parameters.get("request").ok()??.split('.').nth(1)?;
+        let claims: serde_json::Value =
+            serde_json::from_slice(&BASE64URL_NOPAD.decode(payload.as_bytes()).ok()?).ok()?;
+        Some(claims.get("response_mode")? == "form_post")
+    };
+    matches!(parameters.get("response_mode"), Ok(Some("form_post"))) || in_object() == Some(true)
 }
 
 #[cfg(test)]

@@ -134,6 +134,15 @@ async fn form_post_carries_codes_and_errors(p: &Provider) {
                 .await,
         )
         .await;
+    // Its payload is {"response_mode":"form_post"}.
+    let object = p
+        .app
+        .authorize(
+            &p.browser,
+            &[("request", "e30.eyJyZXNwb25zZV9tb2RlIjoiZm9ybV9wb3N0In0.")],
+        )
+        .await;
+    object.assert_has("value=\"request_not_supported\"");
     let silent = p.app.authorize(&p.site.browser(), &[mode, SILENT]).await;
     silent.assert_has("name=\"error\" value=\"login_required\"");
     let stock = p
