@@ -62,7 +62,7 @@ export class Tab {
     }
   }
 
-  async submit(fields = {}, button = "main form button:not([type=button], #passkey-button)") {
+  async submit(fields = {}, button = "main form button:not([type=button], .passkey button)") {
     await this.fill(fields);
     return this.click(button);
   }

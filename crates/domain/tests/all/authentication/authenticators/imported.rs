@@ -146,7 +146,7 @@ fn name_and_sub_stay_reserved_after_deletion_and_return_from_a_backup() {
         let admin = world.card_token("AD1");
         assert_eq!(
             world.make(&front(), Some(admin), NAME, create).1.result,
-            refused(Rejection::IdUsedBefore)
+            ApplyResult::Rejected(Rejection::IdUsedBefore)
         );
     }
     recover_from(&mut world, &backup, Scope::Account(id("AN1")));
