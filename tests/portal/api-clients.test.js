@@ -1,7 +1,7 @@
 // Unmodified oidc-client-ts and git-credential-oauth call a Spring resource server, through a drill and the loss of the primary.
 
 import assert from "node:assert/strict";
-import { describe, test } from "node:test";
+import { before, describe, test } from "node:test";
 import { configureGit, startApi, startPage } from "./clients/api.js";
 import { clientSuite, needs } from "./clients/suite.js";
 import { PORTAL } from "./support/deployment.js";
@@ -9,12 +9,11 @@ import { Drill } from "./support/drill.js";
 import { wong } from "./support/people.js";
 import { until } from "./support/process.js";
 
-const DONE_WITH_WARNING = 6;
-
 describe("An API and its clients", needs("spring-api", "git-oauth"), () => {
   clientSuite("through a drill and a takeover", ({ deployment, site, visit }) => {
     const drill = new Drill(deployment);
     let api, desk, git, user, subject, tokens;
+    before(() => deployment.addWitness());
 
     async function bothReachTheApi({ isDrill }) {
       tokens = { desk: (await desk.refresh(user)).access_token, git: await git(user) };
@@ -74,12 +73,14 @@ describe("An API and its clients", needs("spring-api", "git-oauth"), () => {
       await oldTokensEndAndNewOnesWork({ isDrill: false });
     });
 
-    test("after the secondary takes over from a dead primary", async () => {
-      await deployment.servers.east.kill();
-      const promote = ["centre", "promote", "--to", "west", "--node", "2", "--reason", "east is lost", "--accept-loss=unknown", "--accept-split-brain"];
-      await deployment.retry([...promote, "--dry-run"], [0, DONE_WITH_WARNING]);
-      await deployment.bothOperators([...promote, "--confirm", "west"], [0, DONE_WITH_WARNING]);
-      await oldTokensEndAndNewOnesWork({ isDrill: false });
+    test("after an automatic takeover, the old tokens work and nobody logs in again", async () => {
+      const { sid } = (await desk.refresh(user)).profile;
+      await bothReachTheApi({ isDrill: false });
+      await deployment.losePrimary();
+      for (const token of Object.values(tokens)) await until("the API to accept an old token", async () => (await api(token)).status === 200);
+      await bothReachTheApi({ isDrill: false });
+      assert.ok(sid);
+      assert.equal((await desk.refresh(user)).profile.sid, sid);
     });
   });
 });

@@ -16,9 +16,10 @@ const { TIDEMARK_BIN, PORTAL_REPOSITORY, PORTAL_FOLDER } = process.env;
 
 /** A loopback address for this process alone, so that the ports below are free. */
 export const HOST = `127.79.${Math.floor(process.pid / 250) % 250}.${(process.pid % 250) + 1}`;
-const PORTS = { portal: 12600, login: 12601, application: 12602, status: 12603, check: 12604, east: 12610, west: 12620 };
+const PORTS = { portal: 12600, login: 12601, application: 12602, status: 12603, check: 12604, witness: 12605, east: 12610, west: 12620 };
 const OPERATOR_PORT_OFFSET = 2;
 const CARD_PORT_OFFSET = 8;
+const DONE_WITH_WARNING = 6;
 const NODES = { east: 1, west: 2 };
 
 /** The card listeners are on another site than the portal, which is the harder case for cookies. */
@@ -99,6 +100,26 @@ export class Deployment {
     const command = ["centre", "switchover", "--to", centre, "--reason", "test"];
     await this.retry([...command, "--dry-run"]);
     await this.tidemark([...command, "--confirm", centre]);
+  }
+
+  /** Follows "Add a witness" in docs/runbooks/witness.md, in automatic mode. */
+  async addWitness() {
+    const [folder, address] = [`${this.folder}/witness`, ["--address", `${HOST}:${PORTS.witness}`]];
+    const { key } = JSON.parse((await this.tidemark(["witness", "init", "--dir", folder, ...address, "--output", "json"])).stdout);
+    const serve = ["witness", "serve", "--config", `${folder}/witness.toml`];
+    this.servers.witness = await Server.start(TIDEMARK_BIN, serve, `${folder}.log`, (output) => output.includes("serving"));
+    await this.bothOperators(["witness", "add", ...address, "--key", key, "--mode", "automatic", "--reason", "test"]);
+  }
+
+  /** Kills the primary once the secondary could take over, and waits until it has. No operator takes part. */
+  async losePrimary() {
+    const westReports = async (pattern) => {
+      const status = await this.tidemark(["status", "--node", `${NODES.west}`], [0, DONE_WITH_WARNING]).catch(() => ({ stdout: "" }));
+      return pattern.test(status.stdout);
+    };
+    await until("readiness for a takeover", () => westReports(/automatic promotion is on/));
+    await this.servers.east.kill();
+    await until("west to take over", () => westReports(/^west +primary +yes/m));
   }
 
   /** Jumps to a Hong Kong time, and lets the portal notice. */
