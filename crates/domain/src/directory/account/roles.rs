@@ -80,6 +80,12 @@ pub(super) fn remove(
     if !account.roles.remove(role) {
         return Effect::rejected(Rejection::AlreadySo, event);
     }
+    // Without this role, the holder would administer their participant.
+    if help_desk::is_role(state, role) {
+        let id = &account.id;
+        let problem = format!("{role} cannot be removed; suspend or delete {id} instead");
+        return Effect::rejected(Rejection::RoleRefused(problem), event);
+    }
     change_request::outdate_grants(state, now, &account, role);
     client_login::end_for_account(state, &account.id, &role.application);
     state.put_account(account);

@@ -346,6 +346,35 @@ fn only_operators_grant_the_role_and_its_holder_changes_nothing() {
 }
 
 #[test]
+fn one_operator_cannot_turn_staff_into_an_administrator() {
+    let mut world = ready();
+    let token = Some(world.card_token("AD1"));
+    world.apply_change("AD1", Change::GrantRole(role()));
+    let removal = Command::Account(domain::directory::account::Command::RemoveRole {
+        account: id("AD1"),
+        token: None,
+        role: role(),
+        reason: "left".to_owned(),
+    });
+    let why = "tidemark/help-desk cannot be removed; suspend or delete AD1 instead";
+    assert_refused_for(
+        &mut world,
+        &operator("ann"),
+        removal,
+        Rejection::RoleRefused(why.to_owned()),
+    );
+    assert!(!is_done(&world.suspend(&front(), token, "AU1").result));
+    assert!(is_done(
+        &world.suspend(&operator("ann"), None, "AD1").result
+    ));
+    assert_refused(
+        &mut world,
+        look_up(token, "BU1", false),
+        Rejection::TokenEnded,
+    );
+}
+
+#[test]
 fn half_upgraded_cluster_records_no_cause_and_has_no_role() {
     let mut world = World::in_session_1_under(5);
     world.login("AU1", ByCard, "wrong");
