@@ -109,15 +109,22 @@ async fn centre_if_opened(runner: &Runner<'_>) -> Result<Option<String>, Failure
     Ok(own.map(|session| session.centre))
 }
 
+/// The branch closes by itself after this time, should the runner die.
+fn duration_ms(flags: &Start) -> u64 {
+    let wanted = flags.close_after.unwrap_or_default();
+    // People's ID tokens last until this time and cannot be revoked, so the proofs get no reserve.
+    let duration = match flags.with_participants {
+        true => wanted,
+        false => wanted.max(flags.settle.saturating_mul(STEPS_WHILE_OPEN)),
+    };
+    millis(duration).clamp(*DURATION_MS.start(), *DURATION_MS.end())
+}
+
 /// Returns the centre of the branch.
 async fn open(runner: &mut Runner<'_>, probing: &mut Probing) -> Result<String, Failure> {
     let flags = runner.flags;
-    // The branch closes by itself after this time, should the runner die.
-    let duration = flags.settle.saturating_mul(STEPS_WHILE_OPEN);
-    // People see this time, so it is `--close-after` unless the proofs may need longer.
-    let duration = duration.max(flags.close_after.unwrap_or_default());
     let open = Operation::OpenShadow {
-        duration_ms: millis(duration).clamp(*DURATION_MS.start(), *DURATION_MS.end()),
+        duration_ms: duration_ms(flags),
         with_participants: flags.with_participants,
     };
     // Before the canaries are reset, because another drill may be using them.
@@ -216,4 +223,28 @@ async fn give_up(runner: &mut Runner<'_>, failure: Failure) -> Result<(), Failur
     };
     runner.cut_short(&cause.what)?;
     probing::clean_up(runner)
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct CommandLine {
+        #[command(flatten)]
+        flags: Start,
+    }
+
+    #[test]
+    fn a_drill_with_participants_is_planned_to_close_at_close_after() {
+        let planned = |flags: &str| {
+            let line = format!("start --profile p --kind shadow {flags}");
+            let parsed = CommandLine::try_parse_from(line.split(' '));
+            duration_ms(&parsed.unwrap().flags)
+        };
+        assert_eq!(planned("--close-after 90s --with-participants"), 90_000);
+        assert_eq!(planned("--close-after 90s"), 600_000);
+    }
 }
