@@ -59,7 +59,8 @@ pub(crate) mod tests {
     use domain::auth::attempts::CONSECUTIVE_FAILURES_MAX;
     use domain::auth::authenticator::passkey::Passkey;
     use domain::auth::authenticator::{Authenticator, Inventory};
-    use domain::auth::factor::{Otp, Password};
+    use domain::auth::factor::{Otp, Password, Reset};
+    use domain::directory::account::transfer::TransferRecord;
     use domain::directory::account::{Class, Status};
     use domain::{Digest, Sealed, UnixMs};
 
@@ -180,6 +181,22 @@ pub(crate) mod tests {
         assert_eq!(revoked.status(), wire::AccountStatus::Locked);
         assert_eq!(revoked.channel(), wire::Channel::Unspecified);
         assert!(revoked.authenticators.is_empty());
+    }
+
+    #[test]
+    fn account_imported_with_only_a_password_is_not_locked() {
+        let mut account = account_with_passkey();
+        let otp = account.otp.as_deref_mut().unwrap();
+        (otp.reset, otp.inventory) = (Some(Reset::Channel), Inventory::default());
+        let status = |account: &Account| convert::account_status(&State::unfounded(), account);
+        assert_eq!(status(&account), wire::AccountStatus::Locked);
+        account.transfer = Some(Box::new(TransferRecord {
+            name: None,
+            name_digest: None,
+            credentials_at: Some(UnixMs(1_000)),
+            lacks_factor: true,
+        }));
+        assert_eq!(status(&account), wire::AccountStatus::Active);
     }
 
     #[test]

@@ -468,7 +468,10 @@ pub fn account(state: &State, stored: &Account) -> account::Account {
 pub(crate) fn account_status(state: &State, stored: &Account) -> account::AccountStatus {
     // Wrong codes do not lock a passkey.
     let has_no_factor = |otp: &Otp| otp.locked() && !otp.has(ChannelKind::Passkey);
-    let locked = stored.otp.as_deref().is_some_and(has_no_factor)
+    // An account that was imported with only a password awaits initiation, and is not locked.
+    let otp = stored.otp.as_deref();
+    let otp = otp.filter(|otp| otp.has_authenticator() || stored.is_initiated());
+    let locked = otp.is_some_and(has_no_factor)
         || stored.locked(Method::Smartcard)
         || stored.locked(Method::Otp);
     match &stored.status {

@@ -22,6 +22,8 @@ pub(super) struct Row {
     class: &'static str,
     status: &'static str,
     stage: &'static str,
+    #[serde(skip)]
+    is_initiated: bool,
     email: String,
     codes_from: Option<String>,
     channel: &'static str,
@@ -64,6 +66,7 @@ pub(super) fn row(account: &Account) -> Row {
             Stage::TwoFactorOnly => "2FA only",
             Stage::Unspecified => "-",
         },
+        is_initiated: matches!(account.stage(), Stage::Initiated | Stage::TwoFactorOnly),
         email: account.email.clone(),
         codes_from: account
             .email_codes_from_time
@@ -107,6 +110,8 @@ fn table(rows: &[Row]) -> Table {
             or_dash(&row.title).to_owned(),
             row.status.to_owned(),
             match row.reset {
+                // Only an import leaves an account with one factor before its initiation.
+                Some(_) if !row.is_initiated => format!("{}, awaits initiation", row.stage),
                 Some(reset) => format!("{}, {reset} reset", row.stage),
                 None => row.stage.to_owned(),
             },
@@ -278,5 +283,24 @@ fn stage_of(flag: person_args::Stage) -> Stage {
         person_args::Stage::EmailRegistered => Stage::EmailRegistered,
         person_args::Stage::Initiated => Stage::Initiated,
         person_args::Stage::TwoFactorOnly => Stage::TwoFactorOnly,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_factor_that_was_never_imported_is_not_called_reset() {
+        let text = |stage: Stage| {
+            let account = Account {
+                stage: stage.into(),
+                reset: Reset::Channel.into(),
+                ..Account::default()
+            };
+            table(&[row(&account)]).text()
+        };
+        assert!(text(Stage::EmailRegistered).contains("awaits initiation"));
+        assert!(text(Stage::TwoFactorOnly).contains("channel reset"));
     }
 }
