@@ -247,7 +247,7 @@ fn read_person(record: Record<COLUMNS>, options: &AccountOptions) -> Person {
         && options.header("id").is_none()
     {
         sub = id
-            .take_if(|id| SubjectId::parse(id).is_some())
+            .take_if(|id| SubjectId::parse(&id.to_ascii_lowercase()).is_some())
             .filter(|_| options.header("sub").is_none());
     }
     let mut person = Person {

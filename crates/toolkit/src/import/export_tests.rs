@@ -231,6 +231,20 @@ fn directory_exports_need_only_the_firm() {
 }
 
 #[test]
+fn guid_in_upper_case_becomes_a_sub_in_lower_case() {
+    let upper = SUB.to_uppercase();
+    for header in ["objectGUID", "id"] {
+        let text = format!(
+            "userPrincipalName,name,{header}\nann@firm.example,Ann,{upper}\nbo@firm.example,Bo,{SUB}\n"
+        );
+        let files = read_with(&text, &options(&[])).unwrap();
+        assert_eq!(files.rows.accounts[0].sub, SUB);
+        assert_findings(&files, &["dropped: ann@firm.example: the upper case"]);
+        assert!(files.problems[0].text.contains("is there twice"));
+    }
+}
+
+#[test]
 fn columns_are_mapped_and_names_collide_with_ids() {
     let text = format!(
         "id,name,Konto,status,Seed\nA,Ann,b,married,{SECRET}\nB,Bo,,single,\nC,Cy,,single,{SECRET}!\n"

@@ -22,7 +22,7 @@ use crate::exit::Failure;
 use crate::import::spreadsheet::{Column, Layout, Note, NoteKind, Source};
 pub use columns::{AccountOptions, parse_mapping};
 use person::{AccountValidator, Person};
-pub use person::{Finding, FindingKind};
+pub use person::{Finding, FindingKind, derived_id};
 
 #[cfg(test)]
 mod export_tests;

@@ -143,6 +143,10 @@ impl AccountValidator {
         if person.is_unreadable {
             return Err(person.problems);
         }
+        if person.row.sub.contains(|c: char| c.is_ascii_uppercase()) {
+            person.row.sub.make_ascii_lowercase();
+            person.drops("the upper case of the sub; applications get it in lower case");
+        }
         let Person { row, problems, .. } = &mut person;
         row.title = typed::name(&row.title);
         match parse_id::<ParticipantId>(&row.participant_id) {
@@ -164,8 +168,9 @@ impl AccountValidator {
             Some(sub) if !self.subjects.insert(sub) => {
                 problems.push(format!("sub: {sub} is there twice"))
             }
-            None if !row.sub.is_empty() => problems
-                .push("sub: must be a UUID in lower case; leave it empty for a new one".to_owned()),
+            None if !row.sub.is_empty() => {
+                problems.push("sub: must be a UUID; leave it empty for a new one".to_owned())
+            }
             Some(_) | None => {}
         }
         if !row
@@ -226,11 +231,7 @@ impl AccountValidator {
                 return Err("login_name: it is there twice, as a name or an id".to_owned());
             }
             if row.user_id.is_empty() {
-                // Both operators must get the same id. It outlives the account, so it holds no address.
-                row.user_id = match AccountId::parse(&row.login_name) {
-                    Ok(id) => id.to_string(),
-                    Err(_) => format!("U{:.14}", name.to_string()),
-                };
+                row.user_id = derived_id(&row.login_name);
             }
         }
         let id: AccountId = parse_id(&row.user_id).map_err(|error| format!("id: {error}"))?;
@@ -240,6 +241,15 @@ impl AccountValidator {
         }
         row.user_id = id.to_string();
         Ok(())
+    }
+}
+
+/// The user id of a row that has only a login name. Both operators must get the same one. It
+/// outlives the account, so it holds no address.
+pub fn derived_id(name: &str) -> String {
+    match AccountId::parse(name) {
+        Ok(id) => id.to_string(),
+        Err(_) => format!("U{:.14}", login_name::digest(name).to_string()),
     }
 }
 

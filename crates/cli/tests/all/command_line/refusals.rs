@@ -318,6 +318,7 @@ fn import_with_bad_rows_imports_nothing_and_reports_each_bad_row() {
         assert_contains(&output, &bad);
         let unknown_participant = "a.csv:7: participant: there is no participant C00009";
         assert_contains(&output, &[unknown_participant, "nothing was imported"]);
+        assert!(!output.contains("would be imported"), "{output}");
         for good in ["a.csv:2:", "a.csv:8:", "p.csv:2:"] {
             assert!(!output.contains(good), "{output}");
         }

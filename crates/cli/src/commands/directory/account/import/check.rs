@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use futures::{StreamExt as _, stream};
-use proto::admin::v1::RowProblem;
+use proto::admin::v1::{AccountRow, RowProblem};
 
 use super::{IN_FLIGHT, Importer, Part};
 use crate::exit::Failure;
-use crate::import::{PROBLEMS_MAX, Problem, ROWS_MAX, Rows};
+use crate::import::{PROBLEMS_MAX, Problem, ROWS_MAX, Rows, derived_id};
 
 /// The result of the check.
 #[derive(Default)]
@@ -53,6 +53,7 @@ impl Importer<'_> {
                 if found.imported && self.flags.skip_imported {
                     checked.imported.insert(found.line);
                 } else if checked.problems.len() < PROBLEMS_MAX {
+                    let found = with_login_name(found, part.accounts);
                     let problem = problem(&self.flags.accounts, &found);
                     checked.problems.push(problem);
                 }
@@ -87,6 +88,27 @@ fn account_problems(
         // Remove only one: an account on the same line of the other file may have the same problem.
         if let Some(at) = found.iter().position(|found| found == reported) {
             found.remove(at);
+        }
+    }
+    found
+}
+
+/// Names the person as the file does: a derived id appears nowhere in it.
+fn with_login_name(mut found: RowProblem, rows: &[AccountRow]) -> RowProblem {
+    let named = rows.iter().filter(|row| !row.login_name.is_empty());
+    for row in named.filter(|row| row.line == found.line) {
+        let rest = found.text.strip_prefix(row.user_id.as_str());
+        let Some(rest) = rest.filter(|rest| rest.starts_with([' ', ':'])) else {
+            continue;
+        };
+        if found.column == "login_name"
+            || row
+                .user_id
+                .eq_ignore_ascii_case(&derived_id(&row.login_name))
+        {
+            found.text = format!("{}{rest}", row.login_name);
+            found.column = found.column.replace("user_id", "login_name");
+            break;
         }
     }
     found
@@ -141,5 +163,30 @@ mod tests {
         // In a part without that participant, the problem belongs to the account.
         let other = account_problems(&Part::default(), vec![lacks.clone()], &firms);
         assert_eq!(other, [lacks]);
+    }
+
+    #[test]
+    fn a_clash_is_reported_by_the_value_in_the_file() {
+        let name = "ann@firm.example";
+        let reported = |id: &str, column: &str| {
+            let row = AccountRow {
+                user_id: id.to_owned(),
+                login_name: name.to_owned(),
+                ..AccountRow::default()
+            };
+            let found = RowProblem {
+                column: column.to_owned(),
+                text: format!("{id} is taken"),
+                ..RowProblem::default()
+            };
+            problem(Path::new("a.csv"), &with_login_name(found, &[row])).text
+        };
+        let by_name = "login_name: ann@firm.example is taken";
+        assert_eq!(
+            reported(&derived_id(name).to_uppercase(), "user_id"),
+            by_name
+        );
+        assert_eq!(reported("ALEE", "login_name"), by_name);
+        assert_eq!(reported("ALEE", "user_id"), "id: ALEE is taken");
     }
 }

@@ -316,10 +316,13 @@ impl Importer<'_> {
                 "findings": findings,
             });
             self.output.data(&document, || {
-                let verdict = format!(
-                    "{} participants and {} accounts would be imported",
-                    checked.participants, checked.accounts
-                );
+                let verdict = match checked.problems.is_empty() {
+                    true => format!(
+                        "{} participants and {} accounts would be imported",
+                        checked.participants, checked.accounts
+                    ),
+                    false => "the import would be refused".to_owned(),
+                };
                 let lines =
                     std::iter::once(verdict).chain(findings.iter().map(ToString::to_string));
                 lines.collect::<Vec<_>>().join("\n")
