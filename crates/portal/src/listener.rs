@@ -17,7 +17,7 @@ use rustls::server::ParsedCertificate;
 use rustls_pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use tower::Service as _;
@@ -35,6 +35,8 @@ const HEADER_BYTES_MAX: usize = 64 * 1024;
 const CONNECTION_LIFETIME: Duration = Duration::from_secs(600);
 /// How long a request in progress may take to finish when its connection is being closed.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long a connection that is being closed may take to send its first request.
+const FIRST_REQUEST_GRACE: Duration = Duration::from_secs(2);
 /// The lifetime of a connection that may only probe.
 const PROBE_LIFETIME: Duration = Duration::from_secs(2);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -155,7 +157,10 @@ impl Connection {
 
     async fn serve(mut self, stream: impl AsyncRead + AsyncWrite + Unpin, key: Option<ClientKey>) {
         let (peer, router) = (self.peer, self.router);
+        let requested = Arc::new(Notify::new());
+        let on_request = Arc::clone(&requested);
         let service = hyper::service::service_fn(move |mut request: hyper::Request<_>| {
+            on_request.notify_one();
             request.extensions_mut().insert(PeerAddress(peer));
             if let Some(key) = &key {
                 request.extensions_mut().insert(key.clone());
@@ -174,6 +179,12 @@ impl Connection {
             _ = self.stopping.changed() => {}
             () = sleep(CONNECTION_LIFETIME) => {}
         }
+        // hyper drops a connection from which it has read nothing, and clients retry only on one
+        // that they have used before.
+        tokio::select! {
+            _ = &mut connection => return,
+            _ = timeout(FIRST_REQUEST_GRACE, requested.notified()) => {}
+        }
         connection.as_mut().graceful_shutdown();
         // The connection is dropped either way.
         let _ = timeout(DRAIN_TIMEOUT, connection).await;
@@ -184,6 +195,8 @@ impl Connection {
 mod tests {
     use axum::body::Body;
     use axum::http::Request;
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::sync::Semaphore;
 
     use super::*;
 
@@ -206,5 +219,28 @@ mod tests {
                 "{method} {path}"
             );
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_connection_accepted_just_before_a_reload_gets_its_response() {
+        let (stop, stopping) = watch::channel(());
+        let connection = Connection {
+            peer: IpAddr::from([127, 0, 0, 1]),
+            router: probe_routes(),
+            stopping,
+            log: Arc::default(),
+            _permit: Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap(),
+        };
+        let (mut client, server) = tokio::io::duplex(4096);
+        drop(stop);
+        let serving = tokio::spawn(connection.serve(server, None));
+        sleep(FIRST_REQUEST_GRACE / 2).await;
+        let request = b"GET /healthz HTTP/1.1\r\nhost: localhost\r\n\r\n";
+        client.write_all(request).await.unwrap();
+        let mut response = String::new();
+        let read = timeout(DRAIN_TIMEOUT, client.read_to_string(&mut response));
+        read.await.unwrap().unwrap();
+        assert!(response.starts_with("HTTP/1.1 200"), "{response}");
+        serving.await.unwrap();
     }
 }
