@@ -13,7 +13,7 @@ use proto::audit::v1::{
 use super::has_gaps;
 use crate::console::accounts::{Tag, user_url};
 use crate::console::lists::{self, Csv, Pager, for_each_user};
-use crate::i18n::{ConsoleTexts, ListTexts};
+use crate::i18n::{CommonTexts, ConsoleTexts, ListTexts};
 use crate::web::{Failure, Login, Reply, Tone, Visit, Width, format};
 
 #[derive(Template)]
@@ -84,9 +84,18 @@ impl Attendance {
     fn methods(&self, v: &Visit) -> String {
         let cells = self.0.iter();
         let cells = cells.filter(|cell| cell.passed_count > 0 || !self.has_passed());
-        let names =
-            cells.map(|cell| format::method(v.common(), cell.method(), Channel::Unspecified));
+        let names = cells.flat_map(|cell| method_names(v.common(), cell));
         names.collect::<Vec<_>>().join(v.language().comma())
+    }
+}
+
+/// Passkeys belong to the OTP method, but people know them by their own name.
+fn method_names(texts: &CommonTexts, cell: &Completion) -> Vec<&'static str> {
+    let name = |channel| format::method(texts, cell.method(), channel);
+    match cell.passkey_count {
+        0 => vec![name(Channel::Unspecified)],
+        count if count == cell.passed_count => vec![name(Channel::Passkey)],
+        _ => vec![name(Channel::Unspecified), name(Channel::Passkey)],
     }
 }
 
@@ -221,4 +230,29 @@ pub(in crate::console) async fn download(v: Visit, Path(id): Path<String>) -> Re
         push(id, one.name(), "", one);
     }
     Ok(csv.download(&format!("session-{}.csv", results.session.session)))
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::account::v1::Method;
+
+    use super::*;
+    use crate::i18n::Language;
+
+    #[test]
+    fn logins_with_a_passkey_are_not_called_one_time_passwords() {
+        let texts = CommonTexts::get(Language::english());
+        let names = |passkey_count| {
+            let cell = Completion {
+                method: Method::Otp.into(),
+                passed_count: 2,
+                passkey_count,
+                ..Completion::default()
+            };
+            method_names(texts, &cell)
+        };
+        assert_eq!(names(0), [texts.method_otp]);
+        assert_eq!(names(1), [texts.method_otp, texts.channel_passkey]);
+        assert_eq!(names(2), [texts.channel_passkey]);
+    }
 }

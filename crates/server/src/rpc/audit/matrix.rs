@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use consensus::storage::audit::Selector;
 use domain::audit::{Kind, Row, Verdict};
-use domain::auth::factor::Method;
+use domain::auth::factor::{ChannelKind, Method};
 use domain::directory::account::Class;
 use domain::primitives::id::{AccountId, ParticipantId, SessionId};
 use domain::{State, UnixMs};
@@ -168,5 +168,8 @@ fn count(
     cell.tried_count = cell.tried_count.saturating_add(1);
     if row.verdict == Verdict::Done {
         cell.passed_count = cell.passed_count.saturating_add(1);
+        if matches!(row.authenticator(), Some((_, ChannelKind::Passkey))) {
+            cell.passkey_count = cell.passkey_count.saturating_add(1);
+        }
     }
 }
