@@ -162,55 +162,44 @@ impl Subject {
         reason: String,
         validate_only: bool,
     ) -> Result<(String, Vec<RowCheck>), Failure> {
-        let rows = rows.into_iter();
+        // The three messages have the same fields, but no common type.
+        macro_rules! call {
+            ($message:ident, $convert:expr) => {{
+                let request = $message {
+                    rows: rows.iter().map($convert).collect(),
+                    reason,
+                    validate_only,
+                    ..Default::default()
+                };
+                let made = v.call_as(&login.token, request).await?;
+                (made.name, made.checks)
+            }};
+        }
         if self == Self::Roles {
-            let rows = rows.map(|row| RoleRow {
-                user_id: cell(&row, 0),
-                role: cell(&row, 1),
+            let (name, checks) = call!(CreateRoleRequestsRequest, |row| RoleRow {
+                user_id: cell(row, 0),
+                role: cell(row, 1),
             });
-            let request = CreateRoleRequestsRequest {
-                rows: rows.collect(),
-                reason,
-                validate_only,
-                ..Default::default()
-            };
-            let made = v.call_as(&login.token, request).await?;
-            let checks = made.checks.into_iter().map(|check| RowCheck {
+            let checks = checks.into_iter().map(|check| RowCheck {
                 user: check.subject.unwrap_or_default(),
                 refusal: check.refusal,
                 address_shared: false,
             });
-            return Ok((made.name, checks.collect()));
+            return Ok((name, checks.collect()));
         }
         let (name, checks) = if self == Self::Addresses {
-            let rows = rows.map(|row| EmailRow {
-                user_id: cell(&row, 0),
-                email: cell(&row, 1),
-            });
-            let request = CreateEmailRequestsRequest {
-                rows: rows.collect(),
-                reason,
-                validate_only,
-                ..Default::default()
-            };
-            let made = v.call_as(&login.token, request).await?;
-            (made.name, made.checks)
+            call!(CreateEmailRequestsRequest, |row| EmailRow {
+                user_id: cell(row, 0),
+                email: cell(row, 1),
+            })
         } else {
-            let rows = rows.map(|row| StaffRow {
-                user_id: cell(&row, 0),
+            call!(CreateStaffRequestsRequest, |row| StaffRow {
+                user_id: cell(row, 0),
                 change: Some(match self == Self::Joiners {
-                    true => Change::Joiner(joiner(&row)),
-                    false => Change::LeavingDate(cell(&row, 1)),
+                    true => Change::Joiner(joiner(row)),
+                    false => Change::LeavingDate(cell(row, 1)),
                 }),
-            });
-            let request = CreateStaffRequestsRequest {
-                rows: rows.collect(),
-                reason,
-                validate_only,
-                ..Default::default()
-            };
-            let made = v.call_as(&login.token, request).await?;
-            (made.name, made.checks)
+            })
         };
         let checks = checks.into_iter().map(|check| RowCheck {
             user: check.subject.unwrap_or_default(),

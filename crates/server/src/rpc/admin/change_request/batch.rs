@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use consensus::Line;
 use credential::typed;
 use domain::apply::request::Key;
 use domain::auth::token::Token;
@@ -30,6 +31,31 @@ fn check_size(count: usize, field: &'static str) -> Result<(), Refusal> {
     }
     let should_be = format!("a list of 1 to {BATCH_MAX} items");
     Err(Refusal::malformed(Field::Other(field), &should_be))
+}
+
+/// Checks the number of rows, and returns the batch's reason, which is required.
+fn check_batch(call: &CallHead, rows: usize, reason: &str) -> Result<String, Refusal> {
+    check_size(rows, "rows")?;
+    let reason = call.reason(reason)?;
+    if reason.is_empty() {
+        return Err(Refusal::malformed(Field::Other("reason"), "set"));
+    }
+    Ok(reason)
+}
+
+/// Proposes the batch's command, unless it was only validated. Returns the response's
+/// `carry_forward` and `notice`.
+async fn submit(
+    edge: &Edge,
+    (call, key): (&CallHead, Key),
+    line: &Line,
+    command: Option<Command>,
+) -> Result<(i32, String), Refusal> {
+    let carry = match command.map(domain::Command::ChangeRequest) {
+        Some(command) => carry_forward::propose(edge, call, line, (key, false), command).await?,
+        None => line.reference().line.carry(),
+    };
+    Ok((convert::carry(carry).into(), edge.notice_text(carry)))
 }
 
 pub(crate) fn read_names(
@@ -80,33 +106,28 @@ pub(super) async fn create(
     let (line, state) = edge.router().read_latest(&call).await?;
     let now = edge.now(&state);
     let token = administrator(&call, &state, now)?;
-    check_size(body.rows.len(), "rows")?;
-    let reason = call.reason(&body.reason)?;
-    if reason.is_empty() {
-        return Err(Refusal::malformed(Field::Other("reason"), "set"));
-    }
+    let reason = check_batch(&call, body.rows.len(), &body.reason)?;
     let rows = body.rows.iter().enumerate();
     let rows: Vec<_> = rows.map(|row| read_row(edge, &key, row)).collect();
     let mut response = admin::CreateEmailRequestsResponse::default();
-    let carry = if body.validate_only {
+    let command = if body.validate_only {
         let count = rows.len();
         edge.reads().record(&call, &state, "validate only", count)?;
         let wanted = rows.iter().flatten().map(wanted_address).collect();
         let shared = shared_address::find(edge, &state, (&token.participant, now), wanted).await?;
         response.checks = check_rows(&state, now, token, (&body.rows, rows), &shared);
-        line.reference().line.carry()
+        None
     } else {
         let addresses = rows.into_iter().collect::<Result<Vec<_>, _>>()?;
         response.name = convert::text_or_empty(addresses.first().map(|it| name_of(it.id)));
-        let command = domain::Command::ChangeRequest(Command::MakeAddresses {
+        Some(Command::MakeAddresses {
             addresses,
             reason,
             token: token.id,
-        });
-        carry_forward::propose(edge, &call, &line, (key, false), command).await?
+        })
     };
-    response.carry_forward = convert::carry(carry).into();
-    response.notice = edge.notice_text(carry);
+    (response.carry_forward, response.notice) =
+        submit(edge, (&call.head, key), &line, command).await?;
     Ok(response)
 }
 
@@ -183,15 +204,11 @@ pub(super) async fn create_grants(
     let (line, state) = edge.router().read_latest(&call).await?;
     let now = edge.now(&state);
     let token = administrator(&call, &state, now)?;
-    check_size(body.rows.len(), "rows")?;
-    let reason = call.reason(&body.reason)?;
-    if reason.is_empty() {
-        return Err(Refusal::malformed(Field::Other("reason"), "set"));
-    }
+    let reason = check_batch(&call, body.rows.len(), &body.reason)?;
     let rows = body.rows.iter().enumerate();
     let rows: Vec<_> = rows.map(|row| read_grant(edge, &key, row)).collect();
     let mut response = admin::CreateRoleRequestsResponse::default();
-    let carry = if body.validate_only {
+    let command = if body.validate_only {
         let count = rows.len();
         edge.reads().record(&call, &state, "validate only", count)?;
         let refusals = refusals(&state, now, token, rows, NewGrant::change);
@@ -201,19 +218,18 @@ pub(super) async fn create_grants(
             refusal,
         });
         response.checks = checks.collect();
-        line.reference().line.carry()
+        None
     } else {
         let grants = rows.into_iter().collect::<Result<Vec<_>, _>>()?;
         response.name = convert::text_or_empty(grants.first().map(|it| name_of(it.id)));
-        let command = domain::Command::ChangeRequest(Command::MakeGrants {
+        Some(Command::MakeGrants {
             grants,
             reason,
             token: token.id,
-        });
-        carry_forward::propose(edge, &call, &line, (key, false), command).await?
+        })
     };
-    response.carry_forward = convert::carry(carry).into();
-    response.notice = edge.notice_text(carry);
+    (response.carry_forward, response.notice) =
+        submit(edge, (&call.head, key), &line, command).await?;
     Ok(response)
 }
 
@@ -262,17 +278,13 @@ pub(super) async fn create_staff(
     state
         .require_rules(domain::apply::rules::V6)
         .map_err(|why| Refusal::rejected(why, now))?;
-    check_size(body.rows.len(), "rows")?;
-    let reason = call.reason(&body.reason)?;
-    if reason.is_empty() {
-        return Err(Refusal::malformed(Field::Other("reason"), "set"));
-    }
+    let reason = check_batch(&call, body.rows.len(), &body.reason)?;
     let rows = body.rows.iter().enumerate();
     let rows: Vec<_> = rows
         .map(|row| read_staff_change(edge, (&key, token), row))
         .collect();
     let mut response = admin::CreateStaffRequestsResponse::default();
-    let carry = if body.validate_only {
+    let command = if body.validate_only {
         edge.reads()
             .record(&call, &state, "validate only", rows.len())?;
         let addresses: Vec<_> = rows.iter().map(joiner_address).collect();
@@ -286,19 +298,18 @@ pub(super) async fn create_staff(
             address_shared: address.is_some_and(|one| shared.contains(&one)),
         });
         response.checks = checks.collect();
-        line.reference().line.carry()
+        None
     } else {
         let changes = rows.into_iter().collect::<Result<Vec<_>, _>>()?;
         response.name = convert::text_or_empty(changes.first().map(|it| name_of(it.change().id)));
-        let command = domain::Command::ChangeRequest(Command::MakeStaffChanges {
+        Some(Command::MakeStaffChanges {
             changes,
             reason,
             token: token.id,
-        });
-        carry_forward::propose(edge, &call, &line, (key, false), command).await?
+        })
     };
-    response.carry_forward = convert::carry(carry).into();
-    response.notice = edge.notice_text(carry);
+    (response.carry_forward, response.notice) =
+        submit(edge, (&call.head, key), &line, command).await?;
     Ok(response)
 }
 

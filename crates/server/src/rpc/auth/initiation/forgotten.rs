@@ -14,7 +14,7 @@ use super::{card_challenge, half_matches, mail_code, procedure_expiry};
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
-use crate::edge::card::{self, CardEvidence, CardVerdict};
+use crate::edge::card::{CardEvidence, CardVerdict};
 use crate::edge::factor::{self, ClaimedUser};
 use crate::edge::passkey::PasskeyResponse;
 use crate::edge::request::RpcCall;
@@ -44,15 +44,9 @@ pub(in crate::rpc::auth) async fn request(
             nonce,
         })
     };
-    let challenge = mail_code(
-        edge,
-        (&call, key),
-        (&body.user_id, body.portal, &body.client_address),
-        step,
-    )
-    .await?;
+    let person = (&*body.user_id, body.portal, &*body.client_address);
     Ok(auth::RequestPasswordResetResponse {
-        card_challenge: Some(card::offer(edge, &call.caller, &challenge)),
+        card_challenge: Some(mail_code(edge, (&call, key), person, step).await?),
     })
 }
 

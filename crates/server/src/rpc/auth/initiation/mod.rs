@@ -45,15 +45,9 @@ pub(super) async fn request(
         code,
         nonce,
     };
-    let challenge = mail_code(
-        edge,
-        (&call, key),
-        (&body.user_id, body.portal, &body.client_address),
-        step,
-    )
-    .await?;
+    let person = (&*body.user_id, body.portal, &*body.client_address);
     Ok(auth::RequestActivationResponse {
-        card_challenge: Some(card::offer(edge, &call.caller, &challenge)),
+        card_challenge: Some(mail_code(edge, (&call, key), person, step).await?),
         message: Some(crate::convert::text::translated(
             &edge.parts().languages,
             &|t| t.activation_requested.to_owned(),
@@ -67,7 +61,7 @@ async fn mail_code(
     (call, key): (&CallHead, Key),
     (user_id, portal, client_address): (&str, i32, &str),
     step: fn(Subject, Option<Sealed>, [u8; 16]) -> Command,
-) -> Result<Challenge, Refusal> {
+) -> Result<auth::CardChallenge, Refusal> {
     let portal = convert::required_portal(portal)?;
     let address = call.client_address(client_address)?;
     let (line, state) = edge.router().read_latest(call).await?;
@@ -95,7 +89,8 @@ async fn mail_code(
         mail_half(edge, &line, account, &encrypted, half, applied.at);
     }
     let challenge = initiation::Challenge { nonce, ends_at };
-    Ok(card_challenge(&line, portal, claimed.user_id, challenge))
+    let challenge = card_challenge(&line, portal, claimed.user_id, challenge);
+    Ok(card::offer(edge, &call.caller, &challenge))
 }
 
 /// Builds the card challenge that accompanies a mailed code. Its `option` is `initiation`.
