@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 
 use tests::search::{self, Search, Secrets};
 
-use super::softhsm::SoftHsm;
+use super::softhsm::{SoftHsm, spawn_nodes};
 use crate::cluster::{Cluster, TIDEMARK, code_and_text, free_ports, repository, until};
 use crate::exit::{ALREADY, DONE, LOSS, PRE_CHECK, USAGE};
 
@@ -95,11 +95,8 @@ impl Workstation {
 
     fn spawn(&self, cluster: &mut Cluster) {
         let vault = self.path("vault");
-        let environment = [
-            ("SOFTHSM2_CONF", self.softhsm_conf.as_path()),
-            ("VAULT_PROGRAM", vault.as_path()),
-        ];
-        cluster.spawn_in(&NODES, &environment);
+        let environment = [("VAULT_PROGRAM", vault.as_path())];
+        spawn_nodes(cluster, &self.softhsm_conf, &environment);
     }
 
     /// Asserts that no file in this folder or in these clusters holds a key in clear.

@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use super::softhsm::SoftHsm;
+use super::softhsm::{SoftHsm, spawn_nodes};
 use crate::cluster::{Cluster, TIDEMARK, code_and_text, until};
 use crate::exit::{DONE, PRE_CHECK};
 use crate::key_management::unwrapping::{
@@ -32,7 +32,7 @@ fn wrapped() -> (SoftHsm, Cluster) {
 }
 
 fn start(hsm: &SoftHsm, cluster: &mut Cluster) {
-    cluster.spawn_in(&[1, 2], &[("SOFTHSM2_CONF", hsm.conf().as_path())]);
+    spawn_nodes(cluster, &hsm.conf(), &[]);
     assert!(cluster.ready());
 }
 
@@ -117,12 +117,8 @@ fn node_reads_its_pin_from_a_systemd_credential() {
             &format!("{start}pin-source=credential:hsm-pin"),
         );
     }
-    let conf = hsm.conf();
-    let environment = [
-        ("SOFTHSM2_CONF", conf.as_path()),
-        ("CREDENTIALS_DIRECTORY", credentials.path()),
-    ];
-    cluster.spawn_in(&[1, 2], &environment);
+    let environment = [("CREDENTIALS_DIRECTORY", credentials.path())];
+    spawn_nodes(&mut cluster, &hsm.conf(), &environment);
     assert!(cluster.ready());
     let report = doctor(&cluster);
     assert!(

@@ -7,6 +7,8 @@ use std::process::{Command, Stdio};
 
 use tempfile::TempDir;
 
+use crate::cluster::Cluster;
+
 /// Where Debian installs the module.
 pub(super) const MODULE: &str = "/usr/lib/softhsm/libsofthsm2.so";
 /// The user PIN of every token.
@@ -21,10 +23,11 @@ impl SoftHsm {
         assert!(Path::new(MODULE).exists(), "install softhsm2 and opensc");
         let folder = tempfile::tempdir().unwrap();
         let hsm = Self { folder };
-        for name in ["tokens", "unplugged"] {
-            fs::create_dir(hsm.path(name)).unwrap();
-        }
-        let conf = format!("directories.tokendir = {}\n", hsm.path("tokens").display());
+        fs::create_dir_all(hsm.path("tokens/all")).unwrap();
+        let conf = format!(
+            "directories.tokendir = {}\n",
+            hsm.path("tokens/all").display()
+        );
         fs::write(hsm.conf(), conf).unwrap();
         hsm
     }
@@ -113,9 +116,33 @@ impl SoftHsm {
     }
 
     fn move_tokens(&self, from: &str, to: &str) {
-        for token in fs::read_dir(self.path(from)).unwrap() {
-            let token = token.unwrap();
-            fs::rename(token.path(), self.path(to).join(token.file_name())).unwrap();
+        for store in fs::read_dir(self.path(from)).unwrap().flatten() {
+            let to = self.path(to).join(store.file_name());
+            fs::create_dir_all(&to).unwrap();
+            for token in fs::read_dir(store.path()).unwrap().flatten() {
+                fs::rename(token.path(), to.join(token.file_name())).unwrap();
+            }
         }
+    }
+}
+
+/// Starts two nodes, each with its own copy of the tokens of `conf`, if that exists. SoftHSM
+/// rewrites a token's file at each login, and another process that reads it meanwhile fails.
+pub(super) fn spawn_nodes(cluster: &mut Cluster, conf: &Path, environment: &[(&str, &Path)]) {
+    for node in [1, 2] {
+        let mut own = conf.to_owned();
+        if conf.exists() {
+            let stores = conf.with_file_name("tokens");
+            let copy = tempfile::tempdir_in(&stores).unwrap().keep();
+            let mut command = Command::new("cp");
+            command.arg("-R").arg(stores.join("all/.")).arg(&copy);
+            assert!(command.status().unwrap().success());
+            own.set_file_name(copy.file_name().unwrap());
+            fs::write(&own, format!("directories.tokendir = {}\n", copy.display())).unwrap();
+        }
+        cluster.spawn_in(
+            &[node],
+            &[environment, &[("SOFTHSM2_CONF", own.as_path())]].concat(),
+        );
     }
 }
