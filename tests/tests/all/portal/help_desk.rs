@@ -155,13 +155,8 @@ async fn hotline_finds_each_cause_by_its_reference_and_can_do_nothing_else() {
         ]
     );
 
-    cluster
-        .remove_role(Admin::Operator(1), &MAK, ROLE)
-        .await
-        .unwrap();
-    look_up(&hotline, WONG.id)
-        .await
-        .assert_has("id=\"unknown\"");
+    let removal = cluster.remove_role(Admin::Operator(1), &MAK, ROLE).await;
+    assert_eq!(refused(removal), "ROLE_REFUSED");
     site.end().await;
 }
 
@@ -270,17 +265,6 @@ async fn reference_survives_a_retry_and_a_rollover_and_holds_are_explained() {
     };
     let admin = cluster.with_card(&CHEUNG).await;
     cluster.suspend(&admin, &NG).await.unwrap();
-    let removal = proto::admin::v1::RemoveRoleRequest {
-        request_id: cluster.id(),
-        name: MAK.resource(),
-        role: ROLE.to_owned(),
-        reason: "left".to_owned(),
-        ..Default::default()
-    };
-    let west = cluster.operators_at(tests::cluster::WEST);
-    tests::calls::send(&west, &removal, rpc!(AccountServiceClient::remove_role))
-        .await
-        .unwrap();
     let on_branch = fail(&cluster, &NG, CARD, By::Card).await;
     assert_eq!(cause(&admin, &on_main).await.unwrap(), "NotSetUp");
     assert_eq!(cause(&admin, &on_branch).await.unwrap(), "Suspended");
@@ -303,9 +287,7 @@ async fn reference_survives_a_retry_and_a_rollover_and_holds_are_explained() {
         explain(&cluster, &admin, NG.id).await.unwrap().obstacles[0].cause,
         "OnHold"
     );
-    assert_eq!(
-        refused(explain(&cluster, &cluster.with_card(&MAK).await, NG.id).await),
-        "NOT_ALLOWED"
-    );
+    let staff = cluster.with_card(&MAK).await;
+    assert_eq!(cause(&staff, &held).await.unwrap(), "OnHold");
     cluster.end().await;
 }
