@@ -108,13 +108,15 @@ fn too_long(length: usize) -> String {
 /// # Errors
 /// If the write fails, or the frame exceeds `FRAME_BYTES_MAX`.
 pub fn write(to: &mut impl Write, context: &[u8], payload: &[u8]) -> io::Result<u64> {
-    let framed = wrap(context, payload);
-    let length = u32::try_from(framed.len())
+    let framed = HEAD_BYTES + payload.len();
+    let length = u32::try_from(framed)
         .ok()
-        .filter(|_| framed.len() <= FRAME_BYTES_MAX)
-        .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, too_long(framed.len())))?;
-    to.write_all(&length.to_le_bytes())?;
-    to.write_all(&framed)?;
+        .filter(|_| framed <= FRAME_BYTES_MAX)
+        .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, too_long(framed)))?;
+    let [a, b, c, d] = length.to_le_bytes();
+    let [e, f, g, h] = checksum(VERSION, context, payload).to_le_bytes();
+    to.write_all(&[a, b, c, d, VERSION, e, f, g, h])?;
+    to.write_all(payload)?;
     Ok(u64::from(length) + 4)
 }
 

@@ -241,7 +241,7 @@ pub fn write_to(
 ) -> io::Result<()> {
     let mut record = 0;
     let mut put = |piece: PieceRef<'_>| {
-        frame::write(to, &context(record), &encoding::encode(&piece))?;
+        encoding::with_encoded(&piece, |bytes| frame::write(to, &context(record), bytes))?;
         record += 1;
         io::Result::Ok(())
     };

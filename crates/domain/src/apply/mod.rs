@@ -27,6 +27,7 @@ use crate::directory::{account, change_request, notice};
 use crate::drill::keeping_missed;
 use crate::line::{LineId, LogId};
 use crate::primitives::digest::Digest;
+use crate::primitives::text::format_name;
 use crate::primitives::time::UnixMs;
 use crate::removal::{self, declare};
 use crate::schedule::calendar;
@@ -47,6 +48,8 @@ pub struct Applied {
     /// The audit records. Empty if the line could not accept the entry, for example because it is a
     /// closed branch.
     pub audit: Vec<audit::Row>,
+    /// The same records, as they were encoded for the hash chain.
+    pub encoded: Vec<audit::EncodedRow>,
 }
 
 /// The inputs of a command handler, apart from the state and the command.
@@ -125,6 +128,7 @@ pub fn apply(state: &mut State, line: &LineId, at: LogId, envelope: &Envelope) -
             result: outcome::Result::Rejected(rejection),
         },
         audit: Vec::new(),
+        encoded: Vec::new(),
     };
     // A closed branch's state is recorded as evidence, so nothing may change, not even the clock.
     if state.header.ended {
@@ -153,7 +157,7 @@ pub fn apply(state: &mut State, line: &LineId, at: LogId, envelope: &Envelope) -
         previous: clock,
         at,
         actor: &envelope.actor,
-        caller: envelope.actor.to_string().into(),
+        caller: format_name(&envelope.actor).into(),
         approval,
         genesis,
     };
@@ -195,13 +199,7 @@ pub fn apply(state: &mut State, line: &LineId, at: LogId, envelope: &Envelope) -
         .outbox
         .enqueue_staged(at, state.header.clock, &state.calendar.zone);
     state.header.applied = at;
-    let audit = record(
-        state,
-        &context,
-        envelope,
-        effect.result.clone(),
-        effect.events,
-    );
+    let (audit, encoded) = record(state, &context, envelope, &effect.result, effect.events);
     let outcome = Outcome {
         at,
         clock: state.header.clock,
@@ -218,7 +216,11 @@ pub fn apply(state: &mut State, line: &LineId, at: LogId, envelope: &Envelope) -
             effect.holds_secret,
         );
     }
-    Applied { outcome, audit }
+    Applied {
+        outcome,
+        audit,
+        encoded,
+    }
 }
 
 fn promotes(envelope: &Envelope) -> bool {
@@ -384,10 +386,10 @@ fn record(
     state: &mut State,
     context: &Context<'_>,
     envelope: &Envelope,
-    result: outcome::Result,
+    result: &outcome::Result,
     events: Vec<Event>,
-) -> Vec<audit::Row> {
-    let verdict = match &result {
+) -> (Vec<audit::Row>, Vec<audit::EncodedRow>) {
+    let verdict = match result {
         outcome::Result::Done(_) => Verdict::Done,
         outcome::Result::FailedAttempt(_) => Verdict::Failed,
         outcome::Result::Rejected(rejection) => Verdict::Rejected(rejection.code()),
@@ -401,8 +403,9 @@ fn record(
         .address
         .filter(|_| has_facts && matches!(context.actor, Actor::FrontEnd(_)));
     let mut rows = Vec::with_capacity(events.len());
+    let mut encoded = Vec::with_capacity(events.len());
     let request = (context.actor, envelope.request);
-    let mut reference = Reference::for_refusal(request, &result, state.header.clock);
+    let mut reference = Reference::for_refusal(request, result, state.header.clock);
     for event in events {
         let mut attempt = event.attempt;
         // A retry within the same second has no reference of its own.
@@ -412,7 +415,7 @@ fn record(
         attempt.reference = attempt.reference.or(own);
         let has_attempt = state.has_rules(rules::V6) && attempt != Attempt::default();
         if attempt.retry_of.is_none() {
-            diagnose::complete(&mut attempt, &result);
+            diagnose::complete(&mut attempt, result);
         }
         let actor = String::from(&*context.caller);
         // An event that names nobody may be about another firm, which must not see the address.
@@ -447,10 +450,12 @@ fn record(
             attempt: has_attempt.then(|| Box::new(attempt)),
             removed: event.removed.map(Box::new),
         };
-        state.header.audit = row.head();
+        let stored = row.encode();
+        state.header.audit = stored.head;
+        encoded.push(stored);
         rows.push(row);
     }
-    rows
+    (rows, encoded)
 }
 
 fn record_request(

@@ -26,6 +26,7 @@ use crate::line::LogId;
 use crate::primitives::digest::Digest;
 use crate::primitives::encoding;
 use crate::primitives::id::{AccountId, ParticipantId, SessionId};
+use crate::primitives::text::format_name;
 use crate::primitives::time::UnixMs;
 use crate::removal::RemovedAccess;
 use crate::sso::role::Role;
@@ -170,8 +171,8 @@ impl Event {
         self
     }
 
-    pub(crate) fn by(mut self, by: impl ToString) -> Self {
-        self.by = Some(by.to_string());
+    pub(crate) fn by(mut self, by: impl std::fmt::Display) -> Self {
+        self.by = Some(format_name(by));
         self
     }
 
@@ -286,6 +287,15 @@ pub struct Row {
     pub removed: Option<Box<RemovedAccess>>,
 }
 
+/// An audit record's stored form.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct EncodedRow {
+    /// The bytes to store.
+    pub bytes: Vec<u8>,
+    /// The end of a chain that ends with this record.
+    pub head: Head,
+}
+
 impl Row {
     /// Returns the record's hash, which the next record stores in `previous`.
     #[must_use]
@@ -329,7 +339,17 @@ impl Row {
     /// Returns the length and last hash of a chain that ends with this record.
     #[must_use]
     pub fn head(&self) -> Head {
-        self.head_from_encoding(&encoding::encode(self))
+        encoding::with_encoded(self, |bytes| self.head_from_encoding(bytes))
+    }
+
+    /// Encodes and hashes the record.
+    #[must_use]
+    pub fn encode(&self) -> EncodedRow {
+        let bytes = encoding::encode_compact(self);
+        EncodedRow {
+            head: self.head_from_encoding(&bytes),
+            bytes,
+        }
     }
 
     /// Like `head`, but takes the record's encoded bytes, to avoid encoding it again.

@@ -1,14 +1,10 @@
-//! Digests: a plain hash, and a multiset hash that is updated one record at a time.
-//!
-//! The multiset hash is LtHash with 1,024 lanes of 16 bits over BLAKE3 (Bellare and Micciancio
-//! 1997; Lewi et al., 2019). Adding or removing a record is one vector addition. Finding a
-//! collision is as hard as a lattice short-vector problem, which is not true of a plain sum of
-//! short hashes.
+//! Digests of bytes.
 
 use std::fmt;
-use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+
+pub use super::set_hash::SetHash;
 
 /// A BLAKE3 hash of 32 bytes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -95,102 +91,10 @@ impl std::str::FromStr for Digest {
 #[error("a digest is 64 hexadecimal digits")]
 pub struct NotADigest;
 
-const LANES: usize = 1024;
-
-/// A multiset hash of records (replication.md, "Digests").
-#[derive(Clone, PartialEq, Eq)]
-pub struct SetHash(Arc<[u16; LANES]>);
-
-impl Default for SetHash {
-    fn default() -> Self {
-        Self(Arc::new([0; LANES]))
-    }
-}
-
-impl fmt::Debug for SetHash {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "SetHash({})", self.digest().short())
-    }
-}
-
-impl SetHash {
-    /// Adds the record.
-    pub fn add(&mut self, record: &[u8]) {
-        let lanes = Arc::make_mut(&mut self.0);
-        for (lane, value) in lanes.iter_mut().zip(lanes_of(record)) {
-            *lane = lane.wrapping_add(value);
-        }
-    }
-
-    /// Removes a record that was added before.
-    pub fn remove(&mut self, record: &[u8]) {
-        let lanes = Arc::make_mut(&mut self.0);
-        for (lane, value) in lanes.iter_mut().zip(lanes_of(record)) {
-            *lane = lane.wrapping_sub(value);
-        }
-    }
-
-    /// Adds all records of another set.
-    pub fn add_all(&mut self, other: &Self) {
-        let lanes = Arc::make_mut(&mut self.0);
-        for (lane, value) in lanes.iter_mut().zip(other.0.iter()) {
-            *lane = lane.wrapping_add(*value);
-        }
-    }
-
-    /// Returns the digest of the current set.
-    #[must_use]
-    pub fn digest(&self) -> Digest {
-        let mut bytes = [0_u8; LANES * 2];
-        for (pair, lane) in bytes.chunks_exact_mut(2).zip(self.0.iter()) {
-            pair.copy_from_slice(&lane.to_le_bytes());
-        }
-        Digest(*blake3::hash(&bytes).as_bytes())
-    }
-}
-
-fn lanes_of(record: &[u8]) -> [u16; LANES] {
-    let mut bytes = [0_u8; LANES * 2];
-    blake3::Hasher::new()
-        .update(record)
-        .finalize_xof()
-        .fill(&mut bytes);
-    let mut lanes = [0_u16; LANES];
-    for (lane, pair) in lanes.iter_mut().zip(bytes.chunks_exact(2)) {
-        if let [low, high] = pair {
-            *lane = u16::from_le_bytes([*low, *high]);
-        }
-    }
-    lanes
-}
-
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "a test may fail loudly")]
 mod tests {
     use super::*;
-
-    #[test]
-    fn set_hash_depends_only_on_the_current_records_and_not_on_their_order() {
-        let mut one = SetHash::default();
-        one.add(b"a");
-        one.add(b"b");
-        let mut other = SetHash::default();
-        other.add(b"c");
-        other.add(b"b");
-        other.add(b"a");
-        assert_ne!(one.digest(), other.digest());
-        other.remove(b"c");
-        assert_eq!(one.digest(), other.digest());
-    }
-
-    #[test]
-    fn set_hash_changes_when_the_same_record_is_added_twice() {
-        let mut once = SetHash::default();
-        once.add(b"a");
-        let mut twice = once.clone();
-        twice.add(b"a");
-        assert_ne!(once.digest(), twice.digest());
-    }
 
     #[test]
     fn digest_differs_when_the_same_bytes_are_split_into_different_parts() {

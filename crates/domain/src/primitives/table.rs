@@ -56,8 +56,8 @@ impl<V: Record> FromIterator<V> for Table<V> {
 }
 
 impl<V: Record> Table<V> {
-    fn canonical(record: &V) -> Vec<u8> {
-        encoding::encode(&(V::TABLE, record))
+    fn update_hash(&mut self, record: &V, update: fn(&mut SetHash, &[u8])) {
+        encoding::with_encoded(&(V::TABLE, record), |bytes| update(&mut self.hash, bytes));
     }
 
     /// The record with this key.
@@ -68,10 +68,10 @@ impl<V: Record> Table<V> {
 
     /// Inserts the record, and returns the one that it replaced, if any.
     pub fn set(&mut self, record: V) -> Option<Arc<V>> {
-        self.hash.add(&Self::canonical(&record));
+        self.update_hash(&record, SetHash::add);
         let former = self.rows.insert(record.key(), Arc::new(record));
         if let Some(former) = &former {
-            self.hash.remove(&Self::canonical(former));
+            self.update_hash(former, SetHash::remove);
         }
         former
     }
@@ -90,7 +90,7 @@ impl<V: Record> Table<V> {
     /// Removes and returns the record with this key.
     pub fn remove(&mut self, key: &V::Key) -> Option<Arc<V>> {
         let former = self.rows.remove(key)?;
-        self.hash.remove(&Self::canonical(&former));
+        self.update_hash(&former, SetHash::remove);
         Some(former)
     }
 

@@ -85,9 +85,9 @@ impl SingleSignOn {
         self.applications.iter()
     }
 
-    /// The sum of the tables' hashes. It is zero for empty tables, so a state without single
+    /// The tables' hashes. They are zero for empty tables, so a state without single
     /// sign-on keeps the digests of earlier releases.
-    pub(crate) fn hash(&self) -> SetHash {
+    pub(crate) fn hashes(&self) -> [&SetHash; 7] {
         // No `..` in this pattern or the next: a new table must be hashed and stored.
         let Self {
             applications,
@@ -98,22 +98,15 @@ impl SingleSignOn {
             logouts,
             tallies,
         } = self;
-        let mut sum = applications.hash().clone();
-        if applications.is_empty() && keys.is_empty() {
-            // Every other record needs an application, and applications are never deleted.
-            return sum;
-        }
-        for hash in [
+        [
+            applications.hash(),
             keys.hash(),
             logins.hash(),
             authorizations.hash(),
             assertions.hash(),
             logouts.hash(),
             tallies.hash(),
-        ] {
-            sum.add_all(hash);
-        }
-        sum
+        ]
     }
 
     pub(crate) fn rows(&self) -> impl Iterator<Item = Row> + '_ {

@@ -1,5 +1,7 @@
 //! Computes a state's two digests: one of the account data, and one of the whole state.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 
 use super::{Header, ShortLived, State};
@@ -22,7 +24,9 @@ pub struct Digests {
 #[derive(Debug, Clone)]
 pub struct DigestInputs {
     account: [SetHash; 4],
-    rest: [SetHash; 26],
+    requests: [SetHash; 2],
+    /// Shared with the previous entry's inputs, unless one of these tables has changed.
+    rest: Arc<[SetHash]>,
     header: Header,
     founding: Digest,
     centres: Digest,
@@ -36,16 +40,8 @@ pub struct DigestInputs {
     notices: Counts,
 }
 
-fn sum(hashes: &[SetHash]) -> Digest {
-    let mut sum = SetHash::default();
-    for hash in hashes {
-        sum.add_all(hash);
-    }
-    sum.digest()
-}
-
 impl DigestInputs {
-    pub(super) fn from_state(state: &State) -> Self {
+    pub(super) fn from_state(state: &State, previous: Option<&Self>) -> Self {
         // No `..` in these patterns: a new field must be hashed, or ignored with a reason.
         let State {
             header,
@@ -64,6 +60,7 @@ impl DigestInputs {
             by_name: _,           // An index of `accounts`.
             subjects: _,          // An index of `accounts`.
             imported_passkeys: _, // A count of `accounts`.
+            written_accounts: _,  // Unset between entries.
             by_passkey: _,        // An index of `accounts`.
             change_requests,
             reviews,
@@ -98,8 +95,6 @@ impl DigestInputs {
             challenges,
         } = short_lived;
         let [notices, notified] = outbox.hashes();
-        let [requests, request_floors] = requests.hashes();
-        let sso = sso.hash();
         let account = [
             participants.hash(),
             accounts.hash(),
@@ -124,22 +119,28 @@ impl DigestInputs {
             drills.hash(),
             unknown.hash(),
             used_steps.hash(),
-            requests,
-            request_floors,
             tokens.live().hash(),
             logins.hash(),
             activations.hash(),
             procedures.hash(),
             mailed.hash(),
-            &sso,
             challenges.hash(),
         ];
+        let rest = rest.into_iter().chain(sso.hashes());
+        let unchanged = previous.map(|previous| &previous.rest).filter(|previous| {
+            rest.clone()
+                .zip(previous.iter())
+                .all(|(new, old)| new.is_clone_of(old))
+        });
         let founding = founding.as_ref().map(|held| held.digest);
         let centres = centres.as_ref().map(|held| held.digest);
         let promotion_order = promotion_order.as_ref().map(|held| held.digest);
         Self {
             account: account.map(Clone::clone),
-            rest: rest.map(Clone::clone),
+            requests: requests.hashes().map(Clone::clone),
+            rest: unchanged
+                .cloned()
+                .unwrap_or_else(|| rest.cloned().collect()),
             header: header.clone(),
             founding: founding.unwrap_or(Digest::ZERO),
             centres: centres.unwrap_or(Digest::ZERO),
@@ -159,6 +160,7 @@ impl DigestInputs {
     pub fn digests(&self) -> Digests {
         let Self {
             account,
+            requests,
             rest,
             header,
             founding,
@@ -172,13 +174,13 @@ impl DigestInputs {
             endings,
             notices,
         } = self;
-        let account = sum(account);
+        let account = SetHash::digest_of_union(account);
         let revocations = revocations.as_ref().map_or(Digest::ZERO, SetHash::digest);
         let full = Digest::of(
             "tidemark full",
             &[
                 &account.0,
-                &sum(rest).0,
+                &SetHash::digest_of_union(rest.iter().chain(requests)).0,
                 &encoding::encode(header),
                 &founding.0,
                 &centres.0,

@@ -199,6 +199,8 @@ pub struct State {
     /// The owner of each passkey, by `passkey::index_key`.
     pub(crate) by_passkey: OrdMap<Digest, AccountId>,
     pub(crate) imported_passkeys: usize,
+    /// The accounts that the current entry has written, if it records changes of access.
+    pub(crate) written_accounts: Option<audit::access::recorder::WrittenAccounts>,
     /// The active accounts that have a leaving date, by its end.
     pub(crate) leavers: OrdSet<(UnixMs, AccountId)>,
     pub(crate) change_requests: ChangeRequests,
@@ -284,6 +286,7 @@ impl State {
             subjects: SubjectIndex::default(),
             by_passkey: OrdMap::new(),
             imported_passkeys: 0,
+            written_accounts: None,
             leavers: OrdSet::new(),
             change_requests: ChangeRequests::default(),
             reviews: Expiring::default(),

@@ -38,13 +38,14 @@ impl State {
     /// The digests of the state.
     #[must_use]
     pub fn digests(&self) -> Digests {
-        self.digest_inputs().digests()
+        self.digest_inputs(None).digests()
     }
 
-    /// Captures the inputs of the state's digests, without computing them.
+    /// Captures the inputs of the state's digests, without computing them. They share unchanged
+    /// parts with `previous`.
     #[must_use]
-    pub fn digest_inputs(&self) -> DigestInputs {
-        DigestInputs::from_state(self)
+    pub fn digest_inputs(&self, previous: Option<&DigestInputs>) -> DigestInputs {
+        DigestInputs::from_state(self, previous)
     }
 
     /// Iterates over the metadata of the cluster's cryptographic keys, in id order.
@@ -336,6 +337,9 @@ impl State {
     pub(crate) fn put_account(&mut self, account: Account) {
         let id = account.id.clone();
         let former = self.accounts.set(account);
+        if let Some(written) = &mut self.written_accounts {
+            written.push((id.clone(), former.clone()));
+        }
         let Some(stored) = self.accounts.get(&id) else {
             return;
         };

@@ -155,6 +155,7 @@ impl State {
             by_name: _,           // An index of `accounts`.
             subjects: _,          // An index of `accounts`.
             imported_passkeys: _, // A count of `accounts`.
+            written_accounts: _,  // Unset between entries.
             by_passkey: _,        // An index of `accounts`.
             change_requests,
             reviews,
@@ -188,51 +189,58 @@ impl State {
             mailed,
             challenges,
         } = short_lived;
-        std::iter::once(Row::Header(Box::new(header.clone())))
-            .chain(boxed(founding.as_deref().into_iter(), Row::Founding))
-            .chain(boxed(centres.as_deref().into_iter(), Row::Centres))
-            .chain(boxed(
+        // A `chain` of this length would copy each row once for every later table.
+        let tables: Vec<Box<dyn Iterator<Item = Row> + Send + '_>> = vec![
+            Box::new(std::iter::once(Row::Header(Box::new(header.clone())))),
+            Box::new(boxed(founding.as_deref().into_iter(), Row::Founding)),
+            Box::new(boxed(centres.as_deref().into_iter(), Row::Centres)),
+            Box::new(boxed(
                 promotion_order.as_deref().into_iter(),
                 Row::Certificate,
-            ))
-            .chain([
-                Row::Policy(Policy::clone(policy)),
-                Row::Calendar(Box::new(Calendar::clone(calendar))),
-                Row::Endings(tokens.endings()),
-                Row::Migration(Migration::clone(migration)),
-            ])
-            .chain(participants.iter().cloned().map(Row::Participant))
-            .chain(boxed(accounts.iter(), Row::Account))
-            .chain(boxed(change_requests.iter(), Row::ChangeRequest))
-            .chain(boxed(revocations.iter(), Row::Revocations))
-            .chain(terms.iter().cloned().map(Row::Terms))
-            .chain(boxed(proposals.iter(), Row::Proposal))
-            .chain(boxed(plans.iter(), Row::Plan))
-            .chain(boxed(keys.iter(), Row::Key))
-            .chain(approvals.iter().cloned().map(Row::Approvals))
-            .chain(holds.iter().cloned().map(Row::Hold))
-            .chain(used_steps.iter().cloned().map(Row::UsedStep))
-            .chain(unknown.iter().cloned().map(Row::Unknown))
-            .chain(boxed(requests.records().iter(), Row::Request))
-            .chain(requests.floors().cloned().map(Row::RequestFloor))
-            .chain(boxed(tokens.live().iter(), Row::Token))
-            .chain(boxed(logins.iter(), Row::Login))
-            .chain(boxed(activations.iter(), Row::Activation))
-            .chain(boxed(procedures.iter(), Row::Procedure))
-            .chain(mailed.iter().cloned().map(Row::Mailed))
-            .chain([Row::NoticeCounts(outbox.counts())])
-            .chain(boxed(outbox.iter(), Row::Notice))
-            .chain(outbox.history().cloned().map(Row::Told))
-            .chain(boxed(pending.iter(), Row::Pending))
-            .chain(boxed(registrations.iter(), Row::Registration))
-            .chain(boxed(grants.iter(), Row::Grant))
-            .chain(boxed(drills.iter(), Row::Drill))
-            .chain(boxed(reviews.iter(), Row::Review))
-            .chain(sso.rows().map(Box::new).map(Row::Sso))
-            .chain(challenges.iter().copied().map(Row::Challenge))
-            .chain(node_keys.iter().cloned().map(Row::NodeKeys))
-            .chain(boxed(dropped.iter(), Row::Dropped))
-            .chain(boxed(items.iter(), Row::Item))
+            )),
+            Box::new(
+                [
+                    Row::Policy(Policy::clone(policy)),
+                    Row::Calendar(Box::new(Calendar::clone(calendar))),
+                    Row::Endings(tokens.endings()),
+                    Row::Migration(Migration::clone(migration)),
+                ]
+                .into_iter(),
+            ),
+            Box::new(participants.iter().cloned().map(Row::Participant)),
+            Box::new(boxed(accounts.iter(), Row::Account)),
+            Box::new(boxed(change_requests.iter(), Row::ChangeRequest)),
+            Box::new(boxed(revocations.iter(), Row::Revocations)),
+            Box::new(terms.iter().cloned().map(Row::Terms)),
+            Box::new(boxed(proposals.iter(), Row::Proposal)),
+            Box::new(boxed(plans.iter(), Row::Plan)),
+            Box::new(boxed(keys.iter(), Row::Key)),
+            Box::new(approvals.iter().cloned().map(Row::Approvals)),
+            Box::new(holds.iter().cloned().map(Row::Hold)),
+            Box::new(used_steps.iter().cloned().map(Row::UsedStep)),
+            Box::new(unknown.iter().cloned().map(Row::Unknown)),
+            Box::new(boxed(requests.records().iter(), Row::Request)),
+            Box::new(requests.floors().cloned().map(Row::RequestFloor)),
+            Box::new(boxed(tokens.live().iter(), Row::Token)),
+            Box::new(boxed(logins.iter(), Row::Login)),
+            Box::new(boxed(activations.iter(), Row::Activation)),
+            Box::new(boxed(procedures.iter(), Row::Procedure)),
+            Box::new(mailed.iter().cloned().map(Row::Mailed)),
+            Box::new([Row::NoticeCounts(outbox.counts())].into_iter()),
+            Box::new(boxed(outbox.iter(), Row::Notice)),
+            Box::new(outbox.history().cloned().map(Row::Told)),
+            Box::new(boxed(pending.iter(), Row::Pending)),
+            Box::new(boxed(registrations.iter(), Row::Registration)),
+            Box::new(boxed(grants.iter(), Row::Grant)),
+            Box::new(boxed(drills.iter(), Row::Drill)),
+            Box::new(boxed(reviews.iter(), Row::Review)),
+            Box::new(sso.rows().map(Box::new).map(Row::Sso)),
+            Box::new(challenges.iter().copied().map(Row::Challenge)),
+            Box::new(node_keys.iter().cloned().map(Row::NodeKeys)),
+            Box::new(boxed(dropped.iter(), Row::Dropped)),
+            Box::new(boxed(items.iter(), Row::Item)),
+        ];
+        tables.into_iter().flatten()
     }
 
     /// Rebuilds a state from its rows, in any order. The caller must verify the state's digests.

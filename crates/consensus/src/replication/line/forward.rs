@@ -228,7 +228,7 @@ fn encode_response(place: u32, attempt: Attempt, leader: Option<NodeId>) -> peer
         Attempt::Done(log_id, outcome) => {
             peer::propose_response::Result::Done(peer::propose_response::Done {
                 log_id: Some(wire::log_id(log_id)),
-                outcome: encoding::encode(&outcome).into(),
+                outcome: encoding::encode_compact(&outcome).into(),
             })
         }
         Attempt::Retry => refusal(Reason::NotLeader, String::new()),

@@ -62,7 +62,9 @@ impl Line {
                     return Err(Error::OutcomeUnknown);
                 }
                 Attempt::Done(log_id, outcome) => {
-                    if !self.wait_applied(log_id.index, deadline).await {
+                    if !self.inner.shared.has_applied(log_id.index)
+                        && !self.wait_applied(log_id.index, deadline).await
+                    {
                         tracing::warn!(%log_id, "this node has not applied a committed entry in time");
                         // Only the applied state shows whether replication degraded meanwhile.
                         // Without it, an unprotected write would be acknowledged as protected.
@@ -95,15 +97,15 @@ impl Line {
         match self.leader() {
             Some(leader) if leader != self.inner.peers.me() => {
                 let message = peer::Proposal {
-                    actor: encoding::encode(&proposal.actor).into(),
+                    actor: encoding::encode_compact(&proposal.actor).into(),
                     request: proposal
                         .request
                         .as_ref()
-                        .map(|key| encoding::encode(key).into()),
-                    command: encoding::encode(&proposal.command).into(),
+                        .map(|key| encoding::encode_compact(key).into()),
+                    command: encoding::encode_compact(&proposal.command).into(),
                     address: proposal
                         .address
-                        .map(|address| encoding::encode(&address).into()),
+                        .map(|address| encoding::encode_compact(&address).into()),
                     deadline_ms: wire::millis_until(deadline),
                 };
                 self.inner
@@ -174,7 +176,7 @@ impl Line {
                 .address
                 .filter(|_| self.state().has_rules(rules::V5)),
         };
-        let bytes = encoding::encode(&envelope).len();
+        let bytes = encoding::with_encoded(&envelope, <[u8]>::len);
         if bytes > ENVELOPE_BYTES_MAX + domain::auth::revocation::bytes_in(&envelope.command) {
             return Attempt::Refused(Error::TooLarge { bytes });
         }

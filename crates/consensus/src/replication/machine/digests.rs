@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use domain::LogId;
-use domain::state::{DigestInputs, Digests};
+use domain::state::{DigestInputs, Digests, State};
 
 /// The number of recent entries whose digests are kept.
 pub(crate) const LATEST: usize = 1024;
@@ -20,7 +20,8 @@ pub(crate) struct DigestRing {
 
 impl DigestRing {
     /// Records the digest inputs for the newest entry. The digests are computed on demand.
-    pub(crate) fn record(&mut self, at: LogId, state: DigestInputs) {
+    pub(crate) fn record(&mut self, at: LogId, state: &State) {
+        let state = state.digest_inputs(self.latest.back().map(|(_, previous)| previous));
         if self.wanted.remove(&at) {
             self.kept.insert(at, state.digests());
         }

@@ -133,7 +133,11 @@ impl Machine {
         Arc::clone(&self.shared)
     }
 
-    fn apply_entry(&mut self, entry: Entry, rows: &mut Vec<audit::Row>) -> io::Result<ApplyResult> {
+    fn apply_entry(
+        &mut self,
+        entry: Entry,
+        rows: &mut (Vec<audit::Row>, Vec<audit::EncodedRow>),
+    ) -> io::Result<ApplyResult> {
         let at = raft::log_id(&entry.log_id);
         if let EntryPayload::Normal(Proposed(envelope)) = &entry.payload
             && let Command::Cluster(cluster::Command::RaiseRules { to }) = &envelope.command
@@ -154,10 +158,13 @@ impl Machine {
             }
             EntryPayload::Normal(Proposed(envelope)) => {
                 let line = &self.shared.log.reference().line;
-                let Applied { outcome, audit } =
-                    domain::apply(&mut self.state, line, at, &envelope);
+                let Applied {
+                    outcome,
+                    audit,
+                    encoded,
+                } = domain::apply(&mut self.state, line, at, &envelope);
                 planted::alter_after(&envelope.command, &mut self.state);
-                rows.extend(audit);
+                rows.extend(audit.into_iter().zip(encoded));
                 (self.hook)(at, &envelope, &outcome, &self.state);
                 ApplyResult(Some(outcome))
             }
@@ -185,6 +192,10 @@ impl Shared {
     #[must_use]
     pub fn applied(&self) -> watch::Receiver<Option<LogId>> {
         self.applied.subscribe()
+    }
+
+    pub(crate) fn has_applied(&self, index: u64) -> bool {
+        self.applied.borrow().is_some_and(|at| at.index >= index)
     }
 
     /// The digests after the entry, if it is recent or was passed to `keep_digests`.
@@ -315,16 +326,20 @@ impl RaftStateMachine<TypeConfig> for Machine {
     {
         let mut ready = entries.ready_chunks(ENTRIES_MAX);
         while let Some(chunk) = ready.next().await {
-            let mut responses: Vec<(Option<ApplyResponder<TypeConfig>>, ApplyResult)> = Vec::new();
-            let mut rows = Vec::new();
+            let mut responses: Vec<(Option<ApplyResponder<TypeConfig>>, ApplyResult)> =
+                Vec::with_capacity(chunk.len());
+            let mut rows = (
+                Vec::with_capacity(chunk.len()),
+                Vec::with_capacity(chunk.len()),
+            );
             for item in chunk {
                 let (entry, responder) = item?;
                 let at = raft::log_id(&entry.log_id);
                 let response = self.apply_entry(entry, &mut rows)?;
-                self.shared.ring().record(at, self.state.digest_inputs());
+                self.shared.ring().record(at, &self.state);
                 responses.push((responder, response));
             }
-            self.shared.trail.append(&rows)?;
+            self.shared.trail.append_encoded(&rows.0, &rows.1)?;
             self.publish();
             for (responder, response) in responses {
                 if let Some(responder) = responder {
@@ -366,7 +381,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
         self.membership = meta.last_membership.clone();
         self.state = image.state;
         if let Some(last) = self.last {
-            self.shared.ring().record(last, self.state.digest_inputs());
+            self.shared.ring().record(last, &self.state);
         }
         self.publish();
         self.shared().sweep().await

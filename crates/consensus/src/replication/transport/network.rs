@@ -249,7 +249,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
                 counted.fetch_add(1, Ordering::SeqCst);
                 peer::AppendRequest {
                     line: Some(line.clone()),
-                    request: encoding::encode(&request).into(),
+                    request: encoding::encode_compact(&request).into(),
                 }
             });
             let begun = tokio::time::timeout(STREAM_SETUP_MAX, client.append(requests))

@@ -29,7 +29,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
-use domain::audit::{Head, Row};
+use domain::audit::{EncodedRow, Head, Row};
 use domain::{LineRef, UnixMs};
 use tokio::sync::Notify;
 
@@ -339,14 +339,20 @@ impl Trail {
     /// # Errors
     /// `ChainMismatch` if the rows do not continue the trail; otherwise a file system error.
     pub fn append(&self, rows: &[Row]) -> Result<(), Error> {
+        self.append_encoded(rows, &Vec::from_iter(rows.iter().map(Row::encode)))
+    }
+
+    /// Like `append`, for rows that `apply` has already encoded.
+    pub(crate) fn append_encoded(&self, rows: &[Row], encoded: &[EncodedRow]) -> Result<(), Error> {
         let mut inner = self.inner();
         let new = self.new_rows(&inner, rows)?;
         let (Some(first), Some(last)) = (new.first(), new.last()) else {
             return Ok(());
         };
-        let head = verify_chain(new, inner.next)?;
+        let (_, encoded) = encoded.split_at(rows.len() - new.len());
+        let head = verify_links(new, encoded.iter().map(|row| row.head), inner.next)?;
         let file = self.open_segment(&mut inner, first)?;
-        let bytes = segment::encode(&self.0.line, new)
+        let bytes = segment::frame_all(&self.0.line, encoded)
             .map_err(|source| Error::file(&self.0.folder, source))?;
         let path = self.path(first.sequence);
         if let Err(source) = (&*file).write_all(&bytes) {
@@ -564,15 +570,24 @@ impl TrailState {
 }
 
 /// Verifies that the rows continue the chain from `head`, and returns the new head.
-fn verify_chain(rows: &[Row], mut head: Head) -> Result<Head, Error> {
-    for row in rows {
+fn verify_chain(rows: &[Row], head: Head) -> Result<Head, Error> {
+    verify_links(rows, rows.iter().map(Row::head), head)
+}
+
+/// Like `verify_chain`, given the head after each row.
+fn verify_links(
+    rows: &[Row],
+    heads: impl Iterator<Item = Head>,
+    mut head: Head,
+) -> Result<Head, Error> {
+    for (row, after) in rows.iter().zip(heads) {
         if !row.follows(&head) {
             return Err(Error::ChainMismatch {
                 sequence: row.sequence,
                 why: "it does not chain to the previous record",
             });
         }
-        head = row.head();
+        head = after;
     }
     Ok(head)
 }

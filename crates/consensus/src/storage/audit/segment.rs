@@ -3,7 +3,7 @@
 use std::io::{self, BufReader, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
-use domain::audit::{Head, Kind, Row, Verdict};
+use domain::audit::{EncodedRow, Head, Kind, Row, Verdict};
 use domain::primitives::encoding;
 use domain::{Digest, UnixMs};
 use serde::{Deserialize, Serialize};
@@ -70,21 +70,31 @@ pub(super) enum Tail {
 }
 
 pub(super) fn context(line: &str, sequence: u64) -> Vec<u8> {
-    let mut context = b"audit\0".to_vec();
-    context.extend_from_slice(line.as_bytes());
-    context.push(0);
-    context.extend_from_slice(&sequence.to_be_bytes());
-    context
+    [
+        b"audit\0".as_slice(),
+        line.as_bytes(),
+        &[0],
+        &sequence.to_be_bytes(),
+    ]
+    .concat()
 }
 
 /// Encodes rows for appending, each with its length and checksum.
 pub(super) fn encode(line: &str, rows: &[Row]) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
+    frame_all(line, &Vec::from_iter(rows.iter().map(Row::encode)))
+}
+
+/// Adds each encoded row's length and checksum.
+pub(super) fn frame_all(line: &str, rows: &[EncodedRow]) -> io::Result<Vec<u8>> {
+    let sizes = rows
+        .iter()
+        .map(|row| row.bytes.len() + frame::HEAD_BYTES + 4);
+    let mut bytes = Vec::with_capacity(sizes.sum());
     for row in rows {
         frame::write(
             &mut bytes,
-            &context(line, row.sequence),
-            &encoding::encode(row),
+            &context(line, row.head.sequence - 1),
+            &row.bytes,
         )?;
     }
     Ok(bytes)

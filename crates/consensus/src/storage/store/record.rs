@@ -49,7 +49,7 @@ pub(crate) fn encode_entry(entry: &Entry) -> io::Result<Vec<u8>> {
         EntryPayload::Membership(membership) => BodyRef::Members(Members::from(membership)),
     };
     let id = raft::log_id(&entry.log_id);
-    let bytes = encoding::encode(&StoredRef { id, body });
+    let bytes = encoding::encode_compact(&StoredRef { id, body });
     if bytes.is_empty() || bytes.len() > ENTRY_BYTES_MAX {
         return Err(io::Error::new(
             io::ErrorKind::InvalidInput,

@@ -114,6 +114,7 @@ pub(crate) fn encrypted_values<'a>(
         by_name: _,           // An index of `accounts`.
         subjects: _,          // An index of `accounts`.
         imported_passkeys: _, // A count of `accounts`.
+        written_accounts: _,  // Unset between entries.
         by_passkey: _,        // An index.
         change_requests,
         reviews: _,       // Descriptions of past operations.

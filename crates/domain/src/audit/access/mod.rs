@@ -16,8 +16,9 @@ pub use self::replay::{AccessReplay, Origin};
 pub use self::report::{AccessLine, AccessReport, AccountAccess};
 use super::{Facts, Kind, Row, Verdict};
 use crate::auth::authenticator::AuthenticatorId;
-use crate::auth::factor::{ChannelKind, Method, Reset};
+use crate::auth::factor::{Card, ChannelKind, Method, Otp, Reset};
 use crate::auth::migration::{GoLive, Methods, Switch};
+use crate::directory::account::leaving::LeavingDate;
 use crate::directory::account::{Account, Status};
 use crate::primitives::digest::Digest;
 use crate::primitives::id::SessionId;
@@ -167,31 +168,83 @@ fn facts(state: &State, of: &AccessTarget) -> BTreeSet<AccessFact> {
     facts
 }
 
-fn add_account(facts: &mut BTreeSet<AccessFact>, state: &State, account: &Account) {
-    // No `..` in this pattern: a new field must become a fact, or be ignored with a reason.
-    let Account {
+/// The fields of an account that its facts follow from.
+#[derive(PartialEq)]
+struct AccessFields<'a> {
+    status: &'a Status,
+    card: &'a Option<Box<Card>>,
+    otp: &'a Option<Box<Otp>>,
+    methods: &'a Methods,
+    roles: &'a BTreeSet<Role>,
+    leaving: &'a Option<Box<LeavingDate>>,
+}
+
+impl<'a> AccessFields<'a> {
+    fn new(account: &'a Account) -> Self {
+        // No `..` in this pattern: a new field must become a fact, or be ignored with a reason.
+        let Account {
+            status,
+            card,
+            otp,
+            methods,
+            roles,
+            leaving,
+            // These never change, and outlast a deletion.
+            id: _,
+            participant: _,
+            class: _,
+            subject: _,
+            // A deletion must erase these, so the trail cannot hold them.
+            title: _,
+            email: _,
+            // These grant nothing. A lock only follows from somebody's failed attempts.
+            attempts: _,
+            passwords_set: _,
+            last_login: _,
+            taken_at: _,
+            transfer: _,
+            last_counters: _,
+        } = account;
+        Self {
+            status,
+            card,
+            otp,
+            methods,
+            roles,
+            leaving,
+        }
+    }
+}
+
+/// Whether the account certainly has the same facts as its `old` record, as after most logins.
+fn keeps_facts(state: &State, old: &Account) -> bool {
+    let list = |account| {
+        let mut facts = Vec::new();
+        add_account(&mut facts, state, account);
+        facts
+    };
+    // The reach of a hold depends on the stored account.
+    let targets = || {
+        [
+            AccessTarget::Account(old.id.clone()),
+            AccessTarget::Participant(old.participant.clone()),
+        ]
+    };
+    (state.holds.is_empty() || targets().iter().all(|of| state.holds.get(of).is_none()))
+        && state.account(&old.id).is_some_and(|new| {
+            AccessFields::new(new) == AccessFields::new(old) || list(new) == list(old)
+        })
+}
+
+fn add_account(facts: &mut impl Extend<AccessFact>, state: &State, account: &Account) {
+    let AccessFields {
         status,
         card,
         otp,
         methods,
         roles,
         leaving,
-        // These never change, and outlast a deletion.
-        id: _,
-        participant: _,
-        class: _,
-        subject: _,
-        // A deletion must erase these, so the trail cannot hold them.
-        title: _,
-        email: _,
-        // These grant nothing. A lock only follows from somebody's failed attempts.
-        attempts: _,
-        passwords_set: _,
-        last_login: _,
-        taken_at: _,
-        transfer: _,
-        last_counters: _,
-    } = account;
+    } = AccessFields::new(account);
     facts.extend(status_facts(status).chain(switch_facts(*methods)));
     facts.extend(
         roles
@@ -219,9 +272,9 @@ fn add_account(facts: &mut BTreeSet<AccessFact>, state: &State, account: &Accoun
     });
     for (one, credential) in card.chain(authenticators) {
         if hold::refusal(state, account, credential).is_some() {
-            facts.insert(AccessFact::OnHold(one.clone()));
+            facts.extend([AccessFact::OnHold(one.clone())]);
         }
-        facts.insert(AccessFact::Has(one));
+        facts.extend([AccessFact::Has(one)]);
     }
 }
 

@@ -1,8 +1,12 @@
 //! Finds the changes of access that a log entry made, and adds them to its audit events.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use super::{AccessChange, AccessFact, AccessRecord, Authority, DroppedPeriod, Entitlement, facts};
+use super::{
+    AccessChange, AccessFact, AccessRecord, Authority, DroppedPeriod, Entitlement, facts,
+    keeps_facts,
+};
 use crate::access::approval::{ApprovalMap, PendingApproval, still_valid};
 use crate::apply::envelope::{Actor, Command};
 use crate::apply::{Context, Effect, outcome, rules};
@@ -26,10 +30,13 @@ pub(crate) fn baseline(state: &State) -> Event {
     Event::new(Kind::AccessBaseline).detail(format!("{accounts} accounts"))
 }
 
-/// The tables that decide access, as they were before an entry. A clone of the whole state would
+/// The id and the former record of each written account, in the order of the writes. Keeping a clone
+/// of their table instead would make every write copy a part of it.
+pub(crate) type WrittenAccounts = Vec<(AccountId, Option<Arc<Account>>)>;
+
+/// The other tables that decide access, as they were before an entry. A clone of the whole state would
 /// make every login copy parts of the tables of tokens and requests.
 pub(crate) struct AccessBefore {
-    accounts: Table<Account>,
     participants: Table<Participant>,
     terms: Table<ParticipantTerms>,
     holds: Table<Hold>,
@@ -44,11 +51,11 @@ pub(crate) struct AccessBefore {
 
 impl AccessBefore {
     /// Returns `None` if the line keeps no history of access.
-    pub(crate) fn capture(state: &State, line: &LineId) -> Option<Self> {
+    pub(crate) fn capture(state: &mut State, line: &LineId) -> Option<Self> {
         let is_kept =
             *line == LineId::Main && state.has_rules(rules::V6) && state.founding.is_some();
+        state.written_accounts = is_kept.then(Vec::new);
         is_kept.then(|| Self {
-            accounts: state.accounts.clone(),
             participants: state.participants.clone(),
             terms: state.terms.clone(),
             holds: state.holds.clone(),
@@ -65,7 +72,7 @@ impl AccessBefore {
     /// Records every difference in `after`.
     pub(crate) fn compare(
         self,
-        after: &State,
+        after: &mut State,
         context: &Context<'_>,
         command: &Command,
         effect: &mut Effect,
@@ -81,12 +88,26 @@ impl AccessBefore {
                 }),
             }
         }
-        let targets = self.written_targets(after);
-        if targets.is_empty() {
+        let written = after.written_accounts.take().unwrap_or_default();
+        let mut targets = self.written_targets(after);
+        let is_routine = |old: &Arc<Account>| keeps_facts(after, old);
+        if targets.is_empty()
+            && written
+                .iter()
+                .all(|(_, old)| old.as_ref().is_some_and(is_routine))
+        {
             return;
         }
+        let mut accounts = after.accounts.clone();
+        for (id, old) in written.into_iter().rev() {
+            match old {
+                Some(old) => accounts.set(Arc::unwrap_or_clone(old)),
+                None => accounts.remove(&id),
+            };
+            targets.insert(AccessTarget::Account(id));
+        }
         let before = Box::new(State {
-            accounts: self.accounts,
+            accounts,
             participants: self.participants,
             terms: self.terms,
             holds: self.holds,
@@ -108,10 +129,9 @@ impl AccessBefore {
         }
     }
 
-    /// The targets whose facts may differ.
+    /// The targets whose facts may differ, apart from written accounts.
     fn written_targets(&self, after: &State) -> BTreeSet<AccessTarget> {
-        let accounts = self.accounts.changed_keys(&after.accounts).cloned();
-        let mut targets: BTreeSet<_> = accounts.map(AccessTarget::Account).collect();
+        let mut targets = BTreeSet::new();
         for id in self.participants.changed_keys(&after.participants) {
             targets.insert(AccessTarget::Participant(id.clone()));
             // The holds on its accounts lapse with a participant.

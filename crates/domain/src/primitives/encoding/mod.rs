@@ -7,6 +7,8 @@ mod deserializer;
 #[cfg(test)]
 mod tests;
 
+use std::cell::Cell;
+
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -14,6 +16,12 @@ use deserializer::Deserializer;
 
 /// The initial buffer capacity, large enough to encode most values without reallocating.
 const INITIAL_CAPACITY: usize = 1024;
+/// A larger buffer is not kept for the thread's next value.
+const REUSED_CAPACITY_MAX: usize = 64 << 10;
+
+thread_local! {
+    static REUSED: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
+}
 
 /// The error for bytes that do not decode as the expected type.
 #[derive(Debug, thiserror::Error)]
@@ -28,12 +36,35 @@ pub struct Undecodable {
 /// MessagePack can express all of this workspace's types, so encoding cannot fail. A type that did
 /// fail would be a bug, and would give an empty result, which never decodes.
 #[must_use]
-#[inline(never)] // See `decode`.
 pub fn encode<T: Serialize + ?Sized>(value: &T) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(INITIAL_CAPACITY);
-    match rmp_serde::encode::write_named(&mut bytes, value) {
-        Ok(()) => bytes,
-        Err(_) => Vec::new(),
+    overwrite(&mut bytes, value);
+    bytes
+}
+
+/// Like `encode`, but lends the bytes to `read`. It reuses a buffer, which stays in the CPU's cache
+/// and is never wiped, so the value must hold no secret in clear.
+pub fn with_encoded<T: Serialize + ?Sized, R>(value: &T, read: impl FnOnce(&[u8]) -> R) -> R {
+    let mut bytes = REUSED.take();
+    overwrite(&mut bytes, value);
+    let result = read(&bytes);
+    if bytes.capacity() <= REUSED_CAPACITY_MAX {
+        REUSED.set(bytes);
+    }
+    result
+}
+
+/// Like `encode`, but allocates no spare capacity. See `with_encoded` about secrets.
+#[must_use]
+pub fn encode_compact<T: Serialize + ?Sized>(value: &T) -> Vec<u8> {
+    with_encoded(value, <[u8]>::to_vec)
+}
+
+#[inline(never)] // See `decode`.
+fn overwrite<T: Serialize + ?Sized>(bytes: &mut Vec<u8>, value: &T) {
+    bytes.clear();
+    if rmp_serde::encode::write_named(bytes, value).is_err() {
+        bytes.clear();
     }
 }
 

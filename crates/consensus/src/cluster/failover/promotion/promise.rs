@@ -151,6 +151,7 @@ impl Failover {
         run_to_completion(async move { this.release_inner(id).await }).await
     }
 
+    #[crate::boxed]
     async fn release_inner(&self, id: Option<FreezeId>) -> Result<bool, Error> {
         let _one_at_a_time = self.change().await?;
         let standing = self.standing();
