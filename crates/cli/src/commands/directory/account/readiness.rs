@@ -103,7 +103,7 @@ impl Person {
 /// # Errors
 /// The failure, with its exit code.
 pub(super) async fn run(flags: &Readiness, output: Output) -> Result<(), Failure> {
-    let node = Operator::connect(&flags.connection).await?;
+    let node = Operator::serving(&flags.connection).await?;
     let parent = parent(flags.participant.as_deref());
     if flags.accounts {
         let filter = AccountFilter::default();

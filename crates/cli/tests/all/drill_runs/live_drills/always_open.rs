@@ -76,6 +76,7 @@ fn an_early_runner_waits_opens_at_once_and_sends_a_hold_to_answer_holds() {
 
     let suspend = ["account", "suspend", "C00001U1", "--reason", "card stolen"];
     until("the branch suspends", || cluster.operator(&suspend).0 == 0);
+    cluster.expect(&["account", "readiness"], DONE, &["C00001"]);
     // The prober logs in on the branch until the timetable closes it.
     set_clock(&grpc, CLOSES, 6);
     let (code, output) = run.end();
