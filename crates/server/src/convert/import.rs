@@ -112,6 +112,12 @@ pub fn terms<'a>(
     }
 }
 
+/// Whether the row brings data from another system, which needs rules version 6.
+#[must_use]
+pub fn has_transfer(row: &AccountRow) -> bool {
+    !matches!(ParsedTransfer::read(row), Ok(None))
+}
+
 /// The data that a row brings from another system, before its secrets are encrypted.
 pub(crate) struct ParsedTransfer {
     pub(crate) details: TransferDetails,

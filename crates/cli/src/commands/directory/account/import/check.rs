@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use domain::apply::rules;
 use futures::{StreamExt as _, stream};
 use proto::admin::v1::{AccountRow, RowProblem};
+use server::convert::import::has_transfer;
 
 use super::{IN_FLIGHT, Importer, Part};
 use crate::exit::Failure;
@@ -23,6 +25,10 @@ pub(super) struct Checked {
 impl Importer<'_> {
     /// Has a node validate every part, and collects the problems.
     pub(super) async fn check(&self, rows: &Rows, parts: &[Part<'_>]) -> Result<Checked, Failure> {
+        require_rules(
+            &rows.accounts,
+            self.node.status().await?.rules_version >= rules::V6,
+        )?;
         let mut checked = Checked::default();
         let mut firms = Vec::new();
         for chunk in rows.participants.chunks(ROWS_MAX) {
@@ -71,6 +77,16 @@ impl Importer<'_> {
         checked.accounts = checked.accounts.saturating_sub(skipped);
         Ok(checked)
     }
+}
+
+/// An older node would ignore the new fields, pass the check, and then report a wrong signature.
+fn require_rules(rows: &[AccountRow], is_upgraded: bool) -> Result<(), Failure> {
+    if is_upgraded || !rows.iter().any(has_transfer) {
+        return Ok(());
+    }
+    let problem = "login names, subs, statuses and credentials from another system need every \
+                   node to run release 0.4.0 or later";
+    Err(Failure::pre_check(problem).next("finish the upgrade, then import the file"))
 }
 
 /// Removes the problems of a part's participants. Those are repeated in every part that names them,
@@ -188,5 +204,16 @@ mod tests {
         );
         assert_eq!(reported("ALEE", "login_name"), by_name);
         assert_eq!(reported("ALEE", "user_id"), "id: ALEE is taken");
+    }
+
+    #[test]
+    fn only_rows_from_another_system_wait_for_the_upgrade() {
+        let moved = [AccountRow {
+            suspended: true,
+            ..AccountRow::default()
+        }];
+        assert!(require_rules(&moved, false).is_err());
+        assert!(require_rules(&moved, true).is_ok());
+        assert!(require_rules(&[AccountRow::default()], false).is_ok());
     }
 }
