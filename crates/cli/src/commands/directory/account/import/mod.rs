@@ -412,6 +412,9 @@ impl Importer<'_> {
 
     /// Reports a partial import: the parts that succeeded stay imported.
     fn cut_off(&self, failure: Failure, done: usize) -> Failure {
+        if let Some(failure) = approvals_ended(&failure, done) {
+            return failure;
+        }
         if done == 0 {
             return failure;
         }
@@ -434,6 +437,18 @@ impl Importer<'_> {
             reason: failure.reason,
         }
     }
+}
+
+/// A promotion ends the approvals. The same request id cannot resume the import after that.
+fn approvals_ended(failure: &Failure, done: usize) -> Option<Failure> {
+    (failure.reason.as_deref() == Some("NOT_APPROVED")).then(|| Failure {
+        exit: if done == 0 { failure.exit } else { Exit::Loss },
+        what: format!("{done} accounts were imported; the approvals for the rest have ended"),
+        next: Some(
+            "both operators import the files with --skip-imported, and no --request-id".to_owned(),
+        ),
+        reason: failure.reason.clone(),
+    })
 }
 
 /// Keeps the first failure, unless only the second has an unknown outcome.
@@ -550,5 +565,15 @@ mod tests {
             assert_eq!(made.get_version_num(), 7);
             assert_eq!(made.as_bytes()[..6], id.as_bytes()[..6]);
         }
+    }
+
+    #[test]
+    fn an_import_whose_approvals_ended_is_not_resumed_by_request_id() {
+        let mut failure = Failure::new(Exit::Refused, "refused");
+        assert!(approvals_ended(&failure, 7).is_none());
+        failure.reason = Some("NOT_APPROVED".to_owned());
+        let reported = approvals_ended(&failure, 7).unwrap();
+        assert!(reported.exit == Exit::Loss);
+        assert!(reported.next.unwrap().starts_with("both operators"));
     }
 }
