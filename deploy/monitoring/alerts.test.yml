@@ -113,7 +113,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: tidemark, instance: a, certificate: node, severity: warning}
             exp_annotations:
-              summary: node at a expires within 30 days.
+              summary: node at a is overdue for renewal.
               runbook: docs/runbooks/certificates.md
 
   - name: a certificate has two days left at minute 10
@@ -127,7 +127,31 @@ tests:
         exp_alerts:
           - exp_labels: {job: tidemark, instance: a, certificate: node, severity: critical}
             exp_annotations:
-              summary: node at a expires within two days.
+              summary: node at a is about to expire.
+              runbook: docs/runbooks/certificates.md
+
+  - name: a certificate with a lifetime of 100 minutes is not renewed
+    interval: 1m
+    input_series:
+      - {series: 'tidemark_certificate_expiry_seconds{job="tidemark",instance="a",certificate="node"}', values: '6000x100'}
+      - {series: 'tidemark_certificate_warning_seconds{job="tidemark",instance="a",certificate="node"}', values: '4500x100'}
+      - {series: 'tidemark_certificate_error_seconds{job="tidemark",instance="a",certificate="node"}', values: '5400x100'}
+    alert_rule_test:
+      - {alertname: TidemarkCertificateExpiresSoon, eval_time: 75m}
+      - alertname: TidemarkCertificateExpiresSoon
+        eval_time: 82m
+        exp_alerts:
+          - exp_labels: {job: tidemark, instance: a, certificate: node, severity: warning}
+            exp_annotations:
+              summary: node at a is overdue for renewal.
+              runbook: docs/runbooks/certificates.md
+      - {alertname: TidemarkCertificateExpiring, eval_time: 90m}
+      - alertname: TidemarkCertificateExpiring
+        eval_time: 97m
+        exp_alerts:
+          - exp_labels: {job: tidemark, instance: a, certificate: node, severity: critical}
+            exp_annotations:
+              summary: node at a is about to expire.
               runbook: docs/runbooks/certificates.md
 
   - name: a revocation list is due at minute 10, and expires at minute 150

@@ -116,20 +116,21 @@ groups:
           summary: Logins fail, because the clock of line {{ $labels.line }} is ahead.
           runbook: docs/runbooks/clock.md
 
+      # Nodes before 0.4.0 report only the expiry.
       - alert: TidemarkCertificateExpiresSoon
-        expr: tidemark_certificate_expiry_seconds - time() < 30 * 86400
+        expr: (tidemark_certificate_warning_seconds or tidemark_certificate_expiry_seconds - 30 * 86400) < time()
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.certificate }} at {{ $labels.instance }} expires within 30 days."
+          summary: "{{ $labels.certificate }} at {{ $labels.instance }} is overdue for renewal."
           runbook: docs/runbooks/certificates.md
 
       - alert: TidemarkCertificateExpiring
-        expr: tidemark_certificate_expiry_seconds - time() < 2 * 86400
+        expr: (tidemark_certificate_error_seconds or tidemark_certificate_expiry_seconds - 2 * 86400) < time()
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.certificate }} at {{ $labels.instance }} expires within two days."
+          summary: "{{ $labels.certificate }} at {{ $labels.instance }} is about to expire."
           runbook: docs/runbooks/certificates.md
 
       - alert: TidemarkRevocationListOverdue

@@ -4,7 +4,20 @@
 use std::collections::BTreeMap;
 
 use consensus::cluster::monitor::facts::CertificateExpiry;
+use credential::pki::certificate;
 use domain::UnixMs;
+
+/// The notice before a long-lived certificate expires.
+pub(crate) const CERTIFICATE_SOON_MS: u64 = 30 * 86_400_000;
+
+/// Reads a certificate's dates, or returns `None` if it is damaged.
+pub(crate) fn expiry(name: &str, der: &[u8]) -> Option<CertificateExpiry> {
+    Some(CertificateExpiry {
+        name: name.to_owned(),
+        not_before: certificate::not_before(der).ok()?,
+        not_after: certificate::not_after(der).ok()?,
+    })
+}
 
 /// Returns the earliest expiry date in each certificate file.
 pub(crate) fn earliest(all: &[CertificateExpiry]) -> BTreeMap<&str, UnixMs> {
@@ -48,6 +61,7 @@ mod tests {
     fn file(name: &str, dates: &[u64]) -> Vec<CertificateExpiry> {
         let certificate = |date: &u64| CertificateExpiry {
             name: name.to_owned(),
+            not_before: UnixMs(0),
             not_after: UnixMs(*date),
         };
         dates.iter().map(certificate).collect()

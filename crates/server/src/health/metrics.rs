@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use consensus::Line;
-use consensus::cluster::monitor::facts::VERSION;
+use consensus::cluster::monitor::facts::{CertificateExpiry, VERSION};
 use consensus::runtime::clock::ClockVerdict;
 use domain::topology::witness::WitnessMode;
 use domain::{LineId, UnixMs, drill};
@@ -423,4 +423,26 @@ fn machine(metrics: &mut Registry, edge: &Edge) {
     }
     let help = "When the earliest certificate of a file expires, in Unix time";
     metrics.register("certificate_expiry_seconds", help, expiries);
+    certificate_deadlines(metrics, &facts.certificates);
+}
+
+/// Each certificate of a file counts: a short-lived leaf must not hide its issuer's expiry.
+fn certificate_deadlines(metrics: &mut Registry, all: &[CertificateExpiry]) {
+    let [warnings, errors]: [Family<CertificateLabel, Gauge>; 2] = Default::default();
+    for one in all {
+        let label = CertificateLabel {
+            certificate: one.name.clone(),
+        };
+        let deadlines = rules::CertificateDeadlines::new(one.not_before, one.not_after);
+        for (family, at) in [(&warnings, deadlines.warning), (&errors, deadlines.error)] {
+            let earliest = family.get(&label).map_or(i64::MAX, |known| known.get());
+            family
+                .get_or_create(&label)
+                .set(earliest.min(signed(at.0 / 1_000)));
+        }
+    }
+    let help = "When a file's renewal becomes overdue, in Unix time";
+    metrics.register("certificate_warning_seconds", help, warnings);
+    let help = "When a file's renewal becomes urgent, in Unix time";
+    metrics.register("certificate_error_seconds", help, errors);
 }

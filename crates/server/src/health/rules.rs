@@ -8,7 +8,9 @@ use domain::schedule::session::{Phase, Plan};
 use domain::{State, UnixMs};
 use proto::operator::v1::Verdict;
 
-pub(crate) const CERTIFICATE_SOON_MS: u64 = 30 * 86_400_000;
+use crate::config::certificates::CERTIFICATE_SOON_MS;
+
+const CERTIFICATE_URGENT_MS: u64 = 2 * 86_400_000;
 
 fn grade(is_error: bool, is_warning: bool) -> Verdict {
     match (is_error, is_warning) {
@@ -18,9 +20,38 @@ fn grade(is_error: bool, is_warning: bool) -> Verdict {
     }
 }
 
-/// Rates a certificate's remaining lifetime as OK, a warning or an error.
-pub fn certificate(left_ms: u64) -> Verdict {
-    grade(left_ms <= 2 * 86_400_000, left_ms <= CERTIFICATE_SOON_MS)
+/// The times from which a certificate needs attention.
+#[derive(Debug, Clone, Copy)]
+pub struct CertificateDeadlines {
+    /// From this time, it is a warning.
+    pub warning: UnixMs,
+    /// From this time, it is an error.
+    pub error: UnixMs,
+    /// The end of its validity.
+    pub expiry: UnixMs,
+}
+
+impl CertificateDeadlines {
+    /// Automatic renewal starts in the last third of a lifetime, so both deadlines come after that.
+    /// `not_before` is 0 if it is unknown.
+    #[must_use]
+    pub fn new(not_before: UnixMs, not_after: UnixMs) -> Self {
+        let lifetime_ms = match not_before {
+            UnixMs(0) => u64::MAX,
+            start => not_after.since(start),
+        };
+        Self {
+            warning: not_after.minus(CERTIFICATE_SOON_MS.min(lifetime_ms / 4)),
+            error: not_after.minus(CERTIFICATE_URGENT_MS.min(lifetime_ms / 10)),
+            expiry: not_after,
+        }
+    }
+
+    /// Rates the certificate as OK, a warning or an error.
+    #[must_use]
+    pub fn verdict(self, now: UnixMs) -> Verdict {
+        grade(self.error <= now, self.warning <= now)
+    }
 }
 
 /// Rates the offset between two machines' clocks as OK, a warning or an error.
@@ -67,6 +98,8 @@ mod tests {
     fn prometheus_alert_thresholds_match_the_thresholds_of_the_health_checks() {
         const DAY_MS: u64 = 86_400_000;
         let alerts = include_str!("../../../../deploy/monitoring/alerts.yml");
+        let end = UnixMs(1_000 * DAY_MS);
+        let certificate = |left| CertificateDeadlines::new(UnixMs(0), end).verdict(end.minus(left));
         let expiry = |days| [days * DAY_MS + 1, days * DAY_MS].map(certificate);
         let share = |percent| [percent, percent - 1].map(disk_share);
         let bytes = |free| [free, free - 1].map(|free| disk(free, free));
@@ -79,8 +112,8 @@ mod tests {
                 [60_000, 60_001].map(logout_wait),
                 warning,
             ),
-            ("time() < 30 * 86400", expiry(30), warning),
-            ("time() < 2 * 86400", expiry(2), error),
+            ("expiry_seconds - 30 * 86400", expiry(30), warning),
+            ("expiry_seconds - 2 * 86400", expiry(2), error),
             ("bytes_per_day < 30", [30, 29].map(disk_days_left), warning),
             ("free_bytes < 0.1 * ", share(10), warning),
             ("free_bytes < 0.02 * ", share(2), error),

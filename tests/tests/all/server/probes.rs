@@ -88,6 +88,10 @@ async fn an_expired_certificate_in_the_chain_fails_the_probes_and_sets_the_metri
     probe(&cluster, 1, "/livez", 200, "alive").await;
     let expiry = "tidemark_certificate_expiry_seconds{certificate=\"node\"}";
     assert_eq!(metric(&cluster, expiry).await, 1_700_000_000);
+    for (level, days) in [("warning", 30), ("error", 2)] {
+        let deadline = metric(&cluster, &expiry.replace("expiry", level)).await;
+        assert_eq!(deadline, 1_700_000_000 - days * 86_400);
+    }
     assert_error(&cluster, "CERTIFICATE_EXPIRED").await;
     cluster.end().await;
 }

@@ -27,6 +27,8 @@ pub struct DiskSpace {
 pub struct CertificateExpiry {
     /// The certificate's purpose: `node`, or `anchor/` followed by the trust anchor's name.
     pub name: String,
+    /// The start of its validity; 0 if the node does not report it.
+    pub not_before: UnixMs,
     /// The expiry time.
     pub not_after: UnixMs,
 }
@@ -74,6 +76,7 @@ impl HostFacts {
             certificates: certificates
                 .map(|certificate| CertificateExpiry {
                     name: certificate.name,
+                    not_before: UnixMs(certificate.not_before_ms),
                     not_after: UnixMs(certificate.not_after_ms),
                 })
                 .collect(),
@@ -105,6 +108,7 @@ impl HostFacts {
                 .into_iter()
                 .map(|certificate| peer::CertificateFact {
                     name: certificate.name,
+                    not_before_ms: certificate.not_before.0,
                     not_after_ms: certificate.not_after.0,
                 })
                 .collect(),
@@ -148,6 +152,7 @@ mod tests {
             }),
             certificates: vec![CertificateExpiry {
                 name: "node".to_owned(),
+                not_before: UnixMs(2),
                 not_after: UnixMs(3),
             }],
             key_problem: Some("gone".to_owned()),

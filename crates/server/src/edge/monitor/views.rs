@@ -174,6 +174,7 @@ fn certificate(one: &facts::CertificateExpiry) -> operator::NodeCertificate {
     operator::NodeCertificate {
         name: one.name.clone(),
         expire_time: Some(convert::time(one.not_after)),
+        start_time: (one.not_before.0 > 0).then(|| convert::time(one.not_before)),
     }
 }
 

@@ -107,14 +107,9 @@ pub enum Error {
 /// Returns the expiry of each certificate in a PEM text.
 pub(crate) fn expiries(name: &str, pem: &str) -> Vec<facts::CertificateExpiry> {
     let certificates = certificate::from_pem(pem).unwrap_or_default();
-    let ends = certificates
-        .iter()
-        .filter_map(|der| certificate::not_after(der).ok());
-    ends.map(|not_after| facts::CertificateExpiry {
-        name: name.to_owned(),
-        not_after,
-    })
-    .collect()
+    let all = certificates.iter();
+    all.filter_map(|der| crate::config::certificates::expiry(name, der))
+        .collect()
 }
 
 /// A node's bound addresses, with the actual port wherever port 0 was configured.

@@ -2,12 +2,14 @@
 //! profile. Other callers' certificates are unknown, because only their keys are registered.
 //! Also checks that the profile does not hold several operators' keys.
 
+use std::cmp::{Reverse, max_by_key, min_by_key};
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use credential::pki::certificate;
 use domain::UnixMs;
 use proto::operator::v1::{GetStatusResponse, NodeCertificate};
-use server::health::rules;
+use server::health::rules::CertificateDeadlines;
 
 use super::{Check, Level, NodeProbe};
 use crate::bootstrap::certificates::{read_bundle, unusable, utc};
@@ -33,14 +35,18 @@ fn renew(holder: &str) -> String {
     )
 }
 
-fn level(now: UnixMs, not_after: UnixMs) -> Level {
-    rules::certificate(not_after.since(now)).into()
+fn deadlines(one: &NodeCertificate) -> CertificateDeadlines {
+    CertificateDeadlines::new(
+        wire::unix_ms(one.start_time.as_ref()),
+        wire::unix_ms(one.expire_time.as_ref()),
+    )
 }
 
 fn until(now: UnixMs, not_after: UnixMs) -> String {
     let date = utc(not_after);
     match not_after.since(now) {
         0 => format!("expired at {date}"),
+        1..DAY_MS => format!("expires at {date}, within a day"),
         left => format!("expires at {date}, in {} days", left / DAY_MS),
     }
 }
@@ -94,29 +100,27 @@ pub(super) fn of_nodes(found: &[NodeProbe<'_>], status: &GetStatusResponse) -> V
             .into_iter()
             .flat_map(|node| &node.certificates);
         for one in certificates {
-            let not_after = wire::unix_ms(one.expire_time.as_ref());
+            let dates = deadlines(one);
             match one.name.strip_prefix("caller/") {
                 // The newest that any node was shown is in use.
                 Some(caller) => {
-                    let known: &mut UnixMs = callers.entry(caller.to_owned()).or_insert(UnixMs(0));
-                    *known = not_after.max(*known);
+                    let known = callers.entry(caller.to_owned()).or_insert(dates);
+                    *known = max_by_key(*known, dates, |one| (one.expiry, one.warning));
                 }
                 None => {
-                    soonest = soonest.into_iter().chain([not_after]).min();
-                    nodes.push(ending(found.node.id, one, not_after, (machine, cluster)));
+                    soonest = soonest.into_iter().chain([dates.expiry]).min();
+                    nodes.push(ending(found.node.id, one, (machine, cluster)));
                 }
             }
         }
     }
-    let first = callers.values().copied().min();
-    let callers = callers
-        .into_iter()
-        .map(|(whose, not_after)| CertificateExpiry {
-            next: renew(&whose),
-            whose,
-            level: level(machine, not_after),
-            when: until(machine, not_after),
-        });
+    let first = callers.values().map(|dates| dates.expiry).min();
+    let callers = callers.into_iter().map(|(whose, dates)| CertificateExpiry {
+        next: renew(&whose),
+        whose,
+        level: dates.verdict(machine).into(),
+        when: until(machine, dates.expiry),
+    });
     let mut checks = summarise("certificates of nodes", nodes, soonest);
     checks.extend(summarise("certificates shown", callers.collect(), first));
     checks
@@ -126,9 +130,9 @@ pub(super) fn of_nodes(found: &[NodeProbe<'_>], status: &GetStatusResponse) -> V
 fn ending(
     node: u64,
     one: &NodeCertificate,
-    not_after: UnixMs,
     (machine, cluster): (UnixMs, UnixMs),
 ) -> CertificateExpiry {
+    let dates = deadlines(one);
     let now = if one.name == "anchor/cards" {
         cluster
     } else {
@@ -156,8 +160,8 @@ fn ending(
     };
     CertificateExpiry {
         whose,
-        level: level(now, not_after),
-        when: until(now, not_after),
+        level: dates.verdict(now).into(),
+        when: until(now, dates.expiry),
         next,
     }
 }
@@ -182,17 +186,17 @@ pub(super) fn of_profile(profile: &Profile) -> Vec<Check> {
     let (mut all, mut checks) = (Vec::new(), Vec::new());
     let mut soonest: Option<UnixMs> = None;
     for (whose, path) in named {
-        match ends(profile, &path) {
-            Ok(not_after) => {
-                soonest = soonest.into_iter().chain([not_after]).min();
+        match most_urgent(profile, &path, now) {
+            Ok(dates) => {
+                soonest = soonest.into_iter().chain([dates.expiry]).min();
                 let next = match path == file.ca {
                     true => ROTATE.to_owned(),
                     false => renew(&whose),
                 };
                 all.push(CertificateExpiry {
                     whose,
-                    level: level(now, not_after),
-                    when: until(now, not_after),
+                    level: dates.verdict(now).into(),
+                    when: until(now, dates.expiry),
                     next,
                 });
             }
@@ -234,14 +238,20 @@ pub(super) fn shared_profile(profile: &Profile, status: &GetStatusResponse) -> O
     })
 }
 
-/// When the first of a file's certificates ends.
-fn ends(profile: &Profile, path: &Path) -> Result<UnixMs, Failure> {
+/// Returns the deadlines of a file's most urgent certificate.
+fn most_urgent(
+    profile: &Profile,
+    path: &Path,
+    now: UnixMs,
+) -> Result<CertificateDeadlines, Failure> {
     let path = profile.path(path);
     let bundle = read_bundle(&path)?;
-    let mut first = UnixMs(u64::MAX);
+    let mut first = CertificateDeadlines::new(UnixMs(0), UnixMs(u64::MAX));
     for der in bundle.certificates() {
-        let end = credential::pki::certificate::not_after(der);
-        first = first.min(end.map_err(|error| unusable(&path, error))?);
+        let start = certificate::not_before(der).map_err(|error| unusable(&path, error))?;
+        let end = certificate::not_after(der).map_err(|error| unusable(&path, error))?;
+        let next = CertificateDeadlines::new(start, end);
+        first = min_by_key(first, next, |one| (Reverse(one.verdict(now)), one.expiry));
     }
     Ok(first)
 }
@@ -251,12 +261,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_certificate_is_told_of_a_month_before_its_end() {
-        let now = UnixMs(1_000 * DAY_MS);
-        let in_days = |days: u64| level(now, now.plus(days * DAY_MS));
-        assert_eq!(in_days(31), Level::Ok);
-        assert_eq!(in_days(30), Level::Warning);
-        assert_eq!(in_days(2), Level::Error);
-        assert_eq!(level(now, now.minus(1)), Level::Error);
+    fn certificate_thresholds_shrink_only_with_a_short_known_lifetime() {
+        let end = UnixMs(1_000 * DAY_MS);
+        for (lifetime, warning, error) in [
+            (None, 30 * DAY_MS, 2 * DAY_MS),
+            (Some(730 * DAY_MS), 30 * DAY_MS, 2 * DAY_MS),
+            (Some(40 * DAY_MS), 10 * DAY_MS, 2 * DAY_MS),
+            (Some(240_000), 60_000, 24_000),
+        ] {
+            let one = NodeCertificate {
+                name: "node".to_owned(),
+                start_time: lifetime.map(|ms| wire::timestamp(end.minus(ms))),
+                expire_time: Some(wire::timestamp(end)),
+            };
+            let level = |left| ending(1, &one, (end.minus(left), end)).level;
+            assert_eq!(
+                [warning + 1, warning].map(level),
+                [Level::Ok, Level::Warning]
+            );
+            assert_eq!(
+                [error + 1, error].map(level),
+                [Level::Warning, Level::Error]
+            );
+        }
     }
 }

@@ -186,8 +186,7 @@ fn a_cluster_whose_certificates_and_cas_have_expired_recovers_with_its_data() {
 fn doctor_names_the_command_that_renews_a_node_without_a_restart() {
     let cluster = Cluster::start_nodes(&NODES, || {
         let cluster = initialise();
-        let short = "certificate renew node/1 --days 9 --dir cluster";
-        expect(&cluster, short, 0, "");
+        super::signing_command::set_lifetime(&cluster, [-700, 9]);
         cluster
     });
     let [renew] = runbook("certificates");

@@ -44,7 +44,7 @@ fn reissue(
     .unwrap()
 }
 
-fn set_lifetime(cluster: &Cluster, days: [i64; 2]) -> String {
+pub(super) fn set_lifetime(cluster: &Cluster, days: [i64; 2]) -> String {
     let pem = reissue(cluster, NODE, "peer", days, |_| ());
     fs::write(cluster.path(NODE), &pem).unwrap();
     pem

@@ -165,6 +165,7 @@ mod tests {
             let mut nodes = cluster([9, 9, 9]);
             nodes[1].facts.certificates.push(CertificateExpiry {
                 name: name.to_owned(),
+                not_before: UnixMs(0),
                 not_after: UnixMs(1_000),
             });
             assert_only_reason(1, &nodes, verdict, &["CERTIFICATE_EXPIRED", "node 2"]);

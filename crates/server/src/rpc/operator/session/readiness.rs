@@ -173,6 +173,7 @@ mod tests {
         ]
         .map(|(name, ms)| CertificateExpiry {
             name: name.to_owned(),
+            not_before: UnixMs(0),
             not_after: UnixMs(ms),
         });
         assert_eq!(check_certificates(&expiries, UnixMs(1)).failed, 0);

@@ -1,5 +1,7 @@
 //! Pre-checks for a switchover. All of them run, so the operator sees every problem at once.
 
+use std::cmp::Reverse;
+
 use domain::{CentreName, LineId, Rejection, State, UnixMs};
 use proto::health::{self, LAG_MAX};
 use proto::operator::v1::{Check, Verdict};
@@ -227,28 +229,31 @@ fn keys(targets: &[&NodeView]) -> Check {
     }
 }
 
-/// Checks the earliest certificate expiry on the target nodes. `now` is the machine's real time,
+/// Checks the most urgent certificate on the target nodes. `now` is the machine's real time,
 /// which TLS uses even if the cluster's clock is simulated.
 fn certificates(now: UnixMs, targets: &[&NodeView]) -> Check {
     let all = targets.iter().flat_map(|node| {
         let certificates = node.facts.certificates.iter();
         // Ignore client certificates, which the clients themselves must renew.
         let own = certificates.filter(|one| one.name == "node" || one.name.starts_with("anchor/"));
-        own.map(|one| (one.not_after, node.id, &one.name))
+        own.map(|one| {
+            let deadlines = rules::CertificateDeadlines::new(one.not_before, one.not_after);
+            let verdict = match one.not_after.since(now) {
+                0 => Verdict::Error,
+                // A certificate that is still valid does not block a switchover.
+                _ => deadlines.verdict(now).min(Verdict::Warning),
+            };
+            (Reverse(verdict), one.not_after, node.id, &one.name)
+        })
     });
-    let Some((ends, node, name)) = all.min() else {
+    let Some((Reverse(verdict), ends, node, name)) = all.min() else {
         return check(
             "CERTIFICATES",
             Verdict::Warning,
             "no target node reports its certificate expiry",
         );
     };
-    let text = format!("earliest expiry: {name} of node {node}, at {ends}");
-    let verdict = match ends.since(now) {
-        0 => Verdict::Error,
-        // A certificate that is still valid does not block a switchover.
-        left => rules::certificate(left).min(Verdict::Warning),
-    };
+    let text = format!("next to renew: {name} of node {node}, which expires at {ends}");
     check("CERTIFICATES", verdict, text)
 }
 

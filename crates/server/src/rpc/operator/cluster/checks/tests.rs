@@ -5,8 +5,8 @@ use domain::{Digest, Digests, LineRef, LogId, NodeId};
 use proto::operator::v1::LineRole;
 
 use super::*;
+use crate::config::certificates::CERTIFICATE_SOON_MS;
 use crate::edge::monitor::views::{LineView, digest_mismatches_with};
-use crate::health::rules::CERTIFICATE_SOON_MS;
 
 fn node(id: u64, facts: HostFacts, version: &str) -> NodeView {
     NodeView {
@@ -20,6 +20,7 @@ fn certificate(ends: u64) -> HostFacts {
     HostFacts {
         certificates: vec![CertificateExpiry {
             name: "node".to_owned(),
+            not_before: UnixMs(0),
             not_after: UnixMs(ends),
         }],
         ..HostFacts::default()
@@ -235,4 +236,17 @@ fn unusable_witness_is_a_warning_before_a_switchover() {
         target.witness_problem = Some(problem.to_owned());
         assert_eq!(verdict(&witness(&[target])), expected);
     }
+}
+
+#[test]
+fn fresh_short_lived_certificate_passes_and_does_not_hide_an_overdue_one() {
+    let now = UnixMs(1_000);
+    let mut facts = certificate(61_000);
+    facts.certificates.first_mut().unwrap().not_before = now;
+    let (fresh, overdue) = (node(4, facts, "1"), node(5, certificate(99_000), "1"));
+    assert_eq!(verdict(&certificates(now, &[&fresh])), Verdict::Ok);
+    assert_eq!(
+        verdict(&certificates(now, &[&fresh, &overdue])),
+        Verdict::Warning
+    );
 }
