@@ -1,4 +1,5 @@
-//! Checks that the grants of scheduled scripts will be valid during the next 24 hours.
+//! Checks that the grants of scheduled scripts will be valid during the next 24 hours, and that
+//! standing grants are renewed in time.
 
 use std::collections::BTreeMap;
 
@@ -14,6 +15,8 @@ use crate::render::wire;
 
 /// How far ahead the check looks.
 const TONIGHT_MS: u64 = 86_400_000;
+/// The notice before a standing grant expires. Its renewal needs two operators on a working day.
+const RENEWAL_MS: u64 = 14 * TONIGHT_MS;
 
 pub(super) async fn check(node: &Operator, now: UnixMs) -> Result<Vec<Check>, Failure> {
     let grants = script::all(node, None).await?;
@@ -35,7 +38,8 @@ fn of(grants: &[Grant], sessions: &[Session], now: UnixMs) -> Check {
         for act in terms.acts() {
             let why = match terms.session.is_empty() {
                 true if is_standing_in_force(act, (grant, terms), now) => {
-                    refused(act, (grant, terms), None).or_else(|| ends_soon(act, terms, now))
+                    refused(act, (grant, terms), None)
+                        .or_else(|| ends_soon(act, terms, grants, now))
                 }
                 false if is_due(act, (grant, terms), session, now) => {
                     refused(act, (grant, terms), session)
@@ -108,9 +112,35 @@ fn is_standing_in_force(
         && (now < wire::unix_ms(terms.end_time.as_ref()) || is_regular(act, terms))
 }
 
-fn ends_soon(act: ScriptAct, terms: &GrantTerms, now: UnixMs) -> Option<&'static str> {
-    let is_soon = wire::unix_ms(terms.end_time.as_ref()) <= now.plus(TONIGHT_MS);
-    (is_regular(act, terms) && is_soon).then_some("the grant expires within 24 hours")
+fn ends_soon(
+    act: ScriptAct,
+    terms: &GrantTerms,
+    grants: &[Grant],
+    now: UnixMs,
+) -> Option<&'static str> {
+    let end = wire::unix_ms(terms.end_time.as_ref());
+    let lifetime_ms = end.since(wire::unix_ms(terms.start_time.as_ref()));
+    match end.since(now) {
+        _ if !is_regular(act, terms) => None,
+        ..=TONIGHT_MS => Some("the grant expires within 24 hours"),
+        left => (left <= RENEWAL_MS.min(lifetime_ms / 3) && !has_successor(act, terms, grants))
+            .then_some("the grant expires within 14 days"),
+    }
+}
+
+/// Whether an approved grant that has yet to start continues this one without a gap.
+fn has_successor(act: ScriptAct, terms: &GrantTerms, grants: &[Grant]) -> bool {
+    let end = wire::unix_ms(terms.end_time.as_ref());
+    let coming = grants
+        .iter()
+        .filter(|one| one.state() == GrantState::Coming);
+    coming.filter_map(|one| one.terms.as_ref()).any(|next| {
+        let window = wire::unix_ms(next.start_time.as_ref())..wire::unix_ms(next.end_time.as_ref());
+        next.script == terms.script
+            && next.acts().any(|one| one == act)
+            && is_regular(act, next)
+            && window.contains(&end)
+    })
 }
 
 /// Whether the script may still run this operation in that time. Withdrawn grants do not count.
@@ -289,7 +319,7 @@ mod tests {
             ..Grant::default()
         };
         let check = |grants: Vec<Grant>| found(grants, PlanStage::Unspecified);
-        let valid = standing(ScriptAct::Shadow, GrantState::Open, after(48), 0);
+        let valid = standing(ScriptAct::Shadow, GrantState::Open, after(15 * 24), 0);
         let used_up = standing(ScriptAct::SwitchOver, GrantState::Open, after(48), 2);
         let (level, text) = check(vec![valid.clone(), used_up]);
         assert_eq!(level, Level::Ok, "{text}");
@@ -322,5 +352,29 @@ mod tests {
             text.contains("rollover") && !text.contains("open"),
             "{text}"
         );
+    }
+
+    #[test]
+    fn standing_grant_without_a_successor_is_reported_in_its_last_14_days_or_last_third() {
+        let backup = |state: GrantState, from: u64, until: u64| Grant {
+            terms: Some(GrantTerms {
+                acts: vec![ScriptAct::Backup.into()],
+                start_time: after(from * 24),
+                end_time: after(until * 24),
+                ..GrantTerms::default()
+            }),
+            state: state.into(),
+            ..Grant::default()
+        };
+        let level = |grants: &[Grant], day: u64| of(grants, &[], NOW.plus(day * TONIGHT_MS)).level;
+        for (end, first_day) in [(365, 351), (9, 6)] {
+            let current = || backup(GrantState::Open, 0, end);
+            assert_eq!(level(&[current()], first_day - 1), Level::Ok);
+            assert_eq!(level(&[current()], first_day), Level::Warning);
+            for (start, expected) in [(end, Level::Ok), (end + 1, Level::Warning)] {
+                let next = backup(GrantState::Coming, start, 700);
+                assert_eq!(level(&[current(), next], first_day), expected);
+            }
+        }
     }
 }
