@@ -96,6 +96,8 @@ fn fail_over_and_reinstate(cluster: &mut Cluster) {
         &["west is the primary"],
     );
     archive(cluster, PRE_CHECK, "a promotion may have lost a hold");
+    let (_, report) = cluster.operator(&["doctor"]);
+    assert!(report.contains("--lift-hold"), "{report}");
     cluster.expect_two_approvals(
         &words("audit retention --lift-hold --node 2 --reason test"),
         LOSS,
@@ -131,6 +133,8 @@ fn archived_records_leave_every_node_and_still_verify_with_the_live_trail() {
     set_date(&cluster, "2023-07-17");
     cluster.expect(&words("audit retention --hold --reason case"), 0, &[]);
     archive(&cluster, PRE_CHECK, "alice placed a legal hold");
+    let (_, report) = cluster.operator(&["doctor"]);
+    assert!(!report.contains("--lift-hold"), "{report}");
     cluster.expect_two_approvals(
         &words("audit retention --lift-hold --reason test"),
         0,

@@ -26,7 +26,7 @@ async fn get(
     edge: &Edge,
     call: RpcCall<wire::GetRetentionRequest>,
 ) -> Result<wire::GetRetentionResponse, Refusal> {
-    let (_, state) = edge.router().read_latest(&call).await?;
+    let state = edge.router().view_main(&call).await.state;
     let (current, floor) = (
         Retention::from_state(&state),
         retention::floor_sequence(&state),
@@ -41,6 +41,7 @@ async fn get(
             backup_count: current.settings.backups,
         }),
         hold_sequence: current.hold.as_ref().map(|hold| hold.sequence),
+        automatic_hold: current.hold.as_ref().is_some_and(|hold| hold.by.is_none()),
         first_sequence: due.start,
         due_count: due.end - due.start,
         obstacle,
