@@ -36,6 +36,9 @@ pub struct Finding {
     pub code: String,
     /// A readable description of the problem and its fix.
     pub what: String,
+    /// The day of the timetable entry that it questions. Such an entry may be deliberate.
+    #[serde(skip)]
+    day: Option<Day>,
 }
 
 impl Finding {
@@ -44,7 +47,15 @@ impl Finding {
             severity,
             code: code.to_owned(),
             what,
+            day: None,
         }
+    }
+
+    /// Whether it only questions a timetable entry that is more than a week away.
+    #[must_use]
+    pub fn is_distant(&self, calendar: &Calendar, now: UnixMs) -> bool {
+        let horizon = calendar.zone.day_of(now.plus(7 * 86_400_000));
+        self.day.zip(horizon).is_some_and(|(day, last)| day > last)
     }
 }
 
@@ -262,19 +273,25 @@ impl Calendar {
                     .to_owned(),
             );
         }
+        let mut warn = |day, code: &str, what| {
+            findings.push(Finding {
+                day: Some(day),
+                ..Finding::new(Severity::Warning, code, what)
+            });
+        };
         let days: BTreeSet<Day> = self.timetable.iter().map(|session| session.day).collect();
         for day in days
             .range(today..)
             .filter(|day| self.is_business_day(**day))
         {
             if let Some((code, what)) = self.lost_business_hours(*day, primary) {
-                add(Severity::Warning, code, what);
+                warn(*day, code, what);
             }
         }
         for session in self.timetable.iter().filter(|session| session.opens > now) {
             if self.holidays.contains(&session.day) && !self.always_open {
-                add(
-                    Severity::Warning,
+                warn(
+                    session.day,
                     "SESSION_ON_HOLIDAY",
                     format!(
                         "session {} is on a holiday, {}",
@@ -284,8 +301,8 @@ impl Calendar {
                 );
             }
             if session.source.is_none() {
-                add(
-                    Severity::Warning,
+                warn(
+                    session.day,
                     "NO_SOURCE",
                     format!("session {} has no source reference", session.id),
                 );

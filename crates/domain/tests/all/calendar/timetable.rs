@@ -170,3 +170,17 @@ fn session_at_a_centre_that_has_no_nodes_cannot_be_approved_or_opened() {
     assert_eq!(world.state.header().fence, None);
     assert_eq!(world.state.digests().account, before);
 }
+
+#[test]
+fn finding_about_an_entry_is_distant_until_a_week_before_its_day() {
+    let calendar = Calendar::new(Timetable::parse(MONDAY).unwrap(), [].into());
+    let monday = calendar.session(&session("monday"), &name("east")).unwrap();
+    let distant = |days: u64| -> Vec<String> {
+        let now = monday.opens.minus(days * 86_400_000);
+        let mut found = calendar.lint(now, &name("east"));
+        found.retain(|one| one.is_distant(&calendar, now));
+        found.into_iter().map(|one| one.code).collect()
+    };
+    assert_eq!(distant(8), ["NO_SOURCE"]);
+    assert!(distant(7).is_empty());
+}

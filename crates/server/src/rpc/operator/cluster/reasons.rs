@@ -72,6 +72,7 @@ pub(super) fn all(
     // Drop this finding, because the calendar check cannot know whether the secondary has opened
     // the session without the primary.
     findings.retain(|finding| finding.code != "SESSION_NOT_OPENED");
+    findings.retain(|finding| !finding.is_distant(state.calendar(), now));
     for finding in findings {
         let verdict = match finding.severity {
             domain::schedule::calendar::Severity::Warning => Verdict::Warning,
