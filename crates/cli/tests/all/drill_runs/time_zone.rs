@@ -15,7 +15,7 @@ fn an_always_open_london_cluster_resumes_after_its_drill() {
     let cluster = Cluster::start_nodes(&[1, 2], || {
         Cluster::initialise_with(&timetable, &["--nodes", "1"])
     });
-    wait_for(&cluster, "session open is open");
+    wait_for(&cluster, "primary session is open");
     // `--simulated-clock` was read as London time.
     cluster.expect(&["status"], 0, &["clock 2023-06-10 17:5", "+01:00"]);
     let window = ["2030-06-08 23:00:00+01:00"];

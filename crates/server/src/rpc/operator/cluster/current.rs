@@ -36,7 +36,11 @@ pub(super) fn summary(state: &State, service: &Service, verdict: Verdict) -> Str
         Verdict::Ok => ", on plan",
         Verdict::Warning | Verdict::Error | Verdict::Unspecified => "",
     };
-    let name = |session: &Session| format!("{} session {}", role(state, session), session.id);
+    let name = |session: &Session| match session.id.as_str() {
+        // The id of an always-open service's first session would read as a state.
+        "open" => format!("{} session", role(state, session)),
+        id => format!("{} session {id}", role(state, session)),
+    };
     let waits = current_branch_plan(state).filter(|plan| plan.phase == Phase::Closed);
     match (service, waits) {
         (Service::Served(session), _) => format!("{} is open{plan}", name(session)),
