@@ -1202,7 +1202,7 @@ desk-who-person-or-operators = The person, or else the service's operators
 desk-who-administrators = The firm's administrators: one requests, and another approves
 desk-who-operators = The service's operators
 
-## What happened to a login, and the remedy, by the cause in its audit record.
+## The outcome of a login, and the remedy, by the cause in its audit record.
 
 why-LoggedIn = The login succeeded.
 fix-LoggedIn = None is needed.

@@ -1184,7 +1184,7 @@ desk-who-person-or-operators = 用戶本人，否則由系統操作員處理
 desk-who-administrators = 公司的管理員：一人申請，另一人批准
 desk-who-operators = 系統操作員
 
-## What happened to a login, and the remedy, by the cause in its audit record.
+## The outcome of a login, and the remedy, by the cause in its audit record.
 
 why-LoggedIn = 登入成功。
 fix-LoggedIn = 毋須處理。

@@ -10,7 +10,7 @@ use crate::bundle::BundleSubject;
 use crate::counted;
 use crate::proof::{Severity, Verdict};
 
-/// What took place, who logged in, the outage, the fate of the data, and what needs action.
+/// Summarises the event, the logins, the outage, the fate of the data, and the open actions.
 pub(super) fn sentences(a: &Assessment) -> [String; 5] {
     [event(a), logins(a), outage(a), data(a), actions(a)]
 }

@@ -23,7 +23,7 @@ pub enum Helper {
 
 macro_rules! causes {
     ($($name:ident => $helper:ident,)*) => {
-        /// What happened to a login or its mail, or what blocks one. Audit records store the names.
+        /// The outcome of a login or its mail, or an obstacle. Audit records store the names.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
         #[allow(missing_docs, reason = "the catalogues explain each, as `why-NAME` and `fix-NAME`")]
         pub enum Cause {

@@ -1,4 +1,4 @@
-//! Records look-ups, and what nodes observe about a login outside its steps.
+//! Records look-ups, and the events that nodes observe outside a login's steps.
 
 use serde::{Deserialize, Serialize};
 
@@ -142,7 +142,7 @@ pub struct Report {
     pub account: AccountId,
     /// The login; `None` for an activation code.
     pub login: Option<LoginTag>,
-    /// What the node saw.
+    /// The node's observation.
     pub observed: Observation,
 }
 

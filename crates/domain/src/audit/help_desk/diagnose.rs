@@ -70,7 +70,7 @@ pub(crate) fn first_step(state: &State, login: &Login) -> Option<Cause> {
     }
 }
 
-/// What became of the code that the person expects by mail, if they expect one.
+/// The delivery status of the code that the person expects by mail, if they expect one.
 pub(crate) fn mail(state: &State, login: &Login, is_sent: bool, now: UnixMs) -> Option<Cause> {
     if is_sent {
         return Some(Cause::MailQueued);

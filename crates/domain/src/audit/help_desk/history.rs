@@ -13,11 +13,11 @@ pub struct AttemptSummary<'a> {
     pub row: &'a Row,
     /// That record's facts.
     pub facts: &'a Attempt,
-    /// What happened.
+    /// The outcome.
     pub cause: Cause,
     /// The fate of its last mailed code, unless that is the cause.
     pub mail: Option<Cause>,
-    /// Whether the reader learns that the password was right, and whoever typed it was not told.
+    /// Whether this reveals that the password was right, which the login response concealed.
     pub confirms_password: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Lists what blocks an account's logins now, apart from holds.
+//! Lists the current obstacles to an account's logins, apart from holds.
 
 use super::{Cause, diagnose};
 use crate::apply::outcome::Rejection;

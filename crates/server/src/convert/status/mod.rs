@@ -326,7 +326,7 @@ pub fn from_refusal(refusal: Refusal, support: &SupportText) -> Status {
 }
 
 /// Creates the reference of a refusal that has no audit record. Unless it holds a cause that the
-/// caller is told anyway, it looks like a recorded one (S23).
+/// response reveals anyway, it looks like a recorded one (S23).
 fn unrecorded_reference(reason: &str, code: tonic::Code, now: UnixMs) -> Reference {
     #[cfg(not(feature = "simulation"))]
     let seed = Uuid::new_v4();

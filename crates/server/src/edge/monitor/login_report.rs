@@ -1,4 +1,4 @@
-//! Writes what only this node saw of a login to the audit trail, for the help desk.
+//! Writes login events that only this node observed to the audit trail, for the help desk.
 
 use consensus::{Line, Proposal};
 use domain::apply::rules;

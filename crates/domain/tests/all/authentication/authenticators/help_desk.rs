@@ -1,4 +1,4 @@
-//! The causes that the audit records, what a help desk is shown of them, and who may look.
+//! The causes that the audit records, the help desk's view of them, and access to that view.
 
 use domain::UnixMs;
 use domain::audit::Kind;

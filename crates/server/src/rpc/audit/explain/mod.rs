@@ -1,4 +1,4 @@
-//! Handles `ExplainLogin`: what happened to a person's logins, and what blocks them now.
+//! Handles `ExplainLogin`: a person's login history, and the current obstacles.
 
 mod records;
 mod response;

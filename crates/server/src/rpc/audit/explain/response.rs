@@ -64,7 +64,7 @@ pub(super) fn unrecorded(reference: Reference, now: UnixMs) -> Option<wire::Logi
     })
 }
 
-/// Describes the account and what blocks it now.
+/// Describes the account and the current obstacles to its logins.
 pub(super) fn for_account(
     state: &State,
     reader: &Reader,
