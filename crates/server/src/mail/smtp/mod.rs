@@ -96,7 +96,7 @@ impl SmtpRelay {
             }
         };
         let result = self.transact(message).await;
-        self.pacer.record(turn, &result);
+        self.pacer.record(turn, message.to.as_ref(), &result);
         if result.as_ref().is_err_and(DeliveryError::is_throttling) {
             tokio::time::sleep(THROTTLE_PAUSE).await;
         }

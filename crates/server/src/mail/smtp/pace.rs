@@ -3,6 +3,7 @@
 //! The configured rate is an upper limit. Below it, notices slow down whenever the server throttles
 //! a message. That leaves room for the codes of other nodes, which this node cannot see.
 
+use std::collections::BTreeSet;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -23,8 +24,9 @@ const SLOWED_MAX: Duration = Duration::from_secs(10);
 const RECOVERY: Duration = Duration::from_secs(120);
 /// Throttling is forgotten after this long without a notice.
 const FORGET_AFTER: Duration = Duration::from_secs(600);
-/// This many 4xx replies in a row count as throttling, even if none names its subject.
-const UNEXPLAINED_MAX: u32 = 3;
+/// 4xx replies for this many recipients in a row count as throttling, even if none names its
+/// subject. Fewer may be faults of their mailboxes.
+const UNEXPLAINED_MAX: usize = 3;
 /// Only the notices of this much time wait here. The rest stay in the outbox, where an urgent
 /// notice can overtake the reminders.
 const LOOKAHEAD: Duration = Duration::from_secs(2);
@@ -114,8 +116,8 @@ struct PaceState {
     /// Whether no notice was accepted since the last slowdown. Further refusals then indicate an
     /// outage or a used-up quota, and not that the new spacing is too short.
     untested: bool,
-    /// The number of 4xx replies without a subject since the last accepted message.
-    unexplained: u32,
+    /// The recipients of 4xx replies without a subject since the last accepted message.
+    unexplained: BTreeSet<String>,
 }
 
 /// Decides when this node sends each message.
@@ -203,11 +205,11 @@ impl SendPacer {
     }
 
     /// Adjusts the pace to the result of a delivery.
-    pub(super) fn record(&self, turn: SendTurn, result: &Result<(), DeliveryError>) {
+    pub(super) fn record(&self, turn: SendTurn, to: &str, result: &Result<(), DeliveryError>) {
         let mut state = lock(&self.state);
         let is_notice = turn.priority == Priority::Notice;
         let Err(error) = result else {
-            state.unexplained = 0;
+            state.unexplained.clear();
             if is_notice && state.gates.notice.pauses == turn.pauses {
                 let factor = 1.0 - state.slowed.div_duration_f64(RECOVERY);
                 state.slowed = state.slowed.mul_f64(factor);
@@ -218,9 +220,9 @@ impl SendPacer {
         if !error.may_be_throttling() {
             return;
         }
-        if is_notice && !error.is_throttling() {
-            state.unexplained = state.unexplained.saturating_add(1);
-            if state.unexplained < UNEXPLAINED_MAX {
+        if !error.is_throttling() && state.unexplained.len() < UNEXPLAINED_MAX {
+            state.unexplained.insert(to.to_owned());
+            if state.unexplained.len() < UNEXPLAINED_MAX {
                 return;
             }
         }
@@ -256,11 +258,15 @@ mod tests {
                 .take_while(|at| at.elapsed().as_secs() == 0);
             if recent.count() < 14 {
                 accepted.push(Instant::now());
-                pacer.record(turn, &Ok(()));
+                pacer.record(turn, "ida", &Ok(()));
             } else {
                 refused += 1;
                 let cause = reply::failure_cause(refusal.0, refusal.1);
-                pacer.record(turn, &Err(DeliveryStep::Content.failed(cause)));
+                pacer.record(
+                    turn,
+                    &format!("user{refused}"),
+                    &Err(DeliveryStep::Content.failed(cause)),
+                );
             }
         }
         (accepted.len(), refused)
@@ -306,10 +312,22 @@ mod tests {
         let notice = pacer.next_turn(Priority::Notice).await;
         let code = pacer.next_turn(Priority::Login).await;
         let error = DeliveryStep::RcptTo.failed(reply::failure_cause(454, "no"));
-        pacer.record(code, &Err(error));
+        pacer.record(code, "ida", &Err(error));
         assert!(pacer.has_lapsed(notice) && !pacer.has_lapsed(code));
         let priorities = [Priority::Login, Priority::Activation, Priority::Notice];
         let turns = priorities.map(|priority| seconds_until_turn(&pacer, priority));
         assert_eq!(join_all(turns).await, [0, 5, 5]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn unexplained_deferrals_pause_other_mail_only_from_the_third_recipient() {
+        let pacer = SendPacer::new(RateLimit::default());
+        let deferred = Err(DeliveryStep::RcptTo.failed(reply::failure_cause(451, "later")));
+        for (to, pause) in [("ida", 0), ("ida", 0), ("ida", 0), ("jo", 0), ("kim", 5)] {
+            pacer.record(pacer.next_turn(Priority::Login).await, to, &deferred);
+            let others = [Priority::Activation, Priority::Notice];
+            let turns = others.map(|priority| seconds_until_turn(&pacer, priority));
+            assert_eq!(join_all(turns).await, [pause; 2], "{to}");
+        }
     }
 }
