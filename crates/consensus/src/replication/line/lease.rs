@@ -24,7 +24,7 @@ const READ_LEASE: Duration = Duration::from_secs(2);
 pub const CACHED_READ_MAX: Duration = Duration::from_secs(1);
 /// The margin for the clocks' rates.
 const MARGIN: Duration = Duration::from_millis(500);
-const LEASE_WAIT: Duration = READ_LEASE
+pub(crate) const LEASE_WAIT: Duration = READ_LEASE
     .saturating_add(CACHED_READ_MAX)
     .saturating_add(MARGIN);
 

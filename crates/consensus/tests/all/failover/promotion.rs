@@ -107,6 +107,11 @@ pub(crate) fn signed_order_for(
         old: cluster.node(at).main_line_digest(),
         reason: "a test".to_owned(),
     };
+    sign(cluster, at, terms)
+}
+
+/// Has two operators approve the terms.
+pub(crate) fn sign(cluster: &Cluster, at: u64, terms: Terms) -> PromotionOrder {
     let act = Act::Promotion(Box::new(terms.clone()));
     let main = cluster.main(at);
     let by = ["op1", "op2"].map(|name| {

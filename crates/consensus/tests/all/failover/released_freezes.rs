@@ -1,16 +1,19 @@
 //! Freezes that are released during a promotion (replication.md, "Promotion"). The old primary may
 //! then be fenced for a line that never begins, but the next promotion must still work.
 
+use std::time::Duration;
+
 use consensus::cluster::failover::promotion::{best, stopped};
 use domain::NodeId;
-use domain::topology::promotion::FreezeId;
+use domain::topology::promotion::{FreezeId, Loss, PromotionOrder};
 use domain::topology::protection::Mode;
 use futures::FutureExt;
 
 use crate::failover::promotion::{
-    freeze_nodes, freeze_west, has_mark, send_order, signed_order, six, wait_for_epoch,
+    freeze_nodes, freeze_west, has_mark, running, send_order, sign, signed_order, six,
+    wait_for_epoch,
 };
-use crate::harness::{mark_proposal, until};
+use crate::harness::{Cluster, mark_proposal, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn promotion_retried_after_an_aborted_attempt_does_not_conflict_with_that_attempt() {
@@ -151,4 +154,75 @@ async fn freezing_and_unfreezing_a_node_complete_even_if_the_caller_cancels_the_
     })
     .await;
     assert!(!node.failover().standing().stops(1));
+}
+
+/// Signs a promotion without loss for nodes 2, 3 and 4 of five, and then releases node 4.
+async fn order_with_a_released_voter(cluster: &Cluster) -> PromotionOrder {
+    let reports = freeze_nodes(cluster, 2, (2..=4).map(NodeId).collect()).await;
+    assert_eq!(reports.len(), 3);
+    let mut terms = signed_order(cluster, 2, &reports).terms;
+    terms.accepted_loss = Loss::None;
+    let freeze = reports[&NodeId(4)].seal.id;
+    cluster.node(4).failover().release(freeze).await.unwrap();
+    sign(cluster, 2, terms)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_of_five_nodes_start_no_line_that_lacks_a_write_acknowledged_by_the_others_i11() {
+    let mut cluster = running(1, 5, Mode::Strict).await;
+    cluster.assert_nodes_agree().await;
+    let order = order_with_a_released_voter(&cluster).await;
+    until("nodes 4, 5 and 6 acknowledge a write", async || {
+        cluster.main(1).propose(mark_proposal(1)).await.is_ok()
+    })
+    .await;
+    cluster.stop(1).await;
+    for id in [2, 3] {
+        cluster
+            .node(id)
+            .failover()
+            .accept(order.clone())
+            .await
+            .unwrap();
+    }
+    until("the other nodes have been read", async || {
+        (4..=6).all(|id| cluster.node(id).failover().standing().stops(1))
+    })
+    .await;
+    // Several election timeouts.
+    tokio::time::sleep(Duration::from_secs(4)).await;
+    assert!((2..=6).all(|id| cluster.main(id).state().header().epoch == 1));
+
+    // The runbook's way out keeps the write.
+    for id in [2, 3] {
+        cluster.stop(id).await;
+    }
+    let reports = freeze_west(&cluster, 4).await;
+    let mut terms = signed_order(&cluster, 4, &reports).terms;
+    terms.accepted_loss = Loss::None;
+    let second = sign(&cluster, 4, terms);
+    send_order(&cluster, 4, &second).await;
+    wait_for_epoch(&cluster, &[4, 5, 6], 2).await;
+    assert!(has_mark(&cluster, 4, 1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn released_voter_without_later_entries_completes_a_promotion_of_three_of_five_nodes() {
+    let mut cluster = running(1, 5, Mode::Strict).await;
+    cluster.main(1).propose(mark_proposal(1)).await.unwrap();
+    cluster.assert_nodes_agree().await;
+    for id in [1, 5, 6] {
+        cluster.stop(id).await;
+    }
+    let order = order_with_a_released_voter(&cluster).await;
+    for id in [2, 3] {
+        cluster
+            .node(id)
+            .failover()
+            .accept(order.clone())
+            .await
+            .unwrap();
+    }
+    wait_for_epoch(&cluster, &[2, 3, 4], 2).await;
+    assert!(has_mark(&cluster, 4, 1));
 }

@@ -29,7 +29,7 @@ use crate::schedule::session::{self, Plan};
 use crate::state::{Digested, State};
 use crate::topology::centre::{self, Centres, RetiredNode};
 use crate::topology::cluster::Centre;
-use crate::topology::protection::Protection;
+use crate::topology::protection::{Protection, quorum};
 use crate::topology::witness::{self, Claim, Settings, Witnessing};
 
 mod loss;
@@ -108,6 +108,20 @@ impl Terms {
     #[must_use]
     pub fn names(&self, id: NodeId) -> bool {
         self.voters.contains_key(&id) || self.left_out.contains(&id)
+    }
+
+    /// How many of the centre's nodes must accept the order, if a majority of the voters is too few
+    /// to guarantee zero loss. The rest of the centre must be less than a quorum: it may be
+    /// released, and acknowledge the old primary's writes again.
+    #[must_use]
+    pub fn lossless_quorum(&self) -> Option<usize> {
+        let needed = self
+            .voters
+            .len()
+            .saturating_add(self.left_out.len())
+            .div_ceil(2);
+        let is_more = needed > quorum(self.voters.len()) && needed <= self.voters.len();
+        (self.accepted_loss == Loss::None && is_more).then_some(needed)
     }
 
     /// Whether starting a line with these terms rules out ever starting one with `others`. A node

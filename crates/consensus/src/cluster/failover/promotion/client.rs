@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use domain::NodeId;
 use domain::primitives::encoding;
 use domain::topology::promotion::{FreezeId, PromotionOrder};
 use domain::topology::witness::SignedRecord;
+use domain::{Digest, NodeId};
 use futures::future::join_all;
 use proto::peer::v1 as peer;
 
@@ -73,9 +73,13 @@ impl FailoverClient {
         id: FreezeId,
         claim: Option<&SignedRecord>,
     ) -> Vec<(NodeId, Result<FreezeReport, Error>)> {
-        let requests = nodes
-            .into_iter()
-            .map(|node| async move { (node, self.request_freeze(node, epoch, id, claim).await) });
+        let line = self.local.main_line_digest();
+        let requests = nodes.into_iter().map(|node| async move {
+            (
+                node,
+                self.request_freeze(node, epoch, id, line, claim).await,
+            )
+        });
         let mut reports = join_all(requests).await;
         while let Some((node, freeze)) = exclude_unusable_report(&mut reports) {
             if let Err(error) = self.request_release(node, freeze).await {
@@ -85,14 +89,14 @@ impl FailoverClient {
         reports
     }
 
-    async fn request_freeze(
+    pub(super) async fn request_freeze(
         &self,
         node: NodeId,
         epoch: u64,
         id: FreezeId,
+        line: Option<Digest>,
         claim: Option<&SignedRecord>,
     ) -> Result<FreezeReport, Error> {
-        let line = self.local.main_line_digest();
         if node == self.local.id() {
             return self.failover.freeze(epoch, id, line, claim.cloned()).await;
         }

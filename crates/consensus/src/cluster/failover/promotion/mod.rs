@@ -27,6 +27,7 @@ use tail::write_rows;
 
 pub(crate) mod client;
 pub(crate) mod conflict;
+mod overlap;
 mod promise;
 mod report;
 mod tail;
@@ -212,17 +213,21 @@ pub(crate) async fn follow(node: Node) {
                 tracing::warn!(%error, "cannot start the new epoch's main line yet; retrying");
             }
             forward_order(&node, order).await;
+            Box::pin(overlap::complete(&node, order)).await;
         }
         let _elapsed = tokio::time::timeout(POLL_EVERY, standing.changed()).await;
     }
 }
 
-/// The initial voters of a promoted main line. `None` if this node is not one of them.
+/// The initial voters of a promoted main line. `None` if this node is not one of them, or if too
+/// few nodes have accepted the order.
 pub(crate) fn initial_voters(node: &Node, main: &Line) -> Option<BTreeSet<NodeId>> {
     let order = node.failover().standing().accepted?;
     let terms = order.terms;
-    (terms.epoch == main.reference().epoch && terms.voters.contains_key(&node.id()))
-        .then(|| terms.voters.into_keys().collect())
+    (terms.epoch == main.reference().epoch
+        && terms.voters.contains_key(&node.id())
+        && overlap::is_complete(node, &terms))
+    .then(|| terms.voters.into_keys().collect())
 }
 
 /// Proposes the first entry of a new epoch. The line's first leader does this.
