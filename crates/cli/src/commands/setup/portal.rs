@@ -231,13 +231,13 @@ pub(super) fn init(path: &Path, profile_path: &Path, origin: Option<&str>) -> Re
     let relative = profile_path.strip_prefix(folder).unwrap_or(&profile_path);
     let relative = toml::Value::from(relative.to_string_lossy().into_owned());
     let origin = origin.unwrap_or("http://localhost:8400");
-    let (client, proxies) = match origin.starts_with("https:") {
-        true => ("TLS proxy", "trusted_proxies = [\"127.0.0.1\"]\n"),
-        false => ("browser", ""),
+    let (client, proxies, port) = match origin.starts_with("https:") {
+        true => ("TLS proxy", "trusted_proxies = [\"127.0.0.1\"]\n", "8400"),
+        false => ("browser", "", origin.split(':').nth(2).unwrap_or("80")),
     };
     let text = format!(
         "# For a {client} on this machine. docs/login/portal.md describes HTTPS, proxies and branding.\n\
-         listen = \"127.0.0.1:8400\"\n\
+         listen = \"127.0.0.1:{port}\"\n\
          public_url = \"{origin}\"\n\
          {proxies}\
          profile = {relative}\n\

@@ -284,3 +284,15 @@ fn set_up_needs_two_operators_and_config_shows_exactly_its_effects() {
     let partial = run("alice", "config", LOSS, "node.2 = \"UNKNOWN\"");
     assert!(partial.contains("node.1.keys_wrapped = true"), "{partial}");
 }
+
+#[test]
+fn portal_listens_on_the_port_of_its_url_unless_a_tls_proxy_does() {
+    for (scheme, listen) in [("http", "127.0.0.1:9000"), ("https", "127.0.0.1:8400")] {
+        let cluster = Cluster::empty(Path::new(TIDEMARK));
+        let init =
+            format!("init --dir cluster --always-open --portal-url {scheme}://localhost:9000");
+        expect(cluster.parent(), &init, DONE, "Start the portal");
+        let config = fs::read_to_string(cluster.path("portal.toml")).unwrap();
+        assert!(config.contains(listen), "{config}");
+    }
+}
