@@ -1,10 +1,11 @@
 //! Tests the operators' `account`, `method` and `policy` commands against six processes.
 
 use std::fs;
+use std::process::Command;
 
 use domain::directory::change_request::verifier_digest;
 
-use crate::cluster::{ALL, Cluster, code_and_text, repository, tidemark, until, with};
+use crate::cluster::{ALL, Cluster, TIDEMARK, code_and_text, repository, tidemark, until, with};
 use crate::exit::{ALREADY, PRE_CHECK, REFUSED, USAGE};
 
 const DA: &str = "C00001A1";
@@ -433,7 +434,21 @@ fn assert_policy_turns_passkeys_on(cluster: &Cluster) {
         "administrators will be logged out",
     ];
     cluster.expect(&dry, 0, &changes);
-    cluster.expect(&set, 0, &["1 of 2 operators"]);
+    // A terminal shows both stdout and stderr.
+    let line = format!(
+        "{TIDEMARK} {} --profile {}",
+        set.join(" "),
+        cluster.profile()
+    );
+    let mut terminal = Command::new("script");
+    terminal.args(["--quiet", "--return", "--command", &line, "/dev/null"]);
+    let (code, screen) = code_and_text(&terminal.env("SHELL", "/bin/sh").output().unwrap());
+    assert!(screen.contains("1 of 2 operators"), "{screen}");
+    assert_eq!(
+        (code, screen.matches("+ rp_id").count()),
+        (0, 1),
+        "{screen}"
+    );
     cluster.expect(&with(&set, &["--as", "bob"]), 0, &changes);
     let after = cluster.expect(&["policy", "show"], 0, &["\n[passkeys]\n"]);
     assert!(!after.contains("# [passkeys]"), "{after}");

@@ -3,6 +3,8 @@
 pub mod args;
 mod passkeys;
 
+use std::io::{self, IsTerminal as _};
+
 use domain::Digest;
 use domain::access::approval::Act;
 use domain::auth::authenticator::allow_list::AllowList;
@@ -126,9 +128,16 @@ async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
             answer.approval_count, answer.needed_count
         ));
     }
+    // The changes were already written to stderr, before signing.
+    let is_on_screen =
+        !flags.change.dry_run && io::stdout().is_terminal() && io::stderr().is_terminal();
     output.data(&document, || {
         let changes = match changed.is_empty() {
             true => "no setting differs".to_owned(),
+            false if is_on_screen => match answer.approval_count < answer.needed_count {
+                true => "approval recorded".to_owned(),
+                false => "the policy is set".to_owned(),
+            },
             false => changed.join("\n"),
         };
         let unlisted = answer.unlisted_passkeys.iter().map(passkeys::unlisted_line);
