@@ -67,6 +67,8 @@ fn restore_holds_later_removals_from_the_start_or_warns_until_it_gets_the_trail_
         change(&new, &format!("{waive} --as bob"));
         run(&new, &format!("{answer} --repeat-all"));
         assert_eq!(tried(), [true, false]);
+        approve_twice(&new, "audit retention --days 30");
+        assert!(warns(), "the remaining gap stops archiving");
     }
 }
 

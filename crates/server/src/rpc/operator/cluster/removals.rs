@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use domain::State;
 use domain::access::registration::OPERATORS_MIN;
+use domain::audit::retention::Retention;
 use domain::removal::ledger::{self, Cause, DroppedHistory};
 use domain::removal::legacy;
 use domain::schedule::session::{AccessTarget, Hold};
@@ -100,12 +101,16 @@ fn gap(state: &State, history: &DroppedHistory) -> Option<Reason> {
     };
     // No file proves that it is the end of a trail, so a restore always keeps a gap.
     let is_supplied = history.cause == Cause::Restore && history.coverage.is_some();
-    let text = format!(
+    let stops_archiving = Retention::from_state(state).settings.days.is_some();
+    let mut text = format!(
         "access that was removed {period} may work again, because those records are missing: {remedy}; \
          or two operators run tidemark session answer-holds {id} --accept-gap"
     );
+    if stops_archiving {
+        text.push_str("; until then, no audit record is archived");
+    }
     Some((
-        if is_supplied {
+        if is_supplied && !stops_archiving {
             Verdict::Ok
         } else {
             Verdict::Warning
