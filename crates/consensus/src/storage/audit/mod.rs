@@ -48,6 +48,8 @@ use crate::storage::layout;
 
 /// A segment is closed when it reaches this size.
 const SEGMENT_BYTES_MAX: u64 = 4 << 20;
+/// It is also closed at this age, because retention deletes only whole segments.
+const SEGMENT_AGE_MS_MAX: u64 = 7 * 86_400_000;
 const EXTENSION: &str = "audit";
 
 /// An error from reading or writing an audit trail.
@@ -400,6 +402,8 @@ impl Trail {
         let last = inner.segments.last_key_value().map(|(_, last)| last);
         let fits =
             last.filter(|last| last.head.sequence == row.sequence && last.bytes < inner.full_at);
+        let fits =
+            fits.filter(|last| !last.has_rows() || row.at.since(last.began) < SEGMENT_AGE_MS_MAX);
         if let Some(segment) = fits {
             if let Some(file) = &inner.open {
                 return Ok(Arc::clone(file));

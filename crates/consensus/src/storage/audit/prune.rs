@@ -175,4 +175,19 @@ mod tests {
         delete_duplicates(&copy, &own).unwrap();
         assert_eq!(stored(old.path()), forked[8..]);
     }
+
+    #[test]
+    fn quiet_trail_keeps_less_than_a_week_of_archived_rows() {
+        let (folder, mut all) = (tempfile::tempdir().unwrap(), rows(16));
+        for day in 1..16 {
+            all[day].at = all[day - 1].at.plus(86_400_000);
+            all[day].previous = all[day - 1].hash();
+        }
+        let (_, trail) = write(folder.path(), &[]);
+        for row in all.chunks(1) {
+            trail.append(row).unwrap();
+        }
+        delete_archived(&trail, all[9].head(), true).unwrap();
+        assert_eq!(stored(folder.path()), all[7..]);
+    }
 }
