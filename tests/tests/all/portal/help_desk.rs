@@ -3,7 +3,6 @@
 use client::rpc;
 use domain::audit::help_desk::Cause;
 use proto::account::v1::Method;
-use proto::admin::v1::account_service_client::AccountServiceClient;
 use proto::admin::v1::change_act::Act;
 use proto::audit::v1::audit_service_client::AuditServiceClient;
 use proto::audit::v1::{ExplainLoginRequest, ExplainLoginResponse};
