@@ -539,13 +539,14 @@ fn check_folder(
 }
 
 /// Checks the key file against the key fingerprints that the previous run saved in the data folder.
-/// On the first start, uses the fingerprints in `founding.json`.
+/// On the first start, compares only the keys that both the file and `founding.json` have.
 fn check_keys(config: &Config, founding: &Founding, keyring: &Keyring) -> Result<(), Error> {
     let saved_proofs = key_watcher::saved_proofs(&config.data)
         .map_err(|source| Error::read(&config.data, source))?;
-    let needed = saved_proofs.as_deref().unwrap_or(&founding.keys);
+    let needed = saved_proofs
+        .unwrap_or_else(|| key_watcher::held(keyring, founding.cluster, &founding.keys));
     keyring
-        .check(founding.cluster, needed)
+        .check(founding.cluster, &needed)
         .map_err(|source| Error::Keys {
             path: config.keys.clone(),
             known: config.data.clone(),

@@ -45,6 +45,14 @@ pub(super) fn needed(state: &State) -> Vec<Proof> {
     needed.map(Key::reference).collect()
 }
 
+/// Returns the fingerprints whose ids are in the key file. `founding.json` and a state that is still
+/// catching up may name keys that have since been retired and removed.
+pub(crate) fn held(keyring: &Keyring, cluster: domain::ClusterId, proofs: &[Proof]) -> Vec<Proof> {
+    let mut held = proofs.to_vec();
+    held.retain(|proof| keyring.proof(cluster, proof.id).is_some());
+    held
+}
+
 /// Reads the key fingerprints that the node's previous run saved. Returns `None` on the first
 /// start.
 ///
@@ -76,8 +84,7 @@ fn save_proofs(data: &Path, proofs: &[Proof]) -> io::Result<()> {
 /// the next start, and activates them. Call this before serving.
 ///
 /// # Errors
-/// The outer error is an I/O error on the file of fingerprints. The inner error is a missing or
-/// wrong key.
+/// The outer error is an I/O error on the file of fingerprints. The inner error is a wrong key.
 pub(crate) fn check_at_start(
     data: &Path,
     keyring: &Keyring,
@@ -86,21 +93,25 @@ pub(crate) fn check_at_start(
     (cluster, now): (domain::ClusterId, UnixMs),
 ) -> io::Result<Result<(), Error>> {
     let state_needs = needed(state);
+    let present = held(keyring, cluster, &state_needs);
+    let is_complete = present.len() == state_needs.len();
     if state.founding().is_some() && !state_needs.is_empty() {
-        if let Err(error) = keyring.check(cluster, &state_needs) {
+        if let Err(error) = keyring.check(cluster, &present) {
             return Ok(Err(error));
         }
-        save_proofs(data, &state_needs)?;
+        if is_complete {
+            save_proofs(data, &state_needs)?;
+        }
     } else if saved_proofs(data)?.is_none() {
-        let all = keyring.proofs(cluster);
-        save_proofs(
-            data,
-            if bootstrap_proofs.is_empty() {
-                &all
-            } else {
-                bootstrap_proofs
-            },
-        )?;
+        let proofs = match bootstrap_proofs.is_empty() {
+            true => keyring.proofs(cluster),
+            false => held(keyring, cluster, bootstrap_proofs),
+        };
+        save_proofs(data, &proofs)?;
+    }
+    if !is_complete {
+        // The watcher decides once the node has caught up.
+        return Ok(Ok(()));
     }
     Ok(activate_keys(keyring, state, now))
 }
@@ -146,13 +157,26 @@ pub(crate) async fn run(edge: Edge) {
 
 async fn poll(edge: &Edge, watcher: &mut WatcherState) -> Duration {
     let main = edge.node().main();
-    let state = main.state();
+    let mut state = main.state();
     if state.founding().is_none() {
         return POLL_INTERVAL;
     }
-    let needed = needed(&state);
     let keyring = edge.keyring();
     let cluster = edge.node().cluster();
+    if let Err(missing @ Error::Missing { .. }) = keyring.check(cluster, &needed(&state)) {
+        // An entry that this node has yet to apply may retire the key.
+        edge.keys()
+            .set_problem(Some(format!("{missing}, unless it is only catching up")));
+        let latest = tokio::select! {
+        latest = main.read_state() => latest.ok(),
+        () = edge.stopped() => None,
+        };
+        let Some(latest) = latest else {
+            return POLL_INTERVAL;
+        };
+        state = latest;
+    }
+    let needed = needed(&state);
     let used = keyring
         .check(cluster, &needed)
         .and_then(|()| activate_keys(keyring, &state, edge.now(&state)));

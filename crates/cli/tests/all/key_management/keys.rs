@@ -67,4 +67,23 @@ fn cli_rotates_a_key_and_a_node_without_that_key_stops() {
     let (code, text) = cluster.wait_for_exit(2);
     assert_ne!(code, 0);
     assert!(text.contains("does not hold key 3"), "{text}");
+
+    // A replacement needs no retired key, although `founding.json` and the log name it.
+    let mut tables: Vec<&str> = after.split("[[key]]").collect();
+    assert!(tables.remove(1).contains("id = 1\n"));
+    fs::write(cluster.path("nodes/2/keys.toml"), tables.join("[[key]]")).unwrap();
+    fs::remove_dir_all(cluster.path("nodes/2/data")).unwrap();
+    cluster.spawn(&[2]);
+    until("node 2 waits to be replaced", || {
+        cluster.log(2).contains("tidemark node replace 2")
+    });
+    until("the line has a leader", || {
+        cluster.operator(&["key", "list"]).0 == 0
+    });
+    let replace = ["node", "replace", "2", "--confirm", "2", "--reason", "test"];
+    cluster.expect_two_approvals(&replace, 0, "done, 2 of 2");
+    until("node 2 has verified the current keys", || {
+        fs::read_to_string(cluster.path("nodes/2/data/keys.json"))
+            .is_ok_and(|saved| saved.contains("\"id\":3,"))
+    });
 }
