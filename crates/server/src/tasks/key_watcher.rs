@@ -168,8 +168,8 @@ async fn poll(edge: &Edge, watcher: &mut WatcherState) -> Duration {
         edge.keys()
             .set_problem(Some(format!("{missing}, unless it is only catching up")));
         let latest = tokio::select! {
-        latest = main.read_state() => latest.ok(),
-        () = edge.stopped() => None,
+            latest = main.read_state() => latest.ok(),
+            () = edge.stopped() => None,
         };
         let Some(latest) = latest else {
             return POLL_INTERVAL;
