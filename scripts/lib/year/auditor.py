@@ -7,6 +7,7 @@ from typing import Any
 from . import oracle
 from .cli import ANY, DEGRADED, DONE
 from .journal import Check
+from .machines import other
 from .record import Person, Snapshot
 from .world import World
 
@@ -49,6 +50,7 @@ def check_drill(world: World, folder: str, changed: set[str], removed: set[str])
 
 
 def check_promotion(world: World, old_primary: str, lost: set[str]) -> None:
+    world.primary = other(old_primary)
     folder = f"evidence/promotion-{world.clock.today()}"
     world.cli.run(f"centre report --dir={folder}", (DONE, DEGRADED))
     report = verify_bundle(world, folder, code=DEGRADED if lost else DONE)

@@ -53,13 +53,13 @@ class Clock:
         self.offset = max(until("a node's clock", self.offsets).values())
 
     def advance(self, to: float) -> None:
-        """Returns once the nodes that serve have reached the time."""
+        """Returns once all ready nodes have reached the time."""
         until("the clock to advance", lambda: self.now() >= to or self.try_advance(to))
 
     def try_advance(self, to: float) -> bool:
         # Only a node of the branch also advances the branch.
         serving = self.machines.serving()
-        for node in sorted(self.machines.working_nodes(), key=lambda node: node not in serving):
+        for node in sorted(serving) or filter(self.machines.is_ready, self.machines.working_nodes()):
             request = clock.AdvanceClockRequest(request_id=self.request_id())
             request.clock_time.FromMilliseconds(int(to * 1000) + 1)
             with suppress(CallError):
@@ -69,7 +69,9 @@ class Clock:
         def agree() -> bool:
             offsets = self.offsets()
             self.offset = max(offsets.values(), default=self.offset)
-            return all(self.offset - offsets.get(node, self.offset) < 1 for node in serving)
+            return not any(
+                self.machines.is_ready(node) for node in offsets if self.offset - offsets[node] > 0.5
+            )
 
         until("the nodes' clocks to agree", agree)
         return self.now() >= to

@@ -3,13 +3,14 @@
 from datetime import date
 
 
-from . import auditor, life, operators, oracle
+from . import auditor, feed, life, operators, oracle, traffic
 from .journal import Check
 from .nights import begin_day, next_open_day
 from .schedule import WEEKLY
 from .world import World
 
-LIFE_EVENT_CHANCE = 0.6
+LIFE_EVENT_CHANCE = 0.5
+DOCTOR_WEEKDAYS = (0, 3)
 
 
 def play_event(world: World, event: life.Event) -> None:
@@ -18,6 +19,7 @@ def play_event(world: World, event: life.Event) -> None:
     journal.counts[journal.event] += 1
     (journal.debug if event in WEEKLY else journal.info)(journal.event)
     with journal.checking(Check.PROCEDURE):
+        oracle.check_primary(world)
         event(world)
     if event not in WEEKLY:
         world.machines.repair()
@@ -32,11 +34,14 @@ def play_event(world: World, event: life.Event) -> None:
 def play_day(world: World, day: date, events: list[life.Event]) -> None:
     world.journal.event = "ordinary day"
     begin_day(world, day)
-    operators.attend(world)
+    feed.supervise(world)
+    if day.weekday() in DOCTOR_WEEKDAYS or operators.open_findings(world, with_doctor=False):
+        operators.attend(world)
     if world.outage.is_due:
         with world.journal.checking(Check.PROCEDURE):
             oracle.check_changed(world)
             life.daily_logins(world)
+            traffic.rename_administrators(world)
         if world.dice.random() < LIFE_EVENT_CHANCE:
             life.happen(world, life.EVENTS if world.is_upgraded else life.EARLY_EVENTS)
     for event in events:
@@ -47,3 +52,5 @@ def final_checks(world: World) -> None:
     next_open_day(world)
     play_event(world, oracle.check_everybody)
     play_event(world, auditor.audit)
+    feed.check(world)
+    world.machines.stop("feed")

@@ -29,6 +29,7 @@ class Journal:
         self.date = ""
         self.event = "set-up"
         self.violations: list[tuple[Check, str]] = []
+        self.expects_violations = False
         self.counts: Counter[str] = Counter()
         # Work of operators that an alert, `status` or `doctor` called for.
         self.interventions: Counter[str] = Counter()
@@ -46,7 +47,9 @@ class Journal:
 
     def violate(self, check: Check, text: str) -> None:
         self.violations.append((check, f"{self.date}, {self.event}: {text}"))
-        self.info(f"VIOLATION of {check} in {self.event}: {text}")
+        (self.debug if self.expects_violations else self.info)(
+            f"VIOLATION of {check} in {self.event}: {text}"
+        )
 
     @contextmanager
     def checking(self, check: Check) -> Iterator[None]:

@@ -59,7 +59,7 @@ def join(world: World) -> None:
     firm = world.dice.choice(BUSY_FIRMS)
     person = Person(f"{firm}J{next(world.numbers)}", firm, has_card=False, has_role=True)
     Console(world, person).change(
-        ChangeAct(create=NewAccount(title="New Body", email=person.email, roles=[ROLE]))
+        ChangeAct(create=NewAccount(title=person.title, email=person.email, roles=[ROLE]))
     )
     world.record.people[person.user_id] = person
     enrol(world, person)

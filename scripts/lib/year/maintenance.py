@@ -59,7 +59,7 @@ def reload_all(world: World) -> None:
     machines.send(signal.SIGHUP, *MEMBERS)
     until("the reloads", lambda: all(now > then for now, then in zip(reloads(), before, strict=True)))
     # A reload does not reach the connection with which the portal follows the simulated clock.
-    machines.stop("portal")
+    machines.stop("portal", "feed")
     machines.start("portal")
     world.channels.connect()
     oracle.check_application(world, life.resident(world))
@@ -77,6 +77,7 @@ def switch_over(world: World) -> None:
     token, centre = world.front.log_in(life.resident(world)), other(world.cli.primary())
     with oracle.writing(world):
         world.cli.change(f"centre switchover --to={centre} --confirm={centre}")
+        world.primary = centre
         world.await_service()
     world.journal.require(world.front.is_active(token), Check.SERVICE, "the switchover ended a login")
     folder = f"evidence/switchover-{world.clock.today()}"

@@ -1,6 +1,7 @@
 """Scripted operators. Each remedy runs only when an alert, `status` or `doctor` calls for it."""
 
 import re
+import sys
 import time
 from collections.abc import Callable
 
@@ -16,8 +17,10 @@ SETTLE_S = 90
 SILENCED = (
     # The alert assumes hourly backups. `doctor` warns after eight days.
     r"alert TidemarkBackupOld",
-    # The renewal timer's certificates are always about to expire.
-    r"doctor certificates of \w+: (node \d*[25]'s certificate|front-end/web-1).* expires at",
+    # The nodes share the disk with everything else on the machine.
+    r"doctor disks",
+    # Only a note. `doctor` warns after a day.
+    r"status: .* awaits? review",
     # Some drills take business hours on purpose.
     r"(doctor timetable|status: calendar): .*is within business hours",
 )
@@ -32,7 +35,11 @@ def start_machines(world: World, _: re.Match[str]) -> bool:
     stopped = [name for name in stopped if machines.home(name).exists()]
     for name in stopped:
         if name in machines.processes:
-            world.journal.violate(Check.SERVICE, f"{name} exited: {machines.log(name).read_text()[-500:]}")
+            cause = f"{name} exited: {machines.log(name).read_text().splitlines()[-1]}"
+            if cause in world.stuck_findings:
+                sys.exit(f"the run cannot go on, because {cause}")
+            world.stuck_findings.add(cause)
+            world.journal.violate(Check.SERVICE, cause)
     machines.start(*stopped)
     return bool(stopped)
 
@@ -120,7 +127,7 @@ ROUTINE: Runbook = [
     (r"doctor backup:", take_backup),
     (r"doctor rollover: (\S+): \d+ changes must be repeated", roll_over),
     (r"answer-holds", repeat_removals),
-    (r"^doctor (?=.*gap).*(restore-\d+)", accept_gap),
+    (r"answer-holds (restore-\d+) --accept-gap", accept_gap),
     (r"--lift-hold", lift_legal_hold),
     (r"^status: (?!PROMOTED_AUTOMATICALLY).*centre reinstate", reinstate),
 ]
@@ -160,7 +167,7 @@ def respond(world: World, runbook: Runbook, found: list[str]) -> bool:
         match = next(filter(None, (re.search(pattern, finding) for finding in found)), None)
         if match and remedy(world, match) is not False:
             world.journal.interventions[remedy.__name__] += 1
-            world.journal.info(f"  operators: {remedy.__name__}, for {match.string[:110]}")
+            world.journal.info(f"  operators: {remedy.__name__}, for {match.string[:60]}")
             return True
     return False
 

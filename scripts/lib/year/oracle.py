@@ -126,6 +126,12 @@ def surplus(these: dict[str, set[str]], those: dict[str, set[str]]) -> list[str]
 
 def check_accounts(world: World) -> None:
     require, expected = world.journal.require, expected_access(world.record.people)
+    accounts = [one for one in list_accounts(world) if one.status != account.ACCOUNT_STATUS_DELETED]
+    people = world.record.people
+    renamed = [
+        one.user_id for one in accounts if one.user_id in people and one.title != people[one.user_id].title
+    ]
+    require(not renamed, Check.LOST_CHANGE, f"these accounts have another name: {renamed[:8]}")
     found = {
         one.user_id: access(
             one.status == account.ACCOUNT_STATUS_ACTIVE,
@@ -133,8 +139,7 @@ def check_accounts(world: World) -> None:
             bool(one.authenticators),
             ROLE in one.roles,
         )
-        for one in list_accounts(world)
-        if one.status != account.ACCOUNT_STATUS_DELETED
+        for one in accounts
     }
     missing, extra = surplus(expected, found), surplus(found, expected)
     require(not missing, Check.LOST_CHANGE, f"the cluster lacks {missing}")
@@ -143,10 +148,16 @@ def check_accounts(world: World) -> None:
     require(not lost, Check.LOST_CHANGE, f"acknowledged writes were lost: {sorted(lost)}")
 
 
-def write(world: World) -> None:
+def check_primary(world: World) -> None:
+    expected, world.primary = world.primary, world.cli.primary()
+    world.journal.require(world.primary == expected, Check.SERVICE, f"{expected} is no longer the primary")
+
+
+def write(world: World) -> bool:
     firm = f"W{next(world.numbers):05}"
     if world.cli.run(f"participant create {firm} Firm --timeout=2s", ANY).code in (DONE, DEGRADED):
         world.record.firms.add(firm)
+    return firm in world.record.firms
 
 
 def writing(world: World) -> AbstractContextManager[None]:

@@ -42,5 +42,6 @@ class OutageMeter:
 
     def probe(self) -> None:
         began = time.monotonic()
-        if self.is_due and not self.is_served() and self.is_due:
-            self.add(time.monotonic() - began + PROBE_PAUSE_S)
+        with self.channels.lock:
+            if self.is_due and not self.is_served() and self.is_due:
+                self.add(time.monotonic() - began + PROBE_PAUSE_S)

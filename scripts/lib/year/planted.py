@@ -11,6 +11,7 @@ from .console import Console
 from .journal import Check
 from .machines import MEMBERS
 from .record import Removal
+from .waiting import until
 from .world import World
 
 
@@ -19,7 +20,11 @@ def detected(world: World, fault: str, check: Check, symptom: str) -> Iterator[N
     """The block must violate this check in this way. Its violations then do not count."""
     journal = world.journal
     journal.event, before = f"the planted fault `{fault}`", len(journal.violations)
-    yield
+    journal.expects_violations = True
+    try:
+        yield
+    finally:
+        journal.expects_violations = False
     if any(found == check and symptom in text for found, text in journal.violations[before:]):
         del journal.violations[before:]
         journal.info(f"detected by {check}: {fault}")
@@ -69,7 +74,7 @@ def rolled_back_disks(world: World, next_fault: str) -> None:
     with stopped(world):
         for home in homes:
             shutil.copytree(home / "data", home / "copy")
-    oracle.write(world)
+    until("a write", lambda: oracle.write(world))
     with detected(world, "all disks go back to a snapshot", Check.LOST_CHANGE, "writes were lost"):
         with stopped(world, next_fault):
             for home in homes:

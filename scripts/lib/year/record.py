@@ -23,6 +23,7 @@ class Person:
     firm: str
     is_admin: bool = False
     status: str = "active"
+    title: str = "Some Body"
     has_card: bool = True
     has_role: bool = False
     password: str = ""

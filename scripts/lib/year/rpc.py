@@ -1,5 +1,6 @@
 """gRPC channels: through the load balancer for front and back ends, and direct for operators."""
 
+import threading
 import time
 from collections.abc import Callable
 from typing import TypeVar
@@ -23,17 +24,24 @@ OPTIONS = [
 class Channels:
     def __init__(self, machines: Machines) -> None:
         self.machines = machines
+        self.open: list[grpc.Channel] = []
+        # Held by other threads while they use a channel.
+        self.lock = threading.Lock()
 
     def connect(self) -> None:
         """Reads the current certificates."""
-        self.front = self.channel("balancer", FRONT, "front-ends/web-2")
-        self.back = self.channel("balancer", BACK, "back-ends/ccms-1")
-        self.operators = {node: self.channel(node, OPERATOR, "operators/alice") for node in NODES}
+        with self.lock:
+            while self.open:
+                self.open.pop().close()
+            self.front = self.channel("balancer", FRONT, "front-ends/web-2")
+            self.back = self.channel("balancer", BACK, "back-ends/ccms-1")
+            self.operators = {node: self.channel(node, OPERATOR, "operators/alice") for node in NODES}
 
     def channel(self, host: str, port: int, identity: str) -> grpc.Channel:
         files = ("ca/peer.pem", f"{identity}.key", f"{identity}.pem")
         tls = grpc.ssl_channel_credentials(*((self.machines.cluster / file).read_bytes() for file in files))
-        return grpc.secure_channel(f"{self.machines.host(host)}:{port}", tls, OPTIONS)
+        self.open.append(grpc.secure_channel(f"{self.machines.host(host)}:{port}", tls, OPTIONS))
+        return self.open[-1]
 
 
 def call_once(

@@ -46,6 +46,8 @@ class World:
         self.application = Application(self.cli, self.front, self.balancer.portal_port)
         self.renewal = RenewalTimer(self.machines, self.cli, self.journal)
         self.is_upgraded = False
+        # Changed only by the events that must move the role.
+        self.primary = "east"
         self.backup: Backup | None = None
         # The end of each script's standing grant.
         self.grants: dict[str, float] = {}
