@@ -10,12 +10,14 @@ mod digested;
 mod digests;
 mod queries;
 mod rows;
+mod short_lived;
 
 pub use accounts_snapshot::AccountsSnapshot;
 pub(crate) use digested::Digested;
 pub use digests::{DigestInputs, Digests};
 pub use queries::ERASED_PER_ENTRY;
 pub use rows::{Damaged, Row};
+pub(crate) use short_lived::ShortLived;
 
 use crate::access::approval::PendingApproval;
 use crate::access::keys::Key;
@@ -27,10 +29,10 @@ use crate::apply::outcome::Rejection;
 use crate::apply::request::Requests;
 use crate::apply::rules;
 use crate::audit;
-use crate::auth::authenticator::passkey::{self, UsedChallenge};
+use crate::auth::authenticator::passkey;
 use crate::auth::change::Procedure;
 use crate::auth::initiation::Activation;
-use crate::auth::login::{Login, MailCounter, Unknown, UnknownId};
+use crate::auth::login::{Login, Unknown, UnknownId};
 use crate::auth::migration::{Migration, ParticipantTerms, Proposal};
 use crate::auth::revocation;
 use crate::auth::token::{KeptTokens, Tokens};
@@ -143,37 +145,6 @@ pub struct Header {
     /// Rises whenever the witness's grants end within an epoch, as at a switchover.
     #[serde(default, skip_serializing_if = "crate::access::policy::is_zero")]
     pub tenure_generation: u64,
-}
-
-/// Tokens, unfinished logins and other records that are used once or expire soon. All of them end
-/// when service moves to another line. The digest of the account data does not cover them.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct ShortLived {
-    pub(crate) tokens: Tokens,
-    pub(crate) logins: Expiring<Login>,
-    pub(crate) activations: Expiring<Activation>,
-    pub(crate) procedures: Expiring<Procedure>,
-    pub(crate) mailed: Expiring<MailCounter>,
-    pub(crate) challenges: Expiring<UsedChallenge>,
-}
-
-impl ShortLived {
-    pub(crate) fn end_all(&mut self) {
-        let Self {
-            tokens,
-            logins,
-            activations,
-            procedures,
-            mailed,
-            challenges,
-        } = self;
-        tokens.end_all();
-        *logins = Expiring::default();
-        *activations = Expiring::default();
-        *procedures = Expiring::default();
-        *mailed = Expiring::default();
-        *challenges = Expiring::default();
-    }
 }
 
 /// The replicated state of a line.
