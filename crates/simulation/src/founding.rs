@@ -194,6 +194,7 @@ pub(crate) fn restored(stored: &StoredBackup, now: UnixMs) -> Option<Founding> {
     let restored = Restored {
         backup: stored.backup.clone(),
         base: backup::base(&stored.state).digests().full,
+        roles: backup::BackupRoles::from_state(&stored.state),
         at: now,
         by: OperatorId::parse("op1").ok()?,
         reason: "chance".to_owned(),

@@ -300,6 +300,7 @@ fn apply_backup(founding: &mut Founding, base: &Base<'_>, now: UnixMs) -> Result
     founding.restored = Some(Box::new(Restored {
         backup: base.backup.clone(),
         base: backup::base(base.state).digests().full,
+        roles: backup::BackupRoles::from_state(base.state),
         at: now,
         by: base.by.clone(),
         reason: base.reason.clone(),

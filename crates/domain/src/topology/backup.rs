@@ -16,11 +16,12 @@ use crate::audit::retention::Retention;
 use crate::audit::{self, Event, Kind};
 use crate::line::{self, LineId, LogId};
 use crate::primitives::digest::Digest;
-use crate::primitives::id::{ClusterId, NodeId, OperatorId};
+use crate::primitives::id::{CentreName, ClusterId, NodeId, OperatorId};
 use crate::primitives::table::{Expiring, Table};
 use crate::primitives::time::UnixMs;
 use crate::schedule::session::{self, Phase};
-use crate::state::{Digests, State};
+use crate::state::{Digested, Digests, State};
+use crate::topology::centre::{Centres, move_business_sessions};
 use crate::topology::cluster::{Founding, KeyProof};
 use crate::topology::protection::Protection;
 
@@ -118,6 +119,38 @@ pub struct Restored {
     pub by: OperatorId,
     /// The operator's reason.
     pub reason: String,
+    /// The centres' roles in the backup. Written from rules version 6 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub roles: Option<BackupRoles>,
+}
+
+/// The roles that a backup's timetable assumes. A restore may choose another primary.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupRoles {
+    primary: CentreName,
+    timetable_of: Option<CentreName>,
+}
+
+impl BackupRoles {
+    /// Reads the roles from a backup's state.
+    #[must_use]
+    pub fn from_state(state: &State) -> Option<Self> {
+        state.centres().map(|centres| Self {
+            primary: centres.primary.name.clone(),
+            timetable_of: centres.timetable_of.clone(),
+        })
+    }
+
+    /// Moves the sessions as a switchover to the restored primary would.
+    fn update_timetable(&self, state: &mut State, founding: &Founding, now: UnixMs) {
+        let mut centres = Centres::initial(founding);
+        centres.timetable_of.clone_from(&self.timetable_of);
+        if centres.primary.name != self.primary {
+            centres.record_role_move(&self.primary);
+            move_business_sessions(state, &self.primary, &centres.primary.name, now);
+        }
+        state.centres = Some(Digested::new(centres));
+    }
 }
 
 /// Returns the state from which a restored main line starts. The backup's initial configuration,
@@ -282,6 +315,9 @@ pub(crate) fn begin(
     registration::register_initial_callers(state, founding, context.now);
     replace_key_proofs(state, founding);
     if state.has_rules(rules::V6) {
+        if let Some(roles) = &restored.roles {
+            roles.update_timetable(state, founding, context.now);
+        }
         effect
             .events
             .extend(crate::removal::ledger::begin_restore(state, backup));

@@ -31,6 +31,7 @@ async fn backup_taken_after_a_promotion_bootstraps_a_cluster_i11() {
     cluster.base = backup::base(&state);
     cluster.founding.cluster = ClusterId([8; 16]);
     cluster.founding.restored = Some(Box::new(Restored {
+        roles: None,
         backup,
         base: cluster.base.digests().full,
         at,

@@ -8,6 +8,7 @@ use domain::apply::outcome::Result as ApplyResult;
 use domain::audit::Kind;
 use domain::auth::portal::LandingOption;
 use domain::auth::totp;
+use domain::schedule::calendar::{Calendar, Timetable};
 use domain::schedule::session::Phase;
 use domain::topology::backup::{self, Backup, BackupId, BackupOrigin, Restored};
 use domain::topology::cluster::{self, Founding, KeyPin, KeyProof, Operator};
@@ -46,6 +47,7 @@ fn restore_record(backup: &Backup, state: &State) -> Founding {
     founding.restored = Some(Box::new(Restored {
         backup: backup.clone(),
         base: backup::base(state).digests().full,
+        roles: backup::BackupRoles::from_state(state),
         at: UnixMs(0),
         by: domain::OperatorId::parse("cat").unwrap(),
         reason: "the old one burnt".into(),
@@ -330,4 +332,27 @@ fn backup_is_accepted_only_on_the_main_line_from_an_operator_who_gives_a_reason(
     );
     let id = BackupId([5; 16]).to_string();
     assert_eq!(row.detail, Some(format!("{id}: why")));
+}
+
+#[test]
+fn drill_stays_with_the_secondary_whichever_centre_is_restored_as_the_primary() {
+    let text = TIMETABLE.replace("centre = \"west\"", "role = \"secondary\"");
+    let (east, west) = ("east".parse().unwrap(), "west".parse().unwrap());
+    let calendar = Calendar::new(Timetable::parse(&text).unwrap(), [].into());
+    let mut world = World::founded();
+    world.done(
+        &operator("ann"),
+        Command::SetCalendar(Box::new(calendar.with_centres(&east, Some(&west)))),
+    );
+    let backup = take_backup(&mut world);
+    for (is_swapped, secondary) in [(false, "west"), (true, "east")] {
+        let mut founding = restore_record(&backup, &world.state);
+        if is_swapped {
+            std::mem::swap(&mut founding.primary, founding.secondary.as_mut().unwrap());
+        }
+        let (state, _) = bootstrap(founding, backup::base(&world.state), world.now);
+        let drill = state.calendar().session(&session("S2"), &east).unwrap();
+        assert_eq!(drill.centre.as_str(), secondary);
+        assert_eq!(state.centres().unwrap().timetable_of.is_some(), is_swapped);
+    }
 }

@@ -296,6 +296,7 @@ fn restore(world: &mut World, items: Option<Vec<MustRepeat>>) -> SessionId {
     }
     founding.cluster = ClusterId(world.next_id());
     founding.restored = Some(Box::new(Restored {
+        roles: None,
         backup,
         base: world.state.digests().full,
         at,
