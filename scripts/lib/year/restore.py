@@ -1,8 +1,24 @@
 """Both centres' data is lost, and operators follow the restore runbook."""
 
+from datetime import datetime
+from typing import Any
+
 from . import auditor, custody, feed, installation, life, operators, oracle, routines
+from .journal import Check
 from .machines import MEMBERS, NODES
-from .world import World
+from .world import Backup, World
+
+# The report has whole seconds, and the run's own clock is an estimate.
+CLOCK_ERROR_S = 5
+
+
+def check_report(world: World, restored: Any, backup: Backup) -> None:
+    """The record goes back to this backup, so the report must name its state and its time."""
+    began, ended = backup.taken_between
+    taken = datetime.fromisoformat(restored["taken"]).timestamp()
+    agrees = began - CLOCK_ERROR_S <= taken <= ended + CLOCK_ERROR_S
+    agrees &= restored["account_digest"] == backup.account_digest
+    world.journal.require(agrees, Check.STATEMENT, f"the restore does not describe {backup.file}: {restored}")
 
 
 def restore(world: World) -> None:
@@ -26,6 +42,7 @@ def restore(world: World) -> None:
             f"--simulated-clock={world.clock.text(1)}"
         )
         world.journal.debug(report.stdout)
+        check_report(world, report.json()["restored_from"], backup)
         installation.configure_nodes(world)
         machines.repair()
         machines.start(*NODES, "portal")

@@ -47,11 +47,13 @@ def backup(world: World, by_hand: bool = False) -> None:
     caller = as_script("backup") if world.is_upgraded and not by_hand else ""
     if caller and not is_granted(world, "backup", f"{take} --reason=year"):
         return
+    began = world.clock.now()
     world.cli.change(f"{take} {caller}")
-    world.cli.run(f"backup verify {file} {caller} {'--online' if world.is_upgraded else ''}")
+    verified = world.cli.run(f"backup verify {file} {caller} {'--online' if world.is_upgraded else ''}")
     if world.backup:
         (world.folder / world.backup.file).unlink()
-    world.backup = Backup(file, world.record.snapshot(), dict(world.application.secrets))
+    secrets, digest = dict(world.application.secrets), verified.json()["account_digest"]
+    world.backup = Backup(file, world.record.snapshot(), secrets, digest, (began, world.clock.now()))
 
 
 def archive(world: World) -> None:

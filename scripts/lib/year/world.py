@@ -26,6 +26,8 @@ class Backup:
     file: str
     record: Snapshot
     secrets: dict[str, str]
+    account_digest: str
+    taken_between: tuple[float, float]
 
 
 class World:
