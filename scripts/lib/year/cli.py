@@ -11,6 +11,7 @@ from identity_bench.processes import BenchError
 
 from .journal import Journal
 from .machines import Machines
+from .waiting import until
 
 COMMAND_S = 240
 DONE, PRECONDITION, REFUSED, UNKNOWN, DEGRADED, ALREADY = 0, 3, 4, 5, 6, 8
@@ -76,7 +77,10 @@ class Cli:
         return self.run(f"status --timeout=5s {node and f'--node={node}'}", ANY).json()
 
     def primary(self) -> str:
-        return str(next(row["centre"] for row in self.status()["lines"] if row["role"] == "primary"))
+        def centres() -> list[str]:
+            return [row["centre"] for row in self.status()["lines"] if row["role"] == "primary"]
+
+        return until("a node of the primary", centres)[0]
 
     def leader(self) -> str | None:
         rows = self.status()["lines"]

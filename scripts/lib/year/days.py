@@ -2,7 +2,6 @@
 
 from datetime import date
 
-
 from . import auditor, feed, life, operators, oracle, traffic
 from .journal import Check
 from .nights import begin_day, next_open_day
@@ -35,7 +34,7 @@ def play_day(world: World, day: date, events: list[life.Event]) -> None:
     world.journal.event = "ordinary day"
     begin_day(world, day)
     feed.supervise(world)
-    if day.weekday() in DOCTOR_WEEKDAYS or operators.open_findings(world, with_doctor=False):
+    if day.weekday() in DOCTOR_WEEKDAYS or operators.open_findings(world):
         operators.attend(world)
     if world.outage.is_due:
         with world.journal.checking(Check.PROCEDURE):

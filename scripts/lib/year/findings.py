@@ -38,14 +38,22 @@ def alerts(world: World) -> list[str]:
     return firing
 
 
-def findings(world: World, with_doctor: bool) -> list[str]:
+def alerts_and_status(world: World) -> list[str]:
     found = alerts(world)
     status = world.cli.run("status --timeout=5s", ANY)
     if not status.stdout:
         return [*found, f"status failed: {status.stderr}"]
     if status.json()["verdict"] != "OK":
         found += [f"status: {reason}" for reason in status.json()["reasons"]]
-    for check in world.cli.run("doctor --timeout=5s", ANY).json()["checks"] if with_doctor else ():
-        if check["verdict"] != "OK" and check["check"] != "status":
-            found.append(f"doctor {check['check']}: {check['found']}; next: {check['next']}")
     return found
+
+
+def doctor(world: World) -> list[str]:
+    result = world.cli.run("doctor --timeout=5s", ANY)
+    if not result.stdout:
+        return [f"doctor failed: {result.stderr}"]
+    return [
+        f"doctor {check['check']}: {check['found']}; next: {check['next']}"
+        for check in result.json()["checks"]
+        if check["verdict"] != "OK" and check["check"] != "status"
+    ]

@@ -12,8 +12,6 @@ from .world import World
 
 
 def check_closed(world: World) -> None:
-    if world.timetable.is_always_open:
-        return
     try:
         world.front.log_in(life.resident(world))
     except CallError as error:
@@ -27,9 +25,10 @@ def begin_day(world: World, day: date) -> None:
     world.outage.is_due = world.timetable.is_always_open
     if day > world.clock.today():
         world.clock.advance(local(day - timedelta(1), CLOSES))
-        check_closed(world)
-        world.clock.advance(local(day, OPENS) - 120)
-        check_closed(world)
+        if not world.timetable.is_always_open:
+            check_closed(world)
+            world.clock.advance(local(day, OPENS) - 120)
+            check_closed(world)
         world.clock.advance(local(day, OPENS))
     world.journal.date = str(day)
     world.record.begin_day(day)

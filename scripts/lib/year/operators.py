@@ -5,8 +5,7 @@ import sys
 import time
 from collections.abc import Callable
 
-from . import routines
-from .findings import findings
+from . import findings, routines
 from .journal import Check
 from .machines import CENTRES, MEMBERS, other
 from .timetable import holidays_file
@@ -14,6 +13,8 @@ from .waiting import FAILURES
 from .world import World
 
 SETTLE_S = 90
+# `doctor` makes every node unwrap its keys, so it runs only this often while `status` has findings.
+DOCTOR_PAUSE_S = 10
 SILENCED = (
     # The alert assumes hourly backups. `doctor` warns after eight days.
     r"alert TidemarkBackupOld",
@@ -151,10 +152,12 @@ def is_overlooked(world: World, finding: str) -> bool:
     )
 
 
-def open_findings(world: World, with_doctor: bool) -> list[str]:
+def open_findings(
+    world: World, source: Callable[[World], list[str]] = findings.alerts_and_status
+) -> list[str]:
     return [
         finding
-        for finding in findings(world, with_doctor)
+        for finding in source(world)
         if not any(re.match(pattern, finding) for pattern in SILENCED)
         and not is_overlooked(world, finding)
         and outline(finding) not in world.stuck_findings
@@ -174,10 +177,16 @@ def respond(world: World, runbook: Runbook, found: list[str]) -> bool:
 
 def attend(world: World, runbook: Runbook = ROUTINE, is_done: Callable[[], object] = lambda: False) -> None:
     """Works until nothing is reported any more. A finding that stays is a violation."""
-    deadline, pause = time.monotonic() + SETTLE_S, 0.2
-    while not is_done() and (found := open_findings(world, with_doctor=runbook is ROUTINE)):
+    deadline, pause, doctor_due = time.monotonic() + SETTLE_S, 0.2, 0.0
+    while not is_done():
+        found, now = open_findings(world), time.monotonic()
+        if runbook is ROUTINE and (not found or now > min(doctor_due, deadline)):
+            found += open_findings(world, findings.doctor)
+            doctor_due = now + DOCTOR_PAUSE_S
+        if not found:
+            return
         world.journal.debug("\n    ".join(["findings:", *found]))
-        if time.monotonic() > deadline:
+        if now > deadline:
             world.stuck_findings.update(map(outline, found))
             world.journal.violate(Check.PROCEDURE, f"operators cannot clear {found}")
             return
@@ -190,4 +199,4 @@ def attend(world: World, runbook: Runbook = ROUTINE, is_done: Callable[[], objec
         except FAILURES as error:
             world.journal.debug(f"the remedy failed: {error}")
         time.sleep(pause)
-        pause = min(1.5 * pause, 3)
+        pause = min(1.5 * pause, 1)
