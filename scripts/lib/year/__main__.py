@@ -37,8 +37,7 @@ def play(world: World, plan: schedule.Schedule, is_week: bool) -> None:
     with repeating(world.outage.probe, PROBE_PAUSE_S), repeating(world.renewal.tick, TIMER_PAUSE_S):
         for number, events in enumerate(plan):
             days.play_day(world, day_number(number), events)
-            if number % 3 == 0:
-                growth.sample(number)
+            growth.sample(number)
         days.final_checks(world)
         if is_year:
             growth.check()

@@ -1,9 +1,10 @@
-"""Samples the nodes' disk and memory each day, and compares month twelve with month six."""
+"""Samples the nodes' disk and memory, and compares month twelve with month six."""
 
 import json
 import os
 import re
 import statistics
+import time
 from collections import Counter
 from contextlib import suppress
 
@@ -18,6 +19,11 @@ MONTH_SIX = range(152, 182)
 MONTH_TWELVE = range(334, 357)
 RATIO_MAX = 1.2
 MIB = 2**20
+# A node keeps 19 MiB per core for ten real seconds after it hashes a password. Without a rest, its
+# memory would depend on how fast the days pass.
+REST_S = 13
+# The days between the samples that are compared.
+EVERY_DAYS = {"disk": 3, "memory": 6}
 
 
 class Growth:
@@ -27,6 +33,10 @@ class Growth:
 
     def sample(self, day: int) -> None:
         """Adds up all nodes. growth.jsonl also has the bytes of each part of the data folder."""
+        if day % EVERY_DAYS["disk"]:
+            return
+        if day % EVERY_DAYS["memory"] == 0 and (day in MONTH_SIX or day in MONTH_TWELVE):
+            time.sleep(REST_S)
         machines = self.world.machines
         sizes = self.samples[day] = Counter[str]()
         for node in machines.working_nodes():
@@ -43,9 +53,9 @@ class Growth:
             print(json.dumps({"day": day, **sizes}), file=log)
 
     def check(self) -> None:
-        for kind in ("disk", "memory"):
+        for kind, every in EVERY_DAYS.items():
             six, twelve = (
-                statistics.median(sizes[kind] for day, sizes in self.samples.items() if day in month)
+                statistics.median(self.samples[day][kind] for day in month if day % every == 0)
                 / len(NODES)
                 / MIB
                 for month in (MONTH_SIX, MONTH_TWELVE)
