@@ -157,7 +157,7 @@ pub fn apply(state: &mut State, line: &LineId, at: LogId, envelope: &Envelope) -
         previous: clock,
         at,
         actor: &envelope.actor,
-        caller: format_name(&envelope.actor).into(),
+        caller: state.requests.shared_name(&format_name(&envelope.actor)),
         approval,
         genesis,
     };

@@ -7,6 +7,7 @@
 //! instead.
 
 use std::borrow::Cow;
+use std::cmp::Ordering;
 use std::sync::Arc;
 
 use imbl::OrdMap;
@@ -88,13 +89,32 @@ pub struct ExecutedRequest {
 /// A record's map key: caller, request id and method. A UUIDv7 begins with its time, so a caller's
 /// records sort by age. Cloning a key must not allocate, because the persistent maps clone every
 /// key in a tree node when they change it.
-type RecordKey = (Arc<str>, RequestId, MethodName);
+type RecordKey = (CallerKey, RequestId, MethodName);
+
+/// A caller's name in a map key. Its records share one copy, so most comparisons need not read it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CallerKey(Arc<str>);
+
+impl Ord for CallerKey {
+    fn cmp(&self, other: &Self) -> Ordering {
+        match Arc::ptr_eq(&self.0, &other.0) {
+            true => Ordering::Equal,
+            false => self.0.cmp(&other.0),
+        }
+    }
+}
+
+impl PartialOrd for CallerKey {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
 
 impl Record for ExecutedRequest {
     type Key = RecordKey;
     const TABLE: &'static str = "request";
     fn key(&self) -> RecordKey {
-        (self.caller.clone(), self.id, self.method.clone())
+        (CallerKey(self.caller.clone()), self.id, self.method.clone())
     }
 }
 
@@ -178,7 +198,11 @@ impl Requests {
 
     pub(crate) fn look_up(&self, header: &Header, lookup: &RequestLookup<'_>) -> RequestStatus<'_> {
         let any_line = planted::is(Fault::AnyLine);
-        let key = (lookup.caller.clone(), lookup.key.id, lookup.method.into());
+        let key = (
+            CallerKey(lookup.caller.clone()),
+            lookup.key.id,
+            lookup.method.into(),
+        );
         // Match expired records too. An id is refused as too old only once its record has been
         // removed, so ignoring the record earlier could let a retry run twice.
         let as_of = if evicts(header) {
@@ -250,7 +274,7 @@ impl Requests {
             None
         };
         let oldest = evict_from.and_then(|caller| {
-            let first = (caller, RequestId([0; 16]), "".into());
+            let first = (CallerKey(caller), RequestId([0; 16]), "".into());
             self.records.iter_from(&first).next().map(Record::key)
         });
         if let Some(evicted) = oldest.and_then(|key| self.records.remove(&key)) {
@@ -258,11 +282,14 @@ impl Requests {
         }
     }
 
+    /// Returns the copy of the name that the caller's records share, or a new one.
+    pub(crate) fn shared_name(&self, caller: &str) -> Arc<str> {
+        let known = self.counts.get_key_value(caller);
+        known.map_or_else(|| caller.into(), |(name, _)| name.clone())
+    }
+
     pub(crate) fn restore(&mut self, mut record: ExecutedRequest) {
-        // All records of a caller share one copy of its name.
-        if let Some((caller, _)) = self.counts.get_key_value(&record.caller) {
-            record.caller = caller.clone();
-        }
+        record.caller = self.shared_name(&record.caller);
         *self.counts.entry(record.caller.clone()).or_insert(0) += 1;
         self.records.set(record);
     }

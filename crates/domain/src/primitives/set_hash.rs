@@ -11,34 +11,40 @@ use std::sync::{Arc, OnceLock};
 use super::digest::Digest;
 
 const LANES: usize = 1024;
-/// After this many deferred changes, the lanes are computed.
-const DEFERRED_MAX: u8 = 32;
+/// The number of changes in a `Run`.
+const RUN_LENGTH: usize = 32;
 
 type Lanes = [u16; LANES];
 
 /// A multiset hash of records (replication.md, "Digests").
 ///
-/// A node keeps a clone after every log entry, and reads few of them. So a change to a shared hash
-/// is deferred, which saves a copy of its 2 KiB.
+/// A node keeps a clone after every log entry, and reads few of them. So clones share a list of
+/// recent changes, and a change usually neither allocates nor copies the lanes' 2 KiB.
 #[derive(Clone, Default)]
-pub struct SetHash(Arc<Version>);
+pub struct SetHash {
+    /// `None` until the first change.
+    run: Option<Arc<Run>>,
+    /// How many of the run's changes belong to this hash.
+    length: usize,
+}
 
-/// With neither lanes nor a change, this is the empty set.
-#[derive(Default)]
-struct Version {
-    lanes: OnceLock<Box<Lanes>>,
-    change: Option<(SetHash, Change)>,
-    /// The number of earlier versions that `change` keeps alive.
-    depth: u8,
+/// A starting value, and the changes that followed it. Changes are only appended.
+struct Run {
+    start: Lanes,
+    changes: [OnceLock<Change>; RUN_LENGTH],
 }
 
 struct Change {
     record: blake3::OutputReader,
     /// 1 to add the record, and -1 to remove it.
     factor: u16,
+    /// The lanes after this change, if somebody has read them.
+    result: OnceLock<Box<Lanes>>,
 }
 
 impl Change {
+    // Inlined, its buffer would be in every frame of `Run::compute`.
+    #[inline(never)]
     fn apply(&self, lanes: &mut Lanes) {
         let mut values = [[0_u8; 2]; LANES];
         self.record.clone().fill(values.as_flattened_mut());
@@ -48,16 +54,21 @@ impl Change {
     }
 }
 
-impl Version {
-    fn compute(&self) -> Box<Lanes> {
-        match (self.lanes.get(), &self.change) {
-            (Some(lanes), _) => lanes.clone(),
-            (None, Some((before, change))) => {
-                let mut lanes = before.0.compute();
-                change.apply(&mut lanes);
-                lanes
+impl Run {
+    /// Returns the last of the first `length` changes.
+    fn last_of(&self, length: usize) -> Option<&Change> {
+        self.changes.get(length.checked_sub(1)?)?.get()
+    }
+
+    /// Sets `lanes` to their value after `length` changes.
+    fn compute(&self, length: usize, lanes: &mut Lanes) {
+        match self.last_of(length).map(|last| (last, last.result.get())) {
+            None => *lanes = self.start,
+            Some((_, Some(result))) => *lanes = **result,
+            Some((last, None)) => {
+                self.compute(length - 1, lanes);
+                last.apply(lanes);
             }
-            (None, None) => Box::new([0; LANES]),
         }
     }
 }
@@ -89,32 +100,57 @@ impl SetHash {
 
     fn change(&mut self, record: &[u8], factor: u16) {
         let record = blake3::Hasher::new().update(record).finalize_xof();
-        let change = Change { record, factor };
-        if let Some(lanes) = Arc::get_mut(&mut self.0).and_then(|own| own.lanes.get_mut()) {
-            return change.apply(lanes);
-        }
-        let mut next = Version {
-            lanes: OnceLock::new(),
-            depth: self.0.depth + 1,
-            change: Some((self.clone(), change)),
+        let result = OnceLock::new();
+        let change = Change {
+            record,
+            factor,
+            result,
         };
-        if next.depth > DEFERRED_MAX {
-            next = Version {
-                lanes: next.compute().into(),
-                change: None,
-                depth: 0,
-            };
+        let appended = match self
+            .run
+            .as_ref()
+            .and_then(|run| run.changes.get(self.length))
+        {
+            Some(slot) => slot.set(change),
+            None => Err(change),
+        };
+        match appended {
+            Ok(()) => self.length += 1,
+            // The run is full, or a clone has continued it.
+            Err(change) => self.start_run(&change),
         }
-        self.0 = Arc::new(next);
+    }
+
+    #[cold]
+    fn start_run(&mut self, change: &Change) {
+        let mut start = [0; LANES];
+        if let Some(run) = &self.run {
+            run.compute(self.length, &mut start);
+        }
+        change.apply(&mut start);
+        let changes = Default::default();
+        self.run = Some(Arc::new(Run { start, changes }));
+        self.length = 0;
     }
 
     fn lanes(&self) -> &Lanes {
-        self.0.lanes.get_or_init(|| self.0.compute())
+        let Some(run) = &self.run else {
+            return &[0; LANES];
+        };
+        let Some(last) = run.last_of(self.length) else {
+            return &run.start;
+        };
+        last.result.get_or_init(|| {
+            let mut lanes = Box::new([0; LANES]);
+            run.compute(self.length, &mut lanes);
+            lanes
+        })
     }
 
     /// Whether both are clones of one value. Unlike `==`, this computes nothing.
     pub(crate) fn is_clone_of(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.0, &other.0)
+        self.length == other.length
+            && self.run.as_ref().map(Arc::as_ptr) == other.run.as_ref().map(Arc::as_ptr)
     }
 
     /// Returns the digest of the current set.
@@ -163,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn every_clone_keeps_its_digest_whichever_others_are_read_or_dropped() {
+    fn every_clone_keeps_its_digest_whichever_others_are_read_changed_or_dropped() {
         let (mut hash, mut clones) = (SetHash::default(), Vec::new());
         hash.add(&[0]);
         for record in 1..=u8::MAX {
@@ -181,7 +217,11 @@ mod tests {
             if record % 3 != 0 {
                 clones.push((hash.clone(), expected));
             }
-            assert!(hash.0.depth <= DEFERRED_MAX);
+            if record % 41 == 0 {
+                let mut branch = hash.clone();
+                branch.remove(&[record]);
+                clones.push((branch, SetHash::default().digest()));
+            }
         }
         for (clone, expected) in clones.iter().rev() {
             assert_eq!(clone.digest(), *expected);
