@@ -112,7 +112,9 @@ fn all_caught_up<'a>(main: &Line, nodes: impl Iterator<Item = &'a NodeId>) -> bo
 /// leader's outdated command cannot reach the new leader.
 pub(crate) async fn propose(node: &Node, main: &Line, command: Command) -> Result<(), Error> {
     let proposal = Proposal::by_node(node.id(), domain::Command::Centre(command.clone()));
-    let attempt = main.write(proposal, Instant::now() + DEFAULT_TIMEOUT).await;
+    let attempt = main
+        .write(proposal.into(), Instant::now() + DEFAULT_TIMEOUT)
+        .await;
     let (at, outcome) = attempt.into_result()?;
     tracing::debug!(%at, command = command.method(), result = %propose::outcome_name(&outcome), "proposed a membership step");
     Ok(())

@@ -49,7 +49,10 @@ pub(crate) async fn guard(line: Line) {
         };
         let deadline = Instant::now() + DEFAULT_TIMEOUT;
         let proposal = Proposal::by_node(line.inner.peers.me(), Command::Protection(command));
-        let committed = matches!(line.write(proposal, deadline).await, Attempt::Done(..));
+        let committed = matches!(
+            line.write(proposal.into(), deadline).await,
+            Attempt::Done(..)
+        );
         match command {
             protection::Command::Degrade => tracing::warn!(
                 committed,

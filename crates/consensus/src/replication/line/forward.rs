@@ -135,7 +135,7 @@ pub(crate) fn execute_batch(
     let pending = FuturesUnordered::new();
     for (place, message) in (0..).zip(proposals) {
         let deadline = wire::deadline(message.deadline_ms);
-        let proposal = read(&message);
+        let proposal = read(&message).map(Box::new);
         if let Ok(proposal) = &proposal {
             authorise(&proposal.actor)?;
         }

@@ -12,6 +12,7 @@ pub mod propose;
 pub(crate) mod protection;
 pub(crate) mod read;
 pub(crate) mod snapshot_policy;
+mod submit;
 mod ticks;
 
 use std::fmt;
@@ -30,6 +31,7 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use self::forward::Forwarder;
 use self::group::Group;
 use self::lease::LeaderContact;
+use self::submit::Submitter;
 use crate::replication::line::protection::Persisted;
 use crate::replication::machine::{Machine, Raft, Shared};
 use crate::replication::transport::heartbeat::Pacing;
@@ -173,6 +175,7 @@ pub(crate) struct Inner {
     pub(crate) peers: Peers,
     pub(crate) proposals: Semaphore,
     forwarder: Forwarder,
+    submitter: Submitter,
     pub(crate) reads: mpsc::Sender<read::ReadReply>,
     pub(crate) rounds: mpsc::Sender<read::ReadRound>,
     pub(crate) recent: Mutex<Option<read::CachedRead>>,
@@ -232,6 +235,8 @@ impl Line {
         ))
         .await?;
         let (forwards, to_forward) = mpsc::channel(PROPOSALS_MAX);
+        let (submits, to_submit) = mpsc::channel(PROPOSALS_MAX);
+        let submitting = submit::run(raft.clone(), to_submit);
         let (reads, waiting) = mpsc::channel(read::READS_QUEUED_MAX);
         let (rounds, to_confirm) = mpsc::channel(read::CONFIRMATIONS_QUEUED_MAX);
         let persisted = watch::Sender::default();
@@ -250,6 +255,7 @@ impl Line {
                 peers: start.peers,
                 proposals: Semaphore::new(PROPOSALS_MAX),
                 forwarder: Forwarder(forwards),
+                submitter: Submitter(submits),
                 reads,
                 rounds,
                 recent: Mutex::new(None),
@@ -266,6 +272,7 @@ impl Line {
         };
         let tasks = line.tasks();
         tasks.spawn("forwarding", forward::run(line.clone(), to_forward));
+        tasks.spawn("submitting", submitting);
         tasks.spawn("read rounds", read::rounds(line.clone(), waiting));
         tasks.spawn("read index", read::confirmations(line.clone(), to_confirm));
         let snapshots = snapshot_policy::snapshots(line.clone(), start.builders);

@@ -12,7 +12,6 @@ use domain::primitives::encoding;
 use domain::topology::cluster;
 use domain::{Actor, Command, Envelope, LineId, Outcome};
 use openraft::async_runtime::watch::WatchReceiver as _;
-use openraft::errors::{ClientWriteError, RaftError};
 use proto::peer::v1 as peer;
 use tokio::time::Instant;
 
@@ -20,7 +19,7 @@ use super::proposal::{Attempt, Proposal};
 use super::protection;
 use crate::replication::line::{DEFAULT_TIMEOUT, ENVELOPE_BYTES_MAX, Error, Line};
 use crate::replication::transport::wire;
-use crate::storage::raft::{self, Proposed};
+use crate::storage::raft::Proposed;
 
 /// The longest wait for a leader change before the next attempt.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
@@ -92,7 +91,7 @@ impl Line {
 
     async fn attempt(&self, proposal: &Proposal, deadline: Instant) -> Attempt {
         if self.is_leader() {
-            return self.write(proposal.clone(), deadline).await;
+            return self.write(Box::new(proposal.clone()), deadline).await;
         }
         match self.leader() {
             Some(leader) if leader != self.inner.peers.me() => {
@@ -130,7 +129,9 @@ impl Line {
     }
 
     /// Executes a command on this node, which should be the leader. Never forwards it.
-    pub(crate) async fn write(&self, proposal: Proposal, deadline: Instant) -> Attempt {
+    ///
+    /// The proposal is boxed, because each enclosing future would otherwise hold copies of it.
+    pub(crate) async fn write(&self, proposal: Box<Proposal>, deadline: Instant) -> Attempt {
         if !self.clock_was_ok() {
             return Attempt::Refused(Error::ClockOff);
         }
@@ -146,12 +147,41 @@ impl Line {
         let Some(_in_flight) = self.group().begin_write() else {
             return Attempt::Retry;
         };
+        let entry = match self.stamp(*proposal) {
+            Ok(entry) => entry,
+            Err(attempt) => return attempt,
+        };
+        let submitter = &self.inner.submitter;
+        if let Some(advance) = self.advance(&entry.0) {
+            // Without an `AdvanceClock` entry first, the command would be rejected as a clock jump.
+            let Attempt::Done(..) = submitter.submit(advance, deadline).await else {
+                return Attempt::Retry;
+            };
+        }
+        let waits = entry.0.command.waits_for_secondary();
+        match submitter.submit(entry, deadline).await {
+            // A rejection also reveals state, so it waits for the secondary like a change.
+            Attempt::Done(at, outcome) if waits => {
+                match protection::protect(self, at, at.term, deadline).await {
+                    Ok(known_at) => Attempt::Done(known_at, outcome),
+                    Err(_) => Attempt::Unclear,
+                }
+            }
+            other @ (Attempt::Done(..)
+            | Attempt::Retry
+            | Attempt::Unclear
+            | Attempt::Refused(_)) => other,
+        }
+    }
+
+    /// Adds the timestamp, and checks the entry's size.
+    fn stamp(&self, proposal: Proposal) -> Result<Proposed, Attempt> {
         let now = self.inner.clock.now();
         // Check the clock after reading it, so that no entry is timestamped after a clock jump. The
         // next comparison shows whether the peers' clocks jumped too, or this node must stop
         // leading.
         if !self.clock_is_ok() {
-            return Attempt::Retry;
+            return Err(Attempt::Retry);
         }
         // Timestamps never go back, even across leaders, unless the line's clock is far ahead of
         // real time. An operator then sets it back, and a queued entry with the old time would undo
@@ -178,28 +208,9 @@ impl Line {
         };
         let bytes = encoding::with_encoded(&envelope, <[u8]>::len);
         if bytes > ENVELOPE_BYTES_MAX + domain::auth::revocation::bytes_in(&envelope.command) {
-            return Attempt::Refused(Error::TooLarge { bytes });
+            return Err(Attempt::Refused(Error::TooLarge { bytes }));
         }
-        if let Some(advance) = self.advance(&envelope) {
-            // Without an `AdvanceClock` entry first, the command would be rejected as a clock jump.
-            let Attempt::Done(..) = self.submit(advance, deadline).await else {
-                return Attempt::Retry;
-            };
-        }
-        let waits = envelope.command.waits_for_secondary();
-        match self.submit(envelope, deadline).await {
-            // A rejection also reveals state, so it waits for the secondary like a change.
-            Attempt::Done(at, outcome) if waits => {
-                match protection::protect(self, at, at.term, deadline).await {
-                    Ok(known_at) => Attempt::Done(known_at, outcome),
-                    Err(_) => Attempt::Unclear,
-                }
-            }
-            other @ (Attempt::Done(..)
-            | Attempt::Retry
-            | Attempt::Unclear
-            | Attempt::Refused(_)) => other,
-        }
+        Ok(envelope.into())
     }
 
     /// Whether the first entry of the line's epoch is applied. A promoted main line starts from the
@@ -212,7 +223,7 @@ impl Line {
     /// The `AdvanceClock` entry that must precede `next` after a long idle period, so that the gap
     /// is not taken for a clock jump (replication.md, Time). The caller has checked this node's
     /// clock against its peers'.
-    fn advance(&self, next: &Envelope) -> Option<Envelope> {
+    fn advance(&self, next: &Envelope) -> Option<Proposed> {
         if matches!(
             next.command,
             Command::Cluster(cluster::Command::AdvanceClock { .. })
@@ -226,39 +237,19 @@ impl Line {
             && header.line == next.line
             && !header.ended;
         let idle_ms = next.at.since(header.clock);
-        (begun && idle_ms > state.policy().clock_jump_ms / 2).then(|| Envelope {
-            at: next.at,
-            actor: Actor::Node(self.inner.peers.me()),
-            line: next.line.clone(),
-            request: None,
-            command: Command::Cluster(cluster::Command::AdvanceClock {
-                to: next.at,
-                offset_ms: None,
-            }),
-            address: None,
+        (begun && idle_ms > state.policy().clock_jump_ms / 2).then(|| {
+            Proposed::from(Envelope {
+                at: next.at,
+                actor: Actor::Node(self.inner.peers.me()),
+                line: next.line.clone(),
+                request: None,
+                command: Command::Cluster(cluster::Command::AdvanceClock {
+                    to: next.at,
+                    offset_ms: None,
+                }),
+                address: None,
+            })
         })
-    }
-
-    async fn submit(&self, envelope: Envelope, deadline: Instant) -> Attempt {
-        let written = self.inner.raft.client_write(Proposed::from(envelope));
-        let written = tokio::time::timeout_at(deadline, written);
-        let Some(written) = self.unless_stopped(written).await else {
-            return Attempt::Unclear;
-        };
-        match written {
-            Ok(Ok(written)) => match written.data.0 {
-                Some(outcome) => Attempt::Done(raft::log_id(&written.log_id), outcome),
-                None => Attempt::Unclear,
-            },
-            Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_)))) => Attempt::Retry,
-            Ok(Err(RaftError::APIError(
-                ClientWriteError::LogEntryDiscarded(_)
-                | ClientWriteError::ChangeMembershipError(_)
-                | ClientWriteError::PreconditionFailed(_),
-            ))) => Attempt::Unclear,
-            // The engine stopped or the deadline passed, but the entry may already be in the log.
-            Ok(Err(RaftError::Fatal(_))) | Err(_) => Attempt::Unclear,
-        }
     }
 }
 

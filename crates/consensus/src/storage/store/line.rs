@@ -17,6 +17,9 @@ use crate::storage::raft::{self, Entry, Vote};
 const VERIFY_BYTES: usize = 1 << 20;
 /// The maximum size of the cache of entries that are already written.
 const TAIL_BYTES_MAX: usize = 16 << 20;
+/// Its maximum number of entries. A longer cache makes the allocator reuse memory that the CPU no
+/// longer caches.
+const TAIL_ENTRIES_MAX: usize = 4096;
 
 /// A line's log files, and the in-memory view of them.
 pub(super) struct LineStore {
@@ -148,7 +151,7 @@ impl LineStore {
     pub(super) fn written(&self, ticket: u64) {
         let mut index = self.index();
         index.written = index.written.max(ticket);
-        while index.tail_bytes > TAIL_BYTES_MAX {
+        while index.tail_bytes > TAIL_BYTES_MAX || index.tail.len() > TAIL_ENTRIES_MAX {
             let written = index.written;
             let Some(first) = index.tail.first_entry() else {
                 break;

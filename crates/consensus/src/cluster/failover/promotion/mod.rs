@@ -248,7 +248,9 @@ pub(crate) async fn propose_first_entry(node: &Node, main: &Line) -> Result<(), 
         node.id(),
         Command::Promote(Box::new(Begin { certificate: order })),
     );
-    let attempt = main.write(proposal, Instant::now() + DEFAULT_TIMEOUT).await;
+    let attempt = main
+        .write(proposal.into(), Instant::now() + DEFAULT_TIMEOUT)
+        .await;
     let (at, outcome) = attempt.into_result()?;
     tracing::debug!(%at, epoch = reference.epoch, result = %propose::outcome_name(&outcome), "proposed the first entry of the epoch");
     Ok(())

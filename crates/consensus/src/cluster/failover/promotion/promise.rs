@@ -222,6 +222,7 @@ impl Failover {
         refused(format!("node {}: {error}", self.local.id()))
     }
 
+    #[crate::boxed]
     async fn unfreeze(&self, mut standing: EpochStanding, id: FreezeId) -> Result<(), Error> {
         standing.sealed = None;
         self.write_standing(&standing).await?;

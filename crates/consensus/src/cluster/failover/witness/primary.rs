@@ -22,7 +22,7 @@ pub(crate) async fn run(node: Node) {
         let is_active = main.is_leader() && main.state().witness().is_some();
         if is_active && let Some(command) = next_command(&node, &main).await {
             let proposal = Proposal::by_node(node.id(), command);
-            let attempt = main.write(proposal, Instant::now() + PROPOSAL_TIMEOUT);
+            let attempt = main.write(proposal.into(), Instant::now() + PROPOSAL_TIMEOUT);
             if let Err(error) = attempt.await.into_result() {
                 tracing::debug!(%error, "background step failed; retrying");
             }
