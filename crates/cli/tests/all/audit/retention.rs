@@ -39,6 +39,17 @@ fn archive(cluster: &Cluster, code: i32, word: &str) {
     });
 }
 
+/// Counts the files with this extension in a node's folders whose paths start with `prefix`.
+fn count_files(cluster: &Cluster, node: u64, prefix: &str, extension: &str) -> usize {
+    let (root, name) = prefix.split_once('/').unwrap();
+    let list = |folder| fs::read_dir(folder).into_iter().flatten().flatten();
+    list(cluster.path(&format!("nodes/{node}/data/{root}")))
+        .filter(|folder| folder.file_name().to_str().unwrap().starts_with(name))
+        .flat_map(|folder| list(folder.path()))
+        .filter(|file| file.path().extension() == Some(extension.as_ref()))
+        .count()
+}
+
 fn assert_only_old_evidence_has_a_gap(cluster: &Cluster) {
     let connection = Connection {
         profile: cluster.profile().into(),
@@ -104,6 +115,8 @@ fn fail_over_and_reinstate(cluster: &mut Cluster) {
         "done",
     );
     archive(cluster, PRE_CHECK, "east awaits reinstatement");
+    assert_eq!(count_files(cluster, 2, "snapshots/main.e1", "snapshot"), 1);
+    assert!(count_files(cluster, 1, "audit/branch.", "audit") > 0);
     cluster.spawn(&[1]);
     until("the old primary is fenced", || {
         cluster
@@ -149,6 +162,11 @@ fn archived_records_leave_every_node_and_still_verify_with_the_live_trail() {
     cluster.expect(&words("audit list"), 0, &["Founded"]);
     fs::remove_file(&first).unwrap();
     archive(&cluster, 0, "the nodes now delete them");
+    for node in NODES {
+        until("a snapshot replaces the old log entries", || {
+            count_files(&cluster, node, "snapshots/main.e1", "snapshot") == 1
+        });
+    }
     fs::rename(&first, cluster.path("aside")).unwrap();
     archive(&cluster, PRE_CHECK, "none of the earlier archives");
     fs::rename(cluster.path("aside"), &first).unwrap();
@@ -177,14 +195,21 @@ fn archived_records_leave_every_node_and_still_verify_with_the_live_trail() {
     fail_over_and_reinstate(&mut cluster);
     eventually(&cluster, &verify, "whole");
     access_report(&cluster, &["--on", "2023-06-30"], 0, "are archived");
+    assert!(count_files(&cluster, 2, "wal/main.e1", "wal") > 0);
     set_date(&cluster, "2023-08-20");
     archive(&cluster, 0, "the nodes now delete them");
     for node in NODES {
-        until("the first epoch's segments are deleted", || {
-            let files = fs::read_dir(cluster.path(&format!("nodes/{node}/data/audit/main.e1")));
-            let mut names = files.unwrap().map(|file| file.unwrap().file_name());
-            !names.any(|name| name.to_str().unwrap().ends_with(".audit"))
-        });
+        for (prefix, extension) in [
+            ("audit/main.e1", "audit"),
+            ("audit.1/branch.", "audit"),
+            ("snapshots/main.e1", "snapshot"),
+            ("wal/main.e1", "wal"),
+        ] {
+            until(&format!("{prefix} is emptied at node {node}"), || {
+                count_files(&cluster, node, prefix, extension) == 0
+            });
+        }
+        assert!(count_files(&cluster, node, "audit/branch.", "audit") > 0);
     }
     cluster.kill_and_start(&NODES);
     eventually(&cluster, &verify, "whole");

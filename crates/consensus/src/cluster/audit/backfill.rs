@@ -15,6 +15,7 @@ use tokio::time::Instant;
 use super::transfer::{PAGE, TrailId, TrailSource};
 use super::{TrailCatalog, reclaim};
 use crate::cluster::audit::audit_error;
+use crate::cluster::failover::old_epochs;
 use crate::cluster::{Error, Node, blocking};
 use crate::storage::audit::{MainHistory, history};
 use crate::storage::layout;
@@ -77,6 +78,9 @@ pub(crate) async fn run(node: Node) {
         }
         if let Err(error) = reclaim::run(&node).await {
             tracing::warn!(%error, "cannot delete archived or duplicate audit records; retrying");
+        }
+        if let Err(error) = old_epochs::delete_files(&node).await {
+            tracing::warn!(%error, "cannot delete the files of earlier epochs; retrying");
         }
         (last, due) = (Some(trigger), Instant::now() + pause);
         pause = (pause * 2).min(PAUSE_MAX);

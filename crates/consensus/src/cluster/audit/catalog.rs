@@ -308,7 +308,7 @@ fn is_copied(name: &str) -> bool {
 
 /// The sorted names of the folders under `root` that hold a branch's audit records, or records that
 /// a promotion dropped.
-fn folder_names(root: &Path) -> io::Result<Vec<String>> {
+pub(super) fn folder_names(root: &Path) -> io::Result<Vec<String>> {
     let mut names = Vec::new();
     for entry in files::read_dir(root)? {
         names.extend(entry?.file_name().into_string().ok());

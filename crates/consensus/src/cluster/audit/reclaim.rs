@@ -7,14 +7,53 @@ use domain::audit::Head;
 use domain::audit::retention::Retention;
 use domain::{LineRef, NodeId};
 
+use super::catalog::{TrailCatalog, folder_names};
 use crate::cluster::audit::audit_error;
 use crate::cluster::{Error, Node, blocking};
 use crate::storage::audit::{self, Trails, prune};
 use crate::storage::{FIRST_EPOCH, layout};
 
-/// Goes through the main line's trails of all epochs, unless there is a legal hold. Tries every
-/// trail even if one fails, and returns the first error.
+/// Deletes nothing under a legal hold. Tries every trail even if one fails, and returns the first
+/// error.
 pub(super) async fn run(node: &Node) -> Result<(), Error> {
+    let mut result = main_trails(node).await;
+    let data = node.data().to_owned();
+    for id in blocking(move || Ok(layout::former_node_ids(&data)?)).await? {
+        result = result.and(finished_trails(node, id).await);
+    }
+    result
+}
+
+/// Deletes a former id's copies of branch trails and dropped records. Their checkpoints and
+/// `entries.log` stay, because they are never copied.
+async fn finished_trails(node: &Node, former: NodeId) -> Result<(), Error> {
+    let root = layout::former_audit(node.data(), former);
+    let listed = root.clone();
+    let mut names = blocking(move || Ok(folder_names(&listed)?)).await?;
+    names.retain(|name| TrailCatalog::new(node.audit()).is_finished(name));
+    if Retention::from_state(&node.main().state()).hold.is_some() {
+        return Ok(());
+    }
+    let (trails, own_root) = (node.trails.clone(), layout::audit_root(node.data()));
+    let reclaim = move |name: &str| {
+        if let Some(own) = trails.existing(&own_root, name)?
+            && let Some(copy) = trails.existing(&root, name)?
+        {
+            prune::delete_copy(&copy, &own)?;
+        }
+        Ok(())
+    };
+    blocking(move || {
+        let mut result = Ok(());
+        for name in names {
+            result = result.and(reclaim(&name));
+        }
+        result.map_err(audit_error)
+    })
+    .await
+}
+
+async fn main_trails(node: &Node) -> Result<(), Error> {
     let (main, mut result) = (node.main(), Ok(()));
     for epoch in FIRST_EPOCH..=main.reference().epoch {
         let (state, line) = (

@@ -47,17 +47,37 @@ pub(crate) fn delete_duplicates(copy: &Trail, own: &Trail) -> Result<u64, Error>
         if next.is_empty() || next != own.rows(from..from + 1, 1)? {
             continue;
         }
-        let sequence = segment.first.max(floor);
-        let rows = own.rows(sequence..from, usize::MAX)?;
-        let start = rows.first().map(|row| Head {
-            sequence,
-            hash: row.previous,
-        });
-        if start.and_then(|start| verify_chain(&rows, start).ok()) == Some(segment.head) {
+        if stores(own, segment.first.max(floor), segment.head)? {
             freed += delete(copy, &segment)?;
         }
     }
     Ok(freed)
+}
+
+/// Deletes the segments of a finished trail's `copy`, if `own` stores all its rows durably. Blocks.
+pub(crate) fn delete_copy(copy: &Trail, own: &Trail) -> Result<(), Error> {
+    let segments: Vec<Segment> = copy.inner().segments.values().cloned().collect();
+    // Newest first, because a fork shows there.
+    for segment in segments.iter().rev() {
+        if !stores(own, segment.first, segment.head)? {
+            return Ok(());
+        }
+    }
+    for segment in &segments {
+        own.sync()?;
+        delete(copy, segment)?;
+    }
+    Ok(())
+}
+
+/// Reads the trail's rows from `sequence`, and returns whether their hashes lead to `end`.
+fn stores(trail: &Trail, sequence: u64, end: Head) -> Result<bool, Error> {
+    let rows = trail.rows(sequence..end.sequence, usize::MAX)?;
+    let start = rows.first().map(|row| Head {
+        sequence,
+        hash: row.previous,
+    });
+    Ok(start.and_then(|start| verify_chain(&rows, start).ok()) == Some(end))
 }
 
 fn delete(trail: &Trail, segment: &Segment) -> Result<u64, Error> {
@@ -174,6 +194,20 @@ mod tests {
         own.fill(&all[..6]).unwrap();
         delete_duplicates(&copy, &own).unwrap();
         assert_eq!(stored(old.path()), forked[8..]);
+    }
+
+    #[test]
+    fn copy_of_a_finished_trail_is_deleted_only_if_the_node_has_all_its_rows() {
+        let all = rows(10);
+        let mut forked = all.clone();
+        forked[9].by = "another".to_owned();
+        for (copied, left) in [(&all[..9], 10), (&forked[..], 10), (&all[..], 0)] {
+            let [old, new] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+            let ((_, copy), (_, own)) = (write(old.path(), &all), write(new.path(), copied));
+            delete_copy(&copy, &own).unwrap();
+            assert_eq!(stored(old.path()), all[..left]);
+            assert_eq!(stored(new.path()), copied);
+        }
     }
 
     #[test]

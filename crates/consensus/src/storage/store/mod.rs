@@ -187,8 +187,8 @@ impl Disk {
         Ok(Log::new(self.clone(), line))
     }
 
-    /// Removes a branch's log and snapshots, if they exist. Its audit trail is always kept. The
-    /// branch's Raft group must be shut down first.
+    /// Removes a line's log and snapshots, if they exist. Its audit trail is always kept. The
+    /// line's Raft group must be shut down first.
     ///
     /// # Errors
     /// If a file system operation fails.

@@ -116,6 +116,11 @@ impl LineWal {
         Some(lock(&self.contents).entries.values().next()?.segment)
     }
 
+    /// The segment that holds this entry.
+    pub(super) fn segment_of(&self, index: u64) -> Option<u64> {
+        Some(lock(&self.contents).entries.get(&index)?.segment)
+    }
+
     /// Forgets all entries, before the files are removed.
     pub(super) fn clear(&self) {
         lock(&self.contents).entries.clear();

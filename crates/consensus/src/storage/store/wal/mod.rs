@@ -27,7 +27,7 @@ pub(super) use self::contents::Metadata;
 pub(super) use self::format::{Change, Item};
 pub(super) use self::recovery::RecoveredWal;
 
-use self::segment::{ActiveSegment, SEGMENT_BYTES};
+use self::segment::{ActiveSegment, GROWTH_BYTES, SEGMENT_BYTES};
 use super::error::{Error, at};
 use crate::storage::{files, identity, layout};
 
@@ -198,7 +198,9 @@ impl Wal {
         let line = self.line(name)?;
         let (log, since) = (Arc::clone(&line.log), line.batch);
         let (number, end) = (line.active.number, line.active.end);
-        if end >= SEGMENT_BYTES {
+        // A quiet line takes months to fill a segment. Closing it lets the next purge delete it.
+        let purges_active = |item: &Item| matches!(item, Item::Change(Change::Purged(id)) if log.segment_of(id.index) == Some(number));
+        if end >= SEGMENT_BYTES || (end >= GROWTH_BYTES && items.iter().any(purges_active)) {
             self.line(name)?.active = self.start_segment(&log, number + 1, end)?;
         }
         items.extend(self.synced_by_others(name, since));

@@ -21,7 +21,7 @@ pub(crate) const SEGMENT_BYTES: u64 = if cfg!(feature = "simulation") {
 };
 /// A segment is extended with zeros in steps of this size, ahead of its records. Overwriting zeros
 /// does not change the file's size or extents, which halves the cost of an `fdatasync`.
-const GROWTH_BYTES: u64 = SEGMENT_BYTES / 16;
+pub(super) const GROWTH_BYTES: u64 = SEGMENT_BYTES / 16;
 /// The most bytes that are read from one file at start-up. No undamaged segment is this large.
 const FILE_BYTES_MAX: u64 = 2 * SEGMENT_BYTES + frame::FRAME_BYTES_MAX as u64;
 /// The bytes of a record before its payload: its length, format version and checksum.

@@ -218,6 +218,30 @@ async fn reading_a_log_entry_that_was_corrupted_after_start_up_returns_an_error(
 }
 
 #[tokio::test]
+async fn purges_free_a_segment_that_never_filled() {
+    let entries = Vec::from_iter((0..6).map(|index| sample::add_participant(index, 100_000)));
+    let (data, vote) = (store_with(&entries[..4]).await, Vote::new(7, 1));
+    let mut log = open(data.path());
+    log.save_vote(&vote).await.unwrap();
+    log.purge(raft_log_id(sample::at(1))).await.unwrap();
+    append_one_by_one(&mut log, &entries[4..]).await;
+    drop(log);
+
+    let mut log = open(data.path());
+    assert!(log.entries(0, 5).unwrap() == entries[2..]);
+    log.purge(raft_log_id(sample::at(4))).await.unwrap();
+    for _ in 0..2 {
+        log.barrier().await.unwrap();
+    }
+    assert!(!segment(&data, 1).exists());
+    drop(log);
+
+    let mut log = open(data.path());
+    assert!(log.entries(0, 5).unwrap() == entries[5..]);
+    assert_eq!(log.read_vote().await.unwrap(), Some(vote));
+}
+
+#[tokio::test]
 async fn log_compaction_deletes_old_segments_but_keeps_the_raft_vote_and_retained_entries() {
     let (data, entries) = (tempfile::tempdir().unwrap(), large(10));
     let pin = Pin {
