@@ -35,12 +35,14 @@ def year(seed: int, timetable: Timetable) -> Schedule:
     dice = random.Random(seed)
     days: Schedule = [[] for _ in range(YEAR_DAYS)]
 
-    def place(event: Event, first: int, end: int, any_day: bool = False) -> int:
+    def place(event: Event, first: int, end: int, at_weekends: bool = False) -> int:
         free = [
             day
             for day in range(first, end)
-            if not days[day] and (any_day or timetable.is_open(day_number(day)))
+            if not days[day] and (at_weekends or timetable.is_open(day_number(day)))
         ]
+        # `status` warns of a drill on a holiday.
+        free = [day for day in free if not timetable.is_holiday(day_number(day))]
         if event in DISASTERS:
             # Automatic reinstatement runs at most once a day.
             free = [
@@ -57,8 +59,8 @@ def year(seed: int, timetable: Timetable) -> Schedule:
     for month, disaster in enumerate(dice.sample(DISASTERS, 12)):
         first, end = max(upgraded, month * 30), month * 30 + 30
         place(disaster, first, end)
-        place(pausing_drill, first, end, any_day=True)
-        place(audit, first, end, any_day=True)
+        place(pausing_drill, first, end, at_weekends=True)
+        place(audit, first, end, at_weekends=True)
     for first in (30, 130, 230):
         rotated = place(rotate_keys, first, first + 80)
         place(retire_keys, rotated + 3, rotated + 15)

@@ -26,8 +26,11 @@ class Timetable:
     is_always_open: bool
     drills: list[date] = field(default_factory=list)
 
+    def is_holiday(self, day: date) -> bool:
+        return not self.is_always_open and (day.month, day.day) in HOLIDAYS
+
     def is_open(self, day: date) -> bool:
-        return self.is_always_open or (day.weekday() < 5 and (day.month, day.day) not in HOLIDAYS)
+        return self.is_always_open or (day.weekday() < 5 and not self.is_holiday(day))
 
     def file(self, with_drills: bool) -> str:
         text = f'zone = "{ZONE.key}"\n'
