@@ -352,3 +352,57 @@ async fn node_fenced_by_a_later_promotion_never_starts_the_main_line_of_an_earli
     late.failover().accept(third).await.unwrap();
     assert_eq!(late.main().reference().epoch, 1);
 }
+
+/// Promotes the west with nodes 4 and 5, once for each of these epochs.
+async fn promote_without_node_6(cluster: &Cluster, epochs: std::ops::RangeInclusive<u64>) {
+    for epoch in epochs {
+        let found = freeze_nodes(cluster, 4, vec![NodeId(4), NodeId(5)]).await;
+        send_order(cluster, 4, &signed_order(cluster, 4, &found)).await;
+        wait_for_epoch(cluster, &[4, 5], epoch).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_that_missed_two_promotions_of_its_centre_votes_again() {
+    let mut cluster = six(Mode::Sync).await;
+    cluster.assert_nodes_agree().await;
+    for id in [1, 2, 3, 6] {
+        cluster.stop(id).await;
+    }
+    promote_without_node_6(&cluster, 2..=3).await;
+    cluster.start(6).await;
+    wait_for_epoch(&cluster, &[6], 3).await;
+    until("node 6 votes", async || {
+        cluster
+            .main(6)
+            .group()
+            .membership()
+            .voters
+            .contains(&NodeId(6))
+    })
+    .await;
+    cluster.assert_nodes_agree().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_with_a_rival_line_is_fenced_although_it_missed_later_promotions_i12() {
+    let mut cluster = six(Mode::Sync).await;
+    cluster.assert_nodes_agree().await;
+    for id in 1..=5 {
+        cluster.stop(id).await;
+    }
+    let found = freeze_nodes(&cluster, 6, vec![NodeId(6)]).await;
+    send_order(&cluster, 6, &signed_order(&cluster, 6, &found)).await;
+    wait_for_epoch(&cluster, &[6], 2).await;
+    cluster.stop(6).await;
+    for id in [4, 5] {
+        cluster.start(id).await;
+    }
+    promote_without_node_6(&cluster, 2..=4).await;
+    cluster.start(6).await;
+    until("node 6 is fenced", async || {
+        cluster.node(6).failover().is_fenced()
+    })
+    .await;
+    assert_eq!(cluster.main(6).reference().epoch, 2);
+}

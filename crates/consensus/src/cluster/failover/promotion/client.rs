@@ -329,7 +329,8 @@ pub(crate) async fn send_order_to_late_nodes(node: &Node, main: &Line) {
             .failover_client()
             .deliver_order(peer.node, &order, true, None)
             .await;
-        tracing::warn!(node = %peer.node, delivered = delivery.is_ok(), "sent the promotion order to a node that is behind");
+        let error = delivery.as_ref().err().map(tracing::field::display);
+        tracing::warn!(node = %peer.node, delivered = delivery.is_ok(), error, "sent the promotion order to a node that is behind");
         let Ok(delivery) = delivery else { continue };
         node.failover_client().note_accepted(peer.node, epoch);
         if let OrderResponse::Conflict(other) = delivery

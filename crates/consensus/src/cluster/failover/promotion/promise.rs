@@ -474,9 +474,10 @@ impl Failover {
             return (self.verifier)(state, order).map_err(Error::Promotion);
         }
         let is_later = order.terms.epoch > state.header().epoch.saturating_add(1);
-        if is_later && self.is_fenced_by(&order.terms, standing) {
+        let joins_late = has_begun && order.terms.left_out.contains(&self.local.id());
+        if is_later && (joins_late || self.is_fenced_by(&order.terms, standing)) {
             // This node missed some epochs, so it cannot check the order's node list. It only has
-            // to stop.
+            // to stop, or to fetch the initial state that the order names.
             let checked = domain::topology::promotion::check_order_from_later_epoch(state, order);
             checked.map_err(invalid_order)?;
             return (self.verifier)(state, order).map_err(Error::Promotion);
@@ -519,7 +520,17 @@ impl Failover {
         let epoch = main.reference().epoch;
         let is_next = epoch.saturating_add(1) == terms.epoch && epoch > FIRST_EPOCH;
         let differs = terms.old.is_some() && terms.old != main.inner.beginning;
-        is_next && differs || self.standing().is_contested(epoch)
+        // An order names only the line before it. A node that is further behind may have a rival
+        // line if it is fenced, or if a minority of a centre started its own.
+        let standing = self.standing();
+        let by_minority = standing
+            .accepted
+            .as_ref()
+            .is_some_and(|own| own.terms.voters.len() <= own.terms.left_out.len());
+        let skips = terms.names(self.local.id()) && epoch.saturating_add(1) < terms.epoch;
+        is_next && differs
+            || skips && (by_minority || self.is_fenced())
+            || standing.is_contested(epoch)
     }
 
     /// Handles a second promotion order for an epoch that already has an accepted one. Stops this

@@ -44,6 +44,9 @@ pub(super) fn all(
     check_this_node(edge, &mut reasons);
     check_centres(edge, state, views, &mut reasons);
     check_lines(views, state.header().epoch, &mut reasons);
+    if !node.failover().is_stopped_for_promotion() {
+        reasons.extend(other_epochs(views, node.main().reference().epoch));
+    }
     if state.primary().is_none() {
         let text = "the cluster is not initialised yet: start all of its nodes".to_owned();
         reasons.insert(0, (Verdict::Error, text));
@@ -228,6 +231,26 @@ fn left_behind(node: &NodeView, epoch: u64) -> Option<String> {
         }
         Ordering::Greater | Ordering::Equal | Ordering::Less => None,
     }
+}
+
+/// Reports nodes that run the main line of another epoch. Their lag cannot be measured.
+fn other_epochs(views: &[NodeView], own: u64) -> impl Iterator<Item = Reason> {
+    views.iter().filter(|node| node.is_reachable()).filter_map(move |node| {
+        let main = node.lines.iter().find(|line| line.running && line.reference.line == LineId::Main)?;
+        let (id, epoch) = (node.id, main.reference.epoch);
+        let text = match epoch.cmp(&own) {
+            Ordering::Less if node.runs_as == id => format!(
+                "node {id} is still in epoch {epoch}, and gets no entries of epoch {own}: the \
+                 leader's log has the cause. If this lasts, run tidemark node replace {id}"
+            ),
+            Ordering::Greater => format!(
+                "node {id} is in epoch {epoch}, so this view from epoch {own} is out of date: run \
+                 tidemark status --node {id}"
+            ),
+            Ordering::Less | Ordering::Equal => return None,
+        };
+        Some((Verdict::Warning, text))
+    })
 }
 
 fn check_lines(views: &[NodeView], epoch: u64, reasons: &mut Vec<Reason>) {
@@ -461,6 +484,18 @@ mod tests {
             let differing =
                 digest_mismatches_with(NodeId(4), &[at(4, 2, 7), at(5, epoch, 7)], |_, _| None);
             assert_eq!(differing.len(), expected, "{differing:?}");
+        }
+    }
+
+    #[test]
+    fn status_warns_on_both_sides_while_a_node_runs_an_earlier_epoch() {
+        let views = [node(4, 4, 3), node(6, 6, 1)];
+        for (own, advice) in [(3, "node replace 6"), (1, "status --node 4")] {
+            let reasons = Vec::from_iter(other_epochs(&views, own));
+            let [(Verdict::Warning, text)] = reasons.as_slice() else {
+                panic!("{reasons:?}");
+            };
+            assert!(text.ends_with(advice), "{text}");
         }
     }
 
