@@ -13,6 +13,7 @@ use domain::drill::statement::{
 
 use crate::counted;
 use crate::proof::Proof;
+use crate::verify::contents::LocalTime;
 
 /// Values that must be equal, keyed by their source.
 type Values = BTreeMap<String, String>;
@@ -309,8 +310,15 @@ fn agreement(statements: &[Statement]) -> Vec<Proof> {
 }
 
 fn initiations(node: u64, found: &Initiations) -> Proof {
-    let claim = "every 2FA set-up in the main line's audit trail since the previous drill is \
-                 still in force, unless it was revoked";
+    // The node may have started later than the previous drill, for example after archived records.
+    let range = match found.since.0 {
+        0 => "that the node read".to_owned(),
+        _ => format!("since {}", LocalTime::new("UTC").full(found.since)),
+    };
+    let claim = format!(
+        "every 2FA set-up in the main line's audit trail {range} is still in force, unless it was \
+         revoked"
+    );
     let mut kept = counted(found.found, "set-up");
     if !found.lost.is_empty() {
         kept.push_str(&format!("; lost: {}", found.lost.join(", ")));
@@ -322,7 +330,7 @@ fn initiations(node: u64, found: &Initiations) -> Proof {
         ),
         (format!("node {node} state"), kept),
     ];
-    let proof = Proof::from_values("I3", claim, values.into());
+    let proof = Proof::from_values("I3", &claim, values.into());
     match found.audited {
         0 => proof.not_tested("there was no set-up"),
         _ => proof,

@@ -261,9 +261,16 @@ pub fn replay(log: &Path, snapshot: Option<&Path>) -> Result<ReplayResult, Error
     };
     if header.first > next {
         return Err(mismatch(format!(
-            "it begins at entry {}, but entry {next} is needed",
-            header.first
+            "it begins at entry {}, but entry {next} is needed. A node cuts its log by size and at \
+             each audit archive. Pass --restored-from with the exporting node's newest file in \
+             data/snapshots/main.e{}",
+            header.first, header.reference.epoch
         )));
+    }
+    if next > header.last.index.saturating_add(1) {
+        return Err(mismatch(
+            "it ends before the snapshot; export the log again".to_owned(),
+        ));
     }
     let mut entries = 0;
     for entry in reader {

@@ -69,6 +69,36 @@ fn assert_only_old_evidence_has_a_gap(cluster: &Cluster) {
     shadow::grant(cluster);
     let (code, text) = shadow::begin(cluster, &[]).end();
     assert_eq!(code, 0, "{text}");
+    // The previous drill was on 10 June, but I3 cannot read that day's records.
+    assert!(text.contains("audit trail since 2023-"), "{text}");
+    assert!(!text.contains("audit trail since 2023-06-10"), "{text}");
+}
+
+fn assert_cut_log_replays_from_snapshot(cluster: &Cluster) {
+    let path = cluster.path("main.log");
+    let log = path.to_str().unwrap();
+    let (replay, folder) = (["log", "replay", log], "data/snapshots/main.e1");
+    until("the log is cut, and the error names the snapshots", || {
+        cluster.expect(&["log", "export", log, "--node", "1"], 0, &[]);
+        let (code, text) = code_and_text(&tidemark(&replay));
+        code == MISMATCH && text.contains(folder)
+    });
+    let files = fs::read_dir(cluster.path("nodes/1").join(folder)).unwrap();
+    let snapshot = files.map(|file| file.unwrap().path()).max().unwrap();
+    let from = ["--restored-from", snapshot.to_str().unwrap()];
+    let (code, text) = code_and_text(&tidemark(&with(&replay, &from)));
+    assert_eq!(code, 0, "{text}");
+}
+
+/// Checks the messages about a period whose records, including the promotion, are archived.
+fn assert_messages_allow_for_archives(cluster: &Cluster) {
+    let (_, report) = cluster.operator(&["doctor"]);
+    for text in ["no backup since at least 2023-07-", "backup take"] {
+        assert!(report.contains(text), "{report}");
+    }
+    let folder = cluster.path("promotion");
+    let command = ["centre", "report", "--dir", folder.to_str().unwrap()];
+    cluster.expect(&command, PRE_CHECK, &["are archived"]);
 }
 
 /// Writes an access report, and verifies it offline. Both give the same exit code.
@@ -167,6 +197,7 @@ fn archived_records_leave_every_node_and_still_verify_with_the_live_trail() {
             count_files(&cluster, node, "snapshots/main.e1", "snapshot") == 1
         });
     }
+    assert_cut_log_replays_from_snapshot(&cluster);
     fs::rename(&first, cluster.path("aside")).unwrap();
     archive(&cluster, PRE_CHECK, "none of the earlier archives");
     fs::rename(cluster.path("aside"), &first).unwrap();
@@ -219,6 +250,7 @@ fn archived_records_leave_every_node_and_still_verify_with_the_live_trail() {
             .1
             .contains("trails complete at 2 nodes")
     });
+    assert_messages_allow_for_archives(&cluster);
 
     let file = cluster.path("live.audit");
     let file = file.to_str().unwrap();

@@ -16,6 +16,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use domain::apply::planted::{self, Fault};
+use domain::audit::retention::Retention;
 use domain::audit::{Head, Kind, Row, Verdict};
 use domain::auth::revocation;
 use domain::primitives::encoding;
@@ -245,10 +246,15 @@ impl AuditTrails {
         line.inner.shared.audit().damage()
     }
 
-    /// The times of the first record and of the last backup in the main line's audit trail.
+    /// The times of the first record and of the last backup in the main line's audit trail. The
+    /// last archived record counts too, so that archiving cannot make an idle line look new.
     #[must_use]
     pub fn backups(&self) -> BackupTimes {
-        self.local.main().inner.shared.audit().backups()
+        let main = self.local.main();
+        let archived = Retention::from_state(&main.state()).archived_until;
+        let mut times = main.inner.shared.audit().backups();
+        times.began = times.began.into_iter().chain(archived).min();
+        times
     }
 
     /// Exports a running line's log to a file, up to the last entry that this node applied.

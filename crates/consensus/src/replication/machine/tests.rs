@@ -357,6 +357,9 @@ async fn replaying_an_exported_raft_log_reproduces_the_live_state() {
     assert_eq!(replayed.state.digests(), node.digests());
     assert_eq!(replayed.start, export::Start::Snapshot(sample::at(599)));
     assert_eq!(replayed.entries, 10);
+    let short = path.with_extension("short");
+    export::write_log(&log, sample::at(598), &short).unwrap();
+    assert!(export::replay(&short, Some(&snapshot)).is_err());
 
     let mut bytes = std::fs::read(&path).unwrap();
     let middle = bytes.len() / 2;

@@ -169,7 +169,9 @@ impl Selection<'_> {
     async fn find_role_change(&self, skip: u32) -> Result<Row, Refusal> {
         let (mut end, mut found) = (self.head(), 0);
         while end > self.floor() {
-            let start = end.saturating_sub(u64::from(ROWS_PER_READ));
+            let start = end
+                .saturating_sub(u64::from(ROWS_PER_READ))
+                .max(self.floor());
             let rows = self.main.page(self.edge, start, ROWS_PER_READ).await?;
             for row in rows.into_iter().rev() {
                 let moves = matches!(row.kind, Kind::Promoted | Kind::SwitchDone);
@@ -182,9 +184,14 @@ impl Selection<'_> {
             }
             end = start;
         }
-        Err(Refusal::NotFound {
-            what: format!("such promotion or switchover: the audit trail has {found}"),
-        })
+        let what = match self.floor() {
+            0 => format!("such promotion or switchover: the audit trail has {found}"),
+            floor => format!(
+                "such promotion or switchover in the live audit trail, which has {found}; the \
+                 records before {floor} are archived, and a report cannot use them"
+            ),
+        };
+        Err(Refusal::NotFound { what })
     }
 
     async fn role_change(&mut self, skip: u32) -> Result<BundleSubject, Refusal> {

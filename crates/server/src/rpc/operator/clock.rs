@@ -131,6 +131,7 @@ async fn first_time_after(edge: &Edge, line: &Line, now: UnixMs) -> Option<UnixM
     for _ in 0..PAGES_MAX {
         let start = end.saturating_sub(PAGE_ROWS as u64);
         let start = start.max(line.initial_audit_head().sequence);
+        let start = start.max(domain::audit::retention::floor_sequence(&state));
         let wanted = usize::try_from(end.checked_sub(start)?).ok()?;
         let rows = edge
             .node()

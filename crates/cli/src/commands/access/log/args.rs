@@ -51,7 +51,7 @@ pub struct List {
 pub struct Replay {
     /// The exported log.
     pub file: PathBuf,
-    /// For a cluster restored from a backup: the `restored.image` file in a node's folder.
+    /// The node's newest snapshot if its log was cut, or else a restored cluster's `restored.image`.
     #[arg(long, value_name = "FILE")]
     pub restored_from: Option<PathBuf>,
 }

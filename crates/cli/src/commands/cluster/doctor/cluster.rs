@@ -130,7 +130,7 @@ fn backup(status: &GetStatusResponse) -> Option<Check> {
     let known = status.backup.as_ref()?;
     let (since, found) = match (&known.last_time, &known.line_time) {
         (Some(last), _) => (last, "last backup at"),
-        (None, Some(began)) => (began, "no backup since the main line started at"),
+        (None, Some(began)) => (began, "no backup since at least"),
         (None, None) => return None,
     };
     let verified = known.verified_time.map_or_else(

@@ -173,7 +173,8 @@ async fn replayed(edge: &Edge, entry: Option<LogId>) -> Result<Finding, Refusal>
 
 /// Checks the initiations in the audit trail after the previous drill's boundary; that drill
 /// checked the earlier ones. A shadow drill, which runs beside production, counts as the previous
-/// drill only for another shadow drill.
+/// drill only for another shadow drill. Archived or missing records and `HISTORY_ROWS_MAX` can make
+/// the check start later, so the finding has the time of the first record read.
 async fn initiations(edge: &Edge, session: Option<&SessionId>) -> Result<Finding, Refusal> {
     let state = edge.node().main().read_state().await?;
     let own = session.and_then(|id| state.plan(id));
