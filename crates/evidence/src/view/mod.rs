@@ -242,7 +242,7 @@ impl HtmlReport<'_> {
             (
                 plan.is_some_and(|plan| plan.boundary.is_some()) && !is_shadow,
                 "Carried forward",
-                "Two-factor set-ups at the primary, from its last session to the boundary. The rollover keeps them, but the proof counts only those that nobody has revoked since.",
+                "Two-factor set-ups at the primary, from its last session to the boundary, except archived ones. The rollover keeps them, but the proof counts only those that nobody has revoked since.",
                 &contents.carried,
             ),
             (
