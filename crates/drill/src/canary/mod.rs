@@ -115,6 +115,21 @@ impl From<client::Error> for StepError {
     }
 }
 
+/// Calls for a retry if the code of step `used` is no longer valid. Its rejection then says nothing
+/// about the account.
+fn require_usable(used: u64, floor: u64, now: UnixMs) -> Result<(), StepError> {
+    // Before rules version 5, a raised floor is reported like a wrong code.
+    if floor >= used {
+        return Err(StepError::not_yet("the serving line keeps changing"));
+    }
+    if step(now) > used + 1 {
+        return Err(StepError::not_yet(
+            "the authenticator code expired before it was checked",
+        ));
+    }
+    Ok(())
+}
+
 /// The canary accounts of one drill.
 #[derive(Debug, Clone)]
 pub struct Canary {
@@ -325,11 +340,7 @@ impl Canary {
         };
         // The code is too old if the next step has begun meanwhile. The read updates the clock.
         self.client.status(None).await?;
-        if step(self.client.now()) > previous + 1 {
-            return Err(StepError::not_yet(
-                "the authenticator code expired before it was checked",
-            ));
-        }
+        require_usable(previous, floor, self.client.now())?;
         Err(error.into())
     }
 
@@ -360,10 +371,9 @@ impl Canary {
         match self.client.log_in(account, password, step).await {
             Ok(login) => Ok(Some(login)),
             Err(error) if error.is("CREDENTIALS_REJECTED") => {
-                // Before rules version 5, a raised floor is reported like a wrong code.
-                if self.client.status(None).await?.totp_floor >= step {
-                    return Err(StepError::not_yet("the serving line keeps changing"));
-                }
+                // The read updates the clock.
+                let floor = self.client.status(None).await?.totp_floor;
+                require_usable(step, floor, self.client.now())?;
                 Ok(None)
             }
             Err(error) => Err(error.into()),
@@ -467,4 +477,22 @@ fn place(status: &GetCanariesResponse) -> String {
     };
     let centre = served_by.map_or("", |served_by| served_by.centre.as_str());
     format!("on the {line} at {centre}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rejection_of_an_expired_code_is_retried_and_not_reported_as_a_wrong_password() {
+        let is_retried = |floor, ms| {
+            matches!(
+                require_usable(10, floor, UnixMs(ms)),
+                Err(StepError::Retry(_))
+            )
+        };
+        assert!(!is_retried(9, 359_999));
+        assert!(is_retried(9, 360_000));
+        assert!(is_retried(10, 300_000));
+    }
 }
