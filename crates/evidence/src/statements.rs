@@ -13,7 +13,6 @@ use domain::drill::statement::{
 
 use crate::counted;
 use crate::proof::Proof;
-use crate::verify::contents::LocalTime;
 
 /// Values that must be equal, keyed by their source.
 type Values = BTreeMap<String, String>;
@@ -311,9 +310,9 @@ fn agreement(statements: &[Statement]) -> Vec<Proof> {
 
 fn initiations(node: u64, found: &Initiations) -> Proof {
     // The node may have started later than the previous drill, for example after archived records.
-    let range = match found.since.0 {
-        0 => "that the node read".to_owned(),
-        _ => format!("since {}", LocalTime::new("UTC").full(found.since)),
+    let range = match i64::try_from(found.since.0 / 1_000).map(jiff::Timestamp::from_second) {
+        Ok(Ok(since)) if found.since.0 > 0 => format!("since {since}"),
+        Ok(_) | Err(_) => "that the node read".to_owned(),
     };
     let claim = format!(
         "every 2FA set-up in the main line's audit trail {range} is still in force, unless it was \

@@ -68,7 +68,7 @@ impl StoreBuilder<TypeConfig, Log, Machine, TempDir> for Builder {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_store_passes_openrafts_conformance_suite() {
-    Suite::<TypeConfig, Log, Machine, Builder, TempDir>::test_all(Builder)
+    Box::pin(Suite::<TypeConfig, Log, Machine, Builder, TempDir>::test_all(Builder))
         .await
         .unwrap();
 }

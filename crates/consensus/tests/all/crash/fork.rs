@@ -57,7 +57,7 @@ async fn finish_drill(drill: &mut Drill, genesis: Digest) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn branch_starts_only_once_if_a_node_crashes_before_the_first_branch_entry() {
-    let (mut drill, genesis) = forked_on_one_node().await;
+    let (mut drill, genesis) = Box::pin(forked_on_one_node()).await;
     crash(&mut drill.cluster, 4).await;
     started_at_4(&drill).await;
     assert_unconfirmed(&drill).await;
@@ -66,7 +66,7 @@ async fn branch_starts_only_once_if_a_node_crashes_before_the_first_branch_entry
 
 #[tokio::test(flavor = "multi_thread")]
 async fn new_leader_confirms_that_the_branch_is_open_after_the_old_leader_crashes() {
-    let (mut drill, genesis) = forked_on_one_node().await;
+    let (mut drill, genesis) = Box::pin(forked_on_one_node()).await;
     let leader = drill.cluster.wait_leader().await;
     drill.cluster.stop(leader).await;
     until("another node leads", async || {

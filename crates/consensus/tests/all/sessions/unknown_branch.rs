@@ -121,7 +121,7 @@ async fn switchover_deletes_a_branch_that_the_secondary_opened_unknown_to_the_pr
 
 #[tokio::test(flavor = "multi_thread")]
 async fn second_session_waits_for_the_rollover_of_a_branch_that_the_primary_did_not_know_about() {
-    let drill = two_pending_sessions().await;
+    let drill = Box::pin(two_pending_sessions()).await;
     drill.plan(drill.rollover_command("S2").await).await;
     drill.set_clocks(at(6));
     drill.wait_for_phase("S3", Phase::Closed).await;
@@ -131,7 +131,7 @@ async fn second_session_waits_for_the_rollover_of_a_branch_that_the_primary_did_
 
 #[tokio::test(flavor = "multi_thread")]
 async fn promotion_with_two_pending_branches_records_the_evidence_of_the_one_that_served_logins() {
-    let mut drill = two_pending_sessions().await;
+    let mut drill = Box::pin(two_pending_sessions()).await;
     stop_primary(&mut drill).await;
     promote(&drill).await;
     assert_eq!(
@@ -173,7 +173,7 @@ async fn boundary_of_a_branch_opened_without_the_primary_is_recognised_after_log
 
 #[tokio::test(flavor = "multi_thread")]
 async fn branch_abandoned_before_it_was_confirmed_open_is_kept_until_its_evidence_is_recorded() {
-    let drill = unconfirmed_drill().await;
+    let drill = Box::pin(unconfirmed_drill()).await;
     drill.abandon_session_2().await;
     drill.wait_for_phase("S2", Phase::Abandoned).await;
     unmute(&drill);
@@ -187,7 +187,7 @@ async fn branch_abandoned_before_it_was_confirmed_open_is_kept_until_its_evidenc
 
 #[tokio::test(flavor = "multi_thread")]
 async fn promotion_records_branch_evidence_even_if_only_one_node_still_has_the_genesis() {
-    let mut drill = unconfirmed_drill().await;
+    let mut drill = Box::pin(unconfirmed_drill()).await;
     until("the genesis files are written", async || {
         (4..=6).all(|node| !drill.cluster.node(node).branches().geneses().is_empty())
     })
