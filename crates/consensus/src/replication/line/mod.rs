@@ -255,7 +255,7 @@ impl Line {
                 peers: start.peers,
                 proposals: Semaphore::new(PROPOSALS_MAX),
                 forwarder: Forwarder(forwards),
-                submitter: Submitter(submits),
+                submitter: Submitter::new(submits),
                 reads,
                 rounds,
                 recent: Mutex::new(None),

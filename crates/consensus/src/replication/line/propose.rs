@@ -151,15 +151,14 @@ impl Line {
             Ok(entry) => entry,
             Err(attempt) => return attempt,
         };
-        let submitter = &self.inner.submitter;
         if let Some(advance) = self.advance(&entry.0) {
             // Without an `AdvanceClock` entry first, the command would be rejected as a clock jump.
-            let Attempt::Done(..) = submitter.submit(advance, deadline).await else {
+            let Attempt::Done(..) = self.submit(advance, deadline).await else {
                 return Attempt::Retry;
             };
         }
         let waits = entry.0.command.waits_for_secondary();
-        match submitter.submit(entry, deadline).await {
+        match self.submit(entry, deadline).await {
             // A rejection also reveals state, so it waits for the secondary like a change.
             Attempt::Done(at, outcome) if waits => {
                 match protection::protect(self, at, at.term, deadline).await {

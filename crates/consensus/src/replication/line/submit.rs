@@ -1,7 +1,9 @@
 //! Hands the leader's proposals to the Raft engine in batches.
 //!
 //! The engine wakes for each single write, and starts an fsync and an append for it before the
-//! other callers have run. A batch shares that work.
+//! other callers have run. A batch shares that work. A write that arrives alone skips the queue.
+
+use std::sync::Arc;
 
 use futures::stream::FuturesUnordered;
 use futures::{Stream, StreamExt as _};
@@ -10,8 +12,8 @@ use openraft::raft::WriteResult;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
-use super::PROPOSALS_MAX;
 use super::proposal::Attempt;
+use super::{Line, PROPOSALS_MAX};
 use crate::replication::machine::Raft;
 use crate::storage::raft::{self, Proposed, TypeConfig};
 
@@ -23,25 +25,55 @@ pub(super) struct QueuedEntry {
 }
 
 /// Queues entries for the task that hands them to the engine.
-pub(super) struct Submitter(pub(super) mpsc::Sender<QueuedEntry>);
+pub(super) struct Submitter {
+    queue: mpsc::Sender<QueuedEntry>,
+    /// Each caller holds a clone, so the count stays right when a call is cancelled.
+    callers: Arc<()>,
+}
 
-impl Submitter {
+impl Line {
     /// Appends an entry, and waits for its outcome until `deadline`.
     pub(super) async fn submit(&self, payload: Proposed, deadline: Instant) -> Attempt {
+        let submitter = &self.inner.submitter;
+        let is_alone = Arc::strong_count(&submitter.callers) == 1;
+        let _caller = Arc::clone(&submitter.callers);
+        let written = async {
+            if is_alone {
+                let written = self.unless_stopped(write_one(&self.inner.raft, payload));
+                Box::pin(written).await.flatten()
+            } else {
+                submitter.enqueue(payload, deadline).await
+            }
+        };
+        // If the line stops or the deadline passes, the entry may already be in the log.
+        let written = tokio::time::timeout_at(deadline, written).await;
+        written.ok().flatten().unwrap_or(Attempt::Unclear)
+    }
+}
+
+impl Submitter {
+    pub(super) fn new(queue: mpsc::Sender<QueuedEntry>) -> Self {
+        Self {
+            queue,
+            callers: Arc::default(),
+        }
+    }
+
+    async fn enqueue(&self, payload: Proposed, deadline: Instant) -> Option<Attempt> {
         let (reply, outcome) = oneshot::channel();
         let entry = QueuedEntry {
             payload,
             deadline,
             reply,
         };
-        let written = async {
-            self.0.send(entry).await.ok()?;
-            outcome.await.ok()
-        };
-        // If the line stops or the deadline passes, the entry may already be in the log.
-        let written = tokio::time::timeout_at(deadline, written).await;
-        written.ok().flatten().unwrap_or(Attempt::Unclear)
+        self.queue.send(entry).await.ok()?;
+        outcome.await.ok()
     }
+}
+
+async fn write_one(raft: &Raft, payload: Proposed) -> Option<Attempt> {
+    let mut results = raft.client_write_many(vec![payload]).await.ok()?;
+    results.next().await?.ok().map(attempt)
 }
 
 /// Submits the queued entries, for as long as the line runs. No batch waits for an earlier one.
@@ -79,17 +111,21 @@ async fn respond(
         let Some(Ok(result)) = results.next().await else {
             return;
         };
-        let _gone = reply.send(match result {
-            Ok(written) => match written.response.0 {
-                Some(outcome) => Attempt::Done(raft::log_id(&written.log_id), outcome),
-                None => Attempt::Unclear,
-            },
-            Err(ClientWriteError::ForwardToLeader(_)) => Attempt::Retry,
-            Err(
-                ClientWriteError::LogEntryDiscarded(_)
-                | ClientWriteError::ChangeMembershipError(_)
-                | ClientWriteError::PreconditionFailed(_),
-            ) => Attempt::Unclear,
-        });
+        let _gone = reply.send(attempt(result));
+    }
+}
+
+fn attempt(result: WriteResult<TypeConfig>) -> Attempt {
+    match result {
+        Ok(written) => match written.response.0 {
+            Some(outcome) => Attempt::Done(raft::log_id(&written.log_id), outcome),
+            None => Attempt::Unclear,
+        },
+        Err(ClientWriteError::ForwardToLeader(_)) => Attempt::Retry,
+        Err(
+            ClientWriteError::LogEntryDiscarded(_)
+            | ClientWriteError::ChangeMembershipError(_)
+            | ClientWriteError::PreconditionFailed(_),
+        ) => Attempt::Unclear,
     }
 }

@@ -18,20 +18,20 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tonic::transport::server::{Connected, TcpConnectInfo, TlsConnectInfo};
 
+use super::coalesce::Coalescer;
+
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 const PREFACE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The length of the HTTP/2 client preface. A client must send this many bytes before the timeout.
 /// Any HTTP/1.1 request is longer, so it also qualifies.
 const PREFACE_BYTES: usize = 24;
-/// A shorter write first lets other tasks run, so that their responses share its system call.
-const SHORT_WRITE_BYTES: usize = 1024;
 
 /// A connection whose client has presented a trusted certificate.
 pub(super) struct TlsConnection {
     stream: TlsStream<TcpStream>,
     preface_missing: usize,
     preface_deadline: Pin<Box<Sleep>>,
-    has_yielded: bool,
+    coalescer: Coalescer,
     _permit: ConnectionPermit,
 }
 
@@ -47,7 +47,7 @@ impl TlsConnection {
             stream: tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await??,
             preface_missing: PREFACE_BYTES,
             preface_deadline: Box::pin(tokio::time::sleep(PREFACE_TIMEOUT)),
-            has_yielded: false,
+            coalescer: Coalescer::default(),
             _permit: permit,
         })
     }
@@ -97,12 +97,10 @@ impl AsyncWrite for TlsConnection {
     ) -> Poll<io::Result<usize>> {
         // With two slices, HTTP/2 is sending a large frame, and can add nothing meanwhile.
         if let [only] = slices
-            && only.len() < SHORT_WRITE_BYTES
-            && !std::mem::replace(&mut self.has_yielded, true)
+            && self.coalescer.should_yield(only.len())
         {
             ready!(pin!(tokio::task::yield_now()).poll(context));
         }
-        self.has_yielded = false;
         Pin::new(&mut self.stream).poll_write_vectored(context, slices)
     }
 

@@ -26,6 +26,7 @@ use crate::identity::Listener;
 use crate::transport::gate::Gate;
 use crate::transport::plain_http;
 
+mod coalesce;
 mod connection;
 mod credentials;
 mod descriptors;
