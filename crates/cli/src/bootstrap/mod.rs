@@ -143,18 +143,10 @@ pub(crate) struct Additions {
 /// # Errors
 /// If the folder is not empty, or something cannot be made or written.
 pub fn found(plan: &Plan, folder: &Path) -> Result<ClusterId, Failure> {
-    found_on(plan, None, folder)
+    found_with(plan, None, &Additions::default(), folder)
 }
 
-/// Like `found`, but the cluster starts from a backup if one is given.
-///
-/// # Errors
-/// As `found`.
-pub fn found_on(plan: &Plan, base: Option<&Base<'_>>, folder: &Path) -> Result<ClusterId, Failure> {
-    found_with(plan, base, &Additions::default(), folder)
-}
-
-/// Like `found_on`, with the folder's optional parts.
+/// Like `found`, with the folder's optional parts, and from a backup if one is given.
 pub(crate) fn found_with(
     plan: &Plan,
     base: Option<&Base<'_>>,
@@ -260,7 +252,7 @@ pub(crate) fn found_with(
     Ok(cluster)
 }
 
-/// Checks what `found_on` checks, and writes nothing.
+/// Checks what `found_with` checks, and writes nothing.
 ///
 /// # Errors
 /// If the plan or the files that it names are invalid.

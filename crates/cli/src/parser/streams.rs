@@ -28,6 +28,7 @@ const INPUTS: &[(&str, &str)] = &[
     ("backup restore", "card_anchors"),
     ("backup restore", "file"),
     ("backup restore", "keys"),
+    ("backup restore", "node_settings"),
     ("backup show", "file"),
     ("backup verify", "file"),
     ("backup verify", "keys"),

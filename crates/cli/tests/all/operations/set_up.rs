@@ -283,6 +283,61 @@ fn set_up_needs_two_operators_and_config_shows_exactly_its_effects() {
     cluster.kill(&[2]);
     let partial = run("alice", "config", LOSS, "node.2 = \"UNKNOWN\"");
     assert!(partial.contains("node.1.keys_wrapped = true"), "{partial}");
+
+    cluster.kill(&[1]);
+    restore_and_approve_again(folder);
+}
+
+/// A restore takes the flags of `init`, and the same approval brings the scripts back.
+fn restore_and_approve_again(folder: &Path) {
+    let restore = format!(
+        "backup restore first.backup --keys cluster/nodes/1/keys.toml --unwrap-with hook:east \
+         --init restored --by alice --reason lost --port {} --scripts drill,backup \
+         --portal-url https://login.thames.example --node-settings",
+        free_ports()
+    );
+    expect(
+        folder,
+        &format!("{restore} secret --dry-run"),
+        PRE_CHECK,
+        "line 1",
+    );
+    let approve = "script approve --set-up restored/operators/set-up.toml";
+    expect(folder, &format!("{restore} settings.toml"), DONE, approve);
+    expect(
+        folder,
+        "portal --check --config restored/portal.toml",
+        DONE,
+        "is valid",
+    );
+    let _nodes = [1, 2].map(|node| {
+        let serve = format!("serve --config restored/nodes/{node}/node.toml");
+        RunningCommand::start(command(folder, &serve))
+    });
+    let profile = "--profile restored/profile.toml";
+    until_ok("the restored nodes have the mail relay", || {
+        attempt(
+            folder,
+            &format!("config {profile}"),
+            DONE,
+            "node.2.mail.smtp.port = 23999",
+        )
+        .map(drop)
+    });
+    let backup = "backup take --out second.backup --reason test \
+                  --profile restored/scripts/backup.profile.toml";
+    for (id, words, code) in [
+        ("alice", "another operator must", PRE_CHECK),
+        ("bob", "is approved", DONE),
+    ] {
+        expect(
+            folder,
+            &format!("{approve} --reason lost {profile} --as {id}"),
+            DONE,
+            words,
+        );
+        expect(folder, backup, code, "");
+    }
 }
 
 #[test]

@@ -131,6 +131,10 @@ async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
     // The changes were already written to stderr, before signing.
     let is_on_screen =
         !flags.change.dry_run && io::stdout().is_terminal() && io::stderr().is_terminal();
+    let is_set = !flags.change.dry_run && answer.approval_count >= answer.needed_count;
+    if is_set && !is_on_screen {
+        output.note("the policy is set");
+    }
     output.data(&document, || {
         let changes = match changed.is_empty() {
             true => "no setting differs".to_owned(),

@@ -173,6 +173,9 @@ pub struct Restore {
     /// Default: the time of the backup.
     #[arg(long, value_name = "TIME")]
     pub simulated_clock: Option<crate::render::local_time::LocalTime>,
+    /// The settings, portal and scripts, which a backup lacks.
+    #[command(flatten)]
+    pub production: crate::commands::setup::init::Production,
     /// Validate the backup and the flags, and write nothing.
     #[arg(long)]
     pub dry_run: bool,

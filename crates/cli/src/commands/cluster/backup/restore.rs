@@ -83,6 +83,7 @@ pub(super) fn run(flags: &Restore, output: Output) -> Result<(), Failure> {
             "--reason must be one line without control characters",
         ));
     }
+    let additions = flags.production.additions(&plan)?;
     let cards = flags.card_anchors.as_deref().map(anchors).transpose()?;
     let later = LaterRemovals::prepare(&flags.audit, &opened, &keys.opened.keyring, &plan, &by)?;
     settings.warnings.extend(later.warnings);
@@ -104,7 +105,8 @@ pub(super) fn run(flags: &Restore, output: Output) -> Result<(), Failure> {
         None
     } else {
         output.note("writing the new cluster");
-        Some(write(&plan, &base, &flags.init)?)
+        let fill = |dir: &Path| flags.production.fill(&plan, Some(&base), &additions, dir);
+        Some(write(&flags.init, fill)?)
     };
     print_result(
         flags,
@@ -170,9 +172,9 @@ fn print_result(
             settings.text()
         );
         for (node, address, centre, role) in hosts {
-from.push_str(&format!("\nnode {node} at {address} is in {centre}, the {role}"));
-}
-if !flags.audit.is_empty() || held > 0 {
+            from.push_str(&format!("\nnode {node} at {address} is in {centre}, the {role}"));
+        }
+        if !flags.audit.is_empty() || held > 0 {
             from.push_str(&format!("\n{held} removals of access start on hold; see tidemark session answer-holds --list"));
         }
         let Some(cluster) = cluster else {
@@ -187,11 +189,12 @@ if !flags.audit.is_empty() || held > 0 {
                  back-ends; the old ones are no longer trusted\n\
                  2. start each node: tidemark serve --config {dir}/nodes/1/node.toml\n\
                  3. check the cluster: tidemark status --profile {profile}\n\
-                 4. move {dir}/ca/*.key to offline storage; no node needs them{}",
+                 4. move {dir}/ca/*.key to offline storage; no node needs them{}{}",
             plan.nodes.len(),
             plan.centres(),
             backup.digests.account,
             flags.sources.next_steps(&flags.init),
+            flags.production.next_steps(None, &flags.init),
         )
     })
 }
@@ -333,7 +336,10 @@ fn registered(state: &State, name: fn(&Registration) -> Option<String>) -> Vec<S
 }
 
 /// Writes the cluster under a temporary name, fsyncs it, and renames it.
-fn write(plan: &Plan, base: &Base<'_>, folder: &Path) -> Result<ClusterId, Failure> {
+fn write(
+    folder: &Path,
+    fill: impl FnOnce(&Path) -> Result<ClusterId, Failure>,
+) -> Result<ClusterId, Failure> {
     // Drop a trailing slash, which would put the temporary name inside the directory.
     let folder = std::path::absolute(folder)
         .map_err(|error| file_failure("make", folder, &error))?
@@ -346,7 +352,7 @@ fn write(plan: &Plan, base: &Base<'_>, folder: &Path) -> Result<ClusterId, Failu
     let failed = |error: &io::Error| file_failure("write", &unfinished, error);
     // Remove the remains of an interrupted restore. No node can have started from them.
     consensus::storage::layout::remove_folder(&unfinished).map_err(|error| failed(&error))?;
-    let written = bootstrap::found_on(plan, Some(base), &unfinished).and_then(|cluster| {
+    let written = fill(&unfinished).and_then(|cluster| {
         sync(&unfinished).map_err(|error| failed(&error))?;
         consensus::storage::layout::rename(&unfinished, &folder)
             .map_err(|error| file_failure("make", &folder, &error))?;

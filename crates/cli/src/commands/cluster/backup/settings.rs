@@ -69,9 +69,8 @@ impl NodeSettings {
         let state = |on: bool| if on { "on" } else { "off" };
         format!(
             "server name {}, health listener {}, metrics listener {}\n\
-             not in a backup, so set them again in each node.toml: [mail], [hashing], \
-             [revocation_lists], [card_login], [timestamp], unwrap_with, fence_hook, \
-             breached_passwords, web_origins, card_identity, authenticator_issuer",
+             a backup has no other setting of node.toml, such as [mail] or fence_hook; they come \
+             from --node-settings, or you add them to each node.toml",
             self.server_name,
             state(self.health),
             state(self.metrics)

@@ -32,13 +32,13 @@ pub(super) enum WitnessCommand {
     Process(ProcessCommand),
     /// Add a running witness to the cluster. Needs two operators.
     #[command(
-        after_help = "Example:\n  tidemark witness add --address witness.example.net:7450 --mode manual \
+        after_help = "Example:\n  tidemark witness add --address witness.example.net:7446 --mode manual \
         --key 9f3c00a15be2d47788c1e06a4d92b3f05c7e18a6d3b4092fe1a85c6d7b20e94f --reason \"third site\""
     )]
     Add(Add),
     /// Replace the witness, or move it if the key is the same. Needs two operators.
     #[command(
-        after_help = "Example:\n  tidemark witness replace --address witness.example.net:7450 \
+        after_help = "Example:\n  tidemark witness replace --address witness.example.net:7446 \
         --key 9f3c00a15be2d47788c1e06a4d92b3f05c7e18a6d3b4092fe1a85c6d7b20e94f --reason \"disk failed\""
     )]
     Replace(Replace),

@@ -13,7 +13,8 @@ use domain::{CentreName, NodeId, UnixMs};
 use input::file::InputFile;
 use server::config::address::Host;
 
-use self::production::Production;
+pub use self::production::Production;
+use self::wraps::PlannedWraps;
 use super::witness::{self, FirstWitness};
 use crate::args::read_input;
 use crate::bootstrap::certificates::KeySources;
@@ -39,6 +40,11 @@ const DEFAULT_BACK_END: &str = "ccms-1";
 pub struct InitCommand {
     #[command(flatten)]
     cluster: Init,
+    /// Wrap the key file before it is written. Repeat it for each centre, with the `pkcs11:` URI or
+    /// `hook:PROGRAM` that its nodes use, and for `recovery=file:PATH`, which is created if missing.
+    // Parsed later, because clap would quote an invalid source, and it may hold a PIN.
+    #[arg(long, value_name = "NAME=SOURCE")]
+    wrap: Vec<String>,
     #[command(flatten)]
     production: Production,
 }
@@ -129,7 +135,7 @@ pub fn run(command: &InitCommand, output: Output) -> Result<(), Failure> {
         passkeys: production.passkeys(),
         ..plan(flags)?
     };
-    let wraps = production.wraps(&plan, &flags.dir)?;
+    let wraps = PlannedWraps::parse(&command.wrap, &plan, &flags.dir)?;
     let cluster = production.write(&plan, &wraps, &flags.dir)?;
     let set_up = production.set_up_file(&flags.dir);
     let mut warnings = warnings(&plan, flags);
@@ -165,7 +171,7 @@ pub fn run(command: &InitCommand, output: Output) -> Result<(), Failure> {
                 set_up.is_some(),
             ));
         }
-        text + &production.next_steps(&wraps, &flags.dir)
+        text + &production.next_steps(wraps.new_recovery_key(), &flags.dir)
     })
 }
 

@@ -1,4 +1,4 @@
-//! The flags of `init` that prepare wrapped keys, mail, the portal and the scripts.
+//! The flags of `init` and `backup restore` that prepare mail, the portal and the scripts.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use super::wraps::PlannedWraps;
 use crate::bootstrap::certificates::shell_word;
 use crate::bootstrap::node_config::SharedSettings;
 use crate::bootstrap::scripts::{SET_UP_FILE, ScriptRole};
-use crate::bootstrap::{self, Additions, Plan};
+use crate::bootstrap::{self, Additions, Base, Plan};
 use crate::commands::setup::portal;
 use crate::exit::Failure;
 
@@ -19,16 +19,11 @@ const PORTAL_FILE: &str = "portal.toml";
 
 /// The optional parts of a new cluster.
 #[derive(Debug, Clone, Args)]
-pub(super) struct Production {
-    /// Wrap the key file before it is written. Repeat it for each centre, with the `pkcs11:` URI or
-    /// `hook:PROGRAM` that its nodes use, and for `recovery=file:PATH`, which is created if missing.
-    // Parsed later, because clap would quote an invalid source, and it may hold a PIN.
-    #[arg(long, value_name = "NAME=SOURCE")]
-    wrap: Vec<String>,
+pub struct Production {
     /// Settings to add to every `node.toml`, such as `[mail]` and `fence_hook`.
     #[arg(long, value_name = "FILE")]
     node_settings: Option<PathBuf>,
-    /// The portal's public address. Writes `portal.toml`, and turns passkeys on for this host name.
+    /// The portal's public address. Writes `portal.toml`. `init` also turns passkeys on for this host name.
     #[arg(long, value_name = "URL", value_parser = origin)]
     portal_url: Option<String>,
     /// Create these scripts' identities, and a file from which two operators approve them.
@@ -63,8 +58,15 @@ impl Production {
         self.portal_url.as_deref().map(passkeys_at)
     }
 
-    pub(super) fn wraps(&self, plan: &Plan, dir: &Path) -> Result<PlannedWraps, Failure> {
-        PlannedWraps::parse(&self.wrap, plan, dir)
+    /// Reads and validates the files that the flags name.
+    pub(crate) fn additions(&self, plan: &Plan) -> Result<Additions, Failure> {
+        let settings = self.node_settings.as_deref().zip(plan.nodes.first());
+        let settings = settings.map(|(path, node)| SharedSettings::read(path, node));
+        Ok(Additions {
+            keys: None,
+            settings: settings.transpose()?.unwrap_or_default(),
+            scripts: self.scripts.iter().copied().collect(),
+        })
     }
 
     pub(super) fn set_up_file(&self, dir: &Path) -> Option<PathBuf> {
@@ -78,21 +80,15 @@ impl Production {
         wraps: &PlannedWraps,
         dir: &Path,
     ) -> Result<ClusterId, Failure> {
-        let settings = self.node_settings.as_deref().zip(plan.nodes.first());
-        let settings = settings.map(|(path, node)| SharedSettings::read(path, node));
-        let settings = settings.transpose()?.unwrap_or_default();
+        let additions = self.additions(plan)?;
         let existed = dir.exists();
         bootstrap::ensure_empty(dir)?;
         let written = wraps.with_new_keys(plan.now, |keys| {
-            let scripts = self.scripts.iter().copied().collect();
-            let additions = Additions {
-                keys,
-                settings,
-                scripts,
-            };
+            let additions = Additions { keys, ..additions };
             // Another command may have filled the folder while the key sources were called.
             bootstrap::ensure_empty(dir)?;
-            self.fill(plan, &additions, dir).inspect_err(|_| clear(dir))
+            self.fill(plan, None, &additions, dir)
+                .inspect_err(|_| clear(dir))
         });
         if written.is_err() && !existed {
             let _gone = fs::remove_dir(dir);
@@ -100,8 +96,15 @@ impl Production {
         written
     }
 
-    fn fill(&self, plan: &Plan, additions: &Additions, dir: &Path) -> Result<ClusterId, Failure> {
-        let cluster = bootstrap::found_with(plan, None, additions, dir)?;
+    /// Writes the files of a new cluster, which starts from a backup if one is given.
+    pub(crate) fn fill(
+        &self,
+        plan: &Plan,
+        base: Option<&Base<'_>>,
+        additions: &Additions,
+        dir: &Path,
+    ) -> Result<ClusterId, Failure> {
+        let cluster = bootstrap::found_with(plan, base, additions, dir)?;
         if let Some(origin) = &self.portal_url {
             portal::init(
                 &dir.join(PORTAL_FILE),
@@ -113,9 +116,9 @@ impl Production {
     }
 
     /// The steps that these flags add, each on a new line.
-    pub(super) fn next_steps(&self, wraps: &PlannedWraps, dir: &Path) -> String {
+    pub(crate) fn next_steps(&self, new_recovery_key: Option<&Path>, dir: &Path) -> String {
         let mut text = String::new();
-        if let Some(key) = wraps.new_recovery_key() {
+        if let Some(key) = new_recovery_key {
             text.push_str(&format!(
                 "\nStore the new recovery key {} offline, away from both centres, with a copy of \
                  keys.toml.",
