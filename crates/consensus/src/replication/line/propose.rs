@@ -17,6 +17,7 @@ use tokio::time::Instant;
 
 use super::proposal::{Attempt, Proposal};
 use super::protection;
+use crate::replication::line::submit::submit;
 use crate::replication::line::{DEFAULT_TIMEOUT, ENVELOPE_BYTES_MAX, Error, Line};
 use crate::replication::transport::wire;
 use crate::storage::raft::Proposed;
@@ -153,12 +154,12 @@ impl Line {
         };
         if let Some(advance) = self.advance(&entry.0) {
             // Without an `AdvanceClock` entry first, the command would be rejected as a clock jump.
-            let Attempt::Done(..) = self.submit(advance, deadline).await else {
+            let Attempt::Done(..) = submit(self, advance, deadline).await else {
                 return Attempt::Retry;
             };
         }
         let waits = entry.0.command.waits_for_secondary();
-        match self.submit(entry, deadline).await {
+        match submit(self, entry, deadline).await {
             // A rejection also reveals state, so it waits for the secondary like a change.
             Attempt::Done(at, outcome) if waits => {
                 match protection::protect(self, at, at.term, deadline).await {

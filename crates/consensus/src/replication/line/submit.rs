@@ -31,24 +31,22 @@ pub(super) struct Submitter {
     callers: Arc<()>,
 }
 
-impl Line {
-    /// Appends an entry, and waits for its outcome until `deadline`.
-    pub(super) async fn submit(&self, payload: Proposed, deadline: Instant) -> Attempt {
-        let submitter = &self.inner.submitter;
-        let is_alone = Arc::strong_count(&submitter.callers) == 1;
-        let _caller = Arc::clone(&submitter.callers);
-        let written = async {
-            if is_alone {
-                let written = self.unless_stopped(write_one(&self.inner.raft, payload));
-                Box::pin(written).await.flatten()
-            } else {
-                submitter.enqueue(payload, deadline).await
-            }
-        };
-        // If the line stops or the deadline passes, the entry may already be in the log.
-        let written = tokio::time::timeout_at(deadline, written).await;
-        written.ok().flatten().unwrap_or(Attempt::Unclear)
-    }
+/// Appends an entry, and waits for its outcome until `deadline`.
+pub(super) async fn submit(line: &Line, payload: Proposed, deadline: Instant) -> Attempt {
+    let submitter = &line.inner.submitter;
+    let is_alone = Arc::strong_count(&submitter.callers) == 1;
+    let _caller = Arc::clone(&submitter.callers);
+    let written = async {
+        if is_alone {
+            let written = line.unless_stopped(write_one(&line.inner.raft, payload));
+            Box::pin(written).await.flatten()
+        } else {
+            submitter.enqueue(payload, deadline).await
+        }
+    };
+    // If the line stops or the deadline passes, the entry may already be in the log.
+    let written = tokio::time::timeout_at(deadline, written).await;
+    written.ok().flatten().unwrap_or(Attempt::Unclear)
 }
 
 impl Submitter {
