@@ -253,9 +253,11 @@ async fn node_with_a_corrupt_byte_on_disk_reports_it_or_has_the_same_state_as_it
                 "{damage}: {error:?}"
             );
             // Restoring node 3's files rolls back writes that it acknowledged. Restart the other
-            // nodes, so that no leader remembers those acknowledgements. They hold all the data.
+            // nodes without their record of them, or they would refuse it as an older copy.
             for node in ["1", "2"] {
                 power(&["kill", node]);
+                let record = folder().join(format!("nodes/{node}/data/peer-progress"));
+                let _maybe_absent = std::fs::remove_file(record);
             }
             power(&["mend", CORRUPTED_NODE]);
             power(&["back"]);

@@ -433,7 +433,16 @@ fn run(state: State, fault: (Site, Fault)) {
         assert_eq!(report["loss_list"], "nothing-lost", "{report}");
         let denies_logouts =
             report.to_string().contains("ended no token") || report["impact"]["tokens_ended"] == 0;
-        assert_eq!(denies_logouts, !state.has_branch(), "{report}");
+        // The leader may roll a closed drill over before the fault stops it.
+        let kinds = ["--kind", "RolledOver", "--kind", "Promoted"];
+        let (_, trail) = cluster.operator(&with(&["audit", "list", "--node", "2"], &kinds));
+        let (earlier, _) = trail.split_once(" Promoted ").expect(&trail);
+        let is_rolled_over = state == State::AfterDrill && earlier.contains(" RolledOver  ");
+        assert_eq!(
+            denies_logouts,
+            !state.has_branch() || is_rolled_over,
+            "{report}"
+        );
     }
 }
 
