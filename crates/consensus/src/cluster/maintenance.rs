@@ -73,13 +73,26 @@ async fn run_rounds(node: Node) {
         let main = node.main();
         if let Err(error) = main.running() {
             tracing::warn!(%error, "the main line has stopped on this node");
-            node.wait_for_new_main(&main).await;
+            tokio::select! {
+                biased;
+                () = node.wait_for_new_main(&main) => {}
+                () = complete_trail(&node, &main) => node.wait_for_new_main(&main).await,
+            }
             continue;
         }
         if let Err(error) = round(&node, &main).await {
             tracing::debug!(%error, "background step failed; retrying");
         }
         let _elapsed = tokio::time::timeout(POLL_EVERY, main.changed()).await;
+    }
+}
+
+/// Fills the gaps of a line that stopped soon after it installed a snapshot. A reinstatement may
+/// read the dropped records from this node.
+async fn complete_trail(node: &Node, stopped: &Line) {
+    while let Err(error) = node.audit().fill_audit(stopped).await {
+        tracing::debug!(%error, "audit records of the stopped main line are missing on this node");
+        tokio::time::sleep(POLL_EVERY).await;
     }
 }
 

@@ -1,5 +1,6 @@
 //! Switchover and promotion.
 
+pub(crate) mod audit_gap;
 pub(crate) mod disaster;
 pub(crate) mod joint_consensus;
 pub(crate) mod left_behind;

@@ -185,6 +185,16 @@ impl DroppedTails {
              against another node"
             ))
         })?;
+        if from < best.head.sequence {
+            // A gap in the source's trail looks like a divergence, and may be filled at any moment.
+            let theirs = self.audit.fetch_audit(&line, from, 1, node).await?;
+            let first = first_row(&theirs, from, node)?;
+            if from < began.sequence
+                && self.audit.audit_rows(&line, from, 1).await?.first() == Some(first)
+            {
+                return Err(lacks_record(node, from));
+            }
+        }
         if planted::is(Fault::ForgetTail) {
             from += best.head.sequence.saturating_sub(from).div_ceil(2);
         }
@@ -342,10 +352,7 @@ impl DroppedTails {
             }
             let wanted = u32::try_from(left).unwrap_or(PAGE).min(PAGE);
             let rows = self.audit.fetch_audit(&line, at, wanted, tail.node).await?;
-            let Some(first) = rows.first() else {
-                let node = tail.node;
-                return Err(failed(format!("node {node} lacks audit record {at}")));
-            };
+            let first = first_row(&rows, at, tail.node)?;
             let begins = Head {
                 sequence: first.sequence,
                 hash: first.previous,
@@ -394,6 +401,19 @@ impl DroppedTails {
         let folder = layout::dropped(self.local.data(), &name);
         blocking(move || trails.in_folder(folder, name).map_err(audit_error)).await
     }
+}
+
+/// Returns the first of the rows that were requested from `at` on. A read skips gaps silently.
+fn first_row(rows: &[Row], at: u64, source: NodeId) -> Result<&Row, Error> {
+    let first = rows.first().filter(|row| row.sequence == at);
+    first.ok_or_else(|| lacks_record(source, at))
+}
+
+fn lacks_record(node: NodeId, at: u64) -> Error {
+    failed(format!(
+        "node {node} lacks audit record {at}: start the other nodes of its centre, and repeat the \
+         command; if that does not help, stop node {node} and keep its disk"
+    ))
 }
 
 fn audit_error(error: crate::storage::audit::Error) -> Error {
