@@ -13,8 +13,8 @@
 //! # }
 //! ```
 //!
-//! To add pages, pass a router to [`Portal::merge`]. Its handlers take a [`Visit`], declare their
-//! texts with [`texts!`] and wrap their HTML with [`Visit::page`].
+//! To add pages, pass a router to [`Portal::merge`]. Its handlers take a [`Visit`], get their
+//! texts from [`mod@texts`] and wrap their HTML with [`Visit::page`].
 
 mod batch;
 mod cluster;

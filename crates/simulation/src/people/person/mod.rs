@@ -485,7 +485,7 @@ impl Person {
                         "logged in on {on:?} although the account had ended"
                     ));
                 }
-                self.logged_in(node, &on, secrets);
+                self.logged_in(node, &on, secrets, began_ms);
                 self.accepted_code = AcceptedCode::new(secrets, step, venue);
                 let is_drill = on.is_shadow();
                 self.tokens.push(Token {
@@ -556,7 +556,7 @@ impl Person {
             && self.shared.people().are_current(self.who.id, on, secrets)
     }
 
-    fn logged_in(&self, node: u64, on: &ServingLine, secrets: &Secrets) {
+    fn logged_in(&self, node: u64, on: &ServingLine, secrets: &Secrets, began_ms: u64) {
         let at_ms = self.shared.now_ms();
         let mut people = self.shared.people();
         self.shared.count(match on.is_shadow() {
@@ -564,7 +564,8 @@ impl Person {
             false => "people:logins",
         });
         if !on.is_shadow() {
-            people.served_at.insert(node, at_ms);
+            let latest = people.served_at.entry(node).or_default();
+            *latest = began_ms.max(*latest);
         }
         let event = Event::LoggedIn {
             on: on.clone(),
