@@ -116,8 +116,7 @@ pub(crate) struct PeopleRecord {
     pub(crate) inherited_tokens: Vec<InheritedToken>,
     /// The start and end of each call that was refused with `CODES_PAUSED`.
     pub(crate) pauses: Vec<Range<UnixMs>>,
-    /// When the latest successful login began, by node. Its end is recorded late if a duplicate
-    /// request waits for a dead node.
+    /// The time of the last login, by node.
     pub(crate) served_at: BTreeMap<u64, u64>,
     /// The suspended accounts, each with the line of the suspension.
     pub(crate) suspended: BTreeSet<(&'static str, ServingLine)>,

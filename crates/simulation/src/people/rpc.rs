@@ -103,3 +103,15 @@ where
     }
     CallResult::Unknown
 }
+
+/// Combines the results of two requests that raced for one single-use value.
+pub(super) fn better_of<T>(results: (CallResult<T>, CallResult<T>)) -> CallResult<T> {
+    match results {
+        (result @ CallResult::Responded(..), _) | (_, result @ CallResult::Responded(..)) => result,
+        (CallResult::Unknown, _) | (_, CallResult::Unknown) => CallResult::Unknown,
+        // This request may have been rejected only because the other one used up the value. So
+        // return the other request's refusal, which gives the real reason.
+        (CallResult::Refused(reason), other) if reason == super::person::REJECTED => other,
+        (refused @ CallResult::Refused(_), CallResult::Refused(_)) => refused,
+    }
+}

@@ -1,6 +1,7 @@
 //! One simulated person's behaviour at a front end.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use consensus::simulated::dice;
@@ -21,7 +22,7 @@ use tonic::{Request, Response, Status};
 
 use super::expect::has_served_throughout;
 use super::record::{AcceptedValue, Event, Secrets, ServingLine};
-use super::rpc::{CallResult, call_with_retry, next};
+use super::rpc::{CallResult, better_of, call_with_retry, next};
 use super::{PAUSE_MS, Persona, SUSPENDED, slots};
 use crate::chaos::one_of;
 use crate::client::requests;
@@ -53,7 +54,7 @@ const TOKENS_MAX: usize = 6;
 /// A login that finishes within this time had no timed-out attempt that could still reach a node.
 const PROMPT_MS: u64 = 1_000;
 /// The error reason for a wrong or used credential.
-const REJECTED: &str = "CREDENTIALS_REJECTED";
+pub(super) const REJECTED: &str = "CREDENTIALS_REJECTED";
 
 struct Token {
     text: String,
@@ -216,16 +217,7 @@ impl Person {
         if let CallResult::Responded(..) = &results.1 {
             note(&second);
         }
-        match results {
-            (result @ CallResult::Responded(..), _) | (_, result @ CallResult::Responded(..)) => {
-                result
-            }
-            (CallResult::Unknown, _) | (_, CallResult::Unknown) => CallResult::Unknown,
-            // This request may have been rejected only because the other one used up the value. So
-            // return the other request's refusal, which gives the real reason.
-            (CallResult::Refused(reason), other) if reason == REJECTED => other,
-            (refused @ CallResult::Refused(_), CallResult::Refused(_)) => refused,
-        }
+        better_of(results)
     }
 
     /// Waits for a mail of this kind, and returns its code.
@@ -462,11 +454,14 @@ impl Person {
         let before = self
             .generation_at(self.node, &on)
             .zip(Some(self.shared.time()));
+        // A duplicate request to a dead node can end seconds after the successful one.
+        let (responded_ms, shared) = (&AtomicU64::new(0), &self.shared);
         let result = self.send_single_use(
             (single_use.as_slice(), &on),
             message,
             |channel, request| async move {
-                AuthServiceClient::new(channel).verify_factor(request).await
+                let response = AuthServiceClient::new(channel).verify_factor(request).await;
+                response.inspect(|_| responded_ms.store(shared.now_ms(), Ordering::Relaxed))
             },
         );
         let result = result.await;
@@ -485,7 +480,7 @@ impl Person {
                         "logged in on {on:?} although the account had ended"
                     ));
                 }
-                self.logged_in(node, &on, secrets, began_ms);
+                self.logged_in(node, &on, secrets, responded_ms.load(Ordering::Relaxed));
                 self.accepted_code = AcceptedCode::new(secrets, step, venue);
                 let is_drill = on.is_shadow();
                 self.tokens.push(Token {
@@ -556,7 +551,7 @@ impl Person {
             && self.shared.people().are_current(self.who.id, on, secrets)
     }
 
-    fn logged_in(&self, node: u64, on: &ServingLine, secrets: &Secrets, began_ms: u64) {
+    fn logged_in(&self, node: u64, on: &ServingLine, secrets: &Secrets, responded_ms: u64) {
         let at_ms = self.shared.now_ms();
         let mut people = self.shared.people();
         self.shared.count(match on.is_shadow() {
@@ -565,7 +560,7 @@ impl Person {
         });
         if !on.is_shadow() {
             let latest = people.served_at.entry(node).or_default();
-            *latest = began_ms.max(*latest);
+            *latest = responded_ms.max(*latest);
         }
         let event = Event::LoggedIn {
             on: on.clone(),
