@@ -43,7 +43,9 @@ class Example:
     cluster: Cluster
     person: Person
 
-    def run(self, nodes: dict[str, str], code: Callable[[], str]) -> Outcome:
+    def run(
+        self, nodes: dict[str, str], code: Callable[[], str], on_log: Callable[[str], None] = lambda _: None
+    ) -> Outcome:
         """Logs in. `code` runs when the example has sent the password and prompts for the code."""
         cluster = self.cluster
         command = [*self.command, self.person.user_id]
@@ -57,6 +59,7 @@ class Example:
             stderr = ""
             for line in process.stderr:
                 stderr += line
+                on_log(line)
                 if line in ("Password:\n", "One-time password:\n"):
                     print(PASSWORD if line == "Password:\n" else code(), file=process.stdin, flush=True)
             stdout = process.stdout.read()
@@ -91,13 +94,17 @@ class ScriptedNode(grpc.GenericRpcHandler):
         context.set_trailing_metadata((("grpc-status-details-bin", status.SerializeToString()),))
         context.abort(code, "scripted failure")
 
-    def serve(self, example: Example, before: dict[str, str] | None = None) -> Outcome:
-        """Runs the example against this node, which is listed after the nodes `before`."""
+    def start(self, example: Example, port: int = 0) -> tuple[grpc.Server, int]:
         node = example.cluster.folder / "cluster/nodes/1"
         identity = ((node / "node.key").read_bytes(), (node / "node.pem").read_bytes())
         server = grpc.server(ThreadPoolExecutor(1), [self])
-        port = server.add_secure_port("127.0.0.1:0", grpc.ssl_server_credentials([identity]))
+        port = server.add_secure_port(f"127.0.0.1:{port}", grpc.ssl_server_credentials([identity]))
         server.start()
+        return server, port
+
+    def serve(self, example: Example, before: dict[str, str] | None = None) -> Outcome:
+        """Runs the example against this node, which is listed after the nodes `before`."""
+        server, port = self.start(example)
         try:
             return example.run({**(before or {}), "east": f"127.0.0.1:{port}"}, lambda: "123456")
         finally:
@@ -139,13 +146,32 @@ def shows_the_reference_for_a_wrong_code(example: Example) -> None:
     assert re.search(r"(?m)^reference: \S+\nsupport: \S", outcome.stderr), outcome
 
 
-def skips_a_dead_node(example: Example) -> None:
+def skips_dead_nodes_at_once(example: Example) -> None:
+    # Waiting out the connection timeout at each of them would use up the call's time.
+    names = [f"west{number}" for number in range(11)]
     with socket.socket() as dead:
         # Bound but not listening: the port refuses connections, and nobody else can take it.
         dead.bind(("127.0.0.1", 0))
-        outcome = ScriptedNode([]).serve(example, before={"west": f"127.0.0.1:{dead.getsockname()[1]}"})
+        before = dict.fromkeys(names, f"127.0.0.1:{dead.getsockname()[1]}")
+        outcome = ScriptedNode([]).serve(example, before)
     assert outcome.status == 0, outcome
-    assert [attempt[1] for attempt in outcome.attempts()] == ["west", "east", "east", "east"], outcome
+    assert [attempt[1] for attempt in outcome.attempts()] == [*names, "east", "east", "east"], outcome
+
+
+def reaches_a_node_that_comes_back(example: Example) -> None:
+    def start_at_first_failure(line: str) -> None:
+        if line.endswith("UNAVAILABLE\n") and not servers:
+            servers.append(ScriptedNode([]).start(example, port)[0])
+
+    servers: list[grpc.Server] = []
+    with socket.socket() as reserved:
+        reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
+        reserved.bind(("127.0.0.1", 0))
+        port = reserved.getsockname()[1]
+        outcome = example.run({"east": f"127.0.0.1:{port}"}, lambda: "123456", start_at_first_failure)
+    assert servers, outcome
+    servers[0].stop(None)
+    assert outcome.status == 0, outcome
 
 
 def retries_with_the_same_message(example: Example) -> None:
@@ -222,7 +248,8 @@ def main() -> None:
             examples.append(example)
         checks = (
             shows_the_reference_for_a_wrong_code,
-            skips_a_dead_node,
+            skips_dead_nodes_at_once,
+            reaches_a_node_that_comes_back,
             retries_with_the_same_message,
             does_not_repeat_a_code_that_may_be_spent,
             stops_when_the_line_has_changed,

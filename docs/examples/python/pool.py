@@ -142,6 +142,14 @@ class Pool:
         return [(first + step) % count for step in range(count)]
 
 
+async def _connect(channel: grpc.aio.Channel) -> None:
+    """Unlike `channel_ready`, fails as soon as the connection is refused."""
+    while (state := channel.get_state(try_to_connect=True)) != grpc.ChannelConnectivity.READY:
+        if state == grpc.ChannelConnectivity.TRANSIENT_FAILURE:
+            raise ConnectionError
+        await channel.wait_for_state_change(state)
+
+
 async def _attempt(
     node: Node,
     rpc: grpc.aio.UnaryUnaryMultiCallable[Request, Response],
@@ -152,8 +160,8 @@ async def _attempt(
     # gRPC reports a refused connection and a broken one alike. Connecting first tells them apart.
     limit = min(CONNECT_SECONDS, deadline - time.monotonic())
     try:
-        await asyncio.wait_for(node.channel.channel_ready(), limit)
-    except TimeoutError:
+        await asyncio.wait_for(_connect(node.channel), limit)
+    except (TimeoutError, ConnectionError):
         message = f"cannot connect to a node of {node.centre}; check its address and certificates"
         raise CallError(grpc.StatusCode.UNAVAILABLE, message, sent=False) from None
     try:

@@ -1,8 +1,8 @@
 // Calls tidemark's AuthService with retries, and follows the serving centre.
 
 import { setTimeout as sleep } from "node:timers/promises";
-import { Metadata, status } from "@grpc/grpc-js";
-import type { CallOptions, requestCallback } from "@grpc/grpc-js";
+import { Metadata, connectivityState, status } from "@grpc/grpc-js";
+import type { CallOptions, ChannelInterface, requestCallback } from "@grpc/grpc-js";
 import type { AuthServiceClient } from "../generated/tidemark/auth/v1/AuthService.js";
 import { ErrorInfo, RetryInfo, Status } from "./protos.js";
 
@@ -123,14 +123,28 @@ export class Pool {
   }
 }
 
+/** Unlike `waitForReady`, fails as soon as the connection is refused. */
+function connect(channel: ChannelInterface, deadline: number, done: (connected: boolean) => void): void {
+  const { READY, TRANSIENT_FAILURE, SHUTDOWN } = connectivityState;
+  const state = channel.getConnectivityState(true);
+  if (state === READY || state === TRANSIENT_FAILURE || state === SHUTDOWN) {
+    done(state === READY);
+    return;
+  }
+  channel.watchConnectivityState(state, deadline, (timedOut) => {
+    if (timedOut) done(false);
+    else connect(channel, deadline, done);
+  });
+}
+
 function attempt<Response>(node: Node, call: Call<Response>, deadline: number): Promise<Response> {
   const within = (ms: number) => Math.min(deadline, Date.now() + ms);
   const metadata = new Metadata();
   if (call.token) metadata.set("authorization", `Bearer ${call.token}`);
   return new Promise((resolve, reject) => {
     // gRPC reports a refused connection and a broken one alike. Connecting first tells them apart.
-    node.client.waitForReady(within(CONNECT_MS), (notConnected) => {
-      if (notConnected) {
+    connect(node.client.getChannel(), within(CONNECT_MS), (connected) => {
+      if (!connected) {
         const message = `cannot connect to a node of ${node.centre}; check its address and certificates`;
         reject(new CallError(status.UNAVAILABLE, message, { sent: false }));
         return;
