@@ -52,7 +52,9 @@ class People:
         fronts = channels(folder, nodes, name, "front")
         self.pool = Pool([Node(node["centre"], front) for node, front in zip(nodes, fronts, strict=True)])
         self.backs = [TokenServiceStub(back) for back in channels(folder, nodes, name, "back")]
-        self.waiting, self.rate = deque(people), rate
+        # Residents take no turns. They would shorten the others' wait, and a code works only once.
+        self.waiting, self.residents = deque(people[: rate * TURN_S]), people[rate * TURN_S :]
+        self.rate = rate
         self.successes: list[float] = []
         self.refusals: list[float] = []
         self.reasons: Counter[str] = Counter()
@@ -111,7 +113,7 @@ class People:
         sys.exit("no node checks tokens")
 
     async def experience(self, event: Callable[[], Awaitable[None]]) -> dict[str, object]:
-        residents = [self.waiting.popleft() for _ in range(RESIDENTS)]
+        residents = [self.residents.pop() for _ in range(RESIDENTS)]
         logins = [await self.log_in(person) for person in residents]
         self.successes, self.refusals, self.reasons = [], [], Counter()
         stop = asyncio.Event()
@@ -121,7 +123,6 @@ class People:
             await event()
             await self.until_calm()
             stop.set()
-        self.waiting.extend(residents)
         return {
             "pause_s": max(later - earlier for earlier, later in itertools.pairwise(self.successes)),
             "refused": len(self.refusals),
@@ -213,13 +214,14 @@ def main() -> None:
     cluster = Cluster(folder)
     events = Events(cluster, [int(pid) for pid in sys.argv[3].split(",")])
     cluster.addresses["east"] = tomllib.loads(cluster.profile.read_text())["node"][0]["front"]
-    everybody = cluster.add_people(rate * TURN_S + RESIDENTS, account.CHANNEL_AUTHENTICATOR)
+    names = sys.argv[4:]
+    everybody = cluster.add_people(rate * TURN_S + RESIDENTS * len(names), account.CHANNEL_AUTHENTICATOR)
 
     async def run() -> None:
         # Channels belong to the event loop in which they are created.
         people = People(folder / "cluster", everybody, rate)
         await next_code()
-        for name in sys.argv[4:]:
+        for name in names:
             result = await people.experience(getattr(events, name))
             print(json.dumps({"event": name.replace("_", " "), **result}), flush=True)
 
