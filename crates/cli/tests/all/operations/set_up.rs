@@ -303,7 +303,19 @@ fn restore_and_approve_again(folder: &Path) {
         "line 1",
     );
     let approve = "script approve --set-up restored/operators/set-up.toml";
-    expect(folder, &format!("{restore} settings.toml"), DONE, approve);
+    let elsewhere = restore.replace("login.thames", "other.thames");
+    let elsewhere = format!("{elsewhere} settings.toml --front-ends web-1,app --dry-run");
+    for warning in [
+        "passkeys will not work at https://other.thames.example",
+        "front_end = \"app\"; edit it if the portal is web-1",
+    ] {
+        expect(folder, &elsewhere, DONE, warning);
+    }
+    let restored = expect(folder, &format!("{restore} settings.toml"), DONE, approve);
+    assert!(
+        !restored.contains("will not work") && !restored.contains("edit it"),
+        "{restored}"
+    );
     expect(
         folder,
         "portal --check --config restored/portal.toml",

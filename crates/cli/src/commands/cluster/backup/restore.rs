@@ -87,6 +87,10 @@ pub(super) fn run(flags: &Restore, output: Output) -> Result<(), Failure> {
     let cards = flags.card_anchors.as_deref().map(anchors).transpose()?;
     let later = LaterRemovals::prepare(&flags.audit, &opened, &keys.opened.keyring, &plan, &by)?;
     settings.warnings.extend(later.warnings);
+    let passkeys = later.state.policy().passkeys.as_deref();
+    settings
+        .warnings
+        .extend(flags.production.warnings(&plan, passkeys));
     let base = Base {
         backup: &opened.backup,
         state: &later.state,

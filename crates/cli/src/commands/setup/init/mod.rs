@@ -140,6 +140,7 @@ pub fn run(command: &InitCommand, output: Output) -> Result<(), Failure> {
     let set_up = production.set_up_file(&flags.dir);
     let mut warnings = warnings(&plan, flags);
     warnings.extend(wraps.warnings(&plan));
+    warnings.extend(production.warnings(&plan, plan.passkeys.as_deref()));
     for warning in &warnings {
         output.note(&format!("warning: {warning}"));
     }

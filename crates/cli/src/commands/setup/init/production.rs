@@ -69,6 +69,24 @@ impl Production {
         })
     }
 
+    /// Says what the portal's configuration may have wrong. `passkeys` are the new cluster's.
+    pub(crate) fn warnings(&self, plan: &Plan, passkeys: Option<&PasskeySettings>) -> Vec<String> {
+        let Some(origin) = &self.portal_url else {
+            return Vec::new();
+        };
+        let mut warnings = Vec::new();
+        if let Some(passkeys) = passkeys.filter(|passkeys| !passkeys.origins.contains(origin)) {
+            warnings.push(format!(
+                "passkeys will not work at {origin}, because the policy allows only {}; use that \
+                 address, or change the policy as in docs/login/passkeys.md",
+                passkeys.origins.join(", ")
+            ));
+        }
+        warnings.extend(ambiguous("front_end", &plan.front_ends));
+        warnings.extend(ambiguous("back_end", &plan.back_ends));
+        warnings
+    }
+
     pub(super) fn set_up_file(&self, dir: &Path) -> Option<PathBuf> {
         (!self.scripts.is_empty()).then(|| dir.join(SET_UP_FILE))
     }
@@ -140,6 +158,17 @@ impl Production {
         }
         text
     }
+}
+
+/// Warns if the portal gets the first of several identities: nothing records which one is its own.
+fn ambiguous(setting: &str, ids: &[impl ToString]) -> Option<String> {
+    let mut ids: Vec<String> = ids.iter().map(ToString::to_string).collect();
+    ids.sort();
+    let (first, others) = ids.split_first().filter(|(_, others)| !others.is_empty())?;
+    Some(format!(
+        "{PORTAL_FILE} gets {setting} = \"{first}\"; edit it if the portal is {}",
+        others.join(" or ")
+    ))
 }
 
 /// Removes a partial cluster, which holds private keys and would block the next attempt.
