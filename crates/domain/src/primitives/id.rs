@@ -1,8 +1,8 @@
 //! Identifier types. Every value has been validated by parsing.
 
 use std::fmt;
-use std::sync::Arc;
 
+use ecow::EcoString;
 use serde::de::{Deserializer, Visitor};
 use serde::{Deserialize, Serialize};
 
@@ -57,12 +57,13 @@ impl<T> Visitor<'_> for IdVisitor<T> {
     }
 }
 
+// Ids of up to 15 bytes are stored inline, so parsing, cloning and comparing them touch no heap.
 macro_rules! name {
     ($(#[$doc:meta])* $name:ident, $kind:literal, $fold:expr $(, $reserved:ident)?) => {
         $(#[$doc])*
         #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
         #[serde(transparent)]
-        pub struct $name(Arc<str>);
+        pub struct $name(EcoString);
 
         impl $name {
             /// Parses the text, and normalises its case if this type of id ignores case.
@@ -73,7 +74,7 @@ macro_rules! name {
                 if !well_formed(text) {
                     return Err(Malformed { kind: $kind });
                 }
-                let fold: fn(&str) -> Arc<str> = $fold;
+                let fold: fn(&str) -> EcoString = $fold;
                 Ok(Self(fold(text)))
             }
 
@@ -84,7 +85,7 @@ macro_rules! name {
             /// As `parse`.
             pub fn from_stored(text: &str) -> Result<Self, Malformed> {
                 $(if $reserved(text) {
-                    return Ok(Self(Arc::from(text)));
+                    return Ok(Self(EcoString::from(text)));
                 })?
                 Self::parse(text)
             }
@@ -129,19 +130,19 @@ macro_rules! name {
     };
 }
 
-fn as_is(text: &str) -> Arc<str> {
-    Arc::from(text)
+fn as_is(text: &str) -> EcoString {
+    EcoString::from(text)
 }
-fn upper(text: &str) -> Arc<str> {
+fn upper(text: &str) -> EcoString {
     match text.bytes().any(|byte| byte.is_ascii_lowercase()) {
-        true => Arc::from(text.to_ascii_uppercase()),
-        false => Arc::from(text),
+        true => EcoString::from(text.to_ascii_uppercase()),
+        false => EcoString::from(text),
     }
 }
-fn lower(text: &str) -> Arc<str> {
+fn lower(text: &str) -> EcoString {
     match text.bytes().any(|byte| byte.is_ascii_uppercase()) {
-        true => Arc::from(text.to_ascii_lowercase()),
-        false => Arc::from(text),
+        true => EcoString::from(text.to_ascii_lowercase()),
+        false => EcoString::from(text),
     }
 }
 
@@ -193,7 +194,7 @@ name!(
 impl ApplicationId {
     /// Returns a value that sorts before every application id, for range queries.
     pub(crate) fn first() -> Self {
-        Self(Arc::from(""))
+        Self(EcoString::from(""))
     }
 }
 
@@ -201,13 +202,13 @@ impl ParticipantId {
     /// The participant that canary accounts belong to.
     #[must_use]
     pub fn canary() -> Self {
-        Self(Arc::from(CANARY))
+        Self(EcoString::from(CANARY))
     }
 }
 
 impl FrontEndId {
     pub(crate) fn canary() -> Self {
-        Self(Arc::from(CANARY))
+        Self(EcoString::from(CANARY))
     }
 }
 
@@ -215,13 +216,13 @@ impl AccountId {
     /// The canary account with this number.
     #[must_use]
     pub fn canary(number: u8) -> Self {
-        Self(Arc::from(format!("{CANARY}-{number:02}")))
+        Self(EcoString::from(format!("{CANARY}-{number:02}")))
     }
 
     /// Returns a value that sorts before every user id, for range queries.
     #[must_use]
     pub fn first() -> Self {
-        Self(Arc::from(""))
+        Self(EcoString::from(""))
     }
 }
 

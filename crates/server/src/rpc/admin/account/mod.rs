@@ -202,12 +202,20 @@ fn find_account(
     name: &str,
     now: UnixMs,
 ) -> Result<Account, Refusal> {
+    borrow_account(call, state, name, now).cloned()
+}
+
+fn borrow_account<'a>(
+    call: &CallHead,
+    state: &'a State,
+    name: &str,
+    now: UnixMs,
+) -> Result<&'a Account, Refusal> {
     let name = convert::read_account_name(name)?;
     let scope = AdminScope::of_caller(call, state, now)?;
     state
         .account(&name.id)
         .filter(|account| name.matches(account) && scope.contains(account))
-        .cloned()
         .ok_or_else(|| scope.not_found(now))
 }
 
@@ -246,10 +254,13 @@ async fn update(
         .ok_or_else(|| Refusal::malformed(Field::Required("account"), "set"))?;
     let etag = convert::read_etag(&requested.etag)?;
     let title = read_title(&requested.title)?;
-    let find = |state: &State| find_account(&call, state, &requested.name, edge.now(state));
+    let find = |state: &State| {
+        let account = borrow_account(&call, state, &requested.name, edge.now(state))?;
+        Ok(account.id.clone())
+    };
     let (line, account) = edge.router().find(&call, find).await?;
     let command = Command::SetTitle {
-        account: account.id,
+        account,
         token: call.admin_token()?,
         title,
         seen: etag,
