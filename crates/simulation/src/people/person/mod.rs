@@ -88,6 +88,8 @@ pub(super) struct Person {
     used: u64,
     /// The last TOTP time step whose code was sent. Even a refused drill login may use up its code.
     tried: u64,
+    /// The last TOTP time step in which the person was told to wait for the next code.
+    paused: u64,
     accepted_code: Option<AcceptedCode>,
     /// After this time, no delayed call of this person can still change the password or end a
     /// token.
@@ -117,6 +119,7 @@ impl Person {
             epoch: 0,
             used: 0,
             tried: 0,
+            paused: 0,
             accepted_code: None,
             settled_at_ms: 0,
             refused: 0,
@@ -389,7 +392,9 @@ impl Person {
         let replayed = accepted.and_then(|code| code.step_to_replay(secrets, &venue, self.step()));
         let step = replayed.unwrap_or_else(|| self.step());
         let is_used = secrets.app.is_some() && step <= self.used;
-        if is_used && replayed.is_none() && (self.faults_ended() || !dice::once_in(WRONG_ONCE_IN)) {
+        // A pause hides that a password is wrong, so retries during it would end in a long delay.
+        let waits = is_used || (self.faults_ended() && step <= self.paused);
+        if waits && replayed.is_none() && (self.faults_ended() || !dice::once_in(WRONG_ONCE_IN)) {
             return;
         }
         let (began_at, began_ms) = (self.shared.time(), self.shared.now_ms());
@@ -503,6 +508,7 @@ impl Person {
             CallResult::Refused(reason) if reason == "CODES_PAUSED" => {
                 self.trace(&format!("must wait for the next code on {on:?}"));
                 self.shared.count("people:codes-paused");
+                self.paused = step;
                 let call = began_at..self.shared.time();
                 self.shared.people().pauses.push(call);
             }

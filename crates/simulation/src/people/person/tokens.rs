@@ -99,7 +99,10 @@ impl Person {
             CallResult::Refused(reason) => {
                 self.trace(&format!("could not change the password: {reason}"))
             }
-            CallResult::Unknown => self.set(&token.on, new, None),
+            CallResult::Unknown => {
+                self.trace("may have changed the password");
+                self.set(&token.on, new, None);
+            }
         }
     }
 
