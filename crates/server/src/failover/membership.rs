@@ -200,10 +200,25 @@ pub async fn assess_reinstatement(
         .dropped_tails()
         .kept_tail(&found.tail, found.tail.from, records_max);
     let records = records.await.map_err(not_reinstated)?;
-    retired.retain(|(id, _)| !dead.contains(id));
-    let add = retired.iter().map(|(id, former)| cluster::Node {
-        id: centres.next_id_in_slot(**id),
-        address: former.address.clone(),
+    // The dropped entries may have removed or replaced some of the nodes.
+    let last = found.last_members(name);
+    retired.retain(|(id, _)| {
+        !dead.contains(id) && (last.is_empty() || in_slot(&last, **id).is_some())
+    });
+    if retired.is_empty() {
+        return Err(not_reinstated(format!(
+            "operators had removed every surviving node of {name}: add nodes with tidemark node add, \
+             and read the dropped records with tidemark audit list --line {}",
+            consensus::storage::layout::dropped_name(&found.tail)
+        )));
+    }
+    let add = retired.iter().map(|(id, former)| {
+        let mut ids = centres.reinstatement_ids(**id, state.header().rules_version);
+        let unused = ids.find(|new| Some(*new) > in_slot(&last, **id));
+        cluster::Node {
+            id: unused.unwrap_or_else(|| centres.next_id_in_slot(**id)),
+            address: former.address.clone(),
+        }
     });
     let change = Change {
         centre: name.clone(),
@@ -235,8 +250,13 @@ pub async fn assess_reinstatement(
     })
 }
 
+fn in_slot(nodes: &BTreeSet<NodeId>, place: NodeId) -> Option<NodeId> {
+    nodes.iter().copied().find(|id| id.slot() == place.slot())
+}
+
 /// Returns the old primary's nodes whose logs could not be read; the operator must have listed each
-/// in `dead`. If a majority was read, no committed entry is missing, so returns none.
+/// in `dead`. Returns none if no committed entry can be missing: a majority was read, and the unread
+/// nodes were no quorum after the dropped entries either.
 fn lost_nodes(
     name: &CentreName,
     members: &BTreeSet<NodeId>,
@@ -249,20 +269,30 @@ fn lost_nodes(
             "node {alive} is reachable, so it cannot be named dead"
         )));
     }
-    if read.len() > members.len() / 2 {
+    let last = found.last_members(name);
+    let known = last.iter().map(|id| in_slot(members, *id).unwrap_or(*id));
+    let mut lost: BTreeSet<NodeId> = known.filter(|id| !read.contains(id)).collect();
+    let (reachable, all) = if read.len() <= members.len() / 2 {
+        (read.len(), members.len())
+    } else if lost.len() > last.len() / 2 {
+        (last.len() - lost.len(), last.len())
+    } else {
         return Ok(BTreeSet::new());
-    }
-    let lost: BTreeSet<NodeId> = members.difference(read).copied().collect();
+    };
+    lost.extend(members.difference(read));
     if lost.is_subset(dead) {
         return Ok(lost);
     }
-    let problems: Vec<&str> = found.problems.values().map(String::as_str).collect();
+    let added = lost.difference(members);
+    let added = added
+        .map(|id| format!("node {id} cannot be read, because the promotion dropped its addition"));
+    let problems: Vec<String> = found.problems.values().cloned().chain(added).collect();
     Err(not_reinstated(format!(
         "only {} of {} nodes of {name} are reachable, and only a majority holds every acknowledged \
          write ({}). Start the others. If they are permanently lost, accept an incomplete list with \
          --name-dead {}",
-        read.len(),
-        members.len(),
+        reachable,
+        all,
         problems.join("; "),
         join_ids(&lost, ",")
     )))
@@ -295,12 +325,12 @@ async fn was_acknowledged(
 /// # Errors
 /// `NOT_REINSTATED`, with each node's problem.
 pub fn check_returning(node: &Node, state: &State, change: &Change) -> Result<(), Refusal> {
-    let retired = centres(node, state)?.retired.keys();
-    let returning = retired.filter(|old| {
+    let centres = centres(node, state)?;
+    let returning = centres.retired.keys().filter(|old| {
         change
             .add
             .iter()
-            .any(|new| new.id == old.next_incarnation())
+            .any(|new| centres.next_id_in_slot(new.id) == old.next_incarnation())
     });
     let problems: Vec<String> = returning
         .filter_map(|id| returning_problem(node, state, *id))

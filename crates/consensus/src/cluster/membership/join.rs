@@ -65,6 +65,16 @@ fn peers_of(centres: &Centres) -> Vec<Peer> {
     nodes.collect()
 }
 
+/// The nodes of both centres, as a peer receives them.
+pub(crate) fn peer_messages(centres: &Centres) -> Vec<peer::JoinPeer> {
+    let nodes = peers_of(centres).into_iter().map(|node| peer::JoinPeer {
+        node: node.node.0,
+        centre: node.centre.to_string(),
+        address: node.address,
+    });
+    nodes.collect()
+}
+
 /// Returns this node's id and its initial peer directory. If the data folder is empty, it waits
 /// until a peer reports the id. Only the node that bootstraps a new cluster proceeds without a
 /// response.
@@ -297,11 +307,6 @@ impl Membership {
                 "this node has no promotion order for its epoch",
             ));
         }
-        let nodes = peers_of(&centres).into_iter().map(|node| peer::JoinPeer {
-            node: node.node.0,
-            centre: node.centre.to_string(),
-            address: node.address,
-        });
         let node = centres.node_in_slot(slot).map(|node| node.id);
         Ok(peer::JoinResponse {
             node: node.map_or(0, |node| node.0),
@@ -311,7 +316,7 @@ impl Membership {
             certificate: order
                 .map(|order| encoding::encode(&order).into())
                 .unwrap_or_default(),
-            nodes: nodes.collect(),
+            nodes: peer_messages(&centres),
         })
     }
 

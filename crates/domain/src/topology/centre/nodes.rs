@@ -26,6 +26,8 @@ use crate::topology::witness;
 pub const NODES_MAX: usize = 9;
 /// Maximum length of a node's address, in bytes.
 pub const ADDRESS_BYTES_MAX: usize = 256;
+/// The most ids that a reinstatement may skip in one slot.
+const SKIPPED_IDS_MAX: usize = 16;
 
 /// Describes the log entries that the old primary has but that the new main line lacks after a
 /// promotion. The entries are read and saved before the old primary's nodes are wiped.
@@ -156,8 +158,29 @@ impl Centres {
         last.map_or(place.slot(), NodeId::next_incarnation)
     }
 
+    /// Iterates over the ids that a reinstated node may get, in ascending order. It needs a later
+    /// one than the next if the promotion dropped its replacement: a machine wipes its disk only for
+    /// an id greater than its own.
+    pub fn reinstatement_ids(
+        &self,
+        place: NodeId,
+        rules_version: u32,
+    ) -> impl Iterator<Item = NodeId> + use<> {
+        let skipped = if rules_version >= rules::V6 {
+            SKIPPED_IDS_MAX
+        } else {
+            0
+        };
+        self.unused_ids(place).take(skipped + 1)
+    }
+
+    fn unused_ids(&self, place: NodeId) -> impl Iterator<Item = NodeId> + use<> {
+        let next = self.next_id_in_slot(place);
+        std::iter::successors(Some(next), |id| Some(id.next_incarnation()))
+    }
+
     /// Returns the reasons why the change is invalid, if any.
-    fn problems(&self, change: &Change) -> Vec<String> {
+    fn problems(&self, change: &Change, rules_version: u32) -> Vec<String> {
         let mut problems = Vec::new();
         let Some(centre) = self.named(&change.centre) else {
             return problems;
@@ -174,9 +197,11 @@ impl Centres {
         for node in &change.add {
             let stays = self.node_in_slot(node.id);
             let stays = stays.filter(|other| !change.remove.contains(&other.id));
+            let mut ids = self.reinstatement_ids(node.id, rules_version);
+            let is_reinstated = change.tail.is_some() && ids.any(|id| id == node.id);
             if let Some(other) = stays {
                 problems.push(format!("node {} has the place of {}", other.id, node.id));
-            } else if node.id != self.next_id_in_slot(node.id) {
+            } else if node.id != self.next_id_in_slot(node.id) && !is_reinstated {
                 let next = self.next_id_in_slot(node.id);
                 problems.push(format!("the next node at that place is {next}"));
             }
@@ -237,6 +262,12 @@ impl Centres {
             centre.nodes = stay;
             retired = removed;
         }
+        // A wiped machine keeps its audit trails under a skipped id, and they are read only if that
+        // id is retired.
+        for node in &change.add {
+            let skipped = self.unused_ids(node.id).take_while(|id| *id < node.id);
+            retired.extend(skipped.map(|id| Node { id, ..node.clone() }));
+        }
         for node in retired {
             centres.retired.insert(
                 node.id,
@@ -272,7 +303,7 @@ pub fn may_change_nodes(state: &State, change: &Change) -> Result<(), Rejection>
         state.require_rules(rules::V3)?;
         return address::check(centres, change, moved);
     }
-    let problems = centres.problems(change);
+    let problems = centres.problems(change, state.header.rules_version);
     if problems.is_empty() {
         Ok(())
     } else {

@@ -208,6 +208,11 @@ fn primary_resumes_without_its_secondary_only_after_the_window_and_the_skew() {
 }
 
 fn reinstate(world: &World, address: Option<&str>) -> Command {
+    let change = reinstatement(world, address);
+    of_witness(witness::Command::Reinstate(Box::new(change)))
+}
+
+fn reinstatement(world: &World, address: Option<&str>) -> nodes::Change {
     let retired = world.state.centres().unwrap().retired.iter();
     let add = retired.map(|(id, was)| Node {
         id: id.next_incarnation(),
@@ -224,13 +229,40 @@ fn reinstate(world: &World, address: Option<&str>) -> Command {
         head,
         lost: BTreeSet::new(),
     };
-    of_witness(witness::Command::Reinstate(Box::new(nodes::Change {
+    nodes::Change {
         centre: "east".parse().unwrap(),
         add: add.collect(),
         remove: BTreeSet::new(),
         tail: Some(Box::new(tail)),
         moved: None,
-    })))
+    }
+}
+
+#[test]
+fn reinstatement_may_skip_a_few_ids_and_retires_them() {
+    let mut world = ordered(always_open(V6));
+    take_over(&mut world);
+    let [skips_two, skips_too_many] = [3_001, 18_001].map(|id| {
+        let mut change = reinstatement(&world, None);
+        change.add[0].id = NodeId(id);
+        of_witness(witness::Command::Reinstate(Box::new(change)))
+    });
+    let under_released_rules = world
+        .state
+        .centres()
+        .unwrap()
+        .reinstatement_ids(NodeId(1), V6 - 1);
+    assert!(under_released_rules.eq([NodeId(1_001)]));
+    let problem = "the next node at that place is 1001".to_owned();
+    assert_eq!(
+        world.rejected(&node(), skips_too_many),
+        Rejection::BadValues(vec![problem])
+    );
+    world.done(&node(), skips_two);
+    assert_eq!(world.state.secondary_nodes().next(), Some(NodeId(3_001)));
+    let retired = world.state.centres().unwrap().retired.keys();
+    let in_slot = retired.filter(|id| id.slot() == NodeId(1));
+    assert!(in_slot.eq(&[1, 1_001, 2_001].map(NodeId)));
 }
 
 #[test]

@@ -5,6 +5,7 @@
 
 mod branches;
 mod harness;
+mod node_changes;
 mod promoted;
 mod recovered;
 mod restored;

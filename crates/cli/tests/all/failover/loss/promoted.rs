@@ -17,7 +17,7 @@ use crate::grpc_clients::GrpcClients;
 
 const GAP: &str = "may work again";
 
-fn degrade(cluster: &mut Cluster) {
+pub(super) fn degrade(cluster: &mut Cluster) {
     cluster.wait_until_protected();
     cluster.kill(&SECONDARY);
     suspend_without_secondary(cluster);
@@ -37,7 +37,7 @@ fn approve(cluster: &Cluster, who: &str, primary: PrimaryState) -> String {
     printed
 }
 
-fn fail_over(cluster: &mut Cluster, second: &str) {
+pub(super) fn fail_over(cluster: &mut Cluster, second: &str) {
     cluster.kill(&PRIMARY);
     cluster.spawn(&SECONDARY);
     for node in SECONDARY {

@@ -13,7 +13,7 @@ use domain::apply::planted::{self, Fault};
 use domain::audit::{Head, Row, retention};
 use domain::primitives::encoding;
 use domain::topology::centre::nodes::DroppedTail;
-use domain::{Digest, LineRef, LogId, NodeId};
+use domain::{CentreName, Digest, LineRef, LogId, NodeId};
 use futures::future::join_all;
 use proto::peer::v1 as peer;
 use tokio::time::Instant;
@@ -23,6 +23,7 @@ use crate::cluster::audit::transfer::{TrailId, TrailSource};
 use crate::cluster::failover::promotion::client::await_promotion_response;
 use crate::cluster::failover::promotion::{FailoverClient, PROMOTION_RPC_TIMEOUT};
 use crate::cluster::failover::witness::protected;
+use crate::cluster::membership::join::peer_messages;
 use crate::cluster::{AuditTrails, Error, Failover, LocalNode, await_response, blocking};
 use crate::replication::{Line, wire};
 use crate::storage::audit::Trail;
@@ -39,7 +40,7 @@ const RECORDS_MAX: u64 = 10_000_000;
 const KEEP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A fenced node's report of where its old main line ends.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 struct TailSummary {
     epoch: u64,
     applied: LogId,
@@ -47,6 +48,7 @@ struct TailSummary {
     head: Head,
     uncommitted_from: u64,
     protected: Option<LogId>,
+    nodes: BTreeMap<NodeId, String>,
 }
 
 /// The result of reading the old main line at the old primary's nodes.
@@ -61,6 +63,19 @@ pub struct FoundTail {
     pub protected: Option<LogId>,
     /// The error for each node that could not be read.
     pub problems: BTreeMap<NodeId, String>,
+    /// Each node's centre at the end of the old main line.
+    nodes: BTreeMap<NodeId, String>,
+}
+
+impl FoundTail {
+    /// The centre's nodes after the dropped entries, which may have changed them. Empty if nothing
+    /// was dropped, or if the node that was read is too old to report them.
+    #[must_use]
+    pub fn last_members(&self, centre: &CentreName) -> BTreeSet<NodeId> {
+        let nodes = self.nodes.iter().filter(|_| self.tail.records() > 0);
+        let members = nodes.filter(|(_, name)| *name == centre.as_str());
+        members.map(|(id, _)| *id).collect()
+    }
 }
 
 fn failed(why: impl Into<String>) -> Error {
@@ -105,6 +120,7 @@ impl DroppedTails {
             last: Some(wire::log_id(tail.last)),
             head: Some(wire::audit_head(tail.head)),
             uncommitted_from: tail.uncommitted_from,
+            nodes: tail.centres.iter().flat_map(peer_messages).collect(),
             protected: protected::read(self.local.data(), epoch)
                 .await?
                 .map(wire::log_id),
@@ -163,7 +179,7 @@ impl DroppedTails {
         let best = summaries
             .iter()
             .max_by_key(|(_, summary)| (summary.epoch, summary.last));
-        let Some((node, best)) = best.map(|(node, best)| (*node, *best)) else {
+        let Some((node, best)) = best.map(|(node, best)| (*node, best.clone())) else {
             let messages: Vec<String> = problems.into_values().collect();
             let messages = messages.join("; ");
             return Err(failed(format!(
@@ -221,6 +237,7 @@ impl DroppedTails {
             uncommitted_from: best.uncommitted_from,
             protected,
             problems,
+            nodes: best.nodes,
         })
     }
 
@@ -424,6 +441,7 @@ fn read(response: peer::GetTailResponse) -> Result<TailSummary, Status> {
     let missing = || Status::data_loss("the response is incomplete");
     let head = response.head.ok_or_else(missing)?;
     let hash = <[u8; 32]>::try_from(head.hash.as_ref()).map_err(|_| missing())?;
+    let nodes = response.nodes.into_iter();
     Ok(TailSummary {
         epoch: response.epoch,
         applied: wire::read_log_id(response.applied.ok_or_else(missing)?),
@@ -434,5 +452,6 @@ fn read(response: peer::GetTailResponse) -> Result<TailSummary, Status> {
         },
         uncommitted_from: response.uncommitted_from,
         protected: response.protected.map(wire::read_log_id),
+        nodes: nodes.map(|one| (NodeId(one.node), one.centre)).collect(),
     })
 }

@@ -188,7 +188,7 @@ impl RemovalReader {
 
     async fn read_peer(&mut self, id: NodeId, summary: TailSummary) -> Result<(), Error> {
         if !self.heads.contains(&summary.head) {
-            let (items, until) = self.collect(TrailSource::Peer(id), Some(summary)).await?;
+            let (items, until) = self.collect(TrailSource::Peer(id), Some(&summary)).await?;
             self.record(items, until.map(Coverage::Until)).await?;
             self.heads.push(summary.head);
         }
@@ -231,7 +231,7 @@ impl RemovalReader {
     async fn collect(
         &mut self,
         source: TrailSource,
-        summary: Option<TailSummary>,
+        summary: Option<&TailSummary>,
     ) -> Result<(Vec<MustRepeat>, Option<UnixMs>), Error> {
         let (began, centres) = self.start().await?;
         let (tails, end) = (

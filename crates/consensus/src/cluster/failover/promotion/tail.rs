@@ -5,6 +5,7 @@ use std::sync::Arc;
 use domain::apply::planted::{self, Fault};
 use domain::schedule::session::unplanned::{UNCOMMITTED_LISTED_MAX, UncommittedChange};
 use domain::state::State;
+use domain::topology::centre::Centres;
 use domain::topology::protection::Mode;
 use domain::topology::witness::{is_unattended, tenure_to_claim};
 use domain::{CentreName, Digest, LineId, LineRef, LogId, audit};
@@ -43,7 +44,7 @@ impl ReplayedLog {
 }
 
 /// The point at which a fenced main line's log and audit trail end.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct FencedLogEnd {
     /// The last entry known to be committed.
     pub(crate) applied: LogId,
@@ -53,6 +54,8 @@ pub(crate) struct FencedLogEnd {
     pub(crate) head: audit::Head,
     /// The sequence number of the first record whose entry is not known to be committed.
     pub(crate) uncommitted_from: u64,
+    /// The centres after the last entry.
+    pub(crate) centres: Option<Centres>,
 }
 
 impl Failover {
@@ -122,6 +125,7 @@ impl Failover {
             last: tail.last,
             head,
             uncommitted_from: uncommitted_from.unwrap_or(head.sequence),
+            centres: tail.state.centres().cloned(),
         })
     }
 
