@@ -188,7 +188,9 @@ pub async fn assess_reinstatement(
         .find_tail(sources)
         .await
         .map_err(not_reinstated)?;
-    found.tail.lost = lost_nodes(name, &members, &found, dead)?;
+    // A node that has only just returned has sent no report yet.
+    node.monitor().poll_peers().await;
+    found.tail.lost = lost_nodes(node, name, &members, &found, dead)?;
     let kept_at = preserve_tail(node, state, &found.tail).await?;
     if !kept_at.contains(&node.id()) {
         return Err(not_reinstated(format!(
@@ -238,8 +240,6 @@ pub async fn assess_reinstatement(
             .propose(Proposal::by_node(node.id(), command))
             .await?;
     }
-    // A node that has only just returned has sent no report yet.
-    node.monitor().poll_peers().await;
     check_returning(node, state, &change)?;
     Ok(Reinstatement {
         add: change.add,
@@ -258,6 +258,7 @@ fn in_slot(nodes: &BTreeSet<NodeId>, place: NodeId) -> Option<NodeId> {
 /// in `dead`. Returns none if no committed entry can be missing: a majority was read, and the unread
 /// nodes were no quorum after the dropped entries either.
 fn lost_nodes(
+    node: &Node,
     name: &CentreName,
     members: &BTreeSet<NodeId>,
     found: &FoundTail,
@@ -272,10 +273,13 @@ fn lost_nodes(
     let last = found.last_members(name);
     let known = last.iter().map(|id| in_slot(members, *id).unwrap_or(*id));
     let mut lost: BTreeSet<NodeId> = known.filter(|id| !read.contains(id)).collect();
-    let (reachable, all) = if read.len() <= members.len() / 2 {
-        (read.len(), members.len())
-    } else if lost.len() > last.len() / 2 {
-        (last.len() - lost.len(), last.len())
+    let is_behind = |id: &&NodeId| node.monitor().is_behind_predecessor(**id);
+    let behind: Vec<&NodeId> = read.iter().filter(is_behind).collect();
+    let (whole, missing) = (read.len() - behind.len(), lost.len() + behind.len());
+    let (reachable, all) = if whole <= members.len() / 2 {
+        (whole, members.len())
+    } else if !lost.is_empty() && missing > last.len() / 2 {
+        (last.len().saturating_sub(missing), last.len())
     } else {
         return Ok(BTreeSet::new());
     };
@@ -286,7 +290,11 @@ fn lost_nodes(
     let added = lost.difference(members);
     let added = added
         .map(|id| format!("node {id} cannot be read, because the promotion dropped its addition"));
-    let problems: Vec<String> = found.problems.values().cloned().chain(added).collect();
+    let behind = behind
+        .iter()
+        .map(|id| format!("node {id} does not count, because it was being replaced"));
+    let unread = found.problems.values().cloned();
+    let problems: Vec<String> = unread.chain(added).chain(behind).collect();
     Err(not_reinstated(format!(
         "only {} of {} nodes of {name} are reachable, and only a majority holds every acknowledged \
          write ({}). Start the others. If they are permanently lost, accept an incomplete list with \

@@ -117,6 +117,13 @@ impl PeerMonitor {
             .collect()
     }
 
+    /// Whether the peer's log may lack entries that its machine acknowledged before it was wiped.
+    /// Such a log must not count towards a majority.
+    #[must_use]
+    pub fn is_behind_predecessor(&self, peer: NodeId) -> bool {
+        self.report(peer).as_ref().is_some_and(reports_predecessor)
+    }
+
     /// The primary's reachable nodes, and whether they are a majority of that centre.
     #[must_use]
     pub fn reachable_primary_nodes(&self) -> (Vec<NodeId>, bool) {
@@ -176,6 +183,15 @@ impl PeerMonitor {
     }
 }
 
+/// Whether a replacement node's log ends while the node that it replaced still belongs or votes.
+fn reports_predecessor(status: &peer::GetNodeStatusResponse) -> bool {
+    let is_predecessor =
+        |id: &u64| *id < status.node && NodeId(*id).slot() == NodeId(status.node).slot();
+    let mut voters = status.lines.iter().map(|line| &line.voters);
+    status.registered.iter().any(is_predecessor)
+        || voters.any(|all| all.iter().any(is_predecessor) && !all.contains(&status.node))
+}
+
 /// Whether the peer reports a running main line of this epoch or later.
 fn reports_epoch(status: &peer::GetNodeStatusResponse, cluster: ClusterId, epoch: u64) -> bool {
     status.lines.iter().any(|line| {
@@ -186,4 +202,29 @@ fn reports_epoch(status: &peer::GetNodeStatusResponse, cluster: ClusterId, epoch
                     && reference.epoch >= epoch
             })
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn replacement_is_behind_until_it_votes_or_its_predecessor_has_stopped_voting() {
+        let is_behind = |node, registered, voters: &[u64]| {
+            reports_predecessor(&peer::GetNodeStatusResponse {
+                node,
+                registered: vec![1, 2, registered],
+                lines: vec![peer::LineStatus {
+                    voters: voters.to_vec(),
+                    ..Default::default()
+                }],
+                ..Default::default()
+            })
+        };
+        assert!(is_behind(1_003, 3, &[]));
+        assert!(is_behind(1_003, 1_003, &[1, 2, 3]));
+        assert!(!is_behind(1_003, 1_003, &[1, 2]));
+        assert!(!is_behind(1_003, 1_003, &[1, 2, 3, 1_003]));
+        assert!(!is_behind(3, 1_003, &[1, 2, 3]), "it is not wiped yet");
+    }
 }

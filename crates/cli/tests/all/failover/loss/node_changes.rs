@@ -36,7 +36,7 @@ fn replaced_node_rejoins_under_an_unused_id() {
     let (mut cluster, _grpc) = start();
     degrade(&mut cluster);
     change_node(&cluster, "replace", 3);
-    wait_for(&cluster, "status --node 3", "node 1003");
+    wait_for(&cluster, "status --node 3", "ago at node 1003");
     wait_for(&cluster, "node list --node 3", "1003");
     fail_over(&mut cluster, "bob");
     bring_back(&mut cluster, &PRIMARY);

@@ -208,7 +208,8 @@ impl RemovalReader {
         let is_read = |id: NodeId| {
             // A former trail lacks the entries that were not applied.
             let is_whole = self.read.contains(&id) && id.slot() != self.node.id().slot();
-            id == last || is_whole || (old.switch.is_some() && now.of_node(id).is_some())
+            let counts = (id == last || is_whole) && !self.node.monitor().is_behind_predecessor(id);
+            counts || (old.switch.is_some() && now.of_node(id).is_some())
         };
         let has_majority = |centre: &Centre| {
             centre.nodes.iter().filter(|one| is_read(one.id)).count() > centre.nodes.len() / 2
