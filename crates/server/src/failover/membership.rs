@@ -204,6 +204,15 @@ pub async fn assess_reinstatement(
     let records = records.await.map_err(not_reinstated)?;
     // The dropped entries may have removed or replaced some of the nodes.
     let last = found.last_members(name);
+    // Release 0.3.0 does not report the members at the end of its log.
+    let changes_nodes = |row: &Row| removals::changes_nodes(row, name);
+    if last.is_empty() && has_record(node, &found.tail, changes_nodes).await? {
+        return Err(not_reinstated(format!(
+            "the promotion dropped a change to the nodes of {name}, and the release on node {} \
+             cannot report which of them remained: upgrade the nodes of {name}, and repeat the command",
+            found.tail.node
+        )));
+    }
     retired.retain(|(id, _)| {
         !dead.contains(id) && (last.is_empty() || in_slot(&last, **id).is_some())
     });
@@ -318,14 +327,25 @@ async fn was_acknowledged(
     else {
         return Ok(None);
     };
-    let mut is_lost = found.protected > Some(order.terms.boundary);
+    let degrades = |row: &Row| row.kind == Kind::ProtectionDegraded && row.verdict == Verdict::Done;
+    let is_lost =
+        found.protected > Some(order.terms.boundary) || has_record(node, tail, degrades).await?;
+    Ok((is_lost || tail.lost.is_empty()).then_some(is_lost))
+}
+
+/// Searches this node's copy of the dropped records.
+async fn has_record(
+    node: &Node,
+    tail: &DroppedTail,
+    matches: impl Fn(&Row) -> bool,
+) -> Result<bool, Refusal> {
     for from in (tail.from..tail.head.sequence).step_by(PAGE) {
         let rows = node.dropped_tails().kept_tail(tail, from, PAGE).await;
-        let mut rows = rows.map_err(not_reinstated)?.into_iter();
-        is_lost |=
-            rows.any(|row| row.kind == Kind::ProtectionDegraded && row.verdict == Verdict::Done);
+        if rows.map_err(not_reinstated)?.iter().any(&matches) {
+            return Ok(true);
+        }
     }
-    Ok((is_lost || tail.lost.is_empty()).then_some(is_lost))
+    Ok(false)
 }
 
 /// Refuses to wipe a retired node that could not run afterwards.

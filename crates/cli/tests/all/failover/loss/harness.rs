@@ -25,9 +25,13 @@ pub(super) fn words(command: &str) -> Vec<&str> {
 
 /// Starts six nodes with three operators and the test accounts, in the first session.
 pub(super) fn start() -> (Cluster, GrpcClients) {
+    start_binary(Path::new(TIDEMARK))
+}
+
+pub(super) fn start_binary(binary: &Path) -> (Cluster, GrpcClients) {
     let timetable = repository("deploy/demo/timetable.toml");
     let cluster = Cluster::start_nodes(&ALL, || {
-        Cluster::initialise_with(&timetable, &["--operators", "alice,bob,carol"])
+        Cluster::initialise_with_binary(binary, &timetable, &["--operators", "alice,bob,carol"])
     });
     let grpc = GrpcClients::connect(&cluster);
     grpc.runtime

@@ -1,8 +1,12 @@
 //! Reinstatement after a promotion dropped changes to the old primary's own nodes.
 
+use std::path::{Path, PathBuf};
+
+use tests::cast::CHAN;
+
 use super::harness::*;
-use super::promoted::{degrade, fail_over};
-use crate::cluster::{Cluster, PRIMARY};
+use super::promoted::{degrade, fail_over, promote_west};
+use crate::cluster::{Cluster, PRIMARY, TIDEMARK};
 
 const REINSTATE: &str = "centre reinstate --centre east --node 4 --confirm east";
 
@@ -56,13 +60,43 @@ fn removed_nodes_are_no_majority_and_do_not_return_i12() {
     cluster.spawn(&[2, 3]);
     let assess = format!("{REINSTATE} --reason test --dry-run");
     wait_for(&cluster, &assess, "only 0 of 1 nodes of east are reachable");
+    let refusal = printed(&cluster, &format!("{assess} --name-dead 1"));
+    assert!(
+        refusal.contains("had removed every surviving node"),
+        "{refusal}"
+    );
+    let line = words(refusal.split_once("audit list --line").unwrap().1)[0].trim_end_matches(';');
     assert_prints(
         &cluster,
-        &format!("{assess} --name-dead 1"),
-        "had removed every surviving node",
+        &format!("audit list --line {line} --node 4"),
+        CHAN.id,
     );
     bring_back(&mut cluster, &[1]);
     wait_for(&cluster, &assess, "C00082");
     approve_twice(&cluster, REINSTATE);
     assert_eq!(members_of_east(&cluster), [1_001]);
+}
+
+#[test]
+#[ignore = "needs the previous release's binary: scripts/upgrade"]
+fn node_removed_under_previous_release_does_not_return_i12() {
+    let previous = PathBuf::from(std::env::var_os("TIDEMARK_PREVIOUS_BIN").unwrap());
+    let (mut cluster, _grpc) = start_binary(&previous);
+    degrade(&mut cluster);
+    change_node(&cluster, "remove", 3);
+    cluster.kill(&PRIMARY);
+    // Node 6 holds the rules version back, so nodes of the previous release may return.
+    cluster.spawn(&[6]);
+    cluster.use_binary(Path::new(TIDEMARK));
+    cluster.spawn(&[4, 5]);
+    promote_west(&cluster, "bob");
+    cluster.use_binary(&previous);
+    cluster.spawn(&[1, 2]);
+    let assess = format!("{REINSTATE} --reason test --dry-run");
+    wait_for(&cluster, &assess, "upgrade the nodes of east");
+    cluster.kill(&[1, 2]);
+    cluster.use_binary(Path::new(TIDEMARK));
+    bring_back(&mut cluster, &[1, 2]);
+    approve_twice(&cluster, REINSTATE);
+    assert_eq!(members_of_east(&cluster), [1_001, 1_002]);
 }

@@ -37,14 +37,18 @@ fn approve(cluster: &Cluster, who: &str, primary: PrimaryState) -> String {
     printed
 }
 
-pub(super) fn fail_over(cluster: &mut Cluster, second: &str) {
-    cluster.kill(&PRIMARY);
-    cluster.spawn(&SECONDARY);
+pub(super) fn promote_west(cluster: &Cluster, second: &str) -> String {
     for node in SECONDARY {
         wait_for(cluster, &format!("status --node {node}"), "epoch 1");
     }
     approve(cluster, "alice", PrimaryState::Dead);
-    let text = approve(cluster, second, PrimaryState::Dead);
+    approve(cluster, second, PrimaryState::Dead)
+}
+
+pub(super) fn fail_over(cluster: &mut Cluster, second: &str) {
+    cluster.kill(&PRIMARY);
+    cluster.spawn(&SECONDARY);
+    let text = promote_west(cluster, second);
     assert!(
         text.contains(GAP) && text.contains("--audit FILE"),
         "{text}"

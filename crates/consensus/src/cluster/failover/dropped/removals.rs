@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use domain::apply::outcome;
-use domain::audit::{Head, Kind, Verdict};
+use domain::audit::{Head, Kind, Row, Verdict};
 use domain::removal::ledger::{self, Cause, Coverage, DroppedHistory};
 use domain::removal::{self, ItemCollector};
 use domain::schedule::session::MustRepeat;
 use domain::topology::centre::Centres;
 use domain::topology::centre::nodes::Change;
 use domain::topology::cluster::Centre;
-use domain::{NodeId, SessionId, State, UnixMs};
+use domain::{CentreName, NodeId, SessionId, State, UnixMs};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 
 use super::{PAGE, RECORDS_MAX, TailSummary, failed};
@@ -35,6 +35,15 @@ pub fn unread(state: &State) -> impl Iterator<Item = (&DroppedHistory, u64)> {
         let is_read = history.coverage == Some(Coverage::Complete);
         (history.cluster == state.cluster() && !is_read).then_some((history, epoch))
     })
+}
+
+/// Whether this audit record is of a change to the centre's nodes.
+#[must_use]
+pub fn changes_nodes(row: &Row, centre: &CentreName) -> bool {
+    let names_centre = |text: &str| text.starts_with(&format!("{centre}:"));
+    row.kind == Kind::NodesChanged
+        && row.verdict == Verdict::Done
+        && row.detail.as_deref().is_some_and(names_centre)
 }
 
 /// Background task. The leader reads the retired nodes, and a wiped node its own former trail.
@@ -247,9 +256,7 @@ impl RemovalReader {
             // A rival promotion's line shares no record with this one, if this one is whole.
             tails.audit.durable_audit(&line).await?;
         }
-        let primary = centres
-            .map(|all| format!("{}:", all.primary.name))
-            .unwrap_or_default();
+        let primary = centres.as_ref().map(|all| &all.primary.name);
         let (trail, mut next) = (TrailId::Line(line), from);
         let (mut collector, mut until, mut count) = (ItemCollector::default(), None, 0);
         let mut head: Option<Head> = None;
@@ -277,9 +284,7 @@ impl RemovalReader {
                 if summary.is_some_and(|one| row.sequence < one.uncommitted_from) {
                     until = Some(row.at);
                 }
-                self.has_other_members |= row.kind == Kind::NodesChanged
-                    && row.verdict == Verdict::Done
-                    && row.detail.is_some_and(|text| text.starts_with(&primary));
+                self.has_other_members |= primary.is_none_or(|name| changes_nodes(&row, name));
             }
         }
         Err(failed(format!("{source} has too many dropped records")))
