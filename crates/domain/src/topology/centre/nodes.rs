@@ -242,6 +242,7 @@ impl Centres {
         }
         let mut centres = self.clone();
         centres.changed_at = Some(index);
+        centres.former = None;
         let secondary = centres.secondary.as_ref();
         let protects = secondary.filter(|secondary| secondary.name == change.centre);
         if let Some(secondary) = protects
@@ -293,7 +294,11 @@ pub fn may_change_nodes(state: &State, change: &Change) -> Result<(), Rejection>
         });
     }
     // Allow one change at a time: a write can wait for at most two sets of members, old and new.
-    if centres.former.is_some() {
+    // While degraded it waits for none, and operators must be able to undo a change that cannot
+    // complete, such as the addition of a node that never starts.
+    let may_overlap =
+        state.has_rules(rules::V6) && state.header.protection.degraded_since.is_some();
+    if centres.former.is_some() && !may_overlap {
         return Err(Rejection::TooMany);
     }
     if centres.named(&change.centre).is_none() {
