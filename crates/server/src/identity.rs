@@ -231,13 +231,16 @@ pub(crate) fn is_former_node(
 }
 
 /// Whether a current or former node has this node number (slot). A joining node that has no state
-/// yet accepts any number, because it does not know which nodes were added after bootstrap.
+/// yet accepts any number, because it does not know which nodes were added after bootstrap. So
+/// does a promoted line: a node whose addition it dropped must learn of the promotion. The gate
+/// treats such a caller like a removed node.
 fn is_known_slot(slot: NodeId, founding: &Founding, state: &State) -> bool {
     let Some(centres) = state.centres() else {
         return true;
     };
     let mut retired = centres.retired.keys();
     founding.centre_of(slot).is_some()
+        || state.promotion_order().is_some()
         || centres.node_in_slot(slot).is_some()
         || retired.any(|id| id.slot() == slot)
 }

@@ -9,7 +9,7 @@ use domain::{Command, NodeId};
 use tokio::sync::watch;
 
 use crate::cluster::Node;
-use crate::cluster::failover::dropped::removals;
+use crate::cluster::failover::dropped::{added, removals};
 use crate::cluster::failover::promotion;
 use crate::cluster::membership::{self, join, rollback, switchover, upgrade};
 use crate::replication::line::{Error, propose};
@@ -42,7 +42,8 @@ pub(crate) async fn follow_clock(node: Node, mut verdict: watch::Receiver<ClockV
 pub(crate) async fn maintain_membership(node: Node) {
     let mut status_changes = node.monitor().statuses().watch();
     loop {
-        node.membership().follow_centres();
+        node.membership()
+            .follow_centres(added::reported(&node).await);
         node.monitor().update_canaries();
         if let Err(error) = node.membership().record_seen().await {
             tracing::warn!(%error, "cannot save the list of nodes that have held log entries");
@@ -65,7 +66,8 @@ pub(crate) async fn maintain_membership(node: Node) {
 /// beside them, because that can take long.
 pub(crate) async fn maintain_main_line(node: Node) {
     let rounds = Box::pin(run_rounds(node.clone()));
-    futures::future::join(rounds, removals::follow(&node)).await;
+    let missed = Box::pin(added::fetch_missed_order(&node));
+    futures::future::join3(rounds, removals::follow(&node), missed).await;
 }
 
 async fn run_rounds(node: Node) {

@@ -232,7 +232,12 @@ impl<'a> OldPrimary<'a> {
             false => promotion::PROMOTION_RPC_TIMEOUT,
         };
         let replies = self.send_order(order, frozen, timeout).await;
-        let is_acknowledged = self.is_majority(replies.fenced.len());
+        let mut is_acknowledged = self.is_majority(replies.fenced.len());
+        if is_acknowledged && frozen.is_empty() && !self.is_rival {
+            // No log was read, so the old primary may have changed its nodes unnoticed.
+            let tails = self.node.dropped_tails();
+            is_acknowledged = !tails.leaves_quorum(&replies.fenced, &self.name).await;
+        }
         let accepts_split_brain = order.terms.accepts_split_brain;
         if !is_acknowledged && hook.is_none() && !accepts_split_brain {
             return Err(self.not_fenced(&replies));

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use consensus::cluster::failover::dropped::{FoundTail, removals};
+use consensus::cluster::failover::dropped::{FoundTail, added, removals};
 use consensus::cluster::monitor::facts::HostFacts;
 use consensus::{Node, Proposal};
 use domain::apply::rules;
@@ -37,6 +37,8 @@ pub struct Reinstatement {
     pub records: Vec<Row>,
     /// Whether the old primary had acknowledged any of them, if a witnessed promotion shows that.
     pub acknowledged: Option<bool>,
+    /// Current members whose removal is among the entries in `found`.
+    pub removed: Vec<NodeId>,
 }
 
 pub(crate) fn centres<'a>(node: &Node, state: &'a State) -> Result<&'a Centres, Refusal> {
@@ -170,19 +172,23 @@ pub async fn assess_reinstatement(
     // A node that operators had removed does not return with its centre.
     for (id, former) in latest.into_iter().rev() {
         if !tails.was_removed_before(*id, state.header().epoch).await {
-            retired.push((id, former));
+            retired.push((*id, former.address.clone()));
         }
     }
-    let members = retired.iter().map(|(id, _)| **id).collect();
+    let members = retired.iter().map(|(id, _)| *id).collect();
+    let added = added::known(node)
+        .into_iter()
+        .filter(|peer| peer.centre == *name);
+    retired.extend(added.map(|peer| (peer.node, peer.address)));
     // Skip node numbers that are in use again. Their new machines do not have the old primary's
     // log.
-    retired.retain(|(id, _)| centres.node_in_slot(**id).is_none());
+    retired.retain(|(id, _)| centres.node_in_slot(*id).is_none());
     if retired.is_empty() {
         return Err(not_reinstated(format!(
             "{name} has no retired nodes to reinstate; use tidemark node replace for single nodes"
         )));
     }
-    let sources = retired.iter().map(|(id, _)| **id).collect();
+    let sources = retired.iter().map(|(id, _)| *id).collect();
     let mut found = node
         .dropped_tails()
         .find_tail(sources)
@@ -213,9 +219,8 @@ pub async fn assess_reinstatement(
             found.tail.node
         )));
     }
-    retired.retain(|(id, _)| {
-        !dead.contains(id) && (last.is_empty() || in_slot(&last, **id).is_some())
-    });
+    retired
+        .retain(|(id, _)| !dead.contains(id) && (last.is_empty() || in_slot(&last, *id).is_some()));
     if retired.is_empty() {
         return Err(not_reinstated(format!(
             "operators had removed every surviving node of {name}: add nodes with tidemark node add, \
@@ -223,12 +228,12 @@ pub async fn assess_reinstatement(
             consensus::storage::layout::dropped_name(&found.tail)
         )));
     }
-    let add = retired.iter().map(|(id, former)| {
-        let mut ids = centres.reinstatement_ids(**id, state.header().rules_version);
-        let unused = ids.find(|new| Some(*new) > in_slot(&last, **id));
+    let add = retired.into_iter().map(|(id, address)| {
+        let mut ids = centres.reinstatement_ids(id, state.header().rules_version);
+        let unused = ids.find(|new| Some(*new) > in_slot(&last, id));
         cluster::Node {
-            id: unused.unwrap_or_else(|| centres.next_id_in_slot(**id)),
-            address: former.address.clone(),
+            id: unused.unwrap_or_else(|| centres.next_id_in_slot(id)),
+            address,
         }
     });
     let change = Change {
@@ -253,10 +258,33 @@ pub async fn assess_reinstatement(
     Ok(Reinstatement {
         add: change.add,
         acknowledged,
+        removed: removed_members(node, centres, &found).await?,
         found,
         kept_at,
         records,
     })
+}
+
+/// Finds the members that the dropped entries removed: nodes of the promoted centre, or nodes that
+/// were reinstated from an incomplete list.
+async fn removed_members(
+    node: &Node,
+    centres: &Centres,
+    found: &FoundTail,
+) -> Result<Vec<NodeId>, Refusal> {
+    let mut members = Vec::new();
+    for name in centres
+        .all()
+        .map(|centre| centre.name.clone())
+        .collect::<Vec<_>>()
+    {
+        if has_record(node, &found.tail, |row| removals::changes_nodes(row, &name)).await? {
+            let removed = node.dropped_tails().removed_in(found, &name).await;
+            let removed = removed.map_err(not_reinstated)?.into_iter();
+            members.extend(removed.filter_map(|id| Some(centres.node_in_slot(id)?.id)));
+        }
+    }
+    Ok(members)
 }
 
 fn in_slot(nodes: &BTreeSet<NodeId>, place: NodeId) -> Option<NodeId> {
@@ -280,14 +308,18 @@ fn lost_nodes(
         )));
     }
     let last = found.last_members(name);
-    let known = last.iter().map(|id| in_slot(members, *id).unwrap_or(*id));
+    let known = last
+        .iter()
+        .map(|id| in_slot(members, *id).or(in_slot(read, *id)).unwrap_or(*id));
     let mut lost: BTreeSet<NodeId> = known.filter(|id| !read.contains(id)).collect();
-    let is_behind = |id: &&NodeId| node.monitor().is_behind_predecessor(**id);
+    // An added node may not have caught up, so its log can lengthen the list but not complete it.
+    let is_behind =
+        |id: &&NodeId| !members.contains(id) || node.monitor().is_behind_predecessor(**id);
     let behind: Vec<&NodeId> = read.iter().filter(is_behind).collect();
     let (whole, missing) = (read.len() - behind.len(), lost.len() + behind.len());
     let (reachable, all) = if whole <= members.len() / 2 {
         (whole, members.len())
-    } else if !lost.is_empty() && missing > last.len() / 2 {
+    } else if (!lost.is_empty() || !read.is_subset(members)) && missing > last.len() / 2 {
         (last.len().saturating_sub(missing), last.len())
     } else {
         return Ok(BTreeSet::new());
@@ -296,14 +328,21 @@ fn lost_nodes(
     if lost.is_subset(dead) {
         return Ok(lost);
     }
-    let added = lost.difference(members);
-    let added = added
-        .map(|id| format!("node {id} cannot be read, because the promotion dropped its addition"));
-    let behind = behind
-        .iter()
-        .map(|id| format!("node {id} does not count, because it was being replaced"));
+    let skipped = lost.iter().filter(|id| !found.problems.contains_key(id));
+    let skipped = skipped.map(|id| match node.centres().node_in_slot(*id) {
+        Some(new) => format!(
+            "the log of node {id} is lost, because it has become node {}",
+            new.id
+        ),
+        None => format!("node {id} was added in dropped entries, and has not been read"),
+    });
+    let behind = behind.iter().map(|id| {
+        format!(
+            "node {id} does not count, because the promotion dropped its addition or replacement"
+        )
+    });
     let unread = found.problems.values().cloned();
-    let problems: Vec<String> = unread.chain(added).chain(behind).collect();
+    let problems: Vec<String> = unread.chain(skipped).chain(behind).collect();
     Err(not_reinstated(format!(
         "only {} of {} nodes of {name} are reachable, and only a majority holds every acknowledged \
          write ({}). Start the others. If they are permanently lost, accept an incomplete list with \
@@ -360,8 +399,12 @@ pub fn check_returning(node: &Node, state: &State, change: &Change) -> Result<()
             .iter()
             .any(|new| centres.next_id_in_slot(new.id) == old.next_incarnation())
     });
+    let added = added::known(node).into_iter().map(|peer| peer.node);
+    let added = added.filter(|id| change.add.iter().any(|new| new.id.slot() == id.slot()));
     let problems: Vec<String> = returning
-        .filter_map(|id| returning_problem(node, state, *id))
+        .copied()
+        .chain(added)
+        .filter_map(|id| returning_problem(node, state, id))
         .collect();
     match problems.is_empty() {
         true => Ok(()),

@@ -65,10 +65,14 @@ async fn returned(node: &Node, state: &State) -> Option<CentreName> {
 }
 
 async fn reinstate(node: &Node, state: &State, centre: CentreName) -> Result<(), Refusal> {
-    let plan = assess_reinstatement(node, state, &centre, &BTreeSet::new(), 1).await?;
+    let mut plan = assess_reinstatement(node, state, &centre, &BTreeSet::new(), 1).await?;
     if plan.acknowledged != Some(false) {
         return Ok(());
     }
+    // The standing order covers only machines that the main line knows.
+    let retired = node.centres().retired;
+    plan.add
+        .retain(|new| retired.keys().any(|old| old.slot() == new.id.slot()));
     tracing::warn!(%centre, "reinstating the old primary under the standing order");
     let command = Command::Reinstate(Box::new(Change {
         centre,

@@ -152,7 +152,7 @@ fn display_argument(act: &Act, name: &str, value: String) -> String {
         (Act::Grant(terms), "until") => local_time::format(terms.until),
         // This does not claim that nothing is dropped: the removed node's log was not read.
         (Act::Nodes(change), "dropped") if change.tail.is_none() => {
-            "no list of an old primary's answers".to_owned()
+            "not assessed (only a reinstatement lists lost writes)".to_owned()
         }
         _ => value,
     }
@@ -263,7 +263,7 @@ mod tests {
         }));
         assert_eq!(
             shown(&act, "dropped"),
-            "no list of an old primary's answers"
+            "not assessed (only a reinstatement lists lost writes)"
         );
     }
 }

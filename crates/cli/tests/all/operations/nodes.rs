@@ -55,7 +55,7 @@ fn prepare_node(cluster: &Cluster, node: &str, centre: &str, port: u32) -> (i32,
 }
 
 /// Prepares and starts a new node, checks that it waits for registration, and adds it.
-fn add_node(cluster: &mut Cluster, node: u64, centre: &str) {
+pub(crate) fn add_node(cluster: &mut Cluster, node: u64, centre: &str) {
     let (name, port) = (node.to_string(), free_ports());
     let (code, text) = prepare_node(cluster, &name, centre, port);
     assert_eq!(code, 0, "{text}");

@@ -166,6 +166,13 @@ fn most_recent(responses: Vec<JoinReply>) -> Option<JoinReply> {
     responses.max_by_key(|response| (response.epoch, response.node))
 }
 
+/// Asks the peers for the promotion order of the latest main line that has begun.
+pub(crate) async fn latest_order(peers: &Peers) -> Option<PromotionOrder> {
+    let mut replies = collect_replies(peers, peers.me().slot()).await;
+    replies.retain(|(sender, _)| peers.is_trusted(*sender));
+    most_recent(replies.into_iter().map(|(_, reply)| reply).collect())?.order
+}
+
 /// Whether this data folder has no node id yet. If so, `Node::open` may wait for the peers. Blocks.
 #[must_use]
 pub fn needs_id(data: &Path) -> bool {
@@ -213,8 +220,12 @@ async fn store_reply(data: &Path, reply: &JoinReply) -> Result<(), Error> {
     .await
 }
 
-/// Sends a join request to every peer, and returns the responses.
+/// Sends a join request to every peer, and returns the members' responses.
 async fn request_join(peers: &Peers, slot: NodeId) -> Vec<JoinReply> {
+    from_members(&collect_replies(peers, slot).await)
+}
+
+async fn collect_replies(peers: &Peers, slot: NodeId) -> Vec<(NodeId, JoinReply)> {
     let requests = peers.others().into_iter().map(|peer| async move {
         let mut client = peers.client(peer.node)?;
         let request = peer::JoinRequest {
@@ -238,8 +249,7 @@ async fn request_join(peers: &Peers, slot: NodeId) -> Vec<JoinReply> {
             }
         }
     });
-    let replies: Vec<_> = join_all(requests).await.into_iter().flatten().collect();
-    from_members(&replies)
+    join_all(requests).await.into_iter().flatten().collect()
 }
 
 /// Drops the response of a node that most of the others do not list. A removed node may still
@@ -320,8 +330,9 @@ impl Membership {
         })
     }
 
-    /// Updates the peer directory from the main line's state.
-    pub(crate) fn follow_centres(&self) {
+    /// Updates the peer directory from the main line's state. The nodes whose addition a promotion
+    /// dropped (`added`) are listed like removed ones.
+    pub(crate) fn follow_centres(&self, added: Vec<Peer>) {
         let state = self.local.main().state();
         let Some(centres) = state.centres() else {
             return;
@@ -347,7 +358,8 @@ impl Membership {
             .into_iter()
             .map(|peer| (peer, Trust::Member));
         let peers = self.local.peers();
-        peers.replace_all(gone.chain(members).collect());
+        let added = added.into_iter().map(|peer| (peer, Trust::Removed));
+        peers.replace_all(added.chain(gone).chain(members).collect());
         let keys = replaced_tls_keys(&state, &self.key_reader);
         if let Err(error) = peers.refuse_keys(keys, self.key_reader) {
             tracing::error!(%error, "cannot refuse the keys of replaced nodes");

@@ -8,7 +8,7 @@ use proto::peer::v1 as peer;
 
 use crate::cluster::Node;
 use crate::cluster::failover::witness::secondary;
-use crate::cluster::membership::rollback;
+use crate::cluster::membership::{join, rollback};
 use crate::cluster::monitor::facts::VERSION;
 use crate::replication::line::Role;
 use crate::replication::{Line, wire};
@@ -69,6 +69,12 @@ pub(crate) fn build(node: &Node) -> peer::GetNodeStatusResponse {
             .collect(),
         canaries: node.monitor().canary_report(),
         fenced: node.failover().is_fenced(),
+        last_members: node
+            .failover()
+            .fenced_centres()
+            .iter()
+            .flat_map(join::peer_messages)
+            .collect(),
         open_session: open_session(node).unwrap_or_default().into(),
         degraded_since_ms: node
             .main()

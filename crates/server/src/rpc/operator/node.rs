@@ -201,6 +201,7 @@ async fn assess(
         records: records.iter().map(crate::rpc::audit::event).collect(),
         record_count: found.tail.records(),
         acknowledged: plan.acknowledged,
+        removed_node_ids: plan.removed.iter().map(|node| node.0).collect(),
         uncommitted_from: found.uncommitted_from,
         kept_node_ids: plan.kept_at.iter().map(|node| node.0).collect(),
         problems: found

@@ -6,7 +6,9 @@ use tests::cast::CHAN;
 
 use super::harness::*;
 use super::promoted::{degrade, fail_over, promote_west};
-use crate::cluster::{Cluster, PRIMARY, TIDEMARK};
+use crate::cluster::{Cluster, PRIMARY, SECONDARY, TIDEMARK, free_ports, until};
+use crate::failover::killed::{PrimaryState, promote};
+use crate::operations::nodes::add_node;
 
 const REINSTATE: &str = "centre reinstate --centre east --node 4 --confirm east";
 
@@ -26,6 +28,17 @@ fn bring_back(cluster: &mut Cluster, nodes: &[u64]) {
             "west was promoted",
         );
     }
+}
+
+fn wait_until_voter(cluster: &Cluster, node: u64) {
+    until("the added node votes", || {
+        let status = cluster.status(1, &["--output", "json"]).stdout;
+        let status: serde_json::Value = serde_json::from_slice(&status).unwrap_or_default();
+        let mut lines = status["lines"].as_array().into_iter().flatten();
+        lines.any(|one| {
+            one["node"] == node && (one["line_role"] == "follower" || one["line_role"] == "leader")
+        })
+    });
 }
 
 fn members_of_east(cluster: &Cluster) -> Vec<u64> {
@@ -75,6 +88,82 @@ fn removed_nodes_are_no_majority_and_do_not_return_i12() {
     wait_for(&cluster, &assess, "C00082");
     approve_twice(&cluster, REINSTATE);
     assert_eq!(members_of_east(&cluster), [1_001]);
+}
+
+#[test]
+fn added_nodes_are_fenced_read_and_reinstated_i12() {
+    let (mut cluster, _grpc) = start();
+    degrade(&mut cluster);
+    for (new, old) in [(7, 2), (8, 3)] {
+        add_node(&mut cluster, new, "east");
+        wait_until_voter(&cluster, new);
+        change_node(&cluster, "remove", old);
+    }
+    cluster.kill(&[3]);
+    change_node(&cluster, "remove", 6);
+    run(&cluster, "participant create C00082 Late --node 1");
+    cluster.kill(&[1, 2, 7, 8]);
+    cluster.spawn(&SECONDARY);
+    promote_west(&cluster, "bob");
+
+    // They are a quorum, and no node that the new primary knows can name them.
+    cluster.spawn(&[7, 8]);
+    for node in [7, 8] {
+        until("the added node stops", || {
+            cluster.log(node).contains("the main line has stopped")
+        });
+    }
+    // Node 3 had left before the last writes.
+    cluster.spawn(&[3]);
+    let assess = format!("{REINSTATE} --reason test --dry-run");
+    wait_for(
+        &cluster,
+        &format!("{assess} --name-dead 1,2,7"),
+        "node 7 is reachable",
+    );
+    for expected in ["C00082", "may be incomplete", "tidemark node remove 6"] {
+        wait_for(&cluster, &format!("{assess} --name-dead 1,2"), expected);
+    }
+    bring_back(&mut cluster, &[1, 2]);
+    approve_twice(&cluster, REINSTATE);
+    assert_eq!(members_of_east(&cluster), [1_001, 1_007, 1_008]);
+    wait_for(&cluster, "status --node 4", "east ready (3/3 nodes)");
+}
+
+#[test]
+fn removed_nodes_cannot_acknowledge_the_fence_i12() {
+    let (mut cluster, _grpc) = start();
+    degrade(&mut cluster);
+    change_node(&cluster, "remove", 2);
+    change_node(&cluster, "remove", 3);
+    // The only member is silent, and could be serving behind a partition.
+    cluster.kill(&[1]);
+    cluster.spawn(&SECONDARY);
+    for node in SECONDARY {
+        wait_for(&cluster, &format!("status --node {node}"), "2/3");
+    }
+    let approve = |who| cluster.operator(&promote(who, PrimaryState::Alive));
+    until("alice approves", || approve("alice").0 == 0);
+    let (_, text) = approve("bob");
+    assert!(text.contains("NOT_FENCED"), "{text}");
+    promote_west(&cluster, "bob");
+}
+
+#[test]
+fn addition_that_cannot_complete_can_be_undone() {
+    let (mut cluster, _grpc) = start();
+    cluster.wait_until_protected();
+    cluster.kill(&[6]);
+    let port = free_ports();
+    approve_twice(
+        &cluster,
+        &format!("node add 7 --centre west --address 127.0.0.1:{port} --node 1"),
+    );
+    wait_for(&cluster, "status --node 1", "DEGRADED");
+    change_node(&cluster, "remove", 7);
+    until("replication recovers", || {
+        !printed(&cluster, "status --node 1").contains("DEGRADED")
+    });
 }
 
 #[test]

@@ -29,6 +29,7 @@ use crate::replication::{Line, wire};
 use crate::storage::audit::Trail;
 use crate::storage::layout;
 
+pub mod added;
 mod log;
 pub mod removals;
 
@@ -157,6 +158,40 @@ impl DroppedTails {
                         .is_some_and(|was| has_nodes(&was.centre))
             })
         })
+    }
+
+    /// Whether the fenced nodes' best log lists so many other members that those are still a quorum.
+    #[crate::boxed]
+    pub async fn leaves_quorum(&self, fenced: &[NodeId], centre: &CentreName) -> bool {
+        let summaries = join_all(fenced.iter().map(|node| self.request_tail(*node))).await;
+        let best = summaries
+            .into_iter()
+            .flatten()
+            .max_by_key(|one| (one.epoch, one.last));
+        let mut members = best.map(|one| one.nodes).unwrap_or_default();
+        members.retain(|_, name| name == centre.as_str());
+        let may_run = |id: &&NodeId| fenced.iter().all(|one| one.slot() != id.slot());
+        members.keys().filter(may_run).count() > members.len() / 2
+    }
+
+    /// The centre's nodes that were members at the promotion, and are none at the end of the old line.
+    ///
+    /// # Errors
+    /// If the state at the promotion cannot be read.
+    #[crate::boxed]
+    pub async fn removed_in(
+        &self,
+        found: &FoundTail,
+        centre: &CentreName,
+    ) -> Result<BTreeSet<NodeId>, Error> {
+        let before = self
+            .failover
+            .initial_state(found.tail.epoch.saturating_add(1))
+            .await?;
+        let last = found.last_members(centre);
+        let is_gone =
+            |id: &NodeId| !last.is_empty() && last.iter().all(|one| one.slot() != id.slot());
+        Ok(before.nodes_of(centre).filter(is_gone).collect())
     }
 
     /// Finds the records that the old primary's nodes have and this node's main line lacks.

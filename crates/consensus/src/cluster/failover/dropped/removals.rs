@@ -15,7 +15,7 @@ use domain::topology::cluster::Centre;
 use domain::{CentreName, NodeId, SessionId, State, UnixMs};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 
-use super::{PAGE, RECORDS_MAX, TailSummary, failed};
+use super::{PAGE, RECORDS_MAX, TailSummary, added, failed};
 use crate::cluster::audit::transfer::{TrailId, TrailSource};
 use crate::cluster::{Error, Node, blocking};
 use crate::replication::Proposal;
@@ -141,7 +141,14 @@ impl RemovalReader {
             return Ok(());
         };
         let mut peers = BTreeSet::new();
-        for id in centres.retired.keys().copied() {
+        let added = added::known(&self.node);
+        let ids: Vec<NodeId> = centres
+            .retired
+            .keys()
+            .copied()
+            .chain(added.iter().map(|peer| peer.node))
+            .collect();
+        for id in ids {
             if self.read.contains(&id) {
                 continue;
             }

@@ -63,6 +63,16 @@ impl Failover {
         lock(&self.tail)
     }
 
+    /// If this node is fenced, the centres at the end of its log, as far as it has been replayed.
+    pub(crate) fn fenced_centres(&self) -> Option<Centres> {
+        let applied = self.is_fenced().then(|| self.local.main().state())?;
+        let tail = self.cached_tail();
+        tail.as_ref()
+            .map_or(&*applied, |tail| &tail.state)
+            .centres()
+            .cloned()
+    }
+
     /// Replays the stopped line's whole log, and caches the result.
     pub(super) async fn tail(&self, main: &Line) -> Result<ReplayedLog, Error> {
         if let Some(tail) = self.cached_tail().clone() {

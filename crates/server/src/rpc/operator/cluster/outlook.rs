@@ -81,10 +81,10 @@ pub(super) fn estimate(
     })
 }
 
-/// Returns the number of a centre's nodes, and the number of reachable ones.
+/// Returns the number of a centre's nodes, and the number of reachable ones that are not fenced.
 fn count_nodes(views: &[NodeView], centre: &CentreName) -> (usize, usize) {
     let members = || views.iter().filter(|node| node.centre == *centre);
-    let reachable = members().filter(|node| node.is_reachable());
+    let reachable = members().filter(|node| node.is_reachable() && !node.is_fenced);
     (members().count(), reachable.count())
 }
 
@@ -103,6 +103,13 @@ mod tests {
             last_contact_ms,
             ..NodeView::without_report(NodeId(id), &CentreName::parse(centre).unwrap())
         }
+    }
+
+    #[test]
+    fn fenced_node_is_not_ready_for_a_promotion() {
+        let mut views = [4, 5].map(|id| node(id, "west", Some(0)));
+        views[1].is_fenced = true;
+        assert_eq!(count_nodes(&views, &views[0].centre), (2, 1));
     }
 
     #[test]

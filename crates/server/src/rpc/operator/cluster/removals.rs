@@ -93,7 +93,7 @@ fn gap(state: &State, history: &DroppedHistory) -> Option<Reason> {
             "bring back the branch's nodes and, if the gap remains, run tidemark session rollover {id}; or supply its records with tidemark session answer-holds {id} --audit FILE"
         ),
         Cause::Promotion { .. } => format!(
-            "start the old primary's nodes, or supply its records with tidemark session answer-holds {id} --audit FILE"
+            "start the old primary's nodes (the gap remains if the promotion dropped a change to them), or supply its records with tidemark session answer-holds {id} --audit FILE"
         ),
         Cause::Restore => format!(
             "supply the old cluster's records with tidemark session answer-holds {id} --audit FILE"

@@ -86,6 +86,10 @@ fn plan(state: &State, to: &CentreName) -> Check {
             let since = state.calendar().zone.format(since);
             format!("replication is degraded since {since}: {to} lacks the writes since then")
         }
+        Err(Rejection::TooMany) => {
+            "the last change of nodes is not complete: wait for the secondary to catch up"
+                .to_owned()
+        }
         Err(other) => format!("{to} cannot become the primary: {}", other.code()),
     };
     check("PLAN", Verdict::Error, text)
