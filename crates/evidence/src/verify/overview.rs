@@ -176,8 +176,11 @@ fn remedy(a: &Assessment, claim: &Claim) -> String {
         (repeats::EFFECT, ..) => "remove the access again that a repeat left in place",
         (_, Severity::Mismatch, _) => "have the operators investigate the failed checks",
         (_, Severity::Incomplete, _) => "find out why the drill was not completed, and repeat it",
-        (_, Severity::Loss, Some(LossList::NotListed | LossList::Provisional)) => {
+        (_, Severity::Loss, Some(LossList::NotListed)) => {
             "reinstate the old primary to establish the loss"
+        }
+        (_, Severity::Loss, Some(LossList::Provisional)) => {
+            "reinstate the old primary or, if that is done, ask the participants what else was lost"
         }
         (_, Severity::Loss, _) => "review the lost changes with the participants",
     }

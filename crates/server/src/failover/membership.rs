@@ -16,13 +16,13 @@ use domain::topology::centre::nodes::{Change, DroppedTail};
 use domain::topology::{cluster, witness};
 use domain::{CentreName, NodeId, Rejection, State};
 
-use super::{join_ids, rejected};
+use super::{join_ids, rejected, removed_nodes};
 use crate::config::address::HostPort;
 use crate::config::certificates::expired_anchors;
 use crate::convert::status::Refusal;
 
 /// The number of dropped records that are read at once.
-const PAGE: usize = 4096;
+pub(super) const PAGE: usize = 4096;
 
 /// The plan for reinstating an old primary, as shown to the operators.
 pub struct Reinstatement {
@@ -37,7 +37,7 @@ pub struct Reinstatement {
     pub records: Vec<Row>,
     /// Whether the old primary had acknowledged any of them, if a witnessed promotion shows that.
     pub acknowledged: Option<bool>,
-    /// Current members whose removal is among the entries in `found`.
+    /// Current members whose removal the promotion dropped.
     pub removed: Vec<NodeId>,
 }
 
@@ -189,11 +189,7 @@ pub async fn assess_reinstatement(
         )));
     }
     let sources = retired.iter().map(|(id, _)| *id).collect();
-    let mut found = node
-        .dropped_tails()
-        .find_tail(sources)
-        .await
-        .map_err(not_reinstated)?;
+    let mut found = tails.find_tail(sources).await.map_err(not_reinstated)?;
     // A node that has only just returned has sent no report yet.
     node.monitor().poll_peers().await;
     found.tail.lost = lost_nodes(node, name, &members, &found, dead)?;
@@ -219,8 +215,10 @@ pub async fn assess_reinstatement(
             found.tail.node
         )));
     }
-    retired
-        .retain(|(id, _)| !dead.contains(id) && (last.is_empty() || in_slot(&last, *id).is_some()));
+    let removed = removed_nodes::slots(node, found.tail.epoch).await;
+    let removed = removed.map_err(not_reinstated)?;
+    retired.retain(|(id, _)| !dead.contains(id) && !removed.contains(&id.slot()));
+    retired.retain(|(id, _)| last.is_empty() || in_slot(&last, *id).is_some());
     if retired.is_empty() {
         return Err(not_reinstated(format!(
             "operators had removed every surviving node of {name}: add nodes with tidemark node add, \
@@ -258,33 +256,14 @@ pub async fn assess_reinstatement(
     Ok(Reinstatement {
         add: change.add,
         acknowledged,
-        removed: removed_members(node, centres, &found).await?,
+        removed: removed
+            .iter()
+            .filter_map(|slot| Some(centres.node_in_slot(*slot)?.id))
+            .collect(),
         found,
         kept_at,
         records,
     })
-}
-
-/// Finds the members that the dropped entries removed: nodes of the promoted centre, or nodes that
-/// were reinstated from an incomplete list.
-async fn removed_members(
-    node: &Node,
-    centres: &Centres,
-    found: &FoundTail,
-) -> Result<Vec<NodeId>, Refusal> {
-    let mut members = Vec::new();
-    for name in centres
-        .all()
-        .map(|centre| centre.name.clone())
-        .collect::<Vec<_>>()
-    {
-        if has_record(node, &found.tail, |row| removals::changes_nodes(row, &name)).await? {
-            let removed = node.dropped_tails().removed_in(found, &name).await;
-            let removed = removed.map_err(not_reinstated)?.into_iter();
-            members.extend(removed.filter_map(|id| Some(centres.node_in_slot(id)?.id)));
-        }
-    }
-    Ok(members)
 }
 
 fn in_slot(nodes: &BTreeSet<NodeId>, place: NodeId) -> Option<NodeId> {
@@ -331,18 +310,30 @@ fn lost_nodes(
     let skipped = lost.iter().filter(|id| !found.problems.contains_key(id));
     let skipped = skipped.map(|id| match node.centres().node_in_slot(*id) {
         Some(new) => format!(
-            "the log of node {id} is lost, because it has become node {}",
+            "the old log of node {id} is not read, because member {} has its number",
             new.id
         ),
         None => format!("node {id} was added in dropped entries, and has not been read"),
     });
     let behind = behind.iter().map(|id| {
         format!(
-            "node {id} does not count, because the promotion dropped its addition or replacement"
+            "node {id} is read but not counted, because the promotion dropped its addition or replacement"
         )
     });
     let unread = found.problems.values().cloned();
-    let problems: Vec<String> = unread.chain(skipped).chain(behind).collect();
+    let changed = (!last.is_empty() && last != *members).then(|| {
+        format!(
+            "dropped entries changed its nodes from {} to {}, and both sets are counted",
+            join_ids(members, ", "),
+            join_ids(&last, ", ")
+        )
+    });
+    let problems: Vec<String> = changed
+        .into_iter()
+        .chain(unread)
+        .chain(skipped)
+        .chain(behind)
+        .collect();
     Err(not_reinstated(format!(
         "only {} of {} nodes of {name} are reachable, and only a majority holds every acknowledged \
          write ({}). Start the others. If they are permanently lost, accept an incomplete list with \

@@ -15,6 +15,7 @@ mod freeze;
 pub mod membership;
 mod promotion;
 mod reinstater;
+mod removed_nodes;
 mod terms;
 pub(crate) mod verify;
 

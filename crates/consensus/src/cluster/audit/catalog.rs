@@ -185,6 +185,18 @@ impl<'n> TrailCatalog<'n> {
         blocking(move || Ok(StoredTrail::inspect(&trails, &root, name))).await
     }
 
+    /// The longest stored trail of the records that were dropped when `epoch` ended.
+    ///
+    /// # Errors
+    /// If the trails cannot be listed.
+    #[crate::boxed]
+    pub async fn longest_dropped(&self, epoch: u64) -> Result<Option<StoredTrail>, Error> {
+        let prefix = format!("dropped.e{epoch}.");
+        let all = self.finished().await?.into_iter();
+        let own = all.filter(|trail| trail.name.starts_with(&prefix));
+        Ok(own.max_by_key(StoredTrail::count))
+    }
+
     /// Reads at most `rows_max` rows of the named trail, starting at `from`.
     ///
     /// # Errors

@@ -112,11 +112,8 @@ async fn trail(edge: &Edge, id: &SessionId, cause: Cause) -> Result<Option<Sourc
     let folder = match cause {
         Cause::Branch => catalog.branch_folder(id).await.map_err(unavailable)?,
         Cause::Promotion { epoch } => {
-            let prefix = format!("dropped.e{epoch}.");
-            let all = catalog.finished().await.map_err(unavailable)?.into_iter();
-            let own = all.filter(|trail| trail.name.starts_with(&prefix));
-            own.max_by_key(|trail| trail.count())
-                .map(|trail| trail.name)
+            let longest = catalog.longest_dropped(epoch).await.map_err(unavailable)?;
+            longest.map(|trail| trail.name)
         }
         Cause::Restore => None,
     };

@@ -108,7 +108,7 @@ pub(super) async fn run(flags: &Reinstate, output: Output) -> Result<(), Failure
         output.note(super::report::HINT);
         if !lost.is_empty() {
             let what = format!(
-                "reinstated, but any writes held only by node {} are lost and cannot be listed",
+                "reinstated, but any writes held only by node {} are lost, and are not in this list",
                 listed(&lost)
             );
             return Err(Failure::new(Exit::Loss, what).next(

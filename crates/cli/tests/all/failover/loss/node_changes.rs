@@ -131,6 +131,22 @@ fn added_nodes_are_fenced_read_and_reinstated_i12() {
 }
 
 #[test]
+fn late_survivor_that_missed_its_own_removal_stays_out() {
+    let (mut cluster, _grpc) = start();
+    degrade(&mut cluster);
+    cluster.kill(&[3]);
+    change_node(&cluster, "remove", 3);
+    cluster.kill(&[1, 2]);
+    cluster.spawn(&SECONDARY);
+    promote_west(&cluster, "bob");
+    bring_back(&mut cluster, &[1, 2]);
+    approve_twice(&cluster, REINSTATE);
+    cluster.spawn(&[3]);
+    let assess = format!("{REINSTATE} --reason test --dry-run --name-dead 1,2");
+    wait_for(&cluster, &assess, "had removed every surviving node");
+}
+
+#[test]
 fn removed_nodes_cannot_acknowledge_the_fence_i12() {
     let (mut cluster, _grpc) = start();
     degrade(&mut cluster);

@@ -174,26 +174,6 @@ impl DroppedTails {
         members.keys().filter(may_run).count() > members.len() / 2
     }
 
-    /// The centre's nodes that were members at the promotion, and are none at the end of the old line.
-    ///
-    /// # Errors
-    /// If the state at the promotion cannot be read.
-    #[crate::boxed]
-    pub async fn removed_in(
-        &self,
-        found: &FoundTail,
-        centre: &CentreName,
-    ) -> Result<BTreeSet<NodeId>, Error> {
-        let before = self
-            .failover
-            .initial_state(found.tail.epoch.saturating_add(1))
-            .await?;
-        let last = found.last_members(centre);
-        let is_gone =
-            |id: &NodeId| !last.is_empty() && last.iter().all(|one| one.slot() != id.slot());
-        Ok(before.nodes_of(centre).filter(is_gone).collect())
-    }
-
     /// Finds the records that the old primary's nodes have and this node's main line lacks.
     ///
     /// # Errors
@@ -218,7 +198,9 @@ impl DroppedTails {
             let messages: Vec<String> = problems.into_values().collect();
             let messages = messages.join("; ");
             return Err(failed(format!(
-                "no node of the old primary is reachable: {messages}"
+                "no node of the old primary is reachable: {messages}. If a node that is not listed here \
+                 survives, run tidemark audit export there, and pass the file to tidemark session \
+                 answer-holds --audit"
             )));
         };
         // The next epoch's initial state names the last audit record that the promotion kept.
