@@ -331,7 +331,12 @@ impl Cell {
             advance(cluster, primary, "19:01");
             assert!(is_serving(cluster, primary));
         } else if self.state == State::Closed || self.state.has_branch() && primary == EAST {
-            assert!(self.state == State::InAnnouncedDrill || !is_serving(cluster, primary));
+            if self.state != State::InAnnouncedDrill && is_serving(cluster, primary) {
+                // The leader may roll a closed drill over before the fault stops it.
+                assert_eq!(self.state, State::AfterDrill);
+                let list = ["audit", "list", "--kind", "RolledOver", "--node", "1"];
+                cluster.expect(&list, DONE, &[" RolledOver  "]);
+            }
             advance(cluster, primary, "20:01");
         }
         wait_for_text(cluster, primary, " is open");
