@@ -186,7 +186,9 @@ impl<'a> OldPrimary<'a> {
         new: &FreezeReport,
     ) -> (Option<FencedPrimaryReport>, BTreeMap<NodeId, FreezeId>) {
         let reports = FreezeReports::collect(self.node, entropy, self.members.clone(), None).await;
-        let Some(best) = reports.best().ok().filter(|_| reports.has_majority()) else {
+        let is_decisive =
+            |best: &&FreezeReport| reports.has_majority() && best.nodes.iter().eq(reports.0.keys());
+        let Some(best) = reports.best().ok().filter(is_decisive) else {
             self.release(&reports.ids()).await;
             return (None, BTreeMap::new());
         };
@@ -236,7 +238,14 @@ impl<'a> OldPrimary<'a> {
         if is_acknowledged && frozen.is_empty() && !self.is_rival {
             // No log was read, so the old primary may have changed its nodes unnoticed.
             let tails = self.node.dropped_tails();
-            is_acknowledged = !tails.leaves_quorum(&replies.fenced, &self.name).await;
+            is_acknowledged = !tails
+                .leaves_quorum(
+                    &self.name,
+                    &self.members,
+                    &replies.fenced,
+                    order.terms.epoch,
+                )
+                .await;
         }
         let accepts_split_brain = order.terms.accepts_split_brain;
         if !is_acknowledged && hook.is_none() && !accepts_split_brain {

@@ -31,6 +31,7 @@ use crate::storage::layout;
 
 pub mod added;
 mod log;
+mod quorum;
 pub mod removals;
 
 /// The number of records that are read or fetched at once.
@@ -158,20 +159,6 @@ impl DroppedTails {
                         .is_some_and(|was| has_nodes(&was.centre))
             })
         })
-    }
-
-    /// Whether the fenced nodes' best log lists so many other members that those are still a quorum.
-    #[crate::boxed]
-    pub async fn leaves_quorum(&self, fenced: &[NodeId], centre: &CentreName) -> bool {
-        let summaries = join_all(fenced.iter().map(|node| self.request_tail(*node))).await;
-        let best = summaries
-            .into_iter()
-            .flatten()
-            .max_by_key(|one| (one.epoch, one.last));
-        let mut members = best.map(|one| one.nodes).unwrap_or_default();
-        members.retain(|_, name| name == centre.as_str());
-        let may_run = |id: &&NodeId| fenced.iter().all(|one| one.slot() != id.slot());
-        members.keys().filter(may_run).count() > members.len() / 2
     }
 
     /// Finds the records that the old primary's nodes have and this node's main line lacks.

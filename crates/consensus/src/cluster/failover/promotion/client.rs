@@ -89,7 +89,7 @@ impl FailoverClient {
         reports
     }
 
-    pub(super) async fn request_freeze(
+    pub(crate) async fn request_freeze(
         &self,
         node: NodeId,
         epoch: u64,
