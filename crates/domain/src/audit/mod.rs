@@ -115,6 +115,8 @@ pub enum RepeatReason {
     PolicyRestriction,
     /// A record from before rules version 6 does not show whether its change removed access.
     Unclassified,
+    /// A node was removed from its centre.
+    NodeRemoval,
 }
 
 /// An audit event that has not been appended to the hash chain yet.

@@ -140,6 +140,7 @@ fn lookup(state: &State, item: &MustRepeat, removal: &Removal) -> Option<bool> {
         Removal::Grant => grant?.withdrawn.is_none(),
         Removal::Policy(rule) => breaks_policy_rule(state.policy(), rule)?,
         Removal::Application(rule) => breaks_application_rule(&application?.settings, rule)?,
+        Removal::Node(slot) => state.centres()?.node_in_slot(*slot).is_some(),
         Removal::Unknown(_) => false,
     })
 }

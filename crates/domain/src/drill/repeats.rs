@@ -1,6 +1,6 @@
 //! Counts the answers to a dropped history's must-repeat items, and checks each repeat's effect (I13).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -10,7 +10,7 @@ use crate::audit::{Kind, Row, Verdict};
 use crate::line::LogId;
 use crate::primitives::id::SessionId;
 use crate::removal::ledger::{self, Gap};
-use crate::removal::{Removal, legacy};
+use crate::removal::{Removal, legacy, node};
 use crate::schedule::session::{AccessTarget, Evidence, MustRepeat, Reply};
 use crate::state::State;
 
@@ -193,6 +193,11 @@ fn grants(row: &Row, removal: &Removal) -> bool {
         (Kind::RoleGranted, Removal::Role(role)) => row.role() == Some(role),
         (Kind::MethodsSet, Removal::Method(method, _)) => {
             row.method.is_none_or(|one| one == *method)
+        }
+        (Kind::NodesChanged, Removal::Node(slot)) => {
+            let mut removed = BTreeSet::from([*slot]);
+            node::track(&mut removed, row);
+            !removed.contains(slot)
         }
         (Kind::AccountResumed | Kind::ParticipantResumed, Removal::Suspension)
         | (Kind::LeavingDateSet, Removal::Leaving(_))

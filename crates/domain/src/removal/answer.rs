@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::ledger::{self, Coverage, Gap, HoldRelease, ITEMS_MAX, Item};
-use super::{Removal, branch, mirror, repeat};
+use super::{Removal, branch, mirror, node, repeat};
 use crate::access::approval::{self, Act};
 use crate::access::registration::{CallerId, OPERATORS_MIN, validate_reason};
 use crate::apply::descriptor::{Descriptor, Removes::Nothing, declare};
@@ -271,6 +271,13 @@ pub fn repeat_refusal(state: &State, item: &Item) -> Option<Rejection> {
         return Some(Rejection::BadValues(vec![format!(
             "the record of item {} is unsigned or from an earlier release, so it cannot be repeated; \
              make the change again if it is needed, and then waive the item",
+            item.change.sequence
+        )]));
+    }
+    if let Some(member) = node::remaining(state, &item.change) {
+        return Some(Rejection::BadValues(vec![format!(
+            "node {member} is still a member: remove it with tidemark node remove {member}, and \
+             then repeat item {}",
             item.change.sequence
         )]));
     }

@@ -199,6 +199,8 @@ fn find(state: &State, of: &AccessTarget, removal: &Removal) -> Option<bool> {
         (Removal::Unknown(_), AccessTarget::Caller(id)) => caller(id).is_some(),
         (Removal::Unknown(_), AccessTarget::Participant(id)) => state.firm(id).is_some(),
         (Removal::Unknown(_), _) => account.is_some(),
+        // A hold never blocks a node.
+        (Removal::Node(_), _) => false,
         // `bind` replaces the first two, and the others do not fit their target.
         (
             Removal::AuthenticatorsExcept(_)

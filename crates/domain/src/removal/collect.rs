@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::ledger::Coverage;
-use super::{BATCH_MAX, Command, legacy};
+use super::{BATCH_MAX, Command, legacy, node};
 use crate::audit::{Kind, RepeatReason, Row, Verdict};
 use crate::auth::factor::Method;
 use crate::primitives::encoding;
@@ -40,7 +40,7 @@ impl ItemCollector {
             _ if row.verdict != Verdict::Done => None,
             Some(removed) => row.repeat.map(|reason| (reason, (**removed).clone())),
             None if self.is_branch && row.repeat.is_none() => None,
-            None => legacy::classify(row),
+            None => node::classify(row).or_else(|| legacy::classify(row)),
         };
         // A promotion with loss and a restore void all recovery codes anyway.
         let found = found.filter(|(kind, _)| *kind != RepeatReason::RecoveryCodesVoided);

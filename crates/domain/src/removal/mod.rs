@@ -19,6 +19,7 @@ pub mod hold;
 pub mod ledger;
 pub mod legacy;
 pub mod mirror;
+pub mod node;
 mod policy_rule;
 mod repeat;
 
@@ -128,6 +129,8 @@ pub enum Removal {
     /// A record of this kind that cannot be repeated: it is from before rules version 6, or it is
     /// unsigned and the change takes two operators.
     Unknown(crate::audit::Kind),
+    /// The membership of the node in this slot.
+    Node(crate::NodeId),
 }
 
 impl fmt::Display for Removal {
@@ -165,6 +168,7 @@ impl fmt::Display for Removal {
             Self::Grant => "the grant",
             Self::Policy(rule) => return rule.fmt(f),
             Self::Application(rule) => return rule.fmt(f),
+            Self::Node(slot) => return write!(f, "node {slot}"),
             Self::Unknown(kind) => return write!(f, "whatever {kind} removed"),
         })
     }

@@ -118,6 +118,7 @@ fn access(held: &Removal) -> Option<HeldAccess> {
         | Removal::Grant
         | Removal::Policy(_)
         | Removal::Application(_)
+        | Removal::Node(_)
         | Removal::Unknown(_) => return None,
     })
 }
@@ -158,6 +159,7 @@ pub(crate) fn change_kind(reason: RepeatReason) -> Kind {
         RepeatReason::ClientRetirement => Kind::ClientRetired,
         RepeatReason::ApplicationRestriction => Kind::ApplicationRegistered,
         RepeatReason::PolicyRestriction => Kind::PolicySet,
+        RepeatReason::NodeRemoval => Kind::NodesChanged,
         RepeatReason::Unclassified => Kind::RemovalListed,
     }
 }

@@ -7,59 +7,31 @@ use consensus::Node;
 use consensus::cluster::audit::TrailCatalog;
 use consensus::cluster::node::Error;
 use domain::NodeId;
-use domain::audit::{Kind, Verdict};
+use domain::removal::{self, ledger};
+use domain::schedule::session::Reply;
 
 use super::membership::PAGE;
 
-/// Returns their slots, according to this node's longest archive of that epoch's dropped records.
+/// Returns their slots, according to this node's longest archive of that epoch's dropped records,
+/// and to the must-repeat items after its end, which may come from a file.
 pub(super) async fn slots(node: &Node, epoch: u64) -> Result<BTreeSet<NodeId>, Error> {
-    let (catalog, mut slots) = (TrailCatalog::new(node.audit()), BTreeSet::new());
-    let Some(trail) = catalog.longest_dropped(epoch).await? else {
-        return Ok(slots);
-    };
-    for range in trail.ranges {
-        for from in range.step_by(PAGE) {
-            for row in catalog.stored_rows(&trail.name, from, PAGE).await? {
-                if row.kind == Kind::NodesChanged && row.verdict == Verdict::Done {
-                    apply(&mut slots, row.detail.as_deref().unwrap_or_default());
+    let (catalog, mut slots, mut end) = (TrailCatalog::new(node.audit()), BTreeSet::new(), 0);
+    if let Some(trail) = catalog.longest_dropped(epoch).await? {
+        for range in trail.ranges {
+            end = range.end;
+            for from in range.step_by(PAGE) {
+                for row in catalog.stored_rows(&trail.name, from, PAGE).await? {
+                    removal::node::track(&mut slots, &row);
                 }
             }
         }
     }
+    let state = node.main().state();
+    let items = ledger::histories(&state)
+        .filter(|one| one.cause == ledger::Cause::Promotion { epoch })
+        .filter(|one| one.cluster == state.cluster())
+        .flat_map(|one| ledger::items(&state, &one.id, end))
+        .filter(|item| !matches!(item.reply, Some(Reply::Waived { .. })));
+    slots.extend(items.flat_map(|item| removal::node::slots(&item.change)));
     Ok(slots)
-}
-
-/// Applies a record's detail: `CENTRE: add ID at ADDRESS, …; remove ID, …: REASON`.
-fn apply(removed: &mut BTreeSet<NodeId>, detail: &str) {
-    let change = detail.split(": ").nth(1).unwrap_or_default();
-    let slots = |verb: &'static str| {
-        let lists = change
-            .split("; ")
-            .filter_map(move |part| part.strip_prefix(verb));
-        let items = lists.flat_map(|list| list.split(", "));
-        items.filter_map(|item| Some(NodeId(item.split(' ').next()?.parse().ok()?).slot()))
-    };
-    removed.extend(slots("remove "));
-    for slot in slots("add ") {
-        removed.remove(&slot);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn replacements_moves_and_reasons_are_no_removals() {
-        let mut removed = BTreeSet::new();
-        for detail in [
-            "east: remove 1, 1002: old; remove 4: later",
-            "east: add 1003 at [::1]:7446; remove 3: disk",
-            "west: move 5 to host:7446: remove 5",
-            "east: add 7 at a:1, 1001 at b:1: back",
-        ] {
-            apply(&mut removed, detail);
-        }
-        assert_eq!(removed, BTreeSet::from([NodeId(2)]));
-    }
 }

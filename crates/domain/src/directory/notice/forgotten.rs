@@ -109,6 +109,7 @@ fn change_of(reason: RepeatReason) -> Option<audit::Kind> {
         | RepeatReason::ClientRetirement
         | RepeatReason::ApplicationRestriction
         | RepeatReason::PolicyRestriction
+        | RepeatReason::NodeRemoval
         | RepeatReason::Unclassified => return None,
     })
 }

@@ -177,6 +177,7 @@ impl MustRepeat {
             Reason::ClientRetirement => "the client was retired",
             Reason::RoleRemoval => return format!("{removals} was removed"),
             Reason::AuthenticatorRemoval
+            | Reason::NodeRemoval
             | Reason::ApplicationRestriction
             | Reason::PolicyRestriction => return format!("removed: {removals}"),
             Reason::Unclassified => return format!("an unsigned or older record: {removals}"),

@@ -113,6 +113,7 @@ pub fn is_repeated(
         | RepeatReason::ClientRetirement
         | RepeatReason::ApplicationRestriction
         | RepeatReason::PolicyRestriction
+        | RepeatReason::NodeRemoval
         | RepeatReason::Unclassified => false,
         RepeatReason::MethodDisabled => account.methods.get(method) != Switch::On,
         RepeatReason::CardRevocation => account

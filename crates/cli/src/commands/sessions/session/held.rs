@@ -143,7 +143,14 @@ fn explained(held: &HeldItem) -> MustRepeat {
                 .to_owned(),
         );
     } else if !held.repeatable {
-        parts.push("cannot be repeated".to_owned());
+        let is_node = item
+            .change
+            .as_ref()
+            .is_some_and(|one| one.kind == "NodeRemoval");
+        parts.push(String::from(match is_node {
+            true => "STILL A MEMBER: run tidemark node remove before the repeat",
+            false => "cannot be repeated",
+        }));
     }
     parts.extend(held.later_login_time.map(|at| {
         format!(

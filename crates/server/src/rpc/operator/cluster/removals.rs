@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use domain::State;
 use domain::access::registration::OPERATORS_MIN;
 use domain::audit::retention::Retention;
-use domain::removal::ledger::{self, Cause, DroppedHistory};
-use domain::removal::legacy;
+use domain::removal::ledger::{self, Cause, DroppedHistory, Item};
+use domain::removal::{legacy, node};
 use domain::schedule::session::{AccessTarget, Hold};
 use proto::operator::v1::{RemovalCheck, Verdict};
 
@@ -20,8 +20,8 @@ const NAMED_MAX: usize = 1_000;
 pub(super) fn reasons(state: &State) -> Vec<Reason> {
     let mut texts: Vec<String> = state
         .holds()
+        .filter_map(|hold| describe_hold(state, hold))
         .take(HOLDS_MAX + 1)
-        .map(describe_hold)
         .collect();
     if texts.len() > HOLDS_MAX {
         let mut counts = BTreeMap::new();
@@ -45,13 +45,49 @@ pub(super) fn reasons(state: &State) -> Vec<Reason> {
              it with tidemark backup restore --operators (docs/rules/removed-access.md)"
         ));
     }
+    let service = state.hold(&AccessTarget::Service).into_iter();
+    let nodes = service
+        .flat_map(|hold| items(state, hold))
+        .filter(is_node_removal);
+    texts.extend(
+        nodes
+            .take(HOLDS_MAX)
+            .map(|item| describe_node_removal(state, item)),
+    );
     let holds = texts.into_iter().map(|text| (Verdict::Warning, text));
     holds
         .chain(ledger::histories(state).filter_map(|one| gap(state, one)))
         .collect()
 }
 
-fn describe_hold(hold: &Hold) -> String {
+fn items<'a>(state: &'a State, hold: &'a Hold) -> impl Iterator<Item = &'a Item> {
+    hold.items
+        .iter()
+        .filter_map(|(id, number)| ledger::item(state, id, *number))
+}
+
+fn is_node_removal(item: &&Item) -> bool {
+    let (change, nodes) = (&item.change, node::slots(&item.change).count());
+    change.of == AccessTarget::Service && nodes > 0 && nodes == change.removals.len()
+}
+
+fn describe_node_removal(state: &State, item: &Item) -> String {
+    let (id, number) = (&item.history, item.change.sequence);
+    let answer = format!("tidemark session answer-holds {id}");
+    match node::remaining(state, &item.change) {
+        Some(member) => format!(
+            "node {member} is trusted again, because {id} dropped its removal: two operators run \
+             tidemark node remove {member}, or keep it with {answer} --waive {number}"
+        ),
+        None => format!(
+            "item {number} of {id} ({}) names no current member: close it with {answer} --repeat {number}",
+            item.change.describe()
+        ),
+    }
+}
+
+/// Returns `None` if the hold has only removals of nodes.
+fn describe_hold(state: &State, hold: &Hold) -> Option<String> {
     let subject = match &hold.of {
         AccessTarget::Account(id) => format!("account {id}"),
         AccessTarget::Participant(id) => format!("participant {id}"),
@@ -61,14 +97,17 @@ fn describe_hold(hold: &Hold) -> String {
         | AccessTarget::Grant(_)
         | AccessTarget::Application(_)) => other.to_string(),
     };
-    let items = hold.items.iter().take(HOLDS_MAX);
+    let items = items(state, hold)
+        .filter(|item| !is_node_removal(item))
+        .take(HOLDS_MAX);
     let items: Vec<_> = items
-        .map(|(id, item)| format!("{id} item {item}"))
+        .map(|item| format!("{} item {}", item.history, item.change.sequence))
         .collect();
-    format!(
+    let text = format!(
         "{subject} is on hold for a dropped removal of access: repeat or waive {} with tidemark session answer-holds",
         items.join(", ")
-    )
+    );
+    (!items.is_empty()).then_some(text)
 }
 
 /// Whether the history belongs to the cluster that this one was restored from.
