@@ -45,7 +45,12 @@ fn replace_node(cluster: &mut Cluster, node: u64) {
 }
 
 /// Runs `node prepare` in the cluster's folder, to create the files for a new node.
-fn prepare_node(cluster: &Cluster, node: &str, centre: &str, port: u32) -> (i32, String) {
+pub(crate) fn prepare_node(
+    cluster: &Cluster,
+    node: &str,
+    centre: &str,
+    port: u32,
+) -> (i32, String) {
     let (dir, port) = (cluster.path(""), port.to_string());
     let dir = dir.to_str().unwrap();
     let prepare = ["node", "prepare", "--dir", dir, "--node", node];

@@ -7,6 +7,8 @@ use tests::cast::CHAN;
 use super::harness::*;
 use super::promoted::{degrade, fail_over, promote_west};
 use crate::cluster::{Cluster, PRIMARY, SECONDARY, TIDEMARK, free_ports, until};
+use crate::drill_runs::evidence::centre_report;
+use crate::exit::LOSS;
 use crate::failover::killed::{PrimaryState, promote};
 use crate::operations::nodes::add_node;
 
@@ -30,14 +32,12 @@ fn bring_back(cluster: &mut Cluster, nodes: &[u64]) {
     }
 }
 
-fn wait_until_voter(cluster: &Cluster, node: u64) {
-    until("the added node votes", || {
+fn wait_for_role(cluster: &Cluster, node: u64, roles: &[&str]) {
+    until("the node has the role", || {
         let status = cluster.status(1, &["--output", "json"]).stdout;
         let status: serde_json::Value = serde_json::from_slice(&status).unwrap_or_default();
         let mut lines = status["lines"].as_array().into_iter().flatten();
-        lines.any(|one| {
-            one["node"] == node && (one["line_role"] == "follower" || one["line_role"] == "leader")
-        })
+        lines.any(|one| one["node"] == node && roles.iter().any(|role| one["line_role"] == *role))
     });
 }
 
@@ -96,7 +96,7 @@ fn added_nodes_are_fenced_read_and_reinstated_i12() {
     degrade(&mut cluster);
     for (new, old) in [(7, 2), (8, 3)] {
         add_node(&mut cluster, new, "east");
-        wait_until_voter(&cluster, new);
+        wait_for_role(&cluster, new, &["follower", "leader"]);
         change_node(&cluster, "remove", old);
     }
     cluster.kill(&[3]);
@@ -147,13 +147,80 @@ fn late_survivor_that_missed_its_own_removal_stays_out() {
 }
 
 #[test]
-fn removed_nodes_cannot_acknowledge_the_fence_i12() {
+fn dropped_removal_of_a_member_must_be_repeated_i13() {
     let (mut cluster, _grpc) = start();
+    degrade(&mut cluster);
+    change_node(&cluster, "remove", 6);
+    wait_for(&cluster, "audit list --node 1", "NodesChanged");
+    fail_over(&mut cluster, "bob");
+    cluster.spawn(&PRIMARY);
+    wait_for(&cluster, "status --node 4", "node 6 is trusted again");
+    let (_, answer) = history(&cluster, "promotion");
+    assert_prints(&cluster, &format!("{answer} --list"), "STILL A MEMBER");
+    let repeat = format!("{answer} --repeat-all");
+    assert_eq!(run(&cluster, &repeat)["held"], 1);
+    approve_twice(&cluster, "node remove 6 --confirm 6 --node 4");
+    wait_for(&cluster, "status --node 4", "names no current member");
+    assert_eq!(run(&cluster, &repeat)["held"], 0);
+
+    let port = free_ports();
+    approve_twice(
+        &cluster,
+        &format!("node add 1006 --centre west --address 127.0.0.1:{port} --node 4"),
+    );
+    let report = centre_report(&cluster, &["--node", "4"], LOSS).to_string();
+    assert!(
+        report.contains("2 repeats; granted again since: 1"),
+        "{report}"
+    );
+}
+
+#[test]
+fn removal_that_only_an_export_shows_keeps_the_node_out_i13() {
+    let (mut cluster, _grpc) = start();
+    degrade(&mut cluster);
+    cluster.kill(&[3]);
+    change_node(&cluster, "remove", 3);
+    wait_for(&cluster, "audit list --node 1", "NodesChanged");
+    let file = cluster.path("east.jsonl").display().to_string();
+    run(&cluster, &format!("audit export {file} --node 1"));
+    cluster.kill(&[1, 2]);
+    cluster.spawn(&SECONDARY);
+    promote_west(&cluster, "bob");
+    let (_, answer) = history(&cluster, "promotion");
+    run(&cluster, &format!("{answer} --audit {file}"));
+    assert_eq!(run(&cluster, &format!("{answer} --repeat-all"))["held"], 0);
+    cluster.spawn(&[3]);
+    let assess = format!("{REINSTATE} --reason test --dry-run --name-dead 1,2");
+    wait_for(&cluster, &assess, "had removed every surviving node");
+}
+
+#[test]
+fn removed_nodes_cannot_acknowledge_the_fence_i12() {
+    fence_removed_nodes(Path::new(TIDEMARK));
+}
+
+#[test]
+#[ignore = "needs the previous release's binary: scripts/upgrade"]
+fn removed_nodes_of_previous_release_cannot_acknowledge_the_fence_i12() {
+    fence_removed_nodes(&previous_binary());
+}
+
+fn previous_binary() -> PathBuf {
+    std::env::var_os("TIDEMARK_PREVIOUS_BIN").unwrap().into()
+}
+
+fn fence_removed_nodes(binary: &Path) {
+    let (mut cluster, _grpc) = start_binary(binary);
     degrade(&mut cluster);
     change_node(&cluster, "remove", 2);
     change_node(&cluster, "remove", 3);
+    // A removed node that still leads would pass the removals on to west.
+    wait_for_role(&cluster, 1, &["leader"]);
+    run(&cluster, "participant create C00082 Alone --node 1");
     // The only member is silent, and could be serving behind a partition.
     cluster.kill(&[1]);
+    cluster.use_binary(Path::new(TIDEMARK));
     cluster.spawn(&SECONDARY);
     for node in SECONDARY {
         wait_for(&cluster, &format!("status --node {node}"), "2/3");
@@ -185,7 +252,7 @@ fn addition_that_cannot_complete_can_be_undone() {
 #[test]
 #[ignore = "needs the previous release's binary: scripts/upgrade"]
 fn node_removed_under_previous_release_does_not_return_i12() {
-    let previous = PathBuf::from(std::env::var_os("TIDEMARK_PREVIOUS_BIN").unwrap());
+    let previous = previous_binary();
     let (mut cluster, _grpc) = start_binary(&previous);
     degrade(&mut cluster);
     change_node(&cluster, "remove", 3);

@@ -18,10 +18,14 @@ use tonic::Code;
 use tonic::transport::{ClientTlsConfig, Identity};
 
 use super::harness::{
-    EAST, WEST, Witness, as_bob, create, start, succeed, wait_for, wait_for_epoch, wait_until_ready,
+    EAST, WEST, Witness, as_bob, create, pass_minutes_until, start, succeed, until_done, wait_for,
+    wait_for_epoch, wait_until_ready,
 };
-use crate::cluster::{Cluster, code_and_text, repository, tidemark, until, until_ok, with};
+use crate::cluster::{
+    Cluster, code_and_text, free_ports, repository, tidemark, until, until_ok, with,
+};
 use crate::exit::{DONE, LOSS};
+use crate::operations::nodes::prepare_node;
 
 /// A copy of a node's certificate and key.
 struct NodeCopy {
@@ -225,4 +229,57 @@ fn frozen_node_still_refuses_a_removed_one() {
     ];
     cluster.expect(&with(&promote, &["--reason", "test"]), DONE, &["1 of 2"]);
     copy.wait_for_proposal(&cluster, 3, Code::PermissionDenied);
+}
+
+#[test]
+fn node_whose_addition_was_dropped_cannot_write_or_return_automatically() {
+    let (mut cluster, witness) = start("automatic", |_| ());
+    let port = free_ports();
+    assert_eq!(prepare_node(&cluster, "3", "east", port).0, DONE);
+    let add = format!(
+        "node add 3 --centre east --address 127.0.0.1:{} --reason test",
+        port + 3
+    );
+    let add: Vec<_> = add.split(' ').collect();
+    succeed(&cluster, &add);
+    // East can neither protect the addition nor degrade, so it never acknowledges it.
+    drop(witness);
+    cluster.kill(&[WEST]);
+    cluster.spawn(&[3]);
+    cluster.operator(&with(&as_bob(&add), &["--timeout", "5s"]));
+    until_ok("the added node has the log", || {
+        let (_, text) = cluster.operator(&["status", "--node", "1"]);
+        text.contains("2/2").then_some(()).ok_or(text)
+    });
+    cluster.kill(&[EAST, 3]);
+    let _witness = Witness::start(&cluster.path("witness"));
+    cluster.spawn(&[WEST]);
+    let promote: Vec<_> = "centre promote --to west --confirm west --reason lost"
+        .split(' ')
+        .collect();
+    until_done(&cluster, WEST, &promote);
+    until_done(&cluster, WEST, &as_bob(&promote));
+    wait_for_epoch(&cluster, WEST, 2);
+    NodeCopy::new(&cluster, 3).wait_for_proposal(&cluster, WEST, Code::PermissionDenied);
+
+    let keys = [EAST, WEST, 3].map(|node| cluster.path(&format!("nodes/{node}/keys.toml")));
+    assert!(
+        tidemark(&["key", "add", keys[1].to_str().unwrap()])
+            .status
+            .success()
+    );
+    until_done(&cluster, WEST, &["key", "announce", "3"]);
+    until_done(&cluster, WEST, &["key", "use", "3"]);
+    fs::copy(&keys[1], &keys[0]).unwrap();
+    cluster.spawn(&[EAST, 3]);
+    let assess = "centre reinstate --centre east --node 2 --reason test --dry-run";
+    until_ok("the added node is checked too", || {
+        let (_, text) = cluster.operator(&assess.split(' ').collect::<Vec<_>>());
+        text.contains("node 3 lacks key 3")
+            .then_some(())
+            .ok_or(text)
+    });
+    fs::copy(&keys[1], &keys[2]).unwrap();
+    pass_minutes_until(&cluster, WEST, |text| !text.contains("degraded since"));
+    cluster.expect(&["status", "--node", "2"], DONE, &["east ready (1/1"]);
 }
