@@ -36,6 +36,39 @@ const MILESTONES: [(Kind, &str); 19] = [
     (Kind::WitnessChanged, "Witness changed"),
 ];
 
+/// The settings and decisions whose loss counts, in addition to `Row::is_change`.
+const SERVICE_CHANGES: [Kind; 29] = [
+    Kind::CalendarSet,
+    Kind::PolicySet,
+    Kind::ClockRepaired,
+    Kind::WitnessChanged,
+    Kind::ReinstatementPaused,
+    Kind::PrimaryOffAnnounced,
+    Kind::NodesChanged,
+    Kind::HoldsAnswered,
+    Kind::RemovalsWaived,
+    Kind::ActReviewed,
+    Kind::DrillRecorded,
+    Kind::GoLiveSet,
+    Kind::RevocationListSet,
+    Kind::KeyAnnounced,
+    Kind::KeyUsed,
+    Kind::KeyRetired,
+    Kind::CallerRegistered,
+    Kind::CallerRetired,
+    Kind::CallerDeleted,
+    Kind::ScriptGranted,
+    Kind::ScriptGrantWithdrawn,
+    Kind::ApplicationRegistered,
+    Kind::ClientRetired,
+    Kind::SecretOverlapEnded,
+    Kind::ClientAdmitted,
+    Kind::SigningKeyAdded,
+    Kind::RetentionSet,
+    Kind::LegalHoldPlaced,
+    Kind::LegalHoldLifted,
+];
+
 /// The rejections of a login that mean that the service was not available.
 const UNAVAILABLE: [&str; 4] = [
     "CentreNotServing",
@@ -202,7 +235,9 @@ impl AuditSummary {
             Extract::Dropped => {
                 self.dropped.follow(&row);
                 self.dropped_degrade |= is_done && row.kind == Kind::ProtectionDegraded;
-                self.lost.extend(Some(row).filter(Row::is_change));
+                if row.is_change() || (is_done && SERVICE_CHANGES.contains(&row.kind)) {
+                    self.lost.push(row);
+                }
             }
         }
     }

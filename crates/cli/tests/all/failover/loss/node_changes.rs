@@ -176,6 +176,24 @@ fn dropped_removal_of_a_member_must_be_repeated_i13() {
 }
 
 #[test]
+fn report_counts_lost_changes_to_nodes_and_settings() {
+    let (mut cluster, _grpc) = start();
+    degrade(&mut cluster);
+    change_node(&cluster, "remove", 3);
+    approve_twice(&cluster, "application register ccms --role viewer --node 1");
+    fail_over(&mut cluster, "bob");
+    bring_back(&mut cluster, &[1, 2]);
+    approve_twice(&cluster, REINSTATE);
+    let report = centre_report(&cluster, &["--node", "4"], LOSS);
+    let lost = report["lost"].as_array().unwrap().iter();
+    let kinds: Vec<_> = lost.map(|one| &one["kind"]).collect();
+    assert_eq!(
+        kinds,
+        ["AccountSuspended", "NodesChanged", "ApplicationRegistered"]
+    );
+}
+
+#[test]
 fn removal_that_only_an_export_shows_keeps_the_node_out_i13() {
     let (mut cluster, _grpc) = start();
     degrade(&mut cluster);
