@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use domain::audit::{Head, Kind, Row, Verdict};
+use domain::audit::{Head, Kind, RepeatReason, Row, Verdict};
 use domain::primitives::encoding;
 use domain::removal::ItemCollector;
 use domain::removal::ledger::Cause;
@@ -208,6 +208,10 @@ impl ChainForest {
             branches.insert(segment.line);
             found.records += segment.end.sequence - sequence;
             for item in segment.items.finish() {
+                // A restored cluster trusts none of the old nodes.
+                if self.known.cause == Cause::Restore && item.kind == RepeatReason::NodeRemoval {
+                    continue;
+                }
                 match item.sequence < self.signed_end {
                     true => found.signed.push(item),
                     false => found.unsigned.push(item),

@@ -88,7 +88,7 @@ pub(super) async fn run(flags: &Reinstate, output: Output) -> Result<(), Failure
     }
     for node in &found.removed_node_ids {
         output.note(&format!(
-            "the promotion dropped the removal of node {node}, so it is still trusted: run tidemark node remove {node}"
+            "the promotion dropped the removal of node {node}, so it is still trusted: unless operators waived that, run tidemark node remove {node}"
         ));
     }
     let rejoining: Vec<u64> = change.add.iter().map(|node| node.node_id).collect();

@@ -155,7 +155,9 @@ fn held(status: &GetStatusResponse) -> Check {
         held => Check::problem(
             Level::Warning,
             "holds",
-            format!("{held} on hold for removals that a rollover, promotion or restore dropped"),
+            format!(
+                "accounts or other targets on hold for removals that a rollover, promotion or restore dropped: {held}"
+            ),
             "repeat or waive each item; start with tidemark session answer-holds --list",
         ),
     }

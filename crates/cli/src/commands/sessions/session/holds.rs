@@ -80,9 +80,12 @@ pub(super) async fn run(flags: &AnswerHolds, output: Output) -> Result<(), Failu
         )?
     };
     if answers.is_empty() {
+        let next = match flags.repeat_all {
+            true => "make each listed change again, or add --waive ITEM --reason TEXT",
+            false => DECIDE_ITEMS,
+        };
         return Err(
-            Failure::pre_check("no item was repeated or waived; nothing was changed")
-                .next(DECIDE_ITEMS),
+            Failure::pre_check("no item was repeated or waived; nothing was changed").next(next),
         );
     }
     let mut change = flags.change.clone();

@@ -15,6 +15,8 @@ fn restore_holds_later_removals_from_the_start_or_warns_until_it_gets_the_trail_
     let backup = back_up(&old);
     change(&old, &format!("account suspend {}", CHAN.id));
     change(&old, &format!("account revoke-otp {}", WONG.resource()));
+    // This one needs no item, because the restored cluster has new nodes.
+    approve_twice(&old, "node remove 6 --confirm 6");
     let trail = export(&old, "old.audit");
     old.kill(&ALL);
     let (refused, code, text) = restore(&old, &backup, &format!("--by alice --audit {early}"));

@@ -75,9 +75,18 @@ fn describe_node_removal(state: &State, item: &Item) -> String {
     let (id, number) = (&item.history, item.change.sequence);
     let answer = format!("tidemark session answer-holds {id}");
     match node::remaining(state, &item.change) {
+        Some(member)
+            if ledger::history(state, id).is_some_and(|one| one.cluster != state.cluster()) =>
+        {
+            format!(
+                "item {number} of {id} is about node {member} of the cluster before the restore: two \
+             operators run {answer} --waive {number} --reason TEXT"
+            )
+        }
         Some(member) => format!(
             "node {member} is trusted again, because {id} dropped its removal: two operators run \
-             tidemark node remove {member}, or keep it with {answer} --waive {number}"
+             tidemark node remove {member} --reason TEXT (if it is its centre's last node, add another \
+             first), or keep it with {answer} --waive {number} --reason TEXT"
         ),
         None => format!(
             "item {number} of {id} ({}) names no current member: close it with {answer} --repeat {number}",
