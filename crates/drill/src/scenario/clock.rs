@@ -78,7 +78,15 @@ impl Clock {
         let advanced = pool(&self.endpoints)
             .send(message, rpc!(ClockServiceClient::advance_clock))
             .await;
-        advanced.map_err(StepError::from)?;
+        // A node refuses a time that has passed, as when a retry follows a lost response.
+        if let Err(error) = advanced
+            && !self
+                .read(&self.endpoints)
+                .await
+                .is_ok_and(|(now, _)| now >= at)
+        {
+            return Err(StepError::from(error).into());
+        }
         for endpoint in &self.endpoints {
             self.wait_for_node(endpoint, at).await?;
         }

@@ -90,3 +90,18 @@ fn annex_passes_when_the_secondary_is_killed_right_after_the_boundary() {
     cluster.kill_and_start(&SECONDARY);
     assert_passes(&cluster, drill);
 }
+
+/// The node sees the same when a drill retries an advance that a killed node had committed.
+#[test]
+fn advance_succeeds_if_its_time_passes_before_the_request_arrives() {
+    let cluster = Cluster::start();
+    let grpc = crate::grpc_clients::GrpcClients::connect(&cluster);
+    grpc.runtime.block_on(async {
+        let clock = drill::scenario::Clock::new(grpc.cluster.operators_at(tests::cluster::EAST));
+        for ms in (1..=30).cycle().take(90) {
+            let at = clock.now().await.unwrap().plus(ms);
+            clock.until(at).await.unwrap();
+            assert!(clock.now().await.unwrap() >= at);
+        }
+    });
+}
