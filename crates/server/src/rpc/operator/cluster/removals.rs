@@ -106,11 +106,16 @@ fn describe_hold(state: &State, hold: &Hold) -> Option<String> {
         | AccessTarget::Grant(_)
         | AccessTarget::Application(_)) => other.to_string(),
     };
-    let items = items(state, hold)
-        .filter(|item| !is_node_removal(item))
+    // Before rules version 6, a hold's items are not in the ledger.
+    let items = hold
+        .items
+        .iter()
+        .filter(|(id, number)| {
+            ledger::item(state, id, *number).is_none_or(|item| !is_node_removal(&item))
+        })
         .take(HOLDS_MAX);
     let items: Vec<_> = items
-        .map(|item| format!("{} item {}", item.history, item.change.sequence))
+        .map(|(id, item)| format!("{id} item {item}"))
         .collect();
     let text = format!(
         "{subject} is on hold for a dropped removal of access: repeat or waive {} with tidemark session answer-holds",
