@@ -194,3 +194,20 @@ pub(super) fn checks(state: &State) -> Vec<RemovalCheck> {
     }
     checks
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_hold_from_before_rules_version_6_is_named_without_a_ledger_item() {
+        let hold = Hold {
+            of: AccessTarget::Account("U1".parse().unwrap()),
+            items: BTreeSet::from([("drill-1".parse().unwrap(), 7)]),
+            baseline: None,
+        };
+        let text = describe_hold(&State::unfounded(), &hold).unwrap();
+        assert!(text.starts_with("account U1 is on hold"), "{text}");
+        assert!(text.contains("drill-1 item 7"), "{text}");
+    }
+}
