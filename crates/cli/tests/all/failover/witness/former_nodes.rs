@@ -18,8 +18,8 @@ use tonic::Code;
 use tonic::transport::{ClientTlsConfig, Identity};
 
 use super::harness::{
-    EAST, WEST, Witness, as_bob, create, pass_minutes_until, start, succeed, until_done, wait_for,
-    wait_for_epoch, wait_until_ready,
+    EAST, WEST, Witness, as_bob, create, pass_minutes_until, rotate_key, start, succeed,
+    until_done, wait_for, wait_for_epoch, wait_until_ready,
 };
 use crate::cluster::{
     Cluster, code_and_text, free_ports, repository, tidemark, until, until_ok, with,
@@ -263,13 +263,7 @@ fn node_whose_addition_was_dropped_cannot_write_or_return_automatically() {
     NodeCopy::new(&cluster, 3).wait_for_proposal(&cluster, WEST, Code::PermissionDenied);
 
     let keys = [EAST, WEST, 3].map(|node| cluster.path(&format!("nodes/{node}/keys.toml")));
-    assert!(
-        tidemark(&["key", "add", keys[1].to_str().unwrap()])
-            .status
-            .success()
-    );
-    until_done(&cluster, WEST, &["key", "announce", "3"]);
-    until_done(&cluster, WEST, &["key", "use", "3"]);
+    rotate_key(&cluster, WEST);
     fs::copy(&keys[1], &keys[0]).unwrap();
     cluster.spawn(&[EAST, 3]);
     let assess = "centre reinstate --centre east --node 2 --reason test --dry-run";

@@ -15,7 +15,7 @@ use toolkit::args::{Change, Connection};
 use toolkit::operator::Operator;
 use toolkit::render::wire;
 
-use crate::cluster::{Cluster, TIDEMARK, repository, until_ok, with};
+use crate::cluster::{Cluster, TIDEMARK, repository, tidemark, until_ok, with};
 use crate::exit::{ALREADY, DONE, LOSS};
 
 /// The only node of east, which is the first primary.
@@ -200,6 +200,15 @@ pub(super) fn until_done(cluster: &Cluster, node: u64, args: &[&str]) {
             .then_some(())
             .ok_or(text)
     });
+}
+
+/// Adds key 3 to this node's key file only, and makes it the active key.
+pub(super) fn rotate_key(cluster: &Cluster, node: u64) {
+    let keys = cluster.path(&format!("nodes/{node}/keys.toml"));
+    let added = tidemark(&["key", "add", keys.to_str().unwrap()]);
+    assert!(added.status.success(), "{added:?}");
+    until_done(cluster, node, &["key", "announce", "3"]);
+    until_done(cluster, node, &["key", "use", "3"]);
 }
 
 /// Advances the simulated clock to this time of the first day.

@@ -9,8 +9,8 @@ use credential::pki::authority::{Authority, Validity};
 
 use super::harness::{
     DRILL, EAST, SWITCH_TO_WEST, WEST, Witness, advance, as_bob, create, is_serving,
-    pass_minutes_until, schedule_drill, start, succeed, until_done, wait_for_epoch, wait_for_firm,
-    wait_for_text, wait_until_ready,
+    pass_minutes_until, rotate_key, schedule_drill, start, succeed, until_done, wait_for_epoch,
+    wait_for_firm, wait_for_text, wait_until_ready,
 };
 
 use crate::cluster::{Cluster, tidemark, until, with};
@@ -58,13 +58,7 @@ fn both_centres_are_lost_in_turn_and_reinstatement_waits_for_a_rotated_key_i14()
     cluster.kill(&[EAST]);
     wait_for_epoch(&cluster, WEST, 2);
     let keys = [EAST, WEST].map(|node| cluster.path(&format!("nodes/{node}/keys.toml")));
-    assert!(
-        tidemark(&["key", "add", keys[1].to_str().unwrap()])
-            .status
-            .success()
-    );
-    until_done(&cluster, WEST, &["key", "announce", "3"]);
-    until_done(&cluster, WEST, &["key", "use", "3"]);
+    rotate_key(&cluster, WEST);
     cluster.spawn(&[EAST]);
     pass_minutes_until(&cluster, WEST, |text| text.contains("node 1 lacks key 3"));
     cluster.expect(
