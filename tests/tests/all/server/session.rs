@@ -2,6 +2,7 @@
 //! clock.
 
 use domain::SessionId;
+use futures::future::join_all;
 use proto::account::v1::Portal;
 use proto::admin::v1::account_service_client::AccountServiceClient;
 use proto::admin::v1::{GetAccountRequest, SuspendAccountRequest};
@@ -156,6 +157,70 @@ async fn rollover_requested_right_after_the_session_closes_waits_for_the_branch_
     assert_eq!(done.business_day, "2023-06-12");
     assert!(!done.already_done);
     cluster.end().await;
+}
+
+/// Opening and rollover make older request ids invalid, including those of the calls that lost.
+#[tokio::test(flavor = "multi_thread")]
+async fn concurrent_openings_closes_and_rollovers_are_told_that_it_is_already_done() {
+    let owned = Cluster::small(Shape::TwoCentres).await;
+    let cluster = &owned;
+    let ids = || [(); 4].map(|()| cluster.id());
+    advance(cluster, at(20, 1)).await;
+    approve(cluster, PlanAct::Open).await;
+    let early = ids();
+    advance(cluster, at(20, 2)).await;
+    let mut opened = join_all(early.map(|request_id| async move {
+        let request = OpenSessionRequest {
+            request_id,
+            session: S2.to_owned(),
+            validate_only: false,
+        };
+        let result = sessions(cluster, EAST).open_session(request).await;
+        result.map(drop).map_err(|status| reason(&status))
+    }))
+    .await;
+    wait_for_branch(cluster).await;
+    advance(cluster, at(22, 1)).await;
+    until("the session serves", async || {
+        let centres = cluster.status(EAST).await.centres;
+        centres.iter().any(|centre| centre.serving).then_some(())
+    })
+    .await;
+    let mut closed = join_all(ids().map(|request_id| async move {
+        let request = CloseSessionRequest {
+            request_id,
+            session: S2.to_owned(),
+            validate_only: false,
+        };
+        let result = sessions(cluster, WEST).close_session(request).await;
+        result.map(drop).map_err(|status| reason(&status))
+    }))
+    .await;
+    let early = ids();
+    advance(cluster, at(22, 2)).await;
+    let mut already_done = join_all(early.map(|request_id| async move {
+        let request = RollOverRequest {
+            request_id,
+            session: S2.to_owned(),
+            ..RollOverRequest::default()
+        };
+        let result = sessions(cluster, EAST).roll_over(request).await;
+        let result = result.map(|response| response.into_inner().already_done);
+        result.map_err(|status| reason(&status))
+    }))
+    .await;
+    opened.retain(Result::is_err);
+    closed.retain(Result::is_err);
+    already_done.sort();
+    assert_eq!(
+        (opened, closed, already_done),
+        (
+            vec![Err("ALREADY_OPEN".to_owned()); 3],
+            vec![Err("ALREADY_SO".to_owned()); 3],
+            vec![Ok(false), Ok(true), Ok(true), Ok(true)]
+        )
+    );
+    owned.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

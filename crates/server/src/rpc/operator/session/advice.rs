@@ -59,10 +59,16 @@ pub(super) async fn responding(edge: &Edge, state: &State, session: &Session) ->
 /// Explains why a session was not opened.
 pub(super) fn for_opening(edge: &Edge, id: &SessionId, refusal: Refusal) -> Refusal {
     let state = edge.node().main().state();
+    let phase = state.plan(id).map(|plan| plan.phase);
+    let already_open = || Refusal::AlreadyOpen {
+        session: id.clone(),
+    };
     match refusal.rejection() {
-        Some(Rejection::AlreadySo) => Refusal::AlreadyOpen {
-            session: id.clone(),
-        },
+        Some(Rejection::AlreadySo) => already_open(),
+        // Another caller's opening came first, and made this request's id invalid.
+        Some(Rejection::LineChanged) if matches!(phase, Some(Phase::Opening | Phase::Open)) => {
+            already_open()
+        }
         Some(Rejection::EarlierSessionOpen { session }) => {
             match business_ends(&state, session, id) {
                 Some(end) => {

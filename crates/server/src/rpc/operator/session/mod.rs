@@ -230,17 +230,30 @@ async fn close_on_line(
             session: session.clone(),
         })
     };
+    // The timetable or another caller may close the branch first.
+    let already_closed = |refusal: Refusal| match &line.reference().line {
+        LineId::Branch { session: own, .. }
+            if own == session && refusal.is(&Rejection::LineEnded) =>
+        {
+            Refusal::rejected(Rejection::AlreadySo, edge.now(&line.state()))
+        }
+        LineId::Branch { .. } | LineId::Main => refusal,
+    };
     if call.body.validate_only {
         let request = (Some(key), WriteMode::ValidateOnly);
         edge.propose_or_validate(call, &line, request, command())
-            .await?;
+            .await
+            .map_err(already_closed)?;
         return Ok(operator::CloseSessionResponse {
             closed_log_id: None,
             session: session_message(edge, session),
         });
     }
-    count_run(edge, call, &line, key, command()).await?;
-    let applied = edge.propose(call, &line, Some(key), command()).await?;
+    count_run(edge, call, &line, key, command())
+        .await
+        .map_err(already_closed)?;
+    let applied = edge.propose(call, &line, Some(key), command()).await;
+    let applied = applied.map_err(already_closed)?;
     if line.reference().line != LineId::Main {
         let main = edge.node().main();
         // Close the session on the main line too. For a script, propose as this node, so that the

@@ -209,13 +209,44 @@ pub(super) async fn roll_over(
     if state.plan(&session).is_some_and(is_finalised) {
         return rolled_over(edge, &session, true).await;
     }
+    let attempt = commit(edge, &call, (&line, &state), key, &session, &replies);
+    match Box::pin(attempt).await {
+        Ok(()) if body.validate_only => Ok(operator::RollOverResponse::default()),
+        Ok(()) => rolled_over(edge, &session, false).await,
+        Err(refusal) if lost_race(&line, &session, &refusal).await => {
+            rolled_over(edge, &session, true).await
+        }
+        Err(refusal) => Err(refusal),
+    }
+}
+
+/// Whether another caller's rollover, or the automatic one, came first. That can fail any step,
+/// because a rollover drops the branch and makes older request ids invalid.
+async fn lost_race(line: &Line, session: &SessionId, refusal: &Refusal) -> bool {
+    if refusal.rejection().is_none() && !matches!(refusal, Refusal::NoEvidence { .. }) {
+        return false;
+    }
+    let is_done = |state: &State| state.plan(session).is_some_and(is_finalised);
+    refusal.is(&Rejection::AlreadySo) || line.read_state().await.is_ok_and(|state| is_done(&state))
+}
+
+/// Collects the evidence and commits the rollover, or only validates it in a dry run.
+async fn commit(
+    edge: &Edge,
+    call: &RpcCall<operator::RollOverRequest>,
+    (line, state): (&Line, &State),
+    key: Key,
+    session: &SessionId,
+    replies: &BTreeMap<u64, Reply>,
+) -> Result<(), Refusal> {
+    let body = &call.body;
     // With `accept_gap`, do not wait for the branch's audit records to reach both centres.
     let wanted = if body.accept_gap.is_empty() {
         EvidenceGoal::InBothCentres
     } else {
         EvidenceGoal::Evidence
     };
-    let gathered = gather(edge, &call, &state, &session, wanted).await?;
+    let gathered = gather(edge, call, state, session, wanted).await?;
     let gap = (!gathered.in_both_centres).then(|| body.accept_gap.clone());
     let evidence = gathered.evidence;
     let command = |unlisted| {
@@ -231,33 +262,21 @@ pub(super) async fn roll_over(
     };
     // The unlisted items are not on hold yet, so validate without them.
     let (trial, command) = (command(0), command(evidence.unlisted));
-    match validate_before_repeating(edge, &call, &line, key, trial).await {
-        Ok(()) => {}
-        // Another operator's rollover, or the automatic one, came first.
-        Err(refusal) if refusal.is(&Rejection::AlreadySo) => {
-            return rolled_over(edge, &session, true).await;
-        }
-        Err(refusal) => return Err(refusal),
-    }
+    validate_before_repeating(edge, call, line, key, trial).await?;
     if gap.is_some_and(|gap| gap.is_empty()) {
         return Err(Refusal::NoEvidence {
             why: missing_at(edge, &gathered.durable_at),
         });
     }
     if body.validate_only {
-        edge.reads().record_dry_run(&call, &state)?;
-        return Ok(operator::RollOverResponse::default());
+        edge.reads().record_dry_run(call, state)?;
+        return Ok(());
     }
     let held = edge.node().evidence().hold_unlisted(&evidence).await;
     held.map_err(|error| not_gathered(&error))?;
-    Box::pin(holds::repeat_for_rollover(edge, &call, &evidence, &replies)).await?;
-    match edge.propose(&call, &line, Some(key), command).await {
-        Ok(_) => rolled_over(edge, &session, false).await,
-        Err(refusal) if refusal.is(&Rejection::AlreadySo) => {
-            rolled_over(edge, &session, true).await
-        }
-        Err(refusal) => Err(refusal),
-    }
+    Box::pin(holds::repeat_for_rollover(edge, call, &evidence, replies)).await?;
+    edge.propose(call, line, Some(key), command).await?;
+    Ok(())
 }
 
 async fn rolled_over(
