@@ -193,7 +193,9 @@ fn aimed_migration_cut_loses_nothing_i11() {
         rig.cluster.use_binary(&previous);
         rig.spawn();
         let (code, log) = rig.cluster.wait_for_exit(1);
-        let is_refused = log.trim_end().contains("restart with that version");
+        // The first is the wording of release 0.1.0.
+        let advice = ["start the later program", "restart with that version"];
+        let is_refused = advice.iter().any(|text| log.contains(text));
         assert!(code != 0 && is_refused, "{log}");
         assert_eq!(contents(&rig), before);
     }
