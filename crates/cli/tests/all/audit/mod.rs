@@ -11,7 +11,7 @@ use std::path::Path;
 use crate::cluster::{
     ALL, Cluster, TIDEMARK, code_and_text, repository, tidemark, until, until_ok, with,
 };
-use crate::exit::LOSS;
+use crate::exit::{ALREADY, LOSS};
 
 const SESSION: &str = "S2-2023-06-10";
 const NODES: [u64; 2] = [1, 2];
@@ -39,16 +39,44 @@ fn eventually(cluster: &Cluster, command: &[&str], word: &str) -> String {
     last
 }
 
-/// Opens and closes the session, then rolls it over immediately.
-pub(crate) fn drill(cluster: &Cluster) {
+fn step(verb: &str) -> [&str; 5] {
+    ["session", verb, SESSION, "--confirm", SESSION]
+}
+
+fn open_and_close(cluster: &Cluster) {
     cluster.wait_until_protected();
     let approve = ["session", "approve", SESSION];
     eventually(cluster, &approve, "");
     eventually(cluster, &with(&approve, &["--as", "bob"]), "");
-    let step = |verb| ["session", verb, SESSION, "--confirm", SESSION];
     eventually(cluster, &step("open"), "digest");
     eventually(cluster, &step("close"), "is closed");
+}
+
+/// Opens and closes the session, then rolls it over immediately.
+pub(crate) fn drill(cluster: &Cluster) {
+    open_and_close(cluster);
     cluster.expect(&step("rollover"), 0, &["is rolled over"]);
+}
+
+/// The commands start one after another, so that some lose before their preview, and some after it.
+#[test]
+fn of_concurrent_rollovers_one_succeeds_and_the_others_are_already_done() {
+    let cluster = Cluster::start_nodes(&ALL, || at_drill_time("3"));
+    open_and_close(&cluster);
+    let profile = &cluster.profile();
+    let mut results: Vec<_> = std::thread::scope(|scope| {
+        let runs = ALL.iter().cycle().take(30).map(|node| {
+            std::thread::sleep(std::time::Duration::from_millis(15));
+            scope.spawn(move || {
+                let at = ["--profile", profile, "--node", &node.to_string()];
+                code_and_text(&tidemark(&with(&step("rollover"), &at)))
+            })
+        });
+        let runs: Vec<_> = runs.collect();
+        runs.into_iter().map(|run| run.join().unwrap()).collect()
+    });
+    results.retain(|(code, _)| *code != ALREADY);
+    assert!(matches!(results[..], [(0, _)]), "{results:#?}");
 }
 
 #[test]

@@ -20,22 +20,27 @@ use crate::render::unplanned;
 /// How long the command waits for clients to confirm their back-channel logouts.
 const LOGOUTS_WAIT: Duration = Duration::from_secs(3);
 
+async fn read_stage(node: &Operator, id: &str) -> Result<Option<PlanStage>, Failure> {
+    let session = super::entry(node, id).await?.session;
+    Ok(session.map(|session| session.stage()))
+}
+
+fn already(id: &str, what: &str) -> Failure {
+    let next = format!("list any holds: tidemark session answer-holds {id} --list");
+    Failure::new(Exit::Already, format!("{id} {what}")).next(next)
+}
+
 pub(super) async fn run(flags: &Rollover, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(&flags.connection).await?;
-    let stage = super::entry(&node, &flags.session)
-        .await?
-        .session
-        .map(|session| session.stage());
+    let unchanged = || {
+        already(
+            &flags.session,
+            "is rolled over already; nothing was changed",
+        )
+    };
+    let stage = read_stage(&node, &flags.session).await?;
     if stage == Some(PlanStage::RolledOver) {
-        let what = format!(
-            "{} is rolled over already; nothing was changed",
-            flags.session
-        );
-        let next = format!(
-            "list any holds: tidemark session answer-holds {} --list",
-            flags.session
-        );
-        return Err(Failure::new(Exit::Already, what).next(next));
+        return Err(unchanged());
     }
     if stage == Some(PlanStage::Unspecified) {
         let what = format!("{} has not been opened; nothing was changed", flags.session);
@@ -46,7 +51,14 @@ pub(super) async fn run(flags: &Rollover, output: Output) -> Result<(), Failure>
         ..PreviewRolloverRequest::default()
     };
     let request = node.request(message, None);
-    let preview = read_response(node.session().preview_rollover(request).await)?;
+    let preview = read_response(node.session().preview_rollover(request).await);
+    // Another caller's rollover, or the automatic one, may have come first.
+    if preview.is_err()
+        && let Ok(Some(PlanStage::RolledOver)) = read_stage(&node, &flags.session).await
+    {
+        return Err(unchanged());
+    }
+    let preview = preview?;
     output.note(&preview_text(&preview));
     let (decided, rest): (Vec<_>, Vec<_>) = preview.must_repeat.iter().cloned().partition(|item| {
         !flags.hold_rest || flags.repeat.contains(&item.item) || flags.waive.contains(&item.item)
@@ -91,7 +103,7 @@ pub(super) async fn run(flags: &Rollover, output: Output) -> Result<(), Failure>
         ));
     }
     let held = rest.len() as u64 + evidence.unlisted_count;
-    if held > 0 {
+    if held > 0 && !answer.already_done {
         output.note(&format!(
             "{held} items are on hold; answer them with tidemark session answer-holds {}",
             flags.session
@@ -112,8 +124,7 @@ pub(super) async fn run(flags: &Rollover, output: Output) -> Result<(), Failure>
         )
     })?;
     if answer.already_done {
-        let what = "the session was already rolled over; nothing was changed";
-        return Err(Failure::new(Exit::Already, what));
+        return Err(already(&flags.session, "was already rolled over"));
     }
     let session = evidence.session;
     if unplanned::is_lossy(session.and_then(|session| session.unplanned).as_ref()) {
