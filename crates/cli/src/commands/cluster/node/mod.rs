@@ -116,6 +116,10 @@ async fn move_node(flags: &Move, output: Output) -> Result<(), Failure> {
     Ok(())
 }
 
+/// A node that has not received the change still trusts the key, and a promotion can drop the change.
+const STOLEN_KEY: &str = "if the node's key was stolen, this is not enough: also rotate the peer CA \
+                          (docs/runbooks/rotate-ca.md)";
+
 async fn remove(flags: &Remove, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(&flags.connection).await?;
     let gone = member(&node, flags.number).await?;
@@ -131,9 +135,10 @@ async fn remove(flags: &Remove, output: Output) -> Result<(), Failure> {
         );
         confirmed(&flags.confirm, &gone.node_id.to_string(), &question, output)?;
     }
-    change::submit(&node, wanted, &flags.change, output)
-        .await
-        .map(drop)
+    if change::submit(&node, wanted, &flags.change, output).await? {
+        output.note(STOLEN_KEY);
+    }
+    Ok(())
 }
 
 async fn replace(flags: &Replace, output: Output) -> Result<(), Failure> {
@@ -160,7 +165,8 @@ async fn replace(flags: &Replace, output: Output) -> Result<(), Failure> {
         );
         confirmed(&flags.confirm, &gone.node_id.to_string(), &question, output)?;
     }
-    change::submit(&node, wanted, &flags.change, output)
-        .await
-        .map(drop)
+    if change::submit(&node, wanted, &flags.change, output).await? {
+        output.note(STOLEN_KEY);
+    }
+    Ok(())
 }

@@ -150,11 +150,15 @@ fn late_survivor_that_missed_its_own_removal_stays_out() {
 fn dropped_removal_of_a_member_must_be_repeated_i13() {
     let (mut cluster, _grpc) = start();
     degrade(&mut cluster);
-    change_node(&cluster, "remove", 6);
+    let remove = "node remove 6 --confirm 6 --node 1 --reason test";
+    let advice = "rotate the peer CA";
+    run(&cluster, remove);
+    assert_prints(&cluster, &format!("{remove} --as bob"), advice);
     wait_for(&cluster, "audit list --node 1", "NodesChanged");
     fail_over(&mut cluster, "bob");
     cluster.spawn(&PRIMARY);
     wait_for(&cluster, "status --node 4", "node 6 is trusted again");
+    wait_for(&cluster, "status --node 4", advice);
     let (_, answer) = history(&cluster, "promotion");
     assert_prints(&cluster, &format!("{answer} --list"), "STILL A MEMBER");
     let repeat = format!("{answer} --repeat-all");

@@ -86,7 +86,8 @@ fn describe_node_removal(state: &State, item: &Item) -> String {
         Some(member) => format!(
             "node {member} is trusted again, because {id} dropped its removal: two operators run \
              tidemark node remove {member} --reason TEXT (if it is its centre's last node, add another \
-             first), or keep it with {answer} --waive {number} --reason TEXT"
+             first), or keep it with {answer} --waive {number} --reason TEXT; if its key was stolen, \
+             rotate the peer CA (docs/runbooks/rotate-ca.md)"
         ),
         None => format!(
             "item {number} of {id} ({}) names no current member: close it with {answer} --repeat {number}",
