@@ -98,7 +98,7 @@ fn count(cluster: &Cluster, name: &str) -> u64 {
 }
 
 /// The node that leads the main line.
-fn leader(cluster: &Cluster) -> u64 {
+pub(crate) fn leader(cluster: &Cluster) -> u64 {
     let mut found = None;
     until("the main line has a leader", || {
         let status = cluster.status(1, &["--output", "json"]);

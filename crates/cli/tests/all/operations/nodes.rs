@@ -4,7 +4,8 @@
 use tests::cast::LAU;
 use tests::cluster::{EAST, WEST};
 
-use crate::cluster::{Cluster, code_and_text, free_ports, tidemark, until, until_ok};
+use crate::administration::import::leader;
+use crate::cluster::{Cluster, PRIMARY, code_and_text, free_ports, tidemark, until, until_ok};
 use crate::exit::{LOSS, PRE_CHECK, USAGE};
 use crate::grpc_clients::GrpcClients;
 
@@ -124,4 +125,19 @@ fn nodes_are_replaced_added_and_removed_while_people_log_in_s34_i11_i12() {
     let record = grpc.runtime.block_on(clients.end());
     assert_eq!(record.centre_changes(EAST), 0, "I12");
     grpc.assert_writes_kept(EAST, &record, |_| true);
+}
+
+/// A leader that took itself out of the group would be refused, and its writes would time out.
+#[test]
+fn removed_leader_hands_over_before_it_leaves_the_group() {
+    let cluster = Cluster::start();
+    wait_for_nodes(&cluster, WEST, "3/3");
+    let gone = leader(&cluster);
+    let name = gone.to_string();
+    run_as_both_operators(&cluster, &["node", "remove", &name, "--confirm", &name]);
+    let has_removed = |node| cluster.log(node).contains("removing learners");
+    until("the old leader is taken out of the group", || {
+        PRIMARY.into_iter().any(has_removed)
+    });
+    assert!(!has_removed(gone), "{}", cluster.log(gone));
 }

@@ -152,7 +152,9 @@ pub(crate) async fn complete_change(node: &Node, main: &Line) -> Result<(), Erro
         return switchover::propose(node, main, settled).await;
     }
     let members = main.group().membership();
-    if members.joint {
+    // A removed leader hands over first. Once it has left the group, its peers refuse its calls,
+    // including the handover and the writes in flight.
+    if members.joint || !members.voters.contains(&node.id()) {
         return Ok(());
     }
     let unregistered = members.learners.iter().copied();
