@@ -58,7 +58,16 @@ impl Recorder {
     /// # Panics
     /// If no node reports the time.
     pub async fn start(cluster: &Cluster) -> Self {
-        let clock = Clock::new(cluster.operators(1).to_vec());
+        Self::with_clock_of(cluster, cluster.operators(1).to_vec()).await
+    }
+
+    /// As `start`, but reads the time from these operator endpoints. A faulty node may have missed
+    /// a jump of the simulated clock, and request ids with its time would be too old.
+    ///
+    /// # Panics
+    /// If none of them reports the time.
+    pub async fn with_clock_of(cluster: &Cluster, endpoints: Vec<Endpoint>) -> Self {
+        let clock = Clock::new(endpoints);
         let authenticators =
             Authenticators::with_cards(cluster.profile(), clock.now().await.unwrap());
         Self {

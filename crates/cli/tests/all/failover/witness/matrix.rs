@@ -273,11 +273,11 @@ impl Cell {
         }
     }
 
-    /// Starts clients that log in and write at both centres.
-    fn clients(&self) -> Recorder {
+    /// Starts clients that log in and write at both centres, with the time of the `primary` node.
+    fn clients(&self, primary: u64) -> Recorder {
         let people = &self.grpc.cluster;
         self.grpc.runtime.block_on(async {
-            let mut clients = Recorder::start(people)
+            let mut clients = Recorder::with_clock_of(people, people.operators_at(centre(primary)))
                 .await
                 .pausing(Duration::from_millis(300));
             for node in [EAST, WEST] {
@@ -288,13 +288,17 @@ impl Cell {
         })
     }
 
-    /// Waits until the fault has had its effect, and returns the node that must then be the primary.
-    fn await_reaction(&mut self) -> u64 {
-        let first = if self.state == State::JustPromoted {
+    fn primary_before_fault(&self) -> u64 {
+        if self.state == State::JustPromoted {
             WEST
         } else {
             EAST
-        };
+        }
+    }
+
+    /// Waits until the fault has had its effect, and returns the node that must then be the primary.
+    fn await_reaction(&mut self) -> u64 {
+        let first = self.primary_before_fault();
         if matches!(self.state, State::Degraded | State::JustPromoted) {
             // I14's exception: if this primary is lost, people wait for its return.
             std::thread::sleep(Duration::from_secs(6));
@@ -361,7 +365,7 @@ fn run(state: State, fault: (Site, Fault)) {
     eprintln!("{state:?} meets {fault:?}");
     let mut cell = Cell::start(state, fault);
     cell.enter();
-    let before = cell.clients();
+    let before = cell.clients(cell.primary_before_fault());
     std::thread::sleep(Duration::from_secs(1));
     cell.set_fault(true);
     if state == State::Switchover {
@@ -372,7 +376,7 @@ fn run(state: State, fault: (Site, Fault)) {
     }
     let primary = cell.await_reaction();
     cell.expect_service(primary);
-    let after = cell.clients();
+    let after = cell.clients(primary);
     cell.grpc.wait_for_logins(&after, centre(primary));
     cell.set_fault(false);
     cell.links[0].set_cut(false);
@@ -399,7 +403,7 @@ fn run(state: State, fault: (Site, Fault)) {
     }
     let rejoining = (is_promoted && state.has_branch()).then(|| {
         wait_for_text(cluster, EAST, "west was promoted");
-        cell.clients()
+        cell.clients(primary)
     });
     pass_minutes_until(cluster, primary, |text| !text.contains("degraded since"));
     for attempt in rejoining
