@@ -119,7 +119,7 @@ pub(crate) fn end_short_lived(state: &mut State) {
 /// calls `raise_totp_floor`.
 pub(crate) fn end_service(state: &mut State, now: UnixMs) {
     end_short_lived(state);
-    if !state.has_rules(crate::apply::rules::V5) {
+    if !state.rules().carries_used_codes() {
         raise_totp_floor(state, now);
     }
 }

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use consensus::runtime::clock::{Clock as _, OffsetClock, WallClock};
 use credential::password::phc::Params;
-use domain::apply::rules;
 use domain::schedule::calendar::{Calendar, Timetable};
 use domain::{CentreName, NodeId, UnixMs};
 use server::mail::post::RetryPace;
@@ -163,7 +162,7 @@ pub(super) async fn wait_for_node_keys(nodes: Vec<&Node>) {
         let mut states = nodes.iter().map(|node| node.lines().main().state());
         let is_done = states.all(|state| {
             let has_keys = ids.iter().all(|id| state.node_key(*id).is_some());
-            state.founding().is_some() && (has_keys || !state.has_rules(rules::V5))
+            state.founding().is_some() && (has_keys || !state.rules().has_node_keys())
         });
         is_done.then_some(())
     })

@@ -12,7 +12,7 @@ use std::sync::LazyLock;
 use crate::access::script::{self, Grant, ScriptOperation};
 use crate::apply::envelope::{Actor, Command};
 use crate::apply::outcome::{Answer, Rejection};
-use crate::apply::{Context, Effect, rules};
+use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
 use crate::auth::factor::{Method, Sealed};
 use crate::auth::initiation::Activation;
@@ -132,10 +132,12 @@ pub(crate) fn admitting_session<'a>(
         }
         // Let the canary's token outlive the session. Otherwise it would simply expire, and the
         // drill could not prove that rollover ends it.
-        Ok(open) if state.header.line != LineId::Main && state.has_rules(rules::V5) => Session {
-            closes: open.closes.plus(state.policy.token_life_ms),
-            ..open.clone()
-        },
+        Ok(open) if state.header.line != LineId::Main && state.rules().extends_canary_tokens() => {
+            Session {
+                closes: open.closes.plus(state.policy.token_life_ms),
+                ..open.clone()
+            }
+        }
         other => other?.clone(),
     };
     Ok(Cow::Owned(Session {

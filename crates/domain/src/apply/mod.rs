@@ -397,7 +397,7 @@ fn record(
     // Store the approval in the first audit record, so that it can be verified later.
     let mut approval = context.approval.filter(|_| verdict == Verdict::Done);
     let done = verdict == Verdict::Done;
-    let has_facts = state.header.rules_version >= rules::V5;
+    let has_facts = state.rules().records_facts();
     // Only a front end sees the person. Any other caller could name an address of its choice.
     let address = envelope
         .address
@@ -413,7 +413,7 @@ fn record(
             .take()
             .filter(|own| attempt.retry_of != Some(*own));
         attempt.reference = attempt.reference.or(own);
-        let has_attempt = state.has_rules(rules::V6) && attempt != Attempt::default();
+        let has_attempt = state.rules().records_attempts() && attempt != Attempt::default();
         if attempt.retry_of.is_none() {
             diagnose::complete(&mut attempt, result);
         }

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::apply::outcome::{Outcome, Rejection};
 use crate::apply::planted::{self, Fault};
-use crate::apply::rules;
+use crate::apply::rules::Rules;
 use crate::auth::token::TokenId;
 use crate::line::LineId;
 use crate::primitives::digest::{Digest, SetHash};
@@ -175,7 +175,7 @@ pub(crate) struct RequestLookup<'a> {
 }
 
 fn evicts(header: &Header) -> bool {
-    header.rules_version >= rules::V4
+    Rules::from_version(header.rules_version).evicts_request_records()
 }
 
 impl Requests {
@@ -369,7 +369,7 @@ mod tests {
     #[test]
     fn full_idempotency_table_evicts_records_only_from_the_callers_that_have_the_most() {
         let header = Header {
-            rules_version: rules::V4,
+            rules_version: crate::apply::rules::V4,
             ..State::unfounded().header().clone()
         };
         let limits = RecordLimits {

@@ -4,7 +4,6 @@ use serde::{Deserialize, Serialize};
 
 use super::{Event, Facts};
 use crate::apply::envelope::Command;
-use crate::apply::rules;
 use crate::auth::token::Tokens;
 use crate::auth::used_steps;
 use crate::primitives::time::UnixMs;
@@ -102,7 +101,7 @@ fn closing_time(state: &State) -> UnixMs {
 /// Returns the time up to which expired tokens may be removed. Tokens that expire at the session's
 /// end are kept, so that the entry that closes the session can count them.
 pub(crate) fn tokens_removable_until(state: &State, now: UnixMs) -> UnixMs {
-    match state.has_rules(rules::V5) {
+    match state.rules().counts_disrupted_tokens() {
         true => now.min(closing_time(state).minus(1)),
         false => now,
     }

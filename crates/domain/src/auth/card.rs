@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 
 pub use crate::primitives::card_number::{CardNumber, MalformedCardNumber};
 
-use crate::apply::rules;
 use crate::audit::Event;
 use crate::auth::factor::CardProof;
 use crate::auth::factor::Method;
@@ -120,7 +119,7 @@ pub fn check(
 /// Adds the reason for the card's rejection to an audit event. Does nothing on a line below rules
 /// version 2 (see `apply::rules`).
 pub(crate) fn with_reason(state: &State, event: Event, reason: Option<CardRejection>) -> Event {
-    match reason.filter(|_| state.has_rules(rules::V2)) {
+    match reason.filter(|_| state.rules().records_card_rejections()) {
         Some(reason) => event.detail(format!("card rejected: {reason}")),
         None => event,
     }

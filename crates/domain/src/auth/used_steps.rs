@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::apply::outcome::Rejection;
 use crate::apply::planted::{self, Fault};
-use crate::apply::rules;
 use crate::auth::factor::{CodeProof, TotpWindow};
 use crate::auth::totp;
 use crate::directory::account::Account;
@@ -63,7 +62,7 @@ fn last_step(account: &Account) -> Option<u64> {
 /// is stored outside the account, because the account's authenticator can be replaced or revoked
 /// before the branch closes.
 pub(crate) fn newly_used(state: &State, former: &Account, new: &Account) -> Option<UsedStep> {
-    if state.header.line == LineId::Main || !state.has_rules(rules::V5) {
+    if state.header.line == LineId::Main || !state.rules().carries_used_codes() {
         return None;
     }
     let step = last_step(new)?;
@@ -88,7 +87,7 @@ pub fn to_carry(branch: &State) -> Option<Vec<UsedStep>> {
     // Setting a wrong clock back clears the list of used steps and raises `totp_floor` instead, so
     // the list is incomplete just afterwards.
     let was_just_repaired = header.clock_repaired_from.is_some() && header.totp_floor >= first;
-    if !branch.has_rules(rules::V5) || was_just_repaired {
+    if !branch.rules().carries_used_codes() || was_just_repaired {
         return None;
     }
     let recent = branch.used_steps.iter().filter(|used| used.step >= first);
@@ -137,7 +136,7 @@ pub fn window_of(state: &State, account: &AccountId, now: UnixMs) -> TotpWindow 
 /// ignored.
 pub(crate) fn window_of_new_seed(state: &State, now: UnixMs) -> TotpWindow {
     let mut window = window(state, now);
-    if state.has_rules(rules::V5) {
+    if state.rules().pauses_codes_under_floor() {
         window.floor = 0;
     }
     window
@@ -153,14 +152,14 @@ pub(crate) fn first_step(state: &State, now: UnixMs) -> u64 {
 #[must_use]
 pub fn paused_until(state: &State, now: UnixMs) -> Option<UnixMs> {
     let until = step_start(state.header.totp_floor.saturating_add(1));
-    (state.has_rules(rules::V5) && now < until).then_some(until)
+    (state.rules().pauses_codes_under_floor() && now < until).then_some(until)
 }
 
 /// Whether the TOTP code is right, but is from a time step that the line blocks against reuse
 /// (`totp_floor`). Such a code is not a guess, so it does not count towards locking the channel.
 pub(crate) fn is_under_floor(state: &State, proof: CodeProof) -> bool {
     let floor = state.header.totp_floor;
-    state.has_rules(rules::V5) && proof.step().is_some_and(|step| step <= floor)
+    state.rules().pauses_codes_under_floor() && proof.step().is_some_and(|step| step <= floor)
 }
 
 /// Refuses every code while the current TOTP step is blocked against reuse. Call it before checking

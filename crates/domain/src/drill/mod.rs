@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::access::script::{self, ScriptOperation};
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
-use crate::apply::{Context, Effect, rules};
+use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
 use crate::line::LineId;
 use crate::primitives::digest::Digest;
@@ -183,7 +183,7 @@ pub(crate) fn keeping_missed<T>(
     change: impl FnOnce(&mut State) -> T,
 ) -> T {
     let missed = |state: &State| -> BTreeMap<(UnixMs, SessionId), Session> {
-        let all = never_opened(state, context.now).filter(|_| state.has_rules(rules::V6));
+        let all = never_opened(state, context.now).filter(|_| state.rules().keeps_missed_drills());
         all.map(|(one, at)| ((at, one.id.clone()), one.clone()))
             .collect()
     };
@@ -231,7 +231,7 @@ fn append(
         by: context.actor.to_string(),
         result,
         missed: due.is_some(),
-        due: due.filter(|_| state.has_rules(rules::V6)),
+        due: due.filter(|_| state.rules().keeps_missed_drills()),
     });
     state
         .drills

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::{RecoveryPlan, Scope, batch, check_no_branch};
 use crate::apply::outcome::Rejection;
-use crate::apply::rules;
+use crate::apply::rules::Rules;
 use crate::audit::{Facts, Head, Kind, Row, Verdict};
 use crate::auth::factor::{Channel, ChannelKind, Method, Reset};
 use crate::auth::migration::ParticipantTerms;
@@ -58,7 +58,7 @@ impl TrailReplay {
         scope: Scope,
         operator: OperatorId,
     ) -> Result<Self, Rejection> {
-        live.require_rules(rules::V6)?;
+        live.rules().require(Rules::recovers_accounts)?;
         check_no_branch(&live)?;
         let accounts = backup
             .accounts()
@@ -261,7 +261,7 @@ impl TrailReplay {
 }
 
 fn known_gap(backup: &State, live: &State) -> Option<String> {
-    if !backup.has_rules(rules::V6) {
+    if !backup.rules().holds_removals() {
         return Some(
             "the backup is from before release 0.4.0, whose records do not name every removal"
                 .to_owned(),

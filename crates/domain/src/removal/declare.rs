@@ -4,7 +4,7 @@ use super::{
     ApplicationRule, PolicyRule, Removal, RemovedAccess, application_rule, bind, ledger, legacy,
 };
 use crate::access::registration::CallerId;
-use crate::apply::{Effect, outcome, rules};
+use crate::apply::{Effect, outcome};
 use crate::audit::{Event, Facts, Kind, RepeatReason};
 use crate::auth::factor::Method;
 use crate::auth::migration::{Change, Subject, Switch};
@@ -42,12 +42,12 @@ pub(crate) fn recording(
     handler: impl FnOnce(&mut State) -> Effect,
 ) -> Effect {
     let scope = Some(removes)
-        .filter(|scope| !matches!(scope, Removes::Nothing) && state.has_rules(rules::V6));
+        .filter(|scope| !matches!(scope, Removes::Nothing) && state.rules().holds_removals());
     let before = scope.map(|scope| (scope, Box::new(state.clone())));
     let mut effect = handler(state);
     let is_done = matches!(effect.result, outcome::Result::Done(_));
     for event in &mut effect.events {
-        if !state.has_rules(rules::V6) {
+        if !state.rules().holds_removals() {
             // Earlier rules give a reason only on a branch.
             event.repeat.take_if(|_| state.header.line == LineId::Main);
         } else if let Some((scope, before)) = before.as_ref().filter(|_| is_done)

@@ -4,7 +4,6 @@ use super::ledger::{self, Item};
 use super::{Removal, bind};
 use crate::access::registration::CallerId;
 use crate::apply::outcome::Rejection;
-use crate::apply::rules;
 use crate::auth::authenticator::AuthenticatorId;
 use crate::auth::factor::{ChannelKind, Method};
 use crate::auth::migration::Migration;
@@ -73,7 +72,7 @@ pub fn blocks(state: &State, of: &AccessTarget, removal: &Removal) -> bool {
 /// hold does.
 #[must_use]
 pub fn blocks_all(state: &State, of: &AccessTarget) -> bool {
-    match state.has_rules(rules::V6) {
+    match state.rules().holds_removals() {
         true => on(state, of).any(|(_, held)| {
             matches!(held, Removal::Suspension | Removal::Deletion)
                 || matches!(held, Removal::Leaving(date) if date.ends_at <= state.header.clock)

@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 use super::{Removal, RemovedAccess, application_rule, bind, exposure, hold, legacy};
 use crate::access::policy::Policy;
 use crate::access::registration::CallerId;
-use crate::apply::rules;
 use crate::audit::{Event, Head, Kind};
 use crate::auth::factor::Method;
 use crate::line::LineId;
@@ -240,7 +239,7 @@ pub(crate) fn new_history(
 
 /// Starts the history of a branch, unless it exists. A gap replaces the earlier one.
 pub(crate) fn open_branch(state: &mut State, id: &SessionId, gap: Option<Gap>) {
-    if !state.has_rules(rules::V6) {
+    if !state.rules().holds_removals() {
         return;
     }
     if state.dropped.get(id).is_none() {

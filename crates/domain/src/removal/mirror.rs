@@ -4,8 +4,8 @@
 
 use super::ledger::{self, Item};
 use super::record_commands;
+use crate::apply::Effect;
 use crate::apply::outcome::Answer;
-use crate::apply::{Effect, rules};
 use crate::audit::{Event, Kind};
 use crate::line::LineId;
 use crate::primitives::digest::SetHash;
@@ -27,7 +27,7 @@ pub fn commands(main: &State, branch: &State) -> Vec<crate::Command> {
         return Vec::new();
     };
     // A shadow drill checks each login on the main line too.
-    if branch.header.ended || shadow::is_branch(branch) || !branch.has_rules(rules::V6) {
+    if branch.header.ended || shadow::is_branch(branch) || !branch.rules().holds_removals() {
         return Vec::new();
     }
     let missing = |item: &Item| {

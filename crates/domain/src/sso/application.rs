@@ -207,7 +207,7 @@ impl Settings {
         );
         refuse(
             id.as_str() == crate::audit::help_desk::APPLICATION
-                && state.has_rules(crate::apply::rules::V6)
+                && state.rules().has_help_desk()
                 && state.sso.application(id).is_none(),
             format!("the id {id} is reserved for the help-desk role"),
         );
@@ -242,7 +242,7 @@ impl Settings {
             Some(_) => refuse(self.portal != Portal::Ccms, format!("{id} is for users")),
             None => {
                 // Deduplication records store this text, so earlier rules keep theirs.
-                let or_api = if state.has_rules(crate::apply::rules::V6) {
+                let or_api = if state.rules().has_api_applications() {
                     " or --api"
                 } else {
                     ""

@@ -11,7 +11,7 @@ use super::client_login::{CLIENT_LOGINS_MAX, ClientLogin, Sid};
 use super::subject::SubjectId;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::planted::{self, Fault};
-use crate::apply::{Context, Effect, rules};
+use crate::apply::{Context, Effect};
 use crate::audit::help_desk::{Reference, diagnose};
 use crate::audit::{Event, Kind};
 use crate::auth::login::front_end;
@@ -435,7 +435,7 @@ pub(super) fn refresh(
         }
         // Every later token starts with one of the oldest, by which its reuse is detected. That is
         // the first, or any token that was stored before the upgrade.
-        let oldest = match state.has_rules(rules::V6) {
+        let oldest = match state.rules().detects_any_refresh_reuse() {
             true => found.refresh.len().min(TOKENS_KEPT),
             false => 0,
         };

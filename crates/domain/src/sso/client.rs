@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::options::ClientOptions;
 use crate::apply::outcome::{Answer, Rejection};
-use crate::apply::{Context, Effect, rules};
+use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
 use crate::auth::login::front_end;
 use crate::primitives::digest::Digest;
@@ -179,7 +179,7 @@ impl Client {
 /// application listens on any free one (RFC 8252, section 7.3).
 #[must_use]
 pub fn is_registered_uri(state: &State, registered: &[String], uri: &str) -> bool {
-    let loopback = split_loopback(uri).filter(|_| state.has_rules(rules::V6));
+    let loopback = split_loopback(uri).filter(|_| state.rules().allows_any_loopback_port());
     registered
         .iter()
         .any(|one| one == uri || (loopback.is_some() && split_loopback(one) == loopback))

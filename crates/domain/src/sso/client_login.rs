@@ -10,7 +10,7 @@ use super::subject::SubjectId;
 use crate::access::registration::CallerId;
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
-use crate::apply::{Context, Effect, rules};
+use crate::apply::{Context, Effect};
 use crate::audit::disruption::tokens_removable_until;
 use crate::audit::{Event, Kind};
 use crate::auth::token::{self, Ending, TokenId};
@@ -112,7 +112,7 @@ pub(crate) fn end_for_account(state: &mut State, account: &AccountId, client: &A
 
 /// Applies a client's shortened idle timeout to the logins that it has already extended.
 pub(super) fn limit_idle_time(state: &mut State, client: &ApplicationId) {
-    if !state.has_rules(rules::V6) {
+    if !state.rules().shortens_idle_logins() {
         return;
     }
     let now = state.header.clock;

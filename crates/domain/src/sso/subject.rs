@@ -11,7 +11,6 @@ use std::sync::{Arc, OnceLock};
 use imbl::OrdSet;
 use serde::{Deserialize, Serialize};
 
-use crate::apply::rules;
 use crate::directory::account::Account;
 use crate::primitives::digest::Digest;
 use crate::primitives::encoding::encode;
@@ -79,7 +78,8 @@ pub(crate) fn is_taken(state: &State, subject: SubjectId) -> bool {
 pub(crate) fn put_new_account(state: &mut State, mut account: Account) {
     let origin = (state.reference(), state.header.clock, &account.id);
     let subject = state
-        .has_rules(rules::V5)
+        .rules()
+        .has_subject_ids()
         .then(|| SubjectId::derive(&origin));
     account.subject = account.subject.or(subject);
     state.put_account(account);
@@ -87,7 +87,7 @@ pub(crate) fn put_new_account(state: &mut State, mut account: Account) {
 
 /// Records the first cluster's id in the header, which survives any number of restores.
 pub(crate) fn pin_first_cluster(state: &mut State) {
-    if state.has_rules(rules::V5) {
+    if state.rules().has_subject_ids() {
         state.header.first_cluster = first_cluster(state);
     }
 }

@@ -4,6 +4,7 @@
 use super::{DigestInputs, Digests, State};
 use crate::access::keys::node::NodeKey;
 use crate::access::keys::{Key, Purpose, SecretLocation, Stage, encrypted_values};
+use crate::apply::rules::Rules;
 use crate::auth::authenticator::passkey;
 use crate::auth::factor::Channel;
 use crate::auth::used_steps;
@@ -180,20 +181,18 @@ impl State {
         self.header.witness.as_deref()
     }
 
-    /// Whether this line's rules version (the version of `apply`'s behaviour) is at least
-    /// `version`.
+    /// The behaviours of this line's rules version.
     #[must_use]
-    pub fn has_rules(&self, version: u32) -> bool {
-        self.header.rules_version >= version
+    pub fn rules(&self) -> Rules {
+        Rules::from_version(self.header.rules_version)
     }
 
-    /// Checks that this line's rules version (the version of `apply`'s behaviour) is at least
-    /// `version`.
+    /// Checks that this line's rules version is at least `version`, which a command needs.
     ///
     /// # Errors
     /// `UpgradeIncomplete` if the line's version is older.
     pub fn require_rules(&self, version: u32) -> Result<(), Rejection> {
-        self.has_rules(version)
+        (self.header.rules_version >= version)
             .then_some(())
             .ok_or(Rejection::UpgradeIncomplete { needed: version })
     }
@@ -321,7 +320,7 @@ impl State {
             account.delete(self, at, by.clone());
             self.short_lived.activations.remove(&account.id);
             // From rules version 6 on, a recovery can bring the account back, and its holds with it.
-            if !self.has_rules(crate::apply::rules::V6) {
+            if !self.rules().recovers_accounts() {
                 self.holds
                     .remove(&AccessTarget::Account(account.id.clone()));
             }

@@ -11,7 +11,7 @@ use crate::access::script::{self, ScriptOperation};
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::request::Requests;
-use crate::apply::{Context, Effect, rules};
+use crate::apply::{Context, Effect};
 use crate::audit::retention::Retention;
 use crate::audit::{self, Event, Kind};
 use crate::line::{self, LineId, LogId};
@@ -185,7 +185,7 @@ pub(crate) fn record_backup(
     {
         return Effect::rejected(rejection, event);
     }
-    if state.has_rules(rules::V6) {
+    if state.rules().tracks_backups() {
         state.header.last_backup = Some(context.now);
         let sequence = state.header.audit.sequence;
         Retention::update(state, |retention| retention.add_backup(id, sequence));
@@ -221,7 +221,7 @@ pub(crate) fn record_verified(
 pub fn authorise(state: &State, actor: &Actor, now: UnixMs) -> Result<(), Rejection> {
     match actor {
         Actor::Operator(_) => {}
-        Actor::Script(_) if !state.has_rules(rules::V6) => return Err(Rejection::ScriptMayNot),
+        Actor::Script(_) if !state.rules().tracks_backups() => return Err(Rejection::ScriptMayNot),
         Actor::Script(id) => {
             script::granted(state, now, id, None, ScriptOperation::Backup)?;
         }
@@ -314,7 +314,7 @@ pub(crate) fn begin(
     registration::retain_only_deleted(state);
     registration::register_initial_callers(state, founding, context.now);
     replace_key_proofs(state, founding);
-    if state.has_rules(rules::V6) {
+    if state.rules().holds_removals() {
         if let Some(roles) = &restored.roles {
             roles.update_timetable(state, founding, context.now);
         }

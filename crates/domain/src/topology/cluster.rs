@@ -13,6 +13,7 @@ use crate::apply::descriptor::{Descriptor, Removes::Nothing, declare};
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::rules;
+use crate::apply::rules::Rules;
 use crate::apply::rules::{V1, V2, V6};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Facts, Kind, retention};
@@ -176,7 +177,8 @@ impl Founding {
         if let Some(witness) = &self.witness {
             let (has_secondary, mode) = (self.secondary.is_some(), self.policy.protection);
             problems.extend(witness.settings.problem(has_secondary, mode));
-            if self.rules_version < Some(rules::V5) || self.restored.is_some() {
+            let rules = self.rules_version.map(Rules::from_version);
+            if !rules.is_some_and(Rules::has_witnesses) || self.restored.is_some() {
                 problems.push("add the witness once this cluster is running".to_owned());
             }
         }
@@ -350,8 +352,9 @@ fn raise_rules(state: &mut State, context: &Context<'_>, to: u32) -> Effect {
         return Effect::rejected(Rejection::AlreadySo, event);
     }
     let mut effect = Effect::done(Answer::Nothing, event);
+    let recorded_access = state.rules().records_access();
     effect.events.extend(set_rules(state, to));
-    if from < V6 && to >= V6 {
+    if !recorded_access && state.rules().records_access() {
         effect
             .events
             .push(crate::audit::access::recorder::baseline(state));
@@ -516,9 +519,9 @@ pub(crate) fn put_policy(state: &mut State, policy: &Policy) {
 
 /// Raises the rules version, and converts the state where the new rules need that.
 fn set_rules(state: &mut State, to: u32) -> Vec<Event> {
-    let had_ledger = state.has_rules(rules::V6);
+    let had_ledger = state.rules().holds_removals();
     state.header.rules_version = state.header.rules_version.max(to);
-    if !had_ledger && state.has_rules(rules::V6) {
+    if !had_ledger && state.rules().holds_removals() {
         return crate::removal::legacy::upgrade(state);
     }
     Vec::new()

@@ -11,7 +11,7 @@ use crate::apply::descriptor::{Descriptor, Removes::Nothing, declare};
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::planted::{self, Fault};
-use crate::apply::rules::{V1, V5, V6};
+use crate::apply::rules::{V1, V5};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
 use crate::line::LineId;
@@ -189,7 +189,8 @@ pub(crate) fn policy_changes(state: &mut State, context: &Context<'_>, to: &Poli
     let from = state.policy.protection;
     // After a promotion, even `strict` is degraded until the secondary has caught up.
     let has_no_secondary = state.secondary_nodes().next().is_none();
-    let stays_degraded = state.has_rules(V6) && (from == Mode::Strict || has_no_secondary);
+    let stays_degraded =
+        state.rules().keeps_strict_degraded() && (from == Mode::Strict || has_no_secondary);
     let protection = &mut state.header.protection;
     protection.note_mode(from, to.protection, context.at.index);
     if to.protection == Mode::Strict && !stays_degraded {

@@ -1,7 +1,6 @@
 //! Verifies a smartcard before a command is proposed. The command carries only the result.
 
 use credential::pki::card::{self, Challenge};
-use domain::apply::rules;
 use domain::auth::card::CardRejection;
 use domain::auth::factor::CardProof;
 use domain::auth::revocation;
@@ -39,13 +38,13 @@ impl CardVerdict {
         challenge: Option<&Challenge>,
         now: UnixMs,
     ) -> Self {
-        let audited = state.has_rules(rules::V2);
+        let audited = state.rules().records_card_rejections();
         let challenge = challenge.ok_or(CardRejection::NoProof);
         let mut result = challenge.and_then(|open| prove(edge, state, evidence, open, now));
         if let Err(reason) = &result {
             tracing::info!("card verification failed: {reason}");
         }
-        if !state.has_rules(rules::V5) {
+        if !state.rules().knows_revocation_list_signers() {
             result = result.map(for_rules_v4);
         }
         if !audited {

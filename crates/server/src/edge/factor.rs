@@ -15,6 +15,7 @@ use credential::password::rules::{self, Person, Strength};
 use credential::password::{Verdict as Typed, Verifier};
 use credential::pki::card::Challenge;
 use credential::secret::{Malformed, Password, Seed};
+use domain::apply::rules::Rules;
 use domain::auth::authenticator::{AUTHENTICATORS_MAX, recovery};
 use domain::auth::factor::{Channel, ChannelKind, CodeProof, Method, NewChannel, Sealed, Verdict};
 use domain::auth::login::Subject;
@@ -282,7 +283,8 @@ pub fn require_verifiable(edge: &Edge, state: &State, verifier: &Verifier) -> Re
         return Ok(());
     }
     state
-        .require_rules(domain::apply::rules::V2)
+        .rules()
+        .require(Rules::takes_foreign_hashes)
         .map_err(|rejection| Refusal::rejected(rejection, edge.now(state)))
 }
 

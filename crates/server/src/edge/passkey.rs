@@ -4,7 +4,6 @@
 //! same and takes as long, so it does not reveal whether an account has a passkey (S23).
 
 use credential::webauthn::{self, Ceremony, ClientData};
-use domain::apply::rules;
 use domain::auth::authenticator::allow_list;
 use domain::auth::authenticator::passkey::{self, Assertion, Passkey, PasskeySettings};
 use domain::directory::account::{Account, login_name, transfer};
@@ -199,7 +198,7 @@ pub(crate) fn verify_creation(
         Refusal::PasskeyInvalid { why }
     })?;
     // Nodes of release 0.3.0 would drop the field, and get another digest.
-    if !state.has_rules(rules::V6) {
+    if !state.rules().enforces_passkey_allow_list() {
         passkey.attested_by.clear();
     }
     Ok(passkey)

@@ -10,7 +10,6 @@ use std::time::Duration;
 use consensus::replication::line;
 use consensus::{Line, Node};
 use domain::apply::planted::{self, Fault};
-use domain::apply::rules;
 use domain::schedule::session::{Phase, Plan, shadow};
 use domain::{CentreName, LineId, NodeId, Rejection, SessionId, State, UnixMs};
 use futures::FutureExt;
@@ -138,7 +137,7 @@ impl LineRouter {
             return None;
         }
         let branch = self.chosen_branch().ok();
-        let branch = branch.filter(|branch| branch.state().has_rules(rules::V6))?;
+        let branch = branch.filter(|branch| branch.state().rules().retires_on_branches())?;
         if !call.rpc.writes {
             let _first_read_counts = call.read_consistency.set(ReadConsistency::Local);
         }

@@ -9,7 +9,6 @@ use std::collections::BTreeSet;
 use consensus::cluster::failover::dropped::{FoundTail, added, removals};
 use consensus::cluster::monitor::facts::HostFacts;
 use consensus::{Node, Proposal};
-use domain::apply::rules;
 use domain::audit::{Kind, Row, Verdict};
 use domain::topology::centre::Centres;
 use domain::topology::centre::nodes::{Change, DroppedTail};
@@ -244,7 +243,7 @@ pub async fn assess_reinstatement(
     hold_removals(node, state, &change).await?;
     let acknowledged = was_acknowledged(node, state, &found).await?;
     if acknowledged == Some(true)
-        && state.has_rules(rules::V6)
+        && state.rules().runs_unattended()
         && !witness::reinstatement::is_loss_recorded(state)
     {
         let command = domain::Command::Witness(Box::new(witness::Command::LossFound));

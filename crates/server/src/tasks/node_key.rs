@@ -18,7 +18,6 @@ use credential::keys::node_key::{self, NodeSigner};
 use domain::access::keys::node::{self, Endorsement};
 use domain::access::keys::{self, CheckpointKey};
 use domain::apply::outcome::Result as Outcome;
-use domain::apply::rules;
 use domain::{Actor, Command, NodeId, Rejection, Sealed, State, UnixMs};
 use rustls::pki_types::UnixTime;
 use serde::{Deserialize, Serialize};
@@ -100,7 +99,7 @@ impl NodeKeyTask {
     async fn poll(&mut self) -> Result<(), String> {
         let main = self.edge.node().main();
         // Under older rules no key can be registered, so its signatures could not be verified.
-        if !main.state().has_rules(rules::V5) {
+        if !main.state().rules().has_node_keys() {
             return Ok(());
         }
         let stored = self.store().await;

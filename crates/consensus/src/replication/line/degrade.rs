@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use domain::Command;
 use domain::apply::planted::{self, Fault};
-use domain::apply::rules;
 use domain::topology::protection::{self, Mode};
 use tokio::time::{Instant, MissedTickBehavior};
 
@@ -126,7 +125,9 @@ impl SecondaryProgress {
         state.founding()?;
         let mode = state.policy().protection;
         let promise = state.header().protection;
-        if state.has_rules(rules::V5) && (1..=self.persisted).contains(&promise.promised_until()) {
+        if state.rules().logs_mode_confirmations()
+            && (1..=self.persisted).contains(&promise.promised_until())
+        {
             return Some(protection::Command::Confirm(self.persisted));
         }
         if promise.degraded_since.is_some() {

@@ -7,7 +7,6 @@
 use std::time::Duration;
 
 use domain::apply::outcome;
-use domain::apply::rules;
 use domain::primitives::encoding;
 use domain::topology::cluster;
 use domain::{Actor, Command, Envelope, LineId, Outcome};
@@ -204,7 +203,7 @@ impl Line {
             // An older node would drop the field when it stores the entry.
             address: proposal
                 .address
-                .filter(|_| self.state().has_rules(rules::V5)),
+                .filter(|_| self.state().rules().records_facts()),
         };
         let bytes = encoding::with_encoded(&envelope, <[u8]>::len);
         if bytes > ENVELOPE_BYTES_MAX + domain::auth::revocation::bytes_in(&envelope.command) {

@@ -4,8 +4,8 @@
 use super::{
     Act, ApprovalMap, PENDING_MAX, PendingApproval, TTL_MS_MAX, current_approval, still_valid,
 };
+use crate::apply::Context;
 use crate::apply::outcome::Rejection;
-use crate::apply::{Context, rules};
 use crate::auth::migration::{Change, PROPOSALS_MAX, Proposal, Switch};
 use crate::primitives::digest::Digest;
 use crate::primitives::time::UnixMs;
@@ -111,7 +111,8 @@ impl Target<'_> {
         by: ApprovalMap,
         is_enough: bool,
     ) -> Result<(), Rejection> {
-        let is_limited = !(state.has_rules(rules::V6) && self.may_remove_access(state));
+        let is_limited =
+            !(state.rules().exempts_removals_from_limits() && self.may_remove_access(state));
         let ends_at = now.plus(TTL_MS_MAX);
         match self {
             Self::Session(act, plan) => {

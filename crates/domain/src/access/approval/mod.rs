@@ -16,7 +16,6 @@ use crate::access::script;
 use crate::apply::Context;
 use crate::apply::envelope::{Actor, Command};
 use crate::apply::outcome::Rejection;
-use crate::apply::rules;
 use crate::audit::{Kind, Row, retention};
 use crate::auth::migration;
 use crate::directory::account::{self, import};
@@ -528,7 +527,7 @@ pub(crate) fn check_matches(
     if !is_key_of(state, operator, approval) {
         return Err(Rejection::ApprovalOtherKey);
     }
-    let signature_bytes_max = match state.has_rules(rules::V3) {
+    let signature_bytes_max = match state.rules().takes_large_signatures() {
         true => SIGNATURE_BYTES_MAX,
         false => SIGNATURE_BYTES_MAX_V1,
     };

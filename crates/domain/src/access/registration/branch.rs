@@ -2,13 +2,12 @@
 
 use super::{CallerId, OPERATORS_MIN};
 use crate::apply::outcome::Rejection;
-use crate::apply::rules;
 use crate::line::LineId;
 use crate::state::State;
 
 /// Checks that this line can retire a caller or a client, or withdraw a grant.
 pub(crate) fn check_line_retires(state: &State) -> Result<(), Rejection> {
-    let is_allowed = state.header.line == LineId::Main || state.has_rules(rules::V6);
+    let is_allowed = state.header.line == LineId::Main || state.rules().retires_on_branches();
     is_allowed.then_some(()).ok_or(Rejection::MainLineOnly)
 }
 

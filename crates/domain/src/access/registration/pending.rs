@@ -1,9 +1,9 @@
 //! Registrations that still wait for an approval.
 
 use super::CallerId;
+use crate::apply::Context;
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::Rejection;
-use crate::apply::{Context, rules};
 use crate::primitives::id::ScriptId;
 use crate::state::State;
 
@@ -23,7 +23,7 @@ pub(crate) fn check_script_known(
     if state.registered(&holder).is_some() {
         return Ok(());
     }
-    if state.has_rules(rules::V6)
+    if state.rules().grants_pending_scripts()
         && state.registrations.get(&holder).is_none()
         && let Actor::Operator(operator) = context.actor
         && let Some(pending) = state.pending.get(&key(&holder), context.now)

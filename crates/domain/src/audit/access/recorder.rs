@@ -9,7 +9,7 @@ use super::{
 };
 use crate::access::approval::{ApprovalMap, PendingApproval, still_valid};
 use crate::apply::envelope::{Actor, Command};
-use crate::apply::{Context, Effect, outcome, rules};
+use crate::apply::{Context, Effect, outcome};
 use crate::audit::{Event, Facts, Kind};
 use crate::auth::migration::{Migration, ParticipantTerms, Proposal};
 use crate::directory::account::{Account, By, Status};
@@ -53,7 +53,7 @@ impl AccessBefore {
     /// Returns `None` if the line keeps no history of access.
     pub(crate) fn capture(state: &mut State, line: &LineId) -> Option<Self> {
         let is_kept =
-            *line == LineId::Main && state.has_rules(rules::V6) && state.founding.is_some();
+            *line == LineId::Main && state.rules().records_access() && state.founding.is_some();
         state.written_accounts = is_kept.then(Vec::new);
         is_kept.then(|| Self {
             participants: state.participants.clone(),

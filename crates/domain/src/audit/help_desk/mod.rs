@@ -13,7 +13,6 @@ pub use cause::{Cause, Helper};
 pub use command::{LOOK_UPS_PER_HOUR_MAX, LookUp, Observation, Reader, Report};
 pub use reference::Reference;
 
-use crate::apply::rules;
 use crate::auth::token::Token;
 use crate::directory::account::{Account, Class};
 use crate::primitives::digest::Digest;
@@ -66,7 +65,7 @@ impl LoginTag {
 pub fn is_role(state: &State, role: &Role) -> bool {
     role.application.as_str() == APPLICATION
         && role.name.as_str() == ROLE_NAME
-        && state.has_rules(rules::V6)
+        && state.rules().has_help_desk()
         && state.sso.application(&role.application).is_none()
 }
 

@@ -11,7 +11,6 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 pub use self::command::{Archive, Change, Command, authorise};
-use crate::apply::rules;
 use crate::audit::Head;
 use crate::primitives::id::OperatorId;
 use crate::primitives::time::UnixMs;
@@ -99,7 +98,7 @@ impl Retention {
 
     /// Changes the state's retention. Does nothing before rules version 6.
     pub(crate) fn update(state: &mut State, change: impl FnOnce(&mut Self)) {
-        if state.has_rules(rules::V6) {
+        if state.rules().has_retention() {
             let mut retention = Self::from_state(state).clone();
             change(&mut retention);
             state.header.retention = (retention != UNLIMITED).then(|| Arc::new(retention));

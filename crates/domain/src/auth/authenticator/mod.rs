@@ -14,7 +14,6 @@ use serde::{Deserialize, Serialize};
 use self::passkey::{Assertion, Passkey};
 use self::recovery::RecoveryCodes;
 use crate::apply::outcome::Rejection;
-use crate::apply::rules;
 use crate::audit::{Event, Facts, Kind};
 use crate::auth::factor::{Channel, ChannelKind, CodeProof, NewChannel, Otp, Reset, TotpWindow};
 use crate::auth::used_steps;
@@ -245,7 +244,7 @@ impl Otp {
             }
         };
         self.failures = 0;
-        if state.has_rules(rules::V5) {
+        if state.rules().has_several_authenticators() {
             self.record_use(id, now, spend);
         } else {
             spend(&mut self.channel);
@@ -297,7 +296,7 @@ impl Otp {
         let highest = self.authenticators().map(|(label, _)| label.id.0).max();
         let id = AuthenticatorId(now.0.max(highest.unwrap_or_default().saturating_add(1)));
         let mut next = self.clone();
-        if state.has_rules(rules::V5) {
+        if state.rules().has_several_authenticators() {
             next.edit(|all| all.retain(is_kept));
             next.check_room(channel.kind())?;
             let label = Label {

@@ -11,7 +11,8 @@ use serde::{Deserialize, Serialize};
 use super::passkey::{self, SecondHalf};
 use crate::access::canary;
 use crate::apply::outcome::{Answer, Rejection};
-use crate::apply::{Context, Effect, rules};
+use crate::apply::rules::Rules;
+use crate::apply::{Context, Effect};
 use crate::audit::Kind;
 use crate::auth::change::{self, PROCEDURES_MAX, Procedure};
 use crate::auth::factor::{Method, NewChannel, Otp, Verdict};
@@ -61,7 +62,7 @@ pub fn usable_codes<'a>(state: &State, account: &'a Account) -> Option<&'a Recov
 /// # Errors
 /// `UpgradeIncomplete`, `RecoveryCodesOff` or `RecoveryOnBranch`.
 pub fn check_available(state: &State) -> Result<(), Rejection> {
-    state.require_rules(rules::V5)?;
+    state.rules().require(Rules::has_recovery_codes)?;
     match (state.policy.recovery_codes, &state.header.line) {
         (false, _) => Err(Rejection::RecoveryCodesOff),
         (true, LineId::Branch { .. }) => Err(Rejection::RecoveryOnBranch),
@@ -92,7 +93,7 @@ pub(crate) fn set(
 
 /// Voids every account's codes.
 pub(crate) fn void_all(state: &mut State) {
-    if state.has_rules(rules::V5) {
+    if state.rules().has_recovery_codes() {
         state.header.recovery_generation = state.header.recovery_generation.saturating_add(1);
     }
 }

@@ -2,7 +2,6 @@
 
 use super::authenticators::can_log_in;
 use crate::apply::outcome::Rejection;
-use crate::apply::rules;
 use crate::audit::Event;
 use crate::auth::authenticator::{self, AuthenticatorId};
 use crate::auth::factor::{Channel, Reset};
@@ -11,7 +10,11 @@ use crate::state::State;
 
 /// Voids the recovery codes, and leaves the authenticators for `confirm`.
 pub(crate) fn mark(state: &State, account: &mut Account) {
-    if let Some(otp) = account.otp.as_mut().filter(|_| state.has_rules(rules::V6)) {
+    if let Some(otp) = account
+        .otp
+        .as_mut()
+        .filter(|_| state.rules().confirms_authenticators_after_theft())
+    {
         otp.inventory.recovery = None;
         otp.inventory.needs_confirmation = true;
     }

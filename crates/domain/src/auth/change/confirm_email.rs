@@ -4,8 +4,8 @@
 //! up 2FA and logging in with a mailed code confirm it too.
 
 use super::{Act, Kind, Procedure, StepUpProof, count_failure};
+use crate::apply::Effect;
 use crate::apply::outcome::{Answer, Rejection};
-use crate::apply::{Effect, rules};
 use crate::audit::{self, Event};
 use crate::auth::factor::CodeProof;
 use crate::directory::account::Account;
@@ -15,7 +15,7 @@ use crate::state::State;
 /// Records that the person has entered a code that was mailed to the account's current address.
 pub(crate) fn mark_confirmed(state: &State, account: &mut Account) {
     if let Some(email) = &mut account.email {
-        email.confirmed |= state.has_rules(rules::V5);
+        email.confirmed |= state.rules().confirms_addresses();
     }
 }
 

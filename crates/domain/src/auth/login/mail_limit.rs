@@ -3,7 +3,6 @@
 use serde::{Deserialize, Serialize};
 
 use super::HOUR_MS;
-use crate::apply::rules;
 use crate::primitives::id::AccountId;
 use crate::primitives::table::{Expires, Record};
 use crate::primitives::time::UnixMs;
@@ -59,7 +58,7 @@ pub(crate) fn may_mail_step_up(
     now: UnixMs,
     is_for_removal: bool,
 ) -> bool {
-    if !state.has_rules(rules::V5) {
+    if !state.rules().limits_step_up_mail_apart() {
         return may_mail(state, account, now);
     }
     let limit = STEP_UP_MAILS_PER_HOUR_MAX * if is_for_removal { 2 } else { 1 };

@@ -362,7 +362,7 @@ fn begin(
     let lock = event
         .attempt
         .cause
-        .filter(|cause| cause.is_lock() && state.has_rules(apply::rules::V6));
+        .filter(|cause| cause.is_lock() && state.rules().records_attempts());
     if let Some(lock) = lock {
         event = event.detail(format!("refused: {}", lock.name()));
     }
@@ -491,7 +491,7 @@ fn is_in_use(state: &State, account: &Account) -> bool {
 /// Whether the account's factors are checked. From rules version 6, they are for an account on hold
 /// too, so that the person can then be given the reason.
 fn may_authenticate(state: &State, account: &Account) -> bool {
-    match state.has_rules(apply::rules::V6) {
+    match state.rules().authenticates_held_accounts() {
         true => is_in_use(state, account),
         false => may_log_in(state, account),
     }

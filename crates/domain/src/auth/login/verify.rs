@@ -6,7 +6,6 @@ use super::{Login, Proof, TRIES_MAX, event_about, front_end, may_authenticate};
 use crate::access::canary;
 use crate::apply::outcome::{Answer, BusinessFunctions, IssuedToken, Rejection};
 use crate::apply::planted::{self, Fault};
-use crate::apply::rules;
 use crate::apply::{Context, Effect};
 use crate::audit::help_desk::diagnose;
 use crate::audit::{Event, Kind};
@@ -200,7 +199,7 @@ pub(super) fn finish(
             .or_else(|| is_weak.then_some(Rejection::PhishingResistantRequired))
             .or_else(|| crate::sso::access::login_refusal(state, account, option, person.factor))
     };
-    if refusal.is_none() || !state.has_rules(rules::V5) {
+    if refusal.is_none() || !state.rules().dates_only_admitted_logins() {
         let is_faulty =
             planted::is(Fault::UnloggedAccountChange) || planted::take(Fault::DivergentAccount);
         account.last_login = Some(now.plus(u64::from(is_faulty)));
@@ -265,7 +264,7 @@ fn with_card_reason(state: &State, event: Event, login: &Login, proof: &Proof) -
             return event;
         }
     };
-    if reason.is_none() && state.has_rules(rules::V2) {
+    if reason.is_none() && state.rules().records_card_rejections() {
         return event.detail("card accepted; wrong password, or the account may not log in");
     }
     card::with_reason(state, event, reason)

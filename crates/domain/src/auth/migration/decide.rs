@@ -7,7 +7,7 @@ use super::{
 };
 use crate::access::approval;
 use crate::apply::outcome::{Answer, Rejection};
-use crate::apply::{Context, Effect, rules};
+use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
 use crate::auth::factor::Method;
 use crate::primitives::id::{ParticipantId, SessionId};
@@ -210,7 +210,8 @@ fn apply_change(state: &mut State, now: UnixMs, change: &Change) {
         Change::Withdraw => migration.go_live = None,
         Change::Switch { of, method, switch } => {
             let switch = switch.to_stored(now);
-            if state.has_rules(rules::V6) && switch.off(*method, now).is_some() {
+            if state.rules().ends_logins_of_disabled_methods() && switch.off(*method, now).is_some()
+            {
                 end_logins(state, of, *method);
             }
             match of {

@@ -28,7 +28,6 @@ pub(crate) use update::set;
 use crate::access::policy::Policy;
 use crate::apply::envelope::Command;
 use crate::apply::outcome::Rejection;
-use crate::apply::rules;
 use crate::auth::card::CardRejection;
 use crate::auth::factor::CardProof;
 use crate::line::Carry;
@@ -304,7 +303,7 @@ impl List {
     pub fn for_line(mut self, state: &State) -> Self {
         let signer = self.signer.as_ref();
         let needs_fields = self.delta.is_some() || signer.is_some_and(Signer::is_for_lists_only);
-        if !state.has_rules(rules::V5) && !needs_fields {
+        if !state.rules().knows_revocation_list_signers() && !needs_fields {
             self.signer = None;
             self.holds.clear();
             self.announces_deltas = false;
@@ -491,7 +490,8 @@ pub fn check_chain(state: &State, chain: &[Certificate]) -> Result<(), CardRejec
     verdict(chain.iter().position(|certificate| {
         sets.iter().any(|lists| {
             lists.revokes(certificate)
-                || (state.has_rules(rules::V6) && namesake::revokes(lists, certificate, chain))
+                || (state.rules().revokes_by_issuer_name()
+                    && namesake::revokes(lists, certificate, chain))
         })
     }))
 }
@@ -523,7 +523,7 @@ fn lists_on_hold(state: &State) -> impl Iterator<Item = &List> {
     let older = state
         .holds
         .get(&AccessTarget::Cards)
-        .filter(|_| !state.has_rules(rules::V6));
+        .filter(|_| !state.rules().holds_removals());
     let sessions = older.into_iter().flat_map(|hold| &hold.items);
     sessions
         .filter_map(|(session, _)| state.plan(session)?.sealed.as_ref()?.evidence.as_ref())

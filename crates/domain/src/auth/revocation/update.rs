@@ -7,7 +7,6 @@ use super::{
 };
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
-use crate::apply::rules;
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind, RepeatReason};
 use crate::primitives::time::UnixMs;
@@ -48,7 +47,7 @@ fn may_set(state: &State, context: &Context<'_>, list: &List) -> Result<(), Reje
     let is_allowed = match context.actor {
         Actor::Operator(_) => true,
         // A node may set a list that it downloaded itself.
-        Actor::Node(_) => state.has_rules(rules::V3),
+        Actor::Node(_) => state.rules().lets_nodes_set_revocation_lists(),
         Actor::FrontEnd(_) | Actor::BackEnd(_) | Actor::Script(_) => false,
     };
     if !is_allowed {
@@ -118,7 +117,7 @@ fn is_included_in(list: &List, full: &List) -> bool {
 /// deduplication. Do not change those that release 0.1.0 can produce, or old logs would replay to
 /// different digests.
 fn problems(state: &State, now: UnixMs, list: &List) -> Vec<String> {
-    let v2 = state.has_rules(rules::V2);
+    let takes_large = state.rules().takes_large_revocation_lists();
     let mut problems = Vec::new();
     if list.next_update <= list.this_update || list.usable_until(state.policy()) <= now {
         problems.push(format!("its next update was due at {}", list.next_update));
@@ -126,9 +125,9 @@ fn problems(state: &State, now: UnixMs, list: &List) -> Vec<String> {
     if now.plus(state.policy().clock_skew_ms) < list.this_update {
         problems.push(format!("it is of a time to come: {}", list.this_update));
     }
-    let lists_max = if v2 { LISTS_MAX } else { LISTS_MAX_V1 };
+    let lists_max = if takes_large { LISTS_MAX } else { LISTS_MAX_V1 };
     if state.revocations.get(&list.key()).is_none() && state.revocations.len() >= lists_max {
-        problems.push(match v2 {
+        problems.push(match takes_large {
             true => format!("the line already holds {LISTS_MAX} lists, which is the limit"),
             false => format!(
                 "lists of {LISTS_MAX_V1} authorities are held, and there is no room for another's"
@@ -144,7 +143,7 @@ fn problems(state: &State, now: UnixMs, list: &List) -> Vec<String> {
             "its serial numbers have at most {SERIAL_BYTES_MAX} bytes, and are in order"
         ));
     }
-    problems.extend(match v2 {
+    problems.extend(match takes_large {
         true => size_problem(state, list),
         false => size_problem_v1(state, list),
     });

@@ -6,7 +6,7 @@
 use super::{Account, By, Class, Command, Status, import, leaving, review, roles, stolen};
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
-use crate::apply::{Context, Effect, rules};
+use crate::apply::{Context, Effect};
 use crate::audit::help_desk;
 use crate::audit::{Event, Kind, RepeatReason};
 use crate::auth::authenticator::{self, AuthenticatorId, passkey};
@@ -407,7 +407,8 @@ fn disable_method(
         return Effect::rejected(Rejection::AlreadySo, event);
     }
     account.methods.set(method, switch.to_stored(context.now));
-    if state.has_rules(rules::V6) && switch.off(method, context.now).is_some() {
+    if state.rules().ends_logins_of_disabled_methods() && switch.off(method, context.now).is_some()
+    {
         state.short_lived.tokens.end_for_method(&account.id, method);
     }
     account.taken_at = Some(context.now);

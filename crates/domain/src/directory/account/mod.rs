@@ -19,7 +19,6 @@ pub mod transfer;
 pub(crate) use administer::apply;
 pub use command::Command;
 
-use crate::apply::rules;
 use crate::auth::attempts::Attempts;
 use crate::auth::factor::{Card, Method, Otp, Password, Reset, Sealed};
 use crate::auth::migration::Methods;
@@ -357,7 +356,8 @@ impl Account {
     /// Erases the account's data, keeping a record that the id was used.
     pub(crate) fn delete(&mut self, state: &State, at: UnixMs, by: By) {
         self.last_counters = state
-            .has_rules(rules::V6)
+            .rules()
+            .recovers_accounts()
             .then(|| Box::new(LastCounters::from_account(self)));
         self.status = Status::Deleted { at, by };
         self.title = String::new();

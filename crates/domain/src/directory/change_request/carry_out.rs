@@ -2,7 +2,6 @@
 
 use super::{Act, ChangeRequest};
 use crate::apply::outcome::Rejection;
-use crate::apply::rules;
 use crate::audit::{Event, RepeatReason};
 use crate::auth::attempts::Attempts;
 use crate::auth::change::{Reason, compromise};
@@ -166,7 +165,7 @@ pub(super) fn carry_out(
         .repeat(repeat)
         .detail(request.reason.clone());
     match &request.act {
-        Act::Create(_) if state.has_rules(rules::V5) => {
+        Act::Create(_) if state.rules().welcomes_new_accounts() => {
             state.outbox.note(&account, notice::Kind::Welcome);
         }
         Act::Create(_) => {}

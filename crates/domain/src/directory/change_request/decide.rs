@@ -7,7 +7,7 @@ use crate::access::approval;
 use crate::access::registration::CallerId;
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
-use crate::apply::{Context, Effect, rules};
+use crate::apply::{Context, Effect};
 use crate::audit::Event;
 use crate::audit::help_desk;
 use crate::auth::token::{self, TokenId};
@@ -260,7 +260,7 @@ fn check_not_duplicate(state: &State, now: UnixMs, new: &ChangeRequest) -> Resul
     let is_same = |other: &ChangeRequest| {
         other.account == new.account && other.act == new.act && is_waiting(state, now, other)
     };
-    match state.has_rules(rules::V5) && of_firm.any(is_same) {
+    match state.rules().refuses_duplicate_change_requests() && of_firm.any(is_same) {
         true => Err(Rejection::DuplicateRequest),
         false => Ok(()),
     }
@@ -268,7 +268,11 @@ fn check_not_duplicate(state: &State, now: UnixMs, new: &ChangeRequest) -> Resul
 
 /// Mails the maker's fellow administrators that requests are waiting.
 pub(super) fn notify_checkers(state: &mut State, maker: &Person) {
-    let Some(firm) = maker.firm.as_ref().filter(|_| state.has_rules(rules::V5)) else {
+    let Some(firm) = maker
+        .firm
+        .as_ref()
+        .filter(|_| state.rules().notifies_checkers())
+    else {
         return;
     };
     let excluded = std::slice::from_ref(&maker.by);
@@ -438,7 +442,7 @@ pub(super) fn approve(
     }
     if let By::Account(checker) = &person.by
         && request.removes_access()
-        && state.has_rules(rules::V6)
+        && state.rules().exempts_removals_from_limits()
     {
         login::refund_step_up(state, checker);
     }
@@ -505,7 +509,7 @@ fn decide(
     };
     let mut event = describe_request(event, &request);
     if let Decision::Rejected { reason } = &decision
-        && state.has_rules(rules::V5)
+        && state.rules().records_checkers_reasons()
     {
         // The maker's reason is in the record of the request.
         event = event.detail(request_detail(&request, reason));

@@ -1,7 +1,6 @@
 //! Erases deleted people's names and addresses from the change requests about them.
 
 use super::Act;
-use crate::apply::rules;
 use crate::primitives::digest::Digest;
 use crate::primitives::id::{AccountId, ParticipantId};
 use crate::state::State;
@@ -13,7 +12,7 @@ pub(crate) fn erase_personal_data(
     firm: &ParticipantId,
     account: Option<&AccountId>,
 ) {
-    if !state.has_rules(rules::V6) {
+    if !state.rules().erases_change_requests() {
         return;
     }
     let requests = &mut state.change_requests;

@@ -6,7 +6,6 @@
 use super::decide::{approval_refusal, is_waiting};
 use super::{ChangeRequest, REQUESTS_PER_PARTICIPANT_MAX};
 use crate::apply::outcome::Rejection;
-use crate::apply::rules;
 use crate::auth::change;
 use crate::directory::account::{Account, By, Class};
 use crate::primitives::id::ParticipantId;
@@ -17,7 +16,8 @@ use crate::state::State;
 /// The number of further requests that the participant may make.
 pub(super) fn room(state: &State, now: UnixMs, firm: &ParticipantId) -> usize {
     let stored = state.change_requests.of_participant(firm, now);
-    let counted = stored.filter(|it| !state.has_rules(rules::V6) || is_waiting(state, now, it));
+    let counted = stored
+        .filter(|it| !state.rules().limits_only_waiting_requests() || is_waiting(state, now, it));
     REQUESTS_PER_PARTICIPANT_MAX.saturating_sub(counted.count())
 }
 
@@ -33,7 +33,9 @@ pub(super) fn check(state: &State, now: UnixMs, new: &ChangeRequest) -> Result<(
             && is_waiting(state, now, other)
     };
     let fits = stored().count() < REQUESTS_PER_PARTICIPANT_MAX
-        || (state.has_rules(rules::V6) && new.removes_access() && !stored().any(is_rival))
+        || (state.rules().exempts_removals_from_limits()
+            && new.removes_access()
+            && !stored().any(is_rival))
         || room(state, now, &new.participant) > 0;
     fits.then_some(()).ok_or(Rejection::TooMany)
 }
@@ -42,7 +44,9 @@ pub(super) fn check(state: &State, now: UnixMs, new: &ChangeRequest) -> Result<(
 /// trail still has them.
 pub(super) fn evict_finished(state: &mut State, now: UnixMs, firm: &ParticipantId) {
     let stored = || state.change_requests.of_participant(firm, now);
-    if !state.has_rules(rules::V6) || stored().count() <= REQUESTS_PER_PARTICIPANT_MAX {
+    if !state.rules().limits_only_waiting_requests()
+        || stored().count() <= REQUESTS_PER_PARTICIPANT_MAX
+    {
         return;
     }
     let finished = stored().filter(|it| !is_waiting(state, now, it));
@@ -62,7 +66,7 @@ pub(crate) fn approves_removal(state: &State, checker: &Account, act: &change::A
         return false;
     };
     let (now, by) = (state.header.clock, By::Account(checker.id.clone()));
-    state.has_rules(rules::V6)
+    state.rules().exempts_removals_from_limits()
         && checker.class == Class::DelegatedAdmin
         && state.change_requests.get(id, now).is_some_and(|request| {
             request.participant == checker.participant

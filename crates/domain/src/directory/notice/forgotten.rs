@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::{Kind, notifies_when_discarded};
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
-use crate::apply::{Context, Effect, rules};
+use crate::apply::{Context, Effect};
 use crate::audit::{self, Event, RepeatReason};
 use crate::directory::account::Account;
 use crate::directory::participant;
@@ -124,7 +124,7 @@ fn notice(
     kept: &[audit::Kind],
 ) -> Option<Kind> {
     let mut restriction = None;
-    if state.has_rules(rules::V5) {
+    if state.rules().names_restrictions_after_rollover() {
         changes.retain(|kind, _| !kept.contains(kind));
         if !account.active() {
             changes.remove(&audit::Kind::AccountSuspended);

@@ -6,7 +6,6 @@
 
 use super::{Calendar, Session};
 use crate::UnixMs;
-use crate::apply::rules;
 use crate::primitives::id::{CentreName, SessionId};
 use crate::state::State;
 
@@ -65,7 +64,9 @@ pub fn due_session(state: &State, now: UnixMs) -> Option<Session> {
     let (calendar, primary) = (state.calendar(), &state.primary()?.name);
     if !calendar.always_open {
         let due = calendar.session_at(now, primary)?;
-        let plan = state.plan(&due.id).filter(|_| state.has_rules(rules::V5));
+        let plan = state
+            .plan(&due.id)
+            .filter(|_| state.rules().resumes_business_early());
         if plan.is_some_and(|plan| plan.closed_at.is_some() && plan.branch_is_over()) {
             return super::interrupted::resumed_business(calendar, primary, &due, now)
                 .or(Some(due));
@@ -99,7 +100,9 @@ pub(crate) fn due_when_always_open(
     // Listed sessions can follow each other without a gap. If the first finishes early, the primary
     // serves until the next one opens, unless an operator has closed the service.
     let mut finished = left.iter().take_while(|session| session.id != next.id);
-    if !state.has_rules(rules::V5) || finished.any(|one| calendar.is_continuous(&one.id)) {
+    if !state.rules().resumes_business_early()
+        || finished.any(|one| calendar.is_continuous(&one.id))
+    {
         return None;
     }
     let id = format!("{FIRST_ID}-until-{}", utc_minute(next.opens)?);

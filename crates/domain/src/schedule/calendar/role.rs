@@ -4,7 +4,6 @@ use serde::{Deserialize, Serialize};
 
 use super::{Calendar, Purpose};
 use crate::UnixMs;
-use crate::apply::rules;
 use crate::primitives::id::CentreName;
 use crate::state::State;
 use crate::topology::witness::WitnessMode;
@@ -48,7 +47,8 @@ pub(crate) fn follow_roles(
     now: UnixMs,
 ) {
     let mode = state.witness().map(|witness| witness.settings().mode);
-    let is_automatic = state.has_rules(rules::V6) && mode == Some(WitnessMode::Automatic);
+    let is_automatic = state.rules().moves_sessions_with_automatic_witness()
+        && mode == Some(WitnessMode::Automatic);
     let listed = calendar.timetable.iter_mut();
     for session in listed.filter(|one| one.closes > now && state.plan(&one.id).is_none()) {
         if let Some(role) = session.role {

@@ -3,7 +3,6 @@
 use super::Calendar;
 use crate::UnixMs;
 use crate::apply::outcome::{Answer, Rejection};
-use crate::apply::rules;
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
 use crate::schedule::session;
@@ -31,7 +30,7 @@ pub(crate) fn set(state: &mut State, context: &Context<'_>, calendar: &Calendar)
     if !problems.is_empty() {
         return Effect::rejected(Rejection::BadValues(problems), event);
     }
-    if state.has_rules(rules::V2)
+    if state.rules().reschedules_open_sessions()
         && let Err(problems) = session::reschedule(state, calendar, context.now)
     {
         return Effect::rejected(Rejection::BadValues(problems), event);

@@ -55,7 +55,7 @@ pub(super) fn approve(
     let session = match act {
         Act::Open(session) => may_open(state, context, session)?,
         Act::Abandon(session) | Act::Resume(session) => match plan_of(state, session) {
-            Err(_) if state.has_rules(crate::apply::rules::V5) => {
+            Err(_) if state.rules().resumes_after_unopened_sessions() => {
                 super::resume::never_opened(state, session)?
             }
             plan => plan?.session.clone(),

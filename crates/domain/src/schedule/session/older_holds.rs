@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::plan::{TransitionResult, plan_answer, plan_of};
 use super::rollover::check_answers;
 use super::{AccessTarget, Evidence, Hold, MustRepeat, Reply};
+use crate::apply::Context;
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::Rejection;
-use crate::apply::{Context, rules};
 use crate::audit::RepeatReason;
 use crate::auth::factor::{Method, Otp, Password, Reset};
 use crate::auth::migration::Switch;
@@ -145,7 +145,7 @@ pub(super) fn hold(state: &mut State, session: &SessionId, of: &AccessTarget, it
     hold.items.insert((session.clone(), item));
     state.holds.set(hold);
     // If the evidence arrived late, the main line has been serving, so end the affected tokens.
-    if state.has_rules(rules::V5) {
+    if state.rules().ends_tokens_on_late_evidence() {
         let tokens = &mut state.short_lived.tokens;
         match of {
             AccessTarget::Account(id) => tokens.end_for_account(id),

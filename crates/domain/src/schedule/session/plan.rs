@@ -11,7 +11,7 @@ use crate::access::script::{self, ScriptOperation};
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::planted::{self, Fault};
-use crate::apply::{Context, Effect, rules};
+use crate::apply::{Context, Effect};
 use crate::audit::Event;
 use crate::line::{self, LineId};
 use crate::primitives::digest::Digest;
@@ -535,7 +535,9 @@ fn new_primary_plan(
 ) -> Result<Plan, Rejection> {
     let due = calendar::due_session(state, context.now).filter(|due| due.id == *id);
     let session = match due {
-        Some(due) if state.calendar.is_continuous(id) || state.has_rules(rules::V5) => due,
+        Some(due) if state.calendar.is_continuous(id) || state.rules().resumes_business_early() => {
+            due
+        }
         Some(_) | None => planned(state, id)?,
     };
     if session.centre != *primary(state)? {

@@ -5,7 +5,6 @@
 //! is accepted but has no effect.
 
 use super::{Phase, Plan};
-use crate::apply::rules;
 use crate::primitives::id::CentreName;
 use crate::primitives::time::UnixMs;
 use crate::schedule::calendar::{Calendar, Purpose, Session, due_when_always_open};
@@ -127,7 +126,7 @@ impl TimetableChange<'_> {
         // A business session can open before its planned time if a drill ended early. Keep that
         // earlier time, unless the new timetable changes the planned one.
         let keeps_opening = old.as_ref().is_some_and(|old| old.opens == new.opens);
-        if keeps_opening && self.state.has_rules(rules::V5) {
+        if keeps_opening && self.state.rules().resumes_business_early() {
             new.opens = new.opens.min(plan.session.opens);
         }
         if new.centre != self.primary && old.is_none_or(|old| old.centre != new.centre) {
@@ -166,7 +165,7 @@ impl TimetableChange<'_> {
             return calendar.started_at(current, now);
         }
         // The listed session has finished early, and the primary serves the rest of its time.
-        if was_continuous && self.state.has_rules(rules::V5) {
+        if was_continuous && self.state.rules().resumes_business_early() {
             let due = due_when_always_open(self.state, calendar, now);
             match due.filter(|due| calendar.is_continuous(&due.id)) {
                 Some(due) if due.id == open.id => return calendar.started_at(due, open.opens),

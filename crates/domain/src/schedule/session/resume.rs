@@ -7,10 +7,10 @@ use super::plan::{primary, require_phase};
 use super::{Act, BranchRecord, Ending, Fencing, Phase, Plan, rollover};
 use crate::access::registration::validate_reason;
 use crate::access::script::ScriptOperation;
+use crate::apply::Context;
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::planted::{self, Fault};
-use crate::apply::{Context, rules};
 use crate::primitives::id::{NodeId, SessionId};
 use crate::primitives::time::UnixMs;
 use crate::schedule::calendar::{self, Session};
@@ -47,7 +47,10 @@ pub fn is_deferred(state: &State, session: &SessionId, now: UnixMs) -> bool {
 #[must_use]
 pub fn overdue(state: &State, now: UnixMs) -> Option<Session> {
     let header = &state.header;
-    if !state.has_rules(rules::V5) || header.current.is_some() || header.fence.is_some() {
+    if !state.rules().resumes_after_unopened_sessions()
+        || header.current.is_some()
+        || header.fence.is_some()
+    {
         return None;
     }
     let due = unopened(state, now)?;

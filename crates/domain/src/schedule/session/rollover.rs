@@ -12,7 +12,6 @@ use crate::access::script::ScriptOperation;
 use crate::apply::Context;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::planted::{self, Fault};
-use crate::apply::rules;
 use crate::audit::Event;
 use crate::auth::{totp, used_steps};
 use crate::directory::notice::forgotten::NotificationProgress;
@@ -72,7 +71,7 @@ fn end_branch(
         items = &[];
     }
     let source = (evidence, plan.opened_at);
-    let held = if state.has_rules(rules::V6) && plan.shadow.is_none() {
+    let held = if state.rules().holds_removals() && plan.shadow.is_none() {
         *events = branch::roll_over(state, context, evidence, replies)?;
         BTreeSet::new()
     } else {
@@ -144,7 +143,8 @@ fn refuse_used_codes(
     // The evidence lists only recently used codes. If the branch's clock ran ahead, the list omits
     // codes that are still valid on this line.
     let is_ahead = closed_at > context.now.plus(state.policy.clock_skew_ms);
-    let is_usable = state.has_rules(rules::V5) && closed_at == evidence.closed_at && !is_ahead;
+    let is_usable =
+        state.rules().carries_used_codes() && closed_at == evidence.closed_at && !is_ahead;
     let steps = evidence.used_steps.as_ref();
     match steps.filter(|steps| is_usable && steps.len() <= used_steps::CARRIED_MAX) {
         Some(steps) => used_steps::carry(state, steps, closed_at),
@@ -166,7 +166,7 @@ pub(crate) fn branch_may_have_served(state: &State, now: UnixMs) -> bool {
 pub(super) fn refuse_unrecorded_codes(state: &mut State, now: UnixMs) {
     let valid_ms = (totp::STEPS_BACK + 1) * totp::STEP_MS + state.policy.totp_early_ms;
     let recent_ms = valid_ms + 2 * state.policy.clock_skew_ms;
-    if state.has_rules(rules::V5) && may_have_served_within(state, now, recent_ms) {
+    if state.rules().carries_used_codes() && may_have_served_within(state, now, recent_ms) {
         line::raise_totp_floor(state, now);
     }
 }
@@ -266,7 +266,9 @@ fn end_plan(
     phase: Phase,
     record: BranchRecord,
 ) {
-    let primary = state.primary().filter(|_| state.has_rules(rules::V2));
+    let primary = state
+        .primary()
+        .filter(|_| state.rules().rolls_over_into_next_business_session());
     let follows =
         primary.and_then(|primary| state.calendar.business_after(&plan.session, &primary.name));
     let day = match follows {

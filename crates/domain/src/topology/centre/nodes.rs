@@ -14,7 +14,8 @@ use crate::access::approval;
 use crate::access::registration::validate_reason;
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
-use crate::apply::{Context, Effect, rules};
+use crate::apply::rules::Rules;
+use crate::apply::{Context, Effect};
 use crate::audit::{Event, Facts, Head, Kind};
 use crate::line::LogId;
 use crate::primitives::id::{CentreName, NodeId};
@@ -166,7 +167,7 @@ impl Centres {
         place: NodeId,
         rules_version: u32,
     ) -> impl Iterator<Item = NodeId> + use<> {
-        let skipped = if rules_version >= rules::V6 {
+        let skipped = if Rules::from_version(rules_version).skips_ids_in_reinstatements() {
             SKIPPED_IDS_MAX
         } else {
             0
@@ -296,8 +297,8 @@ pub fn may_change_nodes(state: &State, change: &Change) -> Result<(), Rejection>
     // Allow one change at a time: a write can wait for at most two sets of members, old and new.
     // While degraded it waits for none, and operators must be able to undo a change that cannot
     // complete, such as the addition of a node that never starts.
-    let may_overlap =
-        state.has_rules(rules::V6) && state.header.protection.degraded_since.is_some();
+    let may_overlap = state.rules().overlaps_node_changes_while_degraded()
+        && state.header.protection.degraded_since.is_some();
     if centres.former.is_some() && !may_overlap {
         return Err(Rejection::TooMany);
     }
@@ -305,7 +306,7 @@ pub fn may_change_nodes(state: &State, change: &Change) -> Result<(), Rejection>
         return Err(Rejection::NoSuchCentre);
     }
     if let Some(moved) = &change.moved {
-        state.require_rules(rules::V3)?;
+        state.rules().require(Rules::moves_nodes)?;
         return address::check(centres, change, moved);
     }
     let problems = centres.problems(change, state.header.rules_version);

@@ -15,7 +15,7 @@ use crate::access::registration::validate_reason;
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::planted::{self, Fault};
-use crate::apply::{Context, Effect, rules};
+use crate::apply::{Context, Effect};
 use crate::audit::{Event, Facts, Kind, retention};
 use crate::auth::token::KeptTokens;
 use crate::line::{self, LineId, LogId};
@@ -399,7 +399,9 @@ fn unfinished_branch_plan(state: &State) -> Option<Plan> {
 /// main line.
 fn has_whole_history(state: &State, terms: &Terms, now: UnixMs) -> bool {
     let is_lossless = terms.accepted_loss == Loss::None || planted::is(Fault::PromotionKeepsTokens);
-    state.has_rules(rules::V5) && is_lossless && !session::branch_may_have_served(state, now)
+    state.rules().keeps_tokens_in_lossless_promotions()
+        && is_lossless
+        && !session::branch_may_have_served(state, now)
 }
 
 fn apply_promotion(
@@ -482,7 +484,7 @@ fn apply_promotion(
     if terms.accepted_loss != Loss::None || terms.accepts_split_brain {
         retention::hold_after_loss(state, "a promotion");
     }
-    if state.has_rules(rules::V6) {
+    if state.rules().holds_removals() {
         let gap = (terms.accepted_loss != Loss::None).then(|| Gap {
             from: context.previous,
             until: (!terms.accepts_split_brain).then_some(context.now),

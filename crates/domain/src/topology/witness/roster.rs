@@ -9,7 +9,6 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use crate::access::keys::node::NodeKey;
-use crate::apply::rules;
 use crate::primitives::id::NodeId;
 use crate::state::State;
 use crate::topology::cluster::KeyPin;
@@ -45,7 +44,9 @@ impl Roster {
     /// Returns the roster, or `None` below rules version 6: older nodes would not keep it current.
     #[must_use]
     pub fn from_state(state: &State, read_key: KeyReader) -> Option<Self> {
-        let centres = state.centres().filter(|_| state.has_rules(rules::V6))?;
+        let centres = state
+            .centres()
+            .filter(|_| state.rules().runs_unattended())?;
         let tls_key = |key: &NodeKey| read_key(key.endorsement.as_ref()?.chain.first()?);
         let retired = state.node_keys().filter_map(|old| {
             let successor = centres

@@ -1,7 +1,6 @@
 //! Writes login events that only this node observed to the audit trail, for the help desk.
 
 use consensus::{Line, Proposal};
-use domain::apply::rules;
 use domain::audit::help_desk::{LoginTag, Observation, Report};
 use domain::auth::login;
 use domain::{AccountId, Actor, Command, NodeId};
@@ -23,7 +22,7 @@ impl LoginReporter {
             account,
             login,
         } = self;
-        if !line.state().has_rules(rules::V6) {
+        if !line.state().rules().records_attempts() {
             return;
         }
         let proposal = Proposal {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use credential::keys::associated::AssociatedData;
 use credential::password::Verifier;
+use domain::apply::rules::Rules;
 use domain::auth::factor::Method;
 use domain::directory::account::import::{Part, Terms, check_roles};
 use domain::directory::account::roles::new_account_problem;
@@ -384,7 +385,7 @@ async fn import(
         factor::require_verifiable(edge, &state, verifier)?;
     }
     if rows.accounts.iter().any(|row| row.transfer.is_some()) {
-        let upgraded = state.require_rules(domain::apply::rules::V6);
+        let upgraded = state.rules().require(Rules::imports_credentials);
         upgraded.map_err(|why| Refusal::rejected(why, edge.now(&state)))?;
     }
     if body.dry_run {

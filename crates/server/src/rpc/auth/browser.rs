@@ -3,7 +3,6 @@
 //! Only names from these tables are stored, so a thief cannot write on the owner's list of logins.
 
 use domain::State;
-use domain::apply::rules;
 
 /// Markers and their names. Browsers also name those that they imitate, so the first match counts.
 const BROWSERS: [(&str, &str); 8] = [
@@ -28,7 +27,7 @@ const SYSTEMS: [(&str, &str); 7] = [
 
 /// Returns the name to store. During an upgrade there is none, because older nodes would drop it.
 pub(super) fn for_token(state: &State, user_agent: &str) -> Option<String> {
-    name(user_agent).filter(|_| state.has_rules(rules::V6))
+    name(user_agent).filter(|_| state.rules().names_browsers())
 }
 
 fn name(user_agent: &str) -> Option<String> {

@@ -3,7 +3,6 @@
 use credential::keys::associated::AssociatedData;
 use credential::otp::code::Code;
 use credential::pki::card::Challenge;
-use domain::apply::rules;
 use domain::auth::change::{Act, Command, Kind, Procedure, Reason, StepUpProof};
 use domain::auth::factor::{self as factors, ChannelKind, CodeProof, Method, NewChannel};
 use domain::auth::token::Token;
@@ -62,7 +61,8 @@ pub(super) async fn password(
     let new = &body.new_password;
     let password = factor::new_password(edge, &lane, new, Some(account), method).await?;
     // An unfinished upgrade must not stop anybody from changing a compromised password.
-    let evicts_thief = reason == Reason::LostOrCompromised && state.has_rules(rules::V6);
+    let evicts_thief =
+        reason == Reason::LostOrCompromised && state.rules().confirms_authenticators_after_theft();
     let authenticators_confirmed = evicts_thief && body.authenticators_confirmed;
     let command = Command::Password {
         token: token.id,

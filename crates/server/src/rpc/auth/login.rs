@@ -16,7 +16,6 @@ use credential::pki::card::Challenge;
 use credential::secret::Token;
 use domain::apply::outcome::IssuedToken;
 use domain::apply::request::Key;
-use domain::apply::rules;
 use domain::audit::help_desk::LoginTag;
 use domain::auth::factor::{CodeProof, Method, Verdict};
 use domain::auth::institution::Offer;
@@ -529,10 +528,12 @@ fn prove(
             let challenge = Purpose::Login(login.id, login.nonce).challenge(&line.reference());
             let account = login.subject.account().and_then(|id| state.account(id));
             // From rules version 6, `apply` checks the allow-list, and records it as the cause.
-            Ok(Proof::Passkey(match state.has_rules(rules::V6) {
-                true => response.verify_signature(account, &challenge.0),
-                false => response.verify(account, &challenge.0),
-            }))
+            Ok(Proof::Passkey(
+                match state.rules().enforces_passkey_allow_list() {
+                    true => response.verify_signature(account, &challenge.0),
+                    false => response.verify(account, &challenge.0),
+                },
+            ))
         }
         (Method::Smartcard | Method::Otp, ..) => Ok(Proof::None),
     }
@@ -552,7 +553,8 @@ fn code_proof(
     let proof = factor::own_code_proof(edge, account, mailed, typed, now)?;
     // Search for a right code too, so that the timing is the same (S23).
     let expired = factor::expired_step(edge, account, typed, now)?;
-    let expired = expired.filter(|_| proof == CodeProof::Step(None) && state.has_rules(rules::V6));
+    let expired =
+        expired.filter(|_| proof == CodeProof::Step(None) && state.rules().records_attempts());
     Ok(expired.map_or(Proof::Code(proof), |step| Proof::ExpiredCode { step }))
 }
 

@@ -11,7 +11,6 @@ pub(crate) mod rehash;
 
 use consensus::replication::line::Error as LineError;
 use credential::secret::PASSWORD_LENGTH_MAX;
-use domain::apply::rules;
 use domain::auth::factor::Method;
 use domain::auth::institution::Offer;
 use domain::auth::migration;
@@ -213,8 +212,8 @@ async fn landing_options(
         for_drills: call.is_shadow,
         passkey_origins: passkeys.map_or_else(Vec::new, |settings| settings.origins.clone()),
         self_service_reset: policy.self_service_reset,
-        leaving_dates_enabled: state.has_rules(rules::V6),
-        recovery_codes_enabled: policy.recovery_codes && state.has_rules(rules::V5),
+        leaving_dates_enabled: state.rules().has_leaving_dates(),
+        recovery_codes_enabled: policy.recovery_codes && state.rules().has_recovery_codes(),
         phishing_resistant_administrators: policy.phishing_resistant_administrators,
     })
 }

@@ -250,7 +250,7 @@ impl<'a> VerifiedRequest<'a> {
                 false => Ok(log_in()),
             };
         }
-        if state.has_rules(domain::apply::rules::V6) {
+        if state.rules().selects_requested_acr() {
             // The values are in the client's order of preference.
             let met = [claims::acr(login.factor()), PHISHING_RESISTANT];
             let mut wanted = self.parameters.list("acr_values")?.into_iter();
@@ -263,7 +263,7 @@ impl<'a> VerifiedRequest<'a> {
             admitted,
             Err(Denial::Participant | Denial::NoRole | Denial::Method | Denial::Phishable)
         ) && !demands.is_silent
-            && state.has_rules(domain::apply::rules::V6)
+            && state.rules().records_attempts()
         {
             reference = self.record_denial(login, request.clone()).await;
         }

@@ -5,7 +5,6 @@
 
 use credential::jose;
 use credential::jose::opaque::OpaqueToken;
-use domain::apply::rules;
 use domain::sso::authorization::{ACCESS_LIFE_MS, Active, Redemption};
 use domain::sso::signing_key::{self, SigningKey};
 use domain::{ApplicationId, sso};
@@ -131,7 +130,9 @@ async fn refresh<'a>(
     }
     let access = OpaqueToken::generate(found.id, provider.edge.entropy());
     let next = match active.client.is_public() {
-        true if provider.state.has_rules(rules::V6) => presented.successor(provider.edge.entropy()),
+        true if provider.state.rules().detects_any_refresh_reuse() => {
+            presented.successor(provider.edge.entropy())
+        }
         true => OpaqueToken::generate(found.id, provider.edge.entropy()),
         false => presented,
     };

@@ -1,6 +1,5 @@
 //! `CalendarService`: reads, validates and sets the timetable and holidays.
 
-use domain::apply::rules;
 use domain::schedule::calendar::{
     self, Calendar, Day, Purpose, SessionChange, SessionsToMove, Severity, Timetable, Zone,
 };
@@ -223,7 +222,7 @@ fn leaves_roles_undecided(
                 && state.primary().is_some_and(|at| at.name == session.centre)
         })
     };
-    state.has_rules(rules::V5)
+    state.rules().defers_session_roles()
         && request.timetable_toml.is_empty()
         && has_test_at_primary(state.calendar())
         && has_test_at_primary(new)

@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use credential::pki::card::Anchors;
 use credential::pki::revocation::{LIST_BYTES_MAX, read_at};
-use domain::apply::rules;
 use domain::auth::revocation::{Issuer, IssuerId, List, ListSet};
 use domain::{Carry, LineId, Rejection, State, UnixMs};
 use proto::operator::v1 as operator;
@@ -95,7 +94,7 @@ impl<'a> ListReport<'a> {
         let missed = self.missed_keys(list, occasion).join(", ");
         let own_key_only = "it covers only the cards that its own key issued";
         if list.signer.is_some() && !missed.is_empty() {
-            let effect = match self.state.has_rules(rules::V6) {
+            let effect = match self.state.rules().revokes_by_issuer_name() {
                 true => "its entries apply to them only if both anchors have the same name",
                 false => "it revokes none of them",
             };
@@ -107,7 +106,7 @@ impl<'a> ListReport<'a> {
                 "if both are one authority, add the certificate in which one root key certifies \
                  the other to revocation_lists.intermediates, and set the list again",
             );
-        } else if !self.state.has_rules(rules::V5) {
+        } else if !self.state.rules().knows_revocation_list_signers() {
             if occasion == Occasion::Set || !missed.is_empty() {
                 let next = "if the authority has other keys, upgrade every node, and set the list \
                             again";

@@ -13,7 +13,7 @@ use consensus::replication::line;
 use consensus::{Line, Proposal};
 use credential::pki::card::Anchors;
 use credential::pki::revocation;
-use domain::apply::{outcome, rules};
+use domain::apply::outcome;
 use domain::auth::revocation::{List, check_update};
 use domain::{Actor, Command, LineId, Rejection};
 use futures::future::join_all;
@@ -91,7 +91,7 @@ impl LastFetch {
         let serving = edge.router().serving_line().state();
         let is_stored = self.summary.counterpart(&main).is_some_and(|stored| {
             stored.number_text() == self.summary.number_text()
-                && (stored.signer.is_some() || !main.has_rules(rules::V5))
+                && (stored.signer.is_some() || !main.rules().knows_revocation_list_signers())
         });
         is_stored
             && self.at.elapsed() < UNCHANGED_MAX
@@ -252,12 +252,14 @@ async fn store_on(edge: &Edge, line: &Line, list: &List) -> Result<(), FetchErro
     // Check before proposing, so that an unchanged or invalid list adds nothing to the log.
     let state = line.state();
     let list = &list.clone().for_line(&state);
-    if list.needs_rules_v5() && !state.has_rules(rules::V5) {
+    if list.needs_rules_v5() && !state.rules().knows_revocation_list_signers() {
         return Err(FetchError::UpgradeIncomplete);
     }
     let rejection = match check_update(&state, edge.now(&state), list) {
         Err(rejection) => rejection,
-        Ok(()) if !state.has_rules(rules::V3) => return Err(FetchError::UpgradeIncomplete),
+        Ok(()) if !state.rules().lets_nodes_set_revocation_lists() => {
+            return Err(FetchError::UpgradeIncomplete);
+        }
         Ok(()) => {
             let proposal = Proposal {
                 actor: Actor::Node(edge.node().id()),

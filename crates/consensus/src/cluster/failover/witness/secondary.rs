@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use domain::apply::rules;
 use domain::schedule::session::shadow;
 use domain::topology::witness::{
     self, Grant, LEADER_SILENCE_MS, Operation, Settings, SignedRecord, Tenure, Voter, WitnessMode,
@@ -126,7 +125,7 @@ pub async fn should_coordinate(node: &Node) -> bool {
 #[must_use]
 pub fn served_until(node: &Node) -> Option<UnixMs> {
     let (main, now) = (node.main(), node.time());
-    main.state().has_rules(rules::V6).then_some(())?;
+    main.state().rules().runs_unattended().then_some(())?;
     if let Some(switch) = &main.state().centres()?.switch {
         return Some(switch.since);
     }

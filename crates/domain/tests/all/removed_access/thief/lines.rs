@@ -181,8 +181,8 @@ impl Scene {
         self.oracle.drop_history(main.in_force, &id);
         let (actor, mut digits, items) = match answers {
             Answers::ByNode => (node(), 0, &[][..]),
-            Answers::Automatic if world.state.has_rules(V6) => (node(), 0, &[][..]),
-            Answers::Mixed(digits) if world.state.has_rules(V6) => {
+            Answers::Automatic if world.state.rules().holds_removals() => (node(), 0, &[][..]),
+            Answers::Mixed(digits) if world.state.rules().holds_removals() => {
                 (operator("ann"), digits, &evidence.must_repeat[..])
             }
             _ => (operator("ann"), 0, &evidence.must_repeat[..]),
@@ -332,7 +332,7 @@ fn repeat_for_rollover(world: &mut World, evidence: &Evidence, items: Vec<MustRe
             Command::SetRevocationList(Box::new(list.clone())),
         );
     }
-    if !world.state.has_rules(V6) {
+    if !world.state.rules().holds_removals() {
         let since = world.state.plan(&evidence.session).unwrap().opened_at;
         for item in items {
             if !is_repeated(&world.state, (evidence, since), &item) {

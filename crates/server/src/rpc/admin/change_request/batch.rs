@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use consensus::Line;
 use credential::typed;
 use domain::apply::request::Key;
+use domain::apply::rules::Rules;
 use domain::auth::token::Token;
 use domain::directory::account::Class;
 use domain::directory::change_request::{
@@ -276,7 +277,8 @@ pub(super) async fn create_staff(
     let now = edge.now(&state);
     let token = administrator(&call, &state, now)?;
     state
-        .require_rules(domain::apply::rules::V6)
+        .rules()
+        .require(Rules::takes_staff_lists)
         .map_err(|why| Refusal::rejected(why, now))?;
     let reason = check_batch(&call, body.rows.len(), &body.reason)?;
     let rows = body.rows.iter().enumerate();

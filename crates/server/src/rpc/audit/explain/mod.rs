@@ -4,7 +4,7 @@ mod records;
 mod response;
 
 use credential::typed::identifier;
-use domain::apply::rules;
+use domain::apply::rules::Rules;
 use domain::audit::Row;
 use domain::audit::help_desk::{Cause, LookUp, Reader, Reference, history};
 use domain::auth::login;
@@ -31,7 +31,7 @@ pub(super) async fn explain(
     let (now, token) = (edge.now(&state), call.admin_token()?);
     let live = token.map(|_| call.live_token(&state, now)).transpose()?;
     let reader = Reader::admit(&state, &call.caller.actor(), live, now)
-        .and_then(|reader| state.require_rules(rules::V6).map(|()| reader))
+        .and_then(|reader| state.rules().require(Rules::has_help_desk).map(|()| reader))
         .map_err(|why| Refusal::rejected(why, now))?;
     let (id, reference) = read_query(&state, &call.body.query)?;
     let visible = |id: &AccountId| {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use consensus::cluster::audit::TrailCatalog;
 use consensus::storage::audit::Selector;
-use domain::apply::rules;
+use domain::apply::rules::Rules;
 use domain::audit::access::{AccessReplay, AccessReport, AccountAccess};
 use domain::audit::retention::Retention;
 use domain::schedule::calendar::{Day, Zone};
@@ -55,7 +55,8 @@ pub(in crate::rpc::audit) async fn export(
     let (state, header) = (&view.state, view.state.header());
     let now = edge.now(state).max(edge.now(&serving)).max(header.clock);
     state
-        .require_rules(rules::V6)
+        .rules()
+        .require(Rules::records_access)
         .map_err(|why| Refusal::rejected(why, now))?;
     if let Some(firm) = firm.as_ref().filter(|id| state.participant(id).is_none()) {
         return Err(Refusal::NotFound {

@@ -2,7 +2,6 @@
 
 use consensus::Line;
 use credential::keys::associated::AssociatedData;
-use domain::apply::rules;
 use domain::auth::authenticator::{
     AUTHENTICATORS_MAX, Additions, AuthenticatorId, FactorProof, NAME_CHARS_MAX, check_name,
     recovery,
@@ -96,7 +95,7 @@ pub(in crate::rpc::auth) async fn confirm(
         is_confirmed: body.authenticators_confirmed,
     };
     // Older rules store no name. It is optional, so it must not block a set-up during an upgrade.
-    let is_plain = additions == Additions::default() || !state.has_rules(rules::V5);
+    let is_plain = additions == Additions::default() || !state.rules().has_several_authenticators();
     let command = match proof {
         FactorProof::Code(proof) if is_plain => Command::Confirm {
             procedure: id,

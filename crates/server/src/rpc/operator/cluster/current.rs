@@ -1,7 +1,6 @@
 //! Builds the parts of the status that describe the login service: the one-sentence summary, and
 //! the messages about sessions.
 
-use domain::apply::rules;
 use domain::auth::used_steps;
 use domain::schedule::calendar::{Session, interrupts_business};
 use domain::schedule::session::{Phase, Plan, resume, shadow};
@@ -181,7 +180,9 @@ fn unopened_next_step(edge: &Edge, state: &State, session: &Session) -> (String,
             forced_resume(id)
         );
         (step, "abandon.md")
-    } else if state.has_rules(rules::V5) && interrupts_business(state, session, now) {
+    } else if state.rules().resumes_after_unopened_sessions()
+        && interrupts_business(state, session, now)
+    {
         let seconds = resume::OPENING_GRACE_MS / 1_000;
         let step = format!("{open}; otherwise the primary resumes {seconds} s after it stopped");
         (step, "drill.md")

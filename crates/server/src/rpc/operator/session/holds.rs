@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use domain::apply::rules;
 use domain::removal::ledger::{self, Cause, DroppedHistory, Item};
 use domain::removal::{self, BATCH_MAX, Selection, Waiver};
 use domain::schedule::session::{AccessTarget, Command, Evidence, MustRepeat, Reply};
@@ -215,7 +214,7 @@ pub(super) async fn repeat_for_rollover(
     let (main, mut items) = (edge.node().main(), chosen(evidence, replies));
     repeat_by_commands(edge, call, evidence, &items).await?;
     items.retain(|item| item.of != AccessTarget::Cards);
-    if items.is_empty() || !main.state().has_rules(rules::V6) {
+    if items.is_empty() || !main.state().rules().holds_removals() {
         return Ok(());
     }
     let numbers = items.iter().map(|item| item.sequence).collect();

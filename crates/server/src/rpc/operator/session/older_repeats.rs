@@ -1,7 +1,6 @@
 //! Repeats a branch's items during an upgrade, while the main line runs rules before version 6.
 
 use domain::State;
-use domain::apply::rules;
 use domain::auth::factor::Method;
 use domain::directory::{account, participant};
 use domain::removal::{self, Removal, legacy};
@@ -17,7 +16,7 @@ pub(super) fn command(
     // The older check alone would skip the reset of a suspended account.
     let is_done =
         || removal::is_gone(state, item) && session::is_repeated(state, (evidence, since), item);
-    if state.has_rules(rules::V6) || is_done() {
+    if state.rules().holds_removals() || is_done() {
         return None;
     }
     let (reason, token) = (

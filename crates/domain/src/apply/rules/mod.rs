@@ -4,28 +4,29 @@
 //! During an upgrade, nodes of two releases replicate one log, and old entries must replay to the
 //! same digests. So `apply` follows the version in the state. If an older node could not decode a
 //! command, or would apply it differently, the command is refused until the version is raised.
+//!
+//! A command's descriptor names its version. [`Rules`] names every other difference.
 
+mod behaviours;
+
+pub use self::behaviours::Rules;
 use crate::auth::factor::{CardProof, CodeProof};
 use crate::directory::account::Imported;
 
 /// The rules of release 0.1.0.
 pub const V1: u32 = 1;
-/// Adds timetable changes for open sessions, weekend rules, early TOTP codes and the clock repair.
+/// The rules of stored format 2, between releases 0.1.0 and 0.2.0.
 pub const V2: u32 = 2;
-/// Adds canary accounts, drill records, and the settings that adapt a cluster to an institution.
+/// The rules of stored format 3, between releases 0.1.0 and 0.2.0.
 pub const V3: u32 = 3;
-/// At the limit on deduplication records, evicts a caller's oldest instead of refusing its new
-/// requests.
+/// The rules of release 0.2.0.
 pub const V4: u32 = 4;
-/// Adds structured data in audit records, drills that leave the primary serving, and script grants
-/// that name no session. The primary can resume before a secondary session ends. When logins move
-/// between lines, only TOTP codes that may have been used are refused. Adds applications, roles,
-/// OpenID Connect, several authenticators, passkeys, recovery codes, the witness and nodes' own
-/// signing keys.
+/// The rules of release 0.3.0.
 pub const V5: u32 = 5;
-/// Records exactly what each command removes, and keeps it removed across a rollover, a promotion
-/// and a restore (I13).
+/// The rules of release 0.4.0.
 pub const V6: u32 = 6;
+/// The rules of release 0.5.0.
+pub const V7: u32 = 7;
 
 pub(crate) fn needed_if(is_needed: bool, version: u32) -> u32 {
     if is_needed { version } else { V1 }

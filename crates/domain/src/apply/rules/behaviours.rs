@@ -1,0 +1,211 @@
+//! The table of behaviours by rules version.
+//!
+//! Code asks for a behaviour by its name, as in `state.rules().holds_removals()`, and never compares
+//! version numbers. A released row must not move, because old entries replay under it.
+
+use super::{V1, V2, V3, V4, V5, V6, V7};
+use crate::apply::outcome::Rejection;
+use crate::state::RULES_VERSION;
+
+/// The behaviours of one rules version. Each version has all those of the earlier ones.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Rules(u32);
+
+impl Rules {
+    /// The behaviours of this version.
+    #[must_use]
+    pub fn from_version(version: u32) -> Self {
+        Self(version)
+    }
+
+    /// Checks that these rules have a behaviour, such as `Rules::moves_nodes`.
+    ///
+    /// # Errors
+    /// `UpgradeIncomplete`, with the first version that has it.
+    pub fn require(self, behaviour: fn(Self) -> bool) -> Result<(), Rejection> {
+        if behaviour(self) {
+            return Ok(());
+        }
+        let first = (V1..RULES_VERSION).find(|version| behaviour(Self(*version)));
+        let needed = first.unwrap_or(RULES_VERSION);
+        Err(Rejection::UpgradeIncomplete { needed })
+    }
+}
+
+/// Defines a method of `Rules` for each name, which is true from its version on.
+macro_rules! behaviours {
+    ($($version:ident { $($(#[$doc:meta])+ $name:ident,)+ })+) => {
+        impl Rules {
+            $($(
+                $(#[$doc])+
+                #[must_use]
+                pub fn $name(self) -> bool {
+                    self.0 >= $version
+                }
+            )+)+
+        }
+    };
+}
+
+behaviours! {
+    V2 {
+        /// Audit records give the reason for a card's rejection.
+        records_card_rejections,
+        /// Revocation lists can be large or partitioned.
+        takes_large_revocation_lists,
+        /// A new timetable also changes the sessions that are open.
+        reschedules_open_sessions,
+        /// A rollover takes its day from the business session that follows.
+        rolls_over_into_next_business_session,
+        /// Imported password hashes can have a format that release 0.1.0 does not verify.
+        takes_foreign_hashes,
+    }
+    V3 {
+        /// Approvals can be signed by RSA and P-384 keys.
+        takes_large_signatures,
+        /// A node can store a revocation list that it has fetched.
+        lets_nodes_set_revocation_lists,
+        /// A node's address can change.
+        moves_nodes,
+    }
+    V4 {
+        /// At the limit, a caller's oldest request record is evicted, and no new request is refused.
+        evicts_request_records,
+    }
+    V5 {
+        /// Audit records have typed facts and the client's address.
+        records_facts,
+        /// Tokens that expire with their session are kept until its close has counted them.
+        counts_disrupted_tokens,
+        /// A canary's token on a branch outlives the session.
+        extends_canary_tokens,
+        /// An account can have several authenticators, each with a name.
+        has_several_authenticators,
+        /// An account can have recovery codes.
+        has_recovery_codes,
+        /// Entering a mailed code confirms the e-mail address.
+        confirms_addresses,
+        /// Mail for step-ups has its own hourly limit.
+        limits_step_up_mail_apart,
+        /// A login that is refused after its factors does not set the time of the last login.
+        dates_only_admitted_logins,
+        /// A revocation list keeps its signer, and can be a delta or cover all keys of an authority.
+        knows_revocation_list_signers,
+        /// When logins move between lines, only TOTP codes that may have been used are refused.
+        carries_used_codes,
+        /// The TOTP floor pauses code checks, counts no failure, and does not apply to a new seed.
+        pauses_codes_under_floor,
+        /// A new account gets a welcome notice.
+        welcomes_new_accounts,
+        /// A change request is refused if the same one is waiting.
+        refuses_duplicate_change_requests,
+        /// Checkers get a notice of waiting change requests.
+        notifies_checkers,
+        /// The record of a rejected change request has the checker's reason.
+        records_checkers_reasons,
+        /// A notice of discarded changes omits those that were kept, and names a restriction.
+        names_restrictions_after_rollover,
+        /// The primary serves again as soon as a session at the secondary is over.
+        resumes_business_early,
+        /// The primary can resume although a session at the secondary was never opened.
+        resumes_after_unopened_sessions,
+        /// A timetable can leave the roles of its sessions undecided.
+        defers_session_roles,
+        /// A hold that arrives late ends the affected tokens.
+        ends_tokens_on_late_evidence,
+        /// Accounts have subject ids, which survive a restore.
+        has_subject_ids,
+        /// A promotion without loss ends no token.
+        keeps_tokens_in_lossless_promotions,
+        /// The leader logs that the secondary knows of a weaker replication mode.
+        logs_mode_confirmations,
+        /// A cluster can have a witness.
+        has_witnesses,
+        /// Each node registers a signing key.
+        has_node_keys,
+    }
+    V6 {
+        /// Records name what each command removes, and it stays removed when a line is dropped (I13).
+        holds_removals,
+        /// The factors of an account on hold are checked, so that its owner can be given the reason.
+        authenticates_held_accounts,
+        /// No limit on approvals, change requests or step-ups stops a removal of access.
+        exempts_removals_from_limits,
+        /// Only waiting change requests count towards a participant's limit.
+        limits_only_waiting_requests,
+        /// A branch can retire a caller or a client, and withdraw a grant.
+        retires_on_branches,
+        /// A grant can be approved together with its script's registration.
+        grants_pending_scripts,
+        /// Audit records give the cause and the reference of a refused login.
+        records_attempts,
+        /// The help-desk role exists, and can look logins up.
+        has_help_desk,
+        /// Audit records name the access that each entry adds and ends.
+        records_access,
+        /// The audit trail can have a retention period.
+        has_retention,
+        /// The state records the last backup, and a script can take one.
+        tracks_backups,
+        /// Accounts can be recovered from a backup, so a deleted one keeps its counters and holds.
+        recovers_accounts,
+        /// A compromised password voids the recovery codes, and the authenticators need confirming.
+        confirms_authenticators_after_theft,
+        /// Turning a login method off ends its logins.
+        ends_logins_of_disabled_methods,
+        /// A revocation list also applies to another root of the same name.
+        revokes_by_issuer_name,
+        /// Deleting an account erases its personal data in change requests.
+        erases_change_requests,
+        /// A missed drill stays on record, with its due time, when the timetable changes.
+        keeps_missed_drills,
+        /// With an automatic witness, sessions follow the centres' roles.
+        moves_sessions_with_automatic_witness,
+        /// An application can be an API, without a login of its own.
+        has_api_applications,
+        /// The reuse of any earlier refresh token is detected.
+        detects_any_refresh_reuse,
+        /// A loopback redirect URI matches on any port.
+        allows_any_loopback_port,
+        /// A client's shorter idle timeout also applies to its existing logins.
+        shortens_idle_logins,
+        /// The order of a client's `acr_values` selects the `acr` claim.
+        selects_requested_acr,
+        /// A passkey keeps its anchors, and `apply` checks them against the allow-list.
+        enforces_passkey_allow_list,
+        /// A token names its browser.
+        names_browsers,
+        /// An account can have a leaving date.
+        has_leaving_dates,
+        /// Administrators can request joiners, movers and leavers in one list.
+        takes_staff_lists,
+        /// An import can carry login names and credentials.
+        imports_credentials,
+        /// A reinstated node can skip ids that a dropped history may have used.
+        skips_ids_in_reinstatements,
+        /// While degraded, a node change need not wait for the previous one.
+        overlaps_node_changes_while_degraded,
+        /// After a promotion, `strict` stays degraded until the secondary has caught up.
+        keeps_strict_degraded,
+        /// The witness knows the members and sessions, and a standing order covers every state.
+        runs_unattended,
+    }
+    V7 {
+        /// A refusal that invites a retry leaves no request record, so the retry is executed.
+        forgets_retryable_refusals,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn missing_behaviour_names_the_first_version_that_has_it() {
+        let require = |version, behaviour| Rules::from_version(version).require(behaviour);
+        let refused = |needed| Err(Rejection::UpgradeIncomplete { needed });
+        assert_eq!(require(V1, Rules::moves_nodes), refused(V3));
+        assert_eq!(require(V3, Rules::moves_nodes), Ok(()));
+        assert_eq!(require(V6, Rules::forgets_retryable_refusals), refused(V7));
+    }
+}
