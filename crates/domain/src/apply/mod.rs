@@ -485,9 +485,11 @@ fn record_request(
             | Rejection::ProcedureEnded
             | Rejection::TokenEnded,
         ) => true,
-        outcome::Result::Rejected(_)
-        | outcome::Result::Done(_)
-        | outcome::Result::FailedAttempt(_) => false,
+        // A record would refuse the retry too, long after the cause has gone.
+        outcome::Result::Rejected(why) => {
+            why.invites_retry() && state.rules().forgets_retryable_refusals()
+        }
+        outcome::Result::Done(_) | outcome::Result::FailedAttempt(_) => false,
     };
     let answered = ExecutedRequest {
         caller,

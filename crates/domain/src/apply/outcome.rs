@@ -524,6 +524,21 @@ pub enum Rejection {
 }
 
 impl Rejection {
+    /// Whether the caller is told to send the same request again, later or to the other centre.
+    /// Such a rejection changes nothing, and does not prevent the request from running afterwards.
+    #[must_use]
+    pub fn invites_retry(&self) -> bool {
+        matches!(
+            self,
+            Self::NotFounded
+                | Self::CentreNotServing { .. }
+                | Self::CentreSwitching { .. }
+                | Self::TooMany
+                | Self::RateLimited { .. }
+                | Self::CodesPaused { .. }
+        )
+    }
+
     /// Returns the variant's name, for the audit trail.
     #[must_use]
     pub fn code(&self) -> String {

@@ -55,9 +55,7 @@ impl Line {
         let mut unclear = false;
         while Instant::now() < deadline {
             match self.attempt(&proposal, deadline).await {
-                // The request id is too old for the state to remember, so an earlier attempt may
-                // have been executed unnoticed.
-                Attempt::Done(_, outcome) if unclear && is_too_old(&outcome) => {
+                Attempt::Done(_, outcome) if unclear && leaves_earlier_attempt_open(&outcome) => {
                     return Err(Error::OutcomeUnknown);
                 }
                 Attempt::Done(log_id, outcome) => {
@@ -252,8 +250,14 @@ impl Line {
     }
 }
 
-fn is_too_old(outcome: &Outcome) -> bool {
-    outcome.result == outcome::Result::Rejected(outcome::Rejection::RequestTooOld)
+/// Whether an earlier attempt may have been executed despite this outcome, or may still be. The
+/// state has forgotten a request that is too old, and does not remember a refusal that invites a
+/// retry.
+fn leaves_earlier_attempt_open(outcome: &Outcome) -> bool {
+    let outcome::Result::Rejected(why) = &outcome.result else {
+        return false;
+    };
+    *why == outcome::Rejection::RequestTooOld || why.invites_retry()
 }
 
 /// Names an outcome for a log message: `done`, `failed`, or the rejection's code.

@@ -4,4 +4,5 @@ pub(crate) mod clock_repair;
 pub(crate) mod encoding;
 pub(crate) mod request;
 pub(crate) mod request_limits;
+mod retries;
 pub(crate) mod rules_version;

@@ -11,6 +11,14 @@ use super::{RETRY_LATER, RETRY_SOON, Refusal};
 use super::{authenticator, caller, centre, keys, migration};
 
 pub(super) fn from_rejection(rejection: Rejection, clock: UnixMs) -> ErrorSpec {
+    let invites_retry = rejection.invites_retry();
+    let spec = error_spec(rejection, clock);
+    // `apply` remembers any other rejection, so a retry could never succeed.
+    debug_assert_eq!(spec.invites_retry(), invites_retry, "{}", spec.reason);
+    spec
+}
+
+fn error_spec(rejection: Rejection, clock: UnixMs) -> ErrorSpec {
     use Rejection as R;
     match rejection {
         R::NotFounded => ErrorSpec::retry(

@@ -107,6 +107,13 @@ impl ErrorSpec {
         }
     }
 
+    /// Whether the API tells a caller to send the same message again after this error.
+    pub(super) fn invites_retry(&self) -> bool {
+        self.code == Code::Unavailable
+            || self.reason == "CENTRE_NOT_SERVING"
+            || matches!(self.extra, ErrorDetail::Retry(_))
+    }
+
     pub(super) fn retry(
         code: Code,
         reason: &str,
