@@ -34,8 +34,7 @@ pub(crate) fn now() -> Instant {
 }
 
 /// A log entry's payload: a command with its time and actor. The `Arc` makes entries cheap to copy.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[serde(transparent)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct Proposed(pub Arc<Envelope>);
 
 impl From<Envelope> for Proposed {
@@ -53,8 +52,7 @@ impl fmt::Display for Proposed {
 
 /// The result of applying an entry: its command's outcome, or `None` for openraft's blank and
 /// membership entries.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-#[serde(transparent)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ApplyResult(pub Option<Outcome>);
 
 /// A member of a line's Raft group.
@@ -103,7 +101,7 @@ pub fn raft_log_id(id: LogId) -> RaftLogId {
     }
 }
 
-/// The stored form of a membership. A separate type keeps the disk format independent of openraft.
+/// A membership as it is stored and sent. A separate type keeps both formats independent of openraft.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Members {
     /// The voters; two sets while a change is under way.

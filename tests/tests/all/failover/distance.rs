@@ -23,7 +23,7 @@ use crate::failover::centres::{assess, promote, status, switch, wait_until_prote
 
 /// The longest supported round trip.
 const FAR: Duration = Duration::from_millis(300);
-/// A round trip longer than openraft's heartbeat timeout.
+/// A round trip longer than the heartbeat timeout.
 const BEYOND_HEARTBEATS: Duration = Duration::from_millis(550);
 
 /// A cluster in an open session. The link has no delay yet, so that the set-up is quick.

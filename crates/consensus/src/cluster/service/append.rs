@@ -2,13 +2,13 @@
 
 use std::sync::{Arc, Mutex};
 
-use domain::primitives::encoding;
 use futures::stream::{self, StreamExt};
 use proto::peer::v1 as peer;
 use tonic::{Status, Streaming};
 
-use super::convert::{check_disk, decoded, stopped};
+use super::convert::{check_disk, raft_message, stopped};
 use crate::replication::Line;
+use crate::replication::transport::messages;
 use crate::replication::transport::network::is_contiguous;
 use crate::runtime::locks::lock;
 
@@ -24,7 +24,7 @@ pub(super) fn append(
     let receiver = line.clone();
     let requests = stream::once(async { Ok(first) })
         .chain(inbound)
-        // Even a stopped openraft engine keeps reading this stream, so end it when the line stops.
+        // This stream holds the line, and so its data folder. End it when the line stops.
         .take_until(line.clone().stopped())
         .map(move |message| {
             let message = message?;
@@ -33,7 +33,7 @@ pub(super) fn append(
                 let why = "the line changed within a stream";
                 return Err(Status::failed_precondition(why));
             }
-            let request = decoded(&message.request)?;
+            let request = raft_message(&message.request)?;
             if !is_contiguous(&request) {
                 return Err(Status::data_loss(
                     "the append request has a gap in its entries",
@@ -60,7 +60,7 @@ pub(super) fn append(
         .stream_append(requests)
         .map(|response| match response {
             Ok(result) => Ok(peer::AppendResponse {
-                result: encoding::encode(&result).into(),
+                result: messages::encode(&result),
             }),
             Err(fatal) => Err(stopped(fatal)),
         });

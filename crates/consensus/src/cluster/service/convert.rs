@@ -9,6 +9,7 @@ use serde::de::DeserializeOwned;
 use tonic::Status;
 
 use crate::replication::line::Error;
+use crate::replication::transport::messages::{self, RaftMessage};
 use crate::storage::raft::TypeConfig;
 
 /// Maps a stopped Raft engine to `UNAVAILABLE`, so that the caller backs off and retries.
@@ -18,6 +19,10 @@ pub(super) fn stopped(fatal: Fatal<TypeConfig>) -> Status {
 
 pub(super) fn decoded<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Status> {
     encoding::decode(bytes).map_err(|error| Status::invalid_argument(error.to_string()))
+}
+
+pub(super) fn raft_message<T: RaftMessage>(bytes: &[u8]) -> Result<T, Status> {
+    messages::decode(bytes).map_err(Status::invalid_argument)
 }
 
 pub(super) fn freeze_id(bytes: &[u8]) -> Result<FreezeId, Status> {

@@ -11,20 +11,22 @@ use std::pin::Pin;
 use domain::primitives::encoding;
 use domain::{Actor, LineId, NodeId, SessionId};
 use futures::stream::{self, Stream, StreamExt, TryStreamExt};
+use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::Fatal;
-use openraft::raft::{AppendEntriesRequest, VoteRequest};
+use openraft::raft::AppendEntriesRequest;
 use proto::peer::v1 as peer;
 use proto::peer::v1::peer_service_server::{PeerService, PeerServiceServer};
 use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Response, Status, Streaming};
 
 use self::append::append;
-use self::convert::{check_disk, decoded, freeze_id, precondition_failed, stopped};
+use self::convert::{check_disk, decoded, freeze_id, precondition_failed, raft_message, stopped};
 use crate::cluster::failover::promotion::OrderResponse;
 use crate::cluster::membership::{join, rollback};
 use crate::cluster::monitor::status;
 use crate::cluster::{Node, audit};
 use crate::replication::line::{Error, forward};
+use crate::replication::transport::messages::{self, WireVoteRequest};
 use crate::replication::transport::peers::MESSAGE_BYTES_MAX;
 use crate::replication::transport::transfer;
 use crate::replication::transport::versions::ProtocolCheck;
@@ -142,7 +144,7 @@ impl PeerService for Service {
                 return Ok(stream::empty().boxed());
             };
             let line = service.line(first.line.clone())?;
-            let sender = decoded::<AppendEntriesRequest<TypeConfig>>(&first.request)?.vote;
+            let sender = raft_message::<AppendEntriesRequest<TypeConfig>>(&first.request)?.vote;
             rollback::admit(&service.node, &sender).await?;
             Ok::<_, Status>(append(&line, first, inbound))
         })
@@ -156,9 +158,10 @@ impl PeerService for Service {
     ) -> Result<Response<peer::VoteResponse>, Status> {
         let request = request.into_inner();
         let line = self.line(request.line)?;
-        let vote: VoteRequest<TypeConfig> = decoded(&request.request)?;
-        rollback::admit(&self.node, &vote.vote).await?;
         let raft = &line.inner.raft;
+        let own = raft.metrics().borrow_watched().vote;
+        let vote = decoded::<WireVoteRequest>(&request.request)?.at_voter(own);
+        rollback::admit(&self.node, &vote.vote).await?;
         let response = if request.pre_vote {
             line.unless_stopped(raft.pre_vote(vote)).await
         } else {
@@ -168,7 +171,7 @@ impl PeerService for Service {
         let response = response.ok_or_else(|| stopped(Fatal::Stopped))?;
         let response = response.map_err(|error| stopped(error.unwrap_fatal()))?;
         Ok(Response::new(peer::VoteResponse {
-            response: encoding::encode(&response).into(),
+            response: messages::encode(&response),
         }))
     }
 
@@ -184,7 +187,7 @@ impl PeerService for Service {
             ));
         };
         let line = self.line(header.line.clone())?;
-        rollback::admit(&self.node, &decoded(&header.vote)?).await?;
+        rollback::admit(&self.node, &raft_message(&header.vote)?).await?;
         let chunks =
             inbound
                 .take_until(line.clone().stopped())
@@ -196,7 +199,7 @@ impl PeerService for Service {
                 });
         let snapshot = transfer::receive_snapshot(
             &line,
-            decoded(&header.meta)?,
+            raft_message(&header.meta)?,
             header.length,
             Box::pin(chunks),
         )
@@ -205,11 +208,11 @@ impl PeerService for Service {
         let response = line
             .inner
             .raft
-            .install_full_snapshot(decoded(&header.vote)?, snapshot)
+            .install_full_snapshot(raft_message(&header.vote)?, snapshot)
             .await
             .map_err(stopped)?;
         Ok(Response::new(peer::InstallSnapshotResponse {
-            response: encoding::encode(&response).into(),
+            response: messages::encode(&response),
         }))
     }
 
@@ -225,11 +228,11 @@ impl PeerService for Service {
         let response = line
             .inner
             .raft
-            .handle_transfer_leader(decoded(&request.request)?)
+            .handle_transfer_leader(raft_message(&request.request)?)
             .await
             .map_err(stopped)?;
         Ok(Response::new(peer::TransferLeaderResponse {
-            response: encoding::encode(&response).into(),
+            response: messages::encode(&response),
         }))
     }
 

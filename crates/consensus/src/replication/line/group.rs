@@ -84,7 +84,7 @@ impl Group {
         let membership = stored.membership();
         Members {
             voters: membership.voter_ids().map(NodeId).collect(),
-            learners: membership.learner_ids().map(NodeId).collect(),
+            learners: membership.non_write_voter_ids().map(NodeId).collect(),
             joint: membership.get_joint_config().len() > 1,
         }
     }
@@ -114,11 +114,11 @@ impl Group {
             .collect();
         match self.raft.initialize(members).await {
             Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
-            Err(RaftError::APIError(InitializeError::NotInMembers(error))) => {
-                Err(Error::WrongLine {
-                    detail: error.to_string(),
-                })
-            }
+            Err(RaftError::APIError(
+                error @ (InitializeError::NotInMembers(_) | InitializeError::InvalidMembership(_)),
+            )) => Err(Error::WrongLine {
+                detail: error.to_string(),
+            }),
             Err(RaftError::Fatal(fatal)) => Err(fatal.into()),
         }
     }

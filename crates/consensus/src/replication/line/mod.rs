@@ -10,10 +10,10 @@ pub mod lease;
 pub(crate) mod proposal;
 pub mod propose;
 pub(crate) mod protection;
+mod quorum;
 pub(crate) mod read;
 pub(crate) mod snapshot_policy;
 mod submit;
-mod ticks;
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,7 +24,7 @@ use domain::audit::Head;
 use domain::state::{Digests, State};
 use domain::{Digest, LineId, LineRef, LogId, NodeId};
 use openraft::async_runtime::watch::WatchReceiver as _;
-use openraft::errors::Fatal;
+use openraft::errors::{Fatal, RaftError};
 use openraft::{ServerState, SnapshotPolicy};
 use tokio::sync::{Semaphore, mpsc, watch};
 
@@ -51,14 +51,12 @@ pub const ENTRIES_PER_APPEND: u64 = 300;
 /// The maximum number of this node's proposals in flight on one line.
 pub const PROPOSALS_MAX: usize = 4096;
 
-/// How often a leader sends heartbeats. The `ticks` module triggers them, instead of openraft.
+/// How often a leader sends heartbeats.
 const HEARTBEAT_MS: u64 = 100;
-// Both centres vote during a switchover, so the timeouts must allow for a round trip between them.
-// openraft abandons a heartbeat after `heartbeat_interval`, and a vote after the shortest election
-// timeout. It requires `heartbeat_interval` to be the smaller of the two.
-const HEARTBEAT_TIMEOUT_MS: u64 = ELECTION_MIN_MS - 10;
 // A follower first waits out the leader's lease (`ELECTION_MAX_MS`), and then a random time between
-// these two values. So it starts an election about 0.9 s after the last heartbeat.
+// these two values. So it starts an election about 0.9 s after the last heartbeat. A vote times out
+// after the smaller one, which must allow for a round trip between the centres: both vote during a
+// switchover.
 const ELECTION_MIN_MS: u64 = 400;
 const ELECTION_MAX_MS: u64 = 450;
 /// The timeout for one snapshot segment. `network` has the timeout for a whole snapshot.
@@ -210,7 +208,6 @@ impl Line {
     pub async fn start(start: LineConfig, beginning: Option<Digest>) -> Result<Self, Error> {
         let config = config(&start.reference, start.clock_is_ok)?;
         let shared = start.machine.shared();
-        let stopped = watch::Sender::new(false);
         let lacks_quorum = Arc::new(AtomicBool::new(false));
         let (line, lacks) = (&start.reference.line, Arc::clone(&lacks_quorum));
         let pacing = protection::heartbeat_pacing(
@@ -223,7 +220,6 @@ impl Line {
             start.peers.clone(),
             wire::line_ref_with_digest(&start.reference, beginning),
             start.log.clone(),
-            stopped.subscribe(),
             pacing.clone(),
         );
         let raft = Box::pin(Raft::new(
@@ -233,7 +229,11 @@ impl Line {
             start.log,
             start.machine,
         ))
-        .await?;
+        .await
+        .map_err(|error| match error {
+            RaftError::Fatal(fatal) => fatal.into(),
+            RaftError::APIError(config) => Error::Storage(config.to_string()),
+        })?;
         let (forwards, to_forward) = mpsc::channel(PROPOSALS_MAX);
         let (submits, to_submit) = mpsc::channel(PROPOSALS_MAX);
         let submitting = submit::run(raft.clone(), to_submit);
@@ -266,7 +266,7 @@ impl Line {
                 pacing,
                 clock_is_ok: AtomicBool::new(start.clock_is_ok),
                 last_good: start.last_good,
-                stopped,
+                stopped: watch::Sender::new(false),
                 tasks: TaskSet::default(),
             }),
         };
@@ -282,9 +282,7 @@ impl Line {
             tasks.spawn("replication progress", watched);
             tasks.spawn("protection", degrade::guard(line.clone()));
         }
-        tasks.spawn("ticks", ticks::suspend_while_following(line.clone()));
-        let heartbeats = ticks::send_heartbeats(line.clone(), lacks_quorum);
-        tasks.spawn("heartbeats", heartbeats);
+        tasks.spawn("quorum", quorum::watch(line.clone(), lacks_quorum));
         tasks.spawn("election log", group::log_elections(line.clone()));
         Ok(line)
     }
@@ -564,8 +562,9 @@ impl Line {
 fn config(reference: &LineRef, clock_is_ok: bool) -> Result<openraft::Config, Error> {
     openraft::Config {
         cluster_name: format!("{} {}", reference.cluster, reference.line),
-        heartbeat_interval: HEARTBEAT_TIMEOUT_MS,
-        enable_heartbeat: false,
+        heartbeat_interval: HEARTBEAT_MS,
+        // The default grows to a second, which would delay a restarted node.
+        backoff: Some(format!("{HEARTBEAT_MS}ms ...{HEARTBEAT_MS}ms")),
         election_timeout_min: ELECTION_MIN_MS,
         election_timeout_max: ELECTION_MAX_MS,
         install_snapshot_timeout: SNAPSHOT_TIMEOUT_MS,

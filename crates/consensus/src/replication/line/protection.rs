@@ -119,8 +119,8 @@ pub(crate) async fn followed_since(
 }
 
 /// Confirms in one round trip that the secondary follows the leader of `term`; `None` if it does
-/// not. openraft's own heartbeats are too slow for this: it keeps one per member in flight and
-/// abandons a late one. On a slow link they take up to two round trips, or never succeed.
+/// not. openraft's own heartbeats are too slow for this: one per member is in flight, and a late
+/// one is abandoned. On a slow link they take up to two round trips, or never succeed.
 async fn probe_secondary(line: &Line, term: u64) -> Option<()> {
     tokio::time::sleep(PROBE_AFTER).await;
     let vote = {

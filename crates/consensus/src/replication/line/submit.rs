@@ -8,7 +8,7 @@ use std::sync::Arc;
 use futures::stream::FuturesUnordered;
 use futures::{Stream, StreamExt as _};
 use openraft::errors::{ClientWriteError, Fatal};
-use openraft::raft::WriteResult;
+use openraft::raft::{WriteOption, WriteResult};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
@@ -70,7 +70,10 @@ impl Submitter {
 }
 
 async fn write_one(raft: &Raft, payload: Proposed) -> Option<Attempt> {
-    let mut results = raft.client_write_many(vec![payload]).await.ok()?;
+    let mut results = raft
+        .client_write_many([payload], WriteOption::default())
+        .await
+        .ok()?;
     results.next().await?.ok().map(attempt)
 }
 
@@ -94,7 +97,10 @@ pub(super) async fn run(raft: Raft, mut queue: mpsc::Receiver<QueuedEntry>) {
             .drain(..)
             .map(|entry| (entry.payload, entry.reply))
             .unzip();
-        if let Ok(results) = raft.client_write_many(payloads).await {
+        if let Ok(results) = raft
+            .client_write_many(payloads, WriteOption::default())
+            .await
+        {
             in_flight.push(tokio::time::timeout_at(deadline, respond(results, replies)));
         }
     }

@@ -9,14 +9,14 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use domain::NodeId;
-use domain::primitives::encoding;
-use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendResult};
 use proto::peer::v1 as peer;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
+use crate::replication::transport::messages;
 use crate::replication::transport::peers::Client;
 use crate::runtime::clock::{Clock, Stamp};
 use crate::runtime::locks::lock;
@@ -66,7 +66,7 @@ impl Pacing {
     }
 
     /// Returns the sending time of the last heartbeat that each member responded to. openraft's own
-    /// times can be later: it credits a response to every request up to the same log index.
+    /// times lack the wall clock, which a read lease needs.
     pub(crate) fn responded(&self) -> BTreeMap<NodeId, Stamp> {
         lock(&self.responded).clone()
     }
@@ -74,7 +74,7 @@ impl Pacing {
     /// Waits until the next heartbeat to `target` may be sent. If more heartbeats become due during
     /// the wait, openraft keeps only the newest.
     pub(super) async fn wait(&mut self, target: NodeId) {
-        // openraft's timeout for the heartbeat ends this loop.
+        // The heartbeat's timeout ends this loop.
         while (self.withheld_from)(target) {
             tokio::time::sleep(PACED_INTERVAL).await;
         }
@@ -150,11 +150,11 @@ pub(crate) async fn probe(client: Client, line: peer::LineRef, vote: Vote) -> bo
     };
     let message = peer::AppendRequest {
         line: Some(line),
-        request: encoding::encode(&request).into(),
+        request: messages::encode(&request),
     };
     let exchanged = HeartbeatStream::open(client, message).await;
     exchanged.is_ok_and(|(_, response)| {
-        let result = encoding::decode::<StreamAppendResult<TypeConfig>>(&response.result);
+        let result = messages::decode::<AppendResult<TypeConfig>>(&response.result);
         matches!(result, Ok(Ok(_)))
     })
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod heartbeat;
 mod key_filter;
+pub(crate) mod messages;
 pub(crate) mod network;
 pub mod peers;
 pub(crate) mod transfer;

@@ -11,25 +11,23 @@ use std::time::Duration;
 
 use domain::primitives::encoding;
 use domain::{CentreName, NodeId};
+use futures::Stream;
+use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream, StreamExt};
-use futures::{
-    Stream,
-    future::{self, BoxFuture},
-};
 use openraft::errors::{
     NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable,
 };
 use openraft::network::{RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use proto::peer::v1 as peer;
-use serde::de::DeserializeOwned;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::oneshot;
 use tonic::{Code, Status};
 
 use crate::replication::transport::heartbeat::{HeartbeatStream, Pacing};
+use crate::replication::transport::messages::{self, RaftMessage, WireVoteRequest};
 use crate::replication::transport::peers::{self, Client, Peers};
 use crate::replication::transport::transfer;
 use crate::storage::raft::{self, Snapshot, TypeConfig, Vote};
@@ -38,11 +36,11 @@ use crate::storage::store::Log;
 
 /// The timeout for opening an append stream.
 const STREAM_SETUP_MAX: Duration = Duration::from_secs(2);
-/// The pause after a peer rejects a stream. It prevents a busy loop.
-const STREAM_RETRY_AFTER: Duration = Duration::from_millis(100);
-/// After this many consecutive empty requests to a lagging follower, `until_purged` ends the
-/// stream.
-const EMPTY_MAX: u32 = 3;
+/// The timeout for a heartbeat. It allows for a round trip between the centres. openraft sends no
+/// other heartbeat meanwhile, so it is well below the time after which a follower starts an election.
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(390);
+/// The pause after a failed heartbeat. Otherwise each batch of reads would dial a dead peer.
+const HEARTBEAT_RETRY_AFTER: Duration = Duration::from_millis(100);
 /// The timeout for an append's response. It is long because the follower must fsync first, and
 /// disks stall under load.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(4);
@@ -58,25 +56,17 @@ pub(crate) struct Network {
     peers: Peers,
     line: peer::LineRef,
     log: Log,
-    stopped: watch::Receiver<bool>,
     pacing: Pacing,
 }
 
 impl Network {
-    /// Creates a line's network. `stopped` turns true before the line's engine is shut down.
+    /// Creates a line's network.
     #[must_use]
-    pub(crate) fn new(
-        peers: Peers,
-        line: peer::LineRef,
-        log: Log,
-        stopped: watch::Receiver<bool>,
-        pacing: Pacing,
-    ) -> Self {
+    pub(crate) fn new(peers: Peers, line: peer::LineRef, log: Log, pacing: Pacing) -> Self {
         Self {
             peers,
             line,
             log,
-            stopped,
             pacing,
         }
     }
@@ -109,7 +99,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             },
             target,
             log: self.log.clone(),
-            heartbeats_until: None,
+            is_for_heartbeats: false,
             heartbeats: None,
             pacing: self.pacing.clone(),
         }
@@ -117,7 +107,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 
     async fn new_heartbeat_client(&mut self, target: u64, node: &raft::Peer) -> Link {
         let mut link = self.new_client(target, node).await;
-        link.heartbeats_until = Some(self.stopped.clone());
+        link.is_for_heartbeats = true;
         link
     }
 }
@@ -129,9 +119,7 @@ pub(crate) struct Link {
     line: peer::LineRef,
     target: NodeId,
     log: Log,
-    /// `Some` only on a heartbeat link. The value becomes true when this node stops the line, and
-    /// heartbeats then fail.
-    heartbeats_until: Option<watch::Receiver<bool>>,
+    is_for_heartbeats: bool,
     /// The stream that the last heartbeat left open.
     heartbeats: Option<HeartbeatStream>,
     pacing: Pacing,
@@ -162,7 +150,7 @@ impl Link {
     }
 
     /// Awaits one RPC for at most `limit`, and decodes its response.
-    async fn await_rpc<T: DeserializeOwned>(
+    async fn await_rpc<T: RaftMessage>(
         &self,
         action: RPCTypes,
         limit: Duration,
@@ -189,8 +177,8 @@ fn failed(target: NodeId, status: &Status) -> RPCError<TypeConfig> {
     .into()
 }
 
-fn decoded<T: DeserializeOwned>(bytes: &[u8]) -> RpcResult<T> {
-    encoding::decode(bytes).map_err(|error| NetworkError::from_string(error).into())
+fn decoded<T: RaftMessage>(bytes: &[u8]) -> RpcResult<T> {
+    messages::decode(bytes).map_err(|error| NetworkError::from_string(error).into())
 }
 
 impl RaftNetworkV2<TypeConfig> for Link {
@@ -200,70 +188,53 @@ impl RaftNetworkV2<TypeConfig> for Link {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> RpcResult<AppendEntriesResponse<TypeConfig>> {
+    ) -> RpcResult<AppendResult<TypeConfig>> {
         let no_response = self.unreachable("the stream ended without a response");
         let mut responses = self
             .stream_append(Box::pin(stream::once(async { request })), option)
             .await?;
-        let result = responses.next().await.unwrap_or(Err(no_response))?;
-        Ok(result.into())
+        responses.next().await.unwrap_or(Err(no_response))
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
         _option: RPCOption,
-    ) -> BoxFuture<'s, RpcResult<BoxStream<'s, RpcResult<StreamAppendResult<TypeConfig>>>>>
+    ) -> BoxFuture<'s, RpcResult<BoxStream<'s, RpcResult<AppendResult<TypeConfig>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
         Box::pin(async move {
-            let mut input = until_deposed(input, self.log.clone(), self.peers.me());
-            if let Some(stopped) = self.heartbeats_until.clone() {
+            let mut input = until_disk_hangs(input, self.log.clone());
+            if self.is_for_heartbeats {
                 let Some(request) = input.next().await else {
                     return Ok(stream::empty().boxed());
                 };
-                let response = self.heartbeat(&request).await;
-                // openraft's heartbeat worker outlives the engine, and logs an error if it gets a
-                // response after the shutdown. So return a failure instead.
-                if *stopped.borrow() {
-                    return Err(self.unreachable("the line is stopped on this node"));
-                }
+                let response = tokio::time::timeout(HEARTBEAT_TIMEOUT, self.heartbeat(&request))
+                    .await
+                    .map_err(|_| self.timeout(RPCTypes::AppendEntries, HEARTBEAT_TIMEOUT))?;
                 return Ok(stream::iter([response]).boxed());
             }
-            let mut client = match self.client() {
-                Ok(client) => client,
-                Err(error) => {
-                    // The member is not in the directory yet, or was removed from it.
-                    tokio::time::sleep(STREAM_RETRY_AFTER).await;
-                    return Err(error);
-                }
-            };
+            let mut client = self.client()?;
             let sent = Arc::new(AtomicU64::new(0));
             let counted = Arc::clone(&sent);
             let line = self.line.clone();
             // End the request stream when the responses are dropped. Otherwise the transport keeps
             // waiting for a request, and holds on to openraft's log reader.
             let (request_guard, dropped) = oneshot::channel::<()>();
-            let requests = until_purged(input).take_until(dropped).map(move |request| {
+            let requests = input.take_until(dropped).map(move |request| {
                 counted.fetch_add(1, Ordering::SeqCst);
                 peer::AppendRequest {
                     line: Some(line.clone()),
-                    request: encoding::encode_compact(&request).into(),
+                    request: messages::encode(&request),
                 }
             });
             let begun = tokio::time::timeout(STREAM_SETUP_MAX, client.append(requests))
                 .await
                 .map_err(|_| self.timeout(RPCTypes::AppendEntries, STREAM_SETUP_MAX))?;
-            let inbound = match begun {
-                Ok(response) => response.into_inner(),
-                Err(status) => {
-                    // openraft backs off only when its request stream is read, which did not
-                    // happen. So pause here instead.
-                    tokio::time::sleep(STREAM_RETRY_AFTER).await;
-                    return Err(failed(self.target, &status));
-                }
-            };
+            let inbound = begun
+                .map_err(|status| failed(self.target, &status))?
+                .into_inner();
             let link: &'s Self = self;
             let responses = AppendResponses {
                 link,
@@ -310,8 +281,8 @@ impl RaftNetworkV2<TypeConfig> for Link {
             .ok_or_else(|| self.unreachable("the node's address is unknown"))?;
         let header = peer::SnapshotHeader {
             line: Some(self.line.clone()),
-            vote: encoding::encode(&vote).into(),
-            meta: encoding::encode(&snapshot.meta).into(),
+            vote: messages::encode(&vote),
+            meta: messages::encode(&snapshot.meta),
             length,
         };
         let parts =
@@ -343,7 +314,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         let mut client = self.client()?;
         let message = peer::TransferLeaderRequest {
             line: Some(self.line.clone()),
-            request: encoding::encode(&request).into(),
+            request: messages::encode(&request),
         };
         self.await_rpc(RPCTypes::TransferLeader, option.hard_ttl(), async move {
             let response = client.transfer_leader(message).await?;
@@ -354,14 +325,14 @@ impl RaftNetworkV2<TypeConfig> for Link {
 }
 
 impl Link {
-    /// Sends one heartbeat. openraft limits the wait.
+    /// Sends one heartbeat. The caller limits the wait.
     async fn heartbeat(
         &mut self,
         request: &AppendEntriesRequest<TypeConfig>,
-    ) -> RpcResult<StreamAppendResult<TypeConfig>> {
+    ) -> RpcResult<AppendResult<TypeConfig>> {
         let message = peer::AppendRequest {
             line: Some(self.line.clone()),
-            request: encoding::encode(request).into(),
+            request: messages::encode(request),
         };
         self.pacing.wait(self.target).await;
         let reused = match self.heartbeats.take() {
@@ -376,11 +347,11 @@ impl Link {
         let (open, response) = match exchanged {
             Ok(exchanged) => exchanged,
             Err(status) => {
-                tokio::time::sleep(STREAM_RETRY_AFTER).await;
+                tokio::time::sleep(HEARTBEAT_RETRY_AFTER).await;
                 return Err(failed(self.target, &status));
             }
         };
-        let result: StreamAppendResult<TypeConfig> = decoded(&response.result)?;
+        let result: AppendResult<TypeConfig> = decoded(&response.result)?;
         self.pacing.note_response(self.target);
         // The follower ends the stream after a rejection.
         self.heartbeats = result.is_ok().then_some(open);
@@ -396,7 +367,7 @@ impl Link {
         let mut client = self.client()?;
         let message = peer::VoteRequest {
             line: Some(self.line.clone()),
-            request: encoding::encode(request).into(),
+            request: encoding::encode(&WireVoteRequest::new(request)).into(),
             pre_vote,
         };
         self.await_rpc(RPCTypes::Vote, option.hard_ttl(), async move {
@@ -413,33 +384,16 @@ pub(crate) fn snapshot_limit(length: u64) -> Duration {
     SNAPSHOT_BASE.saturating_add(SNAPSHOT_PER_MIB.saturating_mul(mebibytes))
 }
 
-/// Ends the request stream once this node follows another leader. That leader may truncate the log,
-/// and a later poll could then panic: openraft asserts the log's length before it checks that it
-/// still leads.
-fn until_deposed<S>(mut requests: S, log: Log, me: NodeId) -> impl Stream<Item = S::Item> + Unpin
+/// Ends the request stream when this node's disk hangs, so that its followers elect another leader.
+fn until_disk_hangs<S>(mut requests: S, log: Log) -> impl Stream<Item = S::Item> + Unpin
 where
     S: Stream + Unpin,
 {
-    stream::poll_fn(
-        move |context| match log.follows_another(me) || log.is_hung() {
-            true => Poll::Ready(None),
-            false => requests.poll_next_unpin(context),
-        },
-    )
-}
-
-/// Ends the request stream when the follower's next entry was purged. openraft would otherwise send
-/// empty requests forever, because it switches to a snapshot only after the stream ends.
-fn until_purged<S>(requests: S) -> impl Stream<Item = AppendEntriesRequest<TypeConfig>>
-where
-    S: Stream<Item = AppendEntriesRequest<TypeConfig>>,
-{
-    let mut empty = 0;
-    requests.take_while(move |request| {
-        // An empty request is normal only if the follower has every committed entry.
-        let lacks = request.entries.is_empty() && request.leader_commit > request.prev_log_id;
-        empty = if lacks { empty + 1 } else { 0 };
-        future::ready(empty < EMPTY_MAX)
+    stream::poll_fn(move |context| {
+        if log.is_hung() {
+            return Poll::Ready(None);
+        }
+        requests.poll_next_unpin(context)
     })
 }
 
@@ -467,7 +421,7 @@ impl<'s> AppendResponses<'s> {
     async fn next(
         mut self,
     ) -> Option<(
-        RpcResult<StreamAppendResult<TypeConfig>>,
+        RpcResult<AppendResult<TypeConfig>>,
         Option<AppendResponses<'s>>,
     )> {
         loop {
@@ -476,7 +430,7 @@ impl<'s> AppendResponses<'s> {
             match tokio::time::timeout(APPEND_TIMEOUT, self.inbound.message()).await {
                 Ok(Ok(Some(response))) => {
                     self.received = self.received.saturating_add(1);
-                    let result = decoded::<StreamAppendResult<TypeConfig>>(&response.result);
+                    let result = decoded::<AppendResult<TypeConfig>>(&response.result);
                     let continues = matches!(result, Ok(Ok(_)));
                     return Some((result, continues.then_some(self)));
                 }
@@ -494,7 +448,6 @@ impl<'s> AppendResponses<'s> {
 
 #[cfg(test)]
 mod tests {
-    use openraft::storage::RaftLogStorage;
     use tempfile::TempDir;
     use tokio::time::Instant;
 
@@ -519,19 +472,6 @@ mod tests {
         (folder, log.unwrap())
     }
 
-    #[tokio::test]
-    async fn replication_stream_ends_when_the_node_loses_leadership() {
-        let (_folder, mut log) = empty_log();
-        log.save_vote(&Vote::new_committed(1, 1)).await.unwrap();
-        let mut all = stream::iter(1..);
-        let mut sent = until_deposed(&mut all, log.clone(), NodeId(1));
-        assert_eq!(sent.next().await, Some(1));
-        log.save_vote(&Vote::new_committed(2, 4)).await.unwrap();
-        assert_eq!(sent.next().await, None);
-        drop(sent);
-        assert_eq!(all.next().await, Some(2), "the request was not sent");
-    }
-
     #[test]
     fn append_entries_request_with_non_consecutive_log_indexes_is_detected() {
         assert!(is_contiguous(&request(3, &[], 3)));
@@ -540,40 +480,42 @@ mod tests {
         assert!(!is_contiguous(&request(3, &[4, 6], 3)));
     }
 
-    #[tokio::test]
-    async fn replication_stream_ends_when_log_compaction_removed_the_next_entry_to_send() {
-        let whole = [
-            request(3, &[], 9),
-            request(3, &[4, 5], 9),
-            request(5, &[], 5),
-        ];
-        let lacking = std::iter::repeat_with(|| request(5, &[], 9)).take(100);
-        let all = stream::iter(whole.into_iter().chain(lacking));
-        assert_eq!(until_purged(all).count().await, 3 + 2);
-        let idle = std::iter::repeat_with(|| request(9, &[], 9)).take(100);
-        assert_eq!(until_purged(stream::iter(idle)).count().await, 100);
-    }
-
-    #[tokio::test]
-    async fn replication_to_a_node_with_an_unknown_address_fails_only_after_a_back_off_delay() {
+    fn link_to_unknown_node(log: Log, pacing: Pacing) -> Link {
         let (cluster, me) = (sample::main_line().cluster, NodeId(1));
         let peers = Peers::new(cluster, me, Dialer::plaintext(), &Versions::default(), []);
-        let (_folder, log) = empty_log();
-        let mut link = Link {
+        Link {
             peers: peers.unwrap(),
             line: peer::LineRef::default(),
             target: NodeId(1_003),
             log,
-            heartbeats_until: None,
+            is_for_heartbeats: false,
             heartbeats: None,
-            pacing: Pacing::new(
-                std::sync::Arc::new(crate::runtime::clock::WallClock),
-                |_| false,
-            ),
-        };
-        let began = Instant::now();
+            pacing,
+        }
+    }
+
+    fn unpaced() -> Pacing {
+        Pacing::new(Arc::new(crate::runtime::clock::WallClock), |_| false)
+    }
+
+    #[tokio::test]
+    async fn node_with_an_unknown_address_is_unreachable_so_that_openraft_backs_off() {
+        let (_folder, log) = empty_log();
+        let mut link = link_to_unknown_node(log, unpaced());
         let option = RPCOption::new(STREAM_SETUP_MAX);
-        assert!(link.stream_append(stream::empty(), option).await.is_err());
-        assert!(began.elapsed() >= STREAM_RETRY_AFTER);
+        let result = link.stream_append(stream::empty(), option).await;
+        assert!(matches!(result, Err(RPCError::Unreachable(_))));
+    }
+
+    /// openraft waits for a heartbeat for ever, and sends no other meanwhile.
+    #[tokio::test(start_paused = true)]
+    async fn heartbeat_without_a_response_times_out() {
+        let (_folder, log) = empty_log();
+        let mut link = link_to_unknown_node(log, unpaced().withholding(|_| true));
+        link.is_for_heartbeats = true;
+        let (began, option) = (Instant::now(), RPCOption::new(STREAM_SETUP_MAX));
+        let result = link.append_entries(request(3, &[], 3), option).await;
+        assert!(matches!(result, Err(RPCError::Timeout(_))));
+        assert_eq!(began.elapsed(), HEARTBEAT_TIMEOUT);
     }
 }

@@ -7,7 +7,7 @@ use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
 use domain::apply::planted::{self, Fault};
-use domain::{LineRef, LogId, NodeId};
+use domain::{LineRef, LogId};
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{LogState, OptionalSend, RaftLogReader};
 use tokio::sync::oneshot;
@@ -55,13 +55,6 @@ impl Log {
     #[must_use]
     pub fn disk(&self) -> &Disk {
         &self.disk
-    }
-
-    /// Whether the stored vote is for another node. That vote is durable before this node accepts
-    /// any entry from that node.
-    pub(crate) fn follows_another(&self, me: NodeId) -> bool {
-        let vote = self.line.index().vote;
-        vote.is_some_and(|vote| vote.leader_id.node_id != me.0)
     }
 
     /// See `Disk::is_hung`.
@@ -183,14 +176,7 @@ impl RaftLogReader<TypeConfig> for Log {
         start: u64,
         end: u64,
     ) -> Result<Vec<Entry>, io::Error> {
-        let entries = self.line.read(start, end, Some(MESSAGE_BYTES_MAX))?;
-        // If `start` was purged, return nothing: openraft would send the wrong entries.
-        let begins = entries.first().map(|entry| entry.log_id.index);
-        Ok(if begins == Some(start) {
-            entries
-        } else {
-            Vec::new()
-        })
+        self.line.read(start, end, Some(MESSAGE_BYTES_MAX))
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
