@@ -43,7 +43,7 @@ const fn planted(
     }
 }
 
-pub(crate) static ALL: [PlantedBug; 36] = [
+pub(crate) static ALL: [PlantedBug; 37] = [
     planted(
         "early-acknowledgement",
         Fault::EarlyAcknowledgement,
@@ -84,6 +84,11 @@ pub(crate) static ALL: [PlantedBug; 36] = [
     planted("late-degrade", Fault::LateDegrade, &[LOST, ORDER]),
     planted("unprotected-read", Fault::UnprotectedRead, &[ORDER]),
     planted("stale-read", Fault::StaleRead, &[ORDER]),
+    planted(
+        "old-ack-confirms-read",
+        Fault::OldAckConfirmsRead,
+        &[ORDER, REVIVED],
+    ),
     planted("no-totp-floor", Fault::NoTotpFloor, &["I6"]),
     planted(
         "request-on-any-line",

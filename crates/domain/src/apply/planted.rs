@@ -113,6 +113,8 @@ pub enum Fault {
     HungDisk = 46,
     /// A received snapshot becomes durable before the log truncation that precedes it.
     SnapshotBeforeTruncation = 47,
+    /// An acknowledgement of an earlier write confirms the leader for a read.
+    OldAckConfirmsRead = 48,
 }
 
 /// Turns on a fault by name, for tests that run a node as a separate process. In a release

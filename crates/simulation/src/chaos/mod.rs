@@ -12,6 +12,7 @@ use crate::operator::SecondaryOutage;
 use crate::world::{EAST, Scenario, Theme, WEST, WITNESS, World, all};
 
 mod episodes;
+mod holds;
 mod witness;
 
 pub(crate) use witness::claimant;
@@ -19,6 +20,7 @@ pub(crate) use witness::claimant;
 /// The range of the pause between two faults, for each `Theme`.
 const CALM_MS: (u64, u64) = (100, 2_500);
 const CALM_BETWEEN_DISASTERS_MS: (u64, u64) = (2_000, 6_000);
+const CALM_BETWEEN_ELECTIONS_MS: (u64, u64) = (300, 1_000);
 const CALM_BETWEEN_DRILLS_MS: (u64, u64) = (2_000, 12_000);
 /// The range of the pause between two faults in a `Scenario` run. There, cut links and slow disks
 /// recover after a time within `BRIEF_MS`.
@@ -65,6 +67,8 @@ pub(crate) enum FaultKind {
     /// A centre or a single node is repeatedly cut off and reconnected.
     Flapping,
     SlowLink,
+    /// Each direction of a leader's connections is held and released by itself.
+    HeldLeader,
     /// All links are repaired.
     Mend,
     Disk,
@@ -94,6 +98,7 @@ const KINDS: &[FaultKind] = &[
     FaultKind::Isolation,
     FaultKind::Flapping,
     FaultKind::SlowLink,
+    FaultKind::HeldLeader,
     FaultKind::Mend,
     FaultKind::Mend,
     FaultKind::Disk,
@@ -111,6 +116,15 @@ const DISASTERS: &[FaultKind] = &[
     FaultKind::Mend,
     FaultKind::Loss,
 ];
+/// The faults to choose from under `Theme::Elections`. A cut between the centres degrades the line.
+const ELECTIONS: &[FaultKind] = &[
+    FaultKind::HeldLeader,
+    FaultKind::HeldLeader,
+    FaultKind::HeldLeader,
+    FaultKind::HeldLeader,
+    FaultKind::CentresCut,
+    FaultKind::Mend,
+];
 
 /// The fault injector and its scheduled events.
 #[derive(Default)]
@@ -127,6 +141,7 @@ pub(crate) struct Chaos {
     power_cuts: BTreeMap<u64, u64>,
     /// Scheduled network changes: the nodes to isolate, by time. An empty list repairs all links.
     links: BTreeMap<u64, Vec<u64>>,
+    holds: holds::HoldSchedule,
     episodes: witness::EpisodeRunner,
 }
 
@@ -211,6 +226,7 @@ impl Chaos {
                 false => isolate(world, &nodes),
             }
         }
+        self.holds.advance(world, now);
         if std::mem::take(&mut world.shared.operators().wants_primary_outage) {
             self.inject(world, FaultKind::PrimaryAway);
         }
@@ -231,6 +247,7 @@ impl Chaos {
         }
         let (kinds, (least, most)) = match world.shared.theme() {
             Theme::Everything => (KINDS, CALM_MS),
+            Theme::Elections => (ELECTIONS, CALM_BETWEEN_ELECTIONS_MS),
             Theme::Drills => (KINDS, CALM_BETWEEN_DRILLS_MS),
             Theme::Disasters => (DISASTERS, CALM_BETWEEN_DISASTERS_MS),
         };
@@ -368,6 +385,16 @@ impl Chaos {
             FaultKind::SlowLink => {
                 world.set_inter_centre_latency(dice::between(SLOW_LINK_MS.0, SLOW_LINK_MS.1))
             }
+            FaultKind::HeldLeader => {
+                let node = branch_leader(world)
+                    .or_else(|| leader(world))
+                    .unwrap_or(one);
+                let now = world.shared.now_ms();
+                let end = self.holds.surround(node, now);
+                if world.shared.theme() == Theme::Elections {
+                    self.next_ms += end - now;
+                }
+            }
             FaultKind::PrimaryAway => self.start_primary_outage(world),
             FaultKind::Mend => world.repair_links(),
             FaultKind::Disk => {
@@ -489,6 +516,7 @@ impl Chaos {
         self.disks_recover_at_ms = None;
         self.alarms_at_ms = None;
         self.links.clear();
+        self.holds.advance(world, u64::MAX);
         world.set_fault(WITNESS, None);
         for id in all() {
             world.set_offset(id, 0);
@@ -518,6 +546,13 @@ pub(crate) fn leader(world: &World) -> Option<u64> {
     let leads = lines.filter(|(_, main)| main.is_leader());
     let latest = leads.max_by_key(|(_, main)| (main.reference().epoch, *main.applied().borrow()));
     latest.map(|(id, _)| id)
+}
+
+/// Returns a node that believes it leads a branch that is still open.
+fn branch_leader(world: &World) -> Option<u64> {
+    let mut nodes = world.shared.nodes().into_iter();
+    let leads = |line: consensus::Line| line.is_leader() && !line.state().header().ended;
+    nodes.find_map(|(id, node)| node.branch().is_some_and(leads).then_some(id))
 }
 
 /// Cuts the leader and one node of the secondary off from the rest of the primary. The leader

@@ -146,10 +146,12 @@ async fn writes(id: u64, node: &Node, shared: &Shared) {
     }
 }
 
-async fn reads(id: u64, node: &Node, shared: &Shared) {
+async fn reads(id: u64, node: &Node, shared: &Arc<Shared>) {
     loop {
         pause(READS_MS_MAX).await;
-        read(id, node, shared, dice::below(KEYS)).await;
+        // No read waits for an earlier one, so that a leader that is cut off gets new reads too.
+        let (node, shared, key) = (node.clone(), Arc::clone(shared), dice::below(KEYS));
+        tokio::spawn(async move { read(id, &node, &shared, key).await });
     }
 }
 

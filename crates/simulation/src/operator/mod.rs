@@ -46,7 +46,7 @@ const PAUSE_MS_MAX: u64 = 3_000;
 const ENDING_MS_MAX: u64 = 600;
 /// The time within which an operator reacts to a report that the primary is lost.
 const ALARMED_MS: u64 = 100;
-/// Under `Theme::Disasters`, an idle operator starts a drill or another routine operation only once
+/// Amid disasters or elections, an idle operator starts a drill or other routine work only once
 /// in this many opportunities.
 const BEGINS_ONCE_IN: u64 = 16;
 /// The odds (one in N) that an operator's next action is a backup.
@@ -240,7 +240,9 @@ async fn turn(edge: &Edge, shared: &Shared, mode: OperatorMode) -> ActionResult 
     }
     // Start drills only rarely here. A drill pauses the main line, which leaves few writes for a
     // promotion to lose, and so little to check.
-    if shared.theme() == Theme::Disasters && !dice::once_in(BEGINS_ONCE_IN) {
+    if matches!(shared.theme(), Theme::Disasters | Theme::Elections)
+        && !dice::once_in(BEGINS_ONCE_IN)
+    {
         return Ok(None);
     }
     match dice::below(12) {

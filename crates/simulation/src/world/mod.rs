@@ -10,6 +10,7 @@ use std::time::{Duration, SystemTime};
 use consensus::cluster::node::FIRST_EPOCH;
 use consensus::simulated::{dice, files};
 use consensus::storage::base;
+use domain::topology::protection::Mode;
 use domain::{LineId, LineRef, NodeId};
 
 use crate::chaos::one_of;
@@ -76,6 +77,8 @@ pub(crate) enum Theme {
     Disasters,
     /// Faults of every kind occur rarely, which leaves time for several drills in a row.
     Drills,
+    /// Leaders are replaced while their messages are held, mostly without synchronous replication.
+    Elections,
 }
 
 /// The simulated environment, advanced by `step`.
@@ -114,11 +117,16 @@ impl World {
             .ephemeral_ports(10_000..=65_535)
             .enable_random_order();
         let theme = match dice::below(3) {
+            _ if scenario::ELECTION_SEEDS.contains(&seed) => Theme::Elections,
             0 => Theme::Disasters,
             1 => Theme::Drills,
             _ => Theme::Everything,
         };
-        let founding = founding(&edge::FIRST, scenario)?;
+        let mut founding = founding(&edge::FIRST, scenario)?;
+        // Otherwise the wait for the secondary hides what the primary's own quorum lets through.
+        if theme == Theme::Elections && !dice::once_in(4) {
+            founding.policy.protection = Mode::Async;
+        }
         let has_leavers = scenario
             .and_then(Scenario::cell)
             .map_or(seed >= scenario::FIRST_REMOVAL_SEED, |cell| {

@@ -5,12 +5,14 @@ use std::io;
 use std::net::Ipv4Addr;
 use std::pin::Pin;
 use std::sync::Mutex;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use consensus::replication::transport::peers::Dialer;
 use futures::stream::{self, Stream};
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::time::Sleep;
 use tonic::transport::server::Connected;
 use tonic::transport::{Channel, Endpoint, Uri};
 use turmoil::net::{TcpListener, TcpStream};
@@ -37,6 +39,60 @@ pub(crate) fn block(from: &[u64], to: &[u64]) {
 
 pub(super) fn unblock() {
     lock(&BLOCKED).clear();
+    lock(&HELD).clear();
+}
+
+/// One direction of a connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Direction {
+    Requests,
+    Responses,
+}
+
+/// One direction of the connections that one host opens to another.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Flow {
+    caller: String,
+    called: String,
+    direction: Direction,
+}
+
+impl Flow {
+    pub(crate) fn new(caller: u64, called: u64, direction: Direction) -> Self {
+        Self {
+            caller: host(caller),
+            called: host(called),
+            direction,
+        }
+    }
+
+    /// The flow that this end of a connection reads.
+    fn read_by(stream: &TcpStream, direction: Direction) -> Option<Self> {
+        let here = turmoil::reverse_lookup(stream.local_addr().ok()?.ip())?;
+        let there = turmoil::reverse_lookup(stream.peer_addr().ok()?.ip())?;
+        let (caller, called) = match direction {
+            Direction::Requests => (there, here),
+            Direction::Responses => (here, there),
+        };
+        Some(Self {
+            caller,
+            called,
+            direction,
+        })
+    }
+}
+
+static HELD: Mutex<BTreeSet<Flow>> = Mutex::new(BTreeSet::new());
+/// How often a held connection checks for its release.
+const HELD_POLL: Duration = Duration::from_millis(5);
+
+/// Keeps a flow's bytes from their reader until `release`, like a relay. None is lost.
+pub(crate) fn hold(flow: Flow) {
+    lock(&HELD).insert(flow);
+}
+
+pub(crate) fn release(flow: &Flow) {
+    lock(&HELD).remove(flow);
 }
 
 /// Connects a machine to its peers over the simulated network.
@@ -52,7 +108,12 @@ pub(crate) fn connect(from: Option<u64>, endpoint: &Endpoint) -> Channel {
         let route = from.map(|from| (from, host.clone()));
         check(route.as_ref())?;
         let stream = TcpStream::connect((host, port)).await?;
-        io::Result::Ok(TokioIo::new(Connection(stream, (), route)))
+        io::Result::Ok(TokioIo::new(Connection::new(
+            stream,
+            (),
+            route,
+            Direction::Responses,
+        )))
     }))
 }
 
@@ -64,7 +125,40 @@ fn check(route: Option<&Route>) -> io::Result<()> {
 }
 
 /// A connection. An accepted one has its caller's identity, and one that a node opened has its route.
-pub(crate) struct Connection<I>(TcpStream, I, Option<Route>);
+pub(crate) struct Connection<I> {
+    stream: TcpStream,
+    identity: I,
+    route: Option<Route>,
+    incoming: Option<Flow>,
+    held_until: Option<Pin<Box<Sleep>>>,
+}
+
+impl<I> Connection<I> {
+    fn new(stream: TcpStream, identity: I, route: Option<Route>, reads: Direction) -> Self {
+        Self {
+            incoming: Flow::read_by(&stream, reads),
+            stream,
+            identity,
+            route,
+            held_until: None,
+        }
+    }
+
+    fn poll_released(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        let is_held = |flow: &Flow| lock(&HELD).contains(flow);
+        while self.incoming.as_ref().is_some_and(is_held) {
+            let pause = || Box::pin(tokio::time::sleep(HELD_POLL));
+            ready!(
+                self.held_until
+                    .get_or_insert_with(pause)
+                    .as_mut()
+                    .poll(context)
+            );
+            self.held_until = None;
+        }
+        Poll::Ready(())
+    }
+}
 
 /// Returns a stream of incoming connections, each with the same caller identity.
 ///
@@ -79,7 +173,9 @@ pub(crate) async fn listen<I: Clone>(
         (listener, identity),
         |(listener, identity)| async {
             let accepted = listener.accept().await;
-            let accepted = accepted.map(|(stream, _)| Connection(stream, identity.clone(), None));
+            let accepted = accepted.map(|(stream, _)| {
+                Connection::new(stream, identity.clone(), None, Direction::Requests)
+            });
             Some((accepted, (listener, identity)))
         },
     ))
@@ -89,7 +185,7 @@ impl<I: Clone + Send + Sync + 'static> Connected for Connection<I> {
     type ConnectInfo = I;
 
     fn connect_info(&self) -> I {
-        self.1.clone()
+        self.identity.clone()
     }
 }
 
@@ -99,7 +195,8 @@ impl<I: Unpin> AsyncRead for Connection<I> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_read(context, buffer)
+        ready!(self.poll_released(context));
+        Pin::new(&mut self.stream).poll_read(context, buffer)
     }
 }
 
@@ -109,15 +206,15 @@ impl<I: Unpin> AsyncWrite for Connection<I> {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        check(self.2.as_ref())?;
-        Pin::new(&mut self.0).poll_write(context, bytes)
+        check(self.route.as_ref())?;
+        Pin::new(&mut self.stream).poll_write(context, bytes)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_flush(context)
+        Pin::new(&mut self.stream).poll_flush(context)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_shutdown(context)
+        Pin::new(&mut self.stream).poll_shutdown(context)
     }
 }

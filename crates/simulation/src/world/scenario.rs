@@ -5,6 +5,8 @@ use domain::topology::witness::WitnessMode;
 
 use crate::matrix::{Cell, Situation};
 
+/// The seeds of `Theme::Elections`.
+pub(super) const ELECTION_SEEDS: std::ops::Range<u64> = 50_000..FIRST_SEED;
 /// The first seed that runs a scenario. Lower seeds mix all operations at random.
 const FIRST_SEED: u64 = 100_000;
 /// The first seed whose cluster has a witness.

@@ -208,7 +208,18 @@ impl Line {
             return Err(Error::NoLeader);
         }
         let read = self.inner.raft.get_read_linearizer(ReadPolicy::ReadIndex);
-        match self.unless_stopped(read).await.ok_or(Error::Stopped)? {
+        let read = self.unless_stopped(read);
+        let read = if planted::is(Fault::OldAckConfirmsRead) {
+            let mut applied = self.applied();
+            applied.mark_unchanged();
+            tokio::select! {
+                read = read => read,
+                _ = applied.changed() => return Ok(self.state().header().applied),
+            }
+        } else {
+            read.await
+        };
+        match read.ok_or(Error::Stopped)? {
             Ok(linearizer) => Ok(raft::log_id(linearizer.read_log_id().log_id())),
             Err(RaftError::APIError(_)) => Err(Error::NoLeader),
             Err(RaftError::Fatal(fatal)) => Err(fatal.into()),
