@@ -1,5 +1,7 @@
 //! A rolling upgrade of six processes from the previous release to this build, under load.
 
+mod mixed;
+
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
