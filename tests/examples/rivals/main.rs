@@ -15,14 +15,15 @@ mod rounds;
 mod table;
 mod trail;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Parser, Subcommand};
-use tidemark::bench::{Arrivals, LoadPlan, Workload, offer};
+use tidemark::bench::{Arrivals, LoadPlan, Population, Workload, offer};
 use tidemark::operator::dial;
 use tidemark::profile::Profile;
+use tidemark::render::{Format, Output};
 use tonic::transport::Channel;
 
 #[derive(Parser)]
@@ -42,6 +43,14 @@ enum Rival {
     },
     /// Measures introspection calls to the echo service, which does no look-up.
     Echo(Load),
+    /// Measures logins when everybody starts at once. Exits with 6 if somebody never gets in, or a
+    /// token check fails.
+    Rush {
+        #[arg(long, env = "TIDEMARK_PROFILE")]
+        profile: PathBuf,
+        #[arg(long)]
+        people: usize,
+    },
     /// Runs the echo service.
     ServeEcho {
         /// The folder of the node whose certificate the service uses.
@@ -114,6 +123,21 @@ impl Load {
     }
 }
 
+async fn rush(profile: &Path, people: usize) {
+    let profile = Profile::read(profile).unwrap();
+    let population = Arc::new(Population::connect(&profile, &[]).await.unwrap());
+    population
+        .add_users(people, Output::new(Format::Json))
+        .await
+        .unwrap();
+    let measured = tidemark::bench::rush(&population).await.unwrap();
+    let document = serde_json::json!({ "scenario": "rush", "runs": [&measured] });
+    println!("{}", serde_json::to_string_pretty(&document).unwrap());
+    if measured.gave_up > 0 || !measured.failed_checks.is_empty() {
+        std::process::exit(6);
+    }
+}
+
 #[tokio::main]
 async fn main() {
     match Flags::parse().rival {
@@ -125,6 +149,7 @@ async fn main() {
             let work = echo::EchoWorkload(load.channels());
             load.offer("echo", work).await;
         }
+        Rival::Rush { profile, people } => Box::pin(rush(&profile, people)).await,
         Rival::ServeEcho { node, address } => echo::serve(&node, &address).await,
         Rival::GrowTrail(growth) => growth.run(),
         Rival::Table { title, files } => table::print(&title, &files),

@@ -6,10 +6,12 @@ pub mod metrics;
 mod passkey;
 pub mod plot;
 mod population;
+mod rush;
 mod scenario;
 
 pub use load::{Arrivals, LoadPlan, Workload, offer};
 pub use metrics::LoadMetrics;
 pub use passkey::PasskeyLogin;
 pub use population::Population;
+pub use rush::{RushMetrics, rush};
 pub use scenario::{Change, Hashing, Initiation, Introspection, Login, Mixed};

@@ -72,6 +72,11 @@ pub(super) struct Person {
 }
 
 impl Person {
+    /// Moves on to the code that the app shows at `now`.
+    pub(super) fn read_app(&mut self, now: UnixMs) {
+        self.used = totp::step(now);
+    }
+
     /// The code that the app shows now.
     pub(super) fn code(&self) -> Result<String, String> {
         let parameters = credential::otp::totp::Parameters::default();
@@ -341,13 +346,12 @@ impl Population {
     /// or advances a simulated clock to it.
     pub(super) async fn next(&self) -> Result<Person, String> {
         let mut people = self.people.lock().await;
-        let mut person = people.pop_front().ok_or("NOBODY_FREE")?;
+        let person = people.pop_front().ok_or("NOBODY_FREE")?;
         let fresh = UnixMs((person.used + 1).saturating_mul(STEP_MS));
         if self.clock.estimate() < fresh {
             let waited = self.clock.until(fresh).await;
             waited.map_err(|_| "NO_CLOCK".to_owned())?;
         }
-        person.used = totp::step(self.clock.estimate());
         Ok(person)
     }
 

@@ -164,7 +164,17 @@ pub(super) async fn log_out(
 
 /// Logs in the next idle user. A user who fails is not reused, as the account may be throttled.
 async fn log_in(population: &Population, client: usize) -> Result<(Person, String), String> {
-    let person = population.next().await?;
+    let mut person = population.next().await?;
+    let token = log_in_as(population, client, &mut person).await?;
+    Ok((person, token))
+}
+
+/// Logs this person in, and returns the token.
+pub(super) async fn log_in_as(
+    population: &Population,
+    client: usize,
+    person: &mut Person,
+) -> Result<String, String> {
     let mut node = AuthServiceClient::new(population.front(client)?);
     let begin = BeginLoginRequest {
         request_id: population.clock.request_id(),
@@ -175,6 +185,7 @@ async fn log_in(population: &Population, client: usize) -> Result<(Person, Strin
     };
     let begun = node.begin_login(request(begin)).await;
     let begun = begun.map_err(failure_key)?.into_inner();
+    person.read_app(population.clock.estimate());
     let verify = VerifyFactorRequest {
         request_id: population.clock.request_id(),
         login_id: begun.login_id,
@@ -184,7 +195,7 @@ async fn log_in(population: &Population, client: usize) -> Result<(Person, Strin
     };
     let verified = node.verify_factor(request(verify)).await;
     let verified = verified.map_err(failure_key)?.into_inner();
-    Ok((person, verified.access_token))
+    Ok(verified.access_token)
 }
 
 /// A user sets up an authenticator app and a password. The time includes mail delivery.
