@@ -50,6 +50,11 @@ fn retry_after_switchover(version: u32) -> ApplyResult {
     login.send(&mut world)
 }
 
+/// The password is wrong, so a login that runs counts as a failed attempt.
+fn is_executed(result: &ApplyResult) -> bool {
+    matches!(result, ApplyResult::FailedAttempt(_))
+}
+
 fn is_switching(result: &ApplyResult) -> bool {
     matches!(
         result,
@@ -60,7 +65,7 @@ fn is_switching(result: &ApplyResult) -> bool {
 #[test]
 fn write_refused_during_a_switchover_runs_when_it_is_retried() {
     let result = retry_after_switchover(rules::V7);
-    assert!(matches!(result, ApplyResult::Done(_)), "{result:?}");
+    assert!(is_executed(&result), "{result:?}");
 }
 
 #[test]
@@ -83,7 +88,7 @@ fn rate_limited_write_runs_once_when_it_is_retried_after_the_wait() {
     let (login, until) = limited.expect("wrong passwords cause a wait");
     world.at(until);
     let first = login.send(&mut world);
-    assert!(matches!(first, ApplyResult::Done(_)), "{first:?}");
+    assert!(is_executed(&first), "{first:?}");
     let counted = world.state.digests().account;
     assert_eq!(login.send(&mut world), first);
     assert_eq!(world.state.digests().account, counted);
