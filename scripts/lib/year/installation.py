@@ -108,7 +108,7 @@ def upgrade(world: World) -> None:
         machines.stop("witness", "portal")
         machines.start("witness", "portal")
     world.journal.require(world.front.is_active(token), Check.SERVICE, "the upgrade ended a login")
-    until("the new rules version", lambda: cli.status()["rules_version"] >= 6)
+    until("the new rules version", lambda: cli.status()["rules_version"] >= 7)
     world.is_upgraded = True
     policy = run(cli.binary, "policy", "show", env=machines.environment("operator"))
     policy = re.sub(r"(?m)^self_service_reset = .*\n", "", policy)

@@ -239,3 +239,41 @@ async fn leader_that_shuts_down_first_completes_the_writes_that_wait_for_the_sec
     })
     .await;
 }
+
+/// A search by halving would take about ten round trips for this log.
+#[tokio::test(flavor = "multi_thread")]
+async fn new_leader_finds_the_end_of_the_secondarys_log_in_a_few_round_trips() {
+    let (cluster, link) = serving(Mode::Strict).await;
+    let write_at = async |node: u64| {
+        let main = cluster.node(node).lines().main();
+        let proposal = Proposal {
+            actor: Actor::Node(NodeId(node)),
+            request: None,
+            command: Command::Protection(protection::Command::Recover),
+            address: None,
+        };
+        main.propose(proposal).await.map(drop)
+    };
+    for _ in 0..16 {
+        let leader = cluster.main_leader().await;
+        futures::future::join_all((0..128).map(|_| write_at(leader))).await;
+    }
+    link.set_round_trip(FAR);
+    until_ok(
+        "the next leader serves within five round trips",
+        async || {
+            let leader = cluster.main_leader().await;
+            let main = cluster.node(leader).lines().main();
+            main.group().hand_over().await;
+            let successor = async || main.leader().filter(|node| node.0 != leader);
+            let successor = until("another node leads", successor).await;
+            let began = Instant::now();
+            let read = cluster.node(successor.0).lines().main().read_index().await;
+            match (read, began.elapsed()) {
+                (Ok(_), took) if took < FAR * 5 => Ok(()),
+                other => Err(format!("{other:?}")),
+            }
+        },
+    )
+    .await;
+}
