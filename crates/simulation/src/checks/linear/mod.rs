@@ -230,7 +230,17 @@ fn is_linearizable(operations: &[Operation], first: Option<u64>) -> Result<bool,
     let mut left = vec![start];
     while let Some(reached) = left.pop() {
         let mut is_complete = true;
-        for at in reached.next(&operations) {
+        let mut candidates = reached.next(&operations);
+        // A read of the current value changes nothing, so no order gains by delaying it. Trying
+        // every order of many overlapping reads would take exponential time.
+        let reads_current = |at: &&usize| {
+            let read = operations.get(**at).filter(|one| one.ended.is_some());
+            read.is_some_and(|one| reached.value.map(RegisterOp::Read) == Some(one.kind))
+        };
+        if let Some(at) = candidates.iter().find(reads_current).copied() {
+            candidates = vec![at];
+        }
+        for at in candidates {
             let Some(operation) = operations.get(at) else {
                 continue;
             };

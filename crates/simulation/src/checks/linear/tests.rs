@@ -171,3 +171,14 @@ fn linearizability_check_agrees_with_brute_force_on_random_histories() {
     }
     assert!(found.iter().all(|found| *found > 100), "{found:?}");
 }
+
+#[test]
+fn stale_read_is_found_behind_many_overlapping_reads() {
+    let mut history: Vec<Operation> = (1..=60)
+        .map(|began| operation(RegisterOp::Read(0), began, Some(100)))
+        .collect();
+    history.push(operation(RegisterOp::Wrote(1), 101, Some(102)));
+    assert!(linearizable(&history));
+    history.push(operation(RegisterOp::Read(0), 103, Some(104)));
+    assert!(!linearizable(&history));
+}
