@@ -11,7 +11,7 @@ use crate::world::{World, all};
 /// The flows stop within this time.
 const STOP_MS_MAX: u64 = 600;
 /// They resume in this range: after an election, and mostly before the connections time out.
-const RESUME_MS: (u64, u64) = (2_000, 3_800);
+const RESUME_MS: (u64, u64) = (2_500, 4_000);
 /// The flows of one kind stop and resume at about the same time. They differ by at most this much.
 const JITTER_MS_MAX: u64 = 150;
 
@@ -28,9 +28,20 @@ pub(super) struct HoldSchedule(BTreeMap<u64, Vec<Change>>);
 impl HoldSchedule {
     /// Draws the times for every flow to and from `node`, and returns when the last one resumes.
     pub(super) fn surround(&mut self, node: u64, now: u64) -> u64 {
+        // Only the loss of the leader's requests causes an election. They usually stop last, so that
+        // as much as possible is in flight then.
+        let cut = if dice::once_in(5) {
+            now + dice::below(STOP_MS_MAX)
+        } else {
+            now + STOP_MS_MAX + JITTER_MS_MAX
+        };
         for calls_out in [true, false] {
             for direction in [Direction::Requests, Direction::Responses] {
-                let stop = now + dice::below(STOP_MS_MAX);
+                let stop = if calls_out && direction == Direction::Requests {
+                    cut
+                } else {
+                    now + dice::below(STOP_MS_MAX)
+                };
                 let resume = now + dice::between(RESUME_MS.0, RESUME_MS.1);
                 for other in all().filter(|other| *other != node) {
                     let flow = if calls_out {
@@ -49,10 +60,7 @@ impl HoldSchedule {
         let end = now + RESUME_MS.1 + JITTER_MS_MAX;
         // A leader that keeps appending behaves differently from one that only serves reads.
         if !dice::once_in(4) {
-            self.add(
-                now + dice::below(STOP_MS_MAX),
-                Change::OnlyReadAt(vec![node]),
-            );
+            self.add(cut, Change::OnlyReadAt(vec![node]));
             self.add(end, Change::OnlyReadAt(Vec::new()));
         }
         end

@@ -16,7 +16,7 @@ use domain::{Actor, Command, OperatorId, ParticipantId, State};
 use futures::future::join;
 
 use crate::client::{MarkStatus, status_from_error};
-use crate::world::Shared;
+use crate::world::{Shared, Theme};
 
 /// The number of registers: the test values that clients read and write to check linearizability.
 pub(crate) const KEYS: u64 = 2;
@@ -137,11 +137,19 @@ pub(crate) async fn run(id: u64, node: Node, shared: Arc<Shared>) {
     join(writes(id, &node, &shared), reads(id, &node, &shared)).await;
 }
 
-async fn writes(id: u64, node: &Node, shared: &Shared) {
+async fn writes(id: u64, node: &Node, shared: &Arc<Shared>) {
     loop {
         pause(WRITES_MS_MAX).await;
-        if !shared.quiet_at(id) {
-            write(id, node, shared, dice::below(KEYS)).await;
+        if shared.quiet_at(id) {
+            continue;
+        }
+        let (node, owned, key) = (node.clone(), Arc::clone(shared), dice::below(KEYS));
+        let write = async move { write(id, &node, &owned, key).await };
+        // A write that waits for the old leader must not keep the next one from its successor.
+        if shared.theme() == Theme::Elections {
+            tokio::spawn(write);
+        } else {
+            write.await;
         }
     }
 }
