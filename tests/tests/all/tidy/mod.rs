@@ -28,12 +28,13 @@ const HEAVY_DEPENDENCIES: [(&str, &[&str]); 13] = [
 ];
 
 /// The workspace crates on which each crate may depend.
-const LAYERS: [(&str, &[&str]); 20] = [
+const LAYERS: [(&str, &[&str]); 21] = [
     ("domain", &["witness"]),
     ("credential", &["domain"]),
     ("custody", &["credential"]),
     ("proto", &[]),
     ("paxos", &[]),
+    ("failover-rules", &["domain"]),
     ("witness", &[]),
     ("listen", &[]),
     ("texts", &[]),
@@ -46,7 +47,7 @@ const LAYERS: [(&str, &[&str]); 20] = [
         "portal",
         &["client", "listen", "proto", "spreadsheet", "texts"],
     ),
-    ("consensus", &["domain", "paxos", "proto"]),
+    ("consensus", &["domain", "failover-rules", "paxos", "proto"]),
     ("evidence", &["domain", "credential"]),
     (
         "server",
@@ -55,6 +56,7 @@ const LAYERS: [(&str, &[&str]); 20] = [
             "credential",
             "custody",
             "evidence",
+            "failover-rules",
             "listen",
             "input",
             "outbound",
@@ -174,7 +176,7 @@ fn heavy_dependencies_are_used_only_by_their_allowed_crates() {
 }
 
 #[test]
-fn the_domain_reads_no_clock_no_randomness_and_does_no_io() {
+fn the_pure_crates_read_no_clock_no_randomness_and_do_no_io() {
     let banned = [
         "std::fs",
         "std::net::Tcp",
@@ -188,7 +190,9 @@ fn the_domain_reads_no_clock_no_randomness_and_does_no_io() {
         "f64",
     ];
     for (path, text) in sources() {
-        let inside = path.components().any(|part| part.as_os_str() == "domain")
+        let inside = path
+            .iter()
+            .any(|part| part == "domain" || part == "failover-rules")
             && path.components().any(|part| part.as_os_str() == "src");
         let code = text
             .lines()

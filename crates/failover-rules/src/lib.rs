@@ -1,0 +1,6 @@
+//! The decisions of promotion, fencing and reinstatement, without I/O (replication.md, "Promotion").
+//!
+//! A caller collects facts from its disk and its peers, passes them to a function here, and carries
+//! out the result. The nodes and the model checker call the same functions.
+
+pub mod standing;
