@@ -70,7 +70,9 @@ pub(crate) async fn fetch_missed_order(node: &Node) {
         tokio::time::sleep(DELIVERY_WAIT).await;
         if has_missed()
             && let Some(order) = join::latest_order(node.peers()).await
-            && failover.is_fenced_by(&order.terms, &failover.standing())
+            && failover
+                .facts()
+                .is_fenced_by(&order.terms, &failover.standing())
         {
             let error = Box::pin(failover.receive_order(order, true, None))
                 .await

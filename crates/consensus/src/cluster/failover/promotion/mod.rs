@@ -207,7 +207,7 @@ pub(crate) async fn follow(node: Node) {
         } else if let Some(order) = &now.accepted {
             let is_next = order.terms.epoch > node.main().reference().epoch;
             if is_next
-                && !node.failover().is_fenced_by(&order.terms, &now)
+                && !node.failover().facts().is_fenced_by(&order.terms, &now)
                 && let Err(error) = Box::pin(node.failover().start_new_epoch(order)).await
             {
                 tracing::warn!(%error, "cannot start the new epoch's main line yet; retrying");

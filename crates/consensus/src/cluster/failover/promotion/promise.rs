@@ -11,6 +11,7 @@ use domain::state::State;
 use domain::topology::promotion::{FreezeId, PromotionOrder, Terms, ends_at};
 use domain::topology::witness::{self, RecordError, SignedRecord, Tenure, Voter};
 use domain::{Digest, Rejection};
+use failover_rules::promise::NodeFacts;
 
 use super::{FreezeReport, OrderAcceptance, OrderResponse, POLL_EVERY, refused};
 use crate::cluster::failover::standing::{self, EpochStanding, Freeze};
@@ -298,7 +299,7 @@ impl Failover {
         // it. This node stays fenced.
         let is_replaced = known.as_ref().is_some_and(|known| {
             self.is_fenced_for_epoch(epoch, &standing)
-                && self.is_fenced_by(terms, &standing)
+                && self.facts().is_fenced_by(terms, &standing)
                 && known.terms != *terms
                 && terms.replaces(&known.terms)
         });
@@ -346,7 +347,7 @@ impl Failover {
         if main.reference().epoch < epoch {
             main.stop().await;
         }
-        let fenced = self.is_fenced_by(terms, &standing);
+        let fenced = self.facts().is_fenced_by(terms, &standing);
         Ok(OrderResponse::Accepted(OrderAcceptance {
             fenced,
             degraded: fenced && self.had_degraded(&main).await,
@@ -412,11 +413,15 @@ impl Failover {
         }
     }
 
-    /// Whether a promotion with these signed terms fences this node.
-    pub(crate) fn is_fenced_by(&self, terms: &Terms, standing: &EpochStanding) -> bool {
-        // Check the promotion's node list too: a lagging node's own state may not list it yet.
-        let is_elsewhere = !terms.names(self.local.id()) && !self.local.is_at(&terms.centre);
-        standing.joined < terms.epoch && (is_elsewhere || standing.apart >= terms.epoch)
+    /// Collects the facts about this node that the rules need.
+    pub(crate) fn facts(&self) -> NodeFacts {
+        let main = self.local.main();
+        NodeFacts {
+            id: self.local.id(),
+            centre: self.local.centre().map(|centre| centre.name),
+            epoch: main.reference().epoch,
+            line: main.inner.beginning,
+        }
     }
 
     /// Whether a promotion has fenced this node. A fenced node starts no later main line until it
@@ -432,7 +437,7 @@ impl Failover {
     fn is_fenced_for_epoch(&self, epoch: u64, standing: &EpochStanding) -> bool {
         let accepted = standing.accepted.as_ref();
         let stopped = accepted.is_some_and(|accepted| {
-            accepted.terms.epoch == epoch && self.is_fenced_by(&accepted.terms, standing)
+            accepted.terms.epoch == epoch && self.facts().is_fenced_by(&accepted.terms, standing)
         });
         stopped && self.local.main().reference().epoch < epoch && !standing.is_contested(epoch)
     }
@@ -466,7 +471,7 @@ impl Failover {
         has_begun: bool,
     ) -> Result<(), Error> {
         if has_begun
-            && self.is_fenced_by(&order.terms, standing)
+            && self.facts().is_fenced_by(&order.terms, standing)
             && self.has_started_at_member(state, order)
         {
             // The dropped records may have retired a signer, or raised the number of approvals. To
@@ -475,7 +480,7 @@ impl Failover {
         }
         let is_later = order.terms.epoch > state.header().epoch.saturating_add(1);
         let joins_late = has_begun && order.terms.left_out.contains(&self.local.id());
-        if is_later && (joins_late || self.is_fenced_by(&order.terms, standing)) {
+        if is_later && (joins_late || self.facts().is_fenced_by(&order.terms, standing)) {
             // This node missed some epochs, so it cannot check the order's node list. It only has
             // to stop, or to fetch the initial state that the order names.
             let checked = domain::topology::promotion::check_order_from_later_epoch(state, order);
@@ -484,7 +489,7 @@ impl Failover {
         }
         self.verify_order(state, order)?;
         let is_apart = standing.apart >= order.terms.epoch;
-        if self.is_fenced_by(&order.terms, standing) && !is_apart && !has_begun {
+        if self.facts().is_fenced_by(&order.terms, standing) && !is_apart && !has_begun {
             // The old primary knows which nodes hold its protected writes, so it checks the order's
             // node list. It skips this once the new line has begun, because that line may lack the
             // old primary's latest membership changes.
