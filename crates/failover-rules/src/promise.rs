@@ -29,4 +29,14 @@ impl NodeFacts {
         let is_elsewhere = !terms.names(self.id) && self.centre.as_ref() != Some(&terms.centre);
         standing.joined < terms.epoch && (is_elsewhere || standing.apart >= terms.epoch)
     }
+
+    /// Whether the accepted promotion to `epoch` has fenced this node, whose main line is older.
+    #[must_use]
+    pub fn is_fenced_for_epoch(&self, epoch: u64, standing: &EpochStanding) -> bool {
+        let accepted = standing.accepted.as_ref();
+        let stopped = accepted.is_some_and(|accepted| {
+            accepted.terms.epoch == epoch && self.is_fenced_by(&accepted.terms, standing)
+        });
+        stopped && self.epoch < epoch && !standing.is_contested(epoch)
+    }
 }

@@ -86,7 +86,7 @@ impl Failover {
             };
             used.map_err(|error| self.refused_claim(error))?;
         }
-        if self.is_fenced_for_epoch(epoch, &standing) {
+        if self.facts().is_fenced_for_epoch(epoch, &standing) {
             // The node is already fenced, so only report its log. This happens when a promotion
             // fenced this node, was called off at the other centre, and is now being tried again.
             main.stop().await;
@@ -298,7 +298,7 @@ impl Failover {
         // If the accepted promotion order can never start a main line, the new order may replace
         // it. This node stays fenced.
         let is_replaced = known.as_ref().is_some_and(|known| {
-            self.is_fenced_for_epoch(epoch, &standing)
+            self.facts().is_fenced_for_epoch(epoch, &standing)
                 && self.facts().is_fenced_by(terms, &standing)
                 && known.terms != *terms
                 && terms.replaces(&known.terms)
@@ -430,16 +430,10 @@ impl Failover {
     pub fn is_fenced(&self) -> bool {
         let standing = self.standing();
         let accepted = standing.accepted.as_ref();
-        accepted.is_some_and(|order| self.is_fenced_for_epoch(order.terms.epoch, &standing))
-    }
-
-    /// Whether the accepted promotion to `epoch` has fenced this node, whose main line is older.
-    fn is_fenced_for_epoch(&self, epoch: u64, standing: &EpochStanding) -> bool {
-        let accepted = standing.accepted.as_ref();
-        let stopped = accepted.is_some_and(|accepted| {
-            accepted.terms.epoch == epoch && self.facts().is_fenced_by(&accepted.terms, standing)
-        });
-        stopped && self.local.main().reference().epoch < epoch && !standing.is_contested(epoch)
+        accepted.is_some_and(|order| {
+            self.facts()
+                .is_fenced_for_epoch(order.terms.epoch, &standing)
+        })
     }
 
     pub(super) fn verify_order(&self, state: &State, order: &PromotionOrder) -> Result<(), Error> {
