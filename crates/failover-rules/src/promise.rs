@@ -39,4 +39,11 @@ impl NodeFacts {
         });
         stopped && self.epoch < epoch && !standing.is_contested(epoch)
     }
+
+    /// Whether the promotion order that the node accepted last has fenced it.
+    #[must_use]
+    pub fn is_fenced(&self, standing: &EpochStanding) -> bool {
+        let accepted = standing.accepted.as_ref();
+        accepted.is_some_and(|order| self.is_fenced_for_epoch(order.terms.epoch, standing))
+    }
 }

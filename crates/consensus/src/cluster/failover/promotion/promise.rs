@@ -429,11 +429,7 @@ impl Failover {
     #[must_use]
     pub fn is_fenced(&self) -> bool {
         let standing = self.standing();
-        let accepted = standing.accepted.as_ref();
-        accepted.is_some_and(|order| {
-            self.facts()
-                .is_fenced_for_epoch(order.terms.epoch, &standing)
-        })
+        standing.accepted.is_some() && self.facts().is_fenced(&standing)
     }
 
     pub(super) fn verify_order(&self, state: &State, order: &PromotionOrder) -> Result<(), Error> {
