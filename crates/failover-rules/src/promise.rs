@@ -3,10 +3,11 @@
 //! A function that changes the node's `EpochStanding` gets a copy. The caller stores the copy
 //! before it responds, and discards it after an error.
 
-use domain::topology::promotion::Terms;
+use domain::topology::promotion::{FreezeId, Terms};
+use domain::topology::witness::{RecordError, SignedRecord, Tenure, Voter};
 use domain::{CentreName, Digest, NodeId};
 
-use crate::standing::EpochStanding;
+use crate::standing::{EpochStanding, Freeze};
 
 /// The node that decides, and its main line.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -45,5 +46,93 @@ impl NodeFacts {
     pub fn is_fenced(&self, standing: &EpochStanding) -> bool {
         let accepted = standing.accepted.as_ref();
         accepted.is_some_and(|order| self.is_fenced_for_epoch(order.terms.epoch, standing))
+    }
+}
+
+/// The reason why a node refuses a step of a promotion.
+#[derive(Debug, thiserror::Error)]
+pub enum PromiseError {
+    /// The caller has a different main line of the node's epoch.
+    #[error("node {0} has another main line of epoch {1}")]
+    OtherLine(NodeId, u64),
+    /// The requested epoch (last) does not follow the node's.
+    #[error("node {0} is in epoch {1}, and cannot be frozen for epoch {2}")]
+    NotNextEpoch(NodeId, u64, u64),
+    /// The node has accepted an order for this epoch.
+    #[error("node {0} has already accepted a promotion order for epoch {1}")]
+    AlreadyAccepted(NodeId, u64),
+    /// The node cannot use the witness's record.
+    #[error("node {0}: {1}")]
+    Claim(NodeId, RecordError),
+}
+
+/// A request to freeze a node.
+#[derive(Debug, Clone)]
+pub struct FreezeRequest {
+    /// The epoch that the promotion will start.
+    pub epoch: u64,
+    /// The id of the freeze, unless the node is frozen already.
+    pub id: FreezeId,
+    /// The digest that identifies the caller's main line. The first epoch has none.
+    pub line: Option<Digest>,
+    /// The witness's grant, if the promotion has one.
+    pub claim: Option<SignedRecord>,
+}
+
+/// What a node must store before it stops its main line and reports its log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FreezeStep {
+    /// Nothing: it is frozen or fenced already.
+    Report,
+    /// Its standing, because its existing freeze now rests on the witness's grant.
+    StoreClaim,
+    /// Its standing, with the new freeze. The caller first checks that the main line has begun.
+    StoreFreeze,
+}
+
+/// Decides whether the node freezes, and returns the freeze to report. `tenure` is the primary's
+/// tenure at the witness, according to the node's state.
+///
+/// # Errors
+/// If the request is for another line or epoch, an order was accepted, or the grant is outdated.
+pub fn freeze(
+    node: &NodeFacts,
+    standing: &mut EpochStanding,
+    tenure: Option<&Tenure>,
+    request: &FreezeRequest,
+) -> Result<(Freeze, FreezeStep), PromiseError> {
+    let (epoch, id) = (request.epoch, request.id);
+    if request.line.is_some() && node.line != request.line {
+        return Err(PromiseError::OtherLine(node.id, node.epoch));
+    }
+    if epoch != node.epoch.saturating_add(1) {
+        return Err(PromiseError::NotNextEpoch(node.id, node.epoch, epoch));
+    }
+    if let Some(claim) = &request.claim {
+        // A lagging node may support a claim, but not one from before its own last switchover.
+        let is_current = |claimed: &Tenure| claimed.epoch == node.epoch && tenure <= Some(claimed);
+        let used = if claim.record.tenure.as_ref().is_some_and(is_current) {
+            standing.use_record(claim, Voter::freeze)
+        } else {
+            Err(RecordError::Outdated)
+        };
+        used.map_err(|error| PromiseError::Claim(node.id, error))?;
+    }
+    let new = Freeze { epoch, id };
+    if node.is_fenced_for_epoch(epoch, standing) {
+        // The node is already fenced, so only report its log. This happens when a promotion
+        // fenced this node, was called off at the other centre, and is now being tried again.
+        return Ok((new, FreezeStep::Report));
+    }
+    if standing.accepted_epoch() >= epoch {
+        return Err(PromiseError::AlreadyAccepted(node.id, epoch));
+    }
+    match standing.sealed.filter(|freeze| freeze.epoch == epoch) {
+        Some(freeze) if request.claim.is_some() => Ok((freeze, FreezeStep::StoreClaim)),
+        Some(freeze) => Ok((freeze, FreezeStep::Report)),
+        None => {
+            standing.sealed = Some(new);
+            Ok((new, FreezeStep::StoreFreeze))
+        }
     }
 }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use domain::NodeId;
 use domain::primitives::encoding;
+use failover_rules::promise::PromiseError;
 use serde::de::DeserializeOwned;
 use tonic::Status;
 
@@ -60,6 +61,12 @@ pub enum Error {
     /// A file system operation failed.
     #[error(transparent)]
     File(#[from] std::io::Error),
+}
+
+impl From<PromiseError> for Error {
+    fn from(error: PromiseError) -> Self {
+        Self::Promotion(error.to_string())
+    }
 }
 
 /// Runs blocking work outside the async worker threads.

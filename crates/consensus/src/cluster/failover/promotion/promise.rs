@@ -9,12 +9,12 @@ use domain::access::registration::{CallerId, OPERATORS_MIN};
 use domain::apply::planted::{self, Fault};
 use domain::state::State;
 use domain::topology::promotion::{FreezeId, PromotionOrder, Terms, ends_at};
-use domain::topology::witness::{self, RecordError, SignedRecord, Tenure, Voter};
+use domain::topology::witness::{self, RecordError, SignedRecord, Voter};
 use domain::{Digest, Rejection};
-use failover_rules::promise::NodeFacts;
+use failover_rules::promise::{self, FreezeRequest, FreezeStep, NodeFacts};
 
 use super::{FreezeReport, OrderAcceptance, OrderResponse, POLL_EVERY, refused};
-use crate::cluster::failover::standing::{self, EpochStanding, Freeze};
+use crate::cluster::failover::standing::{self, EpochStanding};
 use crate::cluster::{Error, Failover, blocking};
 use crate::replication::Line;
 use crate::runtime::blocking::run_to_completion;
@@ -43,7 +43,13 @@ impl Failover {
         claim: Option<SignedRecord>,
     ) -> Result<FreezeReport, Error> {
         let (this, is_claimed) = (self.clone(), claim.is_some());
-        let frozen = async move { this.freeze_inner(epoch, id, line, claim).await };
+        let request = FreezeRequest {
+            epoch,
+            id,
+            line,
+            claim,
+        };
+        let frozen = async move { this.freeze_inner(request).await };
         let mut report = run_to_completion(frozen).await?;
         report.may_miss_override = self.standing().can_be_fenced && !self.local.has_followed();
         if is_claimed {
@@ -53,77 +59,26 @@ impl Failover {
         Ok(report)
     }
 
-    async fn freeze_inner(
-        &self,
-        epoch: u64,
-        id: FreezeId,
-        line: Option<Digest>,
-        claim: Option<SignedRecord>,
-    ) -> Result<FreezeReport, Error> {
+    async fn freeze_inner(&self, request: FreezeRequest) -> Result<FreezeReport, Error> {
         let _one_at_a_time = self.change().await?;
-        let main = self.local.main();
-        let mine = main.reference().epoch;
-        if line.is_some() && main.inner.beginning != line {
-            return Err(refused(format!(
-                "node {} has another main line of epoch {mine}",
-                self.local.id()
-            )));
-        }
-        if epoch != mine.saturating_add(1) {
-            return Err(refused(format!(
-                "node {} is in epoch {mine}, and cannot be frozen for epoch {epoch}",
-                self.local.id()
-            )));
-        }
-        let mut standing = self.standing();
-        if let Some(claim) = &claim {
-            // A lagging node may support a claim, but not one from before its own last switchover.
-            let own = witness::tenure(&main.state());
-            let is_current = |tenure: &Tenure| tenure.epoch == mine && own.as_ref() <= Some(tenure);
-            let used = match claim.record.tenure.as_ref().is_some_and(is_current) {
-                true => standing.use_record(claim, Voter::freeze),
-                false => Err(RecordError::Outdated),
-            };
-            used.map_err(|error| self.refused_claim(error))?;
-        }
-        if self.facts().is_fenced_for_epoch(epoch, &standing) {
-            // The node is already fenced, so only report its log. This happens when a promotion
-            // fenced this node, was called off at the other centre, and is now being tried again.
-            main.stop().await;
-            let tail = self.tail(&main).await?;
-            return Ok(FreezeReport::from_log(
-                self.local.id(),
-                Freeze { epoch, id },
-                &tail,
-            ));
-        }
-        if standing.accepted_epoch() >= epoch {
-            return Err(refused(format!(
-                "node {} has already accepted a promotion order for epoch {epoch}",
-                self.local.id()
-            )));
-        }
-        let freeze = match standing.sealed {
-            Some(freeze) if freeze.epoch == epoch => {
-                if claim.is_some() {
-                    self.promise(standing).await?;
-                }
-                freeze
-            }
-            Some(_) | None => {
+        let (main, mut standing) = (self.local.main(), self.standing());
+        let tenure = witness::tenure(&main.state());
+        let (freeze, step) =
+            promise::freeze(&self.facts(), &mut standing, tenure.as_ref(), &request)?;
+        match step {
+            FreezeStep::Report => {}
+            FreezeStep::StoreClaim => self.promise(standing).await?,
+            FreezeStep::StoreFreeze => {
                 // Do not freeze a node whose line has not begun: it has no state to continue from.
                 self.validation_state(&main).await?;
                 if planted::is(Fault::ReadBeforeSeal) {
                     self.tail(&main).await?;
                     tokio::time::sleep(POLL_EVERY).await;
                 }
-                let freeze = Freeze { epoch, id };
-                standing.sealed = Some(freeze);
                 self.promise(standing).await?;
-                tracing::warn!(epoch, seal = %id, "frozen for a promotion: stopping the main line on this node");
-                freeze
+                tracing::warn!(epoch = freeze.epoch, seal = %freeze.id, "frozen for a promotion: stopping the main line on this node");
             }
-        };
+        }
         // After the stop, the log no longer grows and nothing more is acknowledged.
         main.stop().await;
         let tail = self.tail(&main).await?;
