@@ -136,3 +136,19 @@ pub fn freeze(
         }
     }
 }
+
+/// Notes a record of the witness. Returns whether it ends a freeze under a claim, or `None` if it
+/// changes nothing. A record which shows that the promotion has happened ends no freeze.
+pub fn observe_record(
+    node: &NodeFacts,
+    standing: &mut EpochStanding,
+    signed: &SignedRecord,
+) -> Option<bool> {
+    let (was_frozen, before) = (standing.is_frozen_under_claim(), standing.witness.clone());
+    let observed = standing.use_record(signed, |voter, _, record| voter.observe(record));
+    if observed.is_err() || standing.witness == before {
+        return None;
+    }
+    let epoch = signed.record.tenure.as_ref().map(|tenure| tenure.epoch);
+    Some(was_frozen && epoch == Some(node.epoch))
+}

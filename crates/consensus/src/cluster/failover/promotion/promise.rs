@@ -125,14 +125,10 @@ impl Failover {
         run_to_completion(Box::pin(async move {
             let _one_at_a_time = this.change().await?;
             let mut standing = this.standing();
-            let (was_frozen, before) = (standing.is_frozen_under_claim(), standing.witness.clone());
-            let observed = standing.use_record(&signed, |voter, _, record| voter.observe(record));
-            if observed.is_err() || standing.witness == before {
-                return Ok(());
+            match promise::observe_record(&this.facts(), &mut standing, &signed) {
+                Some(ends_freeze) => this.store_claim(standing, ends_freeze).await,
+                None => Ok(()),
             }
-            let epoch = signed.record.tenure.map(|tenure| tenure.epoch);
-            let is_over = was_frozen && epoch == Some(this.local.main().reference().epoch);
-            this.store_claim(standing, is_over).await
         }))
         .await
     }
