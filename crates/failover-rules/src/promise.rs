@@ -152,3 +152,23 @@ pub fn observe_record(
     let epoch = signed.record.tenure.as_ref().map(|tenure| tenure.epoch);
     Some(was_frozen && epoch == Some(node.epoch))
 }
+
+/// Promises to accept no order that uses the claim. Returns whether that ends a freeze.
+///
+/// # Errors
+/// If the node has accepted such an order, or cannot use the record.
+pub fn spend(
+    node: &NodeFacts,
+    standing: &mut EpochStanding,
+    claim: &SignedRecord,
+) -> Result<bool, PromiseError> {
+    let was_frozen = standing.is_frozen_under_claim();
+    let epoch = claim.record.tenure.as_ref().map(|tenure| tenure.epoch);
+    let spent = if Some(standing.accepted_epoch()) > epoch {
+        Err(RecordError::InUse)
+    } else {
+        standing.use_record(claim, Voter::spend)
+    };
+    spent.map_err(|error| PromiseError::Claim(node.id, error))?;
+    Ok(was_frozen)
+}

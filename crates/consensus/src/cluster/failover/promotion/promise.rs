@@ -139,13 +139,7 @@ impl Failover {
         run_to_completion(Box::pin(async move {
             let _one_at_a_time = this.change().await?;
             let mut standing = this.standing();
-            let was_frozen = standing.is_frozen_under_claim();
-            let epoch = claim.record.tenure.as_ref().map(|tenure| tenure.epoch);
-            let spent = match Some(standing.accepted_epoch()) > epoch {
-                true => Err(RecordError::InUse),
-                false => standing.use_record(&claim, Voter::spend),
-            };
-            spent.map_err(|error| this.refused_claim(error))?;
+            let was_frozen = promise::spend(&this.facts(), &mut standing, &claim)?;
             this.store_claim(standing, was_frozen).await
         }))
         .await
