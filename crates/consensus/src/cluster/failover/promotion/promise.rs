@@ -8,9 +8,10 @@ use std::sync::Arc;
 use domain::access::registration::{CallerId, OPERATORS_MIN};
 use domain::apply::planted::{self, Fault};
 use domain::state::State;
-use domain::topology::promotion::{FreezeId, PromotionOrder, Terms, ends_at};
+use domain::topology::promotion::{FreezeId, PromotionOrder, ends_at};
 use domain::topology::witness::{self, RecordError, SignedRecord, Voter};
 use domain::{Digest, Rejection};
+use failover_rules::order;
 use failover_rules::promise::{self, FreezeRequest, FreezeStep, NodeFacts};
 
 use super::{FreezeReport, OrderAcceptance, OrderResponse, POLL_EVERY, refused};
@@ -18,7 +19,6 @@ use crate::cluster::failover::standing::{self, EpochStanding};
 use crate::cluster::{Error, Failover, blocking};
 use crate::replication::Line;
 use crate::runtime::blocking::run_to_completion;
-use crate::storage::FIRST_EPOCH;
 
 #[allow(clippy::needless_pass_by_value, reason = "it is passed to `map_err`")]
 fn invalid_order(rejection: Rejection) -> Error {
@@ -310,7 +310,7 @@ impl Failover {
     ) -> Result<(), Error> {
         let terms = &order.terms;
         let named = terms.voters.get(&self.local.id());
-        if named.is_none() && self.has_another_line(terms) {
+        if named.is_none() && order::has_another_line(&self.facts(), standing, terms) {
             standing.apart = terms.epoch;
         }
         let state = self.validation_state(main).await?;
@@ -451,26 +451,6 @@ impl Failover {
     async fn write_standing(&self, standing: &EpochStanding) -> Result<(), Error> {
         let (data, written) = (self.local.data().to_owned(), standing.clone());
         blocking(move || Ok(standing::write(&data, &written)?)).await
-    }
-
-    /// Whether the promotion continues a different main line from this node's. If the node took
-    /// part, it would silently drop writes that it has acknowledged.
-    fn has_another_line(&self, terms: &Terms) -> bool {
-        let main = self.local.main();
-        let epoch = main.reference().epoch;
-        let is_next = epoch.saturating_add(1) == terms.epoch && epoch > FIRST_EPOCH;
-        let differs = terms.old.is_some() && terms.old != main.inner.beginning;
-        // An order names only the line before it. A node that is further behind may have a rival
-        // line if it is fenced, or if a minority of a centre started its own.
-        let standing = self.standing();
-        let by_minority = standing
-            .accepted
-            .as_ref()
-            .is_some_and(|own| own.terms.voters.len() <= own.terms.left_out.len());
-        let skips = terms.names(self.local.id()) && epoch.saturating_add(1) < terms.epoch;
-        is_next && differs
-            || skips && (by_minority || self.is_fenced())
-            || standing.is_contested(epoch)
     }
 
     /// Handles a second promotion order for an epoch that already has an accepted one. Stops this

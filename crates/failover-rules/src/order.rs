@@ -1,0 +1,28 @@
+//! Decides whether a node accepts a promotion order, and when enough nodes have accepted it.
+
+use domain::topology::promotion::Terms;
+
+use crate::promise::NodeFacts;
+use crate::standing::EpochStanding;
+
+/// The epoch of a cluster that has had no promotion.
+const FIRST_EPOCH: u64 = 1;
+
+/// Whether the promotion continues a different main line from this node's. If the node took
+/// part, it would silently drop writes that it has acknowledged.
+#[must_use]
+pub fn has_another_line(node: &NodeFacts, standing: &EpochStanding, terms: &Terms) -> bool {
+    let epoch = node.epoch;
+    let is_next = epoch.saturating_add(1) == terms.epoch && epoch > FIRST_EPOCH;
+    let differs = terms.old.is_some() && terms.old != node.line;
+    // An order names only the line before it. A node that is further behind may have a rival
+    // line if it is fenced, or if a minority of a centre started its own.
+    let by_minority = standing
+        .accepted
+        .as_ref()
+        .is_some_and(|own| own.terms.voters.len() <= own.terms.left_out.len());
+    let skips = terms.names(node.id) && epoch.saturating_add(1) < terms.epoch;
+    is_next && differs
+        || skips && (by_minority || node.is_fenced(standing))
+        || standing.is_contested(epoch)
+}
