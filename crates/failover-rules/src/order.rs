@@ -1,8 +1,9 @@
 //! Decides whether a node accepts a promotion order, and when enough nodes have accepted it.
 
-use domain::topology::promotion::Terms;
+use domain::State;
+use domain::topology::promotion::{self, PromotionOrder, Terms};
 
-use crate::promise::NodeFacts;
+use crate::promise::{NodeFacts, PromiseError};
 use crate::standing::EpochStanding;
 
 /// The epoch of a cluster that has had no promotion.
@@ -25,4 +26,20 @@ pub fn has_another_line(node: &NodeFacts, standing: &EpochStanding, terms: &Term
     is_next && differs
         || skips && (by_minority || node.is_fenced(standing))
         || standing.is_contested(epoch)
+}
+
+/// Verifies the signatures on a promotion order, using the keys in the given state.
+pub type SignatureVerifier = dyn Fn(&State, &PromotionOrder) -> Result<(), String> + Send + Sync;
+
+/// Checks that the order is for the epoch after that of `state`, and that enough operators signed it.
+///
+/// # Errors
+/// `InvalidOrder` and `Signature`.
+pub fn verify(
+    state: &State,
+    order: &PromotionOrder,
+    signatures: &SignatureVerifier,
+) -> Result<(), PromiseError> {
+    promotion::check_order(state, order).map_err(PromiseError::InvalidOrder)?;
+    signatures(state, order).map_err(PromiseError::Signature)
 }

@@ -5,7 +5,7 @@
 
 use domain::topology::promotion::{FreezeId, Terms};
 use domain::topology::witness::{RecordError, SignedRecord, Tenure, Voter};
-use domain::{CentreName, Digest, NodeId};
+use domain::{CentreName, Digest, NodeId, Rejection};
 
 use crate::standing::{EpochStanding, Freeze};
 
@@ -64,6 +64,12 @@ pub enum PromiseError {
     /// The node cannot use the witness's record.
     #[error("node {0}: {1}")]
     Claim(NodeId, RecordError),
+    /// The order does not fit the node's state, or lacks approvals.
+    #[error("the promotion order is invalid: {0:?}")]
+    InvalidOrder(Rejection),
+    /// A signature on the order is invalid.
+    #[error("{0}")]
+    Signature(String),
 }
 
 /// A request to freeze a node.

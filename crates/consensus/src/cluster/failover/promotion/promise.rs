@@ -377,12 +377,6 @@ impl Failover {
         standing.accepted.is_some() && self.facts().is_fenced(&standing)
     }
 
-    pub(super) fn verify_order(&self, state: &State, order: &PromotionOrder) -> Result<(), Error> {
-        let checked = domain::topology::promotion::check_order(state, order);
-        checked.map_err(invalid_order)?;
-        (self.verifier)(state, order).map_err(Error::Promotion)
-    }
-
     /// Whether present or former operators signed the order, and a member runs the line that it
     /// starts. That member validated it against the state from which the line continues.
     fn has_started_at_member(&self, state: &State, order: &PromotionOrder) -> bool {
@@ -422,7 +416,7 @@ impl Failover {
             checked.map_err(invalid_order)?;
             return (self.verifier)(state, order).map_err(Error::Promotion);
         }
-        self.verify_order(state, order)?;
+        order::verify(state, order, &*self.verifier)?;
         let is_apart = standing.apart >= order.terms.epoch;
         if self.facts().is_fenced_by(&order.terms, standing) && !is_apart && !has_begun {
             // The old primary knows which nodes hold its protected writes, so it checks the order's
@@ -473,7 +467,7 @@ impl Failover {
             true => Arc::new(main.inner.shared.base().clone()),
             false => self.validation_state(&main).await?,
         };
-        self.verify_order(&state, &other)?;
+        order::verify(&state, &other, &*self.verifier)?;
         let stops = if is_in_epoch && main.state().header().epoch == epoch {
             !known.terms.excludes(&other.terms)
         } else {
