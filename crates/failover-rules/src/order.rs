@@ -1,7 +1,8 @@
 //! Decides whether a node accepts a promotion order, and when enough nodes have accepted it.
 
-use domain::State;
+use domain::access::registration::{CallerId, OPERATORS_MIN};
 use domain::topology::promotion::{self, PromotionOrder, Terms};
+use domain::{State, UnixMs};
 
 use crate::promise::{NodeFacts, PromiseError};
 use crate::standing::EpochStanding;
@@ -42,4 +43,33 @@ pub fn verify(
 ) -> Result<(), PromiseError> {
     promotion::check_order(state, order).map_err(PromiseError::InvalidOrder)?;
     signatures(state, order).map_err(PromiseError::Signature)
+}
+
+/// What a node needs besides its state to validate a promotion order.
+pub struct OrderContext<'a> {
+    /// The node's time.
+    pub now: UnixMs,
+    /// Whether a member of the promoted centre reports that it runs the order's line.
+    pub member_runs_line: bool,
+    /// Whether a peer reports that it runs a line of the order's epoch, or of a later one.
+    pub peer_runs_epoch: bool,
+    /// Verifies the signatures.
+    pub signatures: &'a SignatureVerifier,
+}
+
+/// Whether present or former operators signed the order, and a member runs the line that it
+/// starts. That member validated it against the state from which the line continues.
+#[must_use]
+pub fn has_started_at_member(
+    state: &State,
+    order: &PromotionOrder,
+    context: &OrderContext<'_>,
+) -> bool {
+    let act = order.act().digest();
+    let signers = order.by.iter().filter(|(id, approval)| {
+        let holder = CallerId::Operator((*id).clone());
+        approval.statement.arguments == act
+            && state.registrations().any(|known| known.holder == holder)
+    });
+    signers.count() >= OPERATORS_MIN as usize && context.member_runs_line
 }

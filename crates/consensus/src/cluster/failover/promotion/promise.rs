@@ -5,13 +5,12 @@
 
 use std::sync::Arc;
 
-use domain::access::registration::{CallerId, OPERATORS_MIN};
 use domain::apply::planted::{self, Fault};
 use domain::state::State;
-use domain::topology::promotion::{FreezeId, PromotionOrder, ends_at};
+use domain::topology::promotion::{FreezeId, PromotionOrder, Terms, ends_at};
 use domain::topology::witness::{self, RecordError, SignedRecord, Voter};
 use domain::{Digest, Rejection};
-use failover_rules::order;
+use failover_rules::order::{self, OrderContext};
 use failover_rules::promise::{self, FreezeRequest, FreezeStep, NodeFacts};
 
 use super::{FreezeReport, OrderAcceptance, OrderResponse, POLL_EVERY, refused};
@@ -377,19 +376,16 @@ impl Failover {
         standing.accepted.is_some() && self.facts().is_fenced(&standing)
     }
 
-    /// Whether present or former operators signed the order, and a member runs the line that it
-    /// starts. That member validated it against the state from which the line continues.
-    fn has_started_at_member(&self, state: &State, order: &PromotionOrder) -> bool {
-        let act = order.act().digest();
-        let signers = order.by.iter().filter(|(id, approval)| {
-            let holder = CallerId::Operator((*id).clone());
-            approval.statement.arguments == act
-                && state.registrations().any(|known| known.holder == holder)
-        });
-        let members = state.nodes_of(&order.terms.centre);
+    /// Collects what the clock and the peers' reports show about the order.
+    fn order_context(&self, state: &State, terms: &Terms) -> OrderContext<'_> {
+        let members = state.nodes_of(&terms.centre);
         let mut lines = members.flat_map(|member| self.monitor.main_lines(member));
-        signers.count() >= OPERATORS_MIN as usize
-            && lines.any(|line| line.runs && line.beginning == Some(order.terms.line()))
+        OrderContext {
+            now: self.local.time(),
+            member_runs_line: lines.any(|line| line.runs && line.beginning == Some(terms.line())),
+            peer_runs_epoch: self.monitor.peer_runs_epoch(terms.epoch),
+            signatures: &*self.verifier,
+        }
     }
 
     fn validate_terms(
@@ -401,7 +397,7 @@ impl Failover {
     ) -> Result<(), Error> {
         if has_begun
             && self.facts().is_fenced_by(&order.terms, standing)
-            && self.has_started_at_member(state, order)
+            && order::has_started_at_member(state, order, &self.order_context(state, &order.terms))
         {
             // The dropped records may have retired a signer, or raised the number of approvals. To
             // refuse now would keep two primaries serving, and that retirement from being held.
