@@ -59,8 +59,7 @@ pub struct OrderContext<'a> {
 
 /// Whether present or former operators signed the order, and a member runs the line that it
 /// starts. That member validated it against the state from which the line continues.
-#[must_use]
-pub fn has_started_at_member(
+fn has_started_at_member(
     state: &State,
     order: &PromotionOrder,
     context: &OrderContext<'_>,
@@ -72,4 +71,50 @@ pub fn has_started_at_member(
             && state.registrations().any(|known| known.holder == holder)
     });
     signers.count() >= OPERATORS_MIN as usize && context.member_runs_line
+}
+
+/// Checks the order as far as this node's state allows.
+///
+/// # Errors
+/// `InvalidOrder`, `Signature` and `Expired`.
+pub fn validate_terms(
+    node: &NodeFacts,
+    standing: &EpochStanding,
+    state: &State,
+    order: &PromotionOrder,
+    has_begun: bool,
+    context: &OrderContext<'_>,
+) -> Result<(), PromiseError> {
+    let terms = &order.terms;
+    let is_fenced = node.is_fenced_by(terms, standing);
+    let check_signatures = || (context.signatures)(state, order).map_err(PromiseError::Signature);
+    if has_begun && is_fenced && has_started_at_member(state, order, context) {
+        // The dropped records may have retired a signer, or raised the number of approvals. To
+        // refuse now would keep two primaries serving, and that retirement from being held.
+        return check_signatures();
+    }
+    let is_later = terms.epoch > state.header().epoch.saturating_add(1);
+    let joins_late = has_begun && terms.left_out.contains(&node.id);
+    if is_later && (joins_late || is_fenced) {
+        // This node missed some epochs, so it cannot check the order's node list. It only has
+        // to stop, or to fetch the initial state that the order names.
+        promotion::check_order_from_later_epoch(state, order)
+            .map_err(PromiseError::InvalidOrder)?;
+        return check_signatures();
+    }
+    verify(state, order, context.signatures)?;
+    let is_apart = standing.apart >= terms.epoch;
+    if is_fenced && !is_apart && !has_begun {
+        // The old primary knows which nodes hold its protected writes, so it checks the order's
+        // node list. It skips this once the new line has begun, because that line may lack the
+        // old primary's latest membership changes.
+        promotion::may_promote(state, terms).map_err(PromiseError::InvalidOrder)?;
+    }
+    // Reject an expired order, unless a peer already runs the new epoch and this node is just
+    // late.
+    let has_expired = promotion::ends_at(order) <= context.now;
+    if terms.voters.contains_key(&node.id) && has_expired && !context.peer_runs_epoch {
+        return Err(PromiseError::Expired);
+    }
+    Ok(())
 }

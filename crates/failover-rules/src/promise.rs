@@ -70,6 +70,9 @@ pub enum PromiseError {
     /// A signature on the order is invalid.
     #[error("{0}")]
     Signature(String),
+    /// An approval of the order has expired.
+    #[error("the promotion order has expired: sign it again")]
+    Expired,
 }
 
 /// A request to freeze a node.

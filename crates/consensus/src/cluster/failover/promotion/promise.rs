@@ -5,11 +5,11 @@
 
 use std::sync::Arc;
 
+use domain::Digest;
 use domain::apply::planted::{self, Fault};
 use domain::state::State;
-use domain::topology::promotion::{FreezeId, PromotionOrder, Terms, ends_at};
+use domain::topology::promotion::{FreezeId, PromotionOrder, Terms};
 use domain::topology::witness::{self, RecordError, SignedRecord, Voter};
-use domain::{Digest, Rejection};
 use failover_rules::order::{self, OrderContext};
 use failover_rules::promise::{self, FreezeRequest, FreezeStep, NodeFacts};
 
@@ -18,11 +18,6 @@ use crate::cluster::failover::standing::{self, EpochStanding};
 use crate::cluster::{Error, Failover, blocking};
 use crate::replication::Line;
 use crate::runtime::blocking::run_to_completion;
-
-#[allow(clippy::needless_pass_by_value, reason = "it is passed to `map_err`")]
-fn invalid_order(rejection: Rejection) -> Error {
-    refused(format!("the promotion order is invalid: {rejection:?}"))
-}
 
 impl Failover {
     /// Freezes this node: durably promises to reject epochs below `epoch`, stops the main line, and
@@ -313,7 +308,8 @@ impl Failover {
             standing.apart = terms.epoch;
         }
         let state = self.validation_state(main).await?;
-        self.validate_terms(&state, order, standing, has_begun)?;
+        let context = self.order_context(&state, terms);
+        order::validate_terms(&self.facts(), standing, &state, order, has_begun, &context)?;
         let freeze_id = standing.sealed.map(|freeze| freeze.id);
         // A new voter must be frozen as the order states, unless the new main line has already
         // started.
@@ -386,49 +382,6 @@ impl Failover {
             peer_runs_epoch: self.monitor.peer_runs_epoch(terms.epoch),
             signatures: &*self.verifier,
         }
-    }
-
-    fn validate_terms(
-        &self,
-        state: &State,
-        order: &PromotionOrder,
-        standing: &EpochStanding,
-        has_begun: bool,
-    ) -> Result<(), Error> {
-        if has_begun
-            && self.facts().is_fenced_by(&order.terms, standing)
-            && order::has_started_at_member(state, order, &self.order_context(state, &order.terms))
-        {
-            // The dropped records may have retired a signer, or raised the number of approvals. To
-            // refuse now would keep two primaries serving, and that retirement from being held.
-            return (self.verifier)(state, order).map_err(Error::Promotion);
-        }
-        let is_later = order.terms.epoch > state.header().epoch.saturating_add(1);
-        let joins_late = has_begun && order.terms.left_out.contains(&self.local.id());
-        if is_later && (joins_late || self.facts().is_fenced_by(&order.terms, standing)) {
-            // This node missed some epochs, so it cannot check the order's node list. It only has
-            // to stop, or to fetch the initial state that the order names.
-            let checked = domain::topology::promotion::check_order_from_later_epoch(state, order);
-            checked.map_err(invalid_order)?;
-            return (self.verifier)(state, order).map_err(Error::Promotion);
-        }
-        order::verify(state, order, &*self.verifier)?;
-        let is_apart = standing.apart >= order.terms.epoch;
-        if self.facts().is_fenced_by(&order.terms, standing) && !is_apart && !has_begun {
-            // The old primary knows which nodes hold its protected writes, so it checks the order's
-            // node list. It skips this once the new line has begun, because that line may lack the
-            // old primary's latest membership changes.
-            let checked = domain::topology::promotion::may_promote(state, &order.terms);
-            checked.map_err(invalid_order)?;
-        }
-        // Reject an expired order, unless a peer already runs the new epoch and this node is just
-        // late.
-        let is_voter = order.terms.voters.contains_key(&self.local.id());
-        let has_expired = ends_at(order) <= self.local.time();
-        if is_voter && has_expired && !self.monitor.peer_runs_epoch(order.terms.epoch) {
-            return Err(refused("the promotion order has expired: sign it again"));
-        }
-        Ok(())
     }
 
     /// Writes this node's promotion state to disk, and only then updates the copy in memory.
