@@ -2,6 +2,7 @@
 
 use domain::access::registration::{CallerId, OPERATORS_MIN};
 use domain::topology::promotion::{self, PromotionOrder, Terms};
+use domain::topology::witness::Voter;
 use domain::{State, UnixMs};
 
 use crate::promise::{NodeFacts, PromiseError};
@@ -12,8 +13,7 @@ const FIRST_EPOCH: u64 = 1;
 
 /// Whether the promotion continues a different main line from this node's. If the node took
 /// part, it would silently drop writes that it has acknowledged.
-#[must_use]
-pub fn has_another_line(node: &NodeFacts, standing: &EpochStanding, terms: &Terms) -> bool {
+fn has_another_line(node: &NodeFacts, standing: &EpochStanding, terms: &Terms) -> bool {
     let epoch = node.epoch;
     let is_next = epoch.saturating_add(1) == terms.epoch && epoch > FIRST_EPOCH;
     let differs = terms.old.is_some() && terms.old != node.line;
@@ -74,10 +74,7 @@ fn has_started_at_member(
 }
 
 /// Checks the order as far as this node's state allows.
-///
-/// # Errors
-/// `InvalidOrder`, `Signature` and `Expired`.
-pub fn validate_terms(
+fn validate_terms(
     node: &NodeFacts,
     standing: &EpochStanding,
     state: &State,
@@ -115,6 +112,41 @@ pub fn validate_terms(
     let has_expired = promotion::ends_at(order) <= context.now;
     if terms.voters.contains_key(&node.id) && has_expired && !context.peer_runs_epoch {
         return Err(PromiseError::Expired);
+    }
+    Ok(())
+}
+
+/// Validates a new promotion order against the node's state. If the order names the node as a
+/// voter, it also checks the id under which the node is frozen. `has_begun` is true if the new main
+/// line has started.
+///
+/// # Errors
+/// The reason why the node refuses the order.
+pub fn validate(
+    node: &NodeFacts,
+    standing: &mut EpochStanding,
+    state: &State,
+    order: &PromotionOrder,
+    has_begun: bool,
+    context: &OrderContext<'_>,
+) -> Result<(), PromiseError> {
+    let terms = &order.terms;
+    let named = terms.voters.get(&node.id);
+    if named.is_none() && has_another_line(node, standing, terms) {
+        standing.apart = terms.epoch;
+    }
+    validate_terms(node, standing, state, order, has_begun, context)?;
+    // A new voter must be frozen as the order states, unless the new main line has already
+    // started.
+    let Some(named) = named.filter(|_| !has_begun) else {
+        return Ok(());
+    };
+    if standing.sealed.map(|freeze| freeze.id) != Some(*named) {
+        return Err(PromiseError::NotFrozen(node.id));
+    }
+    if let Some(claim) = &order.claim {
+        let accepted = standing.use_record(&claim.grant, Voter::accept);
+        accepted.map_err(|error| PromiseError::Claim(node.id, error))?;
     }
     Ok(())
 }

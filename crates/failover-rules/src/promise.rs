@@ -73,6 +73,9 @@ pub enum PromiseError {
     /// An approval of the order has expired.
     #[error("the promotion order has expired: sign it again")]
     Expired,
+    /// The order names the node as a voter, under a freeze that it does not have.
+    #[error("node {0} is not frozen as the promotion order states")]
+    NotFrozen(NodeId),
 }
 
 /// A request to freeze a node.

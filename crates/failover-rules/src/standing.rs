@@ -53,10 +53,7 @@ pub struct WitnessMemory {
 
 impl EpochStanding {
     /// Applies a step of the witness's rules that uses this record. Changes nothing if it fails.
-    ///
-    /// # Errors
-    /// The step's error, or `Outdated` for a record of a witness that was replaced.
-    pub fn use_record(
+    pub(crate) fn use_record(
         &mut self,
         signed: &SignedRecord,
         step: impl FnOnce(&mut Voter, &Tenure, &Record) -> Result<(), RecordError>,

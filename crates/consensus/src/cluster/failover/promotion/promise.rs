@@ -9,7 +9,7 @@ use domain::Digest;
 use domain::apply::planted::{self, Fault};
 use domain::state::State;
 use domain::topology::promotion::{FreezeId, PromotionOrder, Terms};
-use domain::topology::witness::{self, RecordError, SignedRecord, Voter};
+use domain::topology::witness::{self, SignedRecord};
 use failover_rules::order::{self, OrderContext};
 use failover_rules::promise::{self, FreezeRequest, FreezeStep, NodeFacts};
 
@@ -158,10 +158,6 @@ impl Failover {
         }
     }
 
-    fn refused_claim(&self, error: RecordError) -> Error {
-        refused(format!("node {}: {error}", self.local.id()))
-    }
-
     #[crate::boxed]
     async fn unfreeze(&self, mut standing: EpochStanding, id: FreezeId) -> Result<(), Error> {
         standing.sealed = None;
@@ -266,8 +262,16 @@ impl Failover {
                 if has_begun && self.is_late_and_empty(&main, epoch).await? {
                     standing.joined = epoch;
                 } else {
-                    self.validate_new_order(&main, &order, &mut standing, has_begun)
-                        .await?;
+                    let state = self.validation_state(&main).await?;
+                    let context = self.order_context(&state, terms);
+                    order::validate(
+                        &self.facts(),
+                        &mut standing,
+                        &state,
+                        &order,
+                        has_begun,
+                        &context,
+                    )?;
                 }
                 // The data loss was assessed from this node's log. That result holds only if the
                 // node has stayed frozen ever since.
@@ -291,43 +295,6 @@ impl Failover {
             fenced,
             degraded: fenced && self.had_degraded(&main).await,
         }))
-    }
-
-    /// Validates a new promotion order against this node's state. If the order names this node as a
-    /// voter, it also checks the id under which the node is frozen.
-    async fn validate_new_order(
-        &self,
-        main: &Line,
-        order: &PromotionOrder,
-        standing: &mut EpochStanding,
-        has_begun: bool,
-    ) -> Result<(), Error> {
-        let terms = &order.terms;
-        let named = terms.voters.get(&self.local.id());
-        if named.is_none() && order::has_another_line(&self.facts(), standing, terms) {
-            standing.apart = terms.epoch;
-        }
-        let state = self.validation_state(main).await?;
-        let context = self.order_context(&state, terms);
-        order::validate_terms(&self.facts(), standing, &state, order, has_begun, &context)?;
-        let freeze_id = standing.sealed.map(|freeze| freeze.id);
-        // A new voter must be frozen as the order states, unless the new main line has already
-        // started.
-        if !has_begun && named.is_some_and(|freeze| Some(*freeze) != freeze_id) {
-            return Err(refused(format!(
-                "node {} is not frozen as the promotion order states",
-                self.local.id()
-            )));
-        }
-        if let Some(claim) = order
-            .claim
-            .as_ref()
-            .filter(|_| !has_begun && named.is_some())
-        {
-            let accepted = standing.use_record(&claim.grant, Voter::accept);
-            accepted.map_err(|error| self.refused_claim(error))?;
-        }
-        Ok(())
     }
 
     /// Whether this node belongs to the new main line, but never received any entry of the old one.
