@@ -150,3 +150,46 @@ pub fn validate(
     }
     Ok(())
 }
+
+/// How a promotion order relates to the one that a node has accepted for the same epoch.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum OrderStep {
+    /// The node has accepted none. It calls `validate`, and then stores the order.
+    First,
+    /// As `First`: the accepted order can never start a main line. The node stays fenced.
+    Replace,
+    /// The node has accepted this order.
+    Repeat,
+    /// The node has accepted this other order.
+    Conflict(Box<PromotionOrder>),
+}
+
+/// Compares an order with the node's promises. A node accepts at most one order per epoch.
+///
+/// # Errors
+/// If the node has gone past the order's epoch.
+pub fn compare(
+    node: &NodeFacts,
+    standing: &EpochStanding,
+    terms: &Terms,
+) -> Result<OrderStep, PromiseError> {
+    let (epoch, known) = (terms.epoch, standing.accepted.as_ref());
+    let stays_fenced =
+        node.is_fenced_for_epoch(epoch, standing) && node.is_fenced_by(terms, standing);
+    let step = match known.filter(|known| known.terms.epoch == epoch) {
+        Some(known) if known.terms == *terms => return Ok(OrderStep::Repeat),
+        Some(known) if stays_fenced && terms.replaces(&known.terms) => OrderStep::Replace,
+        Some(known) => return Ok(OrderStep::Conflict(Box::new(known.clone()))),
+        None => OrderStep::First,
+    };
+    // Reject an order older than the accepted one, even if this node's main line is still in an
+    // earlier epoch (I12).
+    let later = standing.accepted_epoch();
+    if later > epoch {
+        return Err(PromiseError::AlreadyAccepted(node.id, later));
+    }
+    if node.epoch >= epoch {
+        return Err(PromiseError::AlreadyInEpoch(node.id, node.epoch));
+    }
+    Ok(step)
+}

@@ -76,6 +76,9 @@ pub enum PromiseError {
     /// The order names the node as a voter, under a freeze that it does not have.
     #[error("node {0} is not frozen as the promotion order states")]
     NotFrozen(NodeId),
+    /// The node's main line is in the order's epoch, or in a later one.
+    #[error("node {0} is already in epoch {1}")]
+    AlreadyInEpoch(NodeId, u64),
 }
 
 /// A request to freeze a node.

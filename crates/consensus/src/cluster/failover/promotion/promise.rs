@@ -10,7 +10,7 @@ use domain::apply::planted::{self, Fault};
 use domain::state::State;
 use domain::topology::promotion::{FreezeId, PromotionOrder, Terms};
 use domain::topology::witness::{self, SignedRecord};
-use failover_rules::order::{self, OrderContext};
+use failover_rules::order::{self, OrderContext, OrderStep};
 use failover_rules::promise::{self, FreezeRequest, FreezeStep, NodeFacts};
 
 use super::{FreezeReport, OrderAcceptance, OrderResponse, POLL_EVERY, refused};
@@ -228,37 +228,14 @@ impl Failover {
             }));
         }
         let mut standing = self.standing();
-        let known = standing.accepted.clone();
-        let known = known.filter(|known| known.terms.epoch == epoch);
-        // If the accepted promotion order can never start a main line, the new order may replace
-        // it. This node stays fenced.
-        let is_replaced = known.as_ref().is_some_and(|known| {
-            self.facts().is_fenced_for_epoch(epoch, &standing)
-                && self.facts().is_fenced_by(terms, &standing)
-                && known.terms != *terms
-                && terms.replaces(&known.terms)
-        });
-        match known.filter(|_| !is_replaced) {
-            Some(known) if known.terms == *terms => {}
-            Some(known) => {
-                self.handle_conflict(&known, order, has_begun).await?;
-                return Ok(OrderResponse::Conflict(Box::new(known)));
+        let step = order::compare(&self.facts(), &standing, terms)?;
+        match &step {
+            OrderStep::Repeat => {}
+            OrderStep::Conflict(known) => {
+                self.handle_conflict(known, order, has_begun).await?;
+                return Ok(OrderResponse::Conflict(known.clone()));
             }
-            None => {
-                // Reject an order older than the accepted one, even if this node's main line is
-                // still in an earlier epoch (I12).
-                let later = standing.accepted_epoch();
-                if later > epoch {
-                    let id = self.local.id();
-                    return Err(refused(format!(
-                        "node {id} has already accepted a promotion order for epoch {later}"
-                    )));
-                }
-                let mine = main.reference().epoch;
-                if mine >= epoch {
-                    let id = self.local.id();
-                    return Err(refused(format!("node {id} is already in epoch {mine}")));
-                }
+            OrderStep::First | OrderStep::Replace => {
                 if has_begun && self.is_late_and_empty(&main, epoch).await? {
                     standing.joined = epoch;
                 } else {
@@ -276,7 +253,10 @@ impl Failover {
                 // The data loss was assessed from this node's log. That result holds only if the
                 // node has stayed frozen ever since.
                 let freeze_id = standing.sealed.map(|freeze| freeze.id);
-                if !is_replaced && assessed_freeze.is_some() && assessed_freeze != freeze_id {
+                if step != OrderStep::Replace
+                    && assessed_freeze.is_some()
+                    && assessed_freeze != freeze_id
+                {
                     return Err(refused(format!(
                         "node {} has resumed since it was assessed: its freeze was released",
                         self.local.id()
