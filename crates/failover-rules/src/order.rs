@@ -1,7 +1,7 @@
 //! Decides whether a node accepts a promotion order, and when enough nodes have accepted it.
 
 use domain::access::registration::{CallerId, OPERATORS_MIN};
-use domain::topology::promotion::{self, PromotionOrder, Terms};
+use domain::topology::promotion::{self, FreezeId, PromotionOrder, Terms};
 use domain::topology::witness::Voter;
 use domain::{State, UnixMs};
 
@@ -154,7 +154,7 @@ pub fn validate(
 /// How a promotion order relates to the one that a node has accepted for the same epoch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum OrderStep {
-    /// The node has accepted none. It calls `validate`, and then stores the order.
+    /// The node has accepted none. It calls `validate` and `accept`.
     First,
     /// As `First`: the accepted order can never start a main line. The node stays fenced.
     Replace,
@@ -192,4 +192,27 @@ pub fn compare(
         return Err(PromiseError::AlreadyInEpoch(node.id, node.epoch));
     }
     Ok(step)
+}
+
+/// Notes a valid order in the node's standing. `assessed_freeze` is the freeze under which the
+/// coordinator read the node's log, if it did.
+///
+/// # Errors
+/// `Resumed`.
+pub fn accept(
+    node: &NodeFacts,
+    standing: &mut EpochStanding,
+    order: &PromotionOrder,
+    step: &OrderStep,
+    assessed_freeze: Option<FreezeId>,
+) -> Result<(), PromiseError> {
+    // The data loss was assessed from this node's log. That result holds only if the node has
+    // stayed frozen ever since.
+    let freeze_id = standing.sealed.map(|freeze| freeze.id);
+    if *step != OrderStep::Replace && assessed_freeze.is_some() && assessed_freeze != freeze_id {
+        return Err(PromiseError::Resumed(node.id));
+    }
+    standing.accepted = Some(order.clone());
+    standing.conflicting = None;
+    Ok(())
 }

@@ -79,6 +79,9 @@ pub enum PromiseError {
     /// The node's main line is in the order's epoch, or in a later one.
     #[error("node {0} is already in epoch {1}")]
     AlreadyInEpoch(NodeId, u64),
+    /// The node's log may have grown since the data loss was assessed.
+    #[error("node {0} has resumed since it was assessed: its freeze was released")]
+    Resumed(NodeId),
 }
 
 /// A request to freeze a node.

@@ -250,20 +250,7 @@ impl Failover {
                         &context,
                     )?;
                 }
-                // The data loss was assessed from this node's log. That result holds only if the
-                // node has stayed frozen ever since.
-                let freeze_id = standing.sealed.map(|freeze| freeze.id);
-                if step != OrderStep::Replace
-                    && assessed_freeze.is_some()
-                    && assessed_freeze != freeze_id
-                {
-                    return Err(refused(format!(
-                        "node {} has resumed since it was assessed: its freeze was released",
-                        self.local.id()
-                    )));
-                }
-                standing.accepted = Some(order.clone());
-                standing.conflicting = None;
+                order::accept(&self.facts(), &mut standing, &order, &step, assessed_freeze)?;
                 self.promise(standing.clone()).await?;
             }
         }
