@@ -216,3 +216,21 @@ pub fn accept(
     standing.conflicting = None;
     Ok(())
 }
+
+/// Whether a node that accepted `own` must stop, because a valid `rival` order for the same epoch
+/// may have started a main line too.
+#[must_use]
+pub fn stops_for_rival(
+    own: &Terms,
+    own_has_begun: bool,
+    rival: &Terms,
+    rival_has_begun: bool,
+) -> bool {
+    if own_has_begun {
+        !own.excludes(rival)
+    } else {
+        // This node's new line has acknowledged nothing yet, so stop only if the rival line has
+        // begun.
+        rival_has_begun
+    }
+}

@@ -351,13 +351,8 @@ impl Failover {
             false => self.validation_state(&main).await?,
         };
         order::verify(&state, &other, &*self.verifier)?;
-        let stops = if is_in_epoch && main.state().header().epoch == epoch {
-            !known.terms.excludes(&other.terms)
-        } else {
-            // This node's new line has acknowledged nothing yet, so stop only if the rival line has
-            // begun.
-            has_begun
-        };
+        let own_has_begun = is_in_epoch && main.state().header().epoch == epoch;
+        let stops = order::stops_for_rival(&known.terms, own_has_begun, &other.terms, has_begun);
         if !stops {
             tracing::error!(
                 epoch,
