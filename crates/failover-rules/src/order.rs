@@ -3,7 +3,7 @@
 use domain::access::registration::{CallerId, OPERATORS_MIN};
 use domain::topology::promotion::{self, FreezeId, PromotionOrder, Terms};
 use domain::topology::witness::Voter;
-use domain::{State, UnixMs};
+use domain::{NodeId, State, UnixMs};
 
 use crate::promise::{NodeFacts, PromiseError};
 use crate::standing::EpochStanding;
@@ -233,4 +233,15 @@ pub fn stops_for_rival(
         // begun.
         rival_has_begun
     }
+}
+
+/// Whether enough of the promoted centre has accepted the order for its Raft group to start. After
+/// a promotion without loss, the other nodes must be unable to protect a write of the old line.
+#[must_use]
+pub fn overlaps_every_quorum(terms: &Terms, has_accepted: impl Fn(NodeId) -> bool) -> bool {
+    let members = terms.voters.keys().chain(&terms.left_out);
+    let accepted = members.filter(|id| has_accepted(**id));
+    terms
+        .lossless_quorum()
+        .is_none_or(|needed| accepted.count() >= needed)
 }

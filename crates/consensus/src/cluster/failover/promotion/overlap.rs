@@ -9,6 +9,7 @@ use domain::primitives::encoding;
 use domain::topology::promotion::{FreezeId, PromotionOrder, Terms};
 use domain::topology::protection::quorum;
 use domain::{Digest, NodeId};
+use failover_rules::order;
 use futures::future::join_all;
 
 use super::refused;
@@ -27,10 +28,7 @@ fn has_accepted(node: &Node, member: NodeId, terms: &Terms) -> bool {
 
 /// Whether the new line's Raft group may be initialised.
 pub(super) fn is_complete(node: &Node, terms: &Terms) -> bool {
-    let accepted = members(terms).filter(|id| has_accepted(node, *id, terms));
-    terms
-        .lossless_quorum()
-        .is_none_or(|needed| accepted.count() >= needed)
+    order::overlaps_every_quorum(terms, |id| has_accepted(node, id, terms))
 }
 
 /// Adds released and left-out nodes while too few nodes have accepted the order.
