@@ -5,4 +5,5 @@
 
 pub mod order;
 pub mod promise;
+pub mod report;
 pub mod standing;

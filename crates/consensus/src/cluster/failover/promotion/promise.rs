@@ -13,7 +13,7 @@ use domain::topology::witness::{self, SignedRecord};
 use failover_rules::order::{self, OrderContext, OrderStep};
 use failover_rules::promise::{self, FreezeRequest, FreezeStep, NodeFacts};
 
-use super::{FreezeReport, OrderAcceptance, OrderResponse, POLL_EVERY, refused};
+use super::{FreezeReport, OrderAcceptance, OrderResponse, POLL_EVERY, refused, report};
 use crate::cluster::failover::standing::{self, EpochStanding};
 use crate::cluster::{Error, Failover, blocking};
 use crate::replication::Line;
@@ -76,7 +76,7 @@ impl Failover {
         // After the stop, the log no longer grows and nothing more is acknowledged.
         main.stop().await;
         let tail = self.tail(&main).await?;
-        Ok(FreezeReport::from_log(self.local.id(), freeze, &tail))
+        Ok(report::from_log(self.local.id(), freeze, &tail))
     }
 
     /// Unfreezes this node and restarts its main line, unless it has accepted the promotion order.

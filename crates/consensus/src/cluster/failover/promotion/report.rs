@@ -1,87 +1,17 @@
-//! A frozen node's report of its log, and its response to a promotion order.
+//! Builds a frozen node's report from its replayed log.
 
 use std::collections::BTreeSet;
 
 use domain::apply::planted::{self, Fault};
-use domain::schedule::session::unplanned::UncommittedChange;
 use domain::state::State;
 use domain::topology::promotion::FencedPrimaryReport;
 use domain::topology::protection::Mode;
-use domain::topology::witness::{self, Appointment, Settings, Tenure};
+use domain::topology::witness;
 use domain::{Digest, LogId, NodeId, UnixMs};
-use serde::{Deserialize, Serialize};
+use failover_rules::report::{FreezeReport, WitnessReport};
 
 use super::ReplayedLog;
 use crate::cluster::failover::standing::Freeze;
-
-/// A frozen node's report of its main-line log.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FreezeReport {
-    /// The reporting node.
-    pub node: NodeId,
-    /// The epoch and the id under which the node is frozen.
-    pub seal: Freeze,
-    /// The last entry in the node's log.
-    pub last: LogId,
-    /// The last entry that the node knows to be committed.
-    pub applied: LogId,
-    /// The members of the node's centre, once every entry up to `last` is applied.
-    pub nodes: BTreeSet<NodeId>,
-    /// The digest of the whole state, once every entry up to `last` is applied.
-    pub digest: Digest,
-    /// The line's clock (its latest entry timestamp), once every entry up to `last` is applied.
-    pub clock: UnixMs,
-    /// The weakest replication mode between `applied` and `last`. The primary may have overwritten
-    /// the entries after `applied`, so a stronger mode there cannot be trusted.
-    pub mode: Mode,
-    /// Whether replication is degraded, once every entry up to `last` is applied.
-    pub degraded: bool,
-    /// How many times replication has degraded in total.
-    #[serde(default)]
-    pub degraded_count: u64,
-    /// Whether a switchover is in progress, once every entry up to `last` is applied.
-    #[serde(default)]
-    pub switching: bool,
-    /// Summaries of the changes that are not known to be committed, oldest first and at most
-    /// `UNCOMMITTED_LISTED_MAX`. They contain no secrets.
-    #[serde(default)]
-    pub uncommitted: Vec<UncommittedChange>,
-    /// The total number of changes that are not known to be committed, listed or not.
-    #[serde(default)]
-    pub uncommitted_count: u64,
-    /// Set if a grant of this witness proves that the primary has acknowledged no more than this
-    /// log holds, given that it is the best of a majority.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub witness: Option<Box<WitnessReport>>,
-    /// Whether the node may have been fenced for an override, and has not caught up since.
-    #[serde(default)]
-    pub may_miss_override: bool,
-}
-
-/// The witness according to a frozen node's whole log.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct WitnessReport {
-    /// Its settings.
-    pub settings: Settings,
-    /// The old primary's tenure.
-    pub tenure: Tenure,
-    /// The standing order, if it is valid and nothing in the log suspends it.
-    pub standing_order: Option<Appointment>,
-}
-
-impl WitnessReport {
-    fn from_log(node: NodeId, tail: &ReplayedLog) -> Option<Self> {
-        let state = &tail.state;
-        let centre = &state.centres()?.of_node(node)?.name;
-        let is_in_sync = state.header().protection.degraded_since.is_none();
-        (tail.may_claim.contains(centre) && is_in_sync).then_some(Self {
-            settings: state.witness()?.settings().clone(),
-            tenure: witness::tenure_to_claim(state, centre)?,
-            standing_order: witness::standing_order(state)
-                .filter(|_| witness::blocker(state).is_none()),
-        })
-    }
-}
 
 /// Returns the report whose log the new main line should continue; `None` if there are no reports.
 /// It picks the greatest last log id, comparing term and leader before index, because a longer log
@@ -129,27 +59,37 @@ fn common_index(last: LogId, new: &FreezeReport) -> u64 {
     }
 }
 
-impl FreezeReport {
-    /// Builds the report from a frozen node's replayed log.
-    pub(super) fn from_log(node: NodeId, seal: Freeze, tail: &ReplayedLog) -> Self {
-        Self {
-            node,
-            seal,
-            last: tail.last,
-            applied: tail.applied,
-            nodes: centre_members(&tail.state, node),
-            digest: tail.digest,
-            clock: tail.state.header().clock,
-            mode: tail.mode,
-            degraded: tail.state.header().protection.degraded_since.is_some(),
-            degraded_count: tail.state.header().protection.degraded_count,
-            switching: tail.state.centres().is_some_and(|one| one.switch.is_some()),
-            uncommitted: tail.uncommitted_changes(),
-            uncommitted_count: tail.rows.len() as u64,
-            witness: WitnessReport::from_log(node, tail).map(Box::new),
-            may_miss_override: false,
-        }
+/// Builds the report from a frozen node's replayed log.
+pub(super) fn from_log(node: NodeId, seal: Freeze, tail: &ReplayedLog) -> FreezeReport {
+    FreezeReport {
+        node,
+        seal,
+        last: tail.last,
+        applied: tail.applied,
+        nodes: centre_members(&tail.state, node),
+        digest: tail.digest,
+        clock: tail.state.header().clock,
+        mode: tail.mode,
+        degraded: tail.state.header().protection.degraded_since.is_some(),
+        degraded_count: tail.state.header().protection.degraded_count,
+        switching: tail.state.centres().is_some_and(|one| one.switch.is_some()),
+        uncommitted: tail.uncommitted_changes(),
+        uncommitted_count: tail.rows.len() as u64,
+        witness: witness_report(node, tail).map(Box::new),
+        may_miss_override: false,
     }
+}
+
+fn witness_report(node: NodeId, tail: &ReplayedLog) -> Option<WitnessReport> {
+    let state = &tail.state;
+    let centre = &state.centres()?.of_node(node)?.name;
+    let is_in_sync = state.header().protection.degraded_since.is_none();
+    (tail.may_claim.contains(centre) && is_in_sync).then_some(WitnessReport {
+        settings: state.witness()?.settings().clone(),
+        tenure: witness::tenure_to_claim(state, centre)?,
+        standing_order: witness::standing_order(state)
+            .filter(|_| witness::blocker(state).is_none()),
+    })
 }
 
 /// The members of the centre that node `id` belongs to.
