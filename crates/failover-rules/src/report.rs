@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use domain::apply::planted::{self, Fault};
 use domain::schedule::session::unplanned::UncommittedChange;
 use domain::topology::protection::Mode;
 use domain::topology::witness::{Appointment, Settings, Tenure};
@@ -63,4 +64,16 @@ pub struct WitnessReport {
     pub tenure: Tenure,
     /// The standing order, if it is valid and nothing in the log suspends it.
     pub standing_order: Option<Appointment>,
+}
+
+/// Returns the report whose log the new main line should continue; `None` if there are no reports.
+/// It picks the greatest last log id, comparing term and leader before index, because a longer log
+/// may end in a deposed leader's entries.
+#[must_use]
+pub fn best<'a>(reports: impl IntoIterator<Item = &'a FreezeReport>) -> Option<&'a FreezeReport> {
+    let longest = planted::is(Fault::LongestLog);
+    let length = |report: &FreezeReport| report.last.index * u64::from(longest);
+    reports
+        .into_iter()
+        .max_by_key(|report| (length(report), report.last))
 }

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use domain::apply::planted::{self, Fault};
 use domain::state::State;
 use domain::topology::promotion::FencedPrimaryReport;
 use domain::topology::protection::Mode;
@@ -12,18 +11,6 @@ use failover_rules::report::{FreezeReport, WitnessReport};
 
 use super::ReplayedLog;
 use crate::cluster::failover::standing::Freeze;
-
-/// Returns the report whose log the new main line should continue; `None` if there are no reports.
-/// It picks the greatest last log id, comparing term and leader before index, because a longer log
-/// may end in a deposed leader's entries.
-#[must_use]
-pub fn best<'a>(reports: impl IntoIterator<Item = &'a FreezeReport>) -> Option<&'a FreezeReport> {
-    let longest = planted::is(Fault::LongestLog);
-    let length = |report: &FreezeReport| report.last.index * u64::from(longest);
-    reports
-        .into_iter()
-        .max_by_key(|report| (length(report), report.last))
-}
 
 /// Works out how much a promotion loses, by comparing the old primary's logs with the new
 /// primary's. `old` holds the reports of a stopped majority of the old primary, and `best` is the
@@ -117,7 +104,9 @@ mod tests {
     use domain::topology::protection::Mode;
     use domain::{Digest, LogId, NodeId, UnixMs};
 
-    use super::{FreezeReport, best, common_index, stopped};
+    use failover_rules::report::best;
+
+    use super::{FreezeReport, common_index, stopped};
 
     fn at(term: u64, node: u64, index: u64) -> LogId {
         LogId { term, node, index }
