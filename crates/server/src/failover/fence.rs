@@ -16,6 +16,7 @@ use domain::apply::planted::{self, Fault};
 use domain::topology::centre::Centres;
 use domain::topology::promotion::{FencedPrimaryReport, FreezeId, LossEvidence, PromotionOrder};
 use domain::{CentreName, NodeId, State};
+use failover_rules::report;
 use futures::future::join_all;
 use tokio::process::Command;
 use tokio::time::Duration;
@@ -193,7 +194,7 @@ impl<'a> OldPrimary<'a> {
             return (None, BTreeMap::new());
         };
         self.members = reports.0.keys().copied().collect();
-        let stopped = promotion::stopped(&reports.frozen(), best, new);
+        let stopped = report::stopped(&reports.frozen(), best, new);
         (Some(stopped), reports.ids())
     }
 

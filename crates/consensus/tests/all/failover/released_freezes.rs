@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use consensus::cluster::failover::promotion::{best, stopped};
 use domain::NodeId;
 use domain::topology::promotion::{FreezeId, Loss, PromotionOrder};
 use domain::topology::protection::Mode;
+use failover_rules::report::{best, stopped};
 use futures::FutureExt;
 
 use crate::failover::promotion::{

@@ -36,7 +36,7 @@ pub(crate) use client::send_order_to_late_nodes;
 pub use client::{FailoverClient, PROMOTION_RPC_TIMEOUT, SILENT_PROBE_TIMEOUT};
 pub(crate) use conflict::{OrderResponse, main_line_digest};
 pub use failover_rules::report::{FreezeReport, WitnessReport, best};
-pub use report::{OrderAcceptance, stopped};
+pub use report::OrderAcceptance;
 pub(crate) use tail::{ReplayedLog, replay};
 
 /// How often a node checks whether it must start a new epoch's main line.
