@@ -9,10 +9,11 @@ use domain::primitives::encoding;
 use domain::topology::promotion::{FreezeId, PromotionOrder};
 use domain::topology::witness::SignedRecord;
 use domain::{Digest, NodeId};
+use failover_rules::freeze::exclude_unusable_report;
 use futures::future::join_all;
 use proto::peer::v1 as peer;
 
-use super::{FreezeReport, OrderAcceptance, OrderResponse, best, refused};
+use super::{FreezeReport, OrderAcceptance, OrderResponse, refused};
 use crate::cluster::{
     Error, Failover, LocalNode, Node, PeerMonitor, await_response, decode_response,
 };
@@ -81,7 +82,7 @@ impl FailoverClient {
             )
         });
         let mut reports = join_all(requests).await;
-        while let Some((node, freeze)) = exclude_unusable_report(&mut reports) {
+        while let Some((node, freeze)) = exclude_unusable_report(&mut reports, Error::Promotion) {
             if let Err(error) = self.request_release(node, freeze).await {
                 tracing::warn!(%node, %error, "cannot unfreeze a node that is excluded from the promotion");
             }
@@ -258,30 +259,6 @@ impl FailoverClient {
     pub(super) fn note_accepted(&self, node: NodeId, epoch: u64) {
         lock(&self.accepted).insert((node, epoch));
     }
-}
-
-/// Replaces one unusable report with an error, and returns its node and freeze id. A report is
-/// unusable if the machine answered under an unexpected node id. The report with the newest log is
-/// also unusable if that log does not list the reporting node as a member.
-fn exclude_unusable_report(
-    reports: &mut [(NodeId, Result<FreezeReport, Error>)],
-) -> Option<(NodeId, FreezeId)> {
-    let best = best(reports.iter().flat_map(|(_, report)| report))?.node;
-    reports.iter_mut().find_map(|(target, response)| {
-        let report = response.as_ref().ok()?;
-        let (node, freeze, last) = (report.node, report.seal.id, report.last);
-        let why = if node != *target {
-            format!("its host is running as node {node}")
-        } else if node == best && !report.nodes.contains(&node) {
-            "its own log does not list it in any centre".to_owned()
-        } else {
-            return None;
-        };
-        *response = Err(refused(format!(
-            "node {target}: {why}, with entries to {last}"
-        )));
-        Some((*target, freeze))
-    })
 }
 
 /// Forwards an accepted promotion order to the other new voters, until the new main line has begun.
