@@ -1,5 +1,7 @@
 //! Decides which frozen nodes of a centre count, and what their logs show.
 
+use std::collections::BTreeMap;
+
 use domain::NodeId;
 use domain::topology::promotion::FreezeId;
 
@@ -29,3 +31,45 @@ pub fn exclude_unusable_report<E>(
         Some((*target, freeze))
     })
 }
+
+/// Each node's report on its log, or the reason why the node could not be frozen for the promotion.
+#[derive(Debug, Default)]
+pub struct FreezeReports(pub BTreeMap<NodeId, Result<FreezeReport, String>>);
+
+impl FreezeReports {
+    /// The reports of the nodes that were frozen.
+    #[must_use]
+    pub fn frozen(&self) -> Vec<&FreezeReport> {
+        self.0.values().flatten().collect()
+    }
+
+    /// Returns the id under which each node was frozen. A node that is released and frozen again
+    /// has a new id.
+    #[must_use]
+    pub fn ids(&self) -> BTreeMap<NodeId, FreezeId> {
+        let frozen = self.0.values().flatten();
+        frozen.map(|report| (report.node, report.seal.id)).collect()
+    }
+
+    /// Whether a majority of the centre is frozen.
+    #[must_use]
+    pub fn has_majority(&self) -> bool {
+        self.frozen().len() > self.0.len() / 2
+    }
+
+    /// The report with the most up-to-date log.
+    ///
+    /// # Errors
+    /// If there is no report.
+    pub fn best(&self) -> Result<&FreezeReport, NoneFrozen> {
+        report::best(self.frozen()).ok_or_else(|| {
+            let problems = self.0.values().filter_map(|reply| reply.as_ref().err());
+            NoneFrozen(problems.cloned().collect::<Vec<_>>().join("; "))
+        })
+    }
+}
+
+/// No node of a centre could be frozen. Holds each node's problem.
+#[derive(Debug, thiserror::Error)]
+#[error("no node of this centre could be frozen ({0})")]
+pub struct NoneFrozen(String);

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::promotion::{START_TIMEOUT, member_ids};
 use super::terms::check_reports;
-use super::{Coordinator, Decision, Fencing, FreezeReports, not_promoted};
+use super::{Coordinator, Decision, Fencing, FreezeReports, freeze, not_promoted};
 use crate::convert::status::Refusal;
 
 /// The reason in the terms of an automatic promotion.
@@ -147,7 +147,7 @@ impl Coordinator<'_> {
         grant: &SignedRecord,
     ) -> Result<(FreezeReports, FreezeReport, &'static str), Refusal> {
         let members = member_ids(centre);
-        let reports = FreezeReports::collect(self.node, self.entropy, members, Some(grant)).await;
+        let reports = freeze::collect(self.node, self.entropy, members, Some(grant)).await;
         let (mut evidence, best) = self.summarise(&reports)?;
         evidence.claimed = best.witness.as_deref().is_some_and(|witness| {
             !best.may_miss_override

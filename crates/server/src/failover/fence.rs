@@ -21,7 +21,7 @@ use futures::future::join_all;
 use tokio::process::Command;
 use tokio::time::Duration;
 
-use super::{FreezeReports, join_ids, not_promoted};
+use super::{freeze, join_ids, not_promoted};
 use crate::convert::status::Refusal;
 
 const HOOK_TIMEOUT: Duration = Duration::from_secs(10);
@@ -186,7 +186,7 @@ impl<'a> OldPrimary<'a> {
         entropy: &dyn Entropy,
         new: &FreezeReport,
     ) -> (Option<FencedPrimaryReport>, BTreeMap<NodeId, FreezeId>) {
-        let reports = FreezeReports::collect(self.node, entropy, self.members.clone(), None).await;
+        let reports = freeze::collect(self.node, entropy, self.members.clone(), None).await;
         let is_decisive =
             |best: &&FreezeReport| reports.has_majority() && best.nodes.iter().eq(reports.0.keys());
         let Some(best) = reports.best().ok().filter(is_decisive) else {

@@ -5,6 +5,7 @@
 
 use consensus::Node;
 use domain::{NodeId, Rejection, State};
+use failover_rules::freeze::NoneFrozen;
 
 use crate::convert::status::Refusal;
 
@@ -19,9 +20,9 @@ mod removed_nodes;
 mod terms;
 pub(crate) mod verify;
 
+pub use failover_rules::freeze::FreezeReports;
 pub use fence::Fencing;
 pub(crate) use fence::run_fence_hook;
-pub use freeze::FreezeReports;
 pub use promotion::{Assessment, Coordinator, Decision, PendingPromotion, Progress};
 pub use terms::declares_dead_nodes;
 
@@ -32,6 +33,12 @@ fn rejected(node: &Node, state: &State, rejection: Rejection) -> Refusal {
 
 fn not_promoted(why: impl Into<String>) -> Refusal {
     Refusal::NotPromoted { why: why.into() }
+}
+
+impl From<NoneFrozen> for Refusal {
+    fn from(error: NoneFrozen) -> Self {
+        not_promoted(error.to_string())
+    }
 }
 
 fn join_ids<'a>(nodes: impl IntoIterator<Item = &'a NodeId>, separator: &str) -> String {

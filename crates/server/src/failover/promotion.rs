@@ -21,7 +21,7 @@ use tokio::time::{Duration, Instant};
 
 use super::fence::{FenceOutcome, OldPrimary, check_loss, rival_order};
 use super::terms::{check_dead_nodes, check_reports};
-use super::{Fencing, FreezeReports, claim, not_promoted, rejected};
+use super::{Fencing, FreezeReports, claim, freeze, not_promoted, rejected};
 use crate::convert::status::Refusal;
 
 /// How long a call waits for the new main line to start.
@@ -416,7 +416,7 @@ impl Coordinator<'_> {
     }
 
     async fn freeze(&self, centre: &Centre) -> FreezeReports {
-        FreezeReports::collect(self.node, self.entropy, member_ids(centre), None).await
+        freeze::collect(self.node, self.entropy, member_ids(centre), None).await
     }
 
     /// Summarises the new primary's frozen nodes: the facts that determine the data loss, and the
