@@ -1,11 +1,15 @@
 //! Decides which frozen nodes of a centre count, and what their logs show.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use domain::NodeId;
 use domain::topology::promotion::FreezeId;
 
 use crate::report::{self, FreezeReport};
+
+/// The maximum number of attempts to freeze a centre. Another attempt is needed if the most
+/// up-to-date log lists other members than were frozen.
+pub const ROUNDS_MAX: usize = 3;
 
 /// Replaces one unusable report with an error, and returns its node and freeze id. A report is
 /// unusable if the machine answered under an unexpected node id. The report with the newest log is
@@ -66,6 +70,14 @@ impl FreezeReports {
             let problems = self.0.values().filter_map(|reply| reply.as_ref().err());
             NoneFrozen(problems.cloned().collect::<Vec<_>>().join("; "))
         })
+    }
+
+    /// The centre's members according to the most up-to-date log, if they are not the nodes that were
+    /// called. The coordinator has then missed a membership change, and must freeze those.
+    #[must_use]
+    pub fn other_members(&self) -> Option<BTreeSet<NodeId>> {
+        let best = report::best(self.frozen())?;
+        (!best.nodes.iter().eq(self.0.keys())).then(|| best.nodes.clone())
     }
 }
 

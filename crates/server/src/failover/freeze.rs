@@ -4,16 +4,11 @@
 use std::collections::BTreeSet;
 
 use consensus::Node;
-use consensus::cluster::failover::promotion;
 use credential::Entropy;
 use domain::NodeId;
 use domain::topology::promotion::FreezeId;
 use domain::topology::witness::SignedRecord;
-use failover_rules::freeze::FreezeReports;
-
-/// The maximum number of attempts to freeze a centre. Another attempt is needed if the most
-/// up-to-date log lists other members than were frozen.
-const ROUNDS_MAX: usize = 3;
+use failover_rules::freeze::{FreezeReports, ROUNDS_MAX};
 
 /// Freezes `members` and reads their logs; nodes that are already frozen are only read. If the
 /// most up-to-date log lists other members, repeats with those, because this node may have
@@ -38,9 +33,9 @@ pub(super) async fn collect(
         reports.0 = replies
             .map(|(member, reply)| (member, reply.map_err(|error| error.to_string())))
             .collect();
-        match promotion::best(reports.frozen()) {
-            Some(best) if best.nodes != members => members = best.nodes.clone(),
-            Some(_) | None => break,
+        match reports.other_members() {
+            Some(listed) => members = listed,
+            None => break,
         }
     }
     reports
