@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use domain::NodeId;
-use domain::topology::promotion::FreezeId;
+use domain::topology::promotion::{FreezeId, LossEvidence};
 
 use crate::report::{self, FreezeReport};
 
@@ -78,6 +78,31 @@ impl FreezeReports {
     pub fn other_members(&self) -> Option<BTreeSet<NodeId>> {
         let best = report::best(self.frozen())?;
         (!best.nodes.iter().eq(self.0.keys())).then(|| best.nodes.clone())
+    }
+
+    /// Summarises the promoted centre: the facts that determine the data loss, and the report with the
+    /// most up-to-date log. `contested` is true if a rival main line started in the same epoch.
+    ///
+    /// # Errors
+    /// If there is no report.
+    pub fn summarise(&self, contested: bool) -> Result<(LossEvidence, FreezeReport), NoneFrozen> {
+        let best = self.best()?;
+        let loss_evidence = LossEvidence {
+            nodes: self.0.len(),
+            frozen: self.frozen().len(),
+            mode: best.mode,
+            degraded: best.degraded,
+            stopped: None,
+            contested,
+            claimed: false,
+            behind: false,
+        };
+        // A fence stops every node, so one that has kept running rules it out.
+        let best = FreezeReport {
+            may_miss_override: self.frozen().iter().all(|one| one.may_miss_override),
+            ..best.clone()
+        };
+        Ok((loss_evidence, best))
     }
 }
 

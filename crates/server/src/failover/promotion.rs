@@ -425,23 +425,7 @@ impl Coordinator<'_> {
         &self,
         reports: &FreezeReports,
     ) -> Result<(LossEvidence, FreezeReport), Refusal> {
-        let best = reports.best()?;
-        let loss_evidence = LossEvidence {
-            nodes: reports.0.len(),
-            frozen: reports.frozen().len(),
-            mode: best.mode,
-            degraded: best.degraded,
-            stopped: None,
-            contested: rival_order(self.node).is_some(),
-            claimed: false,
-            behind: false,
-        };
-        // A fence stops every node, so one that has kept running rules it out.
-        let best = FreezeReport {
-            may_miss_override: reports.frozen().iter().all(|one| one.may_miss_override),
-            ..best.clone()
-        };
-        Ok((loss_evidence, best))
+        Ok(reports.summarise(rival_order(self.node).is_some())?)
     }
 
     /// Adds the caller's approval to those collected for the same promotion, and drops expired
