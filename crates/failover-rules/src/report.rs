@@ -6,7 +6,7 @@ use domain::apply::planted::{self, Fault};
 use domain::schedule::session::unplanned::UncommittedChange;
 use domain::topology::promotion::FencedPrimaryReport;
 use domain::topology::protection::Mode;
-use domain::topology::witness::{Appointment, Settings, Tenure};
+use domain::topology::witness::{Appointment, Settings, SignedRecord, Tenure};
 use domain::{Digest, LogId, NodeId, UnixMs};
 use serde::{Deserialize, Serialize};
 
@@ -54,6 +54,19 @@ pub struct FreezeReport {
     /// Whether the node may have been fenced for an override, and has not caught up since.
     #[serde(default)]
     pub may_miss_override: bool,
+}
+
+impl FreezeReport {
+    /// Whether the grant proves that the primary has acknowledged no more than this log holds, given
+    /// that it is the best of a majority.
+    #[must_use]
+    pub fn is_covered_by(&self, grant: &SignedRecord) -> bool {
+        self.witness.as_deref().is_some_and(|witness| {
+            !self.may_miss_override
+                && witness.settings.key == grant.witness
+                && grant.record.tenure.as_ref() == Some(&witness.tenure)
+        })
+    }
 }
 
 /// The witness according to a frozen node's whole log.

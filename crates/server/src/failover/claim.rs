@@ -149,11 +149,7 @@ impl Coordinator<'_> {
         let members = member_ids(centre);
         let reports = freeze::collect(self.node, self.entropy, members, Some(grant)).await;
         let (mut evidence, best) = self.summarise(&reports)?;
-        evidence.claimed = best.witness.as_deref().is_some_and(|witness| {
-            !best.may_miss_override
-                && witness.settings.key == grant.witness
-                && grant.record.tenure.as_ref() == Some(&witness.tenure)
-        });
+        evidence.claimed = best.is_covered_by(grant);
         let (loss, why) = evidence.claim();
         if !reports.has_majority() {
             let why = "too few of this centre's nodes accepted the witness's grant: assess again";
