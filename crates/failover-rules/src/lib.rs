@@ -8,3 +8,4 @@ pub mod order;
 pub mod promise;
 pub mod report;
 pub mod standing;
+pub mod terms;

@@ -16,6 +16,7 @@ use domain::access::approval::{Act, Approval, ApprovalMap};
 use domain::topology::cluster::Centre;
 use domain::topology::promotion::{FencedPrimaryReport, Loss, LossEvidence, PromotionOrder, Terms};
 use domain::{CentreName, NodeId, OperatorId, Rejection, State};
+use failover_rules::terms;
 use futures::future::join_all;
 use tokio::time::{Duration, Instant};
 
@@ -184,19 +185,13 @@ impl Coordinator<'_> {
         best: &FreezeReport,
         accepted_loss: Loss,
     ) -> Terms {
-        let left_out = reports.0.iter().filter(|(_, reply)| reply.is_err());
-        Terms {
-            centre: centre.name.clone(),
-            epoch: best.seal.epoch,
-            boundary: best.last,
-            genesis: best.digest,
-            voters: reports.ids(),
-            left_out: left_out.map(|(node, _)| *node).collect(),
+        terms::propose(
+            &centre.name,
+            reports,
+            best,
             accepted_loss,
-            accepts_split_brain: false,
-            old: self.node.main_line_digest(),
-            reason: String::new(),
-        }
+            self.node.main_line_digest(),
+        )
     }
 
     /// Records one operator's approval of the promotion in `terms`. Once there are enough
