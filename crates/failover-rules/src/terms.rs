@@ -3,8 +3,10 @@
 //! An operator's signature shows that the terms were approved, not that they are correct. Fencing
 //! cannot be undone, so the terms are first compared with the logs of the frozen nodes.
 
+use std::collections::BTreeSet;
+
 use domain::topology::promotion::{Loss, Terms};
-use domain::{CentreName, Digest};
+use domain::{CentreName, Digest, NodeId};
 
 use crate::freeze::FreezeReports;
 use crate::report::FreezeReport;
@@ -32,4 +34,18 @@ pub fn propose(
         old,
         reason: String::new(),
     }
+}
+
+/// Whether the voters are a majority of their centre.
+#[must_use]
+pub fn is_majority(terms: &Terms) -> bool {
+    terms.voters.len() > terms.left_out.len()
+}
+
+/// Whether the operator has declared the right nodes `dead`. If only a minority of the centre is
+/// promoted, all its other nodes must be declared dead. Otherwise they could still be running, and
+/// be promoted separately.
+#[must_use]
+pub fn declares_dead_nodes(terms: &Terms, dead: &BTreeSet<NodeId>) -> bool {
+    *dead == terms.left_out || (dead.is_empty() && is_majority(terms))
 }

@@ -21,10 +21,10 @@ mod terms;
 pub(crate) mod verify;
 
 pub use failover_rules::freeze::FreezeReports;
+pub use failover_rules::terms::declares_dead_nodes;
 pub use fence::Fencing;
 pub(crate) use fence::run_fence_hook;
 pub use promotion::{Assessment, Coordinator, Decision, PendingPromotion, Progress};
-pub use terms::declares_dead_nodes;
 
 fn rejected(node: &Node, state: &State, rejection: Rejection) -> Refusal {
     let clock = node.time().max(state.header().clock);

@@ -9,21 +9,10 @@ use std::collections::BTreeSet;
 use consensus::cluster::failover::promotion::FreezeReport;
 use domain::NodeId;
 use domain::topology::promotion::Terms;
+use failover_rules::terms::{declares_dead_nodes, is_majority};
 
 use super::{FreezeReports, join_ids, not_promoted};
 use crate::convert::status::Refusal;
-
-fn is_majority(terms: &Terms) -> bool {
-    terms.voters.len() > terms.left_out.len()
-}
-
-/// Whether the operator has declared the right nodes `dead`. If only a minority of the centre is
-/// promoted, all its other nodes must be declared dead. Otherwise they could still be running, and
-/// be promoted separately.
-#[must_use]
-pub fn declares_dead_nodes(terms: &Terms, dead: &BTreeSet<NodeId>) -> bool {
-    *dead == terms.left_out || (dead.is_empty() && is_majority(terms))
-}
 
 pub(super) fn check_dead_nodes(terms: &Terms, dead: &BTreeSet<NodeId>) -> Result<(), Refusal> {
     if declares_dead_nodes(terms, dead) {
