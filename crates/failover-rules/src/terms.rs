@@ -6,9 +6,9 @@
 use std::collections::BTreeSet;
 
 use domain::topology::promotion::{Loss, Terms};
-use domain::{CentreName, Digest, NodeId};
+use domain::{CentreName, Digest, LogId, NodeId};
 
-use crate::freeze::FreezeReports;
+use crate::freeze::{FreezeReports, NoneFrozen};
 use crate::report::FreezeReport;
 
 /// Returns the terms that continue from the `best` log, without a reason. The frozen nodes become
@@ -37,8 +37,7 @@ pub fn propose(
 }
 
 /// Whether the voters are a majority of their centre.
-#[must_use]
-pub fn is_majority(terms: &Terms) -> bool {
+fn is_majority(terms: &Terms) -> bool {
     terms.voters.len() > terms.left_out.len()
 }
 
@@ -48,4 +47,58 @@ pub fn is_majority(terms: &Terms) -> bool {
 #[must_use]
 pub fn declares_dead_nodes(terms: &Terms, dead: &BTreeSet<NodeId>) -> bool {
     *dead == terms.left_out || (dead.is_empty() && is_majority(terms))
+}
+
+/// The reason why signed terms no longer match the frozen nodes.
+#[derive(Debug, thiserror::Error)]
+pub enum StaleTerms {
+    /// No node reported its log.
+    #[error(transparent)]
+    NoneFrozen(#[from] NoneFrozen),
+    /// A voter is frozen under another id.
+    #[error("node {0} was released after the terms were signed: assess again")]
+    Released(NodeId),
+    /// A node's log has passed the boundary.
+    #[error("node {0} has entries after {1}: assess again")]
+    PastBoundary(NodeId, LogId),
+    /// A minority is promoted, although another node can be frozen.
+    #[error("node {0} is running, so it cannot be declared dead: assess again")]
+    NotDead(NodeId),
+    /// No voter has the state at this boundary.
+    #[error("no frozen node ends at {0} with the signed digest: assess again")]
+    NoGenesis(LogId),
+}
+
+/// Checks that the signed promotion still matches the frozen nodes.
+///
+/// # Errors
+/// The difference.
+pub fn check_reports(terms: &Terms, reports: &FreezeReports) -> Result<(), StaleTerms> {
+    // Check only the nodes that sent a report. The others may have accepted the promotion already,
+    // and check their own freeze when they receive the order.
+    for (node, id) in reports.ids() {
+        if terms.voters.get(&node).is_some_and(|signed| *signed != id) {
+            return Err(StaleTerms::Released(node));
+        }
+    }
+    // A node that was down when the operators signed may hold newer acknowledged writes, which this
+    // promotion would drop.
+    let best = reports.best()?;
+    if best.last > terms.boundary {
+        return Err(StaleTerms::PastBoundary(best.node, terms.boundary));
+    }
+    let frozen = reports.frozen().into_iter();
+    let (voters, others): (Vec<&FreezeReport>, Vec<&FreezeReport>) =
+        frozen.partition(|report| terms.voters.contains_key(&report.node));
+    if let Some(alive) = others.first().filter(|_| !is_majority(terms)) {
+        return Err(StaleTerms::NotDead(alive.node));
+    }
+    // The new main line starts from the signed state, so at least one of its voters must have that
+    // state.
+    let has_genesis =
+        |report: &&FreezeReport| report.last == terms.boundary && report.digest == terms.genesis;
+    if voters.len() == terms.voters.len() && !voters.iter().any(has_genesis) {
+        return Err(StaleTerms::NoGenesis(terms.boundary));
+    }
+    Ok(())
 }

@@ -6,10 +6,10 @@ use domain::apply::planted::{self, Fault};
 use domain::topology::cluster::Centre;
 use domain::topology::promotion::{Loss, PromotionOrder, Terms};
 use domain::topology::witness::{self, Claim, SignedRecord};
+use failover_rules::terms::check_reports;
 use tokio::time::Instant;
 
 use super::promotion::{START_TIMEOUT, member_ids};
-use super::terms::check_reports;
 use super::{Coordinator, Decision, Fencing, FreezeReports, freeze, not_promoted};
 use crate::convert::status::Refusal;
 

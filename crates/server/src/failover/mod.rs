@@ -6,6 +6,7 @@
 use consensus::Node;
 use domain::{NodeId, Rejection, State};
 use failover_rules::freeze::NoneFrozen;
+use failover_rules::terms::StaleTerms;
 
 use crate::convert::status::Refusal;
 
@@ -37,6 +38,12 @@ fn not_promoted(why: impl Into<String>) -> Refusal {
 
 impl From<NoneFrozen> for Refusal {
     fn from(error: NoneFrozen) -> Self {
+        not_promoted(error.to_string())
+    }
+}
+
+impl From<StaleTerms> for Refusal {
+    fn from(error: StaleTerms) -> Self {
         not_promoted(error.to_string())
     }
 }

@@ -21,7 +21,7 @@ use futures::future::join_all;
 use tokio::time::{Duration, Instant};
 
 use super::fence::{FenceOutcome, OldPrimary, check_loss, rival_order};
-use super::terms::{check_dead_nodes, check_reports};
+use super::terms::check_dead_nodes;
 use super::{Fencing, FreezeReports, claim, freeze, not_promoted, rejected};
 use crate::convert::status::Refusal;
 
@@ -466,7 +466,7 @@ impl Coordinator<'_> {
         centre: &Centre,
     ) -> Result<(LossEvidence, FreezeReport), Refusal> {
         let reports = self.freeze(centre).await;
-        check_reports(terms, &reports)?;
+        terms::check_reports(terms, &reports)?;
         self.summarise(&reports)
     }
 
