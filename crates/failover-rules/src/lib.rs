@@ -3,6 +3,7 @@
 //! A caller collects facts from its disk and its peers, passes them to a function here, and carries
 //! out the result. The nodes and the model checker call the same functions.
 
+pub mod fence;
 pub mod freeze;
 pub mod order;
 pub mod promise;

@@ -4,7 +4,7 @@
 //! the data loss. If the operators have accepted that loss, the nodes then receive the promotion
 //! order: the operators' signed decision. It stops them permanently.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use consensus::Node;
@@ -13,9 +13,9 @@ use consensus::cluster::monitor::clock_check::STATUS_AGE_MAX;
 use consensus::cluster::node::Error;
 use credential::Entropy;
 use domain::apply::planted::{self, Fault};
-use domain::topology::centre::Centres;
 use domain::topology::promotion::{FencedPrimaryReport, FreezeId, LossEvidence, PromotionOrder};
 use domain::{CentreName, NodeId, State};
+use failover_rules::fence::FenceTarget;
 use failover_rules::report;
 use futures::future::join_all;
 use tokio::process::Command;
@@ -88,41 +88,19 @@ pub(super) fn check_loss(
     }
 }
 
-/// The nodes that a promotion must fence, because they could still run the old main line.
+/// Freezes and stops the nodes that could still run the old main line.
 pub(super) struct OldPrimary<'a> {
     node: &'a Node,
-    pub(super) name: CentreName,
-    members: BTreeSet<NodeId>,
-    /// Whether these nodes belong to a conflicting promotion, which started a second main line in
-    /// the same epoch.
-    is_rival: bool,
+    pub(super) target: FenceTarget,
 }
 
 impl<'a> OldPrimary<'a> {
-    /// Finds the nodes to fence. These are normally the centre other than `promoted`. If a
-    /// conflicting promotion started a second main line, they are that line's voters. `state` must
-    /// cover the whole log, because unapplied entries may change the membership.
+    /// Finds the nodes to fence. `state` must cover the whole log, because unapplied entries may
+    /// change the membership.
     pub(super) fn find(node: &'a Node, state: &State, promoted: &CentreName) -> Option<Self> {
-        if let Some(order) = rival_order(node) {
-            return Some(Self {
-                node,
-                name: order.terms.centre,
-                members: order.terms.voters.into_keys().collect(),
-                is_rival: true,
-            });
-        }
-        let other = |centres: &Centres| {
-            let old = centres.all().find(|centre| centre.name != *promoted)?;
-            Some(Self {
-                node,
-                name: old.name.clone(),
-                members: old.nodes.iter().map(|member| member.id).collect(),
-                is_rival: false,
-            })
-        };
-        state
-            .centres()
-            .map_or_else(|| other(&node.centres()), other)
+        let centres = state.centres().cloned().unwrap_or_else(|| node.centres());
+        let target = FenceTarget::find(&centres, promoted, rival_order(node))?;
+        Some(Self { node, target })
     }
 
     /// Returns the old primary's nodes from which a heartbeat has arrived recently.
@@ -131,16 +109,17 @@ impl<'a> OldPrimary<'a> {
             let contact = self.node.monitor().statuses().latest(*member);
             contact.is_some_and(|(age, _)| age <= STATUS_AGE_MAX)
         };
-        self.members.iter().copied().filter(is_recent).collect()
+        self.target
+            .members
+            .iter()
+            .copied()
+            .filter(is_recent)
+            .collect()
     }
 
     /// Whether a majority of the old primary's nodes is reachable.
     pub(super) fn is_reachable(&self) -> bool {
-        self.is_majority(self.reachable().len())
-    }
-
-    fn is_majority(&self, count: usize) -> bool {
-        count > self.members.len() / 2
+        self.target.is_majority(self.reachable().len())
     }
 
     /// Stops the old main line, unless more data would be lost than the operators accepted in
@@ -155,13 +134,13 @@ impl<'a> OldPrimary<'a> {
         // The promotion order stops each node that accepts it for good, so send it only if fencing
         // as a whole can succeed. The nodes of a conflicting promotion have already stopped.
         let has_fallback = hook.is_some() || order.terms.accepts_split_brain;
-        if !has_fallback && !self.is_rival && !self.is_reachable() {
+        if !has_fallback && !self.target.is_rival && !self.is_reachable() {
             return Err(self.not_fenced(&OrderReplies::default()));
         }
         let mut frozen = BTreeMap::new();
         let mut loss_evidence = None;
         if let Some((mut new, best)) = new {
-            if self.is_reachable() && !self.is_rival {
+            if self.is_reachable() && !self.target.is_rival {
                 (new.stopped, frozen) = self.freeze(entropy, &best).await;
             }
             loss_evidence = Some(new);
@@ -186,14 +165,14 @@ impl<'a> OldPrimary<'a> {
         entropy: &dyn Entropy,
         new: &FreezeReport,
     ) -> (Option<FencedPrimaryReport>, BTreeMap<NodeId, FreezeId>) {
-        let reports = freeze::collect(self.node, entropy, self.members.clone(), None).await;
+        let reports = freeze::collect(self.node, entropy, self.target.members.clone(), None).await;
         let is_decisive =
             |best: &&FreezeReport| reports.has_majority() && best.nodes.iter().eq(reports.0.keys());
         let Some(best) = reports.best().ok().filter(is_decisive) else {
             self.release(&reports.ids()).await;
             return (None, BTreeMap::new());
         };
-        self.members = reports.0.keys().copied().collect();
+        self.target.members = reports.0.keys().copied().collect();
         let stopped = report::stopped(&reports.frozen(), best, new);
         (Some(stopped), reports.ids())
     }
@@ -214,7 +193,7 @@ impl<'a> OldPrimary<'a> {
                 format!(
                     "{0} goes on serving, without protection while {1} is frozen: run tidemark \
                      centre release --centre {1}, then tidemark centre switchover --to {1}",
-                    self.name, order.terms.centre
+                    self.target.name, order.terms.centre
                 ),
             ),
         })
@@ -230,19 +209,19 @@ impl<'a> OldPrimary<'a> {
         let is_silent = loss_evidence
             .as_ref()
             .is_some_and(|loss_evidence| loss_evidence.stopped.is_none());
-        let timeout = match is_silent && !self.is_rival {
+        let timeout = match is_silent && !self.target.is_rival {
             true => promotion::SILENT_PROBE_TIMEOUT,
             false => promotion::PROMOTION_RPC_TIMEOUT,
         };
         let replies = self.send_order(order, frozen, timeout).await;
-        let mut is_acknowledged = self.is_majority(replies.fenced.len());
-        if is_acknowledged && frozen.is_empty() && !self.is_rival {
+        let mut is_acknowledged = self.target.is_majority(replies.fenced.len());
+        if is_acknowledged && frozen.is_empty() && !self.target.is_rival {
             // No log was read, so the old primary may have changed its nodes unnoticed.
             let tails = self.node.dropped_tails();
             is_acknowledged = !tails
                 .leaves_quorum(
-                    &self.name,
-                    &self.members,
+                    &self.target.name,
+                    &self.target.members,
                     &replies.fenced,
                     order.terms.epoch,
                 )
@@ -256,7 +235,7 @@ impl<'a> OldPrimary<'a> {
         // accepted the promotion order. Otherwise more entries could have been committed after the
         // reading. A node that an operator has unfrozen in between refuses the order.
         let stayed = replies.fenced.iter().filter(|id| frozen.contains_key(id));
-        let is_reading_valid = self.is_majority(stayed.count());
+        let is_reading_valid = self.target.is_majority(stayed.count());
         if let Some(loss_evidence) = &mut loss_evidence {
             loss_evidence.stopped = loss_evidence.stopped.filter(|_| is_reading_valid);
         }
@@ -288,7 +267,7 @@ impl<'a> OldPrimary<'a> {
         frozen: &BTreeMap<NodeId, FreezeId>,
         timeout: Duration,
     ) -> OrderReplies {
-        let calls = self.members.iter().map(|member| async move {
+        let calls = self.target.members.iter().map(|member| async move {
             let freeze = frozen.get(member).copied();
             let call = self
                 .node
@@ -316,7 +295,7 @@ impl<'a> OldPrimary<'a> {
     }
 
     async fn run_hook(&self, hook: &Path) -> bool {
-        let result = run_fence_hook(hook, &self.name).await;
+        let result = run_fence_hook(hook, &self.target.name).await;
         if let Err(error) = &result {
             tracing::error!(%error, "the fence hook did not stop the old primary");
         }
@@ -340,7 +319,7 @@ impl<'a> OldPrimary<'a> {
     fn not_fenced(&self, replies: &OrderReplies) -> Refusal {
         if replies.on_other_order.is_empty() {
             return Refusal::NotFenced {
-                centre: self.name.clone(),
+                centre: self.target.name.clone(),
                 stopped: u32::try_from(replies.fenced.len()).unwrap_or(u32::MAX),
             };
         }
@@ -350,7 +329,7 @@ impl<'a> OldPrimary<'a> {
             "node {} of {} has stopped for other terms, signed earlier; cancel them with tidemark \
              centre release at this centre, then promote again",
             join_ids(&replies.on_other_order, ", "),
-            self.name
+            self.target.name
         ))
     }
 }

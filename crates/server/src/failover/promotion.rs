@@ -170,7 +170,7 @@ impl Coordinator<'_> {
             .claim()
             .0,
             reachable: old.as_ref().map(OldPrimary::reachable).unwrap_or_default(),
-            old_primary: old.map(|old| old.name),
+            old_primary: old.map(|old| old.target.name),
             was_frozen,
             is_contested: rival_order(self.node).is_some(),
             witness: witness.map(|claimed| claimed.map(drop)),

@@ -1,0 +1,50 @@
+//! Decides which nodes a promotion must fence, and when their replies prove that it has (I12).
+
+use std::collections::BTreeSet;
+
+use domain::topology::centre::Centres;
+use domain::topology::promotion::PromotionOrder;
+use domain::{CentreName, NodeId};
+
+/// The nodes that a promotion must fence, because they could still run the old main line.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FenceTarget {
+    /// Their centre.
+    pub name: CentreName,
+    /// The nodes, as far as the coordinator knows them.
+    pub members: BTreeSet<NodeId>,
+    /// Whether these nodes belong to a conflicting promotion, which started a second main line in
+    /// the same epoch.
+    pub is_rival: bool,
+}
+
+impl FenceTarget {
+    /// Finds the nodes to fence. These are normally the centre other than `promoted`. If a `rival`
+    /// order started a second main line, they are that line's voters.
+    #[must_use]
+    pub fn find(
+        centres: &Centres,
+        promoted: &CentreName,
+        rival: Option<PromotionOrder>,
+    ) -> Option<Self> {
+        if let Some(order) = rival {
+            return Some(Self {
+                name: order.terms.centre,
+                members: order.terms.voters.into_keys().collect(),
+                is_rival: true,
+            });
+        }
+        let old = centres.all().find(|centre| centre.name != *promoted)?;
+        Some(Self {
+            name: old.name.clone(),
+            members: old.nodes.iter().map(|member| member.id).collect(),
+            is_rival: false,
+        })
+    }
+
+    /// Whether this many nodes are a majority of the members.
+    #[must_use]
+    pub fn is_majority(&self, count: usize) -> bool {
+        count > self.members.len() / 2
+    }
+}
