@@ -3,8 +3,11 @@
 use std::collections::BTreeSet;
 
 use domain::topology::centre::Centres;
-use domain::topology::promotion::PromotionOrder;
+use domain::topology::promotion::{FencedPrimaryReport, PromotionOrder};
 use domain::{CentreName, NodeId};
+
+use crate::freeze::FreezeReports;
+use crate::report::{self, FreezeReport};
 
 /// The nodes that a promotion must fence, because they could still run the old main line.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -46,5 +49,20 @@ impl FenceTarget {
     #[must_use]
     pub fn is_majority(&self, count: usize) -> bool {
         count > self.members.len() / 2
+    }
+
+    /// Compares the frozen nodes' logs with the promoted centre's best log (`new`), and takes the members
+    /// from the best of them. Returns `None` if the other nodes may hold more committed entries.
+    pub fn read_logs(
+        &mut self,
+        reports: &FreezeReports,
+        new: &FreezeReport,
+    ) -> Option<FencedPrimaryReport> {
+        let best = reports.best().ok()?;
+        if !reports.has_majority() || reports.other_members().is_some() {
+            return None;
+        }
+        self.members = best.nodes.clone();
+        Some(report::stopped(&reports.frozen(), best, new))
     }
 }

@@ -16,7 +16,6 @@ use domain::apply::planted::{self, Fault};
 use domain::topology::promotion::{FencedPrimaryReport, FreezeId, LossEvidence, PromotionOrder};
 use domain::{CentreName, NodeId, State};
 use failover_rules::fence::FenceTarget;
-use failover_rules::report;
 use futures::future::join_all;
 use tokio::process::Command;
 use tokio::time::Duration;
@@ -166,14 +165,10 @@ impl<'a> OldPrimary<'a> {
         new: &FreezeReport,
     ) -> (Option<FencedPrimaryReport>, BTreeMap<NodeId, FreezeId>) {
         let reports = freeze::collect(self.node, entropy, self.target.members.clone(), None).await;
-        let is_decisive =
-            |best: &&FreezeReport| reports.has_majority() && best.nodes.iter().eq(reports.0.keys());
-        let Some(best) = reports.best().ok().filter(is_decisive) else {
+        let Some(stopped) = self.target.read_logs(&reports, new) else {
             self.release(&reports.ids()).await;
             return (None, BTreeMap::new());
         };
-        self.target.members = reports.0.keys().copied().collect();
-        let stopped = report::stopped(&reports.frozen(), best, new);
         (Some(stopped), reports.ids())
     }
 
