@@ -1,9 +1,9 @@
 //! Decides which nodes a promotion must fence, and when their replies prove that it has (I12).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use domain::topology::centre::Centres;
-use domain::topology::promotion::{FencedPrimaryReport, PromotionOrder};
+use domain::topology::promotion::{FencedPrimaryReport, FreezeId, PromotionOrder};
 use domain::{CentreName, NodeId};
 
 use crate::freeze::FreezeReports;
@@ -64,5 +64,14 @@ impl FenceTarget {
         }
         self.members = best.nodes.clone();
         Some(report::stopped(&reports.frozen(), best, new))
+    }
+
+    /// Whether the logs that were read bound the data loss: a majority stayed `frozen` until it was
+    /// `fenced`. Otherwise more entries could have been committed after the reading. A node that an
+    /// operator has unfrozen in between refuses the order.
+    #[must_use]
+    pub fn is_reading_valid(&self, frozen: &BTreeMap<NodeId, FreezeId>, fenced: &[NodeId]) -> bool {
+        let stayed = fenced.iter().filter(|id| frozen.contains_key(id));
+        self.is_majority(stayed.count())
     }
 }

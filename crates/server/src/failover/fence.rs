@@ -226,11 +226,7 @@ impl<'a> OldPrimary<'a> {
         if !is_acknowledged && hook.is_none() && !accepts_split_brain {
             return Err(self.not_fenced(&replies));
         }
-        // The logs that were read bound the data loss only if a majority stayed frozen until it
-        // accepted the promotion order. Otherwise more entries could have been committed after the
-        // reading. A node that an operator has unfrozen in between refuses the order.
-        let stayed = replies.fenced.iter().filter(|id| frozen.contains_key(id));
-        let is_reading_valid = self.target.is_majority(stayed.count());
+        let is_reading_valid = self.target.is_reading_valid(frozen, &replies.fenced);
         if let Some(loss_evidence) = &mut loss_evidence {
             loss_evidence.stopped = loss_evidence.stopped.filter(|_| is_reading_valid);
         }
