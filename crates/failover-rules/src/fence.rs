@@ -74,4 +74,11 @@ impl FenceTarget {
         let stayed = fenced.iter().filter(|id| frozen.contains_key(id));
         self.is_majority(stayed.count())
     }
+
+    /// Whether a fenced majority is not enough, because no log was read: the old primary may have
+    /// changed its nodes unnoticed. `may_have_quorum` then decides.
+    #[must_use]
+    pub fn needs_last_members(&self, frozen: &BTreeMap<NodeId, FreezeId>) -> bool {
+        frozen.is_empty() && !self.is_rival
+    }
 }

@@ -210,8 +210,7 @@ impl<'a> OldPrimary<'a> {
         };
         let replies = self.send_order(order, frozen, timeout).await;
         let mut is_acknowledged = self.target.is_majority(replies.fenced.len());
-        if is_acknowledged && frozen.is_empty() && !self.target.is_rival {
-            // No log was read, so the old primary may have changed its nodes unnoticed.
+        if is_acknowledged && self.target.needs_last_members(frozen) {
             let tails = self.node.dropped_tails();
             is_acknowledged = !tails
                 .leaves_quorum(
