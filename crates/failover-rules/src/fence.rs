@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use domain::topology::centre::Centres;
 use domain::topology::promotion::{FencedPrimaryReport, FreezeId, PromotionOrder};
-use domain::{CentreName, NodeId};
+use domain::{CentreName, LogId, NodeId};
 
 use crate::freeze::FreezeReports;
 use crate::report::{self, FreezeReport};
@@ -80,5 +80,59 @@ impl FenceTarget {
     #[must_use]
     pub fn needs_last_members(&self, frozen: &BTreeMap<NodeId, FreezeId>) -> bool {
         frozen.is_empty() && !self.is_rival
+    }
+}
+
+/// A centre's members at the end of one fenced node's log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LastMembers {
+    /// The fenced node.
+    pub node: NodeId,
+    /// The log's epoch and last entry.
+    pub end: (u64, LogId),
+    /// The members. Empty if the node cannot report them.
+    pub members: BTreeSet<NodeId>,
+}
+
+/// Whether a quorum of the centre may still run. `known` are its members according to the promoted
+/// centre, and `logs` are those of the fenced nodes.
+///
+/// A fenced node counts only if it was read, because its log could hold a later change of members.
+#[must_use]
+pub fn may_have_quorum(known: &BTreeSet<NodeId>, logs: &[LastMembers]) -> bool {
+    let is_unread = |id: &&NodeId| logs.iter().all(|one| one.node.slot() != id.slot());
+    let has_quorum = |all: &BTreeSet<NodeId>| all.iter().filter(is_unread).count() > all.len() / 2;
+    let best = logs.iter().max_by_key(|one| (one.end, one.members.len()));
+    has_quorum(known) || best.is_none_or(|one| one.members.is_empty() || has_quorum(&one.members))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn log(node: u64, index: u64, members: &[u64]) -> LastMembers {
+        LastMembers {
+            node: NodeId(node),
+            end: (
+                1,
+                LogId {
+                    term: 1,
+                    node: 1,
+                    index,
+                },
+            ),
+            members: members.iter().copied().map(NodeId).collect(),
+        }
+    }
+
+    #[test]
+    fn only_read_members_of_the_best_log_count_as_fenced_i12() {
+        let may_run = |logs: &[_]| may_have_quorum(&[1, 2, 3].map(NodeId).into(), logs);
+        assert!(may_run(&[]));
+        assert!(may_run(&[log(2, 5, &[1, 2])]));
+        assert!(may_run(&[log(2, 5, &[1, 2, 3]), log(3, 6, &[1])]));
+        assert!(may_run(&[log(2, 5, &[1, 2, 3]), log(3, 6, &[])]));
+        assert!(!may_run(&[log(2, 6, &[1, 2]), log(3, 6, &[])]));
+        assert!(!may_run(&[log(2, 6, &[1, 2, 1003]), log(3, 5, &[1, 2, 3])]));
     }
 }
