@@ -5,6 +5,7 @@
 
 pub mod fence;
 pub mod freeze;
+pub mod membership;
 pub mod order;
 pub mod promise;
 pub mod report;

@@ -13,6 +13,7 @@ use domain::NodeId;
 use domain::topology::centre::Command;
 use domain::topology::centre::nodes::Change;
 use domain::topology::witness::KeyReader;
+use failover_rules::membership;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -52,9 +53,7 @@ impl Membership {
         }
     }
 
-    /// Whether the main line keeps its quorum during a membership change. Replaced and removed
-    /// nodes may stop at once, but remain voters until the new nodes catch up. So if any new voter
-    /// must catch up, more than half of the current voters must stay and be reachable.
+    /// Whether the main line keeps its quorum during a membership change.
     #[must_use]
     pub fn keeps_quorum_during(&self, change: &Change) -> bool {
         let main = self.local.main();
@@ -62,17 +61,10 @@ impl Membership {
         let Some(centres) = state.centres() else {
             return true;
         };
-        let (voters, voting) = (main.group().membership().voters, centres.voting());
-        let leaves =
-            |node: &NodeId| change.remove.contains(node) || centres.of_node(*node).is_none();
-        let joins = |node: &NodeId| !leaves(node) && !voters.contains(node);
-        let is_waited_for = (change.centre == voting.name && !change.add.is_empty())
-            || voting.nodes.iter().any(|node| joins(&node.id));
-        let stay = voters
-            .iter()
-            .filter(|voter| !leaves(voter) && self.monitor.is_reachable(**voter));
-        let stay = stay.count();
-        !is_waited_for || 2 * stay > voters.len()
+        let voters = main.group().membership().voters;
+        membership::keeps_quorum_during(centres, &voters, change, |node| {
+            self.monitor.is_reachable(node)
+        })
     }
 
     /// Whether a caller in this slot must be admitted, although this node's state has it as removed

@@ -1,0 +1,29 @@
+//! Decides who counts as a member while a centre's nodes change.
+
+use std::collections::BTreeSet;
+
+use domain::NodeId;
+use domain::topology::centre::Centres;
+use domain::topology::centre::nodes::Change;
+
+/// Whether the main line keeps its quorum during a membership change. Replaced and removed nodes
+/// may stop at once, but remain voters until the new nodes catch up. So if any new voter must catch
+/// up, more than half of the current voters must stay and be reachable.
+#[must_use]
+pub fn keeps_quorum_during(
+    centres: &Centres,
+    voters: &BTreeSet<NodeId>,
+    change: &Change,
+    is_reachable: impl Fn(NodeId) -> bool,
+) -> bool {
+    let voting = centres.voting();
+    let leaves = |node: &NodeId| change.remove.contains(node) || centres.of_node(*node).is_none();
+    let joins = |node: &NodeId| !leaves(node) && !voters.contains(node);
+    let is_waited_for = (change.centre == voting.name && !change.add.is_empty())
+        || voting.nodes.iter().any(|node| joins(&node.id));
+    let stay = voters
+        .iter()
+        .filter(|voter| !leaves(voter) && is_reachable(**voter));
+    let stay = stay.count();
+    !is_waited_for || 2 * stay > voters.len()
+}
