@@ -27,3 +27,18 @@ pub fn keeps_quorum_during(
     let stay = stay.count();
     !is_waited_for || 2 * stay > voters.len()
 }
+
+/// Whether a replacement node's log ends while the node that it replaced still belongs or votes.
+/// The log may then lack entries that its machine acknowledged before it was wiped. `registered`
+/// are the members that `node` reports, and `voters` those of each of its lines.
+#[must_use]
+pub fn is_behind_predecessor(
+    node: NodeId,
+    registered: &BTreeSet<NodeId>,
+    voters: &[BTreeSet<NodeId>],
+) -> bool {
+    let is_predecessor = |id: &NodeId| *id < node && id.slot() == node.slot();
+    let is_waiting =
+        |all: &BTreeSet<NodeId>| all.iter().any(is_predecessor) && !all.contains(&node);
+    registered.iter().any(is_predecessor) || voters.iter().any(is_waiting)
+}

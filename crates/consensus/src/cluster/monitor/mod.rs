@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use domain::schedule::calendar::Session;
 use domain::{ClusterId, Digest, LineId, NodeId, UnixMs};
+use failover_rules::membership;
 use proto::peer::v1 as peer;
 
 use self::canary::LeaderCanaries;
@@ -183,13 +184,10 @@ impl PeerMonitor {
     }
 }
 
-/// Whether a replacement node's log ends while the node that it replaced still belongs or votes.
 fn reports_predecessor(status: &peer::GetNodeStatusResponse) -> bool {
-    let is_predecessor =
-        |id: &u64| *id < status.node && NodeId(*id).slot() == NodeId(status.node).slot();
-    let mut voters = status.lines.iter().map(|line| &line.voters);
-    status.registered.iter().any(is_predecessor)
-        || voters.any(|all| all.iter().any(is_predecessor) && !all.contains(&status.node))
+    let ids = |all: &[u64]| all.iter().copied().map(NodeId).collect::<BTreeSet<_>>();
+    let voters: Vec<_> = status.lines.iter().map(|line| ids(&line.voters)).collect();
+    membership::is_behind_predecessor(NodeId(status.node), &ids(&status.registered), &voters)
 }
 
 /// Whether the peer reports a running main line of this epoch or later.
