@@ -42,3 +42,10 @@ pub fn is_behind_predecessor(
         |all: &BTreeSet<NodeId>| all.iter().any(is_predecessor) && !all.contains(&node);
     registered.iter().any(is_predecessor) || voters.iter().any(is_waiting)
 }
+
+/// Whether no current or retired node has this slot, as when a promotion dropped its addition.
+#[must_use]
+pub fn is_unlisted(centres: &Centres, id: NodeId) -> bool {
+    let mut retired = centres.retired.keys();
+    centres.node_in_slot(id).is_none() && !retired.any(|old| old.slot() == id.slot())
+}

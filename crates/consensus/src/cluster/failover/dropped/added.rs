@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use domain::NodeId;
-use domain::topology::centre::Centres;
 use domain::topology::centre::nodes::NODES_MAX;
+use failover_rules::membership::is_unlisted;
 
 use crate::cluster::Node;
 use crate::cluster::membership::join;
@@ -14,11 +14,6 @@ use crate::replication::transport::peers::Peer;
 
 /// How long a node leaves it to the new leader to deliver the promotion order.
 const DELIVERY_WAIT: Duration = Duration::from_secs(1);
-
-fn is_unlisted(centres: &Centres, id: NodeId) -> bool {
-    let mut retired = centres.retired.keys();
-    centres.node_in_slot(id).is_none() && !retired.any(|old| old.slot() == id.slot())
-}
 
 /// The added nodes that are in this node's directory.
 #[must_use]
