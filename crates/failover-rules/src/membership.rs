@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use domain::NodeId;
 use domain::topology::centre::Centres;
 use domain::topology::centre::nodes::Change;
+use domain::{NodeId, State};
 
 /// Whether the main line keeps its quorum during a membership change. Replaced and removed nodes
 /// may stop at once, but remain voters until the new nodes catch up. So if any new voter must catch
@@ -48,4 +48,20 @@ pub fn is_behind_predecessor(
 pub fn is_unlisted(centres: &Centres, id: NodeId) -> bool {
     let mut retired = centres.retired.keys();
     centres.node_in_slot(id).is_none() && !retired.any(|old| old.slot() == id.slot())
+}
+
+/// Whether the node had left the cluster in `genesis`, the state from which a promotion continued.
+#[must_use]
+pub fn was_removed_before(genesis: &State, node: NodeId) -> bool {
+    genesis.centres().is_some_and(|old| {
+        // In a conflict between two promotions, the other line's nodes are retired on this one.
+        let mut order = genesis.promotion_order().into_iter();
+        let was_rival = order.any(|order| order.terms.left_out.contains(&node));
+        let has_nodes = |name| old.named(name).is_some_and(|one| !one.nodes.is_empty());
+        !was_rival
+            && old
+                .retired
+                .get(&node)
+                .is_some_and(|was| has_nodes(&was.centre))
+    })
 }

@@ -14,6 +14,7 @@ use domain::audit::{Head, Row, retention};
 use domain::primitives::encoding;
 use domain::topology::centre::nodes::DroppedTail;
 use domain::{CentreName, Digest, LineRef, LogId, NodeId};
+use failover_rules::membership;
 use futures::future::join_all;
 use proto::peer::v1 as peer;
 use tokio::time::Instant;
@@ -146,19 +147,7 @@ impl DroppedTails {
     #[crate::boxed]
     pub async fn was_removed_before(&self, node: NodeId, epoch: u64) -> bool {
         let state = self.failover.initial_state(epoch).await;
-        state.is_ok_and(|state| {
-            state.centres().is_some_and(|old| {
-                // In a conflict between two promotions, the other line's nodes are retired on this one.
-                let mut order = state.promotion_order().into_iter();
-                let was_rival = order.any(|order| order.terms.left_out.contains(&node));
-                let has_nodes = |name| old.named(name).is_some_and(|one| !one.nodes.is_empty());
-                !was_rival
-                    && old
-                        .retired
-                        .get(&node)
-                        .is_some_and(|was| has_nodes(&was.centre))
-            })
-        })
+        state.is_ok_and(|state| membership::was_removed_before(&state, node))
     }
 
     /// Finds the records that the old primary's nodes have and this node's main line lacks.
