@@ -8,6 +8,7 @@ pub mod freeze;
 pub mod membership;
 pub mod order;
 pub mod promise;
+pub mod reinstatement;
 pub mod report;
 pub mod standing;
 pub mod terms;

@@ -14,6 +14,7 @@ use domain::topology::centre::Centres;
 use domain::topology::centre::nodes::{Change, DroppedTail};
 use domain::topology::{cluster, witness};
 use domain::{CentreName, NodeId, Rejection, State};
+use failover_rules::reinstatement::FormerCentre;
 
 use super::{join_ids, rejected, removed_nodes};
 use crate::config::address::HostPort;
@@ -161,37 +162,26 @@ pub async fn assess_reinstatement(
     if centres.named(name).is_none() {
         return Err(rejected(node, state, Rejection::NoSuchCentre));
     }
-    // A replacement node gets a new id but keeps the node number (slot). Keep only the latest id
-    // for each number.
-    let mut slots = BTreeSet::new();
-    let retired = centres.retired.iter().rev();
-    let retired = retired.filter(|(id, former)| former.centre == *name && slots.insert(id.slot()));
-    let latest: Vec<_> = retired.collect();
-    let (tails, mut retired) = (node.dropped_tails(), Vec::new());
-    // A node that operators had removed does not return with its centre.
-    for (id, former) in latest.into_iter().rev() {
-        if !tails.was_removed_before(*id, state.header().epoch).await {
-            retired.push((*id, former.address.clone()));
-        }
-    }
-    let members = retired.iter().map(|(id, _)| *id).collect();
+    let tails = node.dropped_tails();
+    let genesis = tails.genesis(state.header().epoch).await;
     let added = added::known(node)
         .into_iter()
         .filter(|peer| peer.centre == *name);
-    retired.extend(added.map(|peer| (peer.node, peer.address)));
-    // Skip node numbers that are in use again. Their new machines do not have the old primary's
-    // log.
-    retired.retain(|(id, _)| centres.node_in_slot(*id).is_none());
-    if retired.is_empty() {
+    let added = added.map(|peer| cluster::Node {
+        id: peer.node,
+        address: peer.address,
+    });
+    let former = FormerCentre::find(centres, name, genesis.as_deref(), added);
+    if former.nodes.is_empty() {
         return Err(not_reinstated(format!(
             "{name} has no retired nodes to reinstate; use tidemark node replace for single nodes"
         )));
     }
-    let sources = retired.iter().map(|(id, _)| *id).collect();
+    let sources = former.nodes.iter().map(|one| one.id).collect();
     let mut found = tails.find_tail(sources).await.map_err(not_reinstated)?;
     // A node that has only just returned has sent no report yet.
     node.monitor().poll_peers().await;
-    found.tail.lost = lost_nodes(node, name, &members, &found, dead)?;
+    found.tail.lost = lost_nodes(node, name, &former.members, &found, dead)?;
     let kept_at = preserve_tail(node, state, &found.tail).await?;
     if !kept_at.contains(&node.id()) {
         return Err(not_reinstated(format!(
@@ -216,6 +206,11 @@ pub async fn assess_reinstatement(
     }
     let removed = removed_nodes::slots(node, found.tail.epoch).await;
     let removed = removed.map_err(not_reinstated)?;
+    let mut retired: Vec<_> = former
+        .nodes
+        .into_iter()
+        .map(|one| (one.id, one.address))
+        .collect();
     retired.retain(|(id, _)| !dead.contains(id) && !removed.contains(&id.slot()));
     retired.retain(|(id, _)| last.is_empty() || in_slot(&last, *id).is_some());
     if retired.is_empty() {

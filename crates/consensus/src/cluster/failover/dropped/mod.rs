@@ -13,7 +13,7 @@ use domain::apply::planted::{self, Fault};
 use domain::audit::{Head, Row, retention};
 use domain::primitives::encoding;
 use domain::topology::centre::nodes::DroppedTail;
-use domain::{CentreName, Digest, LineRef, LogId, NodeId};
+use domain::{CentreName, Digest, LineRef, LogId, NodeId, State};
 use failover_rules::membership;
 use futures::future::join_all;
 use proto::peer::v1 as peer;
@@ -142,12 +142,18 @@ impl DroppedTails {
         Ok(main)
     }
 
+    /// The state from which the promotion to `epoch` continued, if this node has it.
+    #[crate::boxed]
+    pub async fn genesis(&self, epoch: u64) -> Option<Box<State>> {
+        self.failover.initial_state(epoch).await.ok()
+    }
+
     /// Whether the node had left the cluster before the promotion that began `epoch`. It then has
     /// nothing that the promotion dropped, and is not believed.
     #[crate::boxed]
     pub async fn was_removed_before(&self, node: NodeId, epoch: u64) -> bool {
-        let state = self.failover.initial_state(epoch).await;
-        state.is_ok_and(|state| membership::was_removed_before(&state, node))
+        let genesis = self.genesis(epoch).await;
+        genesis.is_some_and(|state| membership::was_removed_before(&state, node))
     }
 
     /// Finds the records that the old primary's nodes have and this node's main line lacks.
