@@ -47,4 +47,56 @@ impl FormerCentre {
         nodes.retain(|node| centres.node_in_slot(node.id).is_none());
         Self { members, nodes }
     }
+
+    /// Returns `None` if the `read` nodes hold every committed entry: they are a majority, and the unread
+    /// nodes were no quorum after the dropped entries either. `last` are the members at the end of the
+    /// best log; empty if they are unchanged or unknown. See `is_behind_predecessor` for `is_behind`.
+    #[must_use]
+    pub fn missing_logs(
+        &self,
+        read: &BTreeSet<NodeId>,
+        last: &BTreeSet<NodeId>,
+        is_behind: impl Fn(NodeId) -> bool,
+    ) -> Option<MissingLogs> {
+        let members = &self.members;
+        let known = last
+            .iter()
+            .map(|id| in_slot(members, *id).or(in_slot(read, *id)).unwrap_or(*id));
+        let mut lost: BTreeSet<NodeId> = known.filter(|id| !read.contains(id)).collect();
+        // An added node may not have caught up, so its log can lengthen the list but not complete it.
+        let is_behind = |id: &NodeId| !members.contains(id) || is_behind(*id);
+        let behind: Vec<NodeId> = read.iter().copied().filter(is_behind).collect();
+        let (whole, missing) = (read.len() - behind.len(), lost.len() + behind.len());
+        let (counted, all) = if whole <= members.len() / 2 {
+            (whole, members.len())
+        } else if (!lost.is_empty() || !read.is_subset(members)) && missing > last.len() / 2 {
+            (last.len().saturating_sub(missing), last.len())
+        } else {
+            return None;
+        };
+        lost.extend(members.difference(read));
+        Some(MissingLogs {
+            lost,
+            behind,
+            counted,
+            members: all,
+        })
+    }
+}
+
+/// The reason why the logs that were read may lack a committed entry.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MissingLogs {
+    /// The unread nodes. Operators must declare them dead to go on.
+    pub lost: BTreeSet<NodeId>,
+    /// The nodes that were read, but do not count.
+    pub behind: Vec<NodeId>,
+    /// The number of nodes that count.
+    pub counted: usize,
+    /// The size of the set of members, of which they are too few.
+    pub members: usize,
+}
+
+fn in_slot(nodes: &BTreeSet<NodeId>, place: NodeId) -> Option<NodeId> {
+    nodes.iter().copied().find(|id| id.slot() == place.slot())
 }

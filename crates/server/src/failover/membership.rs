@@ -14,7 +14,7 @@ use domain::topology::centre::Centres;
 use domain::topology::centre::nodes::{Change, DroppedTail};
 use domain::topology::{cluster, witness};
 use domain::{CentreName, NodeId, Rejection, State};
-use failover_rules::reinstatement::FormerCentre;
+use failover_rules::reinstatement::{FormerCentre, MissingLogs};
 
 use super::{join_ids, rejected, removed_nodes};
 use crate::config::address::HostPort;
@@ -181,7 +181,7 @@ pub async fn assess_reinstatement(
     let mut found = tails.find_tail(sources).await.map_err(not_reinstated)?;
     // A node that has only just returned has sent no report yet.
     node.monitor().poll_peers().await;
-    found.tail.lost = lost_nodes(node, name, &former.members, &found, dead)?;
+    found.tail.lost = lost_nodes(node, name, &former, &found, dead)?;
     let kept_at = preserve_tail(node, state, &found.tail).await?;
     if !kept_at.contains(&node.id()) {
         return Err(not_reinstated(format!(
@@ -270,34 +270,27 @@ fn in_slot(nodes: &BTreeSet<NodeId>, place: NodeId) -> Option<NodeId> {
 fn lost_nodes(
     node: &Node,
     name: &CentreName,
-    members: &BTreeSet<NodeId>,
+    former: &FormerCentre,
     found: &FoundTail,
     dead: &BTreeSet<NodeId>,
 ) -> Result<BTreeSet<NodeId>, Refusal> {
-    let read = &found.tail.read;
+    let (members, read) = (&former.members, &found.tail.read);
     if let Some(alive) = read.intersection(dead).next() {
         return Err(not_reinstated(format!(
             "node {alive} is reachable, so it cannot be named dead"
         )));
     }
     let last = found.last_members(name);
-    let known = last
-        .iter()
-        .map(|id| in_slot(members, *id).or(in_slot(read, *id)).unwrap_or(*id));
-    let mut lost: BTreeSet<NodeId> = known.filter(|id| !read.contains(id)).collect();
-    // An added node may not have caught up, so its log can lengthen the list but not complete it.
-    let is_behind =
-        |id: &&NodeId| !members.contains(id) || node.monitor().is_behind_predecessor(**id);
-    let behind: Vec<&NodeId> = read.iter().filter(is_behind).collect();
-    let (whole, missing) = (read.len() - behind.len(), lost.len() + behind.len());
-    let (reachable, all) = if whole <= members.len() / 2 {
-        (whole, members.len())
-    } else if (!lost.is_empty() || !read.is_subset(members)) && missing > last.len() / 2 {
-        (last.len().saturating_sub(missing), last.len())
-    } else {
+    let is_behind = |id| node.monitor().is_behind_predecessor(id);
+    let Some(MissingLogs {
+        lost,
+        behind,
+        counted,
+        members: all,
+    }) = former.missing_logs(read, &last, is_behind)
+    else {
         return Ok(BTreeSet::new());
     };
-    lost.extend(members.difference(read));
     if lost.is_subset(dead) {
         return Ok(lost);
     }
@@ -332,7 +325,7 @@ fn lost_nodes(
         "only {} of {} nodes of {name} are reachable, and only a majority holds every acknowledged \
          write ({}). Start the others. If they are permanently lost, accept an incomplete list with \
          --name-dead {}",
-        reachable,
+        counted,
         all,
         problems.join("; "),
         join_ids(&lost, ",")
