@@ -82,6 +82,32 @@ impl FormerCentre {
             members: all,
         })
     }
+
+    /// Returns the nodes that rejoin, each under an id that its machine has not had. A node stays out if
+    /// it is `dead`, if its slot is among the `removed`, or if the `last` members are known and lack it.
+    #[must_use]
+    pub fn returning(
+        &self,
+        centres: &Centres,
+        rules_version: u32,
+        last: &BTreeSet<NodeId>,
+        dead: &BTreeSet<NodeId>,
+        removed: &BTreeSet<NodeId>,
+    ) -> Vec<Node> {
+        let nodes = self.nodes.iter();
+        nodes
+            .filter(|node| !dead.contains(&node.id) && !removed.contains(&node.id.slot()))
+            .filter(|node| last.is_empty() || in_slot(last, node.id).is_some())
+            .map(|node| {
+                let mut ids = centres.reinstatement_ids(node.id, rules_version);
+                let unused = ids.find(|new| Some(*new) > in_slot(last, node.id));
+                Node {
+                    id: unused.unwrap_or_else(|| centres.next_id_in_slot(node.id)),
+                    address: node.address.clone(),
+                }
+            })
+            .collect()
+    }
 }
 
 /// The reason why the logs that were read may lack a committed entry.

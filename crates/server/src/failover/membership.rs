@@ -206,31 +206,17 @@ pub async fn assess_reinstatement(
     }
     let removed = removed_nodes::slots(node, found.tail.epoch).await;
     let removed = removed.map_err(not_reinstated)?;
-    let mut retired: Vec<_> = former
-        .nodes
-        .into_iter()
-        .map(|one| (one.id, one.address))
-        .collect();
-    retired.retain(|(id, _)| !dead.contains(id) && !removed.contains(&id.slot()));
-    retired.retain(|(id, _)| last.is_empty() || in_slot(&last, *id).is_some());
-    if retired.is_empty() {
+    let add = former.returning(centres, state.header().rules_version, &last, dead, &removed);
+    if add.is_empty() {
         return Err(not_reinstated(format!(
             "operators had removed every surviving node of {name}: add nodes with tidemark node add, \
              and read the dropped records with tidemark audit list --line {}",
             consensus::storage::layout::dropped_name(&found.tail)
         )));
     }
-    let add = retired.into_iter().map(|(id, address)| {
-        let mut ids = centres.reinstatement_ids(id, state.header().rules_version);
-        let unused = ids.find(|new| Some(*new) > in_slot(&last, id));
-        cluster::Node {
-            id: unused.unwrap_or_else(|| centres.next_id_in_slot(id)),
-            address,
-        }
-    });
     let change = Change {
         centre: name.clone(),
-        add: add.collect(),
+        add,
         remove: BTreeSet::new(),
         tail: Some(Box::new(found.tail.clone())),
         moved: None,
@@ -258,10 +244,6 @@ pub async fn assess_reinstatement(
         kept_at,
         records,
     })
-}
-
-fn in_slot(nodes: &BTreeSet<NodeId>, place: NodeId) -> Option<NodeId> {
-    nodes.iter().copied().find(|id| id.slot() == place.slot())
 }
 
 /// Returns the old primary's nodes whose logs could not be read; the operator must have listed each
