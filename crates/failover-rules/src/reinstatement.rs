@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use domain::topology::centre::Centres;
-use domain::topology::cluster::Node;
+use domain::topology::cluster::{Centre, Node};
 use domain::{CentreName, NodeId, State};
 
 use crate::membership::was_removed_before;
@@ -125,4 +125,22 @@ pub struct MissingLogs {
 
 fn in_slot(nodes: &BTreeSet<NodeId>, place: NodeId) -> Option<NodeId> {
     nodes.iter().copied().find(|id| id.slot() == place.slot())
+}
+
+/// Whether every quorum of the old line includes a node whose removals were read (I13). `old` are
+/// the centres at the promotion's boundary. If the dropped records change the old primary's nodes
+/// (`has_other_members`), its majority is unknown.
+#[must_use]
+pub fn holds_every_removal(
+    old: &Centres,
+    now: &Centres,
+    has_other_members: bool,
+    is_read: impl Fn(NodeId) -> bool,
+) -> bool {
+    // During a switchover both centres vote, and the promotion itself read one of them.
+    let counts = |id: NodeId| is_read(id) || (old.switch.is_some() && now.of_node(id).is_some());
+    let has_majority = |centre: &Centre| {
+        centre.nodes.iter().filter(|one| counts(one.id)).count() > centre.nodes.len() / 2
+    };
+    !has_other_members && has_majority(&old.primary) && has_majority(old.voting())
 }

@@ -11,8 +11,8 @@ use domain::removal::{self, ItemCollector};
 use domain::schedule::session::MustRepeat;
 use domain::topology::centre::Centres;
 use domain::topology::centre::nodes::Change;
-use domain::topology::cluster::Centre;
 use domain::{CentreName, NodeId, SessionId, State, UnixMs};
+use failover_rules::reinstatement;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 
 use super::{PAGE, RECORDS_MAX, TailSummary, added, failed};
@@ -217,20 +217,15 @@ impl RemovalReader {
         Ok(())
     }
 
-    /// Whether every quorum of the old line includes a node that was read, counting `last`. During
-    /// a switchover both centres vote, and the promotion itself read one of them.
+    /// Whether every quorum of the old line includes a node that was read, counting `last`.
     fn completes_majority(&self, old: &Centres, last: NodeId) -> bool {
-        let now = self.node.centres();
         let is_read = |id: NodeId| {
             // A former trail lacks the entries that were not applied.
             let is_whole = self.read.contains(&id) && id.slot() != self.node.id().slot();
-            let counts = (id == last || is_whole) && !self.node.monitor().is_behind_predecessor(id);
-            counts || (old.switch.is_some() && now.of_node(id).is_some())
+            (id == last || is_whole) && !self.node.monitor().is_behind_predecessor(id)
         };
-        let has_majority = |centre: &Centre| {
-            centre.nodes.iter().filter(|one| is_read(one.id)).count() > centre.nodes.len() / 2
-        };
-        !self.has_other_members && has_majority(&old.primary) && has_majority(old.voting())
+        let now = self.node.centres();
+        reinstatement::holds_every_removal(old, &now, self.has_other_members, is_read)
     }
 
     /// The audit head and the centres at the promotion. A node that joined after a later promotion
