@@ -2,10 +2,15 @@
 //! Operators assess the data loss, sign, and fence the old primary. The new main line then starts.
 //! Also models the list of lost changes that reinstatement produces.
 //!
-//! The real `domain::topology::promotion` code computes the reported loss.
+//! The real code in `failover_rules` and `domain` chooses the log, and computes the reported loss.
 
-use domain::topology::promotion::{self, LossEvidence};
+use std::collections::BTreeSet;
+
+use domain::topology::promotion::{self, FreezeId, LossEvidence};
 use domain::topology::protection::Mode;
+use domain::{Digest, LogId, NodeId, UnixMs};
+use failover_rules::report::{self, FreezeReport};
+use failover_rules::standing::Freeze;
 
 use crate::state::{
     Centre, Entry, EntryKind, Fence, Loss, Node, OldPrimaryReport, PromotionOrder, SigningFacts,
@@ -14,6 +19,7 @@ use crate::state::{
 use crate::{Fault, Protocol};
 
 /// The log and replication status that a node reports once it is frozen for a promotion.
+#[derive(Clone, Copy)]
 struct Report<'a> {
     log: &'a [Entry],
     applied: usize,
@@ -56,10 +62,13 @@ impl Protocol {
     /// Returns the report whose log the new main line continues: the one with the greatest last log
     /// id.
     fn best<'a>(&self, reports: impl Iterator<Item = Report<'a>>) -> Option<Report<'a>> {
-        reports.max_by_key(|one| match self.fault {
-            Some(Fault::LongestLog) => (one.log.len() as u64, last(one.log)),
-            Some(_) | None => (0, last(one.log)),
-        })
+        if self.fault == Some(Fault::LongestLog) {
+            return reports.max_by_key(|one| (one.log.len(), last(one.log)));
+        }
+        let (mut reports, sent): (Vec<_>, Vec<_>) = reports.map(|one| (one, one.message())).unzip();
+        let best = report::best(&sent)?.last;
+        reports.retain(|one| last(one.log) == best);
+        reports.pop()
     }
 
     fn frozen_reports<'a>(
@@ -107,18 +116,14 @@ impl Protocol {
         }
         let old: Vec<Report<'_>> = self.frozen_reports(state, centre.other()).collect();
         let half = state.nodes_of(centre.other()).len() / 2;
-        let stopped = self
-            .best(old.iter().map(Report::clone))
-            .filter(|_| old.len() > half);
-        let stopped = stopped.map(|theirs| OldPrimaryReport {
-            was_degraded: old
-                .iter()
-                .any(|one| one.degraded || one.degraded_count != best.degraded_count),
-            extra_entries: (!best.switching && !theirs.switching).then(|| {
-                last(theirs.log)
-                    .index
-                    .saturating_sub(common_prefix_len(theirs.log, &best))
-            }),
+        let stopped = self.best(old.iter().copied()).filter(|_| old.len() > half);
+        let stopped = stopped.map(|theirs| {
+            let sent: Vec<FreezeReport> = old.iter().map(Report::message).collect();
+            let found = report::stopped(&Vec::from_iter(&sent), &theirs.message(), &best.message());
+            OldPrimaryReport {
+                was_degraded: found.had_degraded,
+                extra_entries: found.extra_entries,
+            }
         });
         let found = SigningFacts {
             frozen: self.frozen_reports(state, centre).count(),
@@ -279,17 +284,40 @@ impl Protocol {
 }
 
 impl Report<'_> {
-    fn clone(&self) -> Self {
-        Self { ..*self }
+    /// Converts the report to the form in which a real node sends it.
+    fn message(&self) -> FreezeReport {
+        FreezeReport {
+            applied: last(&self.log[..self.applied]),
+            mode: self.mode,
+            degraded: self.degraded,
+            degraded_count: self.degraded_count,
+            switching: self.switching,
+            ..plain_report(NodeId(0), last(self.log))
+        }
     }
 }
 
-/// Returns the number of leading entries that the logs `theirs` and `best` are known to share.
-fn common_prefix_len(theirs: &[Entry], best: &Report<'_>) -> u64 {
-    let one_leader = last(theirs).term == last(best.log).term;
-    match one_leader {
-        true => best.log.len() as u64,
-        false => best.applied as u64,
+/// The report of a node whose whole log is committed, and has never degraded.
+pub(crate) fn plain_report(node: NodeId, last: LogId) -> FreezeReport {
+    FreezeReport {
+        node,
+        seal: Freeze {
+            epoch: 2,
+            id: FreezeId([1; 16]),
+        },
+        last,
+        applied: last,
+        nodes: BTreeSet::new(),
+        digest: Digest::ZERO,
+        clock: UnixMs(0),
+        mode: Mode::Sync,
+        degraded: false,
+        degraded_count: 0,
+        switching: false,
+        uncommitted: Vec::new(),
+        uncommitted_count: 0,
+        witness: None,
+        may_miss_override: false,
     }
 }
 
