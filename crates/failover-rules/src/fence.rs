@@ -7,6 +7,7 @@ use domain::topology::promotion::{FencedPrimaryReport, FreezeId, PromotionOrder}
 use domain::{CentreName, LogId, NodeId};
 
 use crate::freeze::FreezeReports;
+use crate::membership::Voters;
 use crate::report::{self, FreezeReport};
 
 /// The nodes that a promotion must fence, because they could still run the old main line.
@@ -19,6 +20,8 @@ pub struct FenceTarget {
     /// Whether these nodes belong to a conflicting promotion, which started a second main line in
     /// the same epoch.
     pub is_rival: bool,
+    /// The Raft voters, once the nodes' logs have been read.
+    voters: Voters,
 }
 
 impl FenceTarget {
@@ -35,6 +38,7 @@ impl FenceTarget {
                 name: order.terms.centre,
                 members: order.terms.voters.into_keys().collect(),
                 is_rival: true,
+                voters: Voters::default(),
             });
         }
         let old = centres.all().find(|centre| centre.name != *promoted)?;
@@ -42,6 +46,7 @@ impl FenceTarget {
             name: old.name.clone(),
             members: old.nodes.iter().map(|member| member.id).collect(),
             is_rival: false,
+            voters: Voters::default(),
         })
     }
 
@@ -59,10 +64,12 @@ impl FenceTarget {
         new: &FreezeReport,
     ) -> Option<FencedPrimaryReport> {
         let best = reports.best().ok()?;
-        if !reports.has_majority() || reports.other_members().is_some() {
+        let frozen = reports.ids();
+        let unread = best.voters.quorum_without(|id| frozen.contains_key(&id));
+        if !reports.has_majority() || reports.other_members().is_some() || unread.is_some() {
             return None;
         }
-        self.members = best.nodes.clone();
+        (self.members, self.voters) = (best.nodes.clone(), best.voters.clone());
         Some(report::stopped(&reports.frozen(), best, new))
     }
 
@@ -72,7 +79,9 @@ impl FenceTarget {
     #[must_use]
     pub fn is_reading_valid(&self, frozen: &BTreeMap<NodeId, FreezeId>, fenced: &[NodeId]) -> bool {
         let stayed = fenced.iter().filter(|id| frozen.contains_key(id));
-        self.is_majority(stayed.count())
+        let stayed: Vec<NodeId> = stayed.copied().collect();
+        let resumed = self.voters.quorum_without(|id| stayed.contains(&id));
+        self.is_majority(stayed.len()) && resumed.is_none()
     }
 
     /// Whether a fenced majority is not enough, because no log was read: the old primary may have
@@ -92,6 +101,8 @@ pub struct LastMembers {
     pub end: (u64, LogId),
     /// The members. Empty if the node cannot report them.
     pub members: BTreeSet<NodeId>,
+    /// The Raft voters there.
+    pub voters: Voters,
 }
 
 /// Whether a quorum of the centre may still run. `known` are its members according to the promoted
@@ -100,10 +111,19 @@ pub struct LastMembers {
 /// A fenced node counts only if it was read, because its log could hold a later change of members.
 #[must_use]
 pub fn may_have_quorum(known: &BTreeSet<NodeId>, logs: &[LastMembers]) -> bool {
-    let is_unread = |id: &&NodeId| logs.iter().all(|one| one.node.slot() != id.slot());
-    let has_quorum = |all: &BTreeSet<NodeId>| all.iter().filter(is_unread).count() > all.len() / 2;
-    let best = logs.iter().max_by_key(|one| (one.end, one.members.len()));
-    has_quorum(known) || best.is_none_or(|one| one.members.is_empty() || has_quorum(&one.members))
+    // A slot has one machine, so a fenced replacement also stops the node that it replaced.
+    let is_read = |id: NodeId| logs.iter().any(|one| one.node.slot() == id.slot());
+    let has_quorum =
+        |all: &BTreeSet<NodeId>| all.iter().filter(|id| !is_read(**id)).count() > all.len() / 2;
+    let best = logs
+        .iter()
+        .max_by_key(|one| (one.end, one.members.len(), one.voters.0.len()));
+    has_quorum(known)
+        || best.is_none_or(|one| {
+            one.members.is_empty()
+                || has_quorum(&one.members)
+                || one.voters.quorum_without(is_read).is_some()
+        })
 }
 
 #[cfg(test)]
@@ -122,6 +142,7 @@ mod tests {
                 },
             ),
             members: members.iter().copied().map(NodeId).collect(),
+            voters: Voters::default(),
         }
     }
 

@@ -5,6 +5,41 @@ use std::collections::BTreeSet;
 use domain::topology::centre::Centres;
 use domain::topology::centre::nodes::Change;
 use domain::{NodeId, State};
+use serde::{Deserialize, Serialize};
+
+/// The Raft voters at the end of a log: one set, or two during joint consensus.
+///
+/// They lag behind the centre's members. An added node votes only once every added node has caught
+/// up, and a removed node votes until then. So a majority of the members can miss a quorum. There
+/// is no set if a centre does not vote, or if its node runs release 0.4.0 or earlier.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Voters(pub Vec<BTreeSet<NodeId>>);
+
+impl Voters {
+    /// Keeps the sets of the centre that `node` belongs to, or was removed from. During a
+    /// switchover, the other centre has a set too. A log that ends before the node was added does not
+    /// show its centre, and keeps every set.
+    #[must_use]
+    pub fn at_centre_of(mut self, node: NodeId, centres: &Centres) -> Self {
+        let centre_of = |id: NodeId| {
+            let current = centres.of_node(id).map(|centre| &centre.name);
+            current.or_else(|| Some(&centres.retired.get(&id)?.centre))
+        };
+        if let Some(own) = centre_of(node) {
+            self.0
+                .retain(|set| set.iter().any(|id| centre_of(*id) == Some(own)));
+        }
+        self
+    }
+
+    /// Returns a set that has a majority without the nodes that `count`. Such a majority can commit
+    /// entries, and none of those nodes learns of them.
+    #[must_use]
+    pub fn quorum_without(&self, count: impl Fn(NodeId) -> bool) -> Option<&BTreeSet<NodeId>> {
+        let mut sets = self.0.iter();
+        sets.find(|set| set.iter().filter(|id| !count(**id)).count() > set.len() / 2)
+    }
+}
 
 /// Whether the main line keeps its quorum during a membership change. Replaced and removed nodes
 /// may stop at once, but remain voters until the new nodes catch up. So if any new voter must catch

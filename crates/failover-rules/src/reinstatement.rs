@@ -7,7 +7,7 @@ use domain::topology::centre::Centres;
 use domain::topology::cluster::{Centre, Node};
 use domain::{CentreName, NodeId, State};
 
-use crate::membership::was_removed_before;
+use crate::membership::{Voters, was_removed_before};
 
 /// An old primary, as the new main line knows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -49,13 +49,15 @@ impl FormerCentre {
     }
 
     /// Returns `None` if the `read` nodes hold every committed entry: they are a majority, and the unread
-    /// nodes were no quorum after the dropped entries either. `last` are the members at the end of the
-    /// best log; empty if they are unchanged or unknown. See `is_behind_predecessor` for `is_behind`.
+    /// nodes were no quorum after the dropped entries either. `last` and `voters` are from the end of the
+    /// best log; `last` is empty if it is unchanged or unknown. See `is_behind_predecessor` for
+    /// `is_behind`.
     #[must_use]
     pub fn missing_logs(
         &self,
         read: &BTreeSet<NodeId>,
         last: &BTreeSet<NodeId>,
+        voters: &Voters,
         is_behind: impl Fn(NodeId) -> bool,
     ) -> Option<MissingLogs> {
         let members = &self.members;
@@ -63,6 +65,10 @@ impl FormerCentre {
             .iter()
             .map(|id| in_slot(members, *id).or(in_slot(read, *id)).unwrap_or(*id));
         let mut lost: BTreeSet<NodeId> = known.filter(|id| !read.contains(id)).collect();
+        // A wiped machine has forgotten what it acknowledged as an earlier voter.
+        let has_log_of =
+            |voter| in_slot(read, voter).is_some_and(|id| id <= voter && !is_behind(id));
+        let unread_quorum = voters.quorum_without(has_log_of);
         // An added node may not have caught up, so its log can lengthen the list but not complete it.
         let is_behind = |id: &NodeId| !members.contains(id) || is_behind(*id);
         let behind: Vec<NodeId> = read.iter().copied().filter(is_behind).collect();
@@ -72,8 +78,12 @@ impl FormerCentre {
         } else if (!lost.is_empty() || !read.is_subset(members)) && missing > last.len() / 2 {
             (last.len().saturating_sub(missing), last.len())
         } else {
-            return None;
+            let set = unread_quorum?;
+            (set.iter().filter(|id| has_log_of(**id)).count(), set.len())
         };
+        let unread_voters = unread_quorum.into_iter().flatten();
+        let unread_voters = unread_voters.filter(|id| in_slot(read, **id).is_none());
+        lost.extend(unread_voters.map(|id| in_slot(members, *id).unwrap_or(*id)));
         lost.extend(members.difference(read));
         Some(MissingLogs {
             lost,
@@ -129,12 +139,13 @@ fn in_slot(nodes: &BTreeSet<NodeId>, place: NodeId) -> Option<NodeId> {
 
 /// Whether every quorum of the old line includes a node whose removals were read (I13). `old` are
 /// the centres at the promotion's boundary. If the dropped records change the old primary's nodes
-/// (`has_other_members`), its majority is unknown.
+/// (`has_other_members`), its majority is unknown. `voters` are those of the best log that was read.
 #[must_use]
 pub fn holds_every_removal(
     old: &Centres,
     now: &Centres,
     has_other_members: bool,
+    voters: &Voters,
     is_read: impl Fn(NodeId) -> bool,
 ) -> bool {
     // During a switchover both centres vote, and the promotion itself read one of them.
@@ -142,5 +153,8 @@ pub fn holds_every_removal(
     let has_majority = |centre: &Centre| {
         centre.nodes.iter().filter(|one| counts(one.id)).count() > centre.nodes.len() / 2
     };
-    !has_other_members && has_majority(&old.primary) && has_majority(old.voting())
+    !has_other_members
+        && has_majority(&old.primary)
+        && has_majority(old.voting())
+        && voters.quorum_without(&is_read).is_none()
 }

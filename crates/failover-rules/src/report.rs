@@ -10,6 +10,7 @@ use domain::topology::witness::{Appointment, Settings, SignedRecord, Tenure};
 use domain::{Digest, LogId, NodeId, UnixMs};
 use serde::{Deserialize, Serialize};
 
+use crate::membership::Voters;
 use crate::standing::Freeze;
 
 /// A frozen node's report of its main-line log.
@@ -25,6 +26,9 @@ pub struct FreezeReport {
     pub applied: LogId,
     /// The members of the node's centre, once every entry up to `last` is applied.
     pub nodes: BTreeSet<NodeId>,
+    /// That centre's Raft voters at `last`.
+    #[serde(default)]
+    pub voters: Voters,
     /// The digest of the whole state, once every entry up to `last` is applied.
     pub digest: Digest,
     /// The line's clock (its latest entry timestamp), once every entry up to `last` is applied.
@@ -134,7 +138,7 @@ mod tests {
     use domain::topology::protection::Mode;
     use domain::{Digest, LogId, NodeId, UnixMs};
 
-    use super::{Freeze, FreezeReport, best, common_index, stopped};
+    use super::{Freeze, FreezeReport, Voters, best, common_index, stopped};
 
     fn at(term: u64, node: u64, index: u64) -> LogId {
         LogId { term, node, index }
@@ -150,6 +154,7 @@ mod tests {
             last,
             applied,
             nodes: BTreeSet::new(),
+            voters: Voters::default(),
             digest: Digest::ZERO,
             clock: UnixMs(0),
             mode: Mode::Sync,

@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use domain::topology::promotion::{self, FreezeId, LossEvidence};
 use domain::topology::protection::Mode;
 use domain::{Digest, LogId, NodeId, UnixMs};
+use failover_rules::membership::Voters;
 use failover_rules::report::{self, FreezeReport};
 use failover_rules::standing::Freeze;
 
@@ -308,6 +309,7 @@ pub(crate) fn plain_report(node: NodeId, last: LogId) -> FreezeReport {
         last,
         applied: last,
         nodes: BTreeSet::new(),
+        voters: Voters::default(),
         digest: Digest::ZERO,
         clock: UnixMs(0),
         mode: Mode::Sync,

@@ -269,7 +269,7 @@ fn lost_nodes(
         behind,
         counted,
         members: all,
-    }) = former.missing_logs(read, &last, is_behind)
+    }) = former.missing_logs(read, &last, &found.voters, is_behind)
     else {
         return Ok(BTreeSet::new());
     };
@@ -282,6 +282,9 @@ fn lost_nodes(
             "the old log of node {id} is not read, because member {} has its number",
             new.id
         ),
+        None if !last.contains(id) && found.voters.0.iter().any(|set| set.contains(id)) => {
+            format!("node {id} was removed but still voted, and is not read")
+        }
         None => format!("node {id} was added in dropped entries, and has not been read"),
     });
     let behind = behind.iter().map(|id| {

@@ -89,6 +89,16 @@ impl Group {
         }
     }
 
+    /// The voters: one set, or two during a joint-consensus change.
+    #[must_use]
+    pub fn voter_sets(&self) -> Vec<BTreeSet<NodeId>> {
+        let metrics = self.raft.server_metrics();
+        let stored = Arc::clone(&metrics.borrow_watched().membership_config);
+        let sets = stored.membership().get_joint_config().iter();
+        sets.map(|set| set.iter().copied().map(NodeId).collect())
+            .collect()
+    }
+
     /// Whether the group has voters, and none of them is in `nodes`. During a joint-consensus
     /// change, both the old and the new voters count.
     #[must_use]

@@ -255,6 +255,52 @@ fn fence_removed_nodes(binary: &Path) {
 }
 
 #[test]
+fn members_that_do_not_vote_yet_prove_no_fence_and_no_complete_list_i12() {
+    let (mut cluster, _grpc) = start();
+    cluster.wait_until_protected();
+    // Node 9 never starts, so the voters remain 1, 2 and 3.
+    let port = free_ports();
+    approve_twice(
+        &cluster,
+        &format!("node add 9 --centre east --address 127.0.0.1:{port} --node 1"),
+    );
+    for node in [7, 8] {
+        add_node(&mut cluster, node, "east");
+        wait_for_role(&cluster, node, &["learner"]);
+    }
+    change_node(&cluster, "remove", 3);
+    wait_for(&cluster, "status --node 1", "(4/5 nodes)");
+    cluster.wait_until_protected();
+    cluster.kill(&[1, 7, 8]);
+    cluster.kill(&SECONDARY);
+    wait_for(&cluster, "status --node 2", "DEGRADED");
+    run(&cluster, "participant create C00082 Alone --node 2");
+    cluster.kill(&[2, 3]);
+
+    // Nodes 1, 7 and 8 are a majority of the members, and know nothing of that write.
+    cluster.spawn(&[1, 7, 8]);
+    cluster.spawn(&SECONDARY);
+    for node in SECONDARY {
+        wait_for(&cluster, &format!("status --node {node}"), "3/5");
+    }
+    let approve = |who| cluster.operator(&promote(who, PrimaryState::Alive));
+    until("alice approves", || approve("alice").0 == 0);
+    let (_, text) = approve("bob");
+    assert!(text.contains("NOT_FENCED"), "{text}");
+    promote_west(&cluster, "bob");
+
+    // A fenced node must still know the voters after a restart.
+    cluster.kill(&[1, 7, 8]);
+    cluster.spawn(&[1, 7, 8]);
+    let assess = format!("{REINSTATE} --reason test --dry-run");
+    wait_for(&cluster, &assess, "only 1 of 3 nodes of east are reachable");
+    assert_prints(&cluster, &assess, "node 3 was removed but still voted");
+    assert_prints(&cluster, "status --node 4", "may work again");
+    cluster.spawn(&[2]);
+    wait_for(&cluster, &assess, "C00082");
+}
+
+#[test]
 fn addition_that_cannot_complete_can_be_undone() {
     let (mut cluster, _grpc) = start();
     cluster.wait_until_protected();

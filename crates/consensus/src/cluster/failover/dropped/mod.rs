@@ -14,7 +14,7 @@ use domain::audit::{Head, Row, retention};
 use domain::primitives::encoding;
 use domain::topology::centre::nodes::DroppedTail;
 use domain::{CentreName, Digest, LineRef, LogId, NodeId, State};
-use failover_rules::membership;
+use failover_rules::membership::{self, Voters};
 use futures::future::join_all;
 use proto::peer::v1 as peer;
 use tokio::time::Instant;
@@ -52,6 +52,7 @@ struct TailSummary {
     uncommitted_from: u64,
     protected: Option<LogId>,
     nodes: BTreeMap<NodeId, String>,
+    voters: Voters,
 }
 
 /// The result of reading the old main line at the old primary's nodes.
@@ -66,6 +67,8 @@ pub struct FoundTail {
     pub protected: Option<LogId>,
     /// The error for each node that could not be read.
     pub problems: BTreeMap<NodeId, String>,
+    /// The Raft voters at the end of the old main line.
+    pub voters: Voters,
     /// Each node's centre at the end of the old main line.
     nodes: BTreeMap<NodeId, String>,
 }
@@ -117,6 +120,9 @@ impl DroppedTails {
         let main = self.fenced()?;
         let epoch = main.reference().epoch;
         let tail = self.failover.stopped_tail(&main).await?;
+        let voters = tail.voters.0.iter().map(|set| peer::VoterSet {
+            nodes: set.iter().map(|id| id.0).collect(),
+        });
         Ok(peer::GetTailResponse {
             epoch,
             applied: Some(wire::log_id(tail.applied)),
@@ -124,6 +130,7 @@ impl DroppedTails {
             head: Some(wire::audit_head(tail.head)),
             uncommitted_from: tail.uncommitted_from,
             nodes: tail.centres.iter().flat_map(peer_messages).collect(),
+            voters: voters.collect(),
             protected: protected::read(self.local.data(), epoch)
                 .await?
                 .map(wire::log_id),
@@ -236,6 +243,7 @@ impl DroppedTails {
             uncommitted_from: best.uncommitted_from,
             protected,
             problems,
+            voters: best.voters,
             nodes: best.nodes,
         })
     }
@@ -441,6 +449,8 @@ fn read(response: peer::GetTailResponse) -> Result<TailSummary, Status> {
     let head = response.head.ok_or_else(missing)?;
     let hash = <[u8; 32]>::try_from(head.hash.as_ref()).map_err(|_| missing())?;
     let nodes = response.nodes.into_iter();
+    let voters = response.voters.into_iter();
+    let voters = voters.map(|set| set.nodes.into_iter().map(NodeId).collect());
     Ok(TailSummary {
         epoch: response.epoch,
         applied: wire::read_log_id(response.applied.ok_or_else(missing)?),
@@ -452,5 +462,6 @@ fn read(response: peer::GetTailResponse) -> Result<TailSummary, Status> {
         uncommitted_from: response.uncommitted_from,
         protected: response.protected.map(wire::read_log_id),
         nodes: nodes.map(|one| (NodeId(one.node), one.centre)).collect(),
+        voters: Voters(voters.collect()),
     })
 }

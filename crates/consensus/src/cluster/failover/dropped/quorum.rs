@@ -39,6 +39,7 @@ impl DroppedTails {
                 node,
                 end: (tail.epoch, tail.last),
                 members: tail.nodes.into_keys().collect(),
+                voters: tail.voters,
             }
         });
         if read.as_ref().is_some_and(|one| !one.members.is_empty()) {
@@ -56,6 +57,7 @@ impl DroppedTails {
             node,
             end: (epoch.saturating_sub(1), report.last),
             members: report.nodes,
+            voters: report.voters,
         })
     }
 }

@@ -11,7 +11,8 @@ use domain::removal::{self, ItemCollector};
 use domain::schedule::session::MustRepeat;
 use domain::topology::centre::Centres;
 use domain::topology::centre::nodes::Change;
-use domain::{CentreName, NodeId, SessionId, State, UnixMs};
+use domain::{CentreName, LogId, NodeId, SessionId, State, UnixMs};
+use failover_rules::membership::Voters;
 use failover_rules::reinstatement;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 
@@ -113,6 +114,8 @@ struct RemovalReader {
     heads: Vec<Head>,
     /// Whether the old primary changed its nodes, so that its majority is unknown.
     has_other_members: bool,
+    /// The last entry of the best log that was read, and the Raft voters there.
+    best: (LogId, Voters),
     is_complete: bool,
 }
 
@@ -126,6 +129,7 @@ impl RemovalReader {
             read: BTreeSet::new(),
             heads: Vec::new(),
             has_other_members: false,
+            best: Default::default(),
             is_complete: false,
         }
     }
@@ -208,6 +212,9 @@ impl RemovalReader {
             self.record(items, until.map(Coverage::Until)).await?;
             self.heads.push(summary.head);
         }
+        if (summary.last, summary.voters.0.len()) > (self.best.0, self.best.1.0.len()) {
+            self.best = (summary.last, summary.voters);
+        }
         let (_, centres) = self.start().await?;
         if centres.is_some_and(|centres| self.completes_majority(&centres, id)) {
             self.record(Vec::new(), Some(Coverage::Complete)).await?;
@@ -224,8 +231,8 @@ impl RemovalReader {
             let is_whole = self.read.contains(&id) && id.slot() != self.node.id().slot();
             (id == last || is_whole) && !self.node.monitor().is_behind_predecessor(id)
         };
-        let now = self.node.centres();
-        reinstatement::holds_every_removal(old, &now, self.has_other_members, is_read)
+        let (now, (_, voters)) = (self.node.centres(), &self.best);
+        reinstatement::holds_every_removal(old, &now, self.has_other_members, voters, is_read)
     }
 
     /// The audit head and the centres at the promotion. A node that joined after a later promotion

@@ -76,7 +76,7 @@ impl Failover {
         // After the stop, the log no longer grows and nothing more is acknowledged.
         main.stop().await;
         let tail = self.tail(&main).await?;
-        Ok(report::from_log(self.local.id(), freeze, &tail))
+        Ok(report::from_log(self.local.id(), freeze, &main, &tail))
     }
 
     /// Unfreezes this node and restarts its main line, unless it has accepted the promotion order.

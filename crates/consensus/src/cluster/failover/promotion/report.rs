@@ -9,15 +9,22 @@ use failover_rules::report::{FreezeReport, WitnessReport};
 
 use super::ReplayedLog;
 use crate::cluster::failover::standing::Freeze;
+use crate::replication::Line;
 
 /// Builds the report from a frozen node's replayed log.
-pub(super) fn from_log(node: NodeId, seal: Freeze, tail: &ReplayedLog) -> FreezeReport {
+pub(super) fn from_log(
+    node: NodeId,
+    seal: Freeze,
+    main: &Line,
+    tail: &ReplayedLog,
+) -> FreezeReport {
     FreezeReport {
         node,
         seal,
         last: tail.last,
         applied: tail.applied,
         nodes: centre_members(&tail.state, node),
+        voters: tail.voters(node, main),
         digest: tail.digest,
         clock: tail.state.header().clock,
         mode: tail.mode,

@@ -8,7 +8,8 @@ use domain::state::State;
 use domain::topology::centre::Centres;
 use domain::topology::protection::Mode;
 use domain::topology::witness::{is_unattended, tenure_to_claim};
-use domain::{CentreName, Digest, LineId, LineRef, LogId, audit};
+use domain::{CentreName, Digest, LineId, LineRef, LogId, NodeId, audit};
+use failover_rules::membership::Voters;
 use openraft::EntryPayload;
 
 use super::refused;
@@ -36,6 +37,15 @@ pub(crate) struct ReplayedLog {
 }
 
 impl ReplayedLog {
+    /// The Raft voters of `node`'s centre at the end of the log. `main` is the stopped line.
+    pub(super) fn voters(&self, node: NodeId, main: &Line) -> Voters {
+        let all = Voters(main.group().voter_sets());
+        self.state
+            .centres()
+            .map(|centres| all.at_centre_of(node, centres))
+            .unwrap_or_default()
+    }
+
     /// Summarises the oldest changes that are not known to be committed.
     pub(crate) fn uncommitted_changes(&self) -> Vec<UncommittedChange> {
         let listed = self.rows.iter().take(UNCOMMITTED_LISTED_MAX);
@@ -56,6 +66,8 @@ pub(crate) struct FencedLogEnd {
     pub(crate) uncommitted_from: u64,
     /// The centres after the last entry.
     pub(crate) centres: Option<Centres>,
+    /// The Raft voters of this node's centre after the last entry.
+    pub(crate) voters: Voters,
 }
 
 impl Failover {
@@ -129,6 +141,7 @@ impl Failover {
         let _one_at_a_time = self.change().await?;
         let tail = self.tail(main).await?;
         let uncommitted_from = tail.rows.first().map(|row| row.sequence);
+        let voters = tail.voters(self.local.id(), main);
         let head = write_rows(main, tail.rows).await?;
         Ok(FencedLogEnd {
             applied: tail.applied,
@@ -136,6 +149,7 @@ impl Failover {
             head,
             uncommitted_from: uncommitted_from.unwrap_or(head.sequence),
             centres: tail.state.centres().cloned(),
+            voters,
         })
     }
 
