@@ -84,11 +84,15 @@ impl FenceTarget {
         self.is_majority(stayed.len()) && resumed.is_none()
     }
 
-    /// Whether a fenced majority is not enough, because no log was read: the old primary may have
-    /// changed its nodes unnoticed. `may_have_quorum` then decides.
+    /// Whether a fenced majority is not enough, because no reading of the logs holds: the old primary
+    /// may have changed its nodes unnoticed. `may_have_quorum` then decides.
     #[must_use]
-    pub fn needs_last_members(&self, frozen: &BTreeMap<NodeId, FreezeId>) -> bool {
-        frozen.is_empty() && !self.is_rival
+    pub fn needs_last_members(
+        &self,
+        frozen: &BTreeMap<NodeId, FreezeId>,
+        fenced: &[NodeId],
+    ) -> bool {
+        !self.is_rival && !self.is_reading_valid(frozen, fenced)
     }
 }
 

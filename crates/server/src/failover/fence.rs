@@ -210,7 +210,7 @@ impl<'a> OldPrimary<'a> {
         };
         let replies = self.send_order(order, frozen, timeout).await;
         let mut is_acknowledged = self.target.is_majority(replies.fenced.len());
-        if is_acknowledged && self.target.needs_last_members(frozen) {
+        if is_acknowledged && self.target.needs_last_members(frozen, &replies.fenced) {
             let tails = self.node.dropped_tails();
             is_acknowledged = !tails
                 .leaves_quorum(
