@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use domain::topology::centre::Centres;
 use domain::topology::centre::nodes::Change;
-use domain::{NodeId, State};
+use domain::{CentreName, NodeId, State};
 use serde::{Deserialize, Serialize};
 
 /// The Raft voters at the end of a log: one set, or two during joint consensus.
@@ -83,6 +83,16 @@ pub fn is_behind_predecessor(
 pub fn is_unlisted(centres: &Centres, id: NodeId) -> bool {
     let mut retired = centres.retired.keys();
     centres.node_in_slot(id).is_none() && !retired.any(|old| old.slot() == id.slot())
+}
+
+/// Whether the promoted main line (`state`) believes a node that claims to have been added to
+/// `centre` in dropped entries. The node is only read, and counts towards no majority of members.
+#[must_use]
+pub fn may_introduce(state: &State, node: NodeId, centre: &CentreName) -> bool {
+    let (Some(centres), Some(order)) = (state.centres(), state.promotion_order()) else {
+        return false;
+    };
+    order.terms.centre != *centre && centres.named(centre).is_some() && is_unlisted(centres, node)
 }
 
 /// Whether the node had left the cluster in `genesis`, the state from which a promotion continued.

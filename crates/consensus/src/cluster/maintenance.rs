@@ -67,7 +67,8 @@ pub(crate) async fn maintain_membership(node: Node) {
 pub(crate) async fn maintain_main_line(node: Node) {
     let rounds = Box::pin(run_rounds(node.clone()));
     let missed = Box::pin(added::fetch_missed_order(&node));
-    futures::future::join3(rounds, removals::follow(&node), missed).await;
+    let introduction = Box::pin(added::introduce(&node));
+    futures::future::join4(rounds, removals::follow(&node), missed, introduction).await;
 }
 
 async fn run_rounds(node: Node) {

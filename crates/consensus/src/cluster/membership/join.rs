@@ -231,6 +231,7 @@ async fn collect_replies(peers: &Peers, slot: NodeId) -> Vec<(NodeId, JoinReply)
         let request = peer::JoinRequest {
             cluster: peers.cluster().0.to_vec().into(),
             place: slot.0,
+            fenced: None,
         };
         let response = tokio::time::timeout(JOIN_TIMEOUT, client.join(request)).await;
         let response = match response.ok()? {

@@ -21,6 +21,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use self::append::append;
 use self::convert::{check_disk, decoded, freeze_id, precondition_failed, raft_message, stopped};
+use crate::cluster::failover::dropped::added;
 use crate::cluster::failover::promotion::OrderResponse;
 use crate::cluster::membership::{join, rollback};
 use crate::cluster::monitor::status;
@@ -434,6 +435,9 @@ impl PeerService for Service {
             return Err(Status::permission_denied(
                 "a node may only join in its own slot",
             ));
+        }
+        if let Some(fenced) = request.fenced {
+            added::note_introduction(&self.node, slot, fenced);
         }
         Ok(Response::new(self.node.membership().join_response(slot)?))
     }

@@ -404,6 +404,7 @@ impl Peers {
         let call = client.join(JoinRequest {
             cluster: self.cluster().0.to_vec().into(),
             place: self.me().slot().0,
+            fenced: None,
         });
         match tokio::time::timeout(PROBE_TIMEOUT, call).await {
             Ok(Ok(_)) => Ok(()),

@@ -106,7 +106,7 @@ fn added_nodes_are_fenced_read_and_reinstated_i12() {
     cluster.spawn(&SECONDARY);
     promote_west(&cluster, "bob");
 
-    // They are a quorum, and no node that the new primary knows can name them.
+    // They are a quorum, and the new primary does not know them.
     cluster.spawn(&[7, 8]);
     for node in [7, 8] {
         until("the added node stops", || {
@@ -128,6 +128,33 @@ fn added_nodes_are_fenced_read_and_reinstated_i12() {
     approve_twice(&cluster, REINSTATE);
     assert_eq!(members_of_east(&cluster), [1_001, 1_007, 1_008]);
     wait_for(&cluster, "status --node 4", "east ready (3/3 nodes)");
+}
+
+#[test]
+fn added_node_is_read_and_reinstated_if_no_other_survives_i13() {
+    let (mut cluster, _grpc) = start();
+    degrade(&mut cluster);
+    add_node(&mut cluster, 7, "east");
+    wait_for_role(&cluster, 7, &["follower", "leader"]);
+    run(&cluster, "participant create C00082 Late --node 7");
+    wait_for(&cluster, "audit list --node 7", "C00082");
+    cluster.kill(&[7]);
+    fail_over(&mut cluster, "bob");
+
+    cluster.spawn(&[7]);
+    let (_, answer) = history(&cluster, "promotion");
+    wait_for(&cluster, &format!("{answer} --list"), CHAN.id);
+    let reinstate = format!("{REINSTATE} --name-dead 1,2,3");
+    for expected in ["C00082", "may be incomplete"] {
+        wait_for(
+            &cluster,
+            &format!("{reinstate} --reason test --dry-run"),
+            expected,
+        );
+    }
+    approve_twice(&cluster, &reinstate);
+    assert_eq!(members_of_east(&cluster), [1_007]);
+    wait_for(&cluster, "status --node 4", "east ready (1/1 nodes)");
 }
 
 #[test]

@@ -96,6 +96,7 @@ pub struct DroppedTails {
     audit: Arc<AuditTrails>,
     /// Locked while this node copies the log entries that a promotion dropped.
     keeping: tokio::sync::Mutex<()>,
+    introductions: added::Introductions,
 }
 
 impl DroppedTails {
@@ -111,6 +112,7 @@ impl DroppedTails {
             client: Arc::clone(client),
             audit: Arc::clone(audit),
             keeping: tokio::sync::Mutex::default(),
+            introductions: added::Introductions::default(),
         }
     }
 

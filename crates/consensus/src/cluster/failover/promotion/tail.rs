@@ -85,6 +85,17 @@ impl Failover {
             .cloned()
     }
 
+    /// The centres at the end of this fenced node's log, which is replayed if necessary.
+    pub(crate) async fn final_centres(&self) -> Option<Centres> {
+        if self.cached_tail().is_none() {
+            // A promotion step holds the lock until it has stopped the line.
+            let _one_at_a_time = self.change().await.ok()?;
+            self.is_fenced().then_some(())?;
+            self.tail(&self.local.main()).await.ok()?;
+        }
+        self.fenced_centres()
+    }
+
     /// Replays the stopped line's whole log, and caches the result.
     pub(super) async fn tail(&self, main: &Line) -> Result<ReplayedLog, Error> {
         if let Some(tail) = self.cached_tail().clone() {
