@@ -10,7 +10,7 @@ use crate::exit::{LOSS, PRE_CHECK, USAGE};
 use crate::grpc_clients::GrpcClients;
 
 /// Waits until a dry run of the command passes, then runs it as both operators.
-fn run_as_both_operators(cluster: &Cluster, args: &[&str]) {
+pub(crate) fn run_as_both_operators(cluster: &Cluster, args: &[&str]) {
     let args = [args, &["--reason", "a drill"]].concat();
     until_ok("the dry run passes", || {
         let (code, text) = cluster.operator(&[&args[..], &["--dry-run"]].concat());

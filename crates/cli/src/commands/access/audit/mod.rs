@@ -20,6 +20,7 @@ use crate::render::output_file::OutputFile;
 use crate::render::refusal::read_failure;
 use crate::render::{Output, Table, local_time, progress};
 
+mod all_nodes;
 mod archive;
 pub mod args;
 mod coverage;
@@ -199,13 +200,14 @@ async fn verify(flags: &Verify, output: Output) -> Result<(), Failure> {
     let connection = flags
         .connection
         .get("check an exported trail: tidemark audit verify FILE")?;
-    let nodes = if flags.all_nodes {
+    let (nodes, mut unread) = if flags.all_nodes {
         let profile = Profile::read(&connection.profile)?;
-        Operator::each(&connection, &profile)?
+        let listed = Operator::each(&connection, &profile)?;
+        Box::pin(all_nodes::select(listed, &flags.line, output)).await
     } else {
-        vec![Operator::connect(&connection).await?]
+        (vec![Operator::connect(&connection).await?], Vec::new())
     };
-    let (mut found, mut unread) = (Vec::new(), Vec::new());
+    let mut found = Vec::new();
     let mut archives = ArchiveJoiner::new(flags.archives.as_deref(), &flags.keys);
     for node in &nodes {
         match Box::pin(verify_node(node, &flags.line, &mut archives)).await {
