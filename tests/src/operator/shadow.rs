@@ -111,7 +111,7 @@ impl Cluster {
             days: 30,
             dry_run: false,
         });
-        certificate::run(&issue, output).unwrap();
+        certificate::run(&issue, output).await.unwrap();
         let identity = Identity {
             cert: PathBuf::from(format!("{role}s/{id}.pem")),
             key: PathBuf::from(format!("{role}s/{id}.key")),

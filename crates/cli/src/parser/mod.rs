@@ -213,7 +213,7 @@ impl Command {
             Self::Application(flags) => Box::pin(application::run(&flags, output)).await,
             Self::Canary(flags) => Box::pin(canary::run(&flags, output)).await,
             Self::Script(flags) => Box::pin(script::run(&flags, output)).await,
-            Self::Certificate(flags) => certificate::run(&flags, output),
+            Self::Certificate(flags) => certificate::run(&flags, output).await,
             Self::Log(flags) => log::run(&flags, output).await,
             Self::Method(flags) => method::run(&flags, output).await,
             Self::Participant(flags) => participant::run(&flags, output).await,

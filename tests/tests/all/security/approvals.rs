@@ -208,7 +208,7 @@ pub(crate) fn output() -> Output {
 }
 
 /// Issues a caller's certificate in the cluster's folder.
-fn issue_certificate(cluster: &Cluster, caller: &str, kind: &str) -> PathBuf {
+async fn issue_certificate(cluster: &Cluster, caller: &str, kind: &str) -> PathBuf {
     let flags = certificate::Issue {
         out: None,
         request: None,
@@ -217,7 +217,9 @@ fn issue_certificate(cluster: &Cluster, caller: &str, kind: &str) -> PathBuf {
         days: 30,
         dry_run: false,
     };
-    commands::setup::certificate::run(&certificate::Certificate::Issue(flags), output()).unwrap();
+    commands::setup::certificate::run(&certificate::Certificate::Issue(flags), output())
+        .await
+        .unwrap();
     let id = caller.rsplit('/').next().unwrap();
     cluster.folder().join(format!("{kind}/{id}.pem"))
 }
@@ -238,7 +240,7 @@ async fn register(
 }
 
 pub(crate) async fn issue_and_register(cluster: &Cluster, caller: &str, kind: &str) -> PathBuf {
-    let certificate = issue_certificate(cluster, caller, kind);
+    let certificate = issue_certificate(cluster, caller, kind).await;
     for name in ["alice", "bob"] {
         register(cluster, &certificate, name).await.unwrap();
     }
@@ -314,7 +316,7 @@ fn exit_and_reason(done: Result<(), Failure>) -> (Exit, String) {
 async fn script_can_run_only_the_operations_that_two_operators_granted() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.shut_at("2023-06-10 20:01").await;
-    let certificate = issue_certificate(&cluster, "script/saturday", "scripts");
+    let certificate = issue_certificate(&cluster, "script/saturday", "scripts").await;
     register(&cluster, &certificate, "alice").await.unwrap();
     let early = script_open(&cluster).await.unwrap_err();
     assert!(early.what.contains("not registered"), "{early}");

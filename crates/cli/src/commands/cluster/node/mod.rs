@@ -5,9 +5,10 @@ use server::config::address::HostPort;
 
 use self::args::{Add, Move, Node, Remove, Replace};
 use crate::args::Connection;
+use crate::commands::setup::certificate::removed;
 use crate::commands::{already, confirmed};
 use crate::exit::Failure;
-use crate::operator::{Operator, read_response};
+use crate::operator::{Operator, read_response, slot};
 use crate::render::{Output, Table};
 
 pub mod args;
@@ -137,6 +138,15 @@ async fn remove(flags: &Remove, output: Output) -> Result<(), Failure> {
     }
     if change::submit(&node, wanted, &flags.change, output).await? {
         output.note(STOLEN_KEY);
+        // The profile is usually elsewhere, because each operator has their own.
+        let dir = flags.connection.profile.parent();
+        if !dir.is_some_and(|dir| removed::mark(dir, gone.node_id).unwrap_or(false)) {
+            output.note(&format!(
+                "next: delete nodes/{} from the cluster folder, or pass --profile to the next \
+                 `tidemark certificate renew --all`",
+                slot(gone.node_id)
+            ));
+        }
     }
     Ok(())
 }

@@ -77,9 +77,12 @@ pub struct Renew {
     /// Role and id, such as `node/1` or `operator/alice`, or the path of a certificate.
     #[arg(value_name = "HOLDER", required_unless_present = "all")]
     pub holders: Vec<String>,
-    /// Renew every node's and caller's certificate in the folder.
+    /// Renew every node's and caller's certificate in the folder, except those of removed nodes.
     #[arg(long, conflicts_with = "holders")]
     pub all: bool,
+    /// With `--all`: read the removed nodes from the running cluster, with this operator's profile.
+    #[arg(long, value_name = "FILE", conflicts_with = "holders")]
+    pub profile: Option<PathBuf>,
     /// The folder that `tidemark init` created.
     #[arg(long, value_name = "DIR", default_value = ".")]
     pub dir: PathBuf,

@@ -11,6 +11,7 @@ use credential::pki::key::{PrivateKey, PublicKey};
 use credential::pki::subject::Subject;
 use domain::UnixMs;
 
+use super::removed;
 use crate::bootstrap::certificates::{read_bundle, read_pem, unusable};
 use crate::exit::{Failure, file_failure};
 use crate::operator::token;
@@ -90,9 +91,10 @@ impl CertificateFile {
         until_expiry(now) <= until_expiry(self.not_before) / 3
     }
 
-    /// Every node's and caller's certificate in a cluster folder.
+    /// Every node's and caller's certificate in a cluster folder, except those of removed nodes.
     pub(super) fn read_all(dir: &Path) -> Result<Vec<Self>, Failure> {
         let nodes = node_folders(dir)?.into_iter();
+        let nodes = nodes.filter(|node| !removed::marker(node).exists());
         let mut paths: Vec<PathBuf> = nodes.map(|node| node.join("node.pem")).collect();
         for folder in ["operators", "scripts", "front-ends", "back-ends"] {
             paths.extend(entries(&dir.join(folder))?);

@@ -1,9 +1,10 @@
 //! `certificate`: issues, requests and renews certificates, and rotates CAs. All of it works
-//! offline, on a folder with the layout that `init` creates.
+//! offline, on a folder with the layout that `init` creates. Only `renew --profile` calls a node.
 
 pub mod args;
 pub(crate) mod card_identity;
 mod files;
+pub(crate) mod removed;
 mod renew;
 mod request;
 mod rotate;
@@ -31,11 +32,11 @@ use crate::render::Output;
 ///
 /// # Errors
 /// The failure, with its exit code.
-pub fn run(flags: &Certificate, output: Output) -> Result<(), Failure> {
+pub async fn run(flags: &Certificate, output: Output) -> Result<(), Failure> {
     match flags {
         Certificate::Issue(flags) => issue(flags, output),
         Certificate::Request(flags) => request::run(flags, output),
-        Certificate::Renew(flags) => renew::run(flags, output),
+        Certificate::Renew(flags) => Box::pin(renew::run(flags, output)).await,
         Certificate::RotateCa(flags) => rotate::run(flags, output),
         Certificate::CardIdentity { file } => card_identity::run(file, output),
     }

@@ -10,7 +10,8 @@ use std::path::Path;
 use credential::pki::certificate::Holder;
 
 use super::args::Renew;
-use super::files::{CertificateFile, parse_holder, read_key, replace};
+use super::files::{CertificateFile, node_folders, parse_holder, read_key, replace};
+use super::removed;
 use super::signer::SigningCommand;
 use crate::bootstrap::certificates::{
     Ca, CaRole, certificate_path, not_made, read_folder_profile, rotation_hint, unusable, utc,
@@ -20,9 +21,9 @@ use crate::commands::setup::init::now;
 use crate::exit::Failure;
 use crate::render::{Output, Table};
 
-pub(super) fn run(flags: &Renew, output: Output) -> Result<(), Failure> {
+pub(super) async fn run(flags: &Renew, output: Output) -> Result<(), Failure> {
     let mut certificates = match flags.all {
-        true => CertificateFile::read_all(&flags.dir)?,
+        true => all_but_removed(flags, output).await?,
         false => {
             let named = flags.holders.iter().map(|name| find(&flags.dir, name));
             named.collect::<Result<_, Failure>>()?
@@ -62,6 +63,33 @@ pub(super) fn run(flags: &Renew, output: Output) -> Result<(), Failure> {
         true => write_requests(flags, &certificates, output),
         false => write_certificates(flags, &certificates, output),
     }
+}
+
+/// Reads the certificates for `--all`, and names the removed nodes that it leaves out.
+async fn all_but_removed(flags: &Renew, output: Output) -> Result<Vec<CertificateFile>, Failure> {
+    let mut certificates = CertificateFile::read_all(&flags.dir)?;
+    let slots = match &flags.profile {
+        Some(profile) => removed::fetch(profile, &flags.dir).await?,
+        None => Vec::new(),
+    };
+    let is_removed = |one: &mut CertificateFile| matches!(one.subject.holder, Holder::Node(id) if slots.contains(&id.slot().0));
+    let mut skipped = node_folders(&flags.dir)?;
+    skipped.retain(|folder| removed::marker(folder).exists());
+    for mut one in certificates.extract_if(.., is_removed) {
+        one.path.pop();
+        skipped.push(one.path);
+    }
+    for slot in slots.iter().filter(|_| !flags.dry_run) {
+        removed::mark(&flags.dir, *slot)?;
+    }
+    for folder in skipped {
+        output.note(&format!(
+            "skipped {}: the node was removed. If it has been added again, delete {}",
+            folder.display(),
+            removed::marker(&folder).display()
+        ));
+    }
+    Ok(certificates)
 }
 
 /// Reads the certificate that an argument names, by its file or by its holder.

@@ -2,6 +2,7 @@
 
 mod advice;
 mod own_keys;
+mod removed_nodes;
 mod renewal;
 mod signing_command;
 
