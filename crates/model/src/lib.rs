@@ -6,10 +6,10 @@
 //! estimates a promotion's data loss.
 //!
 //! The modules `unplanned`, `missed`, `skipped`, `shadow`, `logins`, `witness` and `protected` are
-//! separate, smaller models.
+//! separate, smaller models. `node_changes` enumerates membership changes around a promotion.
 //!
 //! Not modelled: time (any timeout may fire at any moment), the main line recording a session that
-//! was opened without the primary, membership changes, and two signed promotions for one epoch.
+//! was opened without the primary, and two signed promotions for one epoch.
 #![allow(
     clippy::indexing_slicing,
     reason = "the model assigns the node numbers, so an invalid one is a bug and must panic"
@@ -22,6 +22,7 @@ pub mod handover;
 mod line;
 pub mod logins;
 pub mod missed;
+pub mod node_changes;
 mod promotion;
 mod properties;
 pub mod protected;
