@@ -6,11 +6,11 @@ use domain::apply::planted::{self, Fault};
 use domain::topology::cluster::Centre;
 use domain::topology::promotion::{Loss, PromotionOrder, Terms};
 use domain::topology::witness::{self, Claim, SignedRecord};
+use failover_rules::terms::check_reports;
 use tokio::time::Instant;
 
 use super::promotion::{START_TIMEOUT, member_ids};
-use super::terms::check_reports;
-use super::{Coordinator, Decision, Fencing, FreezeReports, not_promoted};
+use super::{Coordinator, Decision, Fencing, FreezeReports, freeze, not_promoted};
 use crate::convert::status::Refusal;
 
 /// The reason in the terms of an automatic promotion.
@@ -147,13 +147,9 @@ impl Coordinator<'_> {
         grant: &SignedRecord,
     ) -> Result<(FreezeReports, FreezeReport, &'static str), Refusal> {
         let members = member_ids(centre);
-        let reports = FreezeReports::collect(self.node, self.entropy, members, Some(grant)).await;
+        let reports = freeze::collect(self.node, self.entropy, members, Some(grant)).await;
         let (mut evidence, best) = self.summarise(&reports)?;
-        evidence.claimed = best.witness.as_deref().is_some_and(|witness| {
-            !best.may_miss_override
-                && witness.settings.key == grant.witness
-                && grant.record.tenure.as_ref() == Some(&witness.tenure)
-        });
+        evidence.claimed = best.is_covered_by(grant);
         let (loss, why) = evidence.claim();
         if !reports.has_majority() {
             let why = "too few of this centre's nodes accepted the witness's grant: assess again";

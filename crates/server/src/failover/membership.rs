@@ -14,6 +14,7 @@ use domain::topology::centre::Centres;
 use domain::topology::centre::nodes::{Change, DroppedTail};
 use domain::topology::{cluster, witness};
 use domain::{CentreName, NodeId, Rejection, State};
+use failover_rules::reinstatement::{FormerCentre, MissingLogs};
 
 use super::{join_ids, rejected, removed_nodes};
 use crate::config::address::HostPort;
@@ -161,37 +162,26 @@ pub async fn assess_reinstatement(
     if centres.named(name).is_none() {
         return Err(rejected(node, state, Rejection::NoSuchCentre));
     }
-    // A replacement node gets a new id but keeps the node number (slot). Keep only the latest id
-    // for each number.
-    let mut slots = BTreeSet::new();
-    let retired = centres.retired.iter().rev();
-    let retired = retired.filter(|(id, former)| former.centre == *name && slots.insert(id.slot()));
-    let latest: Vec<_> = retired.collect();
-    let (tails, mut retired) = (node.dropped_tails(), Vec::new());
-    // A node that operators had removed does not return with its centre.
-    for (id, former) in latest.into_iter().rev() {
-        if !tails.was_removed_before(*id, state.header().epoch).await {
-            retired.push((*id, former.address.clone()));
-        }
-    }
-    let members = retired.iter().map(|(id, _)| *id).collect();
+    let tails = node.dropped_tails();
+    let genesis = tails.genesis(state.header().epoch).await;
     let added = added::known(node)
         .into_iter()
         .filter(|peer| peer.centre == *name);
-    retired.extend(added.map(|peer| (peer.node, peer.address)));
-    // Skip node numbers that are in use again. Their new machines do not have the old primary's
-    // log.
-    retired.retain(|(id, _)| centres.node_in_slot(*id).is_none());
-    if retired.is_empty() {
+    let added = added.map(|peer| cluster::Node {
+        id: peer.node,
+        address: peer.address,
+    });
+    let former = FormerCentre::find(centres, name, genesis.as_deref(), added);
+    if former.nodes.is_empty() {
         return Err(not_reinstated(format!(
             "{name} has no retired nodes to reinstate; use tidemark node replace for single nodes"
         )));
     }
-    let sources = retired.iter().map(|(id, _)| *id).collect();
+    let sources = former.nodes.iter().map(|one| one.id).collect();
     let mut found = tails.find_tail(sources).await.map_err(not_reinstated)?;
     // A node that has only just returned has sent no report yet.
     node.monitor().poll_peers().await;
-    found.tail.lost = lost_nodes(node, name, &members, &found, dead)?;
+    found.tail.lost = lost_nodes(node, name, &former, &found, dead)?;
     let kept_at = preserve_tail(node, state, &found.tail).await?;
     if !kept_at.contains(&node.id()) {
         return Err(not_reinstated(format!(
@@ -216,26 +206,17 @@ pub async fn assess_reinstatement(
     }
     let removed = removed_nodes::slots(node, found.tail.epoch).await;
     let removed = removed.map_err(not_reinstated)?;
-    retired.retain(|(id, _)| !dead.contains(id) && !removed.contains(&id.slot()));
-    retired.retain(|(id, _)| last.is_empty() || in_slot(&last, *id).is_some());
-    if retired.is_empty() {
+    let add = former.returning(centres, state.header().rules_version, &last, dead, &removed);
+    if add.is_empty() {
         return Err(not_reinstated(format!(
             "operators had removed every surviving node of {name}: add nodes with tidemark node add, \
              and read the dropped records with tidemark audit list --line {}",
             consensus::storage::layout::dropped_name(&found.tail)
         )));
     }
-    let add = retired.into_iter().map(|(id, address)| {
-        let mut ids = centres.reinstatement_ids(id, state.header().rules_version);
-        let unused = ids.find(|new| Some(*new) > in_slot(&last, id));
-        cluster::Node {
-            id: unused.unwrap_or_else(|| centres.next_id_in_slot(id)),
-            address,
-        }
-    });
     let change = Change {
         centre: name.clone(),
-        add: add.collect(),
+        add,
         remove: BTreeSet::new(),
         tail: Some(Box::new(found.tail.clone())),
         moved: None,
@@ -265,44 +246,33 @@ pub async fn assess_reinstatement(
     })
 }
 
-fn in_slot(nodes: &BTreeSet<NodeId>, place: NodeId) -> Option<NodeId> {
-    nodes.iter().copied().find(|id| id.slot() == place.slot())
-}
-
 /// Returns the old primary's nodes whose logs could not be read; the operator must have listed each
 /// in `dead`. Returns none if no committed entry can be missing: a majority was read, and the unread
 /// nodes were no quorum after the dropped entries either.
 fn lost_nodes(
     node: &Node,
     name: &CentreName,
-    members: &BTreeSet<NodeId>,
+    former: &FormerCentre,
     found: &FoundTail,
     dead: &BTreeSet<NodeId>,
 ) -> Result<BTreeSet<NodeId>, Refusal> {
-    let read = &found.tail.read;
+    let (members, read) = (&former.members, &found.tail.read);
     if let Some(alive) = read.intersection(dead).next() {
         return Err(not_reinstated(format!(
             "node {alive} is reachable, so it cannot be named dead"
         )));
     }
     let last = found.last_members(name);
-    let known = last
-        .iter()
-        .map(|id| in_slot(members, *id).or(in_slot(read, *id)).unwrap_or(*id));
-    let mut lost: BTreeSet<NodeId> = known.filter(|id| !read.contains(id)).collect();
-    // An added node may not have caught up, so its log can lengthen the list but not complete it.
-    let is_behind =
-        |id: &&NodeId| !members.contains(id) || node.monitor().is_behind_predecessor(**id);
-    let behind: Vec<&NodeId> = read.iter().filter(is_behind).collect();
-    let (whole, missing) = (read.len() - behind.len(), lost.len() + behind.len());
-    let (reachable, all) = if whole <= members.len() / 2 {
-        (whole, members.len())
-    } else if (!lost.is_empty() || !read.is_subset(members)) && missing > last.len() / 2 {
-        (last.len().saturating_sub(missing), last.len())
-    } else {
+    let is_behind = |id| node.monitor().is_behind_predecessor(id);
+    let Some(MissingLogs {
+        lost,
+        behind,
+        counted,
+        members: all,
+    }) = former.missing_logs(read, &last, &found.voters, is_behind)
+    else {
         return Ok(BTreeSet::new());
     };
-    lost.extend(members.difference(read));
     if lost.is_subset(dead) {
         return Ok(lost);
     }
@@ -312,6 +282,9 @@ fn lost_nodes(
             "the old log of node {id} is not read, because member {} has its number",
             new.id
         ),
+        None if !last.contains(id) && found.voters.0.iter().any(|set| set.contains(id)) => {
+            format!("node {id} was removed but still voted, and is not read")
+        }
         None => format!("node {id} was added in dropped entries, and has not been read"),
     });
     let behind = behind.iter().map(|id| {
@@ -337,7 +310,7 @@ fn lost_nodes(
         "only {} of {} nodes of {name} are reachable, and only a majority holds every acknowledged \
          write ({}). Start the others. If they are permanently lost, accept an incomplete list with \
          --name-dead {}",
-        reachable,
+        counted,
         all,
         problems.join("; "),
         join_ids(&lost, ",")

@@ -16,12 +16,13 @@ use domain::access::approval::{Act, Approval, ApprovalMap};
 use domain::topology::cluster::Centre;
 use domain::topology::promotion::{FencedPrimaryReport, Loss, LossEvidence, PromotionOrder, Terms};
 use domain::{CentreName, NodeId, OperatorId, Rejection, State};
+use failover_rules::terms;
 use futures::future::join_all;
 use tokio::time::{Duration, Instant};
 
 use super::fence::{FenceOutcome, OldPrimary, check_loss, rival_order};
-use super::terms::{check_dead_nodes, check_reports};
-use super::{Fencing, FreezeReports, claim, not_promoted, rejected};
+use super::terms::check_dead_nodes;
+use super::{Fencing, FreezeReports, claim, freeze, not_promoted, rejected};
 use crate::convert::status::Refusal;
 
 /// How long a call waits for the new main line to start.
@@ -169,7 +170,7 @@ impl Coordinator<'_> {
             .claim()
             .0,
             reachable: old.as_ref().map(OldPrimary::reachable).unwrap_or_default(),
-            old_primary: old.map(|old| old.name),
+            old_primary: old.map(|old| old.target.name),
             was_frozen,
             is_contested: rival_order(self.node).is_some(),
             witness: witness.map(|claimed| claimed.map(drop)),
@@ -184,19 +185,13 @@ impl Coordinator<'_> {
         best: &FreezeReport,
         accepted_loss: Loss,
     ) -> Terms {
-        let left_out = reports.0.iter().filter(|(_, reply)| reply.is_err());
-        Terms {
-            centre: centre.name.clone(),
-            epoch: best.seal.epoch,
-            boundary: best.last,
-            genesis: best.digest,
-            voters: reports.ids(),
-            left_out: left_out.map(|(node, _)| *node).collect(),
+        terms::propose(
+            &centre.name,
+            reports,
+            best,
             accepted_loss,
-            accepts_split_brain: false,
-            old: self.node.main_line_digest(),
-            reason: String::new(),
-        }
+            self.node.main_line_digest(),
+        )
     }
 
     /// Records one operator's approval of the promotion in `terms`. Once there are enough
@@ -416,7 +411,7 @@ impl Coordinator<'_> {
     }
 
     async fn freeze(&self, centre: &Centre) -> FreezeReports {
-        FreezeReports::collect(self.node, self.entropy, member_ids(centre), None).await
+        freeze::collect(self.node, self.entropy, member_ids(centre), None).await
     }
 
     /// Summarises the new primary's frozen nodes: the facts that determine the data loss, and the
@@ -425,23 +420,7 @@ impl Coordinator<'_> {
         &self,
         reports: &FreezeReports,
     ) -> Result<(LossEvidence, FreezeReport), Refusal> {
-        let best = reports.best()?;
-        let loss_evidence = LossEvidence {
-            nodes: reports.0.len(),
-            frozen: reports.frozen().len(),
-            mode: best.mode,
-            degraded: best.degraded,
-            stopped: None,
-            contested: rival_order(self.node).is_some(),
-            claimed: false,
-            behind: false,
-        };
-        // A fence stops every node, so one that has kept running rules it out.
-        let best = FreezeReport {
-            may_miss_override: reports.frozen().iter().all(|one| one.may_miss_override),
-            ..best.clone()
-        };
-        Ok((loss_evidence, best))
+        Ok(reports.summarise(rival_order(self.node).is_some())?)
     }
 
     /// Adds the caller's approval to those collected for the same promotion, and drops expired
@@ -487,7 +466,7 @@ impl Coordinator<'_> {
         centre: &Centre,
     ) -> Result<(LossEvidence, FreezeReport), Refusal> {
         let reports = self.freeze(centre).await;
-        check_reports(terms, &reports)?;
+        terms::check_reports(terms, &reports)?;
         self.summarise(&reports)
     }
 

@@ -106,7 +106,7 @@ fn added_nodes_are_fenced_read_and_reinstated_i12() {
     cluster.spawn(&SECONDARY);
     promote_west(&cluster, "bob");
 
-    // They are a quorum, and no node that the new primary knows can name them.
+    // They are a quorum, and the new primary does not know them.
     cluster.spawn(&[7, 8]);
     for node in [7, 8] {
         until("the added node stops", || {
@@ -128,6 +128,33 @@ fn added_nodes_are_fenced_read_and_reinstated_i12() {
     approve_twice(&cluster, REINSTATE);
     assert_eq!(members_of_east(&cluster), [1_001, 1_007, 1_008]);
     wait_for(&cluster, "status --node 4", "east ready (3/3 nodes)");
+}
+
+#[test]
+fn added_node_is_read_and_reinstated_if_no_other_survives_i13() {
+    let (mut cluster, _grpc) = start();
+    degrade(&mut cluster);
+    add_node(&mut cluster, 7, "east");
+    wait_for_role(&cluster, 7, &["follower", "leader"]);
+    run(&cluster, "participant create C00082 Late --node 7");
+    wait_for(&cluster, "audit list --node 7", "C00082");
+    cluster.kill(&[7]);
+    fail_over(&mut cluster, "bob");
+
+    cluster.spawn(&[7]);
+    let (_, answer) = history(&cluster, "promotion");
+    wait_for(&cluster, &format!("{answer} --list"), CHAN.id);
+    let reinstate = format!("{REINSTATE} --name-dead 1,2,3");
+    for expected in ["C00082", "may be incomplete"] {
+        wait_for(
+            &cluster,
+            &format!("{reinstate} --reason test --dry-run"),
+            expected,
+        );
+    }
+    approve_twice(&cluster, &reinstate);
+    assert_eq!(members_of_east(&cluster), [1_007]);
+    wait_for(&cluster, "status --node 4", "east ready (1/1 nodes)");
 }
 
 #[test]
@@ -252,6 +279,52 @@ fn fence_removed_nodes(binary: &Path) {
     let (_, text) = approve("bob");
     assert!(text.contains("NOT_FENCED"), "{text}");
     promote_west(&cluster, "bob");
+}
+
+#[test]
+fn members_that_do_not_vote_yet_prove_no_fence_and_no_complete_list_i12() {
+    let (mut cluster, _grpc) = start();
+    cluster.wait_until_protected();
+    // Node 9 never starts, so the voters remain 1, 2 and 3.
+    let port = free_ports();
+    approve_twice(
+        &cluster,
+        &format!("node add 9 --centre east --address 127.0.0.1:{port} --node 1"),
+    );
+    for node in [7, 8] {
+        add_node(&mut cluster, node, "east");
+        wait_for_role(&cluster, node, &["learner"]);
+    }
+    change_node(&cluster, "remove", 3);
+    wait_for(&cluster, "status --node 1", "(4/5 nodes)");
+    cluster.wait_until_protected();
+    cluster.kill(&[1, 7, 8]);
+    cluster.kill(&SECONDARY);
+    wait_for(&cluster, "status --node 2", "DEGRADED");
+    run(&cluster, "participant create C00082 Alone --node 2");
+    cluster.kill(&[2, 3]);
+
+    // Nodes 1, 7 and 8 are a majority of the members, and know nothing of that write.
+    cluster.spawn(&[1, 7, 8]);
+    cluster.spawn(&SECONDARY);
+    for node in SECONDARY {
+        wait_for(&cluster, &format!("status --node {node}"), "3/5");
+    }
+    let approve = |who| cluster.operator(&promote(who, PrimaryState::Alive));
+    until("alice approves", || approve("alice").0 == 0);
+    let (_, text) = approve("bob");
+    assert!(text.contains("NOT_FENCED"), "{text}");
+    promote_west(&cluster, "bob");
+
+    // A fenced node must still know the voters after a restart.
+    cluster.kill(&[1, 7, 8]);
+    cluster.spawn(&[1, 7, 8]);
+    let assess = format!("{REINSTATE} --reason test --dry-run");
+    wait_for(&cluster, &assess, "only 1 of 3 nodes of east are reachable");
+    assert_prints(&cluster, &assess, "node 3 was removed but still voted");
+    assert_prints(&cluster, "status --node 4", "may work again");
+    cluster.spawn(&[2]);
+    wait_for(&cluster, &assess, "C00082");
 }
 
 #[test]

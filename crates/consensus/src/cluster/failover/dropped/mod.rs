@@ -13,7 +13,8 @@ use domain::apply::planted::{self, Fault};
 use domain::audit::{Head, Row, retention};
 use domain::primitives::encoding;
 use domain::topology::centre::nodes::DroppedTail;
-use domain::{CentreName, Digest, LineRef, LogId, NodeId};
+use domain::{CentreName, Digest, LineRef, LogId, NodeId, State};
+use failover_rules::membership::{self, Voters};
 use futures::future::join_all;
 use proto::peer::v1 as peer;
 use tokio::time::Instant;
@@ -51,6 +52,7 @@ struct TailSummary {
     uncommitted_from: u64,
     protected: Option<LogId>,
     nodes: BTreeMap<NodeId, String>,
+    voters: Voters,
 }
 
 /// The result of reading the old main line at the old primary's nodes.
@@ -65,6 +67,8 @@ pub struct FoundTail {
     pub protected: Option<LogId>,
     /// The error for each node that could not be read.
     pub problems: BTreeMap<NodeId, String>,
+    /// The Raft voters at the end of the old main line.
+    pub voters: Voters,
     /// Each node's centre at the end of the old main line.
     nodes: BTreeMap<NodeId, String>,
 }
@@ -92,6 +96,7 @@ pub struct DroppedTails {
     audit: Arc<AuditTrails>,
     /// Locked while this node copies the log entries that a promotion dropped.
     keeping: tokio::sync::Mutex<()>,
+    introductions: added::Introductions,
 }
 
 impl DroppedTails {
@@ -107,6 +112,7 @@ impl DroppedTails {
             client: Arc::clone(client),
             audit: Arc::clone(audit),
             keeping: tokio::sync::Mutex::default(),
+            introductions: added::Introductions::default(),
         }
     }
 
@@ -116,6 +122,9 @@ impl DroppedTails {
         let main = self.fenced()?;
         let epoch = main.reference().epoch;
         let tail = self.failover.stopped_tail(&main).await?;
+        let voters = tail.voters.0.iter().map(|set| peer::VoterSet {
+            nodes: set.iter().map(|id| id.0).collect(),
+        });
         Ok(peer::GetTailResponse {
             epoch,
             applied: Some(wire::log_id(tail.applied)),
@@ -123,6 +132,7 @@ impl DroppedTails {
             head: Some(wire::audit_head(tail.head)),
             uncommitted_from: tail.uncommitted_from,
             nodes: tail.centres.iter().flat_map(peer_messages).collect(),
+            voters: voters.collect(),
             protected: protected::read(self.local.data(), epoch)
                 .await?
                 .map(wire::log_id),
@@ -141,24 +151,18 @@ impl DroppedTails {
         Ok(main)
     }
 
+    /// The state from which the promotion to `epoch` continued, if this node has it.
+    #[crate::boxed]
+    pub async fn genesis(&self, epoch: u64) -> Option<Box<State>> {
+        self.failover.initial_state(epoch).await.ok()
+    }
+
     /// Whether the node had left the cluster before the promotion that began `epoch`. It then has
     /// nothing that the promotion dropped, and is not believed.
     #[crate::boxed]
     pub async fn was_removed_before(&self, node: NodeId, epoch: u64) -> bool {
-        let state = self.failover.initial_state(epoch).await;
-        state.is_ok_and(|state| {
-            state.centres().is_some_and(|old| {
-                // In a conflict between two promotions, the other line's nodes are retired on this one.
-                let mut order = state.promotion_order().into_iter();
-                let was_rival = order.any(|order| order.terms.left_out.contains(&node));
-                let has_nodes = |name| old.named(name).is_some_and(|one| !one.nodes.is_empty());
-                !was_rival
-                    && old
-                        .retired
-                        .get(&node)
-                        .is_some_and(|was| has_nodes(&was.centre))
-            })
-        })
+        let genesis = self.genesis(epoch).await;
+        genesis.is_some_and(|state| membership::was_removed_before(&state, node))
     }
 
     /// Finds the records that the old primary's nodes have and this node's main line lacks.
@@ -241,6 +245,7 @@ impl DroppedTails {
             uncommitted_from: best.uncommitted_from,
             protected,
             problems,
+            voters: best.voters,
             nodes: best.nodes,
         })
     }
@@ -446,6 +451,8 @@ fn read(response: peer::GetTailResponse) -> Result<TailSummary, Status> {
     let head = response.head.ok_or_else(missing)?;
     let hash = <[u8; 32]>::try_from(head.hash.as_ref()).map_err(|_| missing())?;
     let nodes = response.nodes.into_iter();
+    let voters = response.voters.into_iter();
+    let voters = voters.map(|set| set.nodes.into_iter().map(NodeId).collect());
     Ok(TailSummary {
         epoch: response.epoch,
         applied: wire::read_log_id(response.applied.ok_or_else(missing)?),
@@ -457,5 +464,6 @@ fn read(response: peer::GetTailResponse) -> Result<TailSummary, Status> {
         uncommitted_from: response.uncommitted_from,
         protected: response.protected.map(wire::read_log_id),
         nodes: nodes.map(|one| (NodeId(one.node), one.centre)).collect(),
+        voters: Voters(voters.collect()),
     })
 }

@@ -35,7 +35,8 @@ mod tail;
 pub(crate) use client::send_order_to_late_nodes;
 pub use client::{FailoverClient, PROMOTION_RPC_TIMEOUT, SILENT_PROBE_TIMEOUT};
 pub(crate) use conflict::{OrderResponse, main_line_digest};
-pub use report::{FreezeReport, OrderAcceptance, WitnessReport, best, stopped};
+pub use failover_rules::report::{FreezeReport, WitnessReport, best};
+pub use report::OrderAcceptance;
 pub(crate) use tail::{ReplayedLog, replay};
 
 /// How often a node checks whether it must start a new epoch's main line.
@@ -207,7 +208,7 @@ pub(crate) async fn follow(node: Node) {
         } else if let Some(order) = &now.accepted {
             let is_next = order.terms.epoch > node.main().reference().epoch;
             if is_next
-                && !node.failover().is_fenced_by(&order.terms, &now)
+                && !node.failover().facts().is_fenced_by(&order.terms, &now)
                 && let Err(error) = Box::pin(node.failover().start_new_epoch(order)).await
             {
                 tracing::warn!(%error, "cannot start the new epoch's main line yet; retrying");

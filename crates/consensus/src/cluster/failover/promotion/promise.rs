@@ -5,24 +5,19 @@
 
 use std::sync::Arc;
 
-use domain::access::registration::{CallerId, OPERATORS_MIN};
+use domain::Digest;
 use domain::apply::planted::{self, Fault};
 use domain::state::State;
-use domain::topology::promotion::{FreezeId, PromotionOrder, Terms, ends_at};
-use domain::topology::witness::{self, RecordError, SignedRecord, Tenure, Voter};
-use domain::{Digest, Rejection};
+use domain::topology::promotion::{FreezeId, PromotionOrder, Terms};
+use domain::topology::witness::{self, SignedRecord};
+use failover_rules::order::{self, OrderContext, OrderStep};
+use failover_rules::promise::{self, FreezeRequest, FreezeStep, NodeFacts};
 
-use super::{FreezeReport, OrderAcceptance, OrderResponse, POLL_EVERY, refused};
-use crate::cluster::failover::standing::{self, EpochStanding, Freeze};
+use super::{FreezeReport, OrderAcceptance, OrderResponse, POLL_EVERY, refused, report};
+use crate::cluster::failover::standing::{self, EpochStanding};
 use crate::cluster::{Error, Failover, blocking};
 use crate::replication::Line;
 use crate::runtime::blocking::run_to_completion;
-use crate::storage::FIRST_EPOCH;
-
-#[allow(clippy::needless_pass_by_value, reason = "it is passed to `map_err`")]
-fn invalid_order(rejection: Rejection) -> Error {
-    refused(format!("the promotion order is invalid: {rejection:?}"))
-}
 
 impl Failover {
     /// Freezes this node: durably promises to reject epochs below `epoch`, stops the main line, and
@@ -42,7 +37,13 @@ impl Failover {
         claim: Option<SignedRecord>,
     ) -> Result<FreezeReport, Error> {
         let (this, is_claimed) = (self.clone(), claim.is_some());
-        let frozen = async move { this.freeze_inner(epoch, id, line, claim).await };
+        let request = FreezeRequest {
+            epoch,
+            id,
+            line,
+            claim,
+        };
+        let frozen = async move { this.freeze_inner(request).await };
         let mut report = run_to_completion(frozen).await?;
         report.may_miss_override = self.standing().can_be_fenced && !self.local.has_followed();
         if is_claimed {
@@ -52,81 +53,30 @@ impl Failover {
         Ok(report)
     }
 
-    async fn freeze_inner(
-        &self,
-        epoch: u64,
-        id: FreezeId,
-        line: Option<Digest>,
-        claim: Option<SignedRecord>,
-    ) -> Result<FreezeReport, Error> {
+    async fn freeze_inner(&self, request: FreezeRequest) -> Result<FreezeReport, Error> {
         let _one_at_a_time = self.change().await?;
-        let main = self.local.main();
-        let mine = main.reference().epoch;
-        if line.is_some() && main.inner.beginning != line {
-            return Err(refused(format!(
-                "node {} has another main line of epoch {mine}",
-                self.local.id()
-            )));
-        }
-        if epoch != mine.saturating_add(1) {
-            return Err(refused(format!(
-                "node {} is in epoch {mine}, and cannot be frozen for epoch {epoch}",
-                self.local.id()
-            )));
-        }
-        let mut standing = self.standing();
-        if let Some(claim) = &claim {
-            // A lagging node may support a claim, but not one from before its own last switchover.
-            let own = witness::tenure(&main.state());
-            let is_current = |tenure: &Tenure| tenure.epoch == mine && own.as_ref() <= Some(tenure);
-            let used = match claim.record.tenure.as_ref().is_some_and(is_current) {
-                true => standing.use_record(claim, Voter::freeze),
-                false => Err(RecordError::Outdated),
-            };
-            used.map_err(|error| self.refused_claim(error))?;
-        }
-        if self.is_fenced_for_epoch(epoch, &standing) {
-            // The node is already fenced, so only report its log. This happens when a promotion
-            // fenced this node, was called off at the other centre, and is now being tried again.
-            main.stop().await;
-            let tail = self.tail(&main).await?;
-            return Ok(FreezeReport::from_log(
-                self.local.id(),
-                Freeze { epoch, id },
-                &tail,
-            ));
-        }
-        if standing.accepted_epoch() >= epoch {
-            return Err(refused(format!(
-                "node {} has already accepted a promotion order for epoch {epoch}",
-                self.local.id()
-            )));
-        }
-        let freeze = match standing.sealed {
-            Some(freeze) if freeze.epoch == epoch => {
-                if claim.is_some() {
-                    self.promise(standing).await?;
-                }
-                freeze
-            }
-            Some(_) | None => {
+        let (main, mut standing) = (self.local.main(), self.standing());
+        let tenure = witness::tenure(&main.state());
+        let (freeze, step) =
+            promise::freeze(&self.facts(), &mut standing, tenure.as_ref(), &request)?;
+        match step {
+            FreezeStep::Report => {}
+            FreezeStep::StoreClaim => self.promise(standing).await?,
+            FreezeStep::StoreFreeze => {
                 // Do not freeze a node whose line has not begun: it has no state to continue from.
                 self.validation_state(&main).await?;
                 if planted::is(Fault::ReadBeforeSeal) {
                     self.tail(&main).await?;
                     tokio::time::sleep(POLL_EVERY).await;
                 }
-                let freeze = Freeze { epoch, id };
-                standing.sealed = Some(freeze);
                 self.promise(standing).await?;
-                tracing::warn!(epoch, seal = %id, "frozen for a promotion: stopping the main line on this node");
-                freeze
+                tracing::warn!(epoch = freeze.epoch, seal = %freeze.id, "frozen for a promotion: stopping the main line on this node");
             }
-        };
+        }
         // After the stop, the log no longer grows and nothing more is acknowledged.
         main.stop().await;
         let tail = self.tail(&main).await?;
-        Ok(FreezeReport::from_log(self.local.id(), freeze, &tail))
+        Ok(report::from_log(self.local.id(), freeze, &main, &tail))
     }
 
     /// Unfreezes this node and restarts its main line, unless it has accepted the promotion order.
@@ -169,14 +119,10 @@ impl Failover {
         run_to_completion(Box::pin(async move {
             let _one_at_a_time = this.change().await?;
             let mut standing = this.standing();
-            let (was_frozen, before) = (standing.is_frozen_under_claim(), standing.witness.clone());
-            let observed = standing.use_record(&signed, |voter, _, record| voter.observe(record));
-            if observed.is_err() || standing.witness == before {
-                return Ok(());
+            match promise::observe_record(&this.facts(), &mut standing, &signed) {
+                Some(ends_freeze) => this.store_claim(standing, ends_freeze).await,
+                None => Ok(()),
             }
-            let epoch = signed.record.tenure.map(|tenure| tenure.epoch);
-            let is_over = was_frozen && epoch == Some(this.local.main().reference().epoch);
-            this.store_claim(standing, is_over).await
         }))
         .await
     }
@@ -187,13 +133,7 @@ impl Failover {
         run_to_completion(Box::pin(async move {
             let _one_at_a_time = this.change().await?;
             let mut standing = this.standing();
-            let was_frozen = standing.is_frozen_under_claim();
-            let epoch = claim.record.tenure.as_ref().map(|tenure| tenure.epoch);
-            let spent = match Some(standing.accepted_epoch()) > epoch {
-                true => Err(RecordError::InUse),
-                false => standing.use_record(&claim, Voter::spend),
-            };
-            spent.map_err(|error| this.refused_claim(error))?;
+            let was_frozen = promise::spend(&this.facts(), &mut standing, &claim)?;
             this.store_claim(standing, was_frozen).await
         }))
         .await
@@ -216,10 +156,6 @@ impl Failover {
             Some(freeze) => Box::pin(self.unfreeze(standing, freeze.id)).await,
             None => self.promise(standing).await,
         }
-    }
-
-    fn refused_claim(&self, error: RecordError) -> Error {
-        refused(format!("node {}: {error}", self.local.id()))
     }
 
     #[crate::boxed]
@@ -292,101 +228,40 @@ impl Failover {
             }));
         }
         let mut standing = self.standing();
-        let known = standing.accepted.clone();
-        let known = known.filter(|known| known.terms.epoch == epoch);
-        // If the accepted promotion order can never start a main line, the new order may replace
-        // it. This node stays fenced.
-        let is_replaced = known.as_ref().is_some_and(|known| {
-            self.is_fenced_for_epoch(epoch, &standing)
-                && self.is_fenced_by(terms, &standing)
-                && known.terms != *terms
-                && terms.replaces(&known.terms)
-        });
-        match known.filter(|_| !is_replaced) {
-            Some(known) if known.terms == *terms => {}
-            Some(known) => {
-                self.handle_conflict(&known, order, has_begun).await?;
-                return Ok(OrderResponse::Conflict(Box::new(known)));
+        let step = order::compare(&self.facts(), &standing, terms)?;
+        match &step {
+            OrderStep::Repeat => {}
+            OrderStep::Conflict(known) => {
+                self.handle_conflict(known, order, has_begun).await?;
+                return Ok(OrderResponse::Conflict(known.clone()));
             }
-            None => {
-                // Reject an order older than the accepted one, even if this node's main line is
-                // still in an earlier epoch (I12).
-                let later = standing.accepted_epoch();
-                if later > epoch {
-                    let id = self.local.id();
-                    return Err(refused(format!(
-                        "node {id} has already accepted a promotion order for epoch {later}"
-                    )));
-                }
-                let mine = main.reference().epoch;
-                if mine >= epoch {
-                    let id = self.local.id();
-                    return Err(refused(format!("node {id} is already in epoch {mine}")));
-                }
+            OrderStep::First | OrderStep::Replace => {
                 if has_begun && self.is_late_and_empty(&main, epoch).await? {
                     standing.joined = epoch;
                 } else {
-                    self.validate_new_order(&main, &order, &mut standing, has_begun)
-                        .await?;
+                    let state = self.validation_state(&main).await?;
+                    let context = self.order_context(&state, terms);
+                    order::validate(
+                        &self.facts(),
+                        &mut standing,
+                        &state,
+                        &order,
+                        has_begun,
+                        &context,
+                    )?;
                 }
-                // The data loss was assessed from this node's log. That result holds only if the
-                // node has stayed frozen ever since.
-                let freeze_id = standing.sealed.map(|freeze| freeze.id);
-                if !is_replaced && assessed_freeze.is_some() && assessed_freeze != freeze_id {
-                    return Err(refused(format!(
-                        "node {} has resumed since it was assessed: its freeze was released",
-                        self.local.id()
-                    )));
-                }
-                standing.accepted = Some(order.clone());
-                standing.conflicting = None;
+                order::accept(&self.facts(), &mut standing, &order, &step, assessed_freeze)?;
                 self.promise(standing.clone()).await?;
             }
         }
         if main.reference().epoch < epoch {
             main.stop().await;
         }
-        let fenced = self.is_fenced_by(terms, &standing);
+        let fenced = self.facts().is_fenced_by(terms, &standing);
         Ok(OrderResponse::Accepted(OrderAcceptance {
             fenced,
             degraded: fenced && self.had_degraded(&main).await,
         }))
-    }
-
-    /// Validates a new promotion order against this node's state. If the order names this node as a
-    /// voter, it also checks the id under which the node is frozen.
-    async fn validate_new_order(
-        &self,
-        main: &Line,
-        order: &PromotionOrder,
-        standing: &mut EpochStanding,
-        has_begun: bool,
-    ) -> Result<(), Error> {
-        let terms = &order.terms;
-        let named = terms.voters.get(&self.local.id());
-        if named.is_none() && self.has_another_line(terms) {
-            standing.apart = terms.epoch;
-        }
-        let state = self.validation_state(main).await?;
-        self.validate_terms(&state, order, standing, has_begun)?;
-        let freeze_id = standing.sealed.map(|freeze| freeze.id);
-        // A new voter must be frozen as the order states, unless the new main line has already
-        // started.
-        if !has_begun && named.is_some_and(|freeze| Some(*freeze) != freeze_id) {
-            return Err(refused(format!(
-                "node {} is not frozen as the promotion order states",
-                self.local.id()
-            )));
-        }
-        if let Some(claim) = order
-            .claim
-            .as_ref()
-            .filter(|_| !has_begun && named.is_some())
-        {
-            let accepted = standing.use_record(&claim.grant, Voter::accept);
-            accepted.map_err(|error| self.refused_claim(error))?;
-        }
-        Ok(())
     }
 
     /// Whether this node belongs to the new main line, but never received any entry of the old one.
@@ -412,11 +287,15 @@ impl Failover {
         }
     }
 
-    /// Whether a promotion with these signed terms fences this node.
-    pub(crate) fn is_fenced_by(&self, terms: &Terms, standing: &EpochStanding) -> bool {
-        // Check the promotion's node list too: a lagging node's own state may not list it yet.
-        let is_elsewhere = !terms.names(self.local.id()) && !self.local.is_at(&terms.centre);
-        standing.joined < terms.epoch && (is_elsewhere || standing.apart >= terms.epoch)
+    /// Collects the facts about this node that the rules need.
+    pub(crate) fn facts(&self) -> NodeFacts {
+        let main = self.local.main();
+        NodeFacts {
+            id: self.local.id(),
+            centre: self.local.centre().map(|centre| centre.name),
+            epoch: main.reference().epoch,
+            line: main.inner.beginning,
+        }
     }
 
     /// Whether a promotion has fenced this node. A fenced node starts no later main line until it
@@ -424,81 +303,19 @@ impl Failover {
     #[must_use]
     pub fn is_fenced(&self) -> bool {
         let standing = self.standing();
-        let accepted = standing.accepted.as_ref();
-        accepted.is_some_and(|order| self.is_fenced_for_epoch(order.terms.epoch, &standing))
+        standing.accepted.is_some() && self.facts().is_fenced(&standing)
     }
 
-    /// Whether the accepted promotion to `epoch` has fenced this node, whose main line is older.
-    fn is_fenced_for_epoch(&self, epoch: u64, standing: &EpochStanding) -> bool {
-        let accepted = standing.accepted.as_ref();
-        let stopped = accepted.is_some_and(|accepted| {
-            accepted.terms.epoch == epoch && self.is_fenced_by(&accepted.terms, standing)
-        });
-        stopped && self.local.main().reference().epoch < epoch && !standing.is_contested(epoch)
-    }
-
-    pub(super) fn verify_order(&self, state: &State, order: &PromotionOrder) -> Result<(), Error> {
-        let checked = domain::topology::promotion::check_order(state, order);
-        checked.map_err(invalid_order)?;
-        (self.verifier)(state, order).map_err(Error::Promotion)
-    }
-
-    /// Whether present or former operators signed the order, and a member runs the line that it
-    /// starts. That member validated it against the state from which the line continues.
-    fn has_started_at_member(&self, state: &State, order: &PromotionOrder) -> bool {
-        let act = order.act().digest();
-        let signers = order.by.iter().filter(|(id, approval)| {
-            let holder = CallerId::Operator((*id).clone());
-            approval.statement.arguments == act
-                && state.registrations().any(|known| known.holder == holder)
-        });
-        let members = state.nodes_of(&order.terms.centre);
+    /// Collects what the clock and the peers' reports show about the order.
+    fn order_context(&self, state: &State, terms: &Terms) -> OrderContext<'_> {
+        let members = state.nodes_of(&terms.centre);
         let mut lines = members.flat_map(|member| self.monitor.main_lines(member));
-        signers.count() >= OPERATORS_MIN as usize
-            && lines.any(|line| line.runs && line.beginning == Some(order.terms.line()))
-    }
-
-    fn validate_terms(
-        &self,
-        state: &State,
-        order: &PromotionOrder,
-        standing: &EpochStanding,
-        has_begun: bool,
-    ) -> Result<(), Error> {
-        if has_begun
-            && self.is_fenced_by(&order.terms, standing)
-            && self.has_started_at_member(state, order)
-        {
-            // The dropped records may have retired a signer, or raised the number of approvals. To
-            // refuse now would keep two primaries serving, and that retirement from being held.
-            return (self.verifier)(state, order).map_err(Error::Promotion);
+        OrderContext {
+            now: self.local.time(),
+            member_runs_line: lines.any(|line| line.runs && line.beginning == Some(terms.line())),
+            peer_runs_epoch: self.monitor.peer_runs_epoch(terms.epoch),
+            signatures: &*self.verifier,
         }
-        let is_later = order.terms.epoch > state.header().epoch.saturating_add(1);
-        let joins_late = has_begun && order.terms.left_out.contains(&self.local.id());
-        if is_later && (joins_late || self.is_fenced_by(&order.terms, standing)) {
-            // This node missed some epochs, so it cannot check the order's node list. It only has
-            // to stop, or to fetch the initial state that the order names.
-            let checked = domain::topology::promotion::check_order_from_later_epoch(state, order);
-            checked.map_err(invalid_order)?;
-            return (self.verifier)(state, order).map_err(Error::Promotion);
-        }
-        self.verify_order(state, order)?;
-        let is_apart = standing.apart >= order.terms.epoch;
-        if self.is_fenced_by(&order.terms, standing) && !is_apart && !has_begun {
-            // The old primary knows which nodes hold its protected writes, so it checks the order's
-            // node list. It skips this once the new line has begun, because that line may lack the
-            // old primary's latest membership changes.
-            let checked = domain::topology::promotion::may_promote(state, &order.terms);
-            checked.map_err(invalid_order)?;
-        }
-        // Reject an expired order, unless a peer already runs the new epoch and this node is just
-        // late.
-        let is_voter = order.terms.voters.contains_key(&self.local.id());
-        let has_expired = ends_at(order) <= self.local.time();
-        if is_voter && has_expired && !self.monitor.peer_runs_epoch(order.terms.epoch) {
-            return Err(refused("the promotion order has expired: sign it again"));
-        }
-        Ok(())
     }
 
     /// Writes this node's promotion state to disk, and only then updates the copy in memory.
@@ -511,26 +328,6 @@ impl Failover {
     async fn write_standing(&self, standing: &EpochStanding) -> Result<(), Error> {
         let (data, written) = (self.local.data().to_owned(), standing.clone());
         blocking(move || Ok(standing::write(&data, &written)?)).await
-    }
-
-    /// Whether the promotion continues a different main line from this node's. If the node took
-    /// part, it would silently drop writes that it has acknowledged.
-    fn has_another_line(&self, terms: &Terms) -> bool {
-        let main = self.local.main();
-        let epoch = main.reference().epoch;
-        let is_next = epoch.saturating_add(1) == terms.epoch && epoch > FIRST_EPOCH;
-        let differs = terms.old.is_some() && terms.old != main.inner.beginning;
-        // An order names only the line before it. A node that is further behind may have a rival
-        // line if it is fenced, or if a minority of a centre started its own.
-        let standing = self.standing();
-        let by_minority = standing
-            .accepted
-            .as_ref()
-            .is_some_and(|own| own.terms.voters.len() <= own.terms.left_out.len());
-        let skips = terms.names(self.local.id()) && epoch.saturating_add(1) < terms.epoch;
-        is_next && differs
-            || skips && (by_minority || self.is_fenced())
-            || standing.is_contested(epoch)
     }
 
     /// Handles a second promotion order for an epoch that already has an accepted one. Stops this
@@ -553,14 +350,9 @@ impl Failover {
             true => Arc::new(main.inner.shared.base().clone()),
             false => self.validation_state(&main).await?,
         };
-        self.verify_order(&state, &other)?;
-        let stops = if is_in_epoch && main.state().header().epoch == epoch {
-            !known.terms.excludes(&other.terms)
-        } else {
-            // This node's new line has acknowledged nothing yet, so stop only if the rival line has
-            // begun.
-            has_begun
-        };
+        order::verify(&state, &other, &*self.verifier)?;
+        let own_has_begun = is_in_epoch && main.state().header().epoch == epoch;
+        let stops = order::stops_for_rival(&known.terms, own_has_begun, &other.terms, has_begun);
         if !stops {
             tracing::error!(
                 epoch,
