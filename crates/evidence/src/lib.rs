@@ -8,6 +8,7 @@
 pub mod bundle;
 mod detail;
 pub mod export;
+mod json;
 pub mod markdown;
 mod periods;
 mod plural;

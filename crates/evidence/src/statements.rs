@@ -11,8 +11,8 @@ use domain::drill::statement::{
     BranchFiles, Discards, Finding, Initiations, Readiness, Statement, Tally,
 };
 
-use crate::counted;
 use crate::proof::Proof;
+use crate::{counted, json};
 
 /// Values that must be equal, keyed by their source.
 type Values = BTreeMap<String, String>;
@@ -56,6 +56,20 @@ pub fn parse(bytes: &[u8]) -> Result<(Attestation, Statement), String> {
     let signed: Attestation = serde_json::from_slice(bytes).map_err(unreadable)?;
     let statement = serde_json::from_str(&signed.text).map_err(unreadable)?;
     Ok((signed, statement))
+}
+
+/// Whether one of the keys signed a statement that this version cannot decode whole.
+pub(crate) fn is_newer(bytes: &[u8], keys: &[PublicKey]) -> bool {
+    let Ok(signed) = serde_json::from_slice::<Attestation>(bytes) else {
+        return false;
+    };
+    let Ok(mut fields) = serde_json::from_str::<serde_json::Map<_, _>>(&signed.text) else {
+        return false;
+    };
+    // `Signers` checks this one.
+    fields.remove("node_signature");
+    json::decode_all_keys::<Statement>(&fields.into()).is_none()
+        && keys.iter().any(|key| signed.signed_by(key))
 }
 
 /// Returns each proof for which there are statements.

@@ -96,6 +96,13 @@ impl Failure {
         Self::new(Exit::PreCheck, what)
     }
 
+    /// A file or a trail is newer than this binary, which can neither pass nor fail it.
+    #[must_use]
+    pub fn newer(what: impl Into<String>) -> Self {
+        Self::pre_check(what)
+            .next("it is not verified; use the tidemark version that wrote it, or a later one")
+    }
+
     /// An internal error.
     #[must_use]
     pub fn internal(what: impl Into<String>) -> Self {

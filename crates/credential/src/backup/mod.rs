@@ -49,8 +49,11 @@ const KIND_CHECKSUM: u8 = b's';
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The file does not start with `BEGINNING`.
-    #[error("the file is not a tidemark backup, or is from a newer version")]
+    #[error("the file is not a tidemark backup")]
     NotABackup,
+    /// The first line names a later format.
+    #[error("the backup declares a format that is newer than this tidemark version")]
+    NewerFormat,
     /// The file is truncated, altered or cannot be decrypted.
     #[error("the backup is damaged at piece {piece}: {why}")]
     Damaged {
@@ -77,7 +80,7 @@ impl From<Error> for io::Error {
     fn from(error: Error) -> Self {
         match error {
             Error::File(source) => source,
-            Error::NotABackup | Error::Damaged { .. } | Error::Key { .. } => {
+            Error::NotABackup | Error::NewerFormat | Error::Damaged { .. } | Error::Key { .. } => {
                 Self::new(io::ErrorKind::InvalidData, error)
             }
         }
@@ -229,7 +232,11 @@ struct Piece {
 impl<R: Read> RecordReader<R> {
     fn open(mut from: R) -> Result<Self, Error> {
         let mut beginning = [0; BEGINNING.len()];
-        if !fill(&mut from, &mut beginning)? || beginning != *BEGINNING {
+        let is_whole = fill(&mut from, &mut beginning)?;
+        if domain::primitives::encoding::is_newer_format(&beginning, BEGINNING) {
+            return Err(Error::NewerFormat);
+        }
+        if !is_whole || beginning != *BEGINNING {
             return Err(Error::NotABackup);
         }
         let damaged = |why| Error::Damaged { piece: 0, why };

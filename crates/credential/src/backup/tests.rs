@@ -224,7 +224,9 @@ fn backup_needs_the_matching_encryption_key() {
 
 #[test]
 fn file_with_wrong_magic_is_reported_as_not_a_backup() {
-    for file in [&b""[..], b"tidemark audit 1\n", b"tidemark backup 2\n...."] {
+    for file in [&b""[..], b"tidemark audit 1\n", b"tidemark backup 0\n...."] {
         assert!(matches!(check(file), Err(Error::NotABackup)));
     }
+    let later = &b"tidemark backup 2\n...."[..];
+    assert!(matches!(check(later), Err(Error::NewerFormat)));
 }

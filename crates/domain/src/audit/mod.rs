@@ -298,7 +298,56 @@ pub struct EncodedRow {
     pub head: Head,
 }
 
+fn hash_record(encoded: &[u8]) -> Digest {
+    Digest::of("tidemark audit", &[encoded])
+}
+
+/// A record's place in its chain. Every version stores and hashes that in the same way, so a
+/// verifier can follow the chain through records that it cannot decode.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Link {
+    /// The end of the chain before the record.
+    pub before: Head,
+    /// The end of the chain after it.
+    pub after: Head,
+}
+
+impl Link {
+    /// Reads the link of an encoded record, and skips its other fields.
+    #[must_use]
+    pub fn from_encoding(encoded: &[u8]) -> Option<Self> {
+        #[derive(Deserialize)]
+        struct Position {
+            sequence: u64,
+            previous: Digest,
+        }
+        let Position { sequence, previous } = encoding::decode(encoded).ok()?;
+        Some(Self {
+            before: Head {
+                sequence,
+                hash: previous,
+            },
+            after: Head {
+                sequence: sequence.checked_add(1)?,
+                hash: hash_record(encoded),
+            },
+        })
+    }
+}
+
 impl Row {
+    /// Returns the record's place in its chain.
+    #[must_use]
+    pub fn link(&self) -> Link {
+        Link {
+            before: Head {
+                sequence: self.sequence,
+                hash: self.previous,
+            },
+            after: self.head(),
+        }
+    }
+
     /// Returns the record's hash, which the next record stores in `previous`.
     #[must_use]
     pub fn hash(&self) -> Digest {
@@ -359,7 +408,7 @@ impl Row {
     pub fn head_from_encoding(&self, encoded: &[u8]) -> Head {
         Head {
             sequence: self.sequence + 1,
-            hash: Digest::of("tidemark audit", &[encoded]),
+            hash: hash_record(encoded),
         }
     }
 

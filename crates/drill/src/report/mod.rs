@@ -121,7 +121,13 @@ pub fn read_summary(path: &Path) -> Result<Report, Failure> {
         .read_text(path)
         .map_err(|error| file_failure("read", path, &error))?;
     let report: Report = serde_json::from_str(&text).map_err(|error| {
-        Failure::pre_check(format!("{} is not a drill report: {error}", path.display()))
+        let name = path.display();
+        // The summary is unsigned, so nothing shows which of the two it is.
+        if text.contains("tidemark.drill-report/") && error.to_string().starts_with("unknown ") {
+            let what = format!("{name} is newer than this tidemark version, or was altered");
+            return Failure::newer(format!("{what}: {error}"));
+        }
+        Failure::pre_check(format!("{name} is not a drill report: {error}"))
     })?;
     if report.schema != SCHEMA {
         return Err(Failure::pre_check(format!(

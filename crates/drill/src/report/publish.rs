@@ -144,6 +144,9 @@ pub(super) fn assess(
         if let BundleError::Io(error) = &error {
             return file_failure("read", path, error);
         }
+        if matches!(error, BundleError::NewerFormat | BundleError::NewerRecord) {
+            return Failure::newer(format!("{}: {error}", path.display()));
+        }
         let advice = match matches!(error, BundleError::NotABundle) {
             true => "to check a drill file's unsigned report.json, leave out --key",
             false => "compare the key with `tidemark key list`",

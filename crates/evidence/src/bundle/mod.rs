@@ -59,8 +59,14 @@ pub enum BundleError {
     #[error("{0}")]
     Io(#[from] io::Error),
     /// The file does not start with [`BEGINNING`].
-    #[error("it is not an evidence bundle, or is from a newer tidemark version")]
+    #[error("it is not an evidence bundle")]
     NotABundle,
+    /// The first line names a later format.
+    #[error("it declares a format that is newer than this tidemark version")]
+    NewerFormat,
+    /// The signature is valid, but covers something that this version does not know.
+    #[error("its signature is good, but it has a record that is newer than this tidemark version")]
+    NewerRecord,
     /// The file ends before its signature, or a record's length is wrong.
     #[error("it is truncated or damaged: the signature is missing")]
     Truncated,
@@ -73,8 +79,8 @@ pub enum BundleError {
     /// A record stands between the timestamp and the signature.
     #[error("a record was added after the timestamp")]
     AfterTimestamp,
-    /// This version cannot decode one of the signed records.
-    #[error("a signed record cannot be read; verify with the tidemark version that wrote it")]
+    /// The caller submitted a run record that no version could read.
+    #[error("the signed run record is not JSON")]
     Unreadable,
 }
 
@@ -117,7 +123,7 @@ impl BundleWriter {
         self.pending.extend_from_slice(bytes);
     }
 
-    fn record(&mut self, letter: u8, content: &[u8]) {
+    pub(crate) fn record(&mut self, letter: u8, content: &[u8]) {
         self.append(&header(letter, content));
         self.append(content);
     }
@@ -200,13 +206,13 @@ impl<R: Read + Seek> Bundle<R> {
             .iter()
             .find(|key| is_bundle_signature(key, &end.content, &end.signature));
         let key = *key.ok_or(BundleError::Signature)?;
-        let facts = facts.and_then(|bytes| encoding::decode::<ClusterFacts>(&bytes).ok());
-        let facts = facts.ok_or(BundleError::Unreadable)?;
+        let facts = facts.and_then(|bytes| encoding::decode_all_fields::<ClusterFacts>(&bytes));
+        let facts = facts.ok_or(BundleError::NewerRecord)?;
         if !is_covered {
             return Err(BundleError::AfterTimestamp);
         }
         let decode =
-            |bytes: Vec<u8>| TimestampRecord::decode(&bytes).ok_or(BundleError::Unreadable);
+            |bytes: Vec<u8>| TimestampRecord::decode(&bytes).ok_or(BundleError::NewerRecord);
         let timestamp = timestamp.map(decode).transpose()?;
         let mut run = Vec::new();
         let mut rest = source.by_ref().take(RECORD_BYTES_MAX + 1);
@@ -232,18 +238,20 @@ impl<R: Read + Seek> Bundle<R> {
     /// # Errors
     /// If a record cannot be read, or the file has changed since it was opened.
     pub fn read_rows(&mut self, mut visit: impl FnMut(Extract, Row)) -> Result<(), BundleError> {
+        let mut is_known = true;
         let end = scan(&mut self.source, |letter, content| {
             if letter != FACTS && letter != TIMESTAMP {
-                let row = Extract::from_type(letter).zip(encoding::decode(content).ok());
-                let (extract, row) = row.ok_or(BundleError::Unreadable)?;
-                visit(extract, row);
+                match Extract::from_type(letter).zip(encoding::decode_all_fields(content)) {
+                    Some((extract, row)) => visit(extract, row),
+                    None => is_known = false,
+                }
             }
             Ok(())
         })?;
-        match end.content == self.content {
-            true => Ok(()),
-            false => Err(BundleError::Signature),
+        if end.content != self.content {
+            return Err(BundleError::Signature);
         }
+        is_known.then_some(()).ok_or(BundleError::NewerRecord)
     }
 }
 
@@ -270,6 +278,9 @@ fn scan(
         Ok::<bool, BundleError>(found as u64 == length)
     };
     read(BEGINNING.len() as u64, &mut bytes)?;
+    if encoding::is_newer_format(&bytes, BEGINNING) {
+        return Err(BundleError::NewerFormat);
+    }
     if bytes != BEGINNING {
         return Err(BundleError::NotABundle);
     }

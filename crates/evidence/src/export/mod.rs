@@ -6,8 +6,11 @@
 //!
 //! A file that spans promotions starts with [`BEGINNING_WITH_EPOCHS`]. Its rows are still one
 //! chain. Each earlier epoch ends with a checkpoint, after which log ids restart.
+//!
+//! A row from a newer version is still hashed as it is stored. If the chain and the checkpoints hold
+//! to the end of the file, the result is [`Fault::NewerRow`]. An altered row breaks the chain.
 
-use domain::audit::{Head, Kind, Row, Verdict};
+use domain::audit::{Head, Kind, Link, Row, Verdict};
 use domain::primitives::encoding;
 use domain::{LineId, LogId, UnixMs};
 
@@ -15,8 +18,10 @@ pub mod access_report;
 mod acts;
 mod approvals;
 pub mod dropped;
+mod reader;
 mod witness;
 
+pub use self::reader::{Reader, Record};
 pub use self::witness::WitnessSummary;
 use self::witness::WitnessVerifier;
 use approvals::ApprovalVerifier;
@@ -38,8 +43,22 @@ const LENGTH_BYTES: usize = 4;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
     /// The file does not start like an export.
-    #[error("the file is not an audit export, or is from a newer version")]
+    #[error("the file is not an audit export")]
     NotAnExport,
+    /// The first line names a later format.
+    #[error("the file declares a format that is newer than this tidemark version")]
+    NewerFormat,
+    /// The chain is intact, but this version cannot verify the content of all its rows.
+    #[error(
+        "record {sequence} is newer than this tidemark version: the chain is intact, but the \
+         records from there on are not verified"
+    )]
+    NewerRow {
+        /// The first row that cannot be decoded.
+        sequence: u64,
+        /// The whole chain. Its approvals and witness records are only those before that row.
+        chain: Box<ExportSummary>,
+    },
     /// A record cannot be decoded.
     #[error("record {number} cannot be read: {why}")]
     Unreadable {
@@ -82,6 +101,14 @@ pub enum Fault {
     },
 }
 
+impl Fault {
+    /// Whether the file needs a newer verifier, and shows no damage.
+    #[must_use]
+    pub fn is_newer(&self) -> bool {
+        matches!(self, Self::NewerFormat | Self::NewerRow { .. })
+    }
+}
+
 /// Encodes a row as an export record.
 #[must_use]
 pub fn row(row: &Row) -> Vec<u8> {
@@ -103,109 +130,6 @@ fn record(kind: u8, content: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// A decoded record of an export.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Record {
-    /// A row.
-    Row(Box<Row>),
-    /// A checkpoint.
-    Checkpoint(Box<Checkpoint>),
-}
-
-/// An incremental parser that splits an export into records.
-#[derive(Debug, Clone, Default)]
-pub struct Reader {
-    pending: Vec<u8>,
-    begun: bool,
-    spans_epochs: bool,
-    records: u64,
-    bytes: u64,
-}
-
-impl Reader {
-    /// Consumes the next chunk of the file, and returns the records that it completes.
-    ///
-    /// # Errors
-    /// `NotAnExport` or `Unreadable`.
-    pub fn take(&mut self, part: &[u8]) -> Result<Vec<Record>, Fault> {
-        self.pending.extend_from_slice(part);
-        let mut used = 0;
-        if !self.begun {
-            let known = self.pending.len().min(BEGINNING.len());
-            let begins = |with: &[u8]| self.pending.get(..known) == with.get(..known);
-            self.spans_epochs = !begins(BEGINNING);
-            if self.spans_epochs && !begins(BEGINNING_WITH_EPOCHS) {
-                return Err(Fault::NotAnExport);
-            }
-            if known < BEGINNING.len() {
-                return Ok(Vec::new());
-            }
-            self.begun = true;
-            used = known;
-        }
-        let mut found = Vec::new();
-        while let Some((record, length)) = self.next(used)? {
-            found.push(record);
-            used += length;
-            self.records += 1;
-        }
-        self.pending.drain(..used);
-        self.bytes += u64::try_from(used).unwrap_or(u64::MAX);
-        Ok(found)
-    }
-
-    fn next(&self, from: usize) -> Result<Option<(Record, usize)>, Fault> {
-        let unreadable = |why: &dyn std::fmt::Display| Fault::Unreadable {
-            number: self.records + 1,
-            why: why.to_string(),
-        };
-        let Some((kind, rest)) = self.pending.get(from..).and_then(<[u8]>::split_first) else {
-            return Ok(None);
-        };
-        let Some((length, rest)) = rest.split_first_chunk::<LENGTH_BYTES>() else {
-            return Ok(None);
-        };
-        let length = usize::try_from(u32::from_be_bytes(*length)).unwrap_or(usize::MAX);
-        if length > RECORD_BYTES_MAX {
-            return Err(unreadable(&format_args!("it has {length} bytes")));
-        }
-        let Some(content) = rest.get(..length) else {
-            return Ok(None);
-        };
-        let (record, canonical) = match *kind {
-            ROW => {
-                let row: Row = encoding::decode(content).map_err(|error| unreadable(&error))?;
-                let canonical = encoding::encode(&row);
-                (Record::Row(Box::new(row)), canonical)
-            }
-            CHECKPOINT => {
-                let checkpoint: Checkpoint =
-                    encoding::decode(content).map_err(|error| unreadable(&error))?;
-                let canonical = encoding::encode(&checkpoint);
-                (Record::Checkpoint(Box::new(checkpoint)), canonical)
-            }
-            other => return Err(unreadable(&format_args!("its kind is {other}"))),
-        };
-        // Hashes and signatures cover the decoded content, so only its canonical encoding is valid.
-        if canonical != content {
-            return Err(unreadable(&"its encoding is not canonical"));
-        }
-        Ok(Some((record, 1 + LENGTH_BYTES + length)))
-    }
-
-    /// The file offset at which the last complete record ends.
-    #[must_use]
-    pub fn bytes(&self) -> u64 {
-        self.bytes
-    }
-
-    /// Whether the input so far ends inside a record or inside the file's header.
-    #[must_use]
-    pub fn torn(&self) -> bool {
-        !self.begun || !self.pending.is_empty()
-    }
-}
-
 /// Verifies an export incrementally: the hash chain, operators' approvals, the witness's records and
 /// checkpoints.
 #[derive(Debug, Clone, Default)]
@@ -223,7 +147,12 @@ pub struct ExportVerifier {
     epochs: Vec<u64>,
     /// Whether log ids have restarted. If so, the next checkpoint must name a later epoch.
     log_restarted: bool,
+    /// The end of the chain so far.
+    head: Option<Head>,
     last: Option<LastRow>,
+    /// The first row that this version cannot decode. It may change what later rows must satisfy,
+    /// so from there on only links and checkpoints are verified.
+    unknown_from: Option<u64>,
     rows: u64,
     checkpoints: u64,
     ended_at: Option<UnixMs>,
@@ -233,7 +162,6 @@ pub struct ExportVerifier {
 
 #[derive(Debug, Clone)]
 struct LastRow {
-    head: Head,
     log: LogId,
     at: UnixMs,
     repairs_clock: bool,
@@ -340,52 +268,74 @@ impl ExportVerifier {
         self.take_records(part).map(drop)
     }
 
-    /// Like `take`, and returns the verified records.
+    /// Like `take`, and returns the verified records. There are none from the first unknown row on.
     ///
     /// # Errors
     /// As `take`.
     pub fn take_records(&mut self, part: &[u8]) -> Result<Vec<Record>, Fault> {
-        let records = self.reader.take(part)?;
-        for record in &records {
-            match record {
-                Record::Row(row) => self.verify_row(row)?,
+        let mut verified = Vec::new();
+        for record in self.reader.take(part)? {
+            match &record {
+                Record::Row(row) => {
+                    self.verify_link(row.link(), row.kind == Kind::Restored)?;
+                    if self.unknown_from.is_none() {
+                        self.verify_row(row)?;
+                    }
+                }
+                Record::UnknownRow(link) => {
+                    self.verify_link(*link, true)?;
+                    self.unknown_from.get_or_insert(link.before.sequence);
+                }
                 Record::Checkpoint(checkpoint) => self.verify_checkpoint(checkpoint)?,
             }
             let checkpointed = self.trail.as_ref().map(Trail::cluster);
             if let Some(cluster) = checkpointed.or(self.approvals.cluster()) {
                 let why = "the witness's signature is invalid for this cluster";
-                let verified = self.witness.verify_signatures(cluster);
-                verified.map_err(|sequence| Fault::Row { sequence, why })?;
+                let signatures = self.witness.verify_signatures(cluster);
+                signatures.map_err(|sequence| Fault::Row { sequence, why })?;
             }
+            verified.extend(self.unknown_from.is_none().then_some(record));
         }
-        Ok(records)
+        Ok(verified)
     }
 
-    fn verify_row(&mut self, row: &Row) -> Result<(), Fault> {
-        let wrong = |why| {
-            Err(Fault::Row {
-                sequence: row.sequence,
-                why,
-            })
-        };
+    /// Checks that a row continues the chain. A restore may start one at any sequence number.
+    fn verify_link(&mut self, link: Link, may_be_restore: bool) -> Result<(), Fault> {
+        let sequence = link.before.sequence;
+        let wrong = |why| Err(Fault::Row { sequence, why });
         if self.ended_at.is_some() {
             return wrong("it was added after the final checkpoint");
         }
         if self.first_in_file.is_none() {
-            self.first_in_file = Some(row.sequence);
-            let first = self.last.as_ref().map_or(0, |last| last.head.sequence);
-            let is_origin = self.last.is_none() && row.kind == Kind::Restored;
-            if self.is_joined && first < row.sequence && !is_origin {
-                return Err(Fault::Missing {
-                    first,
-                    last: row.sequence - 1,
-                });
+            self.first_in_file = Some(sequence);
+            let first = self.head.unwrap_or_default().sequence;
+            let is_origin = self.head.is_none() && may_be_restore;
+            if self.is_joined && first < sequence && !is_origin {
+                let last = sequence - 1;
+                return Err(Fault::Missing { first, last });
             }
         }
-        match &self.last {
-            Some(last) if !row.follows(&last.head) => {
+        match self.head {
+            Some(head) if link.before != head => {
                 return wrong("its hash does not link to the previous row: the chain is broken");
             }
+            Some(_) => {}
+            // The main line's first row has no predecessor.
+            None if sequence == 0 && link.before != Head::default() => {
+                return wrong("it is the first row, but refers to a previous one");
+            }
+            // A branch's trail starts at its boundary, so the first sequence number can be above 0.
+            None => self.first = Some(sequence),
+        }
+        self.head = Some(link.after);
+        self.rows += 1;
+        Ok(())
+    }
+
+    fn verify_row(&mut self, row: &Row) -> Result<(), Fault> {
+        let sequence = row.sequence;
+        let wrong = |why| Err(Fault::Row { sequence, why });
+        match &self.last {
             Some(last) if row.log < last.log && !(self.spans_epochs() && last.signed) => {
                 return wrong("its log entry is older than the previous row's");
             }
@@ -396,33 +346,23 @@ impl ExportVerifier {
                 return wrong("its time is earlier than the previous row's");
             }
             Some(last) => self.log_restarted |= row.log < last.log,
-            // The main line's first row has no predecessor.
-            None if row.sequence == 0 && !row.follows(&Head::default()) => {
-                return wrong("it is the first row, but refers to a previous one");
-            }
-            // A branch's trail starts at its boundary, so the first sequence number can be above 0.
-            None => {
-                self.first = Some(row.sequence);
-                self.restored = row.kind == Kind::Restored;
-            }
+            None => self.restored = row.kind == Kind::Restored,
         }
         let approved = self.approvals.verify_row(row);
         if let Err(why) = approved.and_then(|()| self.witness.verify_row(row)) {
             return wrong(why);
         }
         self.last = Some(LastRow {
-            head: row.head(),
             log: row.log,
             at: row.at,
             repairs_clock: repairs_clock(row),
             signed: false,
         });
-        self.rows += 1;
         Ok(())
     }
 
     fn verify_checkpoint(&mut self, checkpoint: &Checkpoint) -> Result<(), Fault> {
-        let head = self.last.as_ref().map(|last| last.head).unwrap_or_default();
+        let head = self.head.unwrap_or_default();
         let wrong = |why| {
             Err(Fault::Checkpoint {
                 sequence: head.sequence,
@@ -498,21 +438,28 @@ impl ExportVerifier {
     /// Finishes verification and returns the summary.
     ///
     /// # Errors
-    /// `CutShort` if the file is truncated.
+    /// `CutShort` if the file is truncated, or else `NewerRow`.
     pub fn end(self) -> Result<ExportSummary, Fault> {
         self.check_complete()?;
-        Ok(ExportSummary {
+        let summary = ExportSummary {
             trail: self.trail,
             rows: self.rows,
             first: self.first.unwrap_or_default(),
             restored: self.restored,
             epochs: self.epochs,
-            head: self.last.map(|last| last.head),
+            head: self.head,
             approvals: self.approvals.count(),
             witness: self.witness.into_summary(),
             checkpoints: (!self.keys.is_empty()).then_some(self.checkpoints),
             ended_at: self.ended_at,
-        })
+        };
+        match self.unknown_from {
+            Some(sequence) => Err(Fault::NewerRow {
+                sequence,
+                chain: Box::new(summary),
+            }),
+            None => Ok(summary),
+        }
     }
 }
 

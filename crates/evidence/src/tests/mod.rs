@@ -3,6 +3,7 @@
 mod access_report;
 mod fixture;
 mod logouts;
+mod newer;
 mod outage;
 mod overview;
 mod repeats;

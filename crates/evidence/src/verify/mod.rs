@@ -37,7 +37,7 @@ use self::witness::WitnessedPromotion;
 use crate::proof::{Severity, Verdict};
 use crate::rows::ClientLogouts;
 use crate::run::RunRecord;
-use crate::{counted, detail, statements};
+use crate::{counted, detail, json, statements};
 
 /// The node-signed proofs without which a drill cannot pass.
 const SESSION_PROOFS: &[&str] = &["I1", "I3", "nodes, full", "nodes, account", "I4", "I5"];
@@ -144,8 +144,7 @@ impl Assessment {
         let mut bundle = Bundle::open(source, keys)?;
         let mut audit = AuditSummary::new(&bundle.facts);
         bundle.read_rows(|extract, row| audit.add(extract, row))?;
-        let mut run: RunRecord =
-            serde_json::from_slice(&bundle.run).map_err(|_| BundleError::Unreadable)?;
+        let mut run = read_run(&bundle.run, keys)?;
         run.samples.sort_by_key(|sample| sample.at);
         let facts = bundle.facts;
 
@@ -375,6 +374,18 @@ fn title(facts: &ClusterFacts, run: &RunRecord, change: Option<&Row>) -> String 
         BundleSubject::RoleChange { .. } if is_promotion => "Failover by promotion".to_owned(),
         BundleSubject::RoleChange { .. } => "Switchover".to_owned(),
     }
+}
+
+/// Decodes the run record, unless it or a node's statement in it is newer than this version.
+fn read_run(bytes: &[u8], keys: &[PublicKey]) -> Result<RunRecord, BundleError> {
+    let document = serde_json::from_slice(bytes).map_err(|_| BundleError::Unreadable)?;
+    let run: RunRecord = json::decode_all_keys(&document).ok_or(BundleError::NewerRecord)?;
+    let texts = run.statements.iter();
+    let mut signed = texts.filter_map(|text| BASE64.decode(text.as_bytes()).ok());
+    if signed.any(|bytes| statements::is_newer(&bytes, keys)) {
+        return Err(BundleError::NewerRecord);
+    }
+    Ok(run)
 }
 
 /// Adds the proofs of the nodes' statements, and the runner's own checks and steps. Returns the

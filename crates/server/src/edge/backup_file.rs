@@ -46,6 +46,9 @@ pub enum OpenError {
     /// The decrypted state is invalid.
     #[error("{0}")]
     Contents(String),
+    /// The decrypted state is authentic, but this version cannot decode it.
+    #[error("the backup is newer than this tidemark version")]
+    Newer,
 }
 
 impl VerifiedBackup {
@@ -68,6 +71,7 @@ impl VerifiedBackup {
                 return Err(OpenError::File(source.into()));
             }
             Err(image::Error::File { source, .. }) => Err(OpenError::NotAuthentic(source)),
+            Err(image::Error::NewerVersion { .. }) => Err(OpenError::Newer),
             read => read.map_err(|error| OpenError::Contents(error.to_string())),
         };
         // The checksum distinguishes corruption from a wrong key file.

@@ -3,6 +3,7 @@
 mod failures;
 mod feed;
 mod harness;
+mod newer;
 mod retention;
 mod upkeep;
 

@@ -33,6 +33,8 @@ enum Token<'de> {
 pub(super) struct Deserializer<'de> {
     input: &'de [u8],
     depth: u8,
+    /// Whether a field that the type lacks is an error. Otherwise it is skipped.
+    is_strict: bool,
 }
 
 #[cold]
@@ -46,7 +48,18 @@ fn truncated<E>(_: E) -> Error {
 
 impl<'de> Deserializer<'de> {
     pub(super) fn new(input: &'de [u8]) -> Self {
-        Self { input, depth: 0 }
+        Self {
+            input,
+            depth: 0,
+            is_strict: false,
+        }
+    }
+
+    pub(super) fn strict(input: &'de [u8]) -> Self {
+        Self {
+            is_strict: true,
+            ..Self::new(input)
+        }
     }
 
     fn take(&mut self, length: u32) -> Result<&'de [u8]> {
@@ -166,7 +179,14 @@ impl<'de> de::Deserializer<'de> for &mut Deserializer<'de> {
     }
 
     serde::forward_to_deserialize_any! {
-        bool i8 i16 i32 i64 u8 u16 u32 u64 f32 f64 char str string bytes byte_buf unit ignored_any
+        bool i8 i16 i32 i64 u8 u16 u32 u64 f32 f64 char str string bytes byte_buf unit
+    }
+
+    fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
+        if self.is_strict {
+            return Err(error("unknown field"));
+        }
+        self.deserialize_any(visitor)
     }
 
     fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {

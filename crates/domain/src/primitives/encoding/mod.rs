@@ -81,3 +81,21 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Undecodable> {
         source,
     })
 }
+
+/// Like `decode`, for verifiers, which must not pass what they have skipped. Returns `None` also if
+/// the bytes have a field that this version does not know.
+#[must_use]
+pub fn decode_all_fields<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
+    T::deserialize(&mut Deserializer::strict(bytes)).ok()
+}
+
+/// Whether a file declares a later format than `newest`, which is a first line that ends with a
+/// one-digit version, such as `tidemark audit 2`.
+#[must_use]
+pub fn is_newer_format(file: &[u8], newest: &[u8]) -> bool {
+    let [name @ .., known, b'\n'] = newest else {
+        return false;
+    };
+    let rest = file.strip_prefix(name).unwrap_or_default();
+    matches!(rest, [version @ b'0'..=b'9', b'\n', ..] if version > known)
+}

@@ -5,6 +5,7 @@ use serde::Deserialize;
 
 use super::chain::ChainForest;
 use super::{MAIN, TrailError};
+use crate::json;
 
 const LINE_BYTES_MAX: usize = 8 << 20;
 /// A line is given up after this many braces that start no event.
@@ -73,13 +74,16 @@ impl FeedParser {
     fn add(&mut self, event: &FeedEvent, forest: &mut ChainForest) -> Result<(), TrailError> {
         self.events += 1;
         let invalid = |why| TrailError::Line(self.lines, why);
+        let unknown = || TrailError::UnknownRecord(format!("the record in line {}", self.lines));
         let row = Row::deserialize(&event.record).ok();
         let row = row.filter(|row| row.sequence < u64::MAX);
-        let row = row.ok_or(invalid(
-            "the record was altered, or is from a newer version",
-        ))?;
+        let row = row.ok_or_else(unknown)?;
         let head = row.head();
         if !head.hash.to_string().eq_ignore_ascii_case(&event.hash) {
+            // Only now: a log shipper may add keys of its own to a record that is whole.
+            if json::decode_all_keys::<Row>(&event.record).is_none() {
+                return Err(unknown());
+            }
             return Err(invalid("the record does not match its hash"));
         }
         match event.line.as_deref().unwrap_or(MAIN) {

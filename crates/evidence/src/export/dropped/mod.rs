@@ -15,14 +15,13 @@ use domain::{ClusterId, Digest, State, UnixMs};
 
 use self::chain::ChainForest;
 use self::feed::FeedParser;
+use super::reader::PREFIX as EXPORT_PREFIX;
 use super::{ExportVerifier, Fault, Record};
 
 mod chain;
 mod feed;
 mod settlement;
 
-/// Every version of an export starts with this.
-const EXPORT_PREFIX: &[u8] = b"tidemark audit ";
 const MAIN: &str = "main";
 
 /// The end of the history that was kept.
@@ -66,6 +65,9 @@ pub enum TrailError {
     /// A line of the feed is invalid.
     #[error("line {0}: {1}")]
     Line(u64, &'static str),
+    /// A record cannot be decoded whole, and the file has no signature that could show why.
+    #[error("{0} has a form that this tidemark version does not know: it is newer, or was altered")]
+    UnknownRecord(String),
     /// The export is of another cluster or line.
     #[error("the export is not of the main line or a branch of cluster {0}")]
     OtherTrail(ClusterId),
@@ -90,6 +92,15 @@ pub enum TrailError {
     /// A limit was reached.
     #[error("the file has too many {0}")]
     TooMany(&'static str),
+}
+
+impl TrailError {
+    /// Whether a newer version may be able to use the file.
+    #[must_use]
+    pub fn may_be_newer(&self) -> bool {
+        matches!(self, Self::UnknownRecord(_))
+            || matches!(self, Self::Export(fault) if fault.is_newer())
+    }
 }
 
 /// The verified content of a file.
@@ -179,6 +190,7 @@ impl TrailReader {
                             self.forest.add_exported(line, &row)?;
                         }
                         Record::Checkpoint(checkpoint) => self.add_checkpoint(&checkpoint)?,
+                        Record::UnknownRow(_) => {}
                     }
                 }
                 Ok(())
@@ -209,9 +221,14 @@ impl TrailReader {
     pub fn finish(mut self) -> Result<DroppedRemovals, TrailError> {
         let warnings = match self.format {
             FileFormat::Unknown(_) => return Err(TrailError::NoRecords),
-            FileFormat::Export(verifier) => {
-                Vec::from_iter(verifier.end().err().map(|cut| cut.to_string()))
-            }
+            // An unknown row may be a removal, so the rows before it are not enough.
+            FileFormat::Export(verifier) => match (verifier.unknown_from, verifier.end()) {
+                (_, Err(fault)) if fault.is_newer() => return Err(fault.into()),
+                (Some(sequence), _) => {
+                    return Err(TrailError::UnknownRecord(format!("record {sequence}")));
+                }
+                (None, ended) => Vec::from_iter(ended.err().map(|cut| cut.to_string())),
+            },
             FileFormat::Feed(parser) => parser.finish(&mut self.forest)?,
         };
         let mut found = self.forest.finish()?;

@@ -280,6 +280,7 @@ fn approval_for_a_different_cluster_is_detected() {
 
 mod acts;
 mod epochs;
+mod newer;
 mod witnessed;
 
 fn signed(by: &Keyring, trail: &LineId, rows: &[Row], claim: Claim) -> Vec<u8> {

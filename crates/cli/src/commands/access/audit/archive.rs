@@ -103,10 +103,10 @@ async fn download(
     while let Some(part) = parts.message().await.map_err(read_failure)? {
         chain
             .take(&part.chunk)
-            .map_err(|fault| mismatch(path, &fault))?;
+            .map_err(|fault| file_fault(path, &fault))?;
         file.write_all(&part.chunk).map_err(failed)?;
     }
-    chain.end().map_err(|fault| mismatch(path, &fault))?;
+    chain.end().map_err(|fault| file_fault(path, &fault))?;
     file.as_file().sync_all().map_err(failed)?;
     file.persist_noclobber(path)
         .map(drop)
@@ -169,8 +169,12 @@ fn list(folder: &Path) -> Result<BTreeMap<u64, PathBuf>, Failure> {
     Ok(archives)
 }
 
-pub(super) fn mismatch(path: &Path, fault: &Fault) -> Failure {
-    Failure::mismatch(format!("{}: {fault}", path.display()))
+pub(super) fn file_fault(path: &Path, fault: &Fault) -> Failure {
+    let what = format!("{}: {fault}", path.display());
+    if fault.is_newer() {
+        return Failure::newer(what);
+    }
+    Failure::mismatch(what)
 }
 
 /// Reads the next part of a file; it is empty at the end.
@@ -194,7 +198,9 @@ pub(super) fn verify_rest(
             progress.finish_and_clear();
             return Ok(());
         }
-        chain.take(&part).map_err(|fault| mismatch(path, &fault))?;
+        chain
+            .take(&part)
+            .map_err(|fault| file_fault(path, &fault))?;
         progress.inc(part.len() as u64);
     }
 }
@@ -227,7 +233,9 @@ impl<'a> ArchiveJoiner<'a> {
         let mut chain = ExportVerifier::joining(self.keys);
         for (_, path) in list(folder)?.range(..first) {
             verify_rest(&mut chain, crate::stream::open_binary(path)?, path)?;
-            chain.next_file().map_err(|fault| mismatch(path, &fault))?;
+            chain
+                .next_file()
+                .map_err(|fault| file_fault(path, &fault))?;
         }
         self.verified.insert(first, chain.clone());
         Ok(chain)

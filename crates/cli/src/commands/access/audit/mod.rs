@@ -38,7 +38,7 @@ const PART_BYTES: usize = 256 * 1024;
 /// Runs an `audit` command.
 ///
 /// # Errors
-/// The failure, with its exit code; 7 if a chain is broken.
+/// The failure, with its exit code; 7 if a chain is broken, and 3 if it is newer than this binary.
 pub async fn run(flags: &Audit, output: Output) -> Result<(), Failure> {
     match flags {
         Audit::Verify(flags) => verify(flags, output).await,
@@ -62,6 +62,8 @@ struct Verified {
     rows: u64,
     head: String,
     fault: Option<String>,
+    /// Whether the only fault is that the trail needs a newer verifier.
+    newer: bool,
     first: u64,
     epochs: Vec<u64>,
     witness: WitnessSummary,
@@ -133,6 +135,16 @@ fn head(summary: &ExportSummary) -> String {
         .unwrap_or_default()
 }
 
+/// Returns an intact chain, with the fault if it has newer rows. Its head can be compared even then.
+fn end_of_chain(verifier: ExportVerifier) -> Result<(ExportSummary, Option<Fault>), Fault> {
+    verifier.end().map(|whole| (whole, None)).or_else(|fault| {
+        let Fault::NewerRow { chain, .. } = &fault else {
+            return Err(fault);
+        };
+        Ok(((**chain).clone(), Some(fault)))
+    })
+}
+
 /// Verifies an exported trail offline.
 fn verify_file(path: &Path, flags: &Verify, output: Output) -> Result<(), Failure> {
     if flags.keys.is_empty() && flags.head.is_none() {
@@ -142,7 +154,7 @@ fn verify_file(path: &Path, flags: &Verify, output: Output) -> Result<(), Failur
         );
     }
     local_time::use_utc();
-    let wrong = |fault: Fault| archive::mismatch(path, &fault);
+    let wrong = |fault: Fault| archive::file_fault(path, &fault);
     let mut file = crate::stream::open_binary(path)?;
     let beginning = archive::read_part(&mut file, path)?;
     if evidence::export::access_report::is_report(&beginning) {
@@ -150,16 +162,18 @@ fn verify_file(path: &Path, flags: &Verify, output: Output) -> Result<(), Failur
     }
     let first = match Reader::default().take(&beginning).map_err(wrong)?.first() {
         Some(Record::Row(row)) => row.sequence,
+        Some(Record::UnknownRow(link)) => link.before.sequence,
         Some(Record::Checkpoint(_)) | None => 0,
     };
     let mut chain =
         ArchiveJoiner::new(flags.archives.as_deref(), &flags.keys).verifier_at(first)?;
     archive::verify_rest(&mut chain, beginning.as_slice().chain(file), path)?;
-    let whole = chain.end().map_err(wrong)?;
+    let (whole, newer) = end_of_chain(chain).map_err(wrong)?;
     check_head(
         whole.head.map(|head| head.hash).as_ref(),
         flags.head.as_ref(),
     )?;
+    newer.map_or(Ok(()), |fault| Err(wrong(fault)))?;
     let trail = whole.trail.as_ref().map_or("-", |trail| trail.name());
     let coverage = Coverage::from_chain(&whole);
     let mut document = serde_json::json!({
@@ -246,7 +260,10 @@ async fn verify(flags: &Verify, output: Output) -> Result<(), Failure> {
             format!("{}{}", table.text(), witness.unwrap_or_default())
         },
     )?;
-    let broken = found.iter().filter(|row| row.fault.is_some()).count();
+    let broken = found
+        .iter()
+        .filter(|row| row.fault.is_some() && !row.newer)
+        .count();
     // Trails are read one after another, so a later one may be longer. Trails of equal length must
     // be identical.
     let differ = found
@@ -268,6 +285,9 @@ async fn verify(flags: &Verify, output: Output) -> Result<(), Failure> {
         check_head(head.as_ref(), flags.head.as_ref())?;
     }
     first_failure(unread)?;
+    if let Some(fault) = found.iter().find_map(|row| row.fault.clone()) {
+        return Err(Failure::newer(fault));
+    }
     let mut coverage = Coverage::default();
     for row in found {
         coverage.merge(row.coverage);
@@ -298,15 +318,17 @@ async fn verify_node(
         chain.take(part)
     })
     .await?;
-    let ended = taken.and_then(|coverage| Ok((coverage, chain.end()?)));
+    let ended = taken.and_then(|coverage| Ok((coverage, end_of_chain(chain)?)));
     Ok(match ended {
         // The folder is incomplete, not the node's trail.
         Err(fault @ Fault::Missing { .. }) => return Err(Failure::mismatch(fault.to_string())),
-        Ok((coverage, whole)) => Verified {
+        Err(fault @ Fault::NewerFormat) => return Err(Failure::newer(fault.to_string())),
+        Ok((coverage, (whole, newer))) => Verified {
             node: node.node(),
             rows: whole.rows,
             head: head(&whole),
-            fault: None,
+            newer: newer.is_some(),
+            fault: newer.map(|fault| fault.to_string()),
             first: whole.first,
             coverage: coverage.unwrap_or_else(|| Coverage::from_chain(&whole)),
             epochs: whole.epochs,
@@ -317,6 +339,7 @@ async fn verify_node(
             rows: 0,
             head: String::new(),
             fault: Some(fault.to_string()),
+            newer: false,
             first: 0,
             epochs: Vec::new(),
             witness: WitnessSummary::default(),
@@ -353,7 +376,7 @@ async fn export(flags: &Export, output: Output) -> Result<(), Failure> {
     let mut chain = ExportVerifier::default();
     let failed = |error: std::io::Error| file_failure("write", &flags.file, &error);
     let mut file = OutputFile::create(&flags.file)?;
-    let wrong = |fault: Fault| Failure::mismatch(fault.to_string());
+    let wrong = |fault: Fault| archive::file_fault(&flags.file, &fault);
     let progress = progress::bytes("exporting");
     let coverage = read(&node, &flags.line, |part| {
         progress.inc(part.len() as u64);
@@ -362,8 +385,12 @@ async fn export(flags: &Export, output: Output) -> Result<(), Failure> {
     })
     .await??;
     progress.finish_and_clear();
-    let whole = chain.end().map_err(wrong)?;
+    let (whole, newer) = end_of_chain(chain).map_err(wrong)?;
     file.finish(&flags.file)?;
+    if let Some(fault) = newer {
+        let saved = format!("{} is saved, but {fault}", flags.file.display());
+        return Err(Failure::newer(saved));
+    }
     let (rows, head) = (whole.rows, head(&whole));
     let coverage = coverage.unwrap_or_else(|| Coverage::from_chain(&whole));
     let mut document = serde_json::json!({

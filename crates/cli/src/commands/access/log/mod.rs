@@ -5,6 +5,8 @@ use std::io::Write as _;
 use std::path::Path;
 
 use consensus::storage::export::{self, Start};
+use consensus::storage::image;
+use domain::state::RULES_VERSION;
 use proto::operator::v1::ExportLogRequest;
 
 use crate::commands::access::log::args::{Export, Log, Replay};
@@ -66,13 +68,26 @@ fn check_input(path: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
+fn unreadable(error: image::Error) -> Failure {
+    if let image::Error::NewerVersion { file, .. } = &error {
+        let what = "has a record that is newer than this tidemark version";
+        return Failure::newer(format!("{} {what}", file.display()));
+    }
+    Failure::mismatch(error.to_string())
+}
+
 fn replay(flags: &Replay, output: Output) -> Result<(), Failure> {
     check_input(&flags.file)?;
     flags.restored_from.as_deref().map_or(Ok(()), check_input)?;
-    let damaged = |error: &dyn std::fmt::Display| Failure::mismatch(error.to_string());
-    let replayed = export::replay(&flags.file, flags.restored_from.as_deref())
-        .map_err(|error| damaged(&error))?;
-    let digests = replayed.state.digests();
+    let replayed =
+        export::replay(&flags.file, flags.restored_from.as_deref()).map_err(unreadable)?;
+    // A bootstrap record with later rules is rejected, which leaves the state without a cluster.
+    let state = &replayed.state;
+    if state.header().rules_version > RULES_VERSION || state.cluster().is_none() {
+        let what = "uses rules that are newer than this tidemark version";
+        return Err(Failure::newer(format!("{} {what}", flags.file.display())));
+    }
+    let digests = state.digests();
     let from = match replayed.start {
         Start::FirstEntry => "first entry".to_owned(),
         Start::Restored => "backup that the cluster began with".to_owned(),

@@ -19,6 +19,7 @@ pub(super) fn checked<T>(path: &Path, result: Result<T, Error>) -> Result<T, Fai
         Error::File(error) => file_failure("read", path, &error),
         Error::Key { .. } => Failure::pre_check(format!("{}: {error}", path.display()))
             .next("pass --keys with the key file of the cluster that made this backup"),
+        Error::NewerFormat => Failure::newer(format!("{}: {error}", path.display())),
         Error::NotABackup => Failure::mismatch(format!("{}: {error}", path.display())).next(
             "if it is compressed or encrypted, unpack it: zcat FILE | tidemark backup verify -",
         ),
@@ -69,6 +70,7 @@ pub(super) fn open(path: &Path, keys: &KeyFile) -> Result<VerifiedBackup, Failur
                 "check --keys: the checksum is valid, so either the key file is another \
                  cluster's or the backup was tampered with",
             ),
+            OpenError::Newer => Failure::newer(what),
             OpenError::Contents(_) => Failure::mismatch(what),
         })
     })?;

@@ -50,6 +50,7 @@ fn write(parts: mpsc::Receiver<Vec<u8>>, path: &Path) -> Result<Backup, Failure>
     };
     let backup = credential::backup::check(&mut tee).map_err(|error| match error {
         Error::File(error) => file_failure("write", path, &error).next(DISCARD),
+        Error::NewerFormat => Failure::newer(error.to_string()),
         Error::NotABackup | Error::Damaged { .. } | Error::Key { .. } => {
             Failure::mismatch(format!("the node sent an invalid backup: {error}")).next(DISCARD)
         }

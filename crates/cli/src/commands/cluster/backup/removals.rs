@@ -112,7 +112,11 @@ fn read(
         branches: unsettled_branches(&opened.state),
     };
     let invalid = |error: TrailError| {
-        Failure::mismatch(format!("{}: {error}; nothing was written", path.display()))
+        let what = format!("{}: {error}; nothing was written", path.display());
+        if error.may_be_newer() {
+            return Failure::newer(what);
+        }
+        Failure::mismatch(what)
             .next("pass an audit export or feed of the old cluster that goes on after the backup, and its latest key file")
     };
     let mut reader = TrailReader::new(known, &opened.state, keyring);

@@ -93,6 +93,7 @@ fn refusal(error: impl Into<OpenError>) -> Refusal {
         OpenError::File(_)
         | OpenError::OtherKey(_)
         | OpenError::NotAuthentic(_)
+        | OpenError::Newer
         | OpenError::Contents(_) => error.to_string(),
     })
 }
