@@ -19,3 +19,6 @@ pub const MAIN: &str = "main";
 pub const BRANCH: &str = "branch";
 /// The value of [`LINE`] with which a script directs a `CanaryService` call to a shadow drill.
 pub const SHADOW: &str = "shadow";
+/// The request header in which a client names the rules version that it knows. An update keeps the
+/// stored fields of later versions. Without the header, the version is 6.
+pub const RULES: &str = "tidemark-rules";

@@ -7,3 +7,4 @@ pub mod policy;
 pub mod registration;
 pub mod script;
 mod script_operation;
+pub mod update;

@@ -6,10 +6,10 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 
 use crate::access::{approval, policy};
-use crate::access::{keys, registration, script};
+use crate::access::{keys, registration, script, update};
 use crate::apply::descriptor::{Descriptor, Removes, declare};
 use crate::apply::request;
-use crate::apply::rules::{V1, V2, V3, V5, V6, needed_if};
+use crate::apply::rules::{V1, V2, V3, V5, V6, V7, needed_if};
 use crate::audit::Kind;
 use crate::auth::authenticator::allow_list;
 use crate::auth::{change, initiation, login, token};
@@ -108,6 +108,8 @@ pub enum Command {
     Witness(Box<witness::Command>),
     /// The must-repeat items of dropped records.
     Removal(crate::removal::Command),
+    /// An update that keeps the fields which its client does not know.
+    Partial(Box<update::PartialUpdate>),
 }
 
 impl Command {
@@ -173,6 +175,11 @@ impl Command {
             }
             Self::Promote(_) => declare("Promote", Kind::Promoted, V1, Removes::Nothing).plain(),
             Self::Signed(signed) => signed.command.descriptor(),
+            Self::Partial(update) => {
+                let mut descriptor = update.command.descriptor();
+                descriptor.rules = descriptor.rules.max(V7);
+                descriptor
+            }
             Self::Cluster(command) => command.descriptor(),
             Self::Session(command) => command.descriptor(),
             Self::Account(command) => command.descriptor(),

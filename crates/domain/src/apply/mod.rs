@@ -9,7 +9,8 @@ pub mod rules;
 
 use std::sync::Arc;
 
-use crate::access::approval::Approval;
+use crate::access::approval::{Act, Approval};
+use crate::access::update::CompletedUpdate;
 use crate::access::{keys, registration, script};
 use crate::apply::descriptor::Descriptor;
 use crate::apply::envelope::{Actor, Command, Envelope};
@@ -66,6 +67,8 @@ pub(crate) struct Context<'a> {
     caller: Arc<str>,
     /// The operator's signed approval, if the command has one.
     pub(crate) approval: Option<&'a Approval>,
+    /// For a partial update, the operation as it was signed, without the fields that it keeps.
+    pub(crate) signed: Option<&'a Act>,
     /// The digest of the whole state before this entry. Set only if the entry starts a branch,
     /// restores a backup or promotes a centre.
     pub(crate) genesis: Option<Digest>,
@@ -152,6 +155,9 @@ pub fn apply(state: &mut State, line: &LineId, at: LogId, envelope: &Envelope) -
     } else {
         (&envelope.command, None)
     };
+    let descriptor = command.descriptor();
+    let update = CompletedUpdate::from_command(state, command);
+    let command = update.as_ref().map_or(command, |update| &update.command);
     let context = Context {
         now,
         previous: clock,
@@ -159,9 +165,9 @@ pub fn apply(state: &mut State, line: &LineId, at: LogId, envelope: &Envelope) -
         actor: &envelope.actor,
         caller: state.requests.shared_name(&format_name(&envelope.actor)),
         approval,
+        signed: update.as_ref().and_then(|update| update.signed.as_ref()),
         genesis,
     };
-    let descriptor = command.descriptor();
     let jumps = now.since(clock) > state.policy.clock_jump_ms && !may_jump(state, envelope);
     let effect = if jumps {
         Effect::rejected(Rejection::ClockJump, Event::new(descriptor.kind))
@@ -177,7 +183,11 @@ pub fn apply(state: &mut State, line: &LineId, at: LogId, envelope: &Envelope) -
         remove_ended(state, now);
         let before = ServiceBefore::capture(state, command);
         let mut effect = declare::recording(state, descriptor.removes, |state| {
-            execute(state, line, &context, envelope, command, &descriptor)
+            let mut effect = execute(state, line, &context, envelope, command, &descriptor);
+            if let Some(update) = &update {
+                update.annotate(&mut effect);
+            }
+            effect
         });
         if let Some(before) = before {
             before.compare(state, &mut effect.events);
@@ -343,8 +353,10 @@ fn execute(
         Command::Notice(command) => notice::apply(state, context, command),
         Command::Registration(command) => registration::apply(state, context, command),
         Command::Script(command) => script::apply(state, context, command),
-        // An approval covers one operation, so signed commands cannot be nested.
-        Command::Signed(_) => Effect::rejected(Rejection::NotAllowed, Event::new(descriptor.kind)),
+        // An approval covers one operation, so these cannot be nested.
+        Command::Signed(_) | Command::Partial(_) => {
+            Effect::rejected(Rejection::NotAllowed, Event::new(descriptor.kind))
+        }
         Command::Keys(command) => keys::apply(state, context, command),
         Command::Protection(command) => protection::apply(state, context, *command),
         Command::Centre(command) => keeping_missed(state, context, |state| {

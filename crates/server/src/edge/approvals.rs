@@ -35,6 +35,7 @@ pub fn attach_approval(
     let act = Act::from_command(state, &command)
         .ok_or_else(|| Refusal::Internal("this command does not take an approval".to_owned()))?;
     let (_, approval) = verify_approval(edge, call, state, approval, &act)?;
+    let command = call.client_rules.mark(state, command);
     Ok(Command::Signed(Box::new(Signed { approval, command })))
 }
 
@@ -86,7 +87,7 @@ pub async fn approve(
     let (line, state) = edge.router().read_latest(call).await?;
     let unsigned = approval_request.is_unsigned_dry_run();
     let command = match unsigned {
-        true => command,
+        true => call.client_rules.mark(&state, command),
         false => attach_approval(edge, call, &state, approval_request.approval, command)?,
     };
     let request = (Some(approval_request.key), approval_request.write_mode);

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use credential::keys::keyring::Keyring;
 use credential::secret::Token;
+use domain::access::update::ClientRules;
 use domain::apply::request::Key;
 use domain::auth::token::{self, TokenId};
 use domain::primitives::id::RequestId;
@@ -65,6 +66,8 @@ pub struct CallHead {
     pub token: Option<TokenId>,
     /// The reason from `REASON_HEADER`, if present.
     pub reason: Option<String>,
+    /// The rules version that the client knows.
+    pub(crate) client_rules: ClientRules,
     /// The caller's deadline, from the `grpc-timeout` header.
     pub deadline: Option<Instant>,
     /// The person's address as reported by the proxy, for gRPC-Web calls.
@@ -82,8 +85,8 @@ impl CallHead {
     /// Reads the caller and the metadata of a tonic request.
     ///
     /// # Errors
-    /// `Internal` if the call bypassed the `gate` middleware; `MALFORMED_REASON` for a bad reason
-    /// header.
+    /// `Internal` if the call bypassed the `gate` middleware; `MALFORMED_REASON` or
+    /// `MALFORMED_RULES` for a bad header.
     pub fn parse(metadata: &MetadataMap, extensions: &Extensions) -> Result<Self, Refusal> {
         let CallContext {
             caller,
@@ -99,6 +102,7 @@ impl CallHead {
             is_shadow,
             token: token(metadata),
             reason: reason(metadata)?,
+            client_rules: client_rules(metadata)?,
             deadline: deadline(metadata),
             proxied_address: extensions
                 .get::<ProxiedAddress>()
@@ -280,6 +284,17 @@ fn reason(metadata: &MetadataMap) -> Result<Option<String>, Refusal> {
     let text = std::str::from_utf8(&bytes).map_err(|_| malformed())?;
     check_display_text("reason", text)?;
     Ok(Some(text.to_owned()))
+}
+
+fn client_rules(metadata: &MetadataMap) -> Result<ClientRules, Refusal> {
+    let Some(value) = metadata.get(proto::header::RULES) else {
+        return Ok(ClientRules::UNNAMED);
+    };
+    let version = value.to_str().ok().and_then(|text| text.parse().ok());
+    version.and_then(ClientRules::new).ok_or_else(|| {
+        let should_be = format!("a rules version of {} or more", ClientRules::OLDEST);
+        Refusal::malformed(Field::Other("rules"), &should_be)
+    })
 }
 
 /// Parses the `grpc-timeout` header, which is a number followed by a unit letter.

@@ -8,7 +8,8 @@ use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::request::check_display_text;
 
-/// Rejects an update mask that names a field outside `known`. An empty mask selects all fields.
+/// Rejects an update mask that names a field outside `known`. An empty mask selects only `title`,
+/// whatever is added later: an older client would reset the fields that it does not know.
 pub(crate) fn read_mask(mask: Option<&FieldMask>, known: &[&str]) -> Result<(), Refusal> {
     let paths = mask.map(|mask| mask.paths.as_slice()).unwrap_or_default();
     if paths.iter().all(|path| known.contains(&path.as_str())) {

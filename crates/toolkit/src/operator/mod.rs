@@ -353,6 +353,8 @@ impl Operator {
     pub fn request<T>(&self, message: T, reason: Option<&str>) -> Request<T> {
         let mut request = Request::new(message);
         request.set_timeout(self.timeout);
+        let rules = domain::state::RULES_VERSION.into();
+        request.metadata_mut().insert(header::RULES, rules);
         if let Some(line) = self.line {
             let line = tonic::metadata::MetadataValue::from_static(line);
             request.metadata_mut().insert(header::LINE, line);

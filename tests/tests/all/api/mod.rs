@@ -27,6 +27,9 @@ A write that takes a `request_id` can safely be repeated with the same id, unles
 column says `at most once`: it spends a code or returns a secret. A `signed` write carries an \
 operator's approval. Tags such as R8 and S34 \
 refer to the numbered requirements.
+
+An operator's client sends the rules version that it knows in the header `tidemark-rules`, so that \
+its updates [keep later fields](../operate/compatibility.md#updates).
 ";
 
 /// A field that has the same name, type and comment in this many messages is described only once.

@@ -70,10 +70,17 @@ impl Target<'_> {
             Self::Migration(change) => &Act::Migration((*change).clone()),
             Self::Named(_, act) => act,
         };
-        let (operator, approval) = current_approval(state, context, act)?;
+        let signed = context.signed.unwrap_or(act);
+        let (operator, approval) = current_approval(state, context, signed)?;
+        let act = approval.statement.arguments;
+        // The stored approvals are for the same result. They must also have signed the same fields,
+        // because a verifier counts the signatures of one digest.
         let mut by = self.approvals(state, context.now);
+        if state.rules().keeps_unknown_fields() {
+            by.retain(|_, other| other.statement.arguments == act);
+        }
         by.insert(operator, approval);
-        let ((have, need), act) = (count(state, &by), act.digest());
+        let (have, need) = count(state, &by);
         self.store(state, context.now, by.clone(), have >= need)?;
         Ok(ApprovalProgress {
             by,

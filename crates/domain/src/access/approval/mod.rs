@@ -296,6 +296,7 @@ impl Act {
                 _,
             ))) => Some(Self::Retention(*change)),
             Command::Signed(signed) => Self::from_command(state, &signed.command),
+            Command::Partial(update) => Self::from_command(state, &update.command),
             Command::Cluster(_)
             | Command::Session(_)
             | Command::SetCalendar(_)

@@ -422,6 +422,7 @@ fn is_grantable(command: &AnyCommand) -> bool {
         | AnyCommand::Promote(_)
         | AnyCommand::Registration(_)
         | AnyCommand::Sso(_)
+        | AnyCommand::Partial(_)
         | AnyCommand::Signed(_) => false,
     }
 }

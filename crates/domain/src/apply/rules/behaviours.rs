@@ -193,6 +193,8 @@ behaviours! {
     V7 {
         /// A refusal that invites a retry leaves no request record, so the retry is executed.
         forgets_retryable_refusals,
+        /// An update can keep the fields that its client does not know, and did not sign.
+        keeps_unknown_fields,
     }
 }
 

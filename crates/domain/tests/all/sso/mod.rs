@@ -4,6 +4,7 @@ mod admission;
 mod codes;
 mod endings;
 mod histories;
+mod older_clients;
 mod options;
 mod overlap;
 mod real_days;

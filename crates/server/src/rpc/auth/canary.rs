@@ -124,6 +124,7 @@ fn relayed<T>(call: &CallHead, body: T) -> RpcCall<T> {
         is_shadow: call.is_shadow,
         token: call.token,
         reason: None,
+        client_rules: call.client_rules,
         deadline: call.deadline,
         proxied_address: None,
         address: call.address.clone(),

@@ -2,8 +2,9 @@
 
 use credential::webauthn;
 use domain::access::policy::Policy;
+use domain::access::update::ClientRules;
 use domain::auth::authenticator::allow_list::AllowList;
-use domain::{ClusterId, State};
+use domain::{ClusterId, Rejection, State};
 use proto::operator::v1 as operator;
 
 use crate::convert;
@@ -100,11 +101,35 @@ async fn get(
     call: RpcCall<operator::GetPolicyRequest>,
 ) -> Result<operator::GetPolicyResponse, Refusal> {
     let state = edge.router().view_main(&call).await.state;
-    let policy_toml = text(state.policy())?;
+    // A CLI parses the policy before it signs, and cannot parse a key that it does not know.
+    let (policy, hidden) = call.client_rules.visible_policy(state.policy());
+    let mut policy_toml = text(&policy)?;
+    if !hidden.is_empty() {
+        let hidden = hidden.join(", ");
+        let note =
+            format!("# Only a newer client shows these, and an update keeps them: {hidden}\n");
+        policy_toml.insert_str(0, &note);
+    }
     Ok(operator::GetPolicyResponse {
-        etag: state.policy().digest().to_string(),
+        etag: policy.digest().to_string(),
         policy_toml,
     })
+}
+
+/// Release 0.3.0 sends a policy unsigned if it cannot parse a key. The obvious remedy, deleting the
+/// key, would turn its setting off.
+fn explain_unsigned(refusal: Refusal, policy: &Policy) -> Refusal {
+    let oldest = ClientRules::new(ClientRules::OLDEST);
+    let keys = oldest.map(|oldest| oldest.visible_policy(policy).1.join(", "));
+    match keys.filter(|keys| !keys.is_empty() && refusal.is(&Rejection::ApprovalUnsigned)) {
+        Some(keys) => refusal.explained(
+            Some(format!(
+                "the policy is not signed; tidemark 0.3.0 cannot sign one that has {keys}"
+            )),
+            "use the tidemark version that the nodes run; deleting a key turns its setting off",
+        ),
+        None => refusal,
+    }
 }
 
 async fn set(
@@ -150,8 +175,12 @@ async fn set(
     }
     // Leave the etag check to the state machine, which first recognises a retry. Checked here, the
     // retry of a committed request would fail on its outdated etag.
-    let command = domain::Command::SetPolicy { policy, seen };
-    let (have, need) = approvals::approve(edge, &call, approval_request, command).await?;
+    let command = domain::Command::SetPolicy {
+        policy: policy.clone(),
+        seen,
+    };
+    let approved = approvals::approve(edge, &call, approval_request, command).await;
+    let (have, need) = approved.map_err(|refusal| explain_unsigned(refusal, &policy))?;
     Ok(operator::SetPolicyResponse {
         policy_toml,
         approval_count: have,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use consensus::storage::{export, image};
+use consensus::storage::export;
 use domain::auth::initiation::forgotten::{self, ResetProof};
 use domain::auth::login::Subject;
 use domain::auth::token::TokenId;
@@ -42,14 +42,13 @@ impl Entry {
 
 pub(super) fn run(flags: &List, output: Output) -> Result<(), Failure> {
     super::check_input(&flags.file)?;
-    let damaged = |error: image::Error| Failure::mismatch(error.to_string());
-    let log = export::read_log(&flags.file).map_err(damaged)?;
+    let log = export::read_log(&flags.file).map_err(super::unreadable)?;
     let header = log.header().clone();
     local_time::use_utc();
     let mut people = People::default();
     let mut entries = LongList::new(output, &table(&[]))?;
     for read in log {
-        let (id, envelope) = read.map_err(damaged)?;
+        let (id, envelope) = read.map_err(super::unreadable)?;
         // Entries before `--from` are read too, because they link tokens to accounts.
         let entry = Entry::new(id, envelope.as_deref(), &mut people);
         if id.index < flags.from {
@@ -104,6 +103,7 @@ impl People {
     fn subject(&mut self, command: &Command) -> Option<String> {
         match command {
             Command::Signed(signed) => self.subject(&signed.command),
+            Command::Partial(update) => self.subject(&update.command),
             Command::Account(command) => command.subject(),
             Command::Login(command) => self.login_subject(command),
             Command::Initiation(command) => self.initiation_subject(command),
