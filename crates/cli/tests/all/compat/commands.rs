@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use super::runner::Runner;
-use super::{releases, releases_with};
+use super::{older_clients, releases, releases_with, serde_names};
 use crate::cluster::TIDEMARK;
 
 #[test]
@@ -12,6 +12,12 @@ fn released_commands_keep_their_exit_codes_json_keys_and_metrics() {
     for release in releases() {
         let mut runner = Runner::new(Path::new(TIDEMARK), &release.join("inputs"));
         runner.run(&release.join("commands.txt"));
+        // The scenario uses only the release's features, so its verifier must be able to pass it.
+        if release.join(serde_names::FILE).exists() {
+            for file in ["main.audit", "branch.audit", "reads.audit"] {
+                older_clients::assert_readable(&runner.folder().join(file), &release);
+            }
+        }
     }
 }
 

@@ -8,7 +8,7 @@ use consensus::runtime::clock::{Clock as _, WallClock};
 
 use super::runner::Runner;
 use super::stored::{Manifest, NODES};
-use super::{config, copy_files, fixtures, flags, source};
+use super::{config, copy_files, fixtures, flags, serde_names, source};
 
 #[test]
 #[ignore = "needs a released binary: scripts/record-release"]
@@ -33,7 +33,7 @@ fn commands_and_history() {
     history.variables.insert("DRILL".to_owned(), drill);
     history.run(&scenario("history.txt"));
     history.variables.remove("DRILL");
-    history.digests = history.people.digests();
+    history.digests = history.people.digests(&NODES);
     for node in NODES.into_iter().rev() {
         let (code, log) = history.cluster.terminate(node);
         assert_eq!(code, 0, "node {node}: {log}");
@@ -68,6 +68,13 @@ fn cluster_with_a_stolen_account() {
 
 #[test]
 #[ignore = "needs a released binary: scripts/record-release"]
+fn cluster_with_holds_and_an_archive() {
+    record(&mut record_cluster("held"), "held-files.txt");
+    copy("held-reopen.txt");
+}
+
+#[test]
+#[ignore = "needs a released binary: scripts/record-release"]
 fn names() {
     let [binary, tree, out] = ["BIN", "SOURCE", "OUT"].map(setting);
     for (name, entries) in [
@@ -75,6 +82,7 @@ fn names() {
         ("config-keys.txt", config::record(&binary)),
         ("error-reasons.txt", source::record_reasons(&tree)),
         ("scripts.txt", source::record_scripts(&tree)),
+        (serde_names::FILE, serde_names::record(&tree)),
     ] {
         fs::write(out.join(name), entries.join("\n") + "\n").unwrap();
     }

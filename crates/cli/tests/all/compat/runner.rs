@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{Read as _, Seek as _, Write as _};
 use std::net::TcpStream;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
@@ -12,7 +12,7 @@ use super::facts::{self, Facts};
 use super::people::People;
 use super::portal::PortalVisit;
 use super::scenario::{Scenario, Step};
-use super::stored::LineDigests;
+use super::stored::{LineDigests, NODES};
 use super::{copy_files, files_below, read};
 use crate::cluster::{Cluster, code_and_text, free_ports};
 use crate::portal::http::Server;
@@ -22,6 +22,14 @@ const RETRY_DEADLINE: Duration = Duration::from_secs(30);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// The maximum number of runs of a `@repeat-until-snapshot` command.
 const FILL_ROUNDS_MAX: usize = 200;
+/// The commands that create or rebuild a node's state, and so need the nodes' own version.
+const NODE_COMMANDS: [&[&str]; 5] = [
+    &["init"],
+    &["serve"],
+    &["log", "replay"],
+    &["backup", "verify"],
+    &["backup", "restore"],
+];
 
 /// A cluster folder, its processes and clients, and the variables that steps have set.
 pub(super) struct Runner {
@@ -30,6 +38,8 @@ pub(super) struct Runner {
     witnesses: Vec<Server>,
     pub(super) cluster: Cluster,
     pub(super) variables: BTreeMap<String, String>,
+    /// An older binary, which runs the operators' commands in place of the nodes' binary.
+    pub(super) client: Option<PathBuf>,
     /// The result of the last `@digests`.
     pub(super) digests: Vec<LineDigests>,
     /// The stdin of the next command.
@@ -50,6 +60,7 @@ impl Runner {
             witnesses: Vec::new(),
             cluster,
             variables: BTreeMap::new(),
+            client: None,
             digests: Vec::new(),
             input: String::new(),
             last_output: None,
@@ -146,7 +157,9 @@ impl Runner {
 
     /// Runs the binary in the folder that holds `cluster/` and `inputs/`.
     fn execute(&mut self, arguments: &[&str]) -> Output {
-        let mut command = Command::new(self.cluster.binary());
+        let is_for_nodes = NODE_COMMANDS.iter().any(|one| arguments.starts_with(one));
+        let client = self.client.as_deref().filter(|_| !is_for_nodes);
+        let mut command = Command::new(client.unwrap_or(self.cluster.binary()));
         command.args(arguments);
         if !arguments.contains(&"--output") {
             command.args(["--output", "json"]);
@@ -197,7 +210,10 @@ impl Runner {
                 let is_printed = text.lines().any(has_all);
                 assert_eq!(is_printed, directive == "@prints", "{words:?}:\n{text}");
             }
-            ["@digests"] => self.digests = self.people.digests(),
+            ["@digests"] => self.digests = self.people.digests(&NODES),
+            ["@digests", ref nodes @ ..] => self.digests = self.people.digests(&numbers(nodes)),
+            ["@let", name, value] => drop(self.variables.insert(name.into(), value.into())),
+            ["@folder", path] => fs::create_dir_all(folder.join(path)).unwrap(),
             ["@stdin", ref lines @ ..] => self.input = lines.join("\n") + "\n",
             ["@remove", ref paths @ ..] => {
                 for path in paths.iter().map(|path| folder.join(path)) {

@@ -17,7 +17,9 @@ use server::node::{Environment, Node};
 use tests::cluster::{EAST, balancer, until};
 
 use super::runner::Runner;
-use super::{certificates, entries, file_name, read, releases, releases_with};
+use super::{
+    certificates, entries, file_name, older_clients, read, releases, releases_with, serde_names,
+};
 use crate::cluster::{TIDEMARK, free_ports};
 
 /// The nodes of the recorded cluster: one in each centre.
@@ -31,6 +33,12 @@ pub(super) struct Manifest {
     /// The scenario's variables: first port, authenticator seeds, last token, audit key.
     pub(super) variables: BTreeMap<String, String>,
     pub(super) lines: Vec<LineDigests>,
+}
+
+impl Manifest {
+    fn has_node(&self, node: u64) -> bool {
+        self.lines.iter().any(|line| line.node == node)
+    }
 }
 
 /// The digests of one line at one node.
@@ -58,6 +66,9 @@ fn released_data_folders_replay_to_the_same_digests_and_serve_logins() {
         assert!(manifest.lines.iter().any(|one| one.line != "main"));
 
         runner.run(&release.join("reopen.txt"));
+        if release.join(serde_names::FILE).exists() {
+            older_clients::assert_raised_trail_is_readable(&runner, &release);
+        }
         for node in nodes.into_values() {
             runner.people.runtime.block_on(node.stop());
         }
@@ -89,6 +100,19 @@ fn released_passkeys_clients_witness_and_wrapped_keys_keep_working() {
         let (mut runner, manifest) = unpack(&release, "stolen");
         let nodes = reopen(&runner, &manifest);
         runner.run(&release.join("stolen-reopen.txt"));
+        for node in nodes.into_values() {
+            runner.people.runtime.block_on(node.stop());
+        }
+    }
+}
+
+#[test]
+fn released_holds_gaps_archives_recoveries_and_imported_credentials_keep_working_i13() {
+    for release in releases_with("held.tar.xz") {
+        let (mut runner, manifest) = unpack(&release, "held");
+        runner.run(&release.join("held-files.txt"));
+        let nodes = reopen(&runner, &manifest);
+        runner.run(&release.join("held-reopen.txt"));
         for node in nodes.into_values() {
             runner.people.runtime.block_on(node.stop());
         }
@@ -154,8 +178,9 @@ fn reopen(runner: &Runner, manifest: &Manifest) -> BTreeMap<u64, Node> {
     certificates::renew_all(&cluster);
     move_to_free_ports(&cluster, manifest.variables["PORT"].parse().unwrap());
     assert!(!manifest.lines.is_empty(), "the manifest has no digests");
+    forget_lost_nodes(&cluster, manifest);
     runner.people.runtime.block_on(async {
-        let nodes = Box::pin(start_nodes(&cluster, manifest.stopped_at)).await;
+        let nodes = Box::pin(start_nodes(&cluster, manifest)).await;
         for recorded in &manifest.lines {
             assert_digests(&nodes[&recorded.node], recorded).await;
         }
@@ -164,7 +189,7 @@ fn reopen(runner: &Runner, manifest: &Manifest) -> BTreeMap<u64, Node> {
 }
 
 /// Unpacks one of a release's archives into the folder of a new runner.
-fn unpack(release: &Path, archive: &str) -> (Runner, Manifest) {
+pub(super) fn unpack(release: &Path, archive: &str) -> (Runner, Manifest) {
     let mut runner = Runner::new(Path::new(TIDEMARK), &release.join("inputs"));
     let unpacked = Command::new("tar")
         .arg("-xmJf")
@@ -174,9 +199,8 @@ fn unpack(release: &Path, archive: &str) -> (Runner, Manifest) {
         .status();
     assert!(unpacked.unwrap().success(), "tar or xz failed");
     let manifest = match archive {
-        "killed" => "killed.json",
-        "stolen" => "stolen.json",
-        _ => "manifest.json",
+        "cluster" | "files" => "manifest.json".to_owned(),
+        _ => format!("{archive}.json"),
     };
     let manifest: Manifest = serde_json::from_str(&read(&release.join(manifest))).unwrap();
     runner.variables.clone_from(&manifest.variables);
@@ -201,9 +225,21 @@ fn move_to_free_ports(cluster: &Path, recorded_base: u32) {
     }
 }
 
-/// Starts the nodes in this process. Their clock resumes where the recording stopped, so the open
-/// session and its tokens are still current.
-async fn start_nodes(cluster: &Path, stopped_at: UnixMs) -> BTreeMap<u64, Node> {
+/// Removes the nodes that were down from the profile, so that no client waits for them.
+fn forget_lost_nodes(cluster: &Path, manifest: &Manifest) {
+    if NODES.into_iter().all(|node| manifest.has_node(node)) {
+        return;
+    }
+    let path = cluster.join("profile.toml");
+    let mut profile: toml::Table = read(&path).parse().unwrap();
+    let nodes = profile["node"].as_array_mut().unwrap();
+    nodes.retain(|node| manifest.has_node(node["id"].clone().try_into().unwrap()));
+    fs::write(path, profile.to_string()).unwrap();
+}
+
+/// Starts the nodes that ran last, in this process. Their clock resumes where the recording stopped,
+/// so the open session and its tokens are still current.
+async fn start_nodes(cluster: &Path, manifest: &Manifest) -> BTreeMap<u64, Node> {
     let configs = NODES.map(|node| {
         server::Config::read(&cluster.join(format!("nodes/{node}/node.toml"))).unwrap()
     });
@@ -211,9 +247,12 @@ async fn start_nodes(cluster: &Path, stopped_at: UnixMs) -> BTreeMap<u64, Node> 
         .iter()
         .map(|config| (NodeId(config.node), config.listen.peer.to_string()))
         .collect();
-    let clock = OffsetClock::starting_at(stopped_at);
+    let clock = OffsetClock::starting_at(manifest.stopped_at);
     let mut nodes = BTreeMap::new();
     for config in configs {
+        if !manifest.has_node(config.node) {
+            continue;
+        }
         let environment = Environment {
             clock: Arc::new(clock.clone()),
             peer_overrides: peers.clone(),

@@ -1,6 +1,9 @@
 //! Scenario directives that call the gRPC API: logins, 2FA setup, password changes, the clock,
 //! digests and audit exports.
 
+mod openid;
+mod passkeys;
+
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -11,6 +14,7 @@ use proto::audit::v1::ExportAuditRequest;
 use proto::audit::v1::audit_service_client::AuditServiceClient;
 use proto::auth::v1::VerifyFactorResponse;
 use proto::auth::v1::begin_initiation_request::Proof;
+use proto::auth::v1::verify_factor_request::Factor;
 use proto::operator::v1::GetStatusRequest;
 use proto::operator::v1::cluster_service_client::ClusterServiceClient;
 use tests::cast::{self, APP, CARD, OTP, Person};
@@ -20,7 +24,6 @@ use tokio::runtime::Runtime;
 use tonic::Status;
 
 use super::stored::LineDigests;
-use super::{openid, passkeys};
 
 const DAY_MS: u64 = 86_400_000;
 
@@ -45,10 +48,11 @@ impl People {
         self.clients.as_ref().expect("@connect comes first")
     }
 
-    /// The digests of every line at every node.
-    pub(super) fn digests(&self) -> Vec<LineDigests> {
+    /// The digests of every line at these nodes.
+    pub(super) fn digests(&self, nodes: &[u64]) -> Vec<LineDigests> {
         let mut lines = Vec::new();
-        for endpoint in self.clients().operators(1) {
+        let endpoints = self.clients().operators(1).iter();
+        for endpoint in endpoints.filter(|endpoint| nodes.contains(&endpoint.node)) {
             let mut client = ClusterServiceClient::new(endpoint.channel.clone());
             let status = client.get_status(GetStatusRequest {});
             for line in self.runtime.block_on(status).unwrap().into_inner().lines {
@@ -141,6 +145,16 @@ async fn run_directive(
         ["@login", id, factor, password, "refused", reason] => {
             let result = log_in(clients, id, factor, password, variables).await;
             assert_eq!(refused(result), reason, "{words:?}");
+        }
+        ["@login-by-name", name, id, password] => {
+            let (owner, front) = (person(id), clients.front());
+            let id = name.to_owned().leak();
+            let named = Person { id, ..*owner };
+            let begun = settled(|| clients.begin(&front, &named, owner.otp_option(), password));
+            let login = begun.await.unwrap().login_id;
+            let code = Factor::Code(clients.app_code(owner, APP).await);
+            let verified = clients.verify(&front, &login, code).await.unwrap();
+            assert_ne!(verified.access_token, "", "{words:?}");
         }
         ["@add-passkey"] => {
             let token = token(variables);

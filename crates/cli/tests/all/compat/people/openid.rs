@@ -8,8 +8,8 @@ use serde_json::Value;
 use tests::Cluster;
 use tests::calls::send;
 
+use super::Variables;
 use super::passkeys::ORIGIN;
-use super::people::Variables;
 
 const CALLBACK: &str = "https://app.example/callback";
 const VERIFIER: &str = "vvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvvv";

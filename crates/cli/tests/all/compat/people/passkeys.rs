@@ -15,7 +15,7 @@ use tests::token::ADDRESS;
 use tests::{Cluster, Person, Token};
 use tonic::Status;
 
-use super::people::Variables;
+use super::Variables;
 
 /// As in `inputs/policy-passkeys.toml`.
 const RP_ID: &str = "login.example";
