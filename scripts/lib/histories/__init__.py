@@ -1,0 +1,1 @@
+"""Records histories at real processes, for Porcupine to check. See docs/develop/testing.md."""

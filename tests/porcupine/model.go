@@ -1,0 +1,229 @@
+// The sequential specification of one account, as docs/rules describes it.
+
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"github.com/anishathalye/porcupine"
+)
+
+// endOfHistory is a step that the checker adds after the last response.
+const endOfHistory Kind = "end"
+
+// bits is a set of role or token numbers.
+type bits uint64
+
+func bitsOf(numbers ...int) (set bits) {
+	for _, number := range numbers {
+		set |= 1 << number
+	}
+	return set
+}
+
+// access is the part of an account that clients change.
+type access struct {
+	suspended bool
+	roles     bits
+	tokens    bits
+}
+
+// removals is access that a discarded history had removed, and that holds therefore block.
+type removals struct {
+	account bool
+	roles   bits
+}
+
+// position is the comparable part of a state.
+type position struct {
+	access
+	epoch    int
+	onBranch bool
+	// While a branch serves: the account at the boundary, and what the branch has removed.
+	boundary access
+	removed  removals
+	// The holds from a rollover, which are in force at once.
+	held removals
+	// The holds from a promotion, which begin whenever the old primary is read.
+	mayBeHeld removals
+	// Whether every response has been explained. Only writes that never took effect come later.
+	isOver bool
+}
+
+type state struct {
+	position
+	// The account before each write that is not known to be protected, oldest first. A promotion
+	// may return to any of these.
+	fallbacks []access
+}
+
+// accountModel specifies an account of which a promotion loses at most lossMax writes.
+func accountModel(roles []int, lossMax int) porcupine.Model {
+	model := porcupine.NondeterministicModel{
+		Init: func() []any {
+			return []any{state{position: position{access: access{roles: bitsOf(roles...)}, epoch: 1}}}
+		},
+		Step: func(before, input, _ any) (after []any) {
+			for _, next := range before.(state).step(input.(Operation), lossMax) {
+				after = append(after, next)
+			}
+			return after
+		},
+		Equal: func(left, right any) bool {
+			a, b := left.(state), right.(state)
+			return a.position == b.position && slices.Equal(a.fallbacks, b.fallbacks)
+		},
+		DescribeOperation: func(input, _ any) string { return input.(Operation).String() },
+		DescribeState:     func(one any) string { return fmt.Sprintf("%+v", one) },
+	}
+	return model.ToModel()
+}
+
+func (op Operation) String() string {
+	text, _ := json.Marshal(op)
+	return string(text)
+}
+
+// step returns every state that can follow the operation, or none if its response is impossible.
+func (s state) step(op Operation, lossMax int) []state {
+	if s.isOver || op.Kind == endOfHistory {
+		return []state{{position: position{isOver: true}}}
+	}
+	if op.Kind.isLineChange() {
+		return s.changeLine(op)
+	}
+	if !s.isLineOf(op) {
+		return nil
+	}
+	switch {
+	case op.Kind.isRead():
+		if !s.explains(op) {
+			return nil
+		}
+	case op.Outcome == Rejected:
+		mayBeHeld := (op.Kind == Login || op.Kind == Logout) && s.mayBeHeld.account
+		if s.allows(op) && !mayBeHeld {
+			return nil
+		}
+	case s.allows(op):
+		s = s.apply(op, lossMax)
+	default:
+		// This refuses an unknown write too. If it could pass here without an effect, Porcupine would
+		// try every subset of such writes at every point.
+		return nil
+	}
+	// A protected response vouches for everything before it, also if it is a read or a rejection.
+	// A cached result does not: its header describes the line now, and not when it was read.
+	if op.Outcome != Unknown && !op.Unprotected && !op.mayBeCached() {
+		s.fallbacks = nil
+	}
+	return []state{s}
+}
+
+// mayBeCached reports whether the result may be outdated. A local check that finds no active token
+// must consult the leader.
+func (op Operation) mayBeCached() bool { return op.Local && op.Active }
+
+func (s state) isLineOf(op Operation) bool {
+	return (op.Line == "" || (op.Line == "branch") == s.onBranch) && (op.Epoch == 0 || op.Epoch == s.epoch)
+}
+
+// explains reports whether a read of this state can give the operation's result.
+func (s state) explains(op Operation) bool {
+	roles := bitsOf(op.Roles...)
+	if op.Kind == ReadAccount {
+		// A hold changes no account.
+		return op.Suspended == s.suspended && roles == s.roles
+	}
+	isLive := s.tokens&bitsOf(op.Token) != 0
+	if !op.Active {
+		return !isLive || s.mayBeHeld.account
+	}
+	usable := s.roles &^ s.held.roles
+	return isLive && roles&^usable == 0 && usable&^roles&^s.mayBeHeld.roles == 0
+}
+
+func (s state) allows(op Operation) bool {
+	switch op.Kind {
+	case Login:
+		return !s.suspended && !s.held.account
+	case Logout:
+		return s.tokens&bitsOf(op.Token) != 0
+	case Suspend:
+		return !s.suspended
+	case Resume:
+		return s.suspended
+	case GrantRole:
+		return s.roles&bitsOf(op.Role) == 0
+	case RemoveRole:
+		return s.roles&bitsOf(op.Role) != 0
+	}
+	panic("not a write: " + op.Kind)
+}
+
+func (s state) apply(op Operation, lossMax int) state {
+	fallbacks := append(slices.Clip(s.fallbacks), s.access)
+	s.fallbacks = fallbacks[max(0, len(fallbacks)-lossMax):]
+	switch op.Kind {
+	case Login:
+		s.tokens |= bitsOf(op.Token)
+	case Logout:
+		s.tokens &^= bitsOf(op.Token)
+	case Suspend:
+		s.suspended, s.tokens = true, 0
+		s.removed.account = s.onBranch
+	case Resume:
+		s.suspended = false
+	case GrantRole:
+		s.roles |= bitsOf(op.Role)
+	case RemoveRole:
+		s.roles &^= bitsOf(op.Role)
+		if s.onBranch {
+			s.removed.roles |= bitsOf(op.Role)
+		}
+	}
+	return s
+}
+
+func (s state) changeLine(op Operation) []state {
+	switch op.Kind {
+	case EndSession:
+		s.tokens = 0
+	case OpenBranch:
+		s.tokens = 0
+		s.onBranch, s.boundary = true, s.access
+	case Rollover:
+		// The branch's changes are discarded, but the access that it removed stays blocked.
+		s.onBranch, s.access, s.boundary = false, s.boundary, access{}
+		s.held, s.removed = s.removed, removals{}
+	case Switchover:
+		// The same line continues, so nothing may change.
+	case Promotion:
+		return s.promote(op)
+	}
+	return []state{s}
+}
+
+// promote returns one state for each point at which the new line may have left the old one.
+func (s state) promote(op Operation) (after []state) {
+	versions := append(slices.Clip(s.fallbacks), s.access)
+	// Even a promotion without loss can drop a removal that was never acknowledged, and holds it.
+	lost := op.unanswered
+	for index := len(versions) - 1; index >= 0; index-- {
+		kept := versions[index]
+		if index+1 < len(versions) {
+			next := versions[index+1]
+			lost.account = lost.account || (next.suspended && !kept.suspended)
+			lost.roles |= kept.roles &^ next.roles
+		}
+		if !op.KeepsTokens {
+			kept.tokens = 0
+		}
+		after = append(after, state{position: position{
+			access: kept, epoch: s.epoch + 1, held: s.held, mayBeHeld: lost,
+		}})
+	}
+	return after
+}
