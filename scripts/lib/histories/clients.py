@@ -77,6 +77,10 @@ class Clients:
             return calls.log_out(node, account, self.some_token(dice, account), seconds)
         if 0.8 < choice <= 0.92 and account in self.administrators:
             return calls.suspend(node, account, seconds)
+        # Unlike the other writes, a logout reaches the log without a read, even if it is rejected.
+        ended = [one for one in self.accounts if len(calls.tokens[one.id]) > (one.id in self.logged_in)]
+        if choice < 0.3 and ended:
+            return calls.log_out(node, dice.choice(ended), 0, seconds)
         # Now and then a role that is probably gone, to see the rejection.
         is_new = dice.random() < 0.9 and node in self.serving_centre()
         user = dice.choice(self.users)

@@ -30,6 +30,7 @@ def confirms_ended_token(cluster: Cluster, kind: str) -> bool:
         run.faults.hold(REPLICATION)
     voters, line = (WEST, DRILL) if kind == "branch" else (EAST, "main")
     try:
+        until("a login", partial(logs_in, run, voters[0], cluster.administrators[0]))
         # On a busy machine, the held acknowledgements can time out before their release. Such an
         # attempt proves nothing, so the next account tries again.
         for account in cluster.users:
@@ -61,24 +62,20 @@ def attempt(run: Run, account: Account, voters: tuple[str, ...], line: str) -> b
     followers = [node for node in voters if node != old]
     acknowledgements = [Lane(old, follower, is_response=True) for follower in followers]
     other_lanes = [lane for lane in lanes_between([old], NODES) if lane not in acknowledgements]
-    write_index = cluster.metric(old, last_index) + 1
 
     with ThreadPoolExecutor(2) as pool:
-        # 1. Both followers store one write, and their acknowledgements are delayed.
+        # 1. Both followers store one write, and their acknowledgements are delayed. It is another
+        # person's logout, because most other writes begin with a read, which would wait too.
         faults.hold(acknowledgements)
-        pool.submit(calls.remove_role, old, account, 0, CALL_S)
-        deadline = time.monotonic() + 0.5
-        while time.monotonic() < deadline and any(
-            cluster.metric(n, last_index) < write_index for n in followers
-        ):
-            time.sleep(0.01)
-        time.sleep(STEP_S)
+        pool.submit(calls.log_out, old, cluster.administrators[0], 0, CALL_S)
+        time.sleep(2 * STEP_S)
+        write_index = min(cluster.metric(node, last_index) for node in followers)
 
         # 2. The leader is cut off, and the person logs out at its successor.
         faults.hold(other_lanes)
         new = until("a new leader", lambda: cluster.leader(followers, line))
         until("the logout", lambda: calls.log_out(new, account, 0, CALL_S)["outcome"] in ("done", "rejected"))
-        was_waiting = cluster.metric(old, applied_index) < write_index
+        was_waiting = cluster.metric(old, applied_index) < write_index == cluster.metric(old, last_index)
 
         # 3. The old leader gets a token check, and then the acknowledgements, one after the other.
         check = pool.submit(calls.check_tokens, old, [(account, 0)], CALL_S)
