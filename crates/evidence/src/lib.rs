@@ -8,7 +8,6 @@
 pub mod bundle;
 mod detail;
 pub mod export;
-mod json;
 pub mod markdown;
 mod periods;
 mod plural;

@@ -11,8 +11,9 @@ use domain::drill::statement::{
     BranchFiles, Discards, Finding, Initiations, Readiness, Statement, Tally,
 };
 
+use crate::counted;
+use crate::export::json;
 use crate::proof::Proof;
-use crate::{counted, json};
 
 /// Values that must be equal, keyed by their source.
 type Values = BTreeMap<String, String>;

@@ -18,6 +18,7 @@ pub mod access_report;
 mod acts;
 mod approvals;
 pub mod dropped;
+pub(crate) mod json;
 mod reader;
 mod witness;
 

@@ -34,10 +34,11 @@ use self::signers::{Signed, Signers};
 use self::timeline::Timeline;
 use self::timestamp::Timestamp;
 use self::witness::WitnessedPromotion;
+use crate::export::json;
 use crate::proof::{Severity, Verdict};
 use crate::rows::ClientLogouts;
 use crate::run::RunRecord;
-use crate::{counted, detail, json, statements};
+use crate::{counted, detail, statements};
 
 /// The node-signed proofs without which a drill cannot pass.
 const SESSION_PROOFS: &[&str] = &["I1", "I3", "nodes, full", "nodes, account", "I4", "I5"];

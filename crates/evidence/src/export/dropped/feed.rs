@@ -5,7 +5,7 @@ use serde::Deserialize;
 
 use super::chain::ChainForest;
 use super::{MAIN, TrailError};
-use crate::json;
+use crate::export::json;
 
 const LINE_BYTES_MAX: usize = 8 << 20;
 /// A line is given up after this many braces that start no event.
