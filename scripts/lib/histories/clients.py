@@ -41,13 +41,18 @@ class Clients:
         self.suspended: set[str] = set()
         self.serving_node = NODES[0]
         self.has_response = threading.Event()
+        # On a busy machine, every call can take longer than its timeout.
+        self.is_starved = False
+
+    def timeout(self, dice: random.Random) -> float:
+        return PATIENT_S if self.is_starved else dice.uniform(*TIMEOUT_S)
 
     def some_token(self, dice: random.Random, account: Account) -> int:
         latest = len(self.calls.tokens[account.id]) - 1
         return latest if dice.random() < 0.85 else dice.randint(0, latest)
 
     def read(self, node: str, dice: random.Random) -> Operation:
-        seconds, choice = dice.uniform(*TIMEOUT_S), dice.random()
+        seconds, choice = self.timeout(dice), dice.random()
         held = [(one, self.some_token(dice, one)) for one in self.accounts if self.calls.tokens[one.id]]
         if choice < 0.1 or not held:
             return self.calls.read_account(node, dice.choice(self.accounts), seconds)
@@ -58,14 +63,14 @@ class Clients:
     def write_at(self, node: str, dice: random.Random) -> Operation:
         """A client of one node, which usually waits a fault out. They all write at the same moments."""
         time.sleep(-time.monotonic() % BURST_S)
-        return self.write(node, dice, PATIENT_S if dice.random() < 0.9 else dice.uniform(*TIMEOUT_S))
+        return self.write(node, dice, PATIENT_S if dice.random() < 0.9 else self.timeout(dice))
 
     def write_anywhere(self, dice: random.Random) -> Operation:
         """A client behind a load balancer. It waits for any node to respond, and writes there."""
         self.has_response.clear()
         if not self.has_response.wait(TIMEOUT_S[1]):
             return {"outcome": "refused"}
-        return self.write(self.serving_node, dice, dice.uniform(*TIMEOUT_S))
+        return self.write(self.serving_node, dice, self.timeout(dice))
 
     def write(self, node: str, dice: random.Random, seconds: float) -> Operation:
         calls, choice = self.calls, dice.random()
@@ -148,16 +153,20 @@ class Clients:
         start = history.now()
 
         def has_progress() -> bool:
+            self.is_starved = history.now() - start > PATIENT_S * 1_000_000
             done = history.completed_since(start)
             reads = [one for one in done if one["kind"] in READS]
+            active = [one["account"] for one in reads if one.get("active")]
             return (
                 len(done) - len(reads) >= writes
                 and len(reads) >= 5 * writes
                 and {str(one["node"]) for one in reads} >= set(nodes)
-                and len({one["account"] for one in reads if one.get("active")}) >= active_tokens
+                and len(set(active)) >= active_tokens
+                and len(active) >= 5 * active_tokens
             )
 
         until(f"calls to succeed at nodes {nodes}", has_progress)
+        self.is_starved = False
 
     def read_everything(self, node: str) -> None:
         """Reads every account and token, so that no lost write goes unseen."""
