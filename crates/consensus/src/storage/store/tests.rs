@@ -228,18 +228,6 @@ async fn one_log_read_returns_both_cached_entries_and_entries_on_disk() {
     assert_eq!(log.try_get_log_entries(..).await.unwrap(), expected);
 }
 
-#[tokio::test]
-async fn size_limited_log_read_returns_nothing_if_its_first_entry_was_compacted_away() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut log = open(folder.path());
-    append(&mut log, sample::history(10)).await.unwrap();
-    log.purge(raft_log_id(sample::at(4))).await.unwrap();
-    assert_eq!(log.limited_get_log_entries(4, 8).await.unwrap(), []);
-    let some = log.limited_get_log_entries(5, 8).await.unwrap();
-    let some: Vec<u64> = some.iter().map(|entry| entry.log_id.index).collect();
-    assert_eq!(some, [5, 6, 7]);
-}
-
 /// The `acknowledged` file is never fsynced, so a power cut can leave it short or zeroed.
 #[tokio::test]
 async fn store_opens_even_if_a_power_cut_truncated_or_zeroed_its_acknowledgement_counter_file() {

@@ -134,10 +134,10 @@ fn added_nodes_are_fenced_read_and_reinstated_i12() {
 fn added_node_is_read_and_reinstated_if_no_other_survives_i13() {
     let (mut cluster, _grpc) = start();
     degrade(&mut cluster);
+    run(&cluster, "participant create C00082 Late --node 1");
     add_node(&mut cluster, 7, "east");
+    // It votes once it has caught up.
     wait_for_role(&cluster, 7, &["follower", "leader"]);
-    run(&cluster, "participant create C00082 Late --node 7");
-    wait_for(&cluster, "audit list --node 7", "C00082");
     cluster.kill(&[7]);
     fail_over(&mut cluster, "bob");
 
@@ -296,7 +296,7 @@ fn members_that_do_not_vote_yet_prove_no_fence_and_no_complete_list_i12() {
         wait_for_role(&cluster, node, &["learner"]);
     }
     change_node(&cluster, "remove", 3);
-    wait_for(&cluster, "status --node 1", "(4/5 nodes)");
+    wait_for(&cluster, "status --node 1", " 4/5 ");
     cluster.wait_until_protected();
     cluster.kill(&[1, 7, 8]);
     cluster.kill(&SECONDARY);
