@@ -217,12 +217,12 @@ fn every_command_has_an_example_and_every_example_parses() {
         if !examples.iter().any(|line| line.starts_with(&path)) {
             problems.push(format!("{path} has no example"));
         }
-        let takes_profile = leaf
+        let needs_profile = leaf
             .get_arguments()
-            .any(|arg| arg.get_long() == Some("profile"));
+            .any(|arg| arg.get_long() == Some("profile") && arg.is_required_set());
         for line in examples {
             let mut words = shell_words(&line);
-            if takes_profile && line.starts_with(&path) && !line.contains("--profile") {
+            if needs_profile && line.starts_with(&path) && !line.contains("--profile") {
                 words.push("--profile=profile.toml".to_owned());
             }
             if let Err(error) = root.clone().try_get_matches_from(words) {
