@@ -525,10 +525,11 @@ async fn node_frozen_for_promotion_installs_no_snapshot_from_the_old_primary() {
     let before = reported(&cluster).await;
     assert!(before.1 < upto);
     cluster.clear_faults(6);
-    cluster.inject_fault(6, "InstallSnapshot", RpcFault::StallsAfter(2));
+    // This only counts the calls. A stalled one would hold the leader up for a minute.
+    cluster.inject_fault(6, "InstallSnapshot", RpcFault::StallsAfter(u32::MAX));
     until("the leader has sent a snapshot twice", async || {
         let faults = cluster.faults[&6].lock().unwrap();
-        matches!(faults["InstallSnapshot"], RpcFault::StallsAfter(0))
+        matches!(faults["InstallSnapshot"], RpcFault::StallsAfter(left) if left <= u32::MAX - 2)
     })
     .await;
     // Restart node 6, so that its report comes from its disk.
