@@ -360,7 +360,7 @@ fn node_removed_under_previous_release_does_not_return_i12() {
     cluster.use_binary(&previous);
     cluster.spawn(&[1, 2]);
     let assess = format!("{REINSTATE} --reason test --dry-run");
-    wait_for(&cluster, &assess, "upgrade the nodes of east");
+    wait_for(&cluster, &assess, "east: remove 3");
     cluster.kill(&[1, 2]);
     cluster.use_binary(Path::new(TIDEMARK));
     bring_back(&mut cluster, &[1, 2]);
