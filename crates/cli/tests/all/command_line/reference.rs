@@ -217,12 +217,18 @@ fn every_command_has_an_example_and_every_example_parses() {
         if !examples.iter().any(|line| line.starts_with(&path)) {
             problems.push(format!("{path} has no example"));
         }
-        let needs_profile = leaf
+        let takes_profile = leaf
             .get_arguments()
-            .any(|arg| arg.get_long() == Some("profile") && arg.is_required_set());
+            .any(|arg| arg.get_long() == Some("profile"));
         for line in examples {
             let mut words = shell_words(&line);
-            if needs_profile && line.starts_with(&path) && !line.contains("--profile") {
+            // The profile usually comes from the environment. Some uses of a command take none.
+            let is_complete = root.clone().try_get_matches_from(&words).is_ok();
+            if takes_profile
+                && !is_complete
+                && line.starts_with(&path)
+                && !line.contains("--profile")
+            {
                 words.push("--profile=profile.toml".to_owned());
             }
             if let Err(error) = root.clone().try_get_matches_from(words) {
