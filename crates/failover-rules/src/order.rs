@@ -45,7 +45,7 @@ pub fn verify(
     signatures(state, order).map_err(PromiseError::Signature)
 }
 
-/// What a node needs besides its state to validate a promotion order.
+/// The facts that a node needs besides its state to validate a promotion order.
 pub struct OrderContext<'a> {
     /// The node's time.
     pub now: UnixMs,

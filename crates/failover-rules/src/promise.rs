@@ -97,7 +97,7 @@ pub struct FreezeRequest {
     pub claim: Option<SignedRecord>,
 }
 
-/// What a node must store before it stops its main line and reports its log.
+/// The record that a node must store before it stops its main line and reports its log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FreezeStep {
     /// Nothing: it is frozen or fenced already.

@@ -524,7 +524,7 @@ pub enum Rejection {
 }
 
 impl Rejection {
-    /// Whether the caller is told to send the same request again, later or to the other centre.
+    /// Whether the caller should send the same request again, later or to the other centre.
     /// Such a rejection changes nothing, and does not prevent the request from running afterwards.
     #[must_use]
     pub fn invites_retry(&self) -> bool {
