@@ -118,6 +118,12 @@ fn check_actor(caller: Option<Caller>, actor: &Actor) -> Result<(), Status> {
     }
 }
 
+fn note_forwarder(line: &Line, caller: Option<Caller>) {
+    if let Some(Caller(node)) = caller {
+        line.inner.forwarders.note(node);
+    }
+}
+
 #[tonic::async_trait]
 impl PeerService for Service {
     type AppendStream = Replies<peer::AppendResponse>;
@@ -245,7 +251,8 @@ impl PeerService for Service {
         let request = request.into_inner();
         let line = self.line(request.line)?;
         let authorise = |actor: &Actor| check_actor(caller, actor);
-        let responses = forward::execute_batch(&line, request.proposals, authorise)?;
+        note_forwarder(&line, caller);
+        let responses = forward::execute_batch(&line, request.proposals, authorise).await?;
         Ok(Response::new(responses))
     }
 
@@ -253,8 +260,10 @@ impl PeerService for Service {
         &self,
         request: Request<peer::ReadIndexRequest>,
     ) -> Result<Response<peer::ReadIndexResponse>, Status> {
+        let caller = request.extensions().get::<Caller>().copied();
         let request = request.into_inner();
         let line = self.line(request.line)?;
+        note_forwarder(&line, caller);
         let deadline = wire::deadline(request.deadline_ms);
         let confirmed = line.confirm_leading(request.callers, deadline).await;
         let result = match confirmed {

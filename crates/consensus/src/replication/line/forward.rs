@@ -3,10 +3,11 @@
 
 use std::error::Error as _;
 use std::mem;
+use std::sync::Arc;
 
 use domain::primitives::encoding::{self, Undecodable};
 use domain::{Actor, NodeId};
-use futures::stream::{BoxStream, FuturesUnordered};
+use futures::stream::{self, BoxStream, FuturesUnordered, StreamExt as _};
 use proto::peer::v1 as peer;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
@@ -29,23 +30,45 @@ pub(crate) struct QueuedProposal {
 }
 
 /// Queues proposals for the task that sends them to the leader.
-pub(super) struct Forwarder(pub(super) mpsc::Sender<QueuedProposal>);
+pub(super) struct Forwarder {
+    queue: mpsc::Sender<QueuedProposal>,
+    /// Each caller holds a clone, so the count stays right when a call is cancelled.
+    callers: Arc<()>,
+}
 
 impl Forwarder {
-    /// Sends a proposal to the leader, and waits for the result until `deadline`.
+    pub(super) fn new(queue: mpsc::Sender<QueuedProposal>) -> Self {
+        Self {
+            queue,
+            callers: Arc::default(),
+        }
+    }
+
+    /// Sends a proposal to the leader, and waits for the result until `deadline`. A proposal that
+    /// arrives alone skips the queue.
     pub(crate) async fn forward(
         &self,
+        line: &Line,
         leader: NodeId,
         proposal: peer::Proposal,
         deadline: Instant,
     ) -> Attempt {
+        let is_alone = Arc::strong_count(&self.callers) == 1;
+        let _caller = Arc::clone(&self.callers);
         let (reply, receiver) = oneshot::channel();
         let waiting = QueuedProposal {
             leader,
             proposal,
             reply,
         };
-        if self.0.send(waiting).await.is_err() {
+        if is_alone {
+            let sent = send(
+                line.inner.peers.client(leader),
+                line.wire_ref(),
+                vec![waiting],
+            );
+            let _elapsed = tokio::time::timeout_at(deadline, Box::pin(sent)).await;
+        } else if self.queue.send(waiting).await.is_err() {
             return Attempt::Retry;
         }
         match tokio::time::timeout_at(deadline, receiver).await {
@@ -127,12 +150,12 @@ async fn send(client: Option<Client>, line: peer::LineRef, batch: Vec<QueuedProp
 }
 
 /// Executes a forwarded batch on this node. Fails unless `authorise` accepts every actor.
-pub(crate) fn execute_batch(
+pub(crate) async fn execute_batch(
     line: &Line,
     proposals: Vec<peer::Proposal>,
     authorise: impl Fn(&Actor) -> Result<(), Status>,
 ) -> Result<BoxStream<'static, Result<peer::ProposeResponse, Status>>, Status> {
-    let pending = FuturesUnordered::new();
+    let mut pending = FuturesUnordered::new();
     for (place, message) in (0..).zip(proposals) {
         let deadline = wire::deadline(message.deadline_ms);
         let proposal = read(&message).map(Box::new);
@@ -150,7 +173,9 @@ pub(crate) fn execute_batch(
             Ok(encode_response(place, attempt, line.leader()))
         });
     }
-    Ok(Box::pin(pending))
+    // With a response ready, the transport sends the stream's headers in the same packet.
+    let first = pending.next().await;
+    Ok(stream::iter(first).chain(pending).boxed())
 }
 
 fn read(message: &peer::Proposal) -> Result<Proposal, Undecodable> {

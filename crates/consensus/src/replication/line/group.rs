@@ -251,17 +251,20 @@ fn membership_error(error: RaftError<TypeConfig, ClientWriteError<TypeConfig>>) 
     }
 }
 
-/// Logs each new leader once per term.
-pub(super) async fn log_elections(line: Line) {
+/// Wakes the callers of `Line::changed`, and logs each new leader once per term. They cannot watch
+/// openraft's server metrics themselves, because a follower's change with every message of the leader.
+pub(super) async fn watch_changes(line: Line) {
     let mut metrics = line.inner.raft.server_metrics();
-    let mut logged = None;
+    let (mut known, mut logged) = (None, None);
     loop {
-        let elected = {
-            let metrics = metrics.borrow_and_update();
-            metrics
-                .current_leader
-                .map(|leader| (leader, metrics.vote.leader_id.term))
-        };
+        let mut now = metrics.borrow_and_update().clone();
+        now.last_leader_contact = None;
+        let term = now.vote.leader_id.term;
+        let elected = now.current_leader.map(|leader| (leader, term));
+        if known.as_ref() != Some(&now) {
+            known = Some(now);
+            line.inner.changes.send_replace(());
+        }
         if let Some((leader, term)) = elected.filter(|_| elected != logged) {
             let reference = &line.inner.reference;
             tracing::info!(line = %reference.line, epoch = reference.epoch, term, leader, "leader elected");

@@ -37,6 +37,7 @@ use crate::replication::machine::{Machine, Raft, Shared};
 use crate::replication::transport::heartbeat::Pacing;
 use crate::replication::transport::network::Network;
 use crate::replication::transport::peers::Peers;
+use crate::replication::transport::piggyback::Forwarders;
 use crate::replication::transport::wire;
 use crate::runtime::clock::{Clock, LastGoodReading};
 use crate::runtime::tasks::TaskSet;
@@ -173,6 +174,7 @@ pub(crate) struct Inner {
     pub(crate) peers: Peers,
     pub(crate) proposals: Semaphore,
     forwarder: Forwarder,
+    pub(crate) forwarders: Forwarders,
     submitter: Submitter,
     pub(crate) reads: mpsc::Sender<read::ReadReply>,
     pub(crate) rounds: mpsc::Sender<read::ReadRound>,
@@ -186,6 +188,8 @@ pub(crate) struct Inner {
     pacing: Pacing,
     clock_is_ok: AtomicBool,
     last_good: LastGoodReading,
+    /// See `group::watch_changes`.
+    changes: watch::Sender<()>,
     stopped: watch::Sender<bool>,
     tasks: TaskSet,
 }
@@ -216,12 +220,14 @@ impl Line {
             lacks,
             Arc::clone(&start.last_good.base),
         );
-        let network = Network::new(
-            start.peers.clone(),
-            wire::line_ref_with_digest(&start.reference, beginning),
-            start.log.clone(),
-            pacing.clone(),
-        );
+        let forwarders = Forwarders::default();
+        let network = Network {
+            peers: start.peers.clone(),
+            line: wire::line_ref_with_digest(&start.reference, beginning),
+            log: start.log.clone(),
+            pacing: pacing.clone(),
+            forwarders: forwarders.clone(),
+        };
         let raft = Box::pin(Raft::new(
             start.peers.me().0,
             Arc::new(config),
@@ -254,7 +260,8 @@ impl Line {
                 clock: start.clock,
                 peers: start.peers,
                 proposals: Semaphore::new(PROPOSALS_MAX),
-                forwarder: Forwarder(forwards),
+                forwarder: Forwarder::new(forwards),
+                forwarders,
                 submitter: Submitter::new(submits),
                 reads,
                 rounds,
@@ -266,6 +273,7 @@ impl Line {
                 pacing,
                 clock_is_ok: AtomicBool::new(start.clock_is_ok),
                 last_good: start.last_good,
+                changes: watch::Sender::default(),
                 stopped: watch::Sender::new(false),
                 tasks: TaskSet::default(),
             }),
@@ -283,7 +291,7 @@ impl Line {
             tasks.spawn("protection", degrade::guard(line.clone()));
         }
         tasks.spawn("quorum", quorum::watch(line.clone(), lacks_quorum));
-        tasks.spawn("election log", group::log_elections(line.clone()));
+        tasks.spawn("group changes", group::watch_changes(line.clone()));
         Ok(line)
     }
 
@@ -336,12 +344,9 @@ impl Line {
 
     /// Resolves once this node leads.
     async fn until_leader(&self) {
-        let mut metrics = self.inner.raft.server_metrics();
-        while metrics.borrow_and_update().state != ServerState::Leader {
-            if metrics.changed().await.is_err() {
-                // Stopping the line cancels the calling task.
-                std::future::pending::<()>().await;
-            }
+        let mut changes = self.inner.changes.subscribe();
+        while !self.is_leader() {
+            let _never_closed = changes.changed().await;
         }
     }
 
@@ -430,12 +435,7 @@ impl Line {
     /// Resolves at the next change of the leader, this node's role or the membership.
     #[crate::boxed]
     pub async fn changed(&self) {
-        let mut metrics = self.inner.raft.server_metrics();
-        drop(metrics.borrow_and_update());
-        if metrics.changed().await.is_err() {
-            // The engine has stopped, so nothing will change again.
-            std::future::pending::<()>().await;
-        }
+        let _never_closed = self.inner.changes.subscribe().changed().await;
     }
 
     /// Resolves with the error when the Raft engine fails. The process must then be restarted.
@@ -528,6 +528,7 @@ impl Line {
         if let Err(error) = self.inner.raft.shutdown().await {
             tracing::warn!(line = %self.inner.reference.line, %error, "the Raft engine stopped after an internal error");
         }
+        self.inner.changes.send_replace(());
     }
 
     /// Resolves once the line is stopped on this node. A task that waits for messages must also

@@ -91,6 +91,10 @@ impl Line {
         if self.is_leader() {
             return self.write(Box::new(proposal.clone()), deadline).await;
         }
+        // A stopped engine still names its last leader.
+        if let Err(error) = self.running() {
+            return Attempt::Refused(error);
+        }
         match self.leader() {
             Some(leader) if leader != self.inner.peers.me() => {
                 let message = peer::Proposal {
@@ -107,12 +111,10 @@ impl Line {
                 };
                 self.inner
                     .forwarder
-                    .forward(leader, message, deadline)
+                    .forward(self, leader, message, deadline)
                     .await
             }
-            Some(_) | None => self
-                .running()
-                .map_or_else(Attempt::Refused, |()| Attempt::Retry),
+            Some(_) | None => Attempt::Retry,
         }
     }
 

@@ -264,7 +264,10 @@ pub(crate) async fn watch_secondary(line: Line, persisted: watch::Sender<Persist
             *held = known;
             moved
         });
-        if metrics.changed().await.is_err() {
+        // The metrics change several times for each write, and a follower needs none of them.
+        if !line.is_leader() {
+            line.until_leader().await;
+        } else if metrics.changed().await.is_err() {
             return;
         }
     }

@@ -5,6 +5,7 @@ mod key_filter;
 pub(crate) mod messages;
 pub(crate) mod network;
 pub mod peers;
+pub(crate) mod piggyback;
 pub(crate) mod transfer;
 pub mod versions;
 pub mod wire;

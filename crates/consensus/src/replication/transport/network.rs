@@ -29,6 +29,7 @@ use tonic::{Code, Status};
 use crate::replication::transport::heartbeat::{HeartbeatStream, Pacing};
 use crate::replication::transport::messages::{self, RaftMessage, WireVoteRequest};
 use crate::replication::transport::peers::{self, Client, Peers};
+use crate::replication::transport::piggyback::{Forwarders, piggyback};
 use crate::replication::transport::transfer;
 use crate::storage::raft::{self, Snapshot, TypeConfig, Vote};
 use crate::storage::snapshot;
@@ -53,23 +54,11 @@ type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
 /// Creates the links from this node to the other members of one line.
 #[derive(Debug, Clone)]
 pub(crate) struct Network {
-    peers: Peers,
-    line: peer::LineRef,
-    log: Log,
-    pacing: Pacing,
-}
-
-impl Network {
-    /// Creates a line's network.
-    #[must_use]
-    pub(crate) fn new(peers: Peers, line: peer::LineRef, log: Log, pacing: Pacing) -> Self {
-        Self {
-            peers,
-            line,
-            log,
-            pacing,
-        }
-    }
+    pub(crate) peers: Peers,
+    pub(crate) line: peer::LineRef,
+    pub(crate) log: Log,
+    pub(crate) pacing: Pacing,
+    pub(crate) forwarders: Forwarders,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
@@ -102,6 +91,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             is_for_heartbeats: false,
             heartbeats: None,
             pacing: self.pacing.clone(),
+            forwarders: self.forwarders.clone(),
         }
     }
 
@@ -123,6 +113,7 @@ pub(crate) struct Link {
     /// The stream that the last heartbeat left open.
     heartbeats: Option<HeartbeatStream>,
     pacing: Pacing,
+    forwarders: Forwarders,
 }
 
 impl Link {
@@ -216,6 +207,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
                 return Ok(stream::iter([response]).boxed());
             }
             let mut client = self.client()?;
+            let input = piggyback(input, self.target, self.forwarders.clone());
             let sent = Arc::new(AtomicU64::new(0));
             let counted = Arc::clone(&sent);
             let line = self.line.clone();
@@ -491,6 +483,7 @@ mod tests {
             is_for_heartbeats: false,
             heartbeats: None,
             pacing,
+            forwarders: Forwarders::default(),
         }
     }
 

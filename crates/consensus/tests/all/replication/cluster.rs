@@ -36,6 +36,35 @@ async fn write_submitted_to_any_node_is_applied_on_all_nodes() {
     cluster.assert_nodes_agree().await;
 }
 
+/// Background loops run a round at each such change.
+#[tokio::test(flavor = "multi_thread")]
+async fn writes_and_heartbeats_are_no_change_of_the_group_at_a_learner() {
+    let cluster = Cluster::six_running().await;
+    let (learner, mut mark) = (cluster.main(4), 0);
+    // An election on a busy machine is a real change, so one quiet write is enough.
+    until("a write is applied without a change", async || {
+        mark += 1;
+        tokio::select! {
+            biased;
+            () = learner.changed() => false,
+            outcome = learner.propose(mark_proposal(mark)) => outcome.is_ok(),
+        }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stopped_line_forwards_no_write() {
+    let cluster = Cluster::six_running().await;
+    let stopped = cluster.main(4);
+    stopped.propose(mark_proposal(1)).await.unwrap();
+    stopped.stop().await;
+    let result = stopped.propose(mark_proposal(2)).await;
+    assert_eq!(result.unwrap_err(), Error::Stopped);
+    let leader = cluster.main(cluster.wait_leader().await);
+    assert_eq!(last_mark(&leader), "mark 1");
+}
+
 /// A follower forwards concurrent proposals to the leader in one message.
 #[tokio::test(flavor = "multi_thread")]
 async fn each_of_many_concurrent_writes_through_a_follower_gets_its_own_result() {

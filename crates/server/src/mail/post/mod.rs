@@ -27,6 +27,8 @@ use schedule::{LineProgress, RelayHealth};
 const IN_FLIGHT_MAX: usize = 64;
 /// How often each line's outbox is checked if no entry is applied and no delivery finishes.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The shortest time between two checks that applied entries cause.
+const BUSY_INTERVAL: Duration = Duration::from_millis(20);
 /// How long delivery results are collected before they are committed, so that one log entry covers
 /// many notices.
 const COLLECT_FOR: Duration = Duration::from_millis(100);
@@ -111,6 +113,7 @@ impl NoticeSender {
             let mut applied = line.applied();
             applied.mark_unchanged();
             Box::pin(async move {
+                tokio::time::sleep(BUSY_INTERVAL).await;
                 if applied.changed().await.is_err() {
                     // A stopped line must not turn the wait into a busy loop.
                     std::future::pending::<()>().await;

@@ -1,0 +1,114 @@
+//! Sends a new commit index with the next entries, instead of in a message of its own.
+//!
+//! openraft sends each member an empty append after every commit, which doubles the messages of
+//! consecutive writes. Only a member whose clients wait for it needs the commit index at once.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use domain::NodeId;
+use futures::stream::{self, Stream, StreamExt as _};
+use openraft::raft::AppendEntriesRequest;
+use tokio::time::Instant;
+
+use crate::runtime::locks::lock;
+use crate::storage::raft::TypeConfig;
+
+/// How long an append without entries waits for one that replaces it.
+const DELAY: Duration = Duration::from_millis(5);
+/// How long after a forwarded write or read the member gets each commit index at once.
+const FORWARDS_FOR: Duration = Duration::from_secs(1);
+
+type Append = AppendEntriesRequest<TypeConfig>;
+
+/// The time at which each member last forwarded a write or a read to this node. Clones share it.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Forwarders(Arc<Mutex<BTreeMap<NodeId, Instant>>>);
+
+impl Forwarders {
+    pub(crate) fn note(&self, node: NodeId) {
+        lock(&self.0).insert(node.slot(), Instant::now());
+    }
+
+    fn contains(&self, node: NodeId) -> bool {
+        let last = lock(&self.0).get(&node.slot()).copied();
+        last.is_some_and(|last| last.elapsed() < FORWARDS_FOR)
+    }
+}
+
+/// Drops each append without entries that is followed by another append within `DELAY`. The later
+/// one starts at the same position, and its commit index is at least as high.
+pub(super) fn piggyback(
+    appends: impl Stream<Item = Append> + Send + Unpin + 'static,
+    target: NodeId,
+    forwarders: Forwarders,
+) -> impl Stream<Item = Append> + Send + Unpin {
+    let next = move |mut appends: stream::Fuse<_>| {
+        let forwarders = forwarders.clone();
+        async move {
+            let append: Append = appends.next().await?;
+            if !append.entries.is_empty() || forwarders.contains(target) {
+                return Some((append, appends));
+            }
+            let later = tokio::time::timeout(DELAY, appends.next()).await;
+            Some((later.ok().flatten().unwrap_or(append), appends))
+        }
+    };
+    Box::pin(stream::unfold(appends.fuse(), next))
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::sync::mpsc;
+    use tokio_stream::wrappers::ReceiverStream;
+
+    use super::*;
+    use crate::storage::raft::{self, Vote};
+    use crate::storage::sample;
+
+    const TARGET: NodeId = NodeId(1_002);
+
+    fn append(entries: u64) -> Append {
+        Append {
+            vote: Vote::new_committed(1, 1),
+            prev_log_id: Some(raft::raft_log_id(sample::at(3))),
+            entries: (4..4 + entries).map(sample::blank).collect(),
+            leader_commit: Some(raft::raft_log_id(sample::at(3))),
+        }
+    }
+
+    /// Returns the number of entries in the first append that is sent, and how long it waited.
+    async fn first_sent(queued: &[u64], forwarders: &Forwarders) -> (usize, Duration) {
+        let (queue, appends) = mpsc::channel(2);
+        for entries in queued {
+            queue.try_send(append(*entries)).unwrap();
+        }
+        let began = Instant::now();
+        let mut sent = piggyback(ReceiverStream::new(appends), TARGET, forwarders.clone());
+        (sent.next().await.unwrap().entries.len(), began.elapsed())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_an_append_without_entries_waits_or_is_replaced() {
+        let nobody = Forwarders::default();
+        assert_eq!(first_sent(&[0, 2], &nobody).await, (2, Duration::ZERO));
+        assert_eq!(first_sent(&[0], &nobody).await, (0, DELAY));
+        assert_eq!(first_sent(&[1, 2], &nobody).await, (1, Duration::ZERO));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn member_that_has_just_forwarded_a_write_gets_the_commit_index_at_once() {
+        let forwarders = Forwarders::default();
+        forwarders.note(TARGET.slot());
+        assert_eq!(first_sent(&[0], &forwarders).await, (0, Duration::ZERO));
+        tokio::time::advance(FORWARDS_FOR).await;
+        assert_eq!(first_sent(&[0], &forwarders).await, (0, DELAY));
+    }
+
+    #[tokio::test]
+    async fn last_append_of_a_stream_is_sent() {
+        let sent = piggyback(stream::iter([append(0)]), TARGET, Forwarders::default());
+        assert_eq!(sent.count().await, 1);
+    }
+}
