@@ -10,5 +10,6 @@ pub(crate) mod node_rules;
 pub(crate) mod one_client;
 pub(crate) mod promotion;
 pub(crate) mod protection;
+mod retries;
 pub(crate) mod steering;
 pub(crate) mod under_load;
