@@ -47,12 +47,7 @@ pub(super) async fn select(
         .flatten()
         .flatten()
         .collect();
-    if let Some(latest) = statuses
-        .iter()
-        .max_by_key(|status| positions(status, "main"))
-    {
-        keep_members(&mut nodes, latest, output);
-    }
+    keep_members(&mut nodes, &statuses, output);
     let mut wanted = Positions::new();
     // Each node has its own record of reads, which cannot lag.
     let compared = statuses.iter().filter(|_| line != "reads");
@@ -71,20 +66,35 @@ pub(super) async fn select(
     (current, unread)
 }
 
-/// Drops the profile's nodes that the most up-to-date node does not list, and notes every difference.
-fn keep_members(nodes: &mut Vec<Operator>, latest: &GetStatusResponse, output: Output) {
-    let members: Vec<u64> = latest.nodes.iter().map(|one| slot(one.node_id)).collect();
+/// Whether the status shows that the node is no member: it is not listed, or is the fenced sender.
+fn excludes(status: &GetStatusResponse, node: u64) -> bool {
+    let is_fenced = slot(status.node_id) == slot(node) && !status.promoted_centre.is_empty();
+    let mut listed = status.nodes.iter();
+    is_fenced || listed.all(|one| slot(one.node_id) != slot(node))
+}
+
+/// Whether the most up-to-date node excludes the node. A second one must agree, if there is one, so
+/// that a tampered node cannot have the others skipped.
+fn has_left(node: u64, latest: &GetStatusResponse, statuses: &[GetStatusResponse]) -> bool {
+    let agreeing = statuses.iter().filter(|status| excludes(status, node));
+    excludes(latest, node) && agreeing.count() >= statuses.len().min(2)
+}
+
+/// Drops the profile's nodes that are no members, and notes every difference.
+fn keep_members(nodes: &mut Vec<Operator>, statuses: &[GetStatusResponse], output: Output) {
+    let latest = statuses.iter().max_by_key(|one| positions(one, "main"));
+    let Some(latest) = latest else {
+        return;
+    };
+    let is_gone = |node: &Operator| has_left(node.node(), latest, statuses);
     // A removed node that is selected with `--node` is still verified.
-    if !nodes
-        .iter()
-        .any(|node| members.contains(&slot(node.node())))
-    {
+    if nodes.iter().all(is_gone) {
         return;
     }
-    for node in nodes.extract_if(.., |node| !members.contains(&slot(node.node()))) {
+    for node in nodes.extract_if(.., |node| is_gone(node)) {
         output.note(&format!("skipped node {}: it is not a member", node.node()));
     }
-    for member in members {
+    for member in latest.nodes.iter().map(|one| slot(one.node_id)) {
         if nodes.iter().all(|node| slot(node.node()) != member) {
             output.note(&format!(
                 "warning: node {member} is not verified, because the profile or --node leaves it out"
@@ -121,5 +131,34 @@ async fn catch_up(node: &Operator, line: &str, wanted: &Positions) -> Result<(),
             )));
         }
         sleep(POLL_EVERY).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::operator::v1::NodeStatus;
+
+    use super::*;
+
+    fn status(node_id: u64, members: &[u64]) -> GetStatusResponse {
+        let member = |node_id: &u64| NodeStatus {
+            node_id: *node_id,
+            ..NodeStatus::default()
+        };
+        GetStatusResponse {
+            node_id,
+            nodes: members.iter().map(member).collect(),
+            ..GetStatusResponse::default()
+        }
+    }
+
+    #[test]
+    fn one_node_alone_cannot_have_another_skipped() {
+        let mut all = [status(1, &[1]), status(2, &[1, 2, 3])];
+        assert!(!has_left(2, &all[0], &all));
+        assert!(!has_left(3, &all[0], &all));
+        assert!(has_left(4, &all[0], &all));
+        all[1].promoted_centre = "west".to_owned();
+        assert!(has_left(2, &all[0], &all));
     }
 }
