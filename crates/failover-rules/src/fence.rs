@@ -64,9 +64,8 @@ impl FenceTarget {
         new: &FreezeReport,
     ) -> Option<FencedPrimaryReport> {
         let best = reports.best().ok()?;
-        let frozen = reports.ids();
-        let unread = best.voters.quorum_without(|id| frozen.contains_key(&id));
-        if !reports.has_majority() || reports.other_members().is_some() || unread.is_some() {
+        let is_unread = reports.other_members().is_some() || reports.leaves_voting_quorum();
+        if !reports.has_majority() || is_unread {
             return None;
         }
         (self.members, self.voters) = (best.nodes.clone(), best.voters.clone());
@@ -131,10 +130,10 @@ pub fn may_have_quorum(known: &BTreeSet<NodeId>, logs: &[LastMembers]) -> bool {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
 
-    fn log(node: u64, index: u64, members: &[u64]) -> LastMembers {
+    pub(crate) fn log(node: u64, index: u64, members: &[u64]) -> LastMembers {
         LastMembers {
             node: NodeId(node),
             end: (

@@ -61,6 +61,15 @@ impl FreezeReports {
         self.frozen().len() > self.0.len() / 2
     }
 
+    /// Whether the nodes that were not frozen are a quorum of the best log's voters.
+    #[must_use]
+    pub fn leaves_voting_quorum(&self) -> bool {
+        let frozen = self.ids();
+        let is_frozen = |id| frozen.contains_key(&id);
+        report::best(self.frozen())
+            .is_some_and(|best| best.voters.quorum_without(is_frozen).is_some())
+    }
+
     /// The report with the most up-to-date log.
     ///
     /// # Errors

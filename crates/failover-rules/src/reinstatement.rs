@@ -7,6 +7,7 @@ use domain::topology::centre::Centres;
 use domain::topology::cluster::{Centre, Node};
 use domain::{CentreName, NodeId, State};
 
+use crate::fence::LastMembers;
 use crate::membership::{Voters, was_removed_before};
 
 /// An old primary, as the new main line knows it.
@@ -94,7 +95,8 @@ impl FormerCentre {
     }
 
     /// Returns the nodes that rejoin, each under an id that its machine has not had. A node stays out if
-    /// it is `dead`, if its slot is among the `removed`, or if the `last` members are known and lack it.
+    /// it is `dead`, if its slot is among the `removed`, or if the `last` members lack it. Where those
+    /// are unknown, no added node returns.
     #[must_use]
     pub fn returning(
         &self,
@@ -104,10 +106,14 @@ impl FormerCentre {
         dead: &BTreeSet<NodeId>,
         removed: &BTreeSet<NodeId>,
     ) -> Vec<Node> {
+        let is_last_member = |id| match last.is_empty() {
+            true => self.members.contains(&id),
+            false => in_slot(last, id).is_some(),
+        };
         let nodes = self.nodes.iter();
         nodes
             .filter(|node| !dead.contains(&node.id) && !removed.contains(&node.id.slot()))
-            .filter(|node| last.is_empty() || in_slot(last, node.id).is_some())
+            .filter(|node| is_last_member(node.id))
             .map(|node| {
                 let mut ids = centres.reinstatement_ids(node.id, rules_version);
                 let unused = ids.find(|new| Some(*new) > in_slot(last, node.id));
@@ -118,6 +124,29 @@ impl FormerCentre {
             })
             .collect()
     }
+}
+
+/// Returns the node whose log lists the lost writes: the longest one that is believed.
+///
+/// Any unlisted peer certificate can claim to be an added node. So once most of the `members` are read,
+/// and the list may count as complete, another node is believed only if a believed log names it.
+#[must_use]
+pub fn best_log(members: &BTreeSet<NodeId>, logs: &[LastMembers]) -> Option<NodeId> {
+    let (mut believed, mut others): (Vec<_>, Vec<_>) =
+        logs.iter().partition(|log| members.contains(&log.node));
+    let is_incomplete = believed.len() <= members.len() / 2;
+    let names = |log: &LastMembers, node| {
+        let mut sets = log.voters.0.iter().chain([&log.members]);
+        sets.any(|set| in_slot(set, node).is_some())
+    };
+    while let Some(next) = others
+        .iter()
+        .position(|other| is_incomplete || believed.iter().any(|log| names(log, other.node)))
+    {
+        believed.push(others.remove(next));
+    }
+    let best = believed.into_iter().max_by_key(|log| (log.end, log.node));
+    best.map(|log| log.node)
 }
 
 /// The reason why the logs that were read may lack a committed entry.
@@ -157,4 +186,32 @@ pub fn holds_every_removal(
         && has_majority(&old.primary)
         && has_majority(old.voting())
         && voters.quorum_without(&is_read).is_none()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fence::tests::log;
+
+    fn best(logs: &[LastMembers]) -> u64 {
+        best_log(&[1, 2, 3].map(NodeId).into(), logs).unwrap().0
+    }
+
+    #[test]
+    fn node_that_no_member_names_cannot_replace_a_complete_list_i12() {
+        let (one, two) = (log(1, 5, &[1, 2, 3]), log(2, 6, &[1, 2, 3]));
+        assert_eq!(best(&[one, two, log(9, 99, &[1, 2, 3, 9])]), 2);
+    }
+
+    #[test]
+    fn added_nodes_are_believed_through_the_logs_that_name_them() {
+        let (one, two) = (log(1, 5, &[1, 2, 3]), log(2, 6, &[1, 2, 3, 8]));
+        let (seven, eight) = (log(7, 9, &[1, 7, 8]), log(8, 8, &[1, 7, 8]));
+        assert_eq!(best(&[one, two, seven, eight]), 7);
+    }
+
+    #[test]
+    fn any_added_node_can_lengthen_an_incomplete_list() {
+        assert_eq!(best(&[log(1, 5, &[1, 2, 3]), log(7, 9, &[1, 2, 3, 7])]), 7);
+    }
 }

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use domain::NodeId;
 use domain::topology::promotion::{Loss, LossEvidence};
-use failover_rules::fence::{FenceTarget, LastMembers, may_have_quorum};
+use failover_rules::fence::{FenceTarget, may_have_quorum};
 
 use super::machines::Log;
-use super::promotion::{Delivery, can_call, freeze, report};
+use super::promotion::{Delivery, can_call, freeze};
 use super::{Case, Fault, Findings, Invariant, history};
 use crate::state::Centre;
 
@@ -62,15 +62,8 @@ fn check_reading(
         Some(_) | None => target.needs_last_members(&frozen, &fenced),
     };
     let may_run = || {
-        let last = fenced.iter().zip(&logs).map(|(&node, &log)| {
-            let report = report(history, log, case.fault);
-            LastMembers {
-                node,
-                end: (1, report.last),
-                members: history.0[log.end].members(Centre::East),
-                voters: report.voters,
-            }
-        });
+        let last = fenced.iter().zip(&logs);
+        let last = last.map(|(&node, &log)| case.last_members(node, log));
         may_have_quorum(&target.members, &last.collect::<Vec<_>>())
     };
     let describe = || {

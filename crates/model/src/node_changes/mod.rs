@@ -14,10 +14,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use domain::NodeId;
+use failover_rules::fence::LastMembers;
 
 use crate::state::Centre;
 use history::History;
-use machines::Machines;
+use machines::{Log, Machines};
 use promotion::Promotion;
 
 mod fence;
@@ -120,6 +121,17 @@ struct Case<'a> {
 }
 
 impl Case<'_> {
+    /// The report of a fenced node of the east on the end of its log.
+    fn last_members(&self, node: NodeId, log: Log) -> LastMembers {
+        let report = promotion::report(self.history, log, self.fault);
+        LastMembers {
+            node,
+            end: (1, report.last),
+            members: self.history.0[log.end].members(Centre::East),
+            voters: report.voters,
+        }
+    }
+
     fn describe(&self) -> String {
         format!("{}\neast: {}", self.promotion.describe(), self.east)
     }

@@ -9,7 +9,7 @@ use domain::{NodeId, removal};
 use failover_rules::membership::{
     is_behind_predecessor, is_unlisted, may_introduce, was_removed_before,
 };
-use failover_rules::reinstatement::{FormerCentre, holds_every_removal};
+use failover_rules::reinstatement::{FormerCentre, best_log, holds_every_removal};
 
 use super::history::{self, Entry};
 use super::machines::Log;
@@ -64,9 +64,13 @@ pub(super) fn check(case: &Case<'_>, findings: &mut Findings) {
             findings.check(Invariant::SurvivorIsRead, is_read, describe);
         }
     }
-    let Some((&source, &best)) = logs.iter().max_by_key(|(_, log)| log.end) else {
+    let ends = logs
+        .iter()
+        .map(|(&node, &log)| case.last_members(node, log));
+    let Some(source) = best_log(&former.members, &ends.collect::<Vec<_>>()) else {
         return;
     };
+    let best = logs[&source];
     let report = report(history, best, case.fault);
     let dropped = history.0.get(boundary + 1..=best.end).unwrap_or_default();
     let has_all = best.end.max(boundary) >= case.east.committed;

@@ -13,7 +13,7 @@ use consensus::cluster::monitor::clock_check::STATUS_AGE_MAX;
 use consensus::cluster::node::Error;
 use credential::Entropy;
 use domain::apply::planted::{self, Fault};
-use domain::topology::promotion::{FencedPrimaryReport, FreezeId, LossEvidence, PromotionOrder};
+use domain::topology::promotion::{FreezeId, LossEvidence, PromotionOrder};
 use domain::{CentreName, NodeId, State};
 use failover_rules::fence::FenceTarget;
 use futures::future::join_all;
@@ -140,7 +140,16 @@ impl<'a> OldPrimary<'a> {
         let mut loss_evidence = None;
         if let Some((mut new, best)) = new {
             if self.is_reachable() && !self.target.is_rival {
-                (new.stopped, frozen) = self.freeze(entropy, &best).await;
+                let members = self.target.members.clone();
+                let reports = freeze::collect(self.node, entropy, members, None).await;
+                new.stopped = self.target.read_logs(&reports, &best);
+                match new.stopped {
+                    Some(_) => frozen = reports.ids(),
+                    None => self.release(&reports.ids()).await,
+                }
+                if !has_fallback && reports.leaves_voting_quorum() {
+                    return Err(self.not_fenced(&OrderReplies::default()));
+                }
             }
             loss_evidence = Some(new);
         }
@@ -154,22 +163,6 @@ impl<'a> OldPrimary<'a> {
             self.release(&frozen).await;
         }
         outcome
-    }
-
-    /// Freezes the old primary's nodes (stops them reversibly) and reads their logs. Returns a
-    /// summary of the logs, and each node's freeze id. If no majority could be frozen, lets the
-    /// nodes resume.
-    async fn freeze(
-        &mut self,
-        entropy: &dyn Entropy,
-        new: &FreezeReport,
-    ) -> (Option<FencedPrimaryReport>, BTreeMap<NodeId, FreezeId>) {
-        let reports = freeze::collect(self.node, entropy, self.target.members.clone(), None).await;
-        let Some(stopped) = self.target.read_logs(&reports, new) else {
-            self.release(&reports.ids()).await;
-            return (None, BTreeMap::new());
-        };
-        (Some(stopped), reports.ids())
     }
 
     /// Like `check_loss`. If the old primary could be read, it still works, and keeps writing while

@@ -178,7 +178,8 @@ pub async fn assess_reinstatement(
         )));
     }
     let sources = former.nodes.iter().map(|one| one.id).collect();
-    let mut found = tails.find_tail(sources).await.map_err(not_reinstated)?;
+    let found = tails.find_tail(sources, &former.members).await;
+    let mut found = found.map_err(not_reinstated)?;
     // A node that has only just returned has sent no report yet.
     node.monitor().poll_peers().await;
     found.tail.lost = lost_nodes(node, name, &former, &found, dead)?;

@@ -42,7 +42,8 @@ async fn dropped_records_are_listed_whole_once_the_fenced_node_has_filled_its_ga
 
     let node = cluster.node(4);
     let tails = node.dropped_tails();
-    let find = |id| tails.find_tail(vec![NodeId(id)]);
+    let members = [1, 2, 3].map(NodeId).into();
+    let find = |id| tails.find_tail(vec![NodeId(id)], &members);
     let error = find(3).await.unwrap_err().to_string();
     assert!(error.contains("node 3 lacks audit record"), "{error}");
 

@@ -348,7 +348,8 @@ pub(crate) async fn dropped_tail(cluster: &Cluster, at: u64) -> DroppedTail {
         async || {
             let east: Vec<NodeId> = east.clone().collect();
             let all = east.len();
-            let found = cluster.node(at).dropped_tails().find_tail(east);
+            let members = east.iter().copied().collect();
+            let found = cluster.node(at).dropped_tails().find_tail(east, &members);
             tail = found.await.ok().map(|found| found.tail);
             tail.as_ref().is_some_and(|tail| tail.read.len() == all)
         },
@@ -486,7 +487,7 @@ async fn primary_that_is_not_fenced_refuses_to_list_writes_as_lost_in_a_promotio
     let found = cluster
         .node(4)
         .dropped_tails()
-        .find_tail(vec![NodeId(1), NodeId(2)])
+        .find_tail(vec![NodeId(1), NodeId(2)], &[1, 2, 3].map(NodeId).into())
         .await;
     let reported = found.unwrap_err().to_string();
     assert!(

@@ -314,6 +314,10 @@ fn members_that_do_not_vote_yet_prove_no_fence_and_no_complete_list_i12() {
     until("alice approves", || approve("alice").0 == 0);
     let (_, text) = approve("bob");
     assert!(text.contains("NOT_FENCED"), "{text}");
+    // A fence that cannot succeed must stop no node for good.
+    let (_, text) = cluster.operator(&["status", "--node", "1"]);
+    assert!(text.contains("east"), "{text}");
+    assert!(!text.contains("west was promoted"), "{text}");
     promote_west(&cluster, "bob");
 
     // A fenced node must still know the voters after a restart.

@@ -133,7 +133,10 @@ pub(crate) async fn reported(node: &Node) -> Vec<Peer> {
                 centre: source.centre.clone(),
                 address: one.address,
             };
-            added.insert(peer.node.slot(), peer);
+            // An unlisted node may be an impostor, and must not redirect calls to another node.
+            if !is_unlisted(&centres, source.node) || !added.contains_key(&peer.node.slot()) {
+                added.insert(peer.node.slot(), peer);
+            }
         }
     }
     added.into_values().collect()

@@ -14,7 +14,9 @@ use domain::audit::{Head, Row, retention};
 use domain::primitives::encoding;
 use domain::topology::centre::nodes::DroppedTail;
 use domain::{CentreName, Digest, LineRef, LogId, NodeId, State};
+use failover_rules::fence::LastMembers;
 use failover_rules::membership::{self, Voters};
+use failover_rules::reinstatement::best_log;
 use futures::future::join_all;
 use proto::peer::v1 as peer;
 use tokio::time::Instant;
@@ -166,11 +168,16 @@ impl DroppedTails {
     }
 
     /// Finds the records that the old primary's nodes have and this node's main line lacks.
+    /// `members` are its members at the promotion's boundary (see `best_log`).
     ///
     /// # Errors
     /// `Promotion` when none of the nodes can be read, or the point of divergence cannot be found.
     #[crate::boxed]
-    pub async fn find_tail(&self, nodes: Vec<NodeId>) -> Result<FoundTail, Error> {
+    pub async fn find_tail(
+        &self,
+        nodes: Vec<NodeId>,
+        members: &BTreeSet<NodeId>,
+    ) -> Result<FoundTail, Error> {
         let mut summaries = BTreeMap::new();
         let mut problems = BTreeMap::new();
         let requests = nodes.into_iter();
@@ -182,10 +189,15 @@ impl DroppedTails {
                 Err(error) => drop(problems.insert(node, error.to_string())),
             }
         }
-        let best = summaries
-            .iter()
-            .max_by_key(|(_, summary)| (summary.epoch, summary.last));
-        let Some((node, best)) = best.map(|(node, best)| (*node, best.clone())) else {
+        let logs = summaries.iter().map(|(node, summary)| LastMembers {
+            node: *node,
+            end: (summary.epoch, summary.last),
+            members: summary.nodes.keys().copied().collect(),
+            voters: summary.voters.clone(),
+        });
+        let best = best_log(members, &logs.collect::<Vec<_>>());
+        let Some((node, best)) = best.and_then(|node| Some((node, summaries.get(&node)?.clone())))
+        else {
             let messages: Vec<String> = problems.into_values().collect();
             let messages = messages.join("; ");
             return Err(failed(format!(

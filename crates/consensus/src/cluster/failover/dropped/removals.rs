@@ -12,7 +12,7 @@ use domain::schedule::session::MustRepeat;
 use domain::topology::centre::Centres;
 use domain::topology::centre::nodes::Change;
 use domain::{CentreName, LogId, NodeId, SessionId, State, UnixMs};
-use failover_rules::membership::Voters;
+use failover_rules::membership::{Voters, is_unlisted};
 use failover_rules::reinstatement;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 
@@ -207,6 +207,13 @@ impl RemovalReader {
     }
 
     async fn read_peer(&mut self, id: NodeId, summary: TailSummary) -> Result<(), Error> {
+        // An unlisted node may be an impostor. It can add holds, but cannot narrow or close the gap.
+        if is_unlisted(&self.node.centres(), id) {
+            let (items, _) = self.collect(TrailSource::Peer(id), Some(&summary)).await?;
+            self.record(items, None).await?;
+            self.read.insert(id);
+            return Ok(());
+        }
         if !self.heads.contains(&summary.head) {
             let (items, until) = self.collect(TrailSource::Peer(id), Some(&summary)).await?;
             self.record(items, until.map(Coverage::Until)).await?;
