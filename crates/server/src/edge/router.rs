@@ -403,6 +403,15 @@ impl LineRouter {
         ((is_before && is_elsewhere) || was_declared_dead).then_some(terms.centre)
     }
 
+    /// Whether this node has applied its own removal. Its state is out of date from then on.
+    pub(crate) fn is_removed(&self) -> bool {
+        let (state, id) = (self.node.main().state(), self.node.id());
+        state
+            .centres()
+            .is_some_and(|all| all.retired.contains_key(&id))
+            && self.superseded().is_none()
+    }
+
     /// Converts a line's error. If the other centre was promoted, the refusal names that centre.
     pub(crate) fn line_error(&self, line: &Line, error: line::Error) -> Refusal {
         let is_main = line.reference().line == LineId::Main;

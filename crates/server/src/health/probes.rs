@@ -50,6 +50,9 @@ pub enum NotServingReason {
     /// A promotion in progress has frozen this node, so it accepts no entries.
     #[error("this node is frozen for a promotion")]
     Frozen,
+    /// Operators have removed this node, so it gets no more entries.
+    #[error("this node was removed from the cluster")]
+    Removed,
     /// The named centre was promoted without this node.
     #[error("{0} was promoted, and this node is not part of its main line")]
     Superseded(CentreName),
@@ -178,6 +181,9 @@ fn check_node(edge: &Edge, line: &Line) -> Result<(), NotServingReason> {
     }
     if line.reference().line == LineId::Main {
         check_witnessed_primary(edge, line)?;
+    }
+    if edge.router().is_removed() {
+        return Err(NotServingReason::Removed);
     }
     if !edge.router().has_leader(line) {
         return Err(match edge.router().superseded() {

@@ -95,6 +95,12 @@ pub fn is_stalled(status: &GetStatusResponse) -> bool {
     nodes.any(|node| node.node_id == status.node_id && !node.stalls.is_empty())
 }
 
+/// Whether the responding node is no member: a promotion has stopped it, or it is in no centre.
+#[must_use]
+pub fn is_outside(status: &GetStatusResponse) -> bool {
+    !status.promoted_centre.is_empty() || status.node_centre.is_empty()
+}
+
 /// An operator's connection to one node.
 #[derive(Debug, Clone)]
 pub struct Operator {
@@ -145,7 +151,7 @@ impl Operator {
             match answer {
                 Some(Ok((node, Ok(status)))) => {
                     node.check_id(&status)?;
-                    if !status.promoted_centre.is_empty() {
+                    if is_outside(&status) {
                         fenced = fenced.or(Some(node));
                     } else if is_stalled(&status) {
                         stalled = stalled.or(Some(node));

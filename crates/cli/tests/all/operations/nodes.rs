@@ -141,3 +141,21 @@ fn removed_leader_hands_over_before_it_leaves_the_group() {
     });
     assert!(!has_removed(gone), "{}", cluster.log(gone));
 }
+
+#[test]
+fn removed_node_that_still_runs_reports_its_removal_and_commands_avoid_it() {
+    let cluster = Cluster::start();
+    cluster.wait_until_protected();
+    run_as_both_operators(&cluster, &["node", "remove", "1", "--confirm", "1"]);
+    until_ok("node 1 reports its removal", || {
+        let (code, text) = cluster.operator(&["status", "--node", "1"]);
+        let is_reported = code != 0 && text.contains("node 1 was removed");
+        is_reported.then_some(()).ok_or(text)
+    });
+    // Node 1 is the first in the profile.
+    let (_, text) = cluster.operator(&["status"]);
+    assert!(
+        text.contains("2/2") && !text.contains("at node 1"),
+        "{text}"
+    );
+}

@@ -11,7 +11,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::file;
 use crate::args::Connection;
 use crate::exit::Failure;
-use crate::operator::{Operator, is_stalled, write_response};
+use crate::operator::{Operator, is_outside, is_stalled, write_response};
 
 /// The time that a node gets to read a backup and the later audit records, besides `--timeout`.
 pub(super) const WORK_TIME: Duration = Duration::from_secs(900);
@@ -41,7 +41,7 @@ pub(super) async fn connect(flags: &Connection) -> Result<Operator, Failure> {
         && node
             .status()
             .await
-            .is_ok_and(|own| own.promoted_centre.is_empty() && !is_stalled(&own))
+            .is_ok_and(|own| !is_outside(&own) && !is_stalled(&own))
     {
         return Ok(node);
     }

@@ -15,7 +15,7 @@ use self::args::Doctor;
 use super::format::{ESCALATE, counted};
 use crate::args::Connection;
 use crate::exit::{Exit, Failure};
-use crate::operator::{Operator, is_stalled, read_response};
+use crate::operator::{Operator, is_outside, is_stalled, read_response};
 use crate::profile::Profile;
 use crate::render::{Output, Table};
 
@@ -167,9 +167,8 @@ pub async fn run(flags: &Doctor, output: Output) -> Result<(), Failure> {
         let answers = found.iter();
         answers.filter_map(|found| Some((&found.client, found.answer.as_ref().ok()?)))
     };
-    // A node that is stalled, or that a promotion has stopped, has an outdated view of the cluster.
-    let current = answers()
-        .min_by_key(|(_, status)| (!status.promoted_centre.is_empty(), is_stalled(status)));
+    // A node that is stalled, removed or stopped by a promotion has an outdated view of the cluster.
+    let current = answers().min_by_key(|(_, status)| (is_outside(status), is_stalled(status)));
     if let Some((node, status)) = current {
         crate::render::local_time::set_zone(&status.time_zone);
         checks.extend(nodes::facts(&found, status));

@@ -32,7 +32,8 @@ pub(super) fn reached(found: &[NodeProbe<'_>]) -> Vec<Check> {
                 ),
                 crate::operator::tls::next_step(&failure.what).unwrap_or(
                     "start the node, or check the network path to its operator port; if it runs, \
-                     look for \"a TLS handshake failed\" or a lost data folder in its log",
+                     look for \"a TLS handshake failed\" or a lost data folder in its log. If it \
+                     was removed, delete it from the profile instead",
                 ),
             ),
         }

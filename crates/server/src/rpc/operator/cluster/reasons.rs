@@ -108,6 +108,13 @@ fn check_this_node(edge: &Edge, reasons: &mut Vec<Reason>) {
             node.id()
         );
         reasons.push((Verdict::Error, text));
+    } else if edge.router().is_removed() {
+        let text = format!(
+            "node {} was removed, so this status is out of date: stop the node, and delete it from \
+             the profiles",
+            node.id()
+        );
+        reasons.push((Verdict::Error, text));
     } else if !is_frozen && !edge.router().has_leader(&node.main()) {
         let text =
             "the main line has no leader that this node can reach, so writes fail: check the \
