@@ -9,7 +9,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use crate::cluster::{Cluster, code_and_text, repository, tidemark};
+use crate::cluster::{Cluster, code_and_text, repository, tidemark, until};
 use crate::exit::{DONE, PRE_CHECK};
 
 /// Initialises a single-centre cluster with `count` nodes, without starting it.
@@ -150,4 +150,19 @@ fn a_node_that_waits_for_its_id_is_ready_and_stops_cleanly() {
     expect(&socket, "READY=1");
     assert_eq!(cluster.terminate(2).0, DONE);
     expect(&socket, "STOPPING=1");
+}
+
+#[test]
+fn node_closes_its_store_on_sigterm_while_a_peer_is_silent() {
+    let mut cluster = nodes("3");
+    cluster.spawn(&[1, 2, 3]);
+    until("the centre is healthy", || {
+        cluster.status(1, &[]).status.success()
+    });
+    cluster.pause(&[3]);
+    for node in [2, 1] {
+        let (code, log) = cluster.terminate(node);
+        assert_eq!(code, DONE, "{log}");
+        assert!(!log.contains("the store is still open"), "{log}");
+    }
 }

@@ -2,6 +2,9 @@
 //!
 //! HTTP/2 keep-alive pings detect a silent client, but only after the client has sent its
 //! connection preface. The timeouts here cover the TLS handshake and the wait for that preface.
+//!
+//! A connection is cut once its listeners have stopped. A silent client never confirms a graceful
+//! close, and its connection would keep the node's store open.
 
 use std::io;
 use std::pin::{Pin, pin};
@@ -9,10 +12,13 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, Fuse, FusedFuture as _};
 use listen::ConnectionPermit;
 use rustls::ServerConfig;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
+use tokio::sync::watch;
 use tokio::time::Sleep;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
@@ -32,24 +38,42 @@ pub(super) struct TlsConnection {
     preface_missing: usize,
     preface_deadline: Pin<Box<Sleep>>,
     coalescer: Coalescer,
+    listeners_gone: Fuse<BoxFuture<'static, ()>>,
     _permit: ConnectionPermit,
 }
 
 impl TlsConnection {
+    /// The connection lasts at most as long as the sender of `stopping`.
     pub(super) async fn handshake(
         socket: TcpStream,
         permit: ConnectionPermit,
         config: Arc<ServerConfig>,
+        mut stopping: watch::Receiver<bool>,
     ) -> io::Result<Self> {
         socket.set_nodelay(true)?;
         let handshake = TlsAcceptor::from(config).accept(socket);
+        let listeners_gone = async move { while stopping.changed().await.is_ok() {} };
         Ok(Self {
             stream: tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await??,
             preface_missing: PREFACE_BYTES,
             preface_deadline: Box::pin(tokio::time::sleep(PREFACE_TIMEOUT)),
             coalescer: Coalescer::default(),
+            listeners_gone: listeners_gone.boxed().fuse(),
             _permit: permit,
         })
+    }
+
+    /// Turns a wait for the client into an error once the listeners are gone.
+    fn unless_cut<T>(
+        &mut self,
+        context: &mut Context<'_>,
+        poll: Poll<io::Result<T>>,
+    ) -> Poll<io::Result<T>> {
+        let gone = &mut self.listeners_gone;
+        if poll.is_pending() && (gone.is_terminated() || gone.poll_unpin(context).is_ready()) {
+            return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
+        }
+        poll
     }
 }
 
@@ -77,7 +101,7 @@ impl AsyncRead for TlsConnection {
         {
             return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
         }
-        read
+        self.unless_cut(context, read)
     }
 }
 
@@ -87,7 +111,8 @@ impl AsyncWrite for TlsConnection {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(context, bytes)
+        let written = Pin::new(&mut self.stream).poll_write(context, bytes);
+        self.unless_cut(context, written)
     }
 
     fn poll_write_vectored(
@@ -101,7 +126,8 @@ impl AsyncWrite for TlsConnection {
         {
             ready!(pin!(tokio::task::yield_now()).poll(context));
         }
-        Pin::new(&mut self.stream).poll_write_vectored(context, slices)
+        let written = Pin::new(&mut self.stream).poll_write_vectored(context, slices);
+        self.unless_cut(context, written)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -109,10 +135,12 @@ impl AsyncWrite for TlsConnection {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(context)
+        let flushed = Pin::new(&mut self.stream).poll_flush(context);
+        self.unless_cut(context, flushed)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(context)
+        let closed = Pin::new(&mut self.stream).poll_shutdown(context);
+        self.unless_cut(context, closed)
     }
 }

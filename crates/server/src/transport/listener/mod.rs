@@ -265,17 +265,19 @@ impl ListenerSet {
         let cap = DescriptorBudget::current().connections(listener);
         let acceptor = Acceptor::new(bound.port.listen()?, listener.role(), cap);
         let (established, incoming) = mpsc::channel(HANDOVER_QUEUE);
+        let mut stopping = self.stopping();
+        let for_connections = stopping.clone();
         let set_up = move |socket: tokio::net::TcpStream, _, permit| {
+            let stopping = for_connections.clone();
             let (config, established) = (tls(), established.clone());
             let (log, from) = (log.clone(), socket.peer_addr().ok());
             async move {
-                match TlsConnection::handshake(socket, permit, config).await {
+                match TlsConnection::handshake(socket, permit, config, stopping).await {
                     Ok(connection) => drop(established.send(connection).await),
                     Err(error) => log.failed(from, &error),
                 }
             }
         };
-        let mut stopping = self.stopping();
         self.tasks.spawn("accept loop", async move {
             drop(acceptor.run(stopping.wait_for(|stop| *stop), set_up).await);
         });
@@ -305,7 +307,7 @@ impl ListenerSet {
         self.stop.send_replace(true);
     }
 
-    /// Stops accepting calls, and waits up to `grace` for those in flight.
+    /// Stops accepting calls, waits up to `grace` for those in flight, and cuts the connections.
     pub async fn stop(self, grace: Duration) {
         self.begin_stop();
         self.tasks.join_within(grace).await;
