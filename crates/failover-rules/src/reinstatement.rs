@@ -126,26 +126,34 @@ impl FormerCentre {
     }
 }
 
-/// Returns the node whose log lists the lost writes: the longest one that is believed.
+/// Returns the logs that are believed: those of the `members`, and of each node that a believed log names.
 ///
-/// Any unlisted peer certificate can claim to be an added node. So once most of the `members` are read,
-/// and the list may count as complete, another node is believed only if a believed log names it.
+/// Any unlisted peer certificate can claim to be an added node. Its log must decide neither the list of
+/// lost writes nor the nodes that return.
 #[must_use]
-pub fn best_log(members: &BTreeSet<NodeId>, logs: &[LastMembers]) -> Option<NodeId> {
+pub fn believed_logs<'a>(
+    members: &BTreeSet<NodeId>,
+    logs: &'a [LastMembers],
+) -> Vec<&'a LastMembers> {
     let (mut believed, mut others): (Vec<_>, Vec<_>) =
         logs.iter().partition(|log| members.contains(&log.node));
-    let is_incomplete = believed.len() <= members.len() / 2;
     let names = |log: &LastMembers, node| {
         let mut sets = log.voters.0.iter().chain([&log.members]);
         sets.any(|set| in_slot(set, node).is_some())
     };
     while let Some(next) = others
         .iter()
-        .position(|other| is_incomplete || believed.iter().any(|log| names(log, other.node)))
+        .position(|other| believed.iter().any(|log| names(log, other.node)))
     {
         believed.push(others.remove(next));
     }
-    let best = believed.into_iter().max_by_key(|log| (log.end, log.node));
+    believed
+}
+
+/// Returns the node whose log lists the lost writes: the one with the longest of the `believed` logs.
+#[must_use]
+pub fn best_log(believed: &[&LastMembers]) -> Option<NodeId> {
+    let best = believed.iter().max_by_key(|log| (log.end, log.node));
     best.map(|log| log.node)
 }
 
@@ -193,25 +201,28 @@ mod tests {
     use super::*;
     use crate::fence::tests::log;
 
-    fn best(logs: &[LastMembers]) -> u64 {
-        best_log(&[1, 2, 3].map(NodeId).into(), logs).unwrap().0
+    fn best(logs: &[LastMembers]) -> Option<u64> {
+        best_log(&believed_logs(&[1, 2, 3].map(NodeId).into(), logs)).map(|node| node.0)
     }
 
     #[test]
     fn node_that_no_member_names_cannot_replace_a_complete_list_i12() {
         let (one, two) = (log(1, 5, &[1, 2, 3]), log(2, 6, &[1, 2, 3]));
-        assert_eq!(best(&[one, two, log(9, 99, &[1, 2, 3, 9])]), 2);
+        assert_eq!(best(&[one, two, log(9, 99, &[1, 2, 3, 9])]), Some(2));
     }
 
     #[test]
     fn added_nodes_are_believed_through_the_logs_that_name_them() {
         let (one, two) = (log(1, 5, &[1, 2, 3]), log(2, 6, &[1, 2, 3, 8]));
         let (seven, eight) = (log(7, 9, &[1, 7, 8]), log(8, 8, &[1, 7, 8]));
-        assert_eq!(best(&[one, two, seven, eight]), 7);
+        assert_eq!(best(&[one, two, seven, eight]), Some(7));
     }
 
     #[test]
-    fn any_added_node_can_lengthen_an_incomplete_list() {
-        assert_eq!(best(&[log(1, 5, &[1, 2, 3]), log(7, 9, &[1, 2, 3, 7])]), 7);
+    fn nodes_that_only_name_each_other_are_not_believed_even_if_members_are_lost_i12() {
+        let claims = [log(9, 99, &[1, 9, 10]), log(10, 99, &[1, 9, 10])];
+        assert_eq!(best(&claims), None);
+        let [nine, ten] = claims;
+        assert_eq!(best(&[log(1, 5, &[1, 2, 3]), nine, ten]), Some(1));
     }
 }

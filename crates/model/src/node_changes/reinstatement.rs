@@ -9,7 +9,7 @@ use domain::{NodeId, removal};
 use failover_rules::membership::{
     is_behind_predecessor, is_unlisted, may_introduce, was_removed_before,
 };
-use failover_rules::reinstatement::{FormerCentre, best_log, holds_every_removal};
+use failover_rules::reinstatement::{FormerCentre, believed_logs, best_log, holds_every_removal};
 
 use super::history::{self, Entry};
 use super::machines::Log;
@@ -56,8 +56,9 @@ pub(super) fn check(case: &Case<'_>, findings: &mut Findings) {
             .deliver(log, Delivery::Late)?
             .then_some((node.id, log))
     });
-    let logs: BTreeMap<NodeId, Log> = logs.collect();
-    let describe = || format!("{}\nread: {:?}", case.describe(), logs.keys());
+    let mut logs: BTreeMap<NodeId, Log> = logs.collect();
+    let reached: Nodes = logs.keys().copied().collect();
+    let describe = || format!("{}\nread: {reached:?}", case.describe());
     for log in case.east.logs.values().filter(|log| log.end > boundary) {
         if history.0[log.end].centres().of_node(log.id).is_some() {
             let is_read = logs.values().any(|read| read == log);
@@ -67,7 +68,10 @@ pub(super) fn check(case: &Case<'_>, findings: &mut Findings) {
     let ends = logs
         .iter()
         .map(|(&node, &log)| case.last_members(node, log));
-    let Some(source) = best_log(&former.members, &ends.collect::<Vec<_>>()) else {
+    let ends: Vec<_> = ends.collect();
+    let believed = believed_logs(&former.members, &ends);
+    logs.retain(|node, _| believed.iter().any(|log| log.node == *node));
+    let Some(source) = best_log(&believed) else {
         return;
     };
     let best = logs[&source];

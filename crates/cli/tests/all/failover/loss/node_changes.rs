@@ -131,7 +131,7 @@ fn added_nodes_are_fenced_read_and_reinstated_i12() {
 }
 
 #[test]
-fn added_node_is_read_and_reinstated_if_no_other_survives_i13() {
+fn added_node_that_no_member_names_is_read_but_does_not_return_i13() {
     let (mut cluster, _grpc) = start();
     degrade(&mut cluster);
     run(&cluster, "participant create C00082 Late --node 1");
@@ -144,17 +144,27 @@ fn added_node_is_read_and_reinstated_if_no_other_survives_i13() {
     cluster.spawn(&[7]);
     let (_, answer) = history(&cluster, "promotion");
     wait_for(&cluster, &format!("{answer} --list"), CHAN.id);
-    let reinstate = format!("{REINSTATE} --name-dead 1,2,3");
-    for expected in ["C00082", "may be incomplete"] {
-        wait_for(
-            &cluster,
-            &format!("{reinstate} --reason test --dry-run"),
-            expected,
-        );
-    }
-    approve_twice(&cluster, &reinstate);
-    assert_eq!(members_of_east(&cluster), [1_007]);
-    wait_for(&cluster, "status --node 4", "east ready (1/1 nodes)");
+    let assess = format!("{REINSTATE} --name-dead 1,2,3 --reason test --dry-run");
+    wait_for(&cluster, &assess, "no member's log names node 7");
+    assert_eq!(members_of_east(&cluster), [0; 0]);
+
+    // The refusal's advice works once the node is in the profile.
+    let config = server::Config::read(&cluster.path("nodes/7/node.toml")).unwrap();
+    let profile = cluster.path("profile.toml");
+    let text = std::fs::read_to_string(&profile).unwrap();
+    let (front, back, operator) = (
+        config.listen.front,
+        config.listen.back,
+        config.listen.operator,
+    );
+    let entry = format!(
+        "[[node]]\nid = 7\ncentre = 'east'\nfront = '{front}'\nback = '{back}'\noperator = '{operator}'\n"
+    );
+    std::fs::write(&profile, format!("{text}\n{entry}")).unwrap();
+    let file = cluster.path("node-7.audit");
+    let file = file.to_str().unwrap();
+    run(&cluster, &format!("audit export {file} --node 7"));
+    assert_prints(&cluster, "audit list --node 7", "C00082");
 }
 
 #[test]

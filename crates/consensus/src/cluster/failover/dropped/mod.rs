@@ -16,7 +16,7 @@ use domain::topology::centre::nodes::DroppedTail;
 use domain::{CentreName, Digest, LineRef, LogId, NodeId, State};
 use failover_rules::fence::LastMembers;
 use failover_rules::membership::{self, Voters};
-use failover_rules::reinstatement::best_log;
+use failover_rules::reinstatement::{believed_logs, best_log};
 use futures::future::join_all;
 use proto::peer::v1 as peer;
 use tokio::time::Instant;
@@ -168,7 +168,7 @@ impl DroppedTails {
     }
 
     /// Finds the records that the old primary's nodes have and this node's main line lacks.
-    /// `members` are its members at the promotion's boundary (see `best_log`).
+    /// `members` are its members at the promotion's boundary (see `believed_logs`).
     ///
     /// # Errors
     /// `Promotion` when none of the nodes can be read, or the point of divergence cannot be found.
@@ -189,13 +189,28 @@ impl DroppedTails {
                 Err(error) => drop(problems.insert(node, error.to_string())),
             }
         }
-        let logs = summaries.iter().map(|(node, summary)| LastMembers {
-            node: *node,
-            end: (summary.epoch, summary.last),
-            members: summary.nodes.keys().copied().collect(),
-            voters: summary.voters.clone(),
+        let own = self.local.centre().map(|centre| centre.name.to_string());
+        let logs = summaries.iter().map(|(node, summary)| {
+            let nodes = summary.nodes.iter();
+            let theirs = nodes.filter(|(_, centre)| Some(*centre) != own.as_ref());
+            LastMembers {
+                node: *node,
+                end: (summary.epoch, summary.last),
+                members: theirs.map(|(id, _)| *id).collect(),
+                voters: summary.voters.clone(),
+            }
         });
-        let best = best_log(members, &logs.collect::<Vec<_>>());
+        let logs: Vec<LastMembers> = logs.collect();
+        let believed = believed_logs(members, &logs);
+        let best = best_log(&believed);
+        let is_unknown = |node: &NodeId| believed.iter().all(|log| log.node != *node);
+        for (node, _) in summaries.extract_if(.., |node, _| is_unknown(node)) {
+            let problem = format!(
+                "no member's log names node {node}, so its writes are not listed and it does not \
+                 return; if the machine is yours, save them with tidemark audit export --node {node}"
+            );
+            problems.insert(node, problem);
+        }
         let Some((node, best)) = best.and_then(|node| Some((node, summaries.get(&node)?.clone())))
         else {
             let messages: Vec<String> = problems.into_values().collect();
