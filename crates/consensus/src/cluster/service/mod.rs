@@ -120,7 +120,7 @@ fn check_actor(caller: Option<Caller>, actor: &Actor) -> Result<(), Status> {
 
 fn note_forwarder(line: &Line, caller: Option<Caller>) {
     if let Some(Caller(node)) = caller {
-        line.inner.forwarders.note(node);
+        line.inner.last_forwards.note(node);
     }
 }
 

@@ -251,8 +251,9 @@ fn membership_error(error: RaftError<TypeConfig, ClientWriteError<TypeConfig>>) 
     }
 }
 
-/// Wakes the callers of `Line::changed`, and logs each new leader once per term. They cannot watch
-/// openraft's server metrics themselves, because a follower's change with every message of the leader.
+/// Wakes the callers of `Line::changed`, and logs each new leader once per term. openraft's server
+/// metrics include the time of the leader's last message, so watching them directly would wake a
+/// follower's tasks for every write.
 pub(super) async fn watch_changes(line: Line) {
     let mut metrics = line.inner.raft.server_metrics();
     let (mut known, mut logged) = (None, None);

@@ -37,7 +37,7 @@ use crate::replication::machine::{Machine, Raft, Shared};
 use crate::replication::transport::heartbeat::Pacing;
 use crate::replication::transport::network::Network;
 use crate::replication::transport::peers::Peers;
-use crate::replication::transport::piggyback::Forwarders;
+use crate::replication::transport::piggyback::LastForwards;
 use crate::replication::transport::wire;
 use crate::runtime::clock::{Clock, LastGoodReading};
 use crate::runtime::tasks::TaskSet;
@@ -174,7 +174,7 @@ pub(crate) struct Inner {
     pub(crate) peers: Peers,
     pub(crate) proposals: Semaphore,
     forwarder: Forwarder,
-    pub(crate) forwarders: Forwarders,
+    pub(crate) last_forwards: LastForwards,
     submitter: Submitter,
     pub(crate) reads: mpsc::Sender<read::ReadReply>,
     pub(crate) rounds: mpsc::Sender<read::ReadRound>,
@@ -220,13 +220,13 @@ impl Line {
             lacks,
             Arc::clone(&start.last_good.base),
         );
-        let forwarders = Forwarders::default();
+        let last_forwards = LastForwards::default();
         let network = Network {
             peers: start.peers.clone(),
             line: wire::line_ref_with_digest(&start.reference, beginning),
             log: start.log.clone(),
             pacing: pacing.clone(),
-            forwarders: forwarders.clone(),
+            last_forwards: last_forwards.clone(),
         };
         let raft = Box::pin(Raft::new(
             start.peers.me().0,
@@ -261,7 +261,7 @@ impl Line {
                 peers: start.peers,
                 proposals: Semaphore::new(PROPOSALS_MAX),
                 forwarder: Forwarder::new(forwards),
-                forwarders,
+                last_forwards,
                 submitter: Submitter::new(submits),
                 reads,
                 rounds,

@@ -29,7 +29,7 @@ use tonic::{Code, Status};
 use crate::replication::transport::heartbeat::{HeartbeatStream, Pacing};
 use crate::replication::transport::messages::{self, RaftMessage, WireVoteRequest};
 use crate::replication::transport::peers::{self, Client, Peers};
-use crate::replication::transport::piggyback::{Forwarders, piggyback};
+use crate::replication::transport::piggyback::{LastForwards, piggyback};
 use crate::replication::transport::transfer;
 use crate::storage::raft::{self, Snapshot, TypeConfig, Vote};
 use crate::storage::snapshot;
@@ -58,7 +58,7 @@ pub(crate) struct Network {
     pub(crate) line: peer::LineRef,
     pub(crate) log: Log,
     pub(crate) pacing: Pacing,
-    pub(crate) forwarders: Forwarders,
+    pub(crate) last_forwards: LastForwards,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
@@ -91,7 +91,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             is_for_heartbeats: false,
             heartbeats: None,
             pacing: self.pacing.clone(),
-            forwarders: self.forwarders.clone(),
+            last_forwards: self.last_forwards.clone(),
         }
     }
 
@@ -113,7 +113,7 @@ pub(crate) struct Link {
     /// The stream that the last heartbeat left open.
     heartbeats: Option<HeartbeatStream>,
     pacing: Pacing,
-    forwarders: Forwarders,
+    last_forwards: LastForwards,
 }
 
 impl Link {
@@ -207,7 +207,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
                 return Ok(stream::iter([response]).boxed());
             }
             let mut client = self.client()?;
-            let input = piggyback(input, self.target, self.forwarders.clone());
+            let input = piggyback(input, self.target, self.last_forwards.clone());
             let sent = Arc::new(AtomicU64::new(0));
             let counted = Arc::clone(&sent);
             let line = self.line.clone();
@@ -483,7 +483,7 @@ mod tests {
             is_for_heartbeats: false,
             heartbeats: None,
             pacing,
-            forwarders: Forwarders::default(),
+            last_forwards: LastForwards::default(),
         }
     }
 

@@ -24,9 +24,9 @@ type Append = AppendEntriesRequest<TypeConfig>;
 
 /// The time at which each member last forwarded a write or a read to this node. Clones share it.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Forwarders(Arc<Mutex<BTreeMap<NodeId, Instant>>>);
+pub(crate) struct LastForwards(Arc<Mutex<BTreeMap<NodeId, Instant>>>);
 
-impl Forwarders {
+impl LastForwards {
     pub(crate) fn note(&self, node: NodeId) {
         lock(&self.0).insert(node.slot(), Instant::now());
     }
@@ -42,13 +42,13 @@ impl Forwarders {
 pub(super) fn piggyback(
     appends: impl Stream<Item = Append> + Send + Unpin + 'static,
     target: NodeId,
-    forwarders: Forwarders,
+    last_forwards: LastForwards,
 ) -> impl Stream<Item = Append> + Send + Unpin {
     let next = move |mut appends: stream::Fuse<_>| {
-        let forwarders = forwarders.clone();
+        let last_forwards = last_forwards.clone();
         async move {
             let append: Append = appends.next().await?;
-            if !append.entries.is_empty() || forwarders.contains(target) {
+            if !append.entries.is_empty() || last_forwards.contains(target) {
                 return Some((append, appends));
             }
             let later = tokio::time::timeout(DELAY, appends.next()).await;
@@ -79,19 +79,19 @@ mod tests {
     }
 
     /// Returns the number of entries in the first append that is sent, and how long it waited.
-    async fn first_sent(queued: &[u64], forwarders: &Forwarders) -> (usize, Duration) {
+    async fn first_sent(queued: &[u64], last_forwards: &LastForwards) -> (usize, Duration) {
         let (queue, appends) = mpsc::channel(2);
         for entries in queued {
             queue.try_send(append(*entries)).unwrap();
         }
         let began = Instant::now();
-        let mut sent = piggyback(ReceiverStream::new(appends), TARGET, forwarders.clone());
+        let mut sent = piggyback(ReceiverStream::new(appends), TARGET, last_forwards.clone());
         (sent.next().await.unwrap().entries.len(), began.elapsed())
     }
 
     #[tokio::test(start_paused = true)]
     async fn only_an_append_without_entries_waits_or_is_replaced() {
-        let nobody = Forwarders::default();
+        let nobody = LastForwards::default();
         assert_eq!(first_sent(&[0, 2], &nobody).await, (2, Duration::ZERO));
         assert_eq!(first_sent(&[0], &nobody).await, (0, DELAY));
         assert_eq!(first_sent(&[1, 2], &nobody).await, (1, Duration::ZERO));
@@ -99,16 +99,16 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn member_that_has_just_forwarded_a_write_gets_the_commit_index_at_once() {
-        let forwarders = Forwarders::default();
-        forwarders.note(TARGET.slot());
-        assert_eq!(first_sent(&[0], &forwarders).await, (0, Duration::ZERO));
+        let last_forwards = LastForwards::default();
+        last_forwards.note(TARGET.slot());
+        assert_eq!(first_sent(&[0], &last_forwards).await, (0, Duration::ZERO));
         tokio::time::advance(FORWARDS_FOR).await;
-        assert_eq!(first_sent(&[0], &forwarders).await, (0, DELAY));
+        assert_eq!(first_sent(&[0], &last_forwards).await, (0, DELAY));
     }
 
     #[tokio::test]
     async fn last_append_of_a_stream_is_sent() {
-        let sent = piggyback(stream::iter([append(0)]), TARGET, Forwarders::default());
+        let sent = piggyback(stream::iter([append(0)]), TARGET, LastForwards::default());
         assert_eq!(sent.count().await, 1);
     }
 }

@@ -265,10 +265,9 @@ pub(super) fn from_refusal(refusal: Refusal) -> ErrorSpec {
         Refusal::NotFenced { centre, stopped } => ErrorSpec::precondition(
             "NOT_FENCED",
             format!(
-                "{centre} is not fenced: {stopped} of its nodes confirmed that they stopped, \
-                 which is not a majority, and no fence hook stopped it. Nothing was promoted, and \
-                 this centre's nodes stay frozen. Fence it and retry, or run `tidemark centre \
-                 release`"
+                "{centre} is not fenced: no majority of its nodes could be stopped ({stopped} confirmed \
+                 a stop), and no fence hook stopped it. Nothing was promoted, and this centre's \
+                 nodes stay frozen. Fence it and retry, or run `tidemark centre release`"
             ),
         )
         .with("centre", centre),

@@ -110,8 +110,8 @@ fn check_this_node(edge: &Edge, reasons: &mut Vec<Reason>) {
         reasons.push((Verdict::Error, text));
     } else if edge.router().is_removed() {
         let text = format!(
-            "node {} was removed, so this status is out of date: stop the node, and delete it from \
-             the profiles",
+            "node {} was removed or replaced, so this status is out of date. A replaced node \
+             rejoins by itself. Stop a removed one, and delete it from the profiles",
             node.id()
         );
         reasons.push((Verdict::Error, text));
