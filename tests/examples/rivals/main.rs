@@ -23,7 +23,6 @@ use clap::{Parser, Subcommand};
 use tidemark::bench::{Arrivals, LoadPlan, Population, Workload, offer};
 use tidemark::operator::dial;
 use tidemark::profile::Profile;
-use tidemark::render::{Format, Output};
 use tonic::transport::Channel;
 
 #[derive(Parser)]
@@ -126,10 +125,7 @@ impl Load {
 async fn rush(profile: &Path, people: usize) {
     let profile = Profile::read(profile).unwrap();
     let population = Arc::new(Population::connect(&profile, &[]).await.unwrap());
-    population
-        .add_users(people, Output::new(Format::Json))
-        .await
-        .unwrap();
+    population.import_users(people).await.unwrap();
     let measured = tidemark::bench::rush(&population).await.unwrap();
     let document = serde_json::json!({ "scenario": "rush", "runs": [&measured] });
     println!("{}", serde_json::to_string_pretty(&document).unwrap());

@@ -178,7 +178,43 @@ impl Population {
         class: AccountClass,
         count: usize,
     ) -> Result<Vec<String>, Failure> {
-        let verifier = verifier()?;
+        self.import_with(class, count, AccountRow::default()).await
+    }
+
+    /// Imports `count` users who already have an app and a password. That takes no hashing at the
+    /// nodes, so it is much faster than `add_users`.
+    ///
+    /// # Errors
+    /// If the import fails.
+    pub async fn import_users(&self, count: usize) -> Result<(), Failure> {
+        let secret = Seed::random(&SystemEntropy::default()).text().to_string();
+        let credentials = AccountRow {
+            password_hash: verifier(PASSWORD, Params::STANDARD)?,
+            totp_secret: secret.clone(),
+            ..AccountRow::default()
+        };
+        let imported = self.import_with(AccountClass::User, count, credentials);
+        for user_id in imported.await? {
+            let seed = Seed::parse(&secret).map_err(|why| Failure::internal(why.to_string()))?;
+            self.release(Person {
+                user_id,
+                seed,
+                used: totp::step(self.clock.estimate()),
+            })
+            .await;
+        }
+        Ok(())
+    }
+
+    async fn import_with(
+        &self,
+        class: AccountClass,
+        count: usize,
+        credentials: AccountRow,
+    ) -> Result<Vec<String>, Failure> {
+        // Nodes spend the standard time on a cheaper hash too.
+        let cheap = Params::new(8, 1, 1).map_err(|why| Failure::internal(why.to_string()))?;
+        let verifier = verifier(CARD, cheap)?;
         let first = self.imported.fetch_add(count, Ordering::Relaxed);
         let ids: Vec<String> = (first..first + count)
             .map(|number| format!("{}U{number:06}", self.firm))
@@ -199,8 +235,7 @@ impl Population {
                 email: email(id),
                 card_number: format!("K{id}"),
                 card_verifier: verifier.clone(),
-                roles: Vec::new(),
-                ..AccountRow::default()
+                ..credentials.clone()
             };
             let rows = Rows {
                 participants: vec![firm.clone()],
@@ -383,13 +418,10 @@ fn email(user_id: &str) -> String {
     format!("{}@bench.example", user_id.to_lowercase())
 }
 
-/// Hashes the card password with minimal parameters. Nodes still spend the standard time to check
-/// it.
-fn verifier() -> Result<String, Failure> {
-    let broken = |why: String| Failure::internal(format!("cannot hash the card password: {why}"));
-    let params = Params::new(8, 1, 1).map_err(|error| broken(error.to_string()))?;
+fn verifier(password: &str, params: Params) -> Result<String, Failure> {
+    let broken = |why: String| Failure::internal(format!("cannot hash a password: {why}"));
     let mut memory = Memory::new(params).map_err(|error| broken(error.to_string()))?;
-    let password = Password::parse(CARD).map_err(|error| broken(error.to_string()))?;
+    let password = Password::parse(password).map_err(|error| broken(error.to_string()))?;
     let made = hash(&password, params, &SystemEntropy::default(), &mut memory);
     let made = made.map_err(|error| broken(error.to_string()))?;
     String::from_utf8(made.as_bytes().to_vec()).map_err(|error| broken(error.to_string()))

@@ -106,6 +106,14 @@ struct Counts {
     recent: RecentActivity,
 }
 
+impl Counts {
+    fn give_back(&mut self, origin: &Origin, calls: u64) {
+        if let Some(spent) = self.spent.get_mut(origin) {
+            spent.calls = spent.calls.saturating_sub(calls);
+        }
+    }
+}
+
 /// A token bucket for each front end and client address.
 #[derive(Debug, Default)]
 pub(crate) struct RateLimiter(Mutex<Counts>);
@@ -146,9 +154,12 @@ impl RateLimiter {
         // accounts.
         let first = counts.recent.as_of(now).refunded.insert(account.clone());
         let refund_calls = if first { 1 + BONUS_REFUND } else { 1 };
-        if let Some(spent) = counts.spent.get_mut(origin) {
-            spent.calls = spent.calls.saturating_sub(refund_calls);
-        }
+        counts.give_back(origin, refund_calls);
+    }
+
+    /// Gives back one call that the node was too busy to serve.
+    pub(crate) fn refund_unserved(&self, origin: &Origin) {
+        self.counts().give_back(origin, 1);
     }
 
     /// Counts a later call of a login or initiation in progress. Returns whether the call is still

@@ -144,6 +144,15 @@ pub fn check_wait(
     }
 }
 
+/// Refuses a login that the hashing queue has no room for, and counts it for the audit.
+///
+/// # Errors
+/// `HASHING_QUEUE_FULL`.
+pub fn check_room(edge: &Edge, lane: &Lane, address: Option<IpAddr>) -> Result<(), Refusal> {
+    let room = edge.parts().pool.check_room(lane);
+    Ok(room.inspect_err(|_| edge.throttle().refused.count(address))?)
+}
+
 /// Verifies the account's password for this login method, on the hashing pool.
 ///
 /// # Errors

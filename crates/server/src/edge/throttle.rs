@@ -7,6 +7,7 @@ use domain::auth::used_steps;
 use domain::{AccountId, Rejection, State};
 
 use crate::admission::client_address::rate_limit_key;
+use crate::admission::hashing;
 use crate::admission::rate_limit::{Origin, RateLimiter};
 use crate::admission::refused_attempts::RefusedAttempts;
 use crate::convert::status::Refusal;
@@ -82,6 +83,17 @@ impl Throttle {
     pub(crate) fn refund(&self, call: &CallHead, address: Option<IpAddr>, account: &AccountId) {
         if let Some(origin) = origin(call, address) {
             self.limiter.refund(&origin, account, self.node.time());
+        }
+    }
+
+    /// Gives back a charged call if the hashing queue refused it. It tested no password, and an
+    /// office that retries during a rush would otherwise use up its limit.
+    pub(crate) fn refund_if_busy(&self, call: &CallHead, address: Option<IpAddr>, why: &Refusal) {
+        if let (Refusal::Hashing(hashing::Error::QueueFull), Some(origin)) =
+            (why, origin(call, address))
+        {
+            self.refused.count(address);
+            self.limiter.refund_unserved(&origin);
         }
     }
 }

@@ -3,7 +3,7 @@
 //! Excess calls are shed with a retry delay. A flood through one front end, on one account or from
 //! one address must not block other users. Rate-limited calls must not fill the log.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use client::{Endpoint, request, request_as};
@@ -149,6 +149,27 @@ async fn login_flood_on_one_account_does_not_block_other_users_of_that_front_end
         .keys()
         .find(|reason| !known.contains(&reason.as_str()));
     assert_eq!(unknown, None, "{refused:?}");
+    cluster.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn logins_that_the_hashing_queue_refuses_do_not_use_up_an_offices_rate_limit() {
+    let cluster = Box::pin(Cluster::with_cost(TIMETABLE, Params::STANDARD)).await;
+    cluster.serves_at("2023-06-10 18:00").await;
+    let channels: Vec<_> = (0..CONNECTIONS)
+        .map(|_| cluster.dial_front("web-1", 1))
+        .collect();
+    let calls = (0..TOO_MANY).zip(channels.iter().cycle());
+    let calls = calls.map(|(number, channel)| {
+        let who = (format!("NOBODY{number}"), FLOOD);
+        begin(channel, cluster.id(), who, OTP)
+    });
+    let ended = join_all(calls).await.into_iter();
+    let reasons: BTreeSet<String> = ended.filter_map(rejection_reason).collect();
+    assert_eq!(Vec::from_iter(reasons), ["HASHING_QUEUE_FULL"]);
+    let colleague = (CHAN.id.to_owned(), FLOOD);
+    let begun = begin(&channels[0], cluster.id(), colleague, CARD).await;
+    assert_eq!(rejection_reason(begun), None);
     cluster.end().await;
 }
 

@@ -3,14 +3,23 @@
 //! Jobs are grouped into lanes by caller, then by client address, then by user. The lanes at each
 //! level take turns. When the queue is full, the longest lane loses its newest job, so a flood
 //! delays only its own source.
+//!
+//! The queue is also full when a new job would wait too long. Otherwise, on a slow or busy machine,
+//! every hash would be finished just as its caller gives up, and nobody would get in.
 
 use std::collections::VecDeque;
 #[cfg(not(feature = "simulation"))]
 use std::sync::Condvar;
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 #[cfg(feature = "simulation")]
 use tokio::sync::Notify as Condvar;
+
+/// How long a job should wait at most. Front ends wait 10 s for a call, which also includes a write.
+const WAIT_MAX: Duration = Duration::from_secs(4);
+/// This many jobs may wait however slow hashing is, so that fair eviction still has a choice.
+const CAPACITY_MIN: usize = 32;
 
 /// The source of a hashing job. Jobs from the same source share one sub-queue (lane), and the lanes
 /// take turns.
@@ -51,6 +60,8 @@ struct Queue<J> {
 struct QueueState<J> {
     queue: Queue<J>,
     open: bool,
+    /// The moving average of the time per job, with all threads at work.
+    job_time: Duration,
 }
 
 /// A bounded job queue in which the sources of jobs take turns.
@@ -67,6 +78,7 @@ impl<J> FairQueue<J> {
             state: Mutex::new(QueueState {
                 queue: Queue::new(String::new()),
                 open: true,
+                job_time: Duration::ZERO,
             }),
             arrived: Condvar::new(),
             capacity,
@@ -77,6 +89,25 @@ impl<J> FairQueue<J> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Records how long a job took, divided by the number of threads.
+    #[cfg(not(feature = "simulation"))]
+    pub(super) fn record(&self, job_time: Duration) {
+        let mut state = self.state();
+        state.job_time = (state.job_time * 15 + job_time) / 16;
+    }
+
+    fn is_full(&self, state: &QueueState<J>) -> bool {
+        let count = state.queue.count;
+        let wait = state.job_time * u32::try_from(count).unwrap_or(u32::MAX);
+        count >= self.capacity || (count >= CAPACITY_MIN && wait >= WAIT_MAX)
+    }
+
+    /// Whether `push` would accept a job in this lane now.
+    pub(super) fn has_room(&self, lane: &Lane) -> bool {
+        let state = self.state();
+        !self.is_full(&state) || state.queue.can_evict_for(&lane.path())
+    }
+
     /// Enqueues a job, and returns the job that it evicted, if any.
     pub(super) fn push(&self, lane: &Lane, job: J) -> Result<Option<J>, (J, PushError)> {
         let mut state = self.state();
@@ -85,7 +116,7 @@ impl<J> FairQueue<J> {
         }
         let path = lane.path();
         let mut evicted = None;
-        if state.queue.count >= self.capacity {
+        if self.is_full(&state) {
             evicted = state.queue.evict_for(&path);
             if evicted.is_none() {
                 return Err((job, PushError::Full));
@@ -117,7 +148,7 @@ impl<J> FairQueue<J> {
 
     /// Like `pop`, but also returns `None` after `limit`.
     #[cfg(not(feature = "simulation"))]
-    pub(super) fn pop_within(&self, limit: std::time::Duration) -> Option<J> {
+    pub(super) fn pop_within(&self, limit: Duration) -> Option<J> {
         let is_idle = |state: &mut QueueState<J>| state.open && state.queue.count == 0;
         let woken = self
             .arrived
@@ -217,6 +248,17 @@ impl<J> Queue<J> {
         self.finish_eviction(evicted)
     }
 
+    /// Whether `evict_for` would find a job.
+    fn can_evict_for(&self, path: &[&str]) -> bool {
+        let Some((name, rest)) = path.split_first() else {
+            return false;
+        };
+        let own = self.lanes.iter().find(|lane| lane.name == *name);
+        let count = own.map_or(0, |lane| lane.count);
+        self.lanes.iter().any(|lane| lane.count > count + 1)
+            || own.is_some_and(|lane| lane.can_evict_for(rest))
+    }
+
     /// Evicts the newest job of the longest lane.
     fn evict_newest(&mut self) -> Option<J> {
         let evicted = match self.longest() {
@@ -255,6 +297,30 @@ mod tests {
     fn drained(waiting: &FairQueue<&'static str>) -> Vec<&'static str> {
         waiting.close();
         std::iter::from_fn(|| waiting.pop()).collect()
+    }
+
+    #[cfg(not(feature = "simulation"))]
+    #[test]
+    fn hashing_queue_admits_only_the_jobs_that_it_can_start_in_time() {
+        for (job_ms, expected) in [(1, 256), (63, 64), (1_000, CAPACITY_MIN)] {
+            let waiting = FairQueue::new(256);
+            (0..200).for_each(|_| waiting.record(Duration::from_millis(job_ms)));
+            let push = |person: &usize| waiting.push(&lane("a", &person.to_string()), ()).is_ok();
+            assert_eq!((0..300).filter(push).count(), expected, "{job_ms} ms");
+        }
+    }
+
+    #[test]
+    fn has_room_predicts_whether_a_job_is_accepted() {
+        let (waiting, mut seen) = (FairQueue::new(12), [0, 0]);
+        for number in 0..400_usize {
+            let name = |choices: usize| (number * number / 7 % choices).to_string();
+            let lane = at(&name(2), &name(3), &name(5));
+            let has_room = waiting.has_room(&lane);
+            assert_eq!(has_room, waiting.push(&lane, ()).is_ok(), "job {number}");
+            seen[usize::from(has_room)] += 1;
+        }
+        assert!(seen[0] > 0 && seen[1] > 12, "{seen:?}");
     }
 
     #[test]

@@ -49,6 +49,14 @@ enum Job {
 }
 
 impl Job {
+    /// Whether its caller has gone.
+    fn is_abandoned(&self) -> bool {
+        match self {
+            Self::Verify(_, reply) => reply.is_closed(),
+            Self::Hash(_, reply) => reply.is_closed(),
+        }
+    }
+
     /// Fails the job with an error.
     fn refuse(self, why: Error) {
         // Sending fails only if the caller has gone; ignore that.
@@ -123,7 +131,7 @@ impl HashingPool {
                 dummy,
                 entropy: Arc::clone(&entropy),
             };
-            worker.spawn(index)?;
+            worker.spawn(index, count)?;
         }
         Ok(pool)
     }
@@ -132,6 +140,15 @@ impl HashingPool {
     #[must_use]
     pub fn hashed(&self) -> u64 {
         self.0.hashed.load(Ordering::Relaxed)
+    }
+
+    /// Refuses a call whose job would not be queued, before any other work is spent on it.
+    ///
+    /// # Errors
+    /// `QueueFull`.
+    pub fn check_room(&self, lane: &Lane) -> Result<(), Error> {
+        let has_room = self.0.waiting.has_room(lane);
+        has_room.then_some(()).ok_or(Error::QueueFull)
     }
 
     /// Checks a password against a stored hash (`verifier`). Without a hash, the result is always
@@ -193,13 +210,19 @@ struct Worker {
 
 impl Worker {
     #[cfg(not(feature = "simulation"))]
-    fn spawn(mut self, index: usize) -> Result<(), Error> {
+    fn spawn(mut self, index: usize, threads: usize) -> Result<(), Error> {
+        let threads = u32::try_from(threads).unwrap_or(u32::MAX);
         let run = move || {
             while let Some(job) = self.next_job(KEEP_MEMORY) {
+                if job.is_abandoned() {
+                    continue;
+                }
+                let began = std::time::Instant::now();
                 // A panic fails this one request. The thread keeps no state between jobs.
                 let _logged = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
                     self.work(job);
                 }));
+                self.waiting.record(began.elapsed() / threads);
             }
         };
         let thread = thread::Builder::new().name(format!("hashing-{index}"));
@@ -224,22 +247,21 @@ impl Worker {
     /// Runs as a task with a fixed delay per job, because a simulation has only one thread.
     #[cfg(feature = "simulation")]
     #[allow(clippy::unnecessary_wraps, reason = "the threaded version can fail")]
-    fn spawn(mut self, _index: usize) -> Result<(), Error> {
+    fn spawn(mut self, _index: usize, _threads: usize) -> Result<(), Error> {
         tokio::spawn(async move {
             while let Some(job) = self.waiting.next().await {
                 tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-                self.work(job);
+                if !job.is_abandoned() {
+                    self.work(job);
+                }
             }
         });
         Ok(())
     }
 
     fn work(&mut self, job: Job) {
-        // Skip the job if its caller has gone. Ignore send errors too: the caller may leave during
-        // hashing.
+        // Ignore send errors: the caller may leave during hashing.
         match job {
-            Job::Verify(_, reply) if reply.is_closed() => {}
-            Job::Hash(_, reply) if reply.is_closed() => {}
             Job::Verify(check, reply) => {
                 self.hashed.fetch_add(1, Ordering::Relaxed);
                 let PasswordCheck {

@@ -185,6 +185,8 @@ pub(super) async fn begin(edge: &Edge, call: Begin) -> Result<auth::BeginLoginRe
     }
     let address = call.client_address(&body.client_address)?;
     let password = factor::parse_password(&body.password, Field::Other("password"))?;
+    // In a rush most calls are refused, so that must cost no linearizable read.
+    factor::check_room(edge, &call.lane(address, ""), address)?;
     let own_line = edge.router().read_latest(&call).await?;
     let is_script = matches!(call.caller, Caller::Script(_));
     let is_person = call.is_shadow
@@ -209,6 +211,9 @@ pub(super) async fn begin(edge: &Edge, call: Begin) -> Result<auth::BeginLoginRe
         }
         return Err(Refusal::rejected(rejection, now));
     }
+    // A free refusal must not time the decryption of a stored hash (S23).
+    let lane = call.lane(address, &claimed.user_id);
+    factor::check_room(edge, &lane, address)?;
     edge.throttle().charge(&call, address)?;
     // Earlier failures may impose a wait. Check it before hashing, so that an early attempt is
     // cheap.
@@ -216,17 +221,17 @@ pub(super) async fn begin(edge: &Edge, call: Begin) -> Result<auth::BeginLoginRe
         edge.throttle().refused.count(address);
         return Err(Refusal::rejected(Rejection::RateLimited { until }, now));
     }
-    let lane = call.lane(address, &claimed.user_id);
     let account = claimed.account.as_ref();
     // A login in a shadow drill does not upgrade the stored password hash.
-    let (verdict, rehashed) = if call.is_shadow {
-        let verdict = factor::verify_password(edge, &lane, password, account, method).await?;
-        (verdict, None)
+    let verified = if call.is_shadow {
+        let verdict = factor::verify_password(edge, &lane, password, account, method).await;
+        verdict.map(|verdict| (verdict, None))
     } else {
-        let (verdict, rehashed) =
-            factor::verify_and_rehash(edge, &lane, password, account, method).await?;
-        (verdict, Some(rehashed))
+        let verified = factor::verify_and_rehash(edge, &lane, password, account, method).await;
+        verified.map(|(verdict, rehashed)| (verdict, Some(rehashed)))
     };
+    let (verdict, rehashed) =
+        verified.inspect_err(|why| edge.throttle().refund_if_busy(&call, address, why))?;
     let login = LoginId(edge.derive_bytes("login id", &key));
     let nonce = edge.derive_bytes("login nonce", &key);
     let step = |code: Sealed| Command::Begin {
