@@ -385,10 +385,11 @@ impl Edge {
             command,
             address: call.address.get().copied(),
         };
+        let unknown = || Refusal::OutcomeUnknown {
+            request_id: request.map(|key| key.id.to_string()).unwrap_or_default(),
+        };
         let outcome = line.propose(proposal).await.map_err(|error| match error {
-            line::Error::OutcomeUnknown => Refusal::OutcomeUnknown {
-                request_id: request.map(|key| key.id.to_string()).unwrap_or_default(),
-            },
+            line::Error::OutcomeUnknown => unknown(),
             line::Error::NoLeader
             | line::Error::SecondaryUnreachable
             | line::Error::WrongLine { .. }
@@ -397,6 +398,10 @@ impl Edge {
             | line::Error::Storage(_)
             | line::Error::TooLarge { .. } => self.router().line_error(line, error),
         })?;
+        // The caller must repeat it on the branch, so that both lines have the change.
+        if LineRouter::missed_branch(call, line, &outcome) {
+            return Err(unknown());
+        }
         if let Some(reference) = Reference::for_refusal(
             (&call.caller.actor(), request),
             &outcome.result,

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use consensus::replication::line;
 use consensus::{Line, Node};
+use domain::apply::outcome::{self, Outcome};
 use domain::apply::planted::{self, Fault};
 use domain::schedule::session::{Phase, Plan, shadow};
 use domain::{CentreName, LineId, NodeId, Rejection, SessionId, State, UnixMs};
@@ -126,6 +127,23 @@ impl LineRouter {
                 Ok(line)
             }
         }
+    }
+
+    /// Whether a write for the serving line reached the main line after a session's boundary. A paused
+    /// main line still accepts removals of access, but the branch that now serves lacks them.
+    pub(super) fn missed_branch(call: &CallHead, line: &Line, outcome: &Outcome) -> bool {
+        let is_in_effect = match &outcome.result {
+            outcome::Result::Done(_) => true,
+            outcome::Result::Rejected(rejection) => matches!(rejection, Rejection::AlreadySo),
+            outcome::Result::FailedAttempt(_) => false,
+        };
+        let state = line.state();
+        let plan = state.header().fence.as_ref().and_then(|id| state.plan(id));
+        let boundary = plan.and_then(|plan| plan.boundary.as_ref());
+        boundary.is_some_and(|boundary| boundary.at.index < outcome.at.index)
+            && state.header().line == LineId::Main
+            && call.rpc.line == Target::Serving
+            && is_in_effect
     }
 
     /// The open branch, if it must stand in for a main line that has no leader.

@@ -4,6 +4,7 @@ pub(crate) mod canaries;
 pub(crate) mod leaders;
 pub(crate) mod links;
 pub(crate) mod must_repeat;
+mod opening;
 pub(crate) mod requirements;
 pub(crate) mod resume;
 pub(crate) mod shadow;
