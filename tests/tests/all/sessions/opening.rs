@@ -71,16 +71,13 @@ async fn suspension_that_is_acknowledged_while_a_session_opens_is_on_its_branch_
 
     cluster.serves_at("2023-06-10 22:00").await;
     let branch = cluster.dial_operator(1, cluster.branch_leader().await);
-    let mut raced = 0;
     for (number, result) in ended {
         if result.is_ok() {
             let again = suspend(cluster.id(), &branch, number).await;
             assert_eq!(refused(again), "ALREADY_SO", "{}", user_id(number));
         } else if refused(result) == "OUTCOME_UNKNOWN" {
-            raced += 1;
             suspend(cluster.id(), &branch, number).await.unwrap();
         }
     }
-    println!("calls that reached only the main line: {raced}");
     cluster.end().await;
 }
