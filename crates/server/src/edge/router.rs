@@ -129,8 +129,8 @@ impl LineRouter {
         }
     }
 
-    /// Whether a write for the serving line reached the main line after a session's boundary. A paused
-    /// main line still accepts removals of access, but the branch that now serves lacks them.
+    /// Whether a removal of access for the serving line reached the main line after a session's
+    /// boundary. A paused main line still accepts it, but the branch that now serves lacks it.
     pub(super) fn missed_branch(call: &CallHead, line: &Line, outcome: &Outcome) -> bool {
         let is_in_effect = match &outcome.result {
             outcome::Result::Done(_) => true,
@@ -143,6 +143,7 @@ impl LineRouter {
         boundary.is_some_and(|boundary| boundary.at.index < outcome.at.index)
             && state.header().line == LineId::Main
             && call.rpc.line == Target::Serving
+            && call.rpc.either_line
             && is_in_effect
     }
 
