@@ -195,6 +195,24 @@ behaviours! {
         forgets_retryable_refusals,
         /// An update can keep the fields that its client does not know, and did not sign.
         keeps_unknown_fields,
+        /// Each matter has its own legal hold.
+        has_legal_matters,
+        /// A registration can limit a script to what its grants need.
+        limits_scripts,
+        /// The owner gets a notice when the help desk sees the verdict on a guessed password.
+        notifies_of_password_verdicts,
+        /// A restore keeps every restriction of the backup's callers.
+        restores_restrictions,
+        /// Retiring a key is a removal, so it stays retired after a restore.
+        holds_retired_keys,
+        /// The policy can require two operators for a waiver, and a waiver by one is reviewed.
+        reviews_waivers,
+        /// One person can turn a login method off sooner, but never later.
+        judges_switches_by_effect,
+        /// A removal names the person and the firm, and is declared whatever its command's label.
+        declares_by_effect,
+        /// An open branch holds the main line's removals, and has a gap until it has read them.
+        follows_main_line_removals,
     }
 }
 
