@@ -14,7 +14,6 @@ use credential::pki::certificate::Holder;
 use credential::pki::subject::Subject;
 use custody::KeySource;
 use domain::access::policy::Policy;
-use domain::access::registration;
 use domain::auth::authenticator::passkey::PasskeySettings;
 use domain::auth::portal::Portal;
 use domain::schedule::calendar::Calendar;
@@ -273,22 +272,11 @@ pub fn check(plan: &Plan, base: &Base<'_>) -> Result<(), Failure> {
     apply_backup(&mut founding, base, plan.now)
 }
 
-/// Adapts the bootstrap record to a backup: keeps the backup's policy, calendar and front ends'
-/// portals, and pins the digest of its state.
+/// Adapts the bootstrap record to a backup: keeps the backup's policy and calendar, and pins the
+/// digest of its state. The first entry gives the callers their restrictions from the backup.
 fn apply_backup(founding: &mut Founding, base: &Base<'_>, now: UnixMs) -> Result<(), Failure> {
     founding.policy = base.state.policy().clone();
     founding.calendar = base.state.calendar().clone();
-    for front_end in &mut founding.front_ends {
-        let holder = registration::CallerId::FrontEnd(front_end.id.clone());
-        // A front end that is on hold keeps its portals too.
-        let mut live = base
-            .state
-            .registrations()
-            .filter(|known| known.retired.is_none());
-        if let Some(known) = live.find(|known| known.holder == holder) {
-            front_end.portals.clone_from(&known.portals);
-        }
-    }
     founding.restored = Some(Box::new(Restored {
         backup: base.backup.clone(),
         base: backup::base(base.state).digests().full,

@@ -117,6 +117,8 @@ pub enum RepeatReason {
     Unclassified,
     /// A node was removed from its centre.
     NodeRemoval,
+    /// A key was retired.
+    KeyRetirement,
 }
 
 /// An audit event that has not been appended to the hash chain yet.

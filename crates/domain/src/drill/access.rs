@@ -3,6 +3,7 @@
 //! This deliberately does not call the code that decides that an item is repeated, so that a mistake
 //! in either one fails the check. A suspension hides nothing here, because a resume lifts it.
 
+use crate::access::keys::Stage;
 use crate::access::policy::Policy;
 use crate::audit::RepeatReason;
 use crate::auth::authenticator::passkey::PasskeySettings;
@@ -141,6 +142,11 @@ fn lookup(state: &State, item: &MustRepeat, removal: &Removal) -> Option<bool> {
         Removal::Policy(rule) => breaks_policy_rule(state.policy(), rule)?,
         Removal::Application(rule) => breaks_application_rule(&application?.settings, rule)?,
         Removal::Node(slot) => state.centres()?.node_in_slot(*slot).is_some(),
+        Removal::Key(id) => match state.key(*id)?.stage {
+            Stage::InUse => true,
+            Stage::Announced | Stage::Old => !hold::blocks(state, &item.of, removal),
+            Stage::Retired => false,
+        },
         Removal::Unknown(_) => false,
     })
 }

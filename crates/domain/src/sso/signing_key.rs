@@ -14,6 +14,7 @@ use crate::audit::{Event, Kind};
 use crate::line::LineId;
 use crate::primitives::table::Record;
 use crate::primitives::time::UnixMs;
+use crate::removal;
 use crate::state::State;
 
 /// How long a key is published before it signs. Clients cache key sets for up to an hour.
@@ -46,9 +47,11 @@ impl Record for SigningKey {
     }
 }
 
-/// Iterates over the keys of the key set.
+/// Iterates over the keys of the key set. One whose retirement was dropped leaves the set as soon
+/// as its digest key is replaced.
 pub fn published(state: &State) -> impl Iterator<Item = &SigningKey> {
-    state.sso.keys.iter()
+    let all = state.sso.keys.iter();
+    all.filter(|key| !removal::key::is_withdrawn(state, key.id))
 }
 
 /// Returns the key that signs at `now`: the latest in use that has been published for long enough.

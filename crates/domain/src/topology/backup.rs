@@ -270,7 +270,8 @@ fn proof(founding: &Founding, id: u32) -> Option<&KeyProof> {
 
 /// Applies a restored cluster's first entry, which ends all tokens and single-use codes. It also
 /// clears the old cluster's registered callers, its approvals, its nodes' signing keys, its record
-/// of which nodes hold each key, and any session at its secondary.
+/// of which nodes hold each key, and any session at its secondary. The new callers keep the old
+/// ones' restrictions.
 pub(crate) fn begin(
     state: &mut State,
     context: &Context<'_>,
@@ -311,8 +312,12 @@ pub(crate) fn begin(
     state.approvals = Table::default();
     state.node_keys = Table::default();
     state.grants = Expiring::default();
+    let old_callers = state.registrations.clone();
     registration::retain_only_deleted(state);
     registration::register_initial_callers(state, founding, context.now);
+    if state.rules().restores_restrictions() {
+        registration::restore::keep_restrictions(state, &old_callers);
+    }
     replace_key_proofs(state, founding);
     if state.rules().holds_removals() {
         if let Some(roles) = &restored.roles {
@@ -321,6 +326,11 @@ pub(crate) fn begin(
         effect
             .events
             .extend(crate::removal::ledger::begin_restore(state, backup));
+    }
+    if state.rules().holds_retired_keys() {
+        effect
+            .events
+            .extend(crate::removal::key::begin_restore(state, backup));
     }
     // The log restarts at 0, so queued notices need ids that cannot collide with new ones.
     state.outbox.rename(context.at);

@@ -119,6 +119,7 @@ fn access(held: &Removal) -> Option<HeldAccess> {
         | Removal::Policy(_)
         | Removal::Application(_)
         | Removal::Node(_)
+        | Removal::Key(_)
         | Removal::Unknown(_) => return None,
     })
 }
@@ -160,6 +161,7 @@ pub(crate) fn change_kind(reason: RepeatReason) -> Kind {
         RepeatReason::ApplicationRestriction => Kind::ApplicationRegistered,
         RepeatReason::PolicyRestriction => Kind::PolicySet,
         RepeatReason::NodeRemoval => Kind::NodesChanged,
+        RepeatReason::KeyRetirement => Kind::KeyRetired,
         RepeatReason::Unclassified => Kind::RemovalListed,
     }
 }

@@ -28,6 +28,7 @@ use crate::primitives::digest::Digest;
 use crate::primitives::id::NodeId;
 use crate::primitives::table::{Record, Table};
 use crate::primitives::time::UnixMs;
+use crate::removal;
 use crate::state::State;
 use crate::topology::cluster::KeyProof;
 
@@ -199,6 +200,7 @@ impl Command {
             Self::Use { .. } => declare("UseKey", Kind::KeyUsed, V1, Nothing).plain(),
             Self::Reseal { values, .. } => declare("Reseal", Kind::ValuesResealed, V1, Nothing)
                 .encrypted(values.iter().map(|value| &value.sealed)),
+            // `removal::key` reads the removal from the record, so that older trails show it too.
             Self::Retire { .. } => declare("RetireKey", Kind::KeyRetired, V1, Nothing).plain(),
             Self::RegisterNode { .. } => {
                 declare("RegisterNodeKey", Kind::NodeKeyRegistered, V5, Nothing).plain()
@@ -228,7 +230,8 @@ pub(crate) fn initial_keys(proofs: &[KeyProof], at: UnixMs) -> Table<Key> {
         .collect()
 }
 
-fn announced(proof: &KeyProof, at: UnixMs) -> Key {
+/// Builds the record of a key that is not in use yet.
+pub(crate) fn announced(proof: &KeyProof, at: UnixMs) -> Key {
     Key {
         id: proof.id,
         purpose: proof.purpose,
@@ -337,6 +340,10 @@ fn announce(state: &mut State, context: &Context<'_>, key: &KeyProof) -> Result<
             }
         });
     }
+    // A dropped history may have announced and retired it, and the key files may still have it.
+    if removal::key::retired(state).contains(&key.id) {
+        return Err(Rejection::KeyRetired { key: key.id });
+    }
     if state.keys.len() >= KEYS_MAX {
         return Err(Rejection::TooMany);
     }
@@ -372,7 +379,10 @@ fn use_key(
     checked: &BTreeMap<NodeId, Digest>,
 ) -> Result<(), Rejection> {
     require_operator_on_main(state, context)?;
-    let mut key = find_key(state, id)?.clone();
+    let key = find_key(state, id)?.clone();
+    if removal::key::is_withdrawn(state, id) {
+        return Err(Rejection::KeyRetired { key: id });
+    }
     match key.stage {
         Stage::Announced => {
             let missing: Vec<NodeId> = state
@@ -402,6 +412,12 @@ fn use_key(
         Purpose::Seal => context.now,
         Purpose::Digest => context.now.plus(DIGEST_LEAD_MS),
     };
+    activate(state, key, from);
+    Ok(())
+}
+
+/// Puts the key to use from this time on, in place of the former key of its purpose.
+pub(crate) fn activate(state: &mut State, mut key: Key, from: UnixMs) {
     if let Some(former) = state.key_in_use(key.purpose).cloned() {
         state.keys.set(Key {
             stage: Stage::Old,
@@ -413,7 +429,6 @@ fn use_key(
     key.used_from = Some(from);
     key.used_until = None;
     state.keys.set(key);
-    Ok(())
 }
 
 fn reseal(state: &mut State, context: &Context<'_>, key: u32, values: &[Resealed]) -> Effect {
@@ -450,9 +465,14 @@ fn reseal(state: &mut State, context: &Context<'_>, key: u32, values: &[Resealed
 fn retire(state: &mut State, context: &Context<'_>, id: u32) -> Result<(), Rejection> {
     require_operator_on_main(state, context)?;
     may_retire_key(state, id, context.now)?;
+    put_retired(state, id);
+    Ok(())
+}
+
+/// Marks the key as retired, and destroys its signing keys.
+pub(crate) fn put_retired(state: &mut State, id: u32) {
     state.keys.change(&id, |key| key.stage = Stage::Retired);
     crate::sso::signing_key::remove(state, id);
-    Ok(())
 }
 
 /// Checks that nothing in the state still depends on the old key.

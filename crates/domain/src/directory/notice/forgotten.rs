@@ -110,6 +110,7 @@ fn change_of(reason: RepeatReason) -> Option<audit::Kind> {
         | RepeatReason::ApplicationRestriction
         | RepeatReason::PolicyRestriction
         | RepeatReason::NodeRemoval
+        | RepeatReason::KeyRetirement
         | RepeatReason::Unclassified => return None,
     })
 }

@@ -114,6 +114,7 @@ pub fn is_repeated(
         | RepeatReason::ApplicationRestriction
         | RepeatReason::PolicyRestriction
         | RepeatReason::NodeRemoval
+        | RepeatReason::KeyRetirement
         | RepeatReason::Unclassified => false,
         RepeatReason::MethodDisabled => account.methods.get(method) != Switch::On,
         RepeatReason::CardRevocation => account

@@ -5,5 +5,6 @@ pub(crate) mod centre;
 pub(crate) mod disaster;
 pub(crate) mod node_move;
 pub(crate) mod promotion_logins;
+mod restored_access;
 mod unattended;
 pub(crate) mod witness;

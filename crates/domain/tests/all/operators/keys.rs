@@ -11,7 +11,7 @@ use domain::directory::change_request::Act;
 use domain::topology::cluster::{self, KeyProof};
 use domain::{Actor, Answer, Command, Digest, NodeId, Rejection, Sealed, State, UnixMs};
 
-fn proof(id: u32, purpose: Purpose) -> KeyProof {
+pub(crate) fn proof(id: u32, purpose: Purpose) -> KeyProof {
     let public = match purpose {
         Purpose::Seal => None,
         Purpose::Digest => Some(CheckpointKey([u8::try_from(id).unwrap(); 32])),
@@ -54,7 +54,7 @@ fn prove(world: &mut World, key: u32, by: u64) -> ApplyResult {
     world.submit(&Actor::Node(NodeId(by)), command).result
 }
 
-fn use_key(world: &mut World, key: u32) -> ApplyResult {
+pub(crate) fn use_key(world: &mut World, key: u32) -> ApplyResult {
     let checked = world.state.key(key).map(|key| key.proofs.clone());
     let checked = checked.unwrap_or_default();
     let command = Command::Keys(keys::Command::Use { key, checked });

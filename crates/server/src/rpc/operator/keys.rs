@@ -166,6 +166,9 @@ async fn announce(
     })?;
     if call.body.dry_run {
         return match state.key(id) {
+            None if domain::removal::key::retired(&state).contains(&id) => {
+                Err(rejected(edge, &state, Rejection::KeyRetired { key: id }))
+            }
             None => Ok(operator::AnnounceKeyResponse { key: None }),
             Some(_) => Err(rejected(edge, &state, Rejection::KeyIdUsed { key: id })),
         };
@@ -191,6 +194,9 @@ async fn use_key(
     };
     if call.body.dry_run {
         return match state.key(id) {
+            Some(_) if domain::removal::key::is_withdrawn(&state, id) => {
+                Err(rejected(edge, &state, Rejection::KeyRetired { key: id }))
+            }
             Some(key) => Ok(operator::UseKeyResponse {
                 key: Some(to_message(edge, &state, key)),
             }),

@@ -21,6 +21,7 @@ use crate::render::{Output, local_time};
 pub mod args;
 mod download;
 mod file;
+mod keys;
 mod piped;
 mod recover;
 mod removals;

@@ -15,6 +15,7 @@ use input::file::InputFile;
 use super::args::Restore;
 use super::document;
 use super::file::{self, VerifiedBackup};
+use super::keys::RestoredKeys;
 use super::removals::LaterRemovals;
 use super::settings::NodeSettings;
 use crate::args::read_input;
@@ -87,15 +88,21 @@ pub(super) fn run(flags: &Restore, output: Output) -> Result<(), Failure> {
     let cards = flags.card_anchors.as_deref().map(anchors).transpose()?;
     let later = LaterRemovals::prepare(&flags.audit, &opened, &keys.opened.keyring, &plan, &by)?;
     settings.warnings.extend(later.warnings);
-    let passkeys = later.state.policy().passkeys.as_deref();
+    settings
+        .warnings
+        .extend(unknown_callers(&opened.state, &plan));
+    let (mut state, old_cluster) = (later.state, opened.backup.cluster);
+    let new_keys = RestoredKeys::prepare(&flags.keys, &keys, old_cluster, &mut state, plan.now)?;
+    settings.warnings.extend(new_keys.warnings);
+    let passkeys = state.policy().passkeys.as_deref();
     settings
         .warnings
         .extend(flags.production.warnings(&plan, passkeys));
     let base = Base {
         backup: &opened.backup,
-        state: &later.state,
-        keys: &keys.text,
-        keyring: &keys.opened.keyring,
+        state: &state,
+        keys: &new_keys.text,
+        keyring: &new_keys.keyring,
         unwrap_with,
         cards: cards.as_deref(),
         by,
@@ -330,6 +337,21 @@ fn not_deleted(state: &State, init: &Init) -> Result<(), Failure> {
         .next("choose another id")),
         None => Ok(()),
     }
+}
+
+/// Warns of each front end or back end whose restrictions the backup cannot show.
+fn unknown_callers(state: &State, plan: &Plan) -> Vec<String> {
+    let front_ends = plan.front_ends.iter().cloned().map(CallerId::FrontEnd);
+    let back_ends = plan.back_ends.iter().cloned().map(CallerId::BackEnd);
+    let is_unknown = |id: &CallerId| state.registrations().all(|known| known.holder != *id);
+    let unknown = front_ends.chain(back_ends).filter(is_unknown);
+    let warning = |id: CallerId| {
+        format!(
+            "{id} is not in the backup, so it starts without restrictions; to limit it, leave it \
+             out and use tidemark caller register"
+        )
+    };
+    unknown.map(warning).collect()
 }
 
 fn registered(state: &State, name: fn(&Registration) -> Option<String>) -> Vec<String> {

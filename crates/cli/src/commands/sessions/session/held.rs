@@ -165,6 +165,11 @@ fn explained(held: &HeldItem) -> MustRepeat {
     parts.extend(
         caller.map(|_| "check in tidemark audit list whether it acted before the hold".to_owned()),
     );
+    let key = item
+        .change
+        .as_ref()
+        .filter(|one| one.kind == "KeyRetirement" && !held.blocked.is_empty());
+    parts.extend(key.map(|_| "if tidemark key list shows it in use, rotate it".to_owned()));
     item.reason = parts.join("; ");
     item
 }

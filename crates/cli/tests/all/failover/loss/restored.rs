@@ -4,8 +4,8 @@ use tests::cast::{CHAN, TAM, WONG};
 use tests::cluster::{EAST, S2};
 
 use super::harness::*;
-use crate::cluster::{ALL, until};
-use crate::exit::{MISMATCH, PRE_CHECK};
+use crate::cluster::{ALL, Cluster, tidemark, until, until_ok};
+use crate::exit::{LOSS, MISMATCH, PRE_CHECK};
 
 #[test]
 fn restore_holds_later_removals_from_the_start_or_warns_until_it_gets_the_trail_i13() {
@@ -147,4 +147,62 @@ fn open_branch_stays_a_gap_in_an_export_and_its_removals_come_from_the_feed_i13(
     lines.sort_by_key(|line| line.contains("\"line\":\"main\""));
     let text = dry_run(&save(&old, "sorted", lines.join("\n")));
     assert!(text.contains("2 removals"), "{text}");
+}
+
+#[test]
+fn restore_replaces_a_retired_key_or_warns_until_it_is_rotated_i13() {
+    let (mut old, mut grpc) = start();
+    let backup = back_up(&old);
+    rotate_first_key(&old, &ALL);
+    run(&old, "key retire 1 --confirm 1");
+    let trail = export(&old, "old.audit");
+    old.kill(&ALL);
+    let stage = |cluster: &Cluster, id: u64| {
+        let listed = run(cluster, "key list");
+        let mut keys = listed["keys"].as_array().unwrap().iter();
+        keys.find(|key| key["id"] == id).unwrap()["stage"].clone()
+    };
+    let warning = "key 1 is in use again";
+
+    let flags = format!("--by alice --audit {trail}");
+    let new = restored(&old, &backup, &flags, "the new key 4 replaces it");
+    move_people(&mut grpc, &new);
+    grpc.runtime.block_on(grpc.cluster.at("2023-06-10 18:20"));
+    until("people log in", || card_works(&grpc, EAST, &TAM));
+    assert_eq!([stage(&new, 1), stage(&new, 4)], ["old", "in use"]);
+    assert!(!printed(&new, "status").contains(warning));
+    run(&new, "key reseal");
+    run(
+        &new,
+        &format!("{} --repeat-all", history(&new, "restore").1),
+    );
+    assert_eq!(stage(&new, 1), "retired");
+    drop(new);
+
+    let new = restored(&old, &backup, "--by alice", "also has key 3");
+    let (_, answer) = history(&new, "restore");
+    run(&new, &format!("{answer} --audit {trail}"));
+    wait_for(&new, "status", warning);
+    rotate_first_key(&new, &[1, 2]);
+    wait_for(&new, "status", "is not in use");
+    assert!(!printed(&new, "status").contains(warning));
+}
+
+/// Replaces key 1 with a new encryption key, and waits until no value uses it.
+fn rotate_first_key(cluster: &Cluster, nodes: &[u64]) {
+    let file = |node: u64| cluster.path(&format!("nodes/{node}/keys.toml"));
+    let add = format!("key add {} --purpose seal", file(1).display());
+    let id = String::from_utf8(tidemark(&words(&add)).stdout).unwrap();
+    for node in &nodes[1..] {
+        let partial = file(*node).with_extension("new");
+        std::fs::copy(file(1), &partial).unwrap();
+        std::fs::rename(&partial, file(*node)).unwrap();
+    }
+    for step in ["announce", "use"] {
+        until_ok(step, || {
+            let (code, text) = cluster.operator(&["key", step, id.trim()]);
+            [0, LOSS].contains(&code).then_some(()).ok_or(text)
+        });
+    }
+    run(cluster, "key reseal");
 }

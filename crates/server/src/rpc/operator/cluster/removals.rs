@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use domain::State;
+use domain::access::keys::Stage;
 use domain::access::registration::OPERATORS_MIN;
 use domain::audit::retention::Retention;
 use domain::removal::ledger::{self, Cause, DroppedHistory, Item};
-use domain::removal::{legacy, node};
+use domain::removal::{key, legacy, node};
 use domain::schedule::session::{AccessTarget, Hold};
 use proto::operator::v1::{RemovalCheck, Verdict};
 
@@ -56,6 +57,7 @@ pub(super) fn reasons(state: &State) -> Vec<Reason> {
     );
     let holds = texts.into_iter().map(|text| (Verdict::Warning, text));
     holds
+        .chain(retired_keys(state))
         .chain(ledger::histories(state).filter_map(|one| gap(state, one)))
         .collect()
 }
@@ -96,7 +98,46 @@ fn describe_node_removal(state: &State, item: &Item) -> String {
     }
 }
 
-/// Returns `None` if the hold has only removals of nodes.
+fn is_key_retirement(item: &Item) -> bool {
+    let (change, keys) = (&item.change, key::ids(&item.change).count());
+    change.of == AccessTarget::Service && keys > 0 && keys == change.removals.len()
+}
+
+/// Warns of each key that is in use although a dropped history retired it. Once the key is
+/// replaced, only a note remains.
+fn retired_keys(state: &State) -> Vec<Reason> {
+    // Several items may name one key. The first of them that has anything to report is enough.
+    let (mut warnings, mut notes) = (BTreeMap::new(), BTreeMap::new());
+    let service = state.hold(&AccessTarget::Service).into_iter();
+    for item in service.flat_map(|hold| items(state, hold)) {
+        let (id, number) = (&item.history, item.change.sequence);
+        for key in key::ids(&item.change) {
+            let used = state.key(key).filter(|one| one.stage == Stage::InUse);
+            if let Some(purpose) = used.map(|one| one.purpose) {
+                warnings.entry(key).or_insert_with(|| format!(
+                    "key {key} is in use again, because {id} dropped its retirement, and it may have \
+                     leaked: rotate it, starting with tidemark key add FILE --purpose {purpose} \
+                     (docs/operate/operations.md)"
+                ));
+            } else if notes.len() < HOLDS_MAX && item.reply.is_none() {
+                notes.entry(key).or_insert_with(|| format!(
+                    "key {key}, whose retirement {id} dropped, is not in use: close its item with \
+                     tidemark session answer-holds {id} --repeat {number}"
+                ));
+            } else if notes.len() < HOLDS_MAX && key::is_withdrawn(state, key) {
+                notes.entry(key).or_insert_with(|| format!(
+                    "key {key}, whose retirement {id} dropped, only reads old data: retire it with \
+                     tidemark key retire {key} --confirm {key}"
+                ));
+            }
+        }
+    }
+    let warnings = warnings.into_values().map(|text| (Verdict::Warning, text));
+    let notes = notes.into_values().map(|text| (Verdict::Ok, text));
+    warnings.chain(notes).collect()
+}
+
+/// Returns `None` if the hold has only removals of nodes and keys.
 fn describe_hold(state: &State, hold: &Hold) -> Option<String> {
     let subject = match &hold.of {
         AccessTarget::Account(id) => format!("account {id}"),
@@ -112,7 +153,8 @@ fn describe_hold(state: &State, hold: &Hold) -> Option<String> {
         .items
         .iter()
         .filter(|(id, number)| {
-            ledger::item(state, id, *number).is_none_or(|item| !is_node_removal(&item))
+            ledger::item(state, id, *number)
+                .is_none_or(|item| !is_node_removal(&item) && !is_key_retirement(item))
         })
         .take(HOLDS_MAX);
     let items: Vec<_> = items
