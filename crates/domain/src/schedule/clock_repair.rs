@@ -16,12 +16,13 @@ use crate::audit::retention::Retention;
 use crate::audit::{Event, Kind};
 use crate::auth::factor::Channel;
 use crate::auth::login::Unknown;
+use crate::auth::migration::{Methods, Migration, ParticipantTerms, Switch};
 use crate::auth::totp;
 use crate::directory::account::Account;
 use crate::line::{self, LineId};
 use crate::primitives::time::UnixMs;
 use crate::schedule::session::Plan;
-use crate::state::State;
+use crate::state::{Digested, State};
 
 /// A line's clock counts as wrong if it is ahead of a node's clock by more than this plus the
 /// policy's clock skew. Within that margin, current authenticator codes still match.
@@ -65,6 +66,9 @@ impl ClockRepair {
         Retention::update(state, |retention| retention.repair_clock(self.to));
         self.repair_accounts(state, ahead_ms);
         self.repair_unknown_ids(state, ahead_ms);
+        if state.rules().judges_switches_by_effect() {
+            self.repair_switches(state, from);
+        }
         if state.header.line == LineId::Main {
             self.repair_plans(state);
         }
@@ -100,6 +104,41 @@ impl ClockRepair {
             }
             state.put_account(account);
         }
+    }
+
+    /// Keeps a method off that was switched off while the clock was wrong. Its switch has that wrong
+    /// time, so one operator's repair would otherwise turn the method on until then (I15).
+    fn repair_switches(&self, state: &mut State, wrong_until: UnixMs) {
+        let wrong = self.wrong_from..=wrong_until;
+        let switch = |switch: Switch| match switch {
+            Switch::OffFrom(at) if wrong.contains(&at) => Switch::OffFrom(at.min(self.to)),
+            Switch::On | Switch::Off | Switch::OffFrom(_) | Switch::OnFrom(_) => switch,
+        };
+        let repaired = |old: Methods| {
+            let (smartcard, otp) = (switch(old.smartcard), switch(old.otp));
+            Some(Methods { smartcard, otp }).filter(|new| *new != old)
+        };
+        let accounts = state.accounts().filter_map(|account| {
+            repaired(account.methods).map(|methods| Account {
+                methods,
+                ..account.clone()
+            })
+        });
+        for account in accounts.collect::<Vec<_>>() {
+            state.put_account(account);
+        }
+        let all_terms = state.terms.iter().filter_map(|terms| {
+            repaired(terms.methods).map(|methods| ParticipantTerms {
+                methods,
+                ..terms.clone()
+            })
+        });
+        for terms in all_terms.collect::<Vec<_>>() {
+            state.terms.set(terms);
+        }
+        let mut migration = Migration::clone(&state.migration);
+        migration.otp = switch(migration.otp);
+        state.migration = Digested::new(migration);
     }
 
     /// Sets back the login delays of user ids that do not exist. They must match the delays of real

@@ -5,17 +5,48 @@ use crate::UnixMs;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
-use crate::schedule::session;
+use crate::removal::{Removal, hold};
+use crate::schedule::session::{self, AccessTarget};
 use crate::state::{Digested, State};
 use crate::topology::centre::Centres;
 use crate::topology::cluster;
 
 /// Returns the reasons why `calendar` cannot replace the current one: a message for each session
-/// that has already opened and cannot be changed in that way.
+/// that has already opened and cannot be changed in that way, and one if it would delay go-live.
 #[must_use]
 pub fn calendar_refusals(state: &State, calendar: &Calendar, now: UnixMs) -> Vec<String> {
     let tried = session::reschedule(&mut state.clone(), calendar, now);
-    tried.err().unwrap_or_default()
+    let mut refusals = tried.err().unwrap_or_default();
+    refusals.extend(go_live_refusal(state, calendar, now));
+    refusals
+}
+
+/// Go-live begins at local midnight, so a zone further west would let cards work for longer. One
+/// operator sets the calendar, but postponing go-live takes two (I15).
+fn go_live_refusal(state: &State, calendar: &Calendar, now: UnixMs) -> Option<String> {
+    if !state.rules().judges_switches_by_effect() {
+        return None;
+    }
+    let held = hold::on(state, &AccessTarget::Service).filter_map(|(_, held)| {
+        let Removal::GoLive(go_live) = held else {
+            return None;
+        };
+        Some(go_live)
+    });
+    let all = held.chain(&state.migration.go_live);
+    let approved = all.filter(|go_live| go_live.approval.is_some());
+    let date = approved.map(|go_live| go_live.date).min()?;
+    let (old, new) = (
+        state.calendar.zone.start_of(date)?,
+        calendar.zone.start_of(date)?,
+    );
+    (new > old.max(now)).then(|| {
+        format!(
+            "this time zone would delay the approved go-live of {date}, which takes two operators; \
+             keep the zone until {}, or first run tidemark method go-live withdraw",
+            state.calendar.zone.format(new)
+        )
+    })
 }
 
 pub(crate) fn set(state: &mut State, context: &Context<'_>, calendar: &Calendar) -> Effect {
@@ -29,6 +60,9 @@ pub(crate) fn set(state: &mut State, context: &Context<'_>, calendar: &Calendar)
         .unwrap_or_default();
     if !problems.is_empty() {
         return Effect::rejected(Rejection::BadValues(problems), event);
+    }
+    if let Some(problem) = go_live_refusal(state, calendar, context.now) {
+        return Effect::rejected(Rejection::BadValues(vec![problem]), event);
     }
     if state.rules().reschedules_open_sessions()
         && let Err(problems) = session::reschedule(state, calendar, context.now)

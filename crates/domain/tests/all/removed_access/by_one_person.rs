@@ -3,12 +3,15 @@
 
 use std::net::IpAddr;
 
+use crate::calendar::reschedule::set;
+use crate::log_entries::clock_repair::repair;
 use crate::world::*;
 use domain::apply::outcome::Result as ApplyResult;
+use domain::apply::rules::V6;
 use domain::audit::{Kind, RepeatReason, Verdict};
 use domain::auth::factor::Method;
 use domain::auth::login::{Command as Login, Proof, UNCHECKED_ADDRESSES_MAX};
-use domain::auth::migration::Switch;
+use domain::auth::migration::{self, Change, Subject, Switch};
 use domain::auth::portal::LandingOption;
 use domain::auth::token::TokenId;
 use domain::directory::account;
@@ -101,6 +104,95 @@ fn administrator_can_disable_login_methods_only_for_users_of_their_own_firm() {
     let refusal = world.rejected(&front(), disable_card("AU1", Some(admin), Some(later)));
     assert_eq!(refusal, Rejection::AlreadySo);
     assert_eq!(world.state.digests().account, before);
+}
+
+const TEN_YEARS: u64 = 3_653 * 24 * HOUR;
+
+#[test]
+fn one_person_can_bring_a_methods_end_forward_but_a_later_time_takes_two_i15() {
+    let mut world = World::in_session_1();
+    let admin = world.card_token("AD1");
+    let end = world.now.plus(HOUR);
+    world.done(&front(), disable_card("AU1", Some(admin), Some(end)));
+    let (before, later) = (world.state.digests().account, end.plus(TEN_YEARS));
+    for (actor, token) in [(front(), Some(admin)), (operator("ann"), None)] {
+        let refusal = world.rejected(&actor, disable_card("AU1", token, Some(later)));
+        assert_eq!(refusal, Rejection::AlreadySo);
+        let row = world.rows.last().unwrap();
+        assert!(row.repeat.is_none() && row.removed.is_none(), "{row:?}");
+    }
+    assert_eq!(world.state.digests().account, before);
+
+    let sooner = end.minus(MINUTE);
+    world.done(&front(), disable_card("AU1", Some(admin), Some(sooner)));
+    assert_eq!(switch(&world, "AU1"), Switch::OffFrom(sooner));
+    world.apply_change("AU1", Act::AllowMethod(Method::Smartcard));
+    world.done(&operator("ann"), disable_card("AU1", None, Some(later)));
+    assert_eq!(switch(&world, "AU1"), Switch::OffFrom(later));
+}
+
+#[test]
+fn entries_of_rules_6_that_moved_a_methods_end_later_replay_as_before() {
+    let mut world = World::in_session_1_under(V6);
+    for at in [world.now.plus(HOUR), world.now.plus(TEN_YEARS)] {
+        world.done(&operator("ann"), disable_card("AU1", None, Some(at)));
+        assert_eq!(switch(&world, "AU1"), Switch::OffFrom(at));
+    }
+}
+
+fn by_two_operators(world: &mut World, change: &Change) {
+    for who in ["ann", "ben"] {
+        let (change, reason) = (change.clone(), "test".to_owned());
+        let command = Command::Migration(migration::Command::Say { change, reason });
+        world.done(&operator(who), command);
+    }
+}
+
+#[test]
+fn one_operator_cannot_delay_go_live_by_changing_the_time_zone_i15() {
+    let mut world = World::founded();
+    let in_zone = |zone: &str| set(&format!("zone = '{zone}'\nalways_open = true\n"));
+    let (date, reference) = ("2023-06-12".parse().unwrap(), "SFC 2023/77".to_owned());
+    by_two_operators(&mut world, &Change::Schedule { date });
+    let mut unapproved = world.clone();
+    unapproved.done(&operator("ann"), in_zone("Europe/London"));
+    by_two_operators(&mut world, &Change::Approve { date, reference });
+
+    // Monday begins at 07:00, Hong Kong time, in London. At 06:00, cards would work again.
+    for now in [world.now, MONDAY_0800.minus(2 * HOUR)] {
+        world.at(now);
+        let refusal = world.rejected(&operator("ann"), in_zone("Europe/London"));
+        assert!(
+            matches!(&refusal, Rejection::BadValues(all) if all.concat().contains("go-live")),
+            "{refusal:?}"
+        );
+        assert_eq!(*world.state.calendar(), calendar());
+    }
+    let mut sooner = world.clone();
+    sooner.done(&operator("ann"), in_zone("Asia/Tokyo"));
+    world.at(MONDAY_0800);
+    world.done(&operator("ann"), in_zone("Europe/London"));
+}
+
+#[test]
+fn clock_repair_turns_no_method_on_that_was_switched_off_at_the_wrong_time_i15() {
+    let mut world = World::in_session_1();
+    let (right, scheduled) = (world.now.plus(MINUTE), world.now.plus(HOUR));
+    world.done(&operator("ann"), disable_card("AU2", None, Some(scheduled)));
+    world.at(right.plus(TEN_YEARS));
+    world.done(&operator("ann"), disable_card("AU1", None, None));
+    let firm: domain::ParticipantId = "B".parse().unwrap();
+    for of in [Subject::Service, Subject::Participant(firm.clone())] {
+        let (method, switch) = (Method::Otp, Switch::Off);
+        by_two_operators(&mut world, &Change::Switch { of, method, switch });
+    }
+    repair(&mut world, right);
+    let of_firm = world.state.terms(&firm).unwrap().methods.otp;
+    assert_eq!(
+        [switch(&world, "AU1"), of_firm, world.state.migration().otp],
+        [Switch::OffFrom(right); 3]
+    );
+    assert_eq!(switch(&world, "AU2"), Switch::OffFrom(scheduled));
 }
 
 #[test]

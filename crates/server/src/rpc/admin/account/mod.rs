@@ -4,6 +4,7 @@ use credential::keys::associated::{ActivationHalf, AssociatedData};
 use credential::otp::code::Half;
 use domain::auth::authenticator::passkey;
 use domain::auth::factor::Method;
+use domain::auth::migration::Switch;
 use domain::directory::account::{Account, Command};
 use domain::primitives::id::{AccountId, ParticipantId};
 use domain::{Answer, Rejection, State, UnixMs};
@@ -315,11 +316,36 @@ async fn disable_method(
     };
     let request = (key, body.validate_only);
     let command = domain::Command::Account(command);
-    let carry = carry_forward::propose(edge, &call, &line, request, command).await?;
+    let current = account.methods.get(method);
+    let carry = carry_forward::propose(edge, &call, &line, request, command)
+        .await
+        .map_err(|refusal| explain_later_time(&state, current, from, refusal))?;
     Ok(admin::DisableMethodResponse {
         carry_forward: convert::carry(carry).into(),
         notice: edge.notice_text(carry),
     })
+}
+
+/// Explains that a later time changed nothing, because the method is off by then anyway.
+fn explain_later_time(
+    state: &State,
+    current: Switch,
+    requested: Option<UnixMs>,
+    refusal: Refusal,
+) -> Refusal {
+    let Switch::OffFrom(at) = current else {
+        return refusal;
+    };
+    if requested <= Some(at) || !refusal.is(&Rejection::AlreadySo) {
+        return refusal;
+    }
+    let at = state.calendar().zone.format(at);
+    refusal.explained(
+        Some(format!(
+            "the method stays off from {at}; a later time takes two people"
+        )),
+        "request that the method is turned on, and switch it off again once that is approved",
+    )
 }
 
 async fn issue_activation(
