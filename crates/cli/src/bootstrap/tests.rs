@@ -27,6 +27,7 @@ fn plan() -> Plan {
         title: "test".to_owned(),
         institution: None,
         passkeys: None,
+        two_operator_waivers: false,
         primary: "east".parse().unwrap(),
         secondary: Some("west".parse().unwrap()),
         nodes: vec![node(1, "east"), node(2, "west")],

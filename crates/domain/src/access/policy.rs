@@ -112,6 +112,10 @@ pub struct Policy {
     /// Whether delegated administrators must log in and step up with a passkey or a card.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub phishing_resistant_administrators: bool,
+    /// Whether waiving a branch's report of a theft, or its retirement of a key or a secret, takes
+    /// two operators. It needs rules version 7.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub two_operator_waivers: bool,
     /// The settings for passkeys; `None` if there are none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub passkeys: Option<Box<PasskeySettings>>,
@@ -185,6 +189,7 @@ impl Default for Policy {
             self_service_reset: false,
             credential_import_closed: false,
             phishing_resistant_administrators: false,
+            two_operator_waivers: false,
             passkeys: None,
         }
     }
@@ -216,6 +221,25 @@ impl Policy {
     /// Whether any setting needs rules version 5 (see `apply::rules`).
     pub(crate) fn has_authenticator_settings(&self) -> bool {
         !self.recovery_codes || self.phishing_resistant_administrators || self.passkeys.is_some()
+    }
+
+    /// The number of operators that `two_operator_waivers` needs. With one of them on hold, the
+    /// others must still be able to approve.
+    #[must_use]
+    pub fn operators_for_waivers(&self) -> usize {
+        (self.approvals as usize).saturating_add(1)
+    }
+
+    /// Describes the problem, if `two_operator_waivers` is on and there are too few operators for it.
+    #[must_use]
+    pub fn waivers_problem(&self, operators: usize) -> Option<String> {
+        let (need, approvals) = (self.operators_for_waivers(), self.approvals);
+        (self.two_operator_waivers && operators < need).then(|| {
+            format!(
+                "two_operator_waivers needs {need} operators, so that a hold on one leaves \
+                 {approvals}, but there are {operators}"
+            )
+        })
     }
 
     /// The latest TOTP time step that any node could have accepted at `now`, allowing for clock

@@ -14,7 +14,7 @@ use super::policy::Policy;
 use crate::apply::Effect;
 use crate::apply::envelope::Command;
 use crate::apply::outcome;
-use crate::apply::rules::{V5, V6};
+use crate::apply::rules::{V5, V6, V7};
 use crate::audit::Kind;
 use crate::auth::authenticator::passkey::PasskeySettings;
 use crate::sso;
@@ -182,6 +182,7 @@ const POLICY: &[Field<Policy>] = &[
     field!(V6, Some, self_service_reset),
     field!(V6, Some, credential_import_closed),
     field!(V6, passkey_settings, enforce_allow_list),
+    field!(V7, Some, two_operator_waivers),
 ];
 
 const APPLICATION: &[Field<Settings>] = &[

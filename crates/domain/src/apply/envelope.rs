@@ -159,7 +159,8 @@ impl Command {
                             || policy.credential_import_closed
                             || policy.self_service_reset,
                         V6,
-                    ));
+                    ))
+                    .max(needed_if(policy.two_operator_waivers, V7));
                 declare("SetPolicy", Kind::PolicySet, rules, Removes::Policy).plain()
             }
             Self::SetRevocationList(list) => {

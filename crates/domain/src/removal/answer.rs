@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::ledger::{self, Coverage, Gap, HoldRelease, ITEMS_MAX, Item};
-use super::{Removal, branch, mirror, node, repeat};
+use super::{Removal, branch, legacy, mirror, node, repeat};
 use crate::access::approval::{self, Act};
 use crate::access::registration::{CallerId, OPERATORS_MIN, validate_reason};
 use crate::apply::descriptor::{Descriptor, Removes::Nothing, declare};
@@ -13,7 +13,7 @@ use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::rules::V6;
 use crate::apply::{Context, Effect};
-use crate::audit::{Event, Kind};
+use crate::audit::{Event, Kind, RepeatReason};
 use crate::line::LineId;
 use crate::primitives::digest::Digest;
 use crate::primitives::encoding;
@@ -258,6 +258,26 @@ fn check_operators_remain(state: &State, items: &[MustRepeat]) -> Result<(), Rej
         true => Err(Rejection::LastOperators { need }),
         false => Ok(()),
     }
+}
+
+/// Whether the policy's `two_operator_waivers` covers the item: it reports a theft, or retires a key
+/// or a secret. The items of a promotion or a restore take two operators anyway.
+#[must_use]
+pub fn waiver_takes_two(state: &State, item: &MustRepeat) -> bool {
+    // A new registration retires the old key or secret too, so look at what was removed.
+    let is_key_or_secret = |removal: &Removal| {
+        matches!(
+            removal,
+            Removal::Caller(_)
+                | Removal::CallerExcept(_)
+                | Removal::Client(_)
+                | Removal::ClientSecret(_)
+                | Removal::SecretOverlap(_)
+                | Removal::Key(_)
+        )
+    };
+    state.policy.two_operator_waivers
+        && (item.kind == RepeatReason::Theft || legacy::removals(item).iter().any(is_key_or_secret))
 }
 
 /// Returns the reason why the item cannot be repeated, if there is one.

@@ -1,14 +1,17 @@
 //! Applies the answers that one operator gives for a branch's items, at rollover or afterwards.
+//!
+//! Each waiver here is one person's, so it goes on the review list. Waivers by two are in `answer`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::ledger::{self, Cause, HoldRelease, Item};
-use super::{Removal, answer, bind};
+use super::{Removal, answer, bind, exposure};
 use crate::access::registration::CallerId;
-use crate::apply::Context;
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::Rejection;
+use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
+use crate::directory::account::{By, review};
 use crate::primitives::id::SessionId;
 use crate::schedule::session::{AccessTarget, Evidence, MustRepeat, Reply};
 use crate::state::State;
@@ -25,7 +28,20 @@ pub(crate) fn with_lists(state: &State, item: &MustRepeat, evidence: &Evidence) 
     item
 }
 
-/// Checks a rollover's answers, stores its items, and holds those without an answer.
+/// Returns the stored item for a change in a branch's evidence.
+///
+/// One operator can supply a record with any number. Its answer must not count for the branch's own
+/// record of that number, so the whole change has to match.
+fn stored_item<'a>(state: &'a State, id: &SessionId, change: &MustRepeat) -> Option<&'a Item> {
+    if state.rules().reviews_waivers() {
+        ledger::find(state, id, change)
+    } else {
+        ledger::item(state, id, change.sequence)
+    }
+}
+
+/// Checks a rollover's answers, and stores its items. It holds those without an answer, and those
+/// that one operator may not waive.
 pub(crate) fn roll_over(
     state: &mut State,
     context: &Context<'_>,
@@ -33,11 +49,11 @@ pub(crate) fn roll_over(
     replies: &BTreeMap<u64, Reply>,
 ) -> Result<Vec<Event>, Rejection> {
     let id = &evidence.session;
-    let is_open = |item: &&MustRepeat| {
-        ledger::item(state, id, item.sequence).is_none_or(|stored| stored.reply.is_none())
-    };
-    let open = evidence.must_repeat.iter().filter(is_open);
-    let open: Vec<_> = open.map(|item| with_lists(state, item, evidence)).collect();
+    let all = evidence.must_repeat.iter();
+    let open: Vec<_> = all
+        .map(|item| with_lists(state, item, evidence))
+        .filter(|item| stored_item(state, id, item).is_none_or(|stored| stored.reply.is_none()))
+        .collect();
     check(state, context, &open, replies)?;
     let listed: BTreeSet<u64> = evidence
         .must_repeat
@@ -59,26 +75,29 @@ pub(crate) fn roll_over(
     let (mut held, mut events) = (Vec::new(), Vec::new());
     let mut release = HoldRelease::default();
     for mut change in open {
-        let Some(reply) = replies
-            .get(&change.sequence)
-            .filter(|one| **one != Reply::Held)
-        else {
+        let stored = stored_item(state, id, &change).cloned();
+        // Another record has this number. Holding the item gives it a number of its own.
+        let is_displaced = stored.is_none() && ledger::item(state, id, change.sequence).is_some();
+        let reply = replies.get(&change.sequence).filter(|reply| match reply {
+            Reply::Repeated => true,
+            Reply::Waived { .. } => !answer::waiver_takes_two(state, &change),
+            Reply::Held => false,
+        });
+        let Some(reply) = reply.filter(|_| !is_displaced) else {
             held.push(change);
             continue;
         };
         change
             .removals
             .retain(|one| !matches!(one, Removal::Certificates { .. }));
-        let item = ledger::item(state, id, change.sequence)
-            .cloned()
-            .unwrap_or_else(|| Item {
-                history: id.clone(),
-                change,
-                held: Vec::new(),
-                later_login: None,
-                // It was never counted as unanswered.
-                reply: Some(reply.clone()),
-            });
+        let item = stored.unwrap_or_else(|| Item {
+            history: id.clone(),
+            change,
+            held: Vec::new(),
+            later_login: None,
+            // It was never counted as unanswered.
+            reply: Some(reply.clone()),
+        });
         events.extend(store_reply(state, &mut release, item, reply));
     }
     release.finish(state);
@@ -107,7 +126,7 @@ fn check(
     let mut repeated = open
         .iter()
         .filter(|item| replies.get(&item.sequence) == Some(&Reply::Repeated));
-    match repeated.find(|item| !bind::is_gone(state, item)) {
+    match repeated.find(|item| !is_repeated(state, item)) {
         Some(item) => Err(Rejection::NotRepeated {
             item: item.sequence,
         }),
@@ -115,7 +134,20 @@ fn check(
     }
 }
 
-/// Answers held items. A repeat must already be in effect, and only a branch's items can be waived.
+/// Whether this line lacks all that the item removed. Otherwise `Repeated` would be a waiver.
+fn is_repeated(state: &State, item: &MustRepeat) -> bool {
+    if !answer::waiver_takes_two(state, item) {
+        return bind::is_gone(state, item);
+    }
+    // If the evidence is late, the thief may have replaced the stolen credentials meanwhile.
+    let covered = exposure::covered(state, item);
+    !covered
+        .iter()
+        .any(|one| bind::is_present(state, &item.of, one))
+}
+
+/// Answers held items. A repeat must already be in effect. Only a branch's items can be waived, and
+/// only if the policy lets one operator do that.
 pub(crate) fn answer_holds(
     state: &mut State,
     id: &SessionId,
@@ -137,7 +169,7 @@ pub(crate) fn answer_holds(
                     item: item.change.sequence,
                 });
             }
-            Reply::Waived { .. } if !is_branch => {
+            Reply::Waived { .. } if !is_branch || answer::waiver_takes_two(state, &item.change) => {
                 return Err(Rejection::NotApproved {
                     have: 0,
                     need: state.policy.approvals,
@@ -172,6 +204,29 @@ fn store_reply(
     detail.map(|detail| Event::new(Kind::HoldsAnswered).detail(detail))
 }
 
+/// Puts each waiver of a session command on the review list. `effect` has the command's own event,
+/// and then those of `roll_over` or `answer_holds`.
+pub(crate) fn add_waivers_for_review(
+    state: &mut State,
+    context: &Context<'_>,
+    effect: &mut Effect,
+) {
+    let Actor::Operator(operator) = context.actor else {
+        return;
+    };
+    if !state.rules().reviews_waivers() {
+        return;
+    }
+    let by = By::Operator(operator.clone());
+    let further = effect.events.iter().enumerate().skip(1);
+    let waivers: Vec<usize> = further
+        .filter_map(|(index, event)| (event.kind == Kind::HoldsAnswered).then_some(index))
+        .collect();
+    for index in waivers {
+        review::add_event_for_review(state, context, &by, &mut effect.events, index);
+    }
+}
+
 /// Copies the answers into the session's final record, from which reports are made.
 pub(crate) fn update_record(state: &mut State, id: &SessionId) {
     let Some(mut plan) = state.plan(id).cloned() else {
@@ -181,8 +236,11 @@ pub(crate) fn update_record(state: &mut State, id: &SessionId) {
         return;
     };
     let listed = record.evidence.iter().flat_map(|all| &all.must_repeat);
-    for item in listed.filter_map(|one| ledger::item(state, id, one.sequence)) {
-        let number = item.change.sequence;
+    for change in listed {
+        let Some(item) = stored_item(state, id, change) else {
+            continue;
+        };
+        let number = change.sequence;
         if let Some(reply) = &item.reply {
             record.held.remove(&number);
             record.replies.insert(number, reply.clone());

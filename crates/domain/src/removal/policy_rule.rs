@@ -77,6 +77,8 @@ pub enum PolicyRule {
     OnlyModels(Vec<String>),
     /// The anchors and models apply to enrolled passkeys too.
     EnforceAllowList,
+    /// `two_operator_waivers` is on.
+    TwoOperatorWaivers,
 }
 
 impl PolicyRule {
@@ -101,6 +103,7 @@ impl PolicyRule {
             self_service_reset,
             credential_import_closed,
             phishing_resistant_administrators,
+            two_operator_waivers,
             passkeys,
             institution: _, // Read below, with its default.
             // These decide nobody's access.
@@ -137,6 +140,7 @@ impl PolicyRule {
         rules.extend(
             phishing_resistant_administrators.then_some(Self::PhishingResistantAdministrators),
         );
+        rules.extend(two_operator_waivers.then_some(Self::TwoOperatorWaivers));
         for offer in before.institution().offers() {
             let (old, kept) = (offer.definition, after.institution().scopes(offer.option()));
             let lost = dropped(&old.scopes, kept);
@@ -222,6 +226,7 @@ impl PolicyRule {
             Self::PhishingResistantAdministrators => {
                 policy.phishing_resistant_administrators = true
             }
+            Self::TwoOperatorWaivers => policy.two_operator_waivers = true,
             Self::NoScope(option, scope) => {
                 let mut institution = policy.institution().clone();
                 for application in &mut institution.applications {
@@ -268,6 +273,7 @@ impl fmt::Display for PolicyRule {
             Self::NoOrigin(origin) => write!(f, "passkeys at {origin}"),
             Self::NoRelyingParty(id) => write!(f, "passkeys for {id}"),
             Self::EnforceAllowList => f.write_str("enrolled passkeys outside the allow-list"),
+            Self::TwoOperatorWaivers => f.write_str("one operator's waivers of thefts and keys"),
             Self::OnlyAnchors(_) => f.write_str("passkeys under unlisted anchors"),
             Self::OnlyModels(_) => f.write_str("passkeys of unlisted models"),
         }

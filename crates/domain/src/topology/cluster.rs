@@ -199,6 +199,10 @@ impl Founding {
         if self.operators.len() < usize::try_from(self.policy.approvals).unwrap_or(usize::MAX) {
             problems.push("there are fewer operators than approvals take".to_owned());
         }
+        // A restore keeps the backup's policy, and must work with the operators who are left.
+        if self.restored.is_none() {
+            problems.extend(self.policy.waivers_problem(self.operators.len()));
+        }
         let mut pinned: Vec<KeyPin> = self.front_ends.iter().map(|one| one.key).collect();
         pinned.extend(self.back_ends.iter().map(|one| one.key));
         pinned.extend(keys);
@@ -462,6 +466,14 @@ pub(crate) fn set_policy(
     }
     if state.policy.credential_import_closed && !policy.credential_import_closed {
         let problem = "credential_import_closed cannot be undone; keep it true".to_owned();
+        return Effect::rejected(Rejection::BadValues(vec![problem]), event);
+    }
+    // A retirement or a hold may have left too few operators. They can still change other keys.
+    let is_unchanged =
+        state.policy.two_operator_waivers && policy.approvals <= state.policy.approvals;
+    let problem = policy.waivers_problem(state.operators().count());
+    if let Some(problem) = problem.filter(|_| !is_unchanged) {
+        let problem = format!("{problem}; register another with tidemark caller register");
         return Effect::rejected(Rejection::BadValues(vec![problem]), event);
     }
     // Check here, in log order, that the policy is still the one that the caller saw. If the server

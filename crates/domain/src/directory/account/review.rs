@@ -1,7 +1,7 @@
 //! Reviews of access removals. One person can remove access, and a second reviews it afterwards.
 //!
 //! The removal takes effect at once and adds a record here. A review undoes nothing: restoring
-//! access takes a change request.
+//! access takes a change request. One operator's waiver of a dropped removal is listed too.
 //!
 //! A branch has its own copy of the list. Reviews made there are discarded at the rollover, and
 //! removals made there go on the must-repeat list.
@@ -52,7 +52,7 @@ impl FromStr for ReviewId {
     }
 }
 
-/// A removal of access by one person, and its review.
+/// A removal of access or a waiver by one person, and its review.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Review {
     /// The id.
@@ -63,7 +63,7 @@ pub struct Review {
     /// registered caller, such as a front end.
     pub account: Option<AccountId>,
     /// The affected participant, or `None` if access was removed from a registered caller, such as
-    /// a front end.
+    /// a front end. A waiver names neither, so only operators see and review it.
     pub participant: Option<ParticipantId>,
     /// Whether the account is a user or a delegated administrator. This decides who may review.
     pub class: Option<Class>,
@@ -123,12 +123,27 @@ pub(crate) fn add_for_review(
     by: &By,
     mut effect: Effect,
 ) -> Effect {
-    let (outcome::Result::Done(_), Some(event)) = (&effect.result, effect.events.first()) else {
-        return effect;
+    if matches!(effect.result, outcome::Result::Done(_)) {
+        add_event_for_review(state, context, by, &mut effect.events, 0);
+    }
+    effect
+}
+
+/// Adds one of the log entry's audit events to the review list. It appends an event for each
+/// unreviewed record that it evicts.
+pub(crate) fn add_event_for_review(
+    state: &mut State,
+    context: &Context<'_>,
+    by: &By,
+    events: &mut Vec<Event>,
+    index: usize,
+) {
+    let Some(event) = events.get(index) else {
+        return;
     };
     let review = Review {
-        // The removal is this log entry's first audit record, so it gets this sequence number.
-        id: ReviewId(state.header.audit.sequence),
+        // The entry's audit records are numbered from the trail's head on.
+        id: ReviewId(state.header.audit.sequence.saturating_add(index as u64)),
         kind: event.kind,
         account: event.account.clone(),
         participant: event.participant.clone(),
@@ -146,11 +161,10 @@ pub(crate) fn add_for_review(
             // Do not name the current actor in this audit event: the evicted review may belong to
             // another participant, whose administrators can read the event.
             let unreviewed = evicted.event(Kind::ActUnreviewed, "; nobody reviewed it in time");
-            effect.events.push(unreviewed);
+            events.push(unreviewed);
         }
     }
     state.reviews.set(review);
-    effect
 }
 
 /// Evicts one record from the review list, to make room for a new record of the participant `firm`.

@@ -17,6 +17,7 @@ use crate::line::{self, LineId};
 use crate::primitives::digest::Digest;
 use crate::primitives::id::{CentreName, NodeId, SessionId};
 use crate::primitives::time::UnixMs;
+use crate::removal::branch;
 use crate::schedule::calendar;
 use crate::state::State;
 
@@ -106,6 +107,7 @@ pub(crate) fn apply(
         Ok(answer) => {
             let mut effect = Effect::done(answer, with_approvals(state, command, event));
             effect.events.extend(further);
+            branch::add_waivers_for_review(state, context, &mut effect);
             effect
         }
         Err(rejection) => Effect::rejected(rejection, event),

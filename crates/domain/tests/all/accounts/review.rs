@@ -424,7 +424,10 @@ fn review_queue_items_added_on_a_branch_are_discarded_at_rollover_r44() {
     let replies = waive(&evidence);
     let done = world.roll_over(evidence, replies);
     assert!(matches!(done.result, ApplyResult::Done(_)), "{done:?}");
-    let left: Vec<ReviewId> = waiting(&world).iter().map(|review| review.id).collect();
+    // The rollover's waivers are reviewed, but not the branch's own operations.
+    let mut left = waiting(&world);
+    left.retain(|review| review.kind != Kind::HoldsAnswered);
+    let left: Vec<ReviewId> = left.iter().map(|review| review.id).collect();
     assert_eq!(left, [main, emergency], "the branch's items are discarded");
     assert_eq!(world.line, LineId::Main);
 }

@@ -8,7 +8,12 @@ use serde_json::{Value, json};
 use crate::render::Output;
 
 /// Keys that the node omits while they have their default, each with its comment.
-const OMITTED_KEYS: [(&str, &str); 4] = [
+const OMITTED_KEYS: [(&str, &str); 5] = [
+    (
+        "two_operator_waivers",
+        "# To require two operators for waiving a theft, or a retired key or secret:\n\
+         # two_operator_waivers = true\n",
+    ),
     (
         "credential_import_closed",
         "# To refuse credentials in imports, for good:\n# credential_import_closed = true\n",

@@ -31,6 +31,7 @@ mod nodes;
 mod queries;
 mod revocations;
 mod unwrapping;
+mod waivers;
 mod witness;
 
 /// The timeout for one node's response.

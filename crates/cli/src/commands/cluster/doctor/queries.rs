@@ -51,6 +51,9 @@ pub(super) async fn of(
         checks.extend(or_not_run("clients", clients(node).await));
         checks.extend(or_not_run("retention", retention(node).await));
     }
+    if status.rules_version >= domain::apply::rules::V7 {
+        checks.extend(or_not_run("waivers", super::waivers::check(node).await));
+    }
     checks.extend(or_not_run("requests", requests(connection, now).await));
     checks.extend(or_not_run("reviews", reviews(connection, now).await));
     checks

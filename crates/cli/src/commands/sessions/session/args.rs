@@ -117,7 +117,8 @@ pub struct Rollover {
     /// channel, revokes the 2FA password and every authenticator and recovery code.
     #[arg(long, value_name = "ITEM")]
     pub repeat: Vec<String>,
-    /// Discard this must-repeat item; requires --reason. Repeatable.
+    /// Discard this must-repeat item; requires --reason. Repeatable. If the policy requires two operators
+    /// for that, the item is put on hold.
     #[arg(long, value_name = "ITEM")]
     pub waive: Vec<String>,
     /// Put the other items on hold, to be answered with `session answer-holds`.
@@ -148,6 +149,7 @@ pub struct AnswerHolds {
     #[arg(long, value_name = "ITEM")]
     pub repeat: Vec<String>,
     /// Discard this held item; requires --reason. Repeatable. For a promotion or a restore, it takes two operators.
+    /// With `two_operator_waivers`, so does a theft, or the retirement of a key or secret.
     #[arg(long, value_name = "ITEM")]
     pub waive: Vec<String>,
     /// Repeat every item that --actor, --from and --until select.

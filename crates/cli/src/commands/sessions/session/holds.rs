@@ -52,9 +52,11 @@ pub(super) async fn run(flags: &AnswerHolds, output: Output) -> Result<(), Failu
         return Err(Failure::new(Exit::Already, what));
     }
     output.note(&held.text());
+    let takes_two = |item: &MustRepeat| is_named(item) && item.two_operator_waiver;
     if flags.waive_all
         || flags.accept_gap
         || lifts_block
+        || open.iter().any(takes_two)
         || (!flags.waive.is_empty() && !held.is_branch())
     {
         return Box::pin(waive(&node, (id, flags), &held, matching, output)).await;

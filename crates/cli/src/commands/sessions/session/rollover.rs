@@ -68,6 +68,17 @@ pub(super) async fn run(flags: &Rollover, output: Output) -> Result<(), Failure>
         rest.iter()
             .map(|item| super::answers::one(&item.item, Answer::Hold, "")),
     );
+    let waived = preview.must_repeat.iter();
+    let deferred: Vec<&str> = waived
+        .filter(|item| item.two_operator_waiver && flags.waive.contains(&item.item))
+        .map(|item| item.item.as_str())
+        .collect();
+    if !deferred.is_empty() {
+        output.note(&format!(
+            "waiving {} takes two operators, so the rollover will put that on hold",
+            item_names(&deferred)
+        ));
+    }
     if !flags.change.dry_run {
         let warning = "Rollover permanently discards the changes made in this session.";
         confirmed(&flags.confirm, &flags.session, warning, output)?;
@@ -86,6 +97,7 @@ pub(super) async fn run(flags: &Rollover, output: Output) -> Result<(), Failure>
         let document = json!({
             "dry_run": true, "session": flags.session, "forgotten": forgotten,
             "to_repeat": preview.must_repeat.len(), "next_business_day": day,
+            "not_waived": deferred,
         });
         return output.data(&document, || format!("would roll {} over", flags.session));
     }
@@ -109,8 +121,26 @@ pub(super) async fn run(flags: &Rollover, output: Output) -> Result<(), Failure>
             flags.session
         ));
     }
+    // The nodes decide, so report what they recorded.
+    let unanswered = evidence.answered.iter();
+    let not_waived: Vec<&str> = unanswered
+        .filter(|one| one.answer() == Answer::Unspecified)
+        .filter_map(|one| one.item.as_ref())
+        .filter(|item| flags.waive.contains(&item.item))
+        .map(|item| item.item.as_str())
+        .collect();
+    if !not_waived.is_empty() && !answer.already_done {
+        output.note(&format!(
+            "NOT waived, and on hold: {}\n  next: two operators run tidemark session answer-holds \
+             {} --waive {} --reason TEXT",
+            item_names(&not_waived),
+            flags.session,
+            not_waived.join(" --waive ")
+        ));
+    }
     let document = json!({
         "session": flags.session,
+        "not_waived": not_waived,
         "logouts": clients,
         "business_day": answer.business_day,
         "already_done": answer.already_done,
@@ -138,6 +168,10 @@ pub(super) async fn run(flags: &Rollover, output: Output) -> Result<(), Failure>
         )));
     }
     Ok(())
+}
+
+fn item_names(numbers: &[&str]) -> String {
+    format!("item {}", numbers.join(", item "))
 }
 
 fn given(flags: &Rollover) -> DecisionFlags<'_> {

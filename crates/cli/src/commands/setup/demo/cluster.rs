@@ -84,6 +84,7 @@ pub(super) fn plan(drill: &Drill, file: &Path) -> Result<Plan, Failure> {
         title: "demo".to_owned(),
         institution: None,
         passkeys: None,
+        two_operator_waivers: false,
         primary,
         secondary: Some(secondary),
         nodes,

@@ -45,6 +45,10 @@ pub struct InitCommand {
     // Parsed later, because clap would quote an invalid source, and it may hold a PIN.
     #[arg(long, value_name = "NAME=SOURCE")]
     wrap: Vec<String>,
+    /// Require two operators to waive a theft, or the retirement of a key or secret. It needs three
+    /// operators.
+    #[arg(long)]
+    two_operator_waivers: bool,
     #[command(flatten)]
     production: Production,
 }
@@ -133,8 +137,13 @@ pub fn run(command: &InitCommand, output: Output) -> Result<(), Failure> {
     let (flags, production) = (&command.cluster, &command.production);
     let plan = Plan {
         passkeys: production.passkeys(),
+        two_operator_waivers: command.two_operator_waivers,
         ..plan(flags)?
     };
+    if plan.two_operator_waivers && plan.operators.len() < 3 {
+        let what = "--two-operator-waivers needs three operators, so that a hold on one leaves two";
+        return Err(Failure::usage(what).next("name a third, as in --operators alice,bob,carol"));
+    }
     let wraps = PlannedWraps::parse(&command.wrap, &plan, &flags.dir)?;
     let cluster = production.write(&plan, &wraps, &flags.dir)?;
     let set_up = production.set_up_file(&flags.dir);
@@ -269,6 +278,7 @@ pub(crate) fn plan(flags: &Init) -> Result<Plan, Failure> {
         title: flags.title.clone(),
         institution,
         passkeys: None,
+        two_operator_waivers: false,
         primary,
         secondary,
         witness: flags.first_witness.plan(&nodes)?,

@@ -2,6 +2,7 @@
 //! branch. Without `--both-lines`, each line needs its own command.
 
 mod both_lines;
+mod waivers;
 
 use std::io::Write as _;
 use std::process::{Command, Stdio};

@@ -3,6 +3,7 @@
 
 mod effect;
 mod ledger;
+mod waivers;
 
 use std::collections::BTreeMap;
 

@@ -11,7 +11,7 @@ use domain::auth::used_steps;
 use domain::primitives::id::{NodeId, SessionId};
 use domain::schedule::calendar::Session;
 use domain::schedule::session::{Act, Command, Fencing, Phase};
-use domain::{LineId, LineRef, Rejection};
+use domain::{LineId, LineRef, Rejection, State};
 use proto::operator::v1 as operator;
 
 use super::{advice, find_session, is_shadow, read_session, session_message};
@@ -128,6 +128,13 @@ impl Abandonment<'_> {
                 // start the branch.
                 WriteMode::ValidateOnly => responding,
             };
+        } else if let Some(plan) = state.plan(id)
+            && state.policy().two_operator_waivers
+            && !plan.branch_is_over()
+        {
+            // Abandoning a branch drops its retirements, and a key that only the branch has retired
+            // still approves here. So a branch that can be read has to be rolled over.
+            self.check_branch_is_lost(&state, &plan.session).await?;
         }
         self.submit(command(refused.clone()))
             .await
@@ -156,17 +163,24 @@ impl Abandonment<'_> {
         // again.
         let is_retry = state.plan(id).is_some_and(|plan| plan.branch_is_over());
         if let Some(session) = find_session(&state, id).filter(|_| !is_retry) {
-            let responding = advice::responding(edge, &state, &session).await;
-            let running = running_branch(edge, id, &responding);
-            if running.len() > state.nodes_of(&session.centre).count() / 2 {
-                return Err(branch_running(edge, id, running));
-            }
+            self.check_branch_is_lost(&state, &session).await?;
             match fencing {
                 Fencing::Hook => self.fence(&session).await?,
                 Fencing::SplitBrainAccepted => {}
             }
         }
         self.submit(command).await
+    }
+
+    /// Refuses if a majority of the session's centre responds, and runs its branch.
+    async fn check_branch_is_lost(&self, state: &State, session: &Session) -> Result<(), Refusal> {
+        let (edge, id) = (self.edge, &self.id);
+        let responding = advice::responding(edge, state, session).await;
+        let running = running_branch(edge, id, &responding);
+        if running.len() > state.nodes_of(&session.centre).count() / 2 {
+            return Err(branch_running(edge, id, running));
+        }
+        Ok(())
     }
 
     async fn fence(&self, session: &Session) -> Result<(), Refusal> {

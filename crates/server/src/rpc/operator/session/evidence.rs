@@ -209,6 +209,7 @@ pub(super) fn item(main: &State, must_repeat: &MustRepeat) -> operator::MustRepe
             actor: must_repeat.by.clone(),
         }),
         reason,
+        two_operator_waiver: domain::removal::waiver_takes_two(main, must_repeat),
     }
 }
 

@@ -153,7 +153,7 @@ pub(super) async fn answer(
     }
     if !others.is_empty() || commands.is_empty() {
         commands.push(domain::Command::Session(Command::AnswerHolds {
-            session,
+            session: session.clone(),
             replies: others,
         }));
     }
@@ -163,7 +163,7 @@ pub(super) async fn answer(
         match rollover::validate_before_repeating(edge, &call, &line, key, command.clone()).await {
             Ok(()) => valid.push(command),
             Err(refusal) if refusal.is(&Rejection::AlreadySo) => already = Some(refusal),
-            Err(refusal) => return Err(refusal),
+            Err(refusal) => return Err(explain_lone_waiver(&session, refusal)),
         }
     }
     if let Some(refusal) = already.filter(|_| valid.is_empty()) {
@@ -186,6 +186,20 @@ pub(super) async fn answer(
             .await?;
     }
     Ok(operator::AnswerHoldsResponse {})
+}
+
+/// The usual advice for `NOT_APPROVED` is about opening a session.
+fn explain_lone_waiver(id: &SessionId, refusal: Refusal) -> Refusal {
+    if !matches!(refusal.rejection(), Some(Rejection::NotApproved { .. })) {
+        return refusal;
+    }
+    refusal.explained(
+        Some("this waiver takes two operators; nothing was changed".to_owned()),
+        format!(
+            "each runs tidemark session answer-holds {id} --waive ITEM --reason TEXT, with the \
+             tidemark version that the nodes run"
+        ),
+    )
 }
 
 fn repeat_command(history: &SessionId, items: BTreeSet<u64>) -> domain::Command {
