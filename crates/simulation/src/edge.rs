@@ -67,12 +67,14 @@ pub(crate) fn drill_registrations() -> Option<Vec<RegistrationTerms>> {
         key: certificate::spki_fingerprint(DRILL.front_end).ok()?,
         portals: vec![Portal::Ccms, Portal::Dms],
         drill: true,
+        limited: false,
     };
     let back_end = RegistrationTerms {
         holder: CallerId::BackEnd(BackEndId::parse("drill-ccms").ok()?),
         key: certificate::spki_fingerprint(DRILL.back_end).ok()?,
         portals: Vec::new(),
         drill: true,
+        limited: false,
     };
     Some(vec![front_end, back_end])
 }

@@ -121,6 +121,7 @@ impl Cluster {
                 certificate: self.folder().join(&identity.cert),
                 portal: Vec::new(),
                 drill: role != "script",
+                limited: false,
                 connection: Connection {
                     profile: self.profile_path(),
                     operator: Some(operator.to_owned()),

@@ -6,5 +6,6 @@ pub mod keys;
 pub mod policy;
 pub mod registration;
 pub mod script;
+pub mod script_limit;
 mod script_operation;
 pub mod update;

@@ -25,8 +25,7 @@ impl AdminScope {
     /// `TokenExpired` or `NOT_ALLOWED`.
     pub(crate) fn of_caller(call: &CallHead, state: &State, now: UnixMs) -> Result<Self, Refusal> {
         match &call.caller {
-            // A script may read the same data as an operator. The `gate` middleware refuses its
-            // writes.
+            // The gate refuses a script's writes, and a limited script's reads too.
             Caller::Operator(_) | Caller::Script(_) => Ok(Self::All),
             Caller::FrontEnd(..) => {
                 let token = call.live_token(state, now)?;

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use consensus::Node;
 use domain::access::registration::{self, CallerId};
+use domain::access::script_limit::ScriptLimit;
 use domain::schedule::session::shadow;
 use domain::topology::cluster::Founding;
 use domain::topology::protection::Mode;
@@ -32,6 +33,7 @@ use crate::transport::caller_certificates::CallerCertificates;
 use crate::transport::grpc_web::MissingAddress;
 use crate::transport::method_table::{MethodTable, Rpc, Target};
 use crate::transport::rpc_metrics::RpcMetrics;
+use crate::transport::script_rights;
 
 /// The response header that lists the supported compression algorithms. It is set if a call used an
 /// unsupported one.
@@ -164,6 +166,22 @@ impl Gate {
         *body = Body::new(axum::body::Body::from_stream(chunks));
     }
 
+    /// Refuses the writes that no grant can allow, and whatever a limited script's grants do not need.
+    fn check_script(
+        &self,
+        main: &State,
+        script: &Caller,
+        rpc: Option<&Rpc>,
+        path: &str,
+    ) -> Result<(), Rejection> {
+        if rpc.is_some_and(|rpc| rpc.writes && !rpc.scripts) {
+            return Err(Rejection::ScriptMayNot);
+        }
+        let branch = self.node.branch().map(|branch| branch.state());
+        let limit = ScriptLimit::for_actor(main, branch.as_deref(), &script.actor());
+        limit.map_or(Ok(()), |limit| script_rights::check(&limit, path))
+    }
+
     fn call(self: &Arc<Self>, request: &mut Request<Body>) -> Result<CallContext, Status> {
         #[cfg(not(feature = "simulation"))]
         let chain = request
@@ -222,13 +240,9 @@ impl Gate {
                 consensus::replication::line::Error::NoLeader,
             )));
         }
-        if let (Caller::Script(_), Some(rpc)) = (&caller, &rpc)
-            && rpc.writes
-            && !rpc.scripts
-        {
-            let rejection = Rejection::ScriptMayNot;
-            let clock = state.header().clock;
-            return Err(refused(Refusal::Rejected { rejection, clock }));
+        if matches!(caller, Caller::Script(_)) {
+            self.check_script(&state, &caller, rpc.as_deref(), request.uri().path())
+                .map_err(|rejection| refused(Refusal::rejected(rejection, state.header().clock)))?;
         }
         let rpc = rpc.map(|rpc| with_chosen_line(&caller, rpc, request.headers()));
         let rpc = rpc.transpose().map_err(refused)?;
@@ -253,10 +267,14 @@ fn retired_on_branch(node: &Node, main: &State, caller: &Caller) -> Option<Calle
         .filter(|holder| registration::is_retired_on_branch(main, &branch.state(), holder))
 }
 
-/// Checks that neither line has retired the caller. A stream passes the gate only once, so it must
-/// repeat this check.
+/// Checks that neither line has retired the caller, and that it is no limited script, which may
+/// watch nothing. A watch passes the gate only once, so it must repeat this check.
 pub(crate) fn check_still_registered(node: &Node, caller: &Caller) -> Result<(), Refusal> {
     let main = node.main().state();
+    if ScriptLimit::for_actor(&main, None, &caller.actor()).is_some() {
+        let clock = main.header().clock;
+        return Err(Refusal::rejected(Rejection::ScriptMayNot, clock));
+    }
     let holder = CallerId::from_actor(&caller.actor());
     let is_registered = holder.is_none_or(|holder| main.registered(&holder).is_some());
     match is_registered && retired_on_branch(node, &main, caller).is_none() {

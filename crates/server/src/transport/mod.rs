@@ -7,3 +7,4 @@ pub mod listener;
 pub mod method_table;
 pub mod plain_http;
 pub mod rpc_metrics;
+mod script_rights;

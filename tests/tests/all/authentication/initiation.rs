@@ -119,6 +119,7 @@ async fn restrict_to_users(cluster: &Cluster, front_end: &str) {
             certificate: cluster.folder().join(&certificate),
             portal: vec![args::Portal::Ccms],
             drill: false,
+            limited: false,
             connection: connection(cluster, "profile.toml", Some(name)),
             change: change(),
         });

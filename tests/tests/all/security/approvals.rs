@@ -224,15 +224,17 @@ async fn issue_certificate(cluster: &Cluster, caller: &str, kind: &str) -> PathB
     cluster.folder().join(format!("{kind}/{id}.pem"))
 }
 
-async fn register(
+pub(crate) async fn register(
     cluster: &Cluster,
     certificate: &std::path::Path,
     name: &str,
+    limited: bool,
 ) -> Result<(), Failure> {
     let flags = caller::Register {
         certificate: certificate.to_path_buf(),
         portal: Vec::new(),
         drill: false,
+        limited,
         connection: connection(cluster, "profile.toml", Some(name)),
         change: change(),
     };
@@ -242,7 +244,7 @@ async fn register(
 pub(crate) async fn issue_and_register(cluster: &Cluster, caller: &str, kind: &str) -> PathBuf {
     let certificate = issue_certificate(cluster, caller, kind).await;
     for name in ["alice", "bob"] {
-        register(cluster, &certificate, name).await.unwrap();
+        register(cluster, &certificate, name, false).await.unwrap();
     }
     certificate
 }
@@ -317,10 +319,14 @@ async fn script_can_run_only_the_operations_that_two_operators_granted() {
     let cluster = Box::pin(Cluster::start()).await;
     cluster.shut_at("2023-06-10 20:01").await;
     let certificate = issue_certificate(&cluster, "script/saturday", "scripts").await;
-    register(&cluster, &certificate, "alice").await.unwrap();
+    register(&cluster, &certificate, "alice", false)
+        .await
+        .unwrap();
     let early = script_open(&cluster).await.unwrap_err();
     assert!(early.what.contains("not registered"), "{early}");
-    register(&cluster, &certificate, "bob").await.unwrap();
+    register(&cluster, &certificate, "bob", false)
+        .await
+        .unwrap();
     let refusal = (Exit::Refused, "NOT_GRANTED".to_owned());
     assert_eq!(exit_and_reason(script_open(&cluster).await), refusal);
     grant(&cluster, "alice", 2).await.unwrap();
@@ -409,12 +415,14 @@ async fn deregistered_caller_is_rejected_by_every_node_within_a_second_s32() {
         key,
         portals: Vec::new(),
         drill: false,
+        limited: false,
     });
     let taken = Act::Register(RegistrationTerms {
         holder: CallerId::Script("night".parse().unwrap()),
         key: first_key(&cluster).await,
         portals: Vec::new(),
         drill: false,
+        limited: false,
     });
     for (operation, key, expected) in [
         (&operation, first_key(&cluster).await, "APPROVAL_DIFFERS"),
@@ -423,6 +431,7 @@ async fn deregistered_caller_is_rejected_by_every_node_within_a_second_s32() {
         let message = RegisterScriptRequest {
             request_id: cluster.id(),
             script: "night".to_owned(),
+            limited: false,
             key: key.to_string(),
             reason: "test".to_owned(),
             approval: Some(cluster.signed(1, operation).await),

@@ -1,13 +1,15 @@
 //! Tests the errors that a script gets when its grant does not apply: outside its window, for a
 //! changed plan, withdrawn or used up (accounts.md, "Administration"). Also tests all that a
-//! grant for shadow drills allows.
+//! grant for shadow drills allows, and every method that a limited script can reach.
 
 use std::collections::BTreeSet;
 
-use client::{request, rpc};
+use client::{Endpoint, request, rpc};
 use domain::access::approval::Act;
 use domain::access::script::{STANDING, ScriptOperation, Terms};
 use domain::{Digest, UnixMs};
+use proto::audit::v1::WatchAuditEventsRequest;
+use proto::audit::v1::audit_service_client::AuditServiceClient;
 use proto::operator::v1::calendar_service_client::CalendarServiceClient;
 use proto::operator::v1::script_service_client::ScriptServiceClient;
 use proto::operator::v1::session_service_client::SessionServiceClient;
@@ -22,11 +24,11 @@ use tests::calls::{call, send};
 use tests::cast::CHAN;
 use tests::cluster::{S2, local, refused, settled, until};
 use tidemark::profile::Identity;
-use tidemark::render::refusal::fact;
+use tidemark::render::refusal::{fact, reason};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use crate::security::approvals::issue_and_register;
+use crate::security::approvals::{issue_and_register, register};
 
 /// A script's connection to the first node's operator listener.
 struct ScriptClient(Channel);
@@ -315,5 +317,72 @@ async fn shadow_grant_alone_opens_closes_rolls_over_records_and_cancels_shadow_d
     assert_eq!((listed.state(), listed.used_count), (GrantState::Open, 0));
     assert_eq!(listed.terms.unwrap().session, "");
     assert!(cluster.is_valid(&token, token.scope()).await);
+    cluster.end().await;
+}
+
+/// The names of the methods whose handler a script reaches, in alphabetical order.
+async fn reachable(script: &Endpoint) -> String {
+    let other = ["/grpc.health.v1.Health/Check", "/tidemark.Unknown/Method"];
+    let paths = proto::METHODS.iter().map(|method| method.path);
+    let mut names = BTreeSet::new();
+    for path in paths.chain(other) {
+        // The gate refuses before the message is read, and no handler can read this one.
+        let refusal = tests::raw::send(script, path, vec![0xff; 48]).await;
+        let why = refusal.err().and_then(|status| reason(&status));
+        if !matches!(why.as_deref(), Some("SCRIPT_MAY_NOT" | "NOT_GRANTED")) {
+            names.insert(path.rsplit('/').next().unwrap());
+        }
+    }
+    Vec::from_iter(names).join(" ")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn limited_script_reaches_only_the_methods_that_its_grants_need() {
+    const WITHOUT_GRANT: &str = "GetStatus ListGrants ListRegistrations ListSessions";
+    const FOR_DRILLS: &str = "AbandonSession AttestDrill BeginCanaryInitiation \
+        ChangeCanaryPassword CheckSwitchover CloseSession ConfirmCanaryInitiation DeferResume \
+        ExportEvidence GetCalendar GetCanaries GetCheckpoint GetEvidence GetRetention \
+        GetRevocationList GetStatus LintCalendar ListAuditTrails ListDrills ListGrants ListHolds \
+        ListKeys ListRegistrations ListSessions LogInCanary OpenSession OpenShadow OpenUnplanned \
+        PreviewRollover RecordDrill RollOver Switchover TestKeyUnwrap";
+    let cluster = Box::pin(Cluster::pair()).await;
+    cluster.serves_at("2023-06-10 18:00").await;
+    let script = Endpoint {
+        node: 1,
+        centre: "east".to_owned(),
+        channel: ScriptClient::registered(&cluster).await.0,
+    };
+    let mut audit = AuditServiceClient::new(script.channel.clone());
+    let watch = audit.watch_audit_events(WatchAuditEventsRequest::default());
+    let mut watch = watch.await.unwrap().into_inner();
+
+    let certificate = cluster.folder().join("scripts/saturday.pem");
+    for name in ["alice", "bob"] {
+        register(&cluster, &certificate, name, true).await.unwrap();
+    }
+    let ended = async {
+        while watch.message().await?.is_some() {}
+        Ok::<(), Status>(())
+    };
+    let ended = tokio::time::timeout(tests::cluster::WAIT_TIMEOUT, ended).await;
+    assert_eq!(refused(ended.unwrap()), "SCRIPT_MAY_NOT");
+    assert_eq!(reachable(&script).await, WITHOUT_GRANT);
+
+    let terms = terms(&cluster, "2023-06-10 20:05", "2023-06-10 20:15", 1).await;
+    let name = approve_grant(&cluster, &terms).await;
+    assert_eq!(grant(&cluster, &name).await.state(), GrantState::Coming);
+    assert_eq!(reachable(&script).await, FOR_DRILLS);
+    // A bundle of a freely chosen period would be an export of the audit trail.
+    let period = proto::audit::v1::ExportEvidenceRequest {
+        since_time: Some(timestamp(local("2023-06-01 00:00"))),
+        run_digest: Digest::ZERO.to_string(),
+        ..Default::default()
+    };
+    let exported = audit.export_evidence(period).await.map(drop);
+    assert_eq!(refused(exported), "NOT_GRANTED");
+
+    withdraw_grant(&cluster, &name).await;
+    assert_eq!(grant(&cluster, &name).await.state(), GrantState::Withdrawn);
+    assert_eq!(reachable(&script).await, WITHOUT_GRANT);
     cluster.end().await;
 }

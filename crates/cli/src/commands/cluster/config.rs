@@ -170,6 +170,9 @@ impl Listing {
             if known.drill {
                 self.set(&format!("{name}.drill"), true);
             }
+            if known.limited {
+                self.set(&format!("{name}.limited"), true);
+            }
         }
         // A renewed grant overlaps the old one, so each permission is listed once.
         for grant in script::all(node, None).await? {

@@ -37,7 +37,8 @@ fn expect(cluster: &Cluster, name: &str, arguments: &[&str], code: i32, words: &
     }
 }
 
-/// Issues and registers the script's certificate.
+/// Issues and registers the script's certificate. It is limited, so every test that uses it also
+/// shows that the grants open enough methods.
 pub(crate) fn register_script(cluster: &Cluster) {
     let folder = cluster.path("");
     let folder = folder.to_str().unwrap();
@@ -53,7 +54,8 @@ pub(crate) fn register_script(cluster: &Cluster) {
     let certificate = certificate.to_str().unwrap();
     for who in ["alice", "bob"] {
         let register = ["caller", "register", certificate, "--reason", "drills"];
-        cluster.expect(&[&register[..], &["--as", who]].concat(), 0, &[]);
+        let flags = ["--limited", "--as", who];
+        cluster.expect(&[&register[..], &flags].concat(), 0, &[]);
     }
 }
 

@@ -11,7 +11,7 @@ use tests::search::{self, Search, Secrets};
 use crate::cluster::{
     Cluster, RunningCommand, TIDEMARK, code_and_text, free_ports, repository, until_ok,
 };
-use crate::exit::{ALREADY, DONE, LOSS, PRE_CHECK, USAGE};
+use crate::exit::{ALREADY, DONE, LOSS, PRE_CHECK, REFUSED, USAGE};
 
 const WRAPS: &str = "--wrap east=hook:east --wrap west=hook:west --wrap recovery=file:recovery.key";
 const SETTINGS: &str = "authenticator_issuer = 'Thames' # hunter2
@@ -256,13 +256,17 @@ fn set_up_needs_two_operators_and_config_shows_exactly_its_effects() {
     run("bob", approve, DONE, "the set-up is approved");
     run("bob", approve, ALREADY, "already approved");
     expect(folder, &backup, DONE, "");
+    let people = format!("account list {script}");
+    expect(folder, &people, REFUSED, "SCRIPT_MAY_NOT");
     let after = run("alice", "config", DONE, "");
     let added: Vec<&str> = after
         .lines()
         .filter(|line| !before.contains(line))
         .collect();
     let expected = [
+        "caller.script/backup.limited = true",
         "caller.script/backup.state = \"registered\"",
+        "caller.script/drill.limited = true",
         "caller.script/drill.state = \"registered\"",
         "cluster.canaries = true",
         "grant.backup.backup = true",

@@ -46,6 +46,7 @@ async fn grant(drill: &Drill) {
             key: KeyPin([50; 32]),
             portals: Vec::new(),
             drill: false,
+            limited: false,
         },
         reason: "daily drills".to_owned(),
     };

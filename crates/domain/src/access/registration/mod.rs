@@ -11,11 +11,13 @@ use std::str::FromStr;
 mod branch;
 mod deletion;
 mod pending;
+mod terms;
 
 pub(crate) use branch::check_line_retires;
 pub use branch::{check_operators_remain, is_retired_on_branch};
 pub use deletion::{Deleted, pending_key as deletion_of};
 pub(crate) use pending::check_script_known;
+pub use terms::RegistrationTerms;
 
 use serde::{Deserialize, Serialize};
 
@@ -27,7 +29,7 @@ use crate::apply::descriptor::{
 };
 use crate::apply::envelope::{Actor, Command as AnyCommand};
 use crate::apply::outcome::{Answer, Rejection};
-use crate::apply::rules::{V1, V5, needed_if};
+use crate::apply::rules::{V1, V5, V7, needed_if};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Facts, Kind, retention};
 use crate::auth::portal::Portal;
@@ -117,64 +119,6 @@ impl CallerId {
     }
 }
 
-/// The arguments for registering a caller.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RegistrationTerms {
-    /// The caller to register.
-    pub holder: CallerId,
-    /// The fingerprint of the key in the caller's certificate.
-    pub key: KeyPin,
-    /// The portals (for users, for administrators) that a front end serves; empty for other roles.
-    pub portals: Vec<Portal>,
-    /// Whether the front end or back end is limited to shadow drills, in which a branch runs while
-    /// the primary keeps serving.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub drill: bool,
-}
-
-impl RegistrationTerms {
-    /// Returns the arguments that operators sign.
-    pub(crate) fn arguments(&self) -> Vec<(&'static str, String)> {
-        let portals = self.portals.iter().map(|portal| match portal {
-            Portal::Ccms => "ccms",
-            Portal::Dms => "dms",
-        });
-        let mut arguments = vec![
-            ("caller", self.holder.to_string()),
-            ("key", self.key.to_string()),
-            ("portals", portals.collect::<Vec<_>>().join(",")),
-        ];
-        arguments.extend(
-            self.drill
-                .then(|| ("reaches", "shadow drills only".to_owned())),
-        );
-        arguments
-    }
-
-    fn problems(&self) -> Vec<String> {
-        let mut problems = Vec::new();
-        if self.drill && matches!(self.holder, CallerId::Operator(_) | CallerId::Script(_)) {
-            problems.push("only a front end or back end can be registered for drills".to_owned());
-        }
-        let ordered = self.portals.is_sorted_by(|one, next| one < next);
-        match &self.holder {
-            CallerId::FrontEnd(_) if self.portals.is_empty() || !ordered => {
-                problems.push("a front end has one portal or more, each once, in order".to_owned());
-            }
-            CallerId::Operator(_) | CallerId::BackEnd(_) | CallerId::Script(_)
-                if !self.portals.is_empty() =>
-            {
-                problems.push("only a front end has portals".to_owned());
-            }
-            CallerId::FrontEnd(_)
-            | CallerId::Operator(_)
-            | CallerId::BackEnd(_)
-            | CallerId::Script(_) => {}
-        }
-        problems
-    }
-}
-
 /// The record of a caller's retirement, which removes its access.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Retired {
@@ -199,6 +143,9 @@ pub struct Registration {
     /// keeps serving.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub drill: bool,
+    /// Whether the script may call only what its grants need.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub limited: bool,
     /// When the caller was registered, by the clock in the replicated state.
     pub since: UnixMs,
     /// The operators' signed approvals; empty for callers registered at bootstrap.
@@ -249,7 +196,8 @@ impl Command {
     pub(crate) fn descriptor(&self) -> Descriptor<'_> {
         match self {
             Self::Register { registering, .. } => {
-                let rules = needed_if(registering.drill, V5);
+                let rules =
+                    needed_if(registering.drill, V5).max(needed_if(registering.limited, V7));
                 declare(
                     "Register",
                     Kind::RegistrationApproved,
@@ -289,6 +237,7 @@ pub(crate) fn register_initial_callers(state: &mut State, founding: &Founding, n
             key,
             portals,
             drill: false,
+            limited: false,
             since: now,
             approvals: approval::ApprovalMap::new(),
             retired: None,
@@ -453,7 +402,10 @@ fn register(
     reason: &str,
 ) -> Effect {
     let holder = &registering.holder;
-    let detail = format!("{holder}, key {}: {reason}", registering.key);
+    let mut detail = format!("{holder}, key {}: {reason}", registering.key);
+    if registering.limited {
+        detail.push_str("; limited to its grants");
+    }
     let event = Event::new(Kind::RegistrationApproved).detail(detail.clone());
     let validated = may_set(state, context)
         .and_then(|()| validate_reason(reason))
@@ -478,6 +430,7 @@ fn register(
             key: registering.key,
             portals: registering.portals.clone(),
             drill: registering.drill,
+            limited: registering.limited,
             since: context.now,
             approvals: counted.by,
             retired: None,
@@ -526,6 +479,7 @@ fn validate_registration(state: &State, registering: &RegistrationTerms) -> Resu
             if known.retired.is_none()
                 && known.key == registering.key
                 && known.drill == registering.drill
+                && known.limited == registering.limited
                 && known.portals == registering.portals =>
         {
             Err(Rejection::AlreadySo)

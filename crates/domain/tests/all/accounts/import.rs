@@ -165,6 +165,7 @@ fn import_ignores_expired_approvals_and_those_of_retired_operators_s34() {
         key: domain::topology::cluster::KeyPin([77; 32]),
         portals: Vec::new(),
         drill: false,
+        limited: false,
     };
     for who in ["ann", "ben"] {
         let registering = cat.clone();

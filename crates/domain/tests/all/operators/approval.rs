@@ -227,6 +227,7 @@ pub(crate) fn register(holder: CallerId, key: u8, portals: &[Portal]) -> Command
             key: KeyPin([key; 32]),
             portals: portals.to_vec(),
             drill: false,
+            limited: false,
         },
         reason: "test".to_owned(),
     })

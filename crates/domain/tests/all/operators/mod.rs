@@ -3,6 +3,7 @@
 pub(crate) mod approval;
 pub(crate) mod grant;
 pub(crate) mod keys;
+pub(crate) mod limited_script;
 pub(crate) mod node_keys;
 pub(crate) mod policy;
 pub(crate) mod retention;

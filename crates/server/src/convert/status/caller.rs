@@ -106,7 +106,8 @@ pub(super) fn script_may_not() -> ErrorSpec {
     ErrorSpec::new(
         Code::PermissionDenied,
         "SCRIPT_MAY_NOT",
-        "a script may only read and run the operations in its grants; use an operator's profile",
+        "a script may run only the operations in its grants, and a limited one reads only what \
+         those need; use an operator's profile",
     )
 }
 

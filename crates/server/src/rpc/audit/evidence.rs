@@ -6,11 +6,12 @@
 //! claims.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 use std::time::Duration;
 
 use consensus::cluster::audit::TrailCatalog;
 use domain::access::script::{Grant, ScriptOperation};
+use domain::access::script_limit::ScriptLimit;
 use domain::audit::retention::{self, Retention};
 use domain::audit::{Kind, Row, Verdict};
 use domain::drill::repeats::{RepeatCheck, RepeatFindings};
@@ -365,6 +366,22 @@ fn logouts(state: &State, subject: &BundleSubject) -> Vec<LogoutTally> {
     }
 }
 
+/// Returns the period that a limited script's bundle may cover. A bundle holds every audit record
+/// of its period, so a free choice would open the whole trail.
+fn granted_period(
+    state: &State,
+    limit: &ScriptLimit<'_>,
+    subject: Option<&Subject>,
+) -> Result<RangeInclusive<UnixMs>, Refusal> {
+    let refused = |rejection| Refusal::rejected(rejection, state.header().clock);
+    let period = match subject {
+        Some(Subject::Session(session)) => limit.session_period(find_plan(state, session)?),
+        Some(Subject::RoleChange(_)) => return Err(refused(Rejection::ScriptMayNot)),
+        None => limit.switchover_period(),
+    };
+    period.ok_or_else(|| refused(Rejection::NotGranted))
+}
+
 pub(super) async fn export(
     edge: &Edge,
     call: RpcCall<wire::ExportEvidenceRequest>,
@@ -376,6 +393,14 @@ pub(super) async fn export(
     let now = edge.now(&state);
     let since = read_optional_time(body.since_time.as_ref(), "since_time")?.unwrap_or(now);
     let until = read_optional_time(body.until_time.as_ref(), "until_time")?.unwrap_or(now);
+    let (since, until) = match ScriptLimit::for_actor(&state, None, &call.caller.actor()) {
+        Some(limit) => {
+            let allowed = granted_period(&state, &limit, body.subject.as_ref())?;
+            let clamp = |time: UnixMs| time.max(*allowed.start()).min(*allowed.end());
+            (clamp(since), clamp(until))
+        }
+        None => (since, until),
+    };
     let mut selection = Selection {
         edge,
         state: &state,

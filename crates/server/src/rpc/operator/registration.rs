@@ -33,20 +33,25 @@ service! {
     ],
 }
 
+/// Returns the terms of a caller without portals or restrictions.
+fn read_terms(holder: CallerId, key: &str) -> Result<RegistrationTerms, Refusal> {
+    Ok(RegistrationTerms {
+        holder,
+        key: KeyPin(convert::read_digest(key, "key")?.0),
+        portals: Vec::new(),
+        drill: false,
+        limited: false,
+    })
+}
+
 /// Approves a registration. Returns the approvals given and the number needed.
 async fn register(
     edge: &Edge,
     call: &CallHead,
     approval_request: ApprovalRequest<'_>,
-    [key, reason]: [&str; 2],
-    (holder, portals, drill): (CallerId, Vec<Portal>, bool),
+    registering: RegistrationTerms,
+    reason: &str,
 ) -> Result<(u32, u32), Refusal> {
-    let registering = RegistrationTerms {
-        holder,
-        key: KeyPin(convert::read_digest(key, "key")?.0),
-        portals,
-        drill,
-    };
     let reason = call.reason(reason)?;
     let command = domain::Command::Registration(Command::Register {
         registering,
@@ -68,11 +73,10 @@ async fn register_operator(
     call: RpcCall<operator::RegisterOperatorRequest>,
 ) -> Result<operator::RegisterOperatorResponse, Refusal> {
     let id: OperatorId = read_id(&call.body.operator, "operator")?;
-    let who = (CallerId::Operator(id), Vec::new(), false);
     let approval_request = approval_request(edge, &call)?;
-    let fields = [&*call.body.key, &call.body.reason];
+    let terms = read_terms(CallerId::Operator(id), &call.body.key)?;
     let (approval_count, needed_count) =
-        register(edge, &call, approval_request, fields, who).await?;
+        register(edge, &call, approval_request, terms, &call.body.reason).await?;
     Ok(operator::RegisterOperatorResponse {
         approval_count,
         needed_count,
@@ -90,11 +94,14 @@ async fn register_front_end(
         .collect::<Result<_, Refusal>>()?;
     portals.sort_unstable();
     portals.dedup();
-    let who = (CallerId::FrontEnd(id), portals, call.body.drill);
     let approval_request = approval_request(edge, &call)?;
-    let fields = [&*call.body.key, &call.body.reason];
+    let terms = RegistrationTerms {
+        portals,
+        drill: call.body.drill,
+        ..read_terms(CallerId::FrontEnd(id), &call.body.key)?
+    };
     let (approval_count, needed_count) =
-        register(edge, &call, approval_request, fields, who).await?;
+        register(edge, &call, approval_request, terms, &call.body.reason).await?;
     Ok(operator::RegisterFrontEndResponse {
         approval_count,
         needed_count,
@@ -106,11 +113,13 @@ async fn register_back_end(
     call: RpcCall<operator::RegisterBackEndRequest>,
 ) -> Result<operator::RegisterBackEndResponse, Refusal> {
     let id: BackEndId = read_id(&call.body.back_end, "back_end")?;
-    let who = (CallerId::BackEnd(id), Vec::new(), call.body.drill);
     let approval_request = approval_request(edge, &call)?;
-    let fields = [&*call.body.key, &call.body.reason];
+    let terms = RegistrationTerms {
+        drill: call.body.drill,
+        ..read_terms(CallerId::BackEnd(id), &call.body.key)?
+    };
     let (approval_count, needed_count) =
-        register(edge, &call, approval_request, fields, who).await?;
+        register(edge, &call, approval_request, terms, &call.body.reason).await?;
     Ok(operator::RegisterBackEndResponse {
         approval_count,
         needed_count,
@@ -122,11 +131,13 @@ async fn register_script(
     call: RpcCall<operator::RegisterScriptRequest>,
 ) -> Result<operator::RegisterScriptResponse, Refusal> {
     let id: ScriptId = read_id(&call.body.script, "script")?;
-    let who = (CallerId::Script(id), Vec::new(), false);
     let approval_request = approval_request(edge, &call)?;
-    let fields = [&*call.body.key, &call.body.reason];
+    let terms = RegistrationTerms {
+        limited: call.body.limited,
+        ..read_terms(CallerId::Script(id), &call.body.key)?
+    };
     let (approval_count, needed_count) =
-        register(edge, &call, approval_request, fields, who).await?;
+        register(edge, &call, approval_request, terms, &call.body.reason).await?;
     Ok(operator::RegisterScriptResponse {
         approval_count,
         needed_count,
@@ -232,6 +243,7 @@ fn to_message(state: &State, registration: &Registration) -> operator::Registrat
         key: registration.key.to_string(),
         portals: portals(&registration.portals),
         drill: registration.drill,
+        limited: registration.limited,
         holds: account_hold::descriptions(
             state,
             &AccessTarget::Caller(registration.holder.clone()),
@@ -265,6 +277,7 @@ fn waiting(edge: &Edge, state: &State, wanted: &RegistrationFilter) -> Vec<opera
                     key: requested.key.to_string(),
                     portals: portals(&requested.portals),
                     drill: requested.drill,
+                    limited: requested.limited,
                     approvers: names(&pending.by),
                     ..operator::Registration::default()
                 })

@@ -75,6 +75,7 @@ async fn begin(node: &Node, shared: &Shared, state: &State) -> ActionResult {
         key: KeyPin([9; 32]),
         portals: Vec::new(),
         drill: false,
+        limited: false,
     });
     callers.retain(|caller| state.registered(&caller.holder).is_none());
     if let Some(registering) = callers.pop() {

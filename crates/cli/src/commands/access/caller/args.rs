@@ -85,6 +85,10 @@ pub struct Register {
     /// The front end or back end reaches only shadow drills, and never production.
     #[arg(long)]
     pub drill: bool,
+    /// The script may call only what its grants need. Otherwise it reads every account, the audit
+    /// trail and the log.
+    #[arg(long)]
+    pub limited: bool,
     #[command(flatten)]
     pub connection: Connection,
     #[command(flatten)]

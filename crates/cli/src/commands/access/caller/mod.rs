@@ -7,6 +7,7 @@ mod operator_key;
 use credential::pki::certificate;
 use domain::access::approval::Act;
 use domain::access::registration::{CallerId, ParseCallerIdError, RegistrationTerms};
+use domain::apply::rules::V7;
 use domain::auth::portal::Portal;
 use input::file::InputFile;
 use proto::account::v1 as account;
@@ -109,6 +110,7 @@ fn document(entry: &Registration) -> serde_json::Value {
         "approved_by": entry.approvers, "retired": entry.retire_time.is_some(),
         "deleted": entry.delete_time.is_some(), "deletion_approved_by": entry.delete_approvers,
         "waits": entry.register_time.is_none(), "drill": entry.drill, "holds": entry.holds,
+        "limited": entry.limited,
     })
 }
 
@@ -136,6 +138,9 @@ async fn show(flags: &Show, output: Output) -> Result<(), Failure> {
         if found.drill {
             lines.push("reaches      shadow drills only".to_owned());
         }
+        if found.limited {
+            lines.push("reads        only what its grants need".to_owned());
+        }
         if !found.approvers.is_empty() {
             lines.push(format!("approved by  {}", found.approvers.join(", ")));
         }
@@ -160,7 +165,15 @@ async fn list(flags: &List, output: Output) -> Result<(), Failure> {
     let rows: Vec<&Registration> = waiting.iter().chain(&known).collect();
     let document: Vec<serde_json::Value> = rows.iter().map(|entry| document(entry)).collect();
     output.list(&document, || {
-        let mut table = Table::new(&["CALLER", "KEY", "PORTALS", "STATE", "APPROVED BY", "DRILL"]);
+        let mut table = Table::new(&[
+            "CALLER",
+            "KEY",
+            "PORTALS",
+            "STATE",
+            "APPROVED BY",
+            "DRILL",
+            "LIMITED",
+        ]);
         for entry in &rows {
             let key: String = entry.key.chars().take(16).collect();
             table.row([
@@ -170,6 +183,7 @@ async fn list(flags: &List, output: Output) -> Result<(), Failure> {
                 state(entry),
                 entry.approvers.join(", "),
                 if entry.drill { "yes" } else { "no" }.to_owned(),
+                if entry.limited { "yes" } else { "no" }.to_owned(),
             ]);
         }
         table
@@ -210,6 +224,12 @@ fn read(flags: &Register) -> Result<RegistrationTerms, Failure> {
         ))
         .next("run the command without --drill"));
     }
+    if flags.limited && !matches!(holder, CallerId::Script(_)) {
+        return Err(Failure::usage(format!(
+            "--limited is for scripts, and this is the certificate of {holder}"
+        ))
+        .next("run the command without --limited"));
+    }
     let mut portals: Vec<Portal> = flags
         .portal
         .iter()
@@ -228,7 +248,28 @@ fn read(flags: &Register) -> Result<RegistrationTerms, Failure> {
         key: peer.key,
         portals,
         drill: flags.drill,
+        limited: flags.limited,
     })
+}
+
+/// Refuses a limit that the nodes cannot enforce yet, and notes one that is being lifted.
+async fn check_limit(
+    node: &Operator,
+    script: &RegistrationTerms,
+    output: Output,
+) -> Result<(), Failure> {
+    let name = script.holder.to_string();
+    if script.limited {
+        if node.status().await?.rules_version < V7 {
+            let what = format!("cannot limit {name}: the cluster's upgrade is not complete");
+            return Err(Failure::pre_check(what).next("upgrade every node; see tidemark status"));
+        }
+    } else if get(node, &name).await.is_ok_and(|known| known.limited) {
+        output.note(&format!(
+            "{name} is limited to its grants; without --limited, this lifts that limit"
+        ));
+    }
+    Ok(())
 }
 
 async fn register(flags: &Register, output: Output) -> Result<(), Failure> {
@@ -238,6 +279,9 @@ async fn register(flags: &Register, output: Output) -> Result<(), Failure> {
     let seen = node.seen().await?;
     if matches!(registering.holder, CallerId::Operator(_)) {
         operator_key::check(&flags.certificate, node.status().await?.rules_version)?;
+    }
+    if matches!(registering.holder, CallerId::Script(_)) {
+        Box::pin(check_limit(&node, &registering, output)).await?;
     }
     let act = Act::Register(registering.clone());
     let validate_only = flags.change.dry_run;
@@ -285,6 +329,7 @@ async fn register(flags: &Register, output: Output) -> Result<(), Failure> {
             let message = RegisterScriptRequest {
                 script: script.to_string(),
                 key,
+                limited: registering.limited,
                 reason,
                 ..Default::default()
             };

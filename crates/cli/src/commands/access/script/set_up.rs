@@ -8,6 +8,7 @@ use domain::Digest;
 use domain::access::approval::Act;
 use domain::access::canary;
 use domain::access::registration::{CallerId, RegistrationTerms};
+use domain::apply::rules::V7;
 use domain::topology::cluster::KeyPin;
 use domain::topology::witness::WitnessMode;
 use proto::operator::v1::{
@@ -81,7 +82,7 @@ pub(super) async fn approve(path: &Path, flags: &Approve, output: Output) -> Res
     if set_up.until_ms <= seen.now {
         return Err(outdated(path, "its grants have ended"));
     }
-    let mut steps = script_steps(&set_up, path, &node).await?;
+    let mut steps = script_steps(&set_up, path, &node, status.rules_version >= V7).await?;
     if let Some(key) = &set_up.witness {
         let step = standing_order(key, &status);
         steps.push(step.ok_or_else(|| outdated(path, "the witness or its mode has changed"))?);
@@ -147,7 +148,12 @@ fn outdated(path: &Path, cause: &str) -> Failure {
         .next("use `tidemark caller register`, `script grant` or `witness mode` instead")
 }
 
-async fn script_steps(set_up: &SetUp, path: &Path, node: &Operator) -> Result<Vec<Step>, Failure> {
+async fn script_steps(
+    set_up: &SetUp,
+    path: &Path,
+    node: &Operator,
+    can_limit: bool,
+) -> Result<Vec<Step>, Failure> {
     let (callers, _) = caller::all(node, ListRegistrationsRequest::default()).await?;
     let grants = super::all(node, None).await?;
     let mut steps = Vec::new();
@@ -173,6 +179,8 @@ async fn script_steps(set_up: &SetUp, path: &Path, node: &Operator) -> Result<Ve
                 &format!("a grant of {holder} was withdrawn"),
             ));
         }
+        // A new script is limited to its grants. A registered one stays as operators last signed it.
+        let limited = known.map_or(can_limit, |known| known.limited);
         steps.push(Step {
             title: format!("register {holder}"),
             act: Act::Register(RegistrationTerms {
@@ -180,10 +188,12 @@ async fn script_steps(set_up: &SetUp, path: &Path, node: &Operator) -> Result<Ve
                 key,
                 portals: Vec::new(),
                 drill: false,
+                limited,
             }),
             request: StepRequest::Register(RegisterScriptRequest {
                 script: script.clone(),
                 key: key.to_string(),
+                limited,
                 ..Default::default()
             }),
         });

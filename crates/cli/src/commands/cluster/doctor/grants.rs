@@ -1,13 +1,16 @@
 //! Checks that the grants of scheduled scripts will be valid during the next 24 hours, and that
-//! standing grants are renewed in time.
+//! standing grants are renewed in time. Also names the scripts that are not limited to their grants.
 
 use std::collections::BTreeMap;
 
 use domain::UnixMs;
-use proto::operator::v1::{Grant, GrantState, GrantTerms, PlanStage, ScriptAct, Session};
+use proto::operator::v1::{
+    Grant, GrantState, GrantTerms, ListRegistrationsRequest, PlanStage, Registration, ScriptAct,
+    Session,
+};
 
 use super::{Check, Level};
-use crate::commands::access::script;
+use crate::commands::access::{caller, script};
 use crate::commands::sessions::session;
 use crate::exit::Failure;
 use crate::operator::Operator;
@@ -23,7 +26,32 @@ pub(super) async fn check(node: &Operator, now: UnixMs) -> Result<Vec<Check>, Fa
     let entries = session::entries(node).await?;
     let sessions = entries.into_iter().filter_map(|entry| entry.session);
     let sessions: Vec<Session> = sessions.collect();
-    Ok(vec![of(&grants, &sessions, now)])
+    let wanted = ListRegistrationsRequest {
+        role: "script".to_owned(),
+        omit_retired: true,
+        ..ListRegistrationsRequest::default()
+    };
+    let (scripts, _) = caller::all(node, wanted).await?;
+    let mut checks = vec![of(&grants, &sessions, now)];
+    checks.extend(unlimited(&scripts));
+    Ok(checks)
+}
+
+/// Names the scripts that read all that an operator can. That is no warning, because an audit feed
+/// needs those rights.
+fn unlimited(scripts: &[Registration]) -> Option<Check> {
+    let unlimited = scripts.iter().filter(|script| !script.limited);
+    let names: Vec<&str> = unlimited.map(|script| script.caller.as_str()).collect();
+    if names.is_empty() {
+        return None;
+    }
+    let found = format!(
+        "{} can read every account, the audit trail and the log",
+        names.join(", ")
+    );
+    let next = "unless it is an audit feed, two operators limit each with tidemark caller \
+                register CERTIFICATE --limited";
+    Some(Check::problem(Level::Ok, "scripts", found, next))
 }
 
 fn of(grants: &[Grant], sessions: &[Session], now: UnixMs) -> Check {
@@ -257,6 +285,19 @@ mod tests {
     fn found(grants: Vec<Grant>, stage: PlanStage) -> (Level, String) {
         let check = of(&grants, &[session(stage)], NOW);
         (check.level, check.found)
+    }
+
+    #[test]
+    fn only_scripts_without_a_limit_are_named() {
+        let scripts = [("script/backup", true), ("script/siem", false)];
+        let scripts = scripts.map(|(caller, limited)| Registration {
+            caller: caller.to_owned(),
+            limited,
+            ..Registration::default()
+        });
+        assert_eq!(unlimited(&scripts[..1]), None);
+        let found = unlimited(&scripts).unwrap().found;
+        assert!(found.starts_with("script/siem can read"), "{found}");
     }
 
     #[test]

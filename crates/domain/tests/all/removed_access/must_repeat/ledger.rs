@@ -233,6 +233,20 @@ fn lost_revocation_list_blocks_its_cards_until_the_list_is_set_again() {
 }
 
 #[test]
+fn script_is_held_if_a_promotion_drops_its_limit() {
+    use crate::operators::approval::{registered, script_holder};
+    let mut world = World::in_session_1();
+    registered(&mut world, script_holder(), 50, &[]);
+    let limit = crate::operators::limited_script::limit(script_holder());
+    let history = lose(&mut world, |old| by_both(old, &limit));
+    assert!(world.state.registered(&script_holder()).is_none());
+    repeat_all(&mut world, &history);
+    assert!(world.state.registered(&script_holder()).is_none());
+    by_both(&mut world, &limit);
+    assert!(world.state.registered(&script_holder()).unwrap().limited);
+}
+
+#[test]
 fn held_operator_answers_nothing() {
     let mut world = World::in_session_1();
     let ben: CallerId = "operator/ben".parse().unwrap();
@@ -242,6 +256,7 @@ fn held_operator_answers_nothing() {
             key: KeyPin([99; 32]),
             portals: Vec::new(),
             drill: false,
+            limited: false,
         };
         let reason = "the key was stolen".to_owned();
         by_both(

@@ -36,6 +36,7 @@ fn register_for_drills(actor: &Actor, key: u8, portals: &[Portal]) -> Command {
             key: KeyPin([key; 32]),
             portals: portals.to_vec(),
             drill: true,
+            limited: false,
         },
         reason: "test".to_owned(),
     })
