@@ -249,11 +249,12 @@ async fn update_with_a_stale_etag_is_rejected() {
     let late = cluster.rename(&admin, &NG, "Ng Two", &etag).await;
     assert_eq!(refused(late), "ETAG_MISMATCH");
     assert_eq!(cluster.account(&NG).await.unwrap().title, "Ng One");
+    // No failure is needed, or a refusal would show that a guessed password was right.
     let unlock = Act::Unlock(Method::Smartcard.into());
     let made = cluster
         .make(Admin::Token(&admin), &NG.resource(), unlock)
         .await;
-    assert_eq!(refused(made), "ALREADY_SO");
+    made.unwrap();
     cluster.end().await;
 }
 

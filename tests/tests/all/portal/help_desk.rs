@@ -235,6 +235,8 @@ async fn administrator_sees_mail_and_waits_but_only_of_their_own_firm() {
         .get(&format!("/dms/users/{}", LEE.id))
         .await
         .assert_has("must wait until");
+    let page = admin.get(&format!("/dms/users/{}", LEE.id)).await;
+    page.assert_has("/unlock");
     cluster.until(cluster.now().await.plus(62_000)).await;
     assert!(!admin.get("/dms/users").await.body.contains("Must wait"));
     site.end().await;

@@ -3,6 +3,7 @@
 mod cause;
 mod command;
 pub(crate) mod diagnose;
+mod firm_view;
 pub mod history;
 pub mod obstacles;
 mod reference;
@@ -11,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 pub use cause::{Cause, Helper};
 pub use command::{LOOK_UPS_PER_HOUR_MAX, LookUp, Observation, Reader, Report};
+pub use firm_view::firm_view;
 pub use reference::Reference;
 
 use crate::auth::token::Token;

@@ -336,7 +336,9 @@ fn unlocking_an_account_lifts_the_login_delay_caused_by_wrong_passwords() {
     let (request, _) = world.make(&front(), Some(maker), "AU1", act.clone());
     world.approve_change(&front(), Some(checker), request);
     world.card_token("AU1");
-    let (_, made) = world.make(&front(), Some(maker), "AU2", act);
+    // A refusal would show an administrator that no wrong password was tried.
+    world.apply_change("AU2", act.clone());
+    let (_, made) = world.make(&operator("ann"), None, "AD1", act);
     assert_eq!(refused(&made), Rejection::AlreadySo);
 }
 

@@ -270,10 +270,8 @@ fn otp_channel_locked_by_wrong_codes_works_again_only_after_it_is_set_up_again_s
     // Neither waiting nor a password unlock enables the channel again.
     world.at(world.now.plus(HOUR));
     assert_eq!(enter(&mut world).result, REJECTED);
-    let unlock = Act::Unlock(Method::Otp);
-    let maker = world.card_token("AD1");
-    let (_, made) = world.make(&front(), Some(maker), "AU1", unlock);
-    assert_eq!(made.result, ApplyResult::Rejected(Rejection::AlreadySo));
+    world.apply_change("AU1", Act::Unlock(Method::Otp));
+    assert_eq!(enter(&mut world).result, REJECTED);
 
     world.apply_change("AU1", Act::ResetChannel);
     world.request_activation("AU1");

@@ -1,9 +1,11 @@
 //! Filters audit events by the request and by what the caller may read.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use consensus::storage::audit::Selector;
 use credential::typed::identifier;
+use domain::audit::help_desk::firm_view;
 use domain::audit::{Kind, Row, Verdict};
 use domain::primitives::id::{AccountId, ParticipantId, SessionId};
 use domain::{State, UnixMs};
@@ -81,14 +83,23 @@ impl Filter {
         })
     }
 
-    /// Whether the row matches. A search must not stop at the first row past the time range: a
-    /// clock repair makes times step back, so later rows may match again.
-    pub(super) fn matches(&self, row: &Row) -> bool {
+    /// Returns the row as the caller may read it, if that matches. A search must not stop at the
+    /// first row past the time range: a clock repair makes times step back, so later rows may match
+    /// again.
+    pub(super) fn select<'a>(&self, row: &'a Row) -> Option<Cow<'a, Row>> {
+        let view = match &self.own {
+            None => Cow::Borrowed(row),
+            Some(own) if row.participant.as_ref() == Some(own) => Cow::Owned(firm_view(row)?),
+            Some(_) => return None,
+        };
+        self.matches(&view).then_some(view)
+    }
+
+    fn matches(&self, row: &Row) -> bool {
         fn accepts<T: PartialEq>(wanted: Option<&T>, found: Option<&T>) -> bool {
             wanted.is_none() || wanted == found
         }
-        accepts(self.own.as_ref(), row.participant.as_ref())
-            && accepts(self.account.as_ref(), row.account.as_ref())
+        accepts(self.account.as_ref(), row.account.as_ref())
             && accepts(self.participant.as_ref(), row.participant.as_ref())
             && accepts(self.session.as_ref(), row.session.as_ref())
             && self.by.as_ref().is_none_or(|by| by.as_str() == row.by)

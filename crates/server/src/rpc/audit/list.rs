@@ -67,12 +67,12 @@ pub(super) async fn list(
             if row.sequence >= records {
                 break 'scan;
             }
-            if filter.matches(row) {
+            if let Some(row) = filter.select(row) {
                 if events.len() >= size {
                     next = Some(row.sequence + u64::from(body.newest_first));
                     break 'scan;
                 }
-                events.push(event(row));
+                events.push(event(&row));
             }
         }
         next = found.next.filter(|next| *next < records);

@@ -384,11 +384,11 @@ impl AuditWatch {
                 return Ok(Progress::Blocked);
             }
             cursor.next = row.sequence.saturating_add(1);
-            if self.filter.matches(row) {
+            if let Some(row) = self.filter.select(row) {
                 self.update(index, cursor);
                 messages.push(wire::WatchAuditEventsResponse {
                     unconfirmed,
-                    ..self.message(&cursor.name, What::Event(event(row)))
+                    ..self.message(&cursor.name, What::Event(event(&row)))
                 });
             }
         }

@@ -201,9 +201,13 @@ async fn audit_is_written_in_sentences_newest_first_and_can_be_filtered_and_expo
     }
     let failed = admin.get("/dms/audit?result=failed").await;
     let rows = table_rows(&failed);
-    assert_eq!(rows.len(), 2, "{rows:?}");
+    assert_eq!(rows.len(), 1, "{rows:?}");
     assert!(rows[0].contains("C00001U3 could not log in.") && rows[0].contains(ADDRESS));
-    assert!(rows[1].contains("The password was wrong"), "{rows:?}");
+    // Neither the audit nor the user's page shows that the password was wrong.
+    let guessed = admin.get(&format!("/dms/audit?user={}", LEE.id)).await;
+    guessed.assert_has("C00001U3 started a login.");
+    let user = admin.get(&format!("/dms/users/{}", LEE.id)).await;
+    assert!(!user.body.contains("/unlock"), "{user:#?}");
 
     // The two pages and the export hold the same 60 events, and the import.
     let first = admin.get(&format!("/dms/audit?user={}", CHAN.id)).await;
@@ -213,7 +217,7 @@ async fn audit_is_written_in_sentences_newest_first_and_can_be_filtered_and_expo
         (50, 11)
     );
     assert!(table_rows(&first)[0].contains("completed the connectivity test"));
-    assert!(table_rows(&older)[9].contains("entered the right password"));
+    assert!(table_rows(&older)[9].contains("started a login"));
     let export = follow(&admin, &older, "\">Download CSV").await;
     assert_eq!(export.body.lines().count(), 62);
     let export = admin.get("/dms/audit.csv").await;

@@ -4,7 +4,7 @@ use domain::UnixMs;
 use domain::audit::Kind;
 use domain::audit::help_desk::{
     Cause, Helper, LOOK_UPS_PER_HOUR_MAX, LoginTag, LookUp, Observation, Reference, Report,
-    history, obstacles,
+    firm_view, history, obstacles,
 };
 use domain::auth::attempts::WAIT_MS_MAX;
 use domain::auth::portal::LandingOption::SmartcardOnlineAndReports as ByCard;
@@ -405,4 +405,85 @@ fn stolen_account_differs_from_a_suspended_one() {
     };
     world.done(&operator("ann"), Command::Account(report));
     assert_eq!(blocked_by(&world, "AU1")[0], Cause::Stolen);
+}
+
+/// The firm's view of the new records, without their numbers, which all firms share.
+fn seen_by_firm(world: &World, start: usize) -> Vec<domain::audit::Row> {
+    let rows = world.rows[start..].iter().filter_map(firm_view);
+    rows.map(|row| domain::audit::Row {
+        sequence: 0,
+        log: domain::LogId::default(),
+        ..row
+    })
+    .collect()
+}
+
+/// Guesses a password, asks for a second code, and enters a wrong one. Nodes add a rehash and the
+/// mail's fate only after a right password.
+fn guess(mut world: World, option: LandingOption, password: &str) -> World {
+    let verdict = world.verdict("AU1", option.method(), password);
+    let (login, _) = world.open_login("AU1", option, password, None);
+    if verdict != Verdict::Wrong {
+        world.rehash("AU1", option.method(), verdict, password);
+        let report = Report {
+            account: id("AU1"),
+            login: Some(LoginTag::from_nonce(&[1; 16])),
+            observed: Observation::Mail(Cause::MailAccepted),
+        };
+        world.done(&node(), Command::Login(login::Command::Report(report)));
+    }
+    let code = Some(sealed("code"));
+    let resend = login::Command::Resend { login, code };
+    world.done(&front(), Command::Login(resend));
+    assert_eq!(world.end_login(login, NO_CODE, 2).result, WRONG);
+    world
+}
+
+#[test]
+fn firm_sees_the_same_records_after_a_right_guess_and_a_wrong_one() {
+    let mut with_app = World::in_session_1();
+    with_app.initiate("AU1", PASSWORD, false);
+    let mut suspended = with_mailbox();
+    suspended.suspend(&operator("ann"), None, "AU1");
+    for (world, option, password) in [
+        (with_mailbox(), OtpOnline, PASSWORD),
+        (with_app, OtpOnline, PASSWORD),
+        (suspended, OtpOnline, PASSWORD),
+        (World::in_session_1(), ByCard, "friday"),
+    ] {
+        let start = world.rows.len();
+        let right = guess(world.clone(), option, password);
+        let wrong = guess(world, option, "a guess");
+        assert_ne!(right.rows[start].verdict, wrong.rows[start].verdict);
+        let seen = seen_by_firm(&right, start);
+        assert_eq!(seen, seen_by_firm(&wrong, start));
+        let kinds: Vec<Kind> = seen.iter().map(|row| row.kind).collect();
+        let steps = [Kind::LoginBegun, Kind::CodeResent, Kind::LoginVerified];
+        assert_eq!(kinds, steps);
+    }
+}
+
+#[test]
+fn firm_does_not_see_what_the_help_desk_found() {
+    let world = with_mailbox();
+    let start = world.rows.len();
+    let [right, wrong] = [true, false].map(|confirms_password| {
+        let mut world = world.clone();
+        world.done(&operator("ann"), look_up(None, "AU1", confirms_password));
+        world
+    });
+    assert_ne!(right.rows[start].detail, wrong.rows[start].detail);
+    assert_eq!(seen_by_firm(&right, start), seen_by_firm(&wrong, start));
+
+    let is_shown = |subject: &Notice| {
+        let sent = domain::audit::Row {
+            kind: Kind::NoticeSent,
+            detail: Some(format!("{} (1)", subject.name())),
+            ..right.rows[start].clone()
+        };
+        firm_view(&sent).is_some()
+    };
+    let reader = account::By::Account(id("AD1"));
+    assert!(!is_shown(&Notice::PasswordConfirmed(reader)));
+    assert!(is_shown(&Notice::Locked));
 }

@@ -1,0 +1,52 @@
+//! Keeps the verdict on a guessed password out of the audit records that a firm reads.
+//!
+//! An administrator could otherwise try a colleague's password, and read whether it was right. The
+//! help desk gives that verdict instead, because its look-up notifies the owner.
+
+use super::{Attempt, Cause};
+use crate::audit::{Kind, Row, Verdict};
+use crate::primitives::digest::Digest;
+
+/// Returns a record as a firm's administrators may read it, or `None` if only a right password
+/// leads to such a record. Filter the result, not the original.
+#[must_use]
+pub fn firm_view(row: &Row) -> Option<Row> {
+    if needs_right_password(row) {
+        return None;
+    }
+    let mut view = row.clone();
+    // A reader could hash the previous record with each verdict, and compare.
+    view.previous = Digest::ZERO;
+    if row.kind == Kind::LoginLookedUp && row.account.is_some() {
+        view.detail = None;
+    }
+    if let Some(attempt) = &mut view.attempt
+        && attempt.login.is_some()
+    {
+        withhold(attempt);
+    }
+    // A lock fails the first step whatever the password.
+    let cause = row.attempt.as_ref().and_then(|attempt| attempt.cause);
+    let is_locked = cause.is_some_and(Cause::is_lock);
+    if row.kind == Kind::LoginBegun && row.verdict == Verdict::Failed && !is_locked {
+        view.verdict = Verdict::Done;
+    }
+    Some(view)
+}
+
+fn needs_right_password(row: &Row) -> bool {
+    let is_in_login = row.attempt.as_ref().is_some_and(|it| it.login.is_some());
+    let is_notice = matches!(row.kind, Kind::NoticeSent | Kind::NoticeGivenUp);
+    let subject = row.detail.as_deref().and_then(|it| it.split(' ').next());
+    row.kind == Kind::PasswordRehashed
+        || (row.kind == Kind::CodeMailed && is_in_login)
+        || (is_notice && subject == Some("password-confirmed"))
+}
+
+fn withhold(attempt: &mut Attempt) {
+    attempt.mail = None;
+    attempt.cause.take_if(|cause| {
+        cause.follows_right_password()
+            || matches!(cause, Cause::WrongPassword | Cause::WrongCardPassword)
+    });
+}
