@@ -1,4 +1,4 @@
-//! The commands that set the retention period, place and lift a legal hold, and raise the floor.
+//! The commands that set the retention period, place and lift legal holds, and raise the floor.
 
 use std::collections::BTreeMap;
 
@@ -23,6 +23,8 @@ use crate::topology::cluster::may_set;
 
 /// The state names the archived records of at most this many epochs.
 const EPOCHS_MAX: usize = 256;
+/// The most legal holds that operators can have in place.
+const MATTERS_MAX: usize = 100;
 
 /// A change that needs two operators.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,6 +53,16 @@ impl Change {
         }
     }
 
+    /// The name under which approvals wait. Those for one matter do not replace those for another.
+    fn topic(self, state: &State) -> String {
+        match self {
+            Self::LiftHold(sequence) if state.rules().has_legal_matters() => {
+                format!("{} {sequence}", self.name())
+            }
+            Self::Set(_) | Self::LiftHold(_) => self.name().to_owned(),
+        }
+    }
+
     fn validate(self, current: &Retention) -> Result<(), Rejection> {
         match (self, &current.hold) {
             (Self::Set(new), _) if new.days.is_some_and(|days| !(30..=36_500).contains(&days)) => {
@@ -61,7 +73,7 @@ impl Change {
             }
             (Self::Set(new), _) if new == current.settings => Err(Rejection::AlreadySo),
             (Self::LiftHold(_), None) => Err(Rejection::AlreadySo),
-            (Self::LiftHold(seen), Some(hold)) if hold.sequence != seen => {
+            (Self::LiftHold(seen), _) if current.holds().all(|hold| hold.sequence != seen) => {
                 Err(Rejection::ChangedSince)
             }
             (Self::Set(_) | Self::LiftHold(_), _) => Ok(()),
@@ -77,8 +89,8 @@ impl Change {
         may_set(state, context)?;
         validate_reason(reason)?;
         self.validate(Retention::from_state(state))?;
-        let counted =
-            Target::Named(self.name().to_owned(), Act::Retention(self)).record(state, context)?;
+        let target = Target::Named(self.topic(state), Act::Retention(self));
+        let counted = target.record(state, context)?;
         let (have, need) = (counted.have, counted.need);
         let arguments = self.arguments().into_iter();
         let arguments: String = arguments
@@ -95,8 +107,10 @@ impl Change {
                     });
                     Kind::RetentionSet
                 }
-                Self::LiftHold(_) => {
-                    Retention::update(state, |retention| retention.hold = None);
+                Self::LiftHold(sequence) => {
+                    Retention::update(state, |retention| {
+                        retention.change_holds(|holds| holds.retain(|it| it.sequence != sequence));
+                    });
                     Kind::LegalHoldLifted
                 }
             };
@@ -173,7 +187,7 @@ pub fn authorise(state: &State, actor: &Actor, now: UnixMs) -> Result<(), Reject
 pub enum Command {
     /// An operator's approval of a change, with the reason.
     Approve(Change, String),
-    /// Places a legal hold for this reason. A paused main line accepts it too.
+    /// Places a legal hold for the matter that this reason names. A paused main line accepts it too.
     Hold(String),
     /// Raises the floor to the end of the archive.
     Prune(Archive),
@@ -203,19 +217,32 @@ impl Command {
 fn place_hold(state: &mut State, context: &Context<'_>, reason: &str) -> Result<Effect, Rejection> {
     let by = Some(session::operator(context)?.clone());
     validate_reason(reason)?;
-    if Retention::from_state(state)
-        .hold
-        .as_ref()
-        .is_some_and(|hold| hold.by.is_some())
+    let has_matters = state.rules().has_legal_matters();
+    let holds = Retention::from_state(state).holds();
+    let matters: Vec<&LegalHold> = holds.filter(|hold| hold.by.is_some()).collect();
+    if matters
+        .iter()
+        .any(|hold| hold.reason == reason || !has_matters)
     {
         return Err(Rejection::AlreadySo);
+    }
+    if matters.len() >= MATTERS_MAX {
+        return Err(invalid(format!(
+            "{MATTERS_MAX} legal holds are in place, which is the limit; lift one first"
+        )));
     }
     let hold = LegalHold {
         sequence: state.header.audit.sequence,
         by,
         reason: reason.to_owned(),
     };
-    Retention::update(state, |retention| retention.hold = Some(hold));
+    Retention::update(state, |retention| {
+        if has_matters {
+            retention.change_holds(|holds| holds.push(hold));
+        } else {
+            retention.hold = Some(hold);
+        }
+    });
     Ok(Effect::done(
         Answer::Nothing,
         Event::new(Kind::LegalHoldPlaced).detail(reason),

@@ -1,4 +1,4 @@
-//! Retention of the main line's audit records: the period, the legal hold and the floor.
+//! Retention of the main line's audit records: the period, the legal holds and the floor.
 //!
 //! The records before the floor are in archives that a node has verified. The floor is replicated,
 //! so that every node deletes the same records, and none copies them back from a peer.
@@ -35,14 +35,14 @@ pub struct RetentionSettings {
     pub backups: u32,
 }
 
-/// An order to delete no audit record.
+/// An order to delete no audit record, for the sake of one matter.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LegalHold {
     /// The number of the audit record that placed it.
     pub sequence: u64,
     /// The operator who placed it; `None` for `hold_after_loss`.
     pub by: Option<OperatorId>,
-    /// The reason.
+    /// The reason, which names the matter.
     pub reason: String,
 }
 
@@ -65,8 +65,11 @@ struct ClockJump {
 pub struct Retention {
     /// The approved settings.
     pub settings: RetentionSettings,
-    /// The legal hold, if any.
+    /// The first of `holds`, and so `None` only if there is no legal hold.
     pub hold: Option<LegalHold>,
+    /// The rest of `holds`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    other_holds: Vec<LegalHold>,
     /// The end of each epoch's archived records. The last is the floor.
     pub archived: BTreeMap<u64, Head>,
     /// The time of the last archived record.
@@ -83,6 +86,7 @@ static UNLIMITED: Retention = Retention {
         backups: BACKUPS_DEFAULT,
     },
     hold: None,
+    other_holds: Vec::new(),
     archived: BTreeMap::new(),
     archived_until: None,
     backups: Vec::new(),
@@ -103,6 +107,21 @@ impl Retention {
             change(&mut retention);
             state.header.retention = (retention != UNLIMITED).then(|| Arc::new(retention));
         }
+    }
+
+    /// The legal holds: any automatic one, and then the operators' from the oldest on. Release
+    /// 0.4.0's clients see and lift only the first. Its `doctor` advises lifting an automatic hold,
+    /// and that advice must not lift a matter's.
+    pub fn holds(&self) -> impl Iterator<Item = &LegalHold> {
+        self.hold.iter().chain(&self.other_holds)
+    }
+
+    fn change_holds(&mut self, change: impl FnOnce(&mut Vec<LegalHold>)) {
+        let mut holds: Vec<LegalHold> = self.holds().cloned().collect();
+        change(&mut holds);
+        let mut holds = holds.into_iter();
+        self.hold = holds.next();
+        self.other_holds = holds.collect();
     }
 
     /// The end of the archived records, if there are any.
@@ -170,6 +189,7 @@ impl Retention {
         *self = Self {
             settings: self.settings,
             hold: self.hold.take(),
+            other_holds: std::mem::take(&mut self.other_holds),
             ..UNLIMITED.clone()
         };
     }
@@ -200,7 +220,13 @@ pub(crate) fn note_clock(state: &mut State, to: UnixMs) {
 }
 
 /// Places a hold, because the lost writes may have placed one or lengthened the period.
+/// A known matter's hold is no substitute, because lifting it says nothing about the lost writes.
 pub(crate) fn hold_after_loss(state: &mut State, cause: &str) {
+    let has_matters = state.rules().has_legal_matters();
+    let first = Retention::from_state(state).hold.as_ref();
+    if first.is_some_and(|hold| hold.by.is_none() || !has_matters) {
+        return;
+    }
     let hold = LegalHold {
         sequence: state.header.audit.sequence,
         by: None,
@@ -210,7 +236,7 @@ pub(crate) fn hold_after_loss(state: &mut State, cause: &str) {
         ),
     };
     Retention::update(state, |retention| {
-        retention.hold.get_or_insert(hold);
+        retention.change_holds(|holds| holds.insert(0, hold));
     });
 }
 
@@ -242,7 +268,11 @@ impl PruneLimits {
         let retention = Retention::from_state(state);
         if let Some(hold) = &retention.hold {
             let by = hold.by.as_ref().map_or("the cluster", OperatorId::as_str);
-            return Err(format!("{by} placed a legal hold: {}", hold.reason));
+            let others = match retention.other_holds.len() {
+                0 => String::new(),
+                count => format!(" (and {count} more)"),
+            };
+            return Err(format!("{by} placed a legal hold: {}{others}", hold.reason));
         }
         let before = retention.expired_before(state.header.clock);
         let before = before.ok_or("the retention period is unlimited")?;

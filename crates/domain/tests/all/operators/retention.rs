@@ -5,9 +5,11 @@ use crate::operators::approval::{granted, script_actor, scripted};
 use crate::operators::standing_grant::standing;
 use crate::world::*;
 use domain::access::script::ScriptOperation;
+use domain::apply::rules::{V6, V7};
 use domain::audit::retention::{
     Archive, Change, Command, PruneLimits, Retention, RetentionSettings, floor_sequence,
 };
+use domain::primitives::encoding;
 use domain::schedule::clock_repair::ClockRepair;
 use domain::topology::backup::{self, BackupId};
 use domain::topology::cluster;
@@ -122,6 +124,89 @@ fn one_operator_places_a_legal_hold_and_two_lift_it() {
     world.done(&script_actor(), prune);
 }
 
+/// Places a hold as ann, and returns its number.
+fn place(world: &mut World, matter: &str) -> u64 {
+    let number = world.state.header().audit.sequence;
+    world.done(&operator("ann"), command(Command::Hold(matter.into())));
+    number
+}
+
+fn lift(world: &mut World, number: u64) {
+    for who in ["ann", "ben"] {
+        world.done(&operator(who), approval(Change::LiftHold(number)));
+    }
+}
+
+fn held(world: &World) -> Vec<u64> {
+    let holds = Retention::from_state(&world.state).holds();
+    holds.map(|hold| hold.sequence).collect()
+}
+
+#[test]
+fn lifting_one_matters_hold_leaves_the_others() {
+    let mut world = limited();
+    let prune = prune_all(&world);
+    pass_days(&mut world, 32);
+    let [a, b, c] = ["case A", "case B", "case C"].map(|matter| place(&mut world, matter));
+    let again = command(Command::Hold("case B".into()));
+    assert_eq!(
+        world.rejected(&operator("ben"), again),
+        Rejection::AlreadySo
+    );
+    assert_eq!(held(&world), [a, b, c]);
+
+    // Approvals for different matters neither add up nor replace each other.
+    world.done(&operator("ann"), approval(Change::LiftHold(a)));
+    world.done(&operator("ben"), approval(Change::LiftHold(c)));
+    assert_eq!(held(&world), [a, b, c]);
+    world.done(&operator("ben"), approval(Change::LiftHold(a)));
+    assert_kept(&mut world, &prune, "case B (and 1 more)");
+    world.done(&operator("ann"), approval(Change::LiftHold(c)));
+    assert_eq!(held(&world), [b]);
+    assert_kept(&mut world, &prune, "case B");
+    lift(&mut world, b);
+    world.done(&script_actor(), prune);
+}
+
+#[test]
+fn hold_of_rules_version_6_keeps_its_form_and_becomes_the_first_matter() {
+    let mut world = World::in_session_1_under(V6);
+    let first = place(&mut world, "case A");
+    let second = command(Command::Hold("case B".into()));
+    assert_eq!(
+        world.rejected(&operator("ben"), second),
+        Rejection::AlreadySo
+    );
+    let stored = encoding::encode(Retention::from_state(&world.state));
+    assert!(!String::from_utf8_lossy(&stored).contains("other_holds"));
+    let decoded: Retention = encoding::decode(&stored).unwrap();
+    assert_eq!(decoded, *Retention::from_state(&world.state));
+
+    world.done(&node(), Cluster(cluster::Command::RaiseRules { to: V7 }));
+    let second = place(&mut world, "case B");
+    lift(&mut world, first);
+    assert_eq!(held(&world), [second]);
+}
+
+#[test]
+fn loss_places_its_own_hold_even_at_the_limit_of_matters() {
+    let mut world = limited();
+    let matters: Vec<u64> = (0..100)
+        .map(|number| place(&mut world, &format!("case {number}")))
+        .collect();
+    let refused = world.rejected(&operator("ann"), command(Command::Hold("more".into())));
+    assert!(matches!(refused, Rejection::BadValues(_)), "{refused:?}");
+    assert_eq!(held(&world), matters);
+
+    let restored = crate::sso::restore(&mut world);
+    promote(&mut world, Loss::Unknown);
+    for world in [restored, world] {
+        assert_eq!(held(&world)[1..], matters[..]);
+        let why = PruneLimits::from_state(&world.state).unwrap_err();
+        assert!(why.contains("may have lost a hold"), "{why}");
+    }
+}
+
 #[test]
 fn clock_jump_ages_no_record_whether_or_not_it_is_repaired() {
     for is_repaired in [false, true] {
@@ -224,9 +309,10 @@ fn restore_and_promotion_with_loss_place_a_hold_that_two_operators_lift() {
     promote(&mut world, Loss::Unknown);
     pass_days(&mut world, 32);
     let hold = Retention::from_state(&world.state).hold.clone().unwrap();
-    let mut confirmed = world.clone();
-    confirmed.done(&operator("ann"), command(Command::Hold("a case".into())));
-    assert_kept(&mut confirmed, &prune, "ann placed a legal hold");
+    // A matter neither replaces that hold nor takes it along when it is lifted.
+    let matter = place(&mut world, "a case");
+    assert_eq!(held(&world), [hold.sequence, matter]);
+    lift(&mut world, matter);
     for who in ["ann", "ben"] {
         assert_kept(&mut world, &prune, "a promotion may have lost a hold");
         world.done(&operator(who), approval(Change::LiftHold(hold.sequence)));

@@ -1,4 +1,4 @@
-//! `RetentionService`: the retention period and the legal hold.
+//! `RetentionService`: the retention period and the legal holds.
 
 use domain::audit::retention::{self, Change, Command, PruneLimits, Retention, RetentionSettings};
 use domain::topology::cluster;
@@ -35,6 +35,15 @@ async fn get(
         Ok(limits) => (archive::due(edge, limits).await?, String::new()),
         Err(obstacle) => (floor..floor, obstacle),
     };
+    let holds = current.holds().map(|hold| wire::LegalHold {
+        sequence: hold.sequence,
+        operator: hold
+            .by
+            .as_ref()
+            .map(ToString::to_string)
+            .unwrap_or_default(),
+        matter: hold.reason.clone(),
+    });
     Ok(wire::GetRetentionResponse {
         settings: Some(wire::RetentionSettings {
             days: current.settings.days,
@@ -46,6 +55,7 @@ async fn get(
         due_count: due.end - due.start,
         obstacle,
         backup_sequence: current.oldest_backup(),
+        holds: holds.collect(),
     })
 }
 

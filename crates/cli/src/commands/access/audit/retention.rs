@@ -1,4 +1,4 @@
-//! `audit retention`: shows or changes the retention period and the legal hold.
+//! `audit retention`: shows or changes the retention period and the legal holds.
 
 use domain::access::approval::Act;
 use domain::audit::retention::{Change, RetentionSettings};
@@ -8,7 +8,7 @@ use proto::audit::v1::{self as wire, GetRetentionResponse};
 
 use super::args::Retention;
 use crate::commands::{approved, would};
-use crate::exit::Failure;
+use crate::exit::{Exit, Failure};
 use crate::operator::{Operator, read_response};
 use crate::render::Output;
 
@@ -24,7 +24,16 @@ pub(super) async fn run(flags: &Retention, output: Output) -> Result<(), Failure
             reason: flags.change.required_reason()?,
             ..Default::default()
         };
-        node.submit(message, &flags.change).await?;
+        let placed = node.submit(message, &flags.change).await;
+        placed.map_err(|failure| {
+            if failure.exit != Exit::Already {
+                return failure;
+            }
+            failure.next(
+                "tidemark audit retention lists the holds; another matter needs another --reason, \
+                 and nodes that all run release 0.5.0 or later",
+            )
+        })?;
         return match flags.change.dry_run {
             true => would(output, "place a legal hold"),
             false => output.data(&serde_json::json!({ "legal_hold": true }), || {
@@ -35,7 +44,14 @@ pub(super) async fn run(flags: &Retention, output: Output) -> Result<(), Failure
     }
     let current = read(&node).await?;
     let (what, signed, sent) = if flags.lift_hold {
-        let hold = current.hold_sequence.unwrap_or_default();
+        let hold = hold_to_lift(&current, flags.matter)?;
+        if let Some(listed) = current.holds.iter().find(|one| one.sequence == hold) {
+            let others = counted(current.holds.len() as u64 - 1, "other hold");
+            output.note(&format!(
+                "lifting {}; that leaves {others}",
+                describe(listed)
+            ));
+        }
         (
             "lift the legal hold",
             Change::LiftHold(hold),
@@ -72,13 +88,47 @@ pub(super) async fn run(flags: &Retention, output: Output) -> Result<(), Failure
     }
 }
 
+/// The number of the hold that `--lift-hold` means. It never guesses among several matters.
+fn hold_to_lift(current: &GetRetentionResponse, matter: Option<u64>) -> Result<u64, Failure> {
+    // A node of release 0.4.0 has one hold at most, and returns only its number.
+    let listed = current.holds.iter().map(|hold| hold.sequence);
+    let mut numbers = listed.chain(current.hold_sequence);
+    match matter {
+        Some(number) if numbers.any(|held| held == number) => Ok(number),
+        Some(number) => {
+            let what = format!("there is no legal hold {number}; nothing was changed");
+            Err(Failure::new(Exit::Already, what).next("tidemark audit retention lists the holds"))
+        }
+        None if current.holds.len() > 1 => {
+            let holds: Vec<String> = current.holds.iter().map(describe).collect();
+            let what = format!("there are several legal holds: {}", holds.join("; "));
+            Err(Failure::usage(what).next("name the one to lift with --matter NUMBER"))
+        }
+        None => Ok(current.hold_sequence.unwrap_or_default()),
+    }
+}
+
+fn describe(hold: &wire::LegalHold) -> String {
+    let by = match hold.operator.as_str() {
+        "" => "the cluster",
+        operator => operator,
+    };
+    format!("{}, by {by}: {}", hold.sequence, hold.matter)
+}
+
 fn show(current: &GetRetentionResponse, output: Output) -> Result<(), Failure> {
     let settings = current.settings.unwrap_or_default();
     let obstacle = Some(&current.obstacle).filter(|why| !why.is_empty());
+    let holds = current.holds.iter().map(|hold| {
+        let by = Some(&hold.operator).filter(|id| !id.is_empty());
+        serde_json::json!({ "matter": hold.sequence, "by": by, "reason": hold.matter })
+    });
+    let holds: Vec<serde_json::Value> = holds.collect();
     let document = serde_json::json!({
         "days": settings.days, "backups": settings.backup_count,
         "legal_hold": current.hold_sequence.is_some(), "first": current.first_sequence,
         "due": current.due_count, "oldest_backup": current.backup_sequence, "obstacle": obstacle,
+        "holds": holds,
     });
     output.data(&document, || {
         let period = settings
@@ -91,7 +141,7 @@ fn show(current: &GetRetentionResponse, output: Output) -> Result<(), Failure> {
             || counted(current.due_count, "record"),
             |why| format!("none: {why}"),
         );
-        [
+        let mut lines = vec![
             format!("period        {period}"),
             format!(
                 "backups       the newest {}{}",
@@ -100,7 +150,37 @@ fn show(current: &GetRetentionResponse, output: Output) -> Result<(), Failure> {
             ),
             format!("first record  {}", current.first_sequence),
             format!("next archive  {next}"),
-        ]
-        .join("\n")
+        ];
+        let holds = current.holds.iter();
+        lines.extend(holds.map(|hold| format!("legal hold    {}", describe(hold))));
+        lines.join("\n")
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lift_hold_needs_a_number_only_among_several_matters() {
+        let lifted = |first: Option<u64>, listed: &[u64], matter: Option<u64>| {
+            let holds = listed.iter().map(|sequence| wire::LegalHold {
+                sequence: *sequence,
+                ..Default::default()
+            });
+            let current = GetRetentionResponse {
+                hold_sequence: first,
+                holds: holds.collect(),
+                ..Default::default()
+            };
+            hold_to_lift(&current, matter).map_err(|failure| failure.exit)
+        };
+        assert_eq!(lifted(Some(7), &[7], None), Ok(7));
+        assert_eq!(lifted(Some(7), &[7, 9], None), Err(Exit::Usage));
+        assert_eq!(lifted(Some(7), &[7, 9], Some(9)), Ok(9));
+        assert_eq!(lifted(Some(7), &[7, 9], Some(8)), Err(Exit::Already));
+        // The responses of release 0.4.0.
+        assert_eq!(lifted(Some(7), &[], None), Ok(7));
+        assert_eq!(lifted(Some(7), &[], Some(7)), Ok(7));
+    }
 }
