@@ -1,11 +1,13 @@
 //! `audit archive`, and the folder of archives that `audit verify` joins to the live trail.
 //!
 //! An archive is an export, named after its first record. It is never overwritten, because it may
-//! be the only copy.
+//! be the only copy. Nor is it renamed, so an interrupted run may leave a part of one, which
+//! write-once storage keeps. The next run stores a numbered copy beside it, and only the last copy
+//! counts.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io::{self, Read, Write as _};
+use std::fs::{File, TryLockError};
+use std::io::{self, Read, Seek as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -18,11 +20,12 @@ use proto::audit::v1::{
 use tokio::sync::mpsc;
 
 use super::args::Archive;
+use super::store::{ArchiveStore, names_in};
 use super::{PART_BYTES, retention};
-use crate::exit::{Failure, file_failure};
+use crate::exit::{Exit, Failure, file_failure};
 use crate::operator::{Operator, read_response, write_response};
 use crate::render::refusal::read_failure;
-use crate::render::{Output, output_file, progress};
+use crate::render::{Output, progress};
 
 /// The time to send one archive, besides `--timeout`.
 const TRANSFER_TIME: Duration = Duration::from_secs(900);
@@ -30,9 +33,16 @@ const TRANSFER_TIME: Duration = Duration::from_secs(900);
 const FILES_MAX: usize = 1_000;
 /// A run starts no further file for fewer records. On a busy cluster, some expire all the time.
 const FURTHER_ROWS_MIN: u64 = 100_000;
+/// The most copies of one archive. A store that damages every file would get one at each run.
+const COPIES_MAX: u32 = 100;
 
 pub(super) async fn run(flags: &Archive, output: Output) -> Result<(), Failure> {
-    let stored = list(&flags.folder)?;
+    let _lock = lock_profile(&flags.connection.profile)?;
+    let store = ArchiveStore {
+        location: &flags.folder,
+        program: flags.store.as_deref(),
+    };
+    let stored = last_copies(Box::pin(store.list()).await?);
     let node = Operator::connect(&flags.connection)
         .await?
         .with_extra_time(TRANSFER_TIME);
@@ -54,17 +64,18 @@ pub(super) async fn run(flags: &Archive, output: Output) -> Result<(), Failure> 
             break;
         }
         let first = next.first_sequence;
-        let path = flags.folder.join(format!("main-{first:020}.audit"));
-        // An interrupted run may have stored the file already.
-        if !stored.contains_key(&first) {
-            Box::pin(download(&node, first, &flags.folder, &path)).await?;
-            rows_min = FURTHER_ROWS_MIN;
-        }
-        for written in [&path, &flags.folder] {
-            let synced = File::open(written).and_then(|file| file.sync_all());
-            synced.map_err(|error| file_failure("write", written, &error))?;
-        }
-        rows += upload(&node, &path).await?;
+        // An interrupted run may have stored the file already, or a part of it.
+        let earlier = stored.get(&first);
+        let intact = Box::pin(reuse(&store, earlier, output)).await?;
+        let (file, path) = match intact {
+            Some(found) => found,
+            None => {
+                rows_min = FURTHER_ROWS_MIN;
+                let copy = earlier.map_or(1, |earlier| earlier.number.saturating_add(1));
+                Box::pin(write(&node, &store, first, copy)).await?
+            }
+        };
+        rows += upload(&node, file, &path).await?;
         output.note(&format!("node {} verified {}", node.node(), path.display()));
         files.push(path);
     }
@@ -80,6 +91,24 @@ pub(super) async fn run(flags: &Archive, output: Output) -> Result<(), Failure> 
     )
 }
 
+/// Keeps a second run of the script out. It would take this run's unfinished file for a damaged
+/// one, or replace it in a bucket. The store itself cannot hold a lock, because nothing is deleted.
+fn lock_profile(profile: &Path) -> Result<Option<File>, Failure> {
+    // Connecting reports a missing profile.
+    let Some(file) = profile
+        .is_file()
+        .then(|| File::open(profile).ok())
+        .flatten()
+    else {
+        return Ok(None);
+    };
+    if matches!(file.try_lock(), Err(TryLockError::WouldBlock)) {
+        let what = format!("another run is archiving with {}", profile.display());
+        return Err(Failure::pre_check(what).next("wait until it has ended"));
+    }
+    Ok(Some(file))
+}
+
 /// The number of the first record after the archives; zero if there is none.
 async fn archived_end(node: &Operator) -> Result<u64, Failure> {
     let request = node.request(ListAuditTrailsRequest {}, None);
@@ -89,14 +118,44 @@ async fn archived_end(node: &Operator) -> Result<u64, Failure> {
     Ok(archived.map_or(0, |gap| gap.end_sequence()))
 }
 
-async fn download(
+/// Reads back the copy that an earlier run stored, unless there is none or it is damaged.
+async fn reuse(
+    store: &ArchiveStore<'_>,
+    earlier: Option<&StoredCopy>,
+    output: Output,
+) -> Result<Option<(File, PathBuf)>, Failure> {
+    let Some(earlier) = earlier else {
+        return Ok(None);
+    };
+    match read_back(store, &earlier.name).await {
+        Err(damage) if damage.exit == Exit::Mismatch && earlier.number < COPIES_MAX => {
+            output.note(&format!("{}; storing another copy", damage.what));
+            Ok(None)
+        }
+        result => result.map(Some),
+    }
+}
+
+/// Stores a copy of the archive that starts with record `first`, and reads it back.
+async fn write(
     node: &Operator,
-    first_sequence: u64,
-    folder: &Path,
-    path: &Path,
-) -> Result<(), Failure> {
-    let failed = |error: io::Error| file_failure("write", path, &error);
-    let mut file = output_file::temporary(folder).map_err(failed)?;
+    store: &ArchiveStore<'_>,
+    first: u64,
+    copy: u32,
+) -> Result<(File, PathBuf), Failure> {
+    let name = file_name(first, copy);
+    let content = Box::pin(download(node, first, &store.path(&name))).await?;
+    store.put(&name, content).await?;
+    read_back(store, &name).await
+}
+
+/// Receives an archive in a temporary file, so that a lost node leaves nothing in the store.
+async fn download(node: &Operator, first_sequence: u64, path: &Path) -> Result<File, Failure> {
+    let failed = |error: io::Error| {
+        file_failure("write a temporary file in", &std::env::temp_dir(), &error)
+            .next("set TMPDIR to a folder with room for one archive")
+    };
+    let mut file = tempfile::tempfile().map_err(failed)?;
     let request = node.request(ExportArchiveRequest { first_sequence }, None);
     let mut parts = read_response(node.retention().export_archive(request).await)?;
     let mut chain = ExportVerifier::default();
@@ -107,17 +166,31 @@ async fn download(
         file.write_all(&part.chunk).map_err(failed)?;
     }
     chain.end().map_err(|fault| file_fault(path, &fault))?;
-    file.as_file().sync_all().map_err(failed)?;
-    file.persist_noclobber(path)
-        .map(drop)
-        .map_err(|error| failed(error.error))
+    Ok(file)
 }
 
-/// Reads the stored file back for the node, and returns its number of records.
-async fn upload(node: &Operator, path: &Path) -> Result<u64, Failure> {
+/// Returns a stored archive and its full name. Fails with `Exit::Mismatch` only if it is damaged.
+async fn read_back(store: &ArchiveStore<'_>, name: &str) -> Result<(File, PathBuf), Failure> {
+    let (mut file, path) = (store.get(name).await?, store.path(name));
+    let mut chain = ExportVerifier::default();
+    let verified = verify_rest(&mut chain, &mut file, &path)
+        .and_then(|()| chain.end().map_err(|fault| file_fault(&path, &fault)));
+    if let Err(failure) = verified {
+        if failure.exit != Exit::Mismatch {
+            return Err(failure);
+        }
+        return Err(failure.next("the nodes keep these records; repair the storage, and repeat"));
+    }
+    file.rewind()
+        .map_err(|error| file_failure("read", &path, &error))?;
+    Ok((file, path))
+}
+
+/// Sends the stored file to the node, and returns its number of records.
+async fn upload(node: &Operator, mut file: File, path: &Path) -> Result<u64, Failure> {
     let (sender, mut receiver) = mpsc::channel(4);
     let (report, reported) = std::sync::mpsc::sync_channel(1);
-    let (mut file, name) = (crate::stream::open_binary(path)?, path.to_owned());
+    let name = path.to_owned();
     std::thread::spawn(move || {
         loop {
             let chunk = match read_part(&mut file, &name) {
@@ -145,28 +218,51 @@ async fn upload(node: &Operator, path: &Path) -> Result<u64, Failure> {
     }
     let pruned = write_response(response).map_err(|failure| {
         let what = format!("{}: {}", path.display(), failure.what);
-        Failure { what, ..failure }
-            .next("correct that cause, and repeat the command; move the file away only if it is reported as damaged")
+        Failure { what, ..failure }.next("correct that cause, and repeat the command")
     })?;
     Ok(pruned.event_count)
 }
 
+/// A stored copy of an archive.
+struct StoredCopy {
+    /// Copies count from 1.
+    number: u32,
+    name: String,
+}
+
+fn file_name(first: u64, copy: u32) -> String {
+    match copy {
+        1 => format!("main-{first:020}.audit"),
+        _ => format!("main-{first:020}.{copy}.audit"),
+    }
+}
+
+/// The first record and the number of the copy, if this is an archive's name.
+fn parse_name(name: &str) -> Option<(u64, u32)> {
+    let stem = name.strip_prefix("main-")?.strip_suffix(".audit")?;
+    let (first, copy) = stem.split_once('.').unwrap_or((stem, "1"));
+    Some((first.parse().ok()?, copy.parse().ok()?))
+}
+
+/// The last copy of each archive among these names, by its first record.
+fn last_copies(names: Vec<String>) -> BTreeMap<u64, StoredCopy> {
+    let mut copies: BTreeMap<u64, StoredCopy> = BTreeMap::new();
+    for name in names {
+        if let Some((first, number)) = parse_name(&name)
+            && copies.get(&first).is_none_or(|known| known.number < number)
+        {
+            copies.insert(first, StoredCopy { number, name });
+        }
+    }
+    copies
+}
+
 /// The folder's archives, by their first record.
 fn list(folder: &Path) -> Result<BTreeMap<u64, PathBuf>, Failure> {
-    let failed = |error: io::Error| file_failure("read", folder, &error);
-    let mut archives = BTreeMap::new();
-    for entry in fs::read_dir(folder).map_err(failed)? {
-        let path = entry.map_err(failed)?.path();
-        let name = path.file_name().and_then(|name| name.to_str());
-        let first = name.and_then(|name| {
-            name.strip_prefix("main-")?
-                .strip_suffix(".audit")?
-                .parse::<u64>()
-                .ok()
-        });
-        archives.extend(first.map(|first| (first, path)));
-    }
-    Ok(archives)
+    let copies = last_copies(names_in(folder)?).into_iter();
+    Ok(copies
+        .map(|(first, copy)| (first, folder.join(copy.name)))
+        .collect())
 }
 
 pub(super) fn file_fault(path: &Path, fault: &Fault) -> Failure {
@@ -250,5 +346,36 @@ impl<'a> ArchiveJoiner<'a> {
             return self.verifier_at(0);
         }
         self.verifier_at(archived_end(node).await?)
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "a test may fail loudly")]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_last_copy_of_each_archive_counts() {
+        let mut names = [(0, 1), (0, 10), (0, 2), (57, 1)]
+            .map(|(first, copy)| file_name(first, copy))
+            .to_vec();
+        names.extend(["main-57.old.audit", "main-9.audit.part"].map(str::to_owned));
+        let copies = last_copies(names);
+        let found: Vec<&str> = copies.values().map(|copy| copy.name.as_str()).collect();
+        assert_eq!(
+            found,
+            [
+                "main-00000000000000000000.10.audit",
+                "main-00000000000000000057.audit"
+            ]
+        );
+    }
+
+    #[test]
+    fn second_run_with_the_same_profile_is_refused() {
+        let profile = tempfile::NamedTempFile::new().unwrap();
+        let _running = lock_profile(profile.path()).unwrap();
+        let refused = lock_profile(profile.path()).unwrap_err();
+        assert!(refused.what.starts_with("another run"), "{refused}");
     }
 }

@@ -9,6 +9,7 @@ mod node_changes;
 mod promoted;
 mod recovered;
 mod restored;
+mod stores;
 
 use std::time::{Duration, Instant};
 

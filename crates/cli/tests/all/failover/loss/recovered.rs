@@ -101,7 +101,7 @@ fn a_deleted_firm_logs_in_again_after_a_key_rotation_and_other_removals_stay_i13
 }
 
 /// Registers `script/backup`, without a grant.
-fn with_script() -> Cluster {
+pub(super) fn with_script() -> Cluster {
     let cluster = two_nodes();
     let folder = cluster.path("").display().to_string();
     let issued = tidemark(&["certificate", "issue", "script/backup", "--dir", &folder]);
@@ -113,9 +113,9 @@ fn with_script() -> Cluster {
     cluster
 }
 
-const GRANT: &str = "script grant backup --act backup --until 2024-05-01";
+pub(super) const GRANT: &str = "script grant backup --act backup --until 2024-05-01";
 
-fn run_job(cluster: &Cluster, settings: &[(&str, &str)]) -> (i32, String) {
+pub(super) fn run_job(cluster: &Cluster, settings: &[(&str, &str)]) -> (i32, String) {
     let mut job = Command::new(repository("deploy/backup/run"));
     job.env("TIDEMARK_BIN", TIDEMARK)
         .env(
@@ -123,11 +123,12 @@ fn run_job(cluster: &Cluster, settings: &[(&str, &str)]) -> (i32, String) {
             cluster.path("scripts/backup.profile.toml"),
         )
         .env("TIDEMARK_BACKUP_TO", cluster.path("stored backups"))
+        .env("STATE_DIRECTORY", cluster.path("job"))
         .env("TIDEMARK_BACKUP_KEEP", "2");
     code_and_text(&job.envs(settings.iter().copied()).output().unwrap())
 }
 
-fn back_up_three_times(cluster: &Cluster, settings: &[(&str, &str)]) -> Vec<String> {
+pub(super) fn back_up_three_times(cluster: &Cluster, settings: &[(&str, &str)]) -> Vec<String> {
     cluster.wait_until_protected();
     let names = (0..3).map(|_| {
         let (code, text) = run_job(cluster, settings);
@@ -164,13 +165,26 @@ fn the_backup_job_needs_a_grant_and_keeps_the_newest_verified_copies() {
         "lossy",
         format!("#!/bin/sh\n'{}' \"$@\" | head -c 999\n", store.display()),
     );
-    fs::set_permissions(&lossy, fs::metadata(store).unwrap().permissions()).unwrap();
+    fs::set_permissions(&lossy, fs::metadata(&store).unwrap().permissions()).unwrap();
     let fails = || assert_ne!(run_job(&cluster, &[("TIDEMARK_BACKUP_STORE", &lossy)]).0, 0);
     fails();
     assert_prints(&cluster, "doctor", "no node has verified one");
     let names = back_up_three_times(&cluster, &[]);
     fails();
     assert_eq!(stored(), ["a.backup", &names[1], &names[2]]);
+
+    // A torn copy that a lock protects for a while displaces no good one.
+    let locked = format!(
+        "#!/bin/sh\n[ \"$1\" != delete ] && head -c 999 | '{}' \"$@\"\n",
+        store.display()
+    );
+    fs::write(&lossy, locked).unwrap();
+    fails();
+    assert_eq!(stored().len(), 4);
+    let (code, text) = run_job(&cluster, &[]);
+    assert_eq!(code, 0, "{text}");
+    let left = stored();
+    assert!(left.len() == 3 && left[1] == names[2], "{left:?}");
 
     let (file, profile) = (
         folder.join(&names[2]),
@@ -199,29 +213,5 @@ fn the_backup_job_needs_a_grant_and_keeps_the_newest_verified_copies() {
         &cluster,
         "doctor --node 2",
         "the newest verified one is from",
-    );
-}
-
-#[test]
-#[ignore = "needs rclone and an S3 server: scripts/backup test"]
-fn the_backup_job_stores_in_s3_through_rclone() {
-    let cluster = with_script();
-    approve_twice(&cluster, GRANT);
-    let store = repository("deploy/backup/store-rclone");
-    let settings = [
-        ("TIDEMARK_BACKUP_STORE", store.to_str().unwrap()),
-        ("TIDEMARK_BACKUP_TO", "test:backups/hourly"),
-    ];
-    let names = back_up_three_times(&cluster, &settings);
-    let listed = Command::new("rclone")
-        .args(["lsf", "test:backups/hourly"])
-        .output()
-        .unwrap();
-    assert_eq!(
-        String::from_utf8(listed.stdout)
-            .unwrap()
-            .lines()
-            .collect::<Vec<_>>(),
-        names[1..]
     );
 }
