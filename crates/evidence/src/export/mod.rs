@@ -18,6 +18,7 @@ pub mod access_report;
 mod acts;
 mod approvals;
 pub mod dropped;
+pub mod joined;
 pub(crate) mod json;
 mod reader;
 mod witness;
@@ -84,14 +85,6 @@ pub enum Fault {
         /// The check that failed.
         why: &'static str,
     },
-    /// The files of a joined trail leave out these rows.
-    #[error("an archive is missing: no file has records {first} to {last}")]
-    Missing {
-        /// The first missing row.
-        first: u64,
-        /// The last missing row.
-        last: u64,
-    },
     /// The file is truncated.
     #[error("the trail is truncated after {rows} rows: {why}")]
     CutShort {
@@ -141,8 +134,10 @@ pub struct ExportVerifier {
     first: Option<u64>,
     /// The first row of the file that is being read.
     first_in_file: Option<u64>,
-    /// Whether the files must add up to the cluster's whole trail.
+    /// Whether the rows come from several files, which together may span epochs.
     is_joined: bool,
+    /// Whether only the links and the checkpoints are verified.
+    skips_rules: bool,
     restored: bool,
     /// The epochs that checkpoints have named, in order.
     epochs: Vec<u64>,
@@ -183,6 +178,18 @@ fn is_read(row: &Row) -> bool {
         Kind::AttemptsUnheard,
     ];
     row.log == LogId::default() && kinds.contains(&row.kind)
+}
+
+/// The fault of a file that has been read to its end, if it is truncated.
+fn cut_short(reader: &Reader, has_final_checkpoint: bool, rows: u64) -> Option<Fault> {
+    let why = if reader.torn() {
+        "the file ends within a record"
+    } else if has_final_checkpoint {
+        return None;
+    } else {
+        "the final checkpoint is missing"
+    };
+    Some(Fault::CutShort { rows, why })
 }
 
 /// The epoch, if the trail is a main line's.
@@ -237,24 +244,12 @@ impl ExportVerifier {
         }
     }
 
-    /// Like `trusting`, for a main line's archives followed by an export. Together they must hold
-    /// every row since the cluster began. Call `next_file` after each archive.
-    #[must_use]
-    pub fn joining(keys: &[PublicKey]) -> Self {
-        Self {
-            is_joined: true,
-            ..Self::trusting(keys)
+    /// Goes on in a file that starts at row `first`. `overlap` has verified its rows up to here.
+    fn continue_with(&mut self, overlap: &Self, first: u64) {
+        (self.first_in_file, self.ended_at) = (Some(first), None);
+        if let Some((own, other)) = self.last.as_mut().zip(overlap.last.as_ref()) {
+            own.signed |= other.signed;
         }
-    }
-
-    /// Ends one file. The operators' keys, the witness and the grants carry over to the next.
-    ///
-    /// # Errors
-    /// `CutShort` if the file is truncated.
-    pub fn next_file(&mut self) -> Result<(), Fault> {
-        self.check_complete()?;
-        (self.reader, self.first_in_file, self.ended_at) = (Reader::default(), None, None);
-        Ok(())
     }
 
     fn spans_epochs(&self) -> bool {
@@ -276,46 +271,44 @@ impl ExportVerifier {
     pub fn take_records(&mut self, part: &[u8]) -> Result<Vec<Record>, Fault> {
         let mut verified = Vec::new();
         for record in self.reader.take(part)? {
-            match &record {
-                Record::Row(row) => {
-                    self.verify_link(row.link(), row.kind == Kind::Restored)?;
-                    if self.unknown_from.is_none() {
-                        self.verify_row(row)?;
-                    }
-                }
-                Record::UnknownRow(link) => {
-                    self.verify_link(*link, true)?;
-                    self.unknown_from.get_or_insert(link.before.sequence);
-                }
-                Record::Checkpoint(checkpoint) => self.verify_checkpoint(checkpoint)?,
-            }
-            let checkpointed = self.trail.as_ref().map(Trail::cluster);
-            if let Some(cluster) = checkpointed.or(self.approvals.cluster()) {
-                let why = "the witness's signature is invalid for this cluster";
-                let signatures = self.witness.verify_signatures(cluster);
-                signatures.map_err(|sequence| Fault::Row { sequence, why })?;
-            }
+            self.verify_record(&record)?;
             verified.extend(self.unknown_from.is_none().then_some(record));
         }
         Ok(verified)
     }
 
-    /// Checks that a row continues the chain. A restore may start one at any sequence number.
-    fn verify_link(&mut self, link: Link, may_be_restore: bool) -> Result<(), Fault> {
+    fn verify_record(&mut self, record: &Record) -> Result<(), Fault> {
+        match record {
+            Record::Row(row) => {
+                self.restored |= self.head.is_none() && row.kind == Kind::Restored;
+                self.verify_link(row.link())?;
+                if self.unknown_from.is_none() && !self.skips_rules {
+                    self.verify_row(row)?;
+                }
+            }
+            Record::UnknownRow(link) => {
+                self.verify_link(*link)?;
+                self.unknown_from.get_or_insert(link.before.sequence);
+            }
+            Record::Checkpoint(checkpoint) => self.verify_checkpoint(checkpoint)?,
+        }
+        let checkpointed = self.trail.as_ref().map(Trail::cluster);
+        if let Some(cluster) = checkpointed.or(self.approvals.cluster()) {
+            let why = "the witness's signature is invalid for this cluster";
+            let signatures = self.witness.verify_signatures(cluster);
+            signatures.map_err(|sequence| Fault::Row { sequence, why })?;
+        }
+        Ok(())
+    }
+
+    /// Checks that a row continues the chain.
+    fn verify_link(&mut self, link: Link) -> Result<(), Fault> {
         let sequence = link.before.sequence;
         let wrong = |why| Err(Fault::Row { sequence, why });
         if self.ended_at.is_some() {
             return wrong("it was added after the final checkpoint");
         }
-        if self.first_in_file.is_none() {
-            self.first_in_file = Some(sequence);
-            let first = self.head.unwrap_or_default().sequence;
-            let is_origin = self.head.is_none() && may_be_restore;
-            if self.is_joined && first < sequence && !is_origin {
-                let last = sequence - 1;
-                return Err(Fault::Missing { first, last });
-            }
-        }
+        self.first_in_file.get_or_insert(sequence);
         match self.head {
             Some(head) if link.before != head => {
                 return wrong("its hash does not link to the previous row: the chain is broken");
@@ -347,7 +340,7 @@ impl ExportVerifier {
                 return wrong("its time is earlier than the previous row's");
             }
             Some(last) => self.log_restarted |= row.log < last.log,
-            None => self.restored = row.kind == Kind::Restored,
+            None => {}
         }
         let approved = self.approvals.verify_row(row);
         if let Err(why) = approved.and_then(|()| self.witness.verify_row(row)) {
@@ -420,28 +413,18 @@ impl ExportVerifier {
             && epochs.is_some_and(|(before, now)| before < now)
     }
 
-    fn check_complete(&self) -> Result<(), Fault> {
-        let cut = |why| {
-            Err(Fault::CutShort {
-                rows: self.rows,
-                why,
-            })
-        };
-        if self.reader.torn() {
-            return cut("the file ends within a record");
-        }
-        if self.ended_at.is_none() {
-            return cut("the final checkpoint is missing");
-        }
-        Ok(())
-    }
-
     /// Finishes verification and returns the summary.
     ///
     /// # Errors
     /// `CutShort` if the file is truncated, or else `NewerRow`.
     pub fn end(self) -> Result<ExportSummary, Fault> {
-        self.check_complete()?;
+        match cut_short(&self.reader, self.ended_at.is_some(), self.rows) {
+            Some(fault) => Err(fault),
+            None => self.into_summary(),
+        }
+    }
+
+    fn into_summary(self) -> Result<ExportSummary, Fault> {
         let summary = ExportSummary {
             trail: self.trail,
             rows: self.rows,

@@ -37,6 +37,10 @@ struct Segment {
 pub(super) struct ChainForest {
     known: KnownChain,
     has_head: bool,
+    /// The end of the exports that continue the known head. A feed may start anywhere before it.
+    exported: Option<Head>,
+    /// Whether a record ends or follows those exports.
+    meets_exports: bool,
     has_successor: bool,
     segments: Vec<Segment>,
     /// Each record's segment, by `short` hash.
@@ -59,6 +63,8 @@ impl ChainForest {
         Self {
             known,
             has_head: false,
+            exported: None,
+            meets_exports: false,
             has_successor: false,
             segments: Vec::new(),
             seen: HashMap::new(),
@@ -67,6 +73,19 @@ impl ChainForest {
             signed_end: 0,
             covered_until: UnixMs(0),
         }
+    }
+
+    /// For a feed whose older files are gone. The exports that end at `exported` replace them.
+    pub(super) fn after_exports(known: KnownChain, exported: Option<Head>) -> Self {
+        Self {
+            exported: exported.filter(|end| end.sequence > known.head.sequence),
+            ..Self::new(known)
+        }
+    }
+
+    /// Whether none of the records so far can have been dropped.
+    pub(super) fn is_empty(&self) -> bool {
+        self.segments.is_empty()
     }
 
     /// Whether only one branch's records count.
@@ -88,6 +107,8 @@ impl ChainForest {
         let (known, is_main) = (&self.known, line == MAIN);
         let is_restore = known.cause == Cause::Restore;
         self.has_head |= head == known.head;
+        let meets = |end: Head| end == head || row.follows(&end);
+        self.meets_exports |= self.exported.is_some_and(meets);
         if is_main {
             self.settlement.note_rules(row);
         }
@@ -173,8 +194,11 @@ impl ChainForest {
             return Err(TrailError::NoBranch);
         }
         let is_linked = |one: &Segment| self.known.earlier.contains(&one.start.hash);
-        let is_own_file =
-            self.has_head || self.signed_end > 0 || self.segments.iter().any(is_linked);
+        let is_own_file = self.has_head
+            || self.meets_exports
+            || self.signed_end > 0
+            || self.segments.iter().any(is_linked);
+        let exported = self.exported.filter(|_| is_own_file);
         let mut segments: Vec<_> = self.segments.into_iter().enumerate().collect();
         segments.sort_by_key(|(_, segment)| segment.start.sequence);
         // For each linked segment, whether it was dropped.
@@ -188,8 +212,21 @@ impl ChainForest {
                 .seen
                 .get(&short(hash))
                 .and_then(|parent| linked.get(parent).copied());
+            let starts_late = segment.line == MAIN && sequence > self.known.head.sequence;
             let is_dropped = match is_root.then_some(true).or(parent) {
                 Some(is_dropped) => is_dropped && !segment.is_successor,
+                None if starts_late && exported.is_some_and(|end| sequence <= end.sequence) => {
+                    !segment.is_successor
+                }
+                // The other parts are from the other side of a promotion. A restore drops both sides,
+                // so the signature is enough. It does not show that nothing is missing in between.
+                None if starts_late
+                    && self.known.cause == Cause::Restore
+                    && sequence < self.signed_end =>
+                {
+                    found.covered_until = UnixMs(0);
+                    !segment.is_successor
+                }
                 None if segment.is_unsettled
                     && is_own_file
                     && !branches.contains(&segment.line) =>

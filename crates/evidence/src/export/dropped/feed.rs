@@ -96,23 +96,27 @@ impl FeedParser {
         }
     }
 
-    /// Returns the warnings about the file.
-    pub(super) fn finish(mut self, forest: &mut ChainForest) -> Result<Vec<String>, TrailError> {
+    /// Ends one file, and returns a warning if lines were skipped. The next file may follow.
+    pub(super) fn end_file(
+        &mut self,
+        forest: &mut ChainForest,
+    ) -> Result<Option<String>, TrailError> {
         self.end_line(forest)?;
-        if self.events == 0 {
+        let file = std::mem::take(self);
+        self.has_main_line = file.has_main_line;
+        if file.events == 0 {
             return Err(TrailError::NoRecords);
         }
-        if !self.has_main_line && !forest.is_for_branch() {
-            return Err(TrailError::NoMainLine);
-        }
-        let mut warnings =
-            vec!["a feed has no signatures, so it does not narrow the gap".to_owned()];
-        if self.skipped > 0 {
-            warnings.push(format!(
+        Ok((file.skipped > 0).then(|| {
+            format!(
                 "lines without a whole event were skipped: {}, the last at line {}",
-                self.skipped, self.last_skipped
-            ));
-        }
-        Ok(warnings)
+                file.skipped, file.last_skipped
+            )
+        }))
+    }
+
+    /// Whether any file so far has an event of the main line.
+    pub(super) fn has_main_line(&self) -> bool {
+        self.has_main_line
     }
 }

@@ -8,15 +8,7 @@ use domain::audit::{Facts, Kind, Row, Verdict};
 use domain::schedule::session::shadow;
 use domain::topology::promotion::Loss;
 
-/// Returns the session or the history with which the record's text starts.
-pub(super) fn subject(row: &Row) -> &str {
-    let mut words = row
-        .detail
-        .as_deref()
-        .unwrap_or_default()
-        .split([':', ';', ',', ' ']);
-    words.next().unwrap_or_default()
-}
+use crate::export::joined::subject;
 
 #[derive(Default)]
 pub(super) struct SettlementTracker {

@@ -280,6 +280,7 @@ fn approval_for_a_different_cluster_is_detected() {
 
 mod acts;
 mod epochs;
+mod joined;
 mod newer;
 mod witnessed;
 
