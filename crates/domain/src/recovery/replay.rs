@@ -21,7 +21,7 @@ use crate::state::State;
 use crate::topology::backup::BackupId;
 
 /// The accounts of a backup, while the later audit records are applied to them.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct TrailReplay {
     pub(super) backup: Arc<State>,
     pub(super) live: Arc<State>,
@@ -95,6 +95,19 @@ impl TrailReplay {
             live,
             scope,
             operator,
+        })
+    }
+
+    /// Returns a copy that goes on to a later live state. The records so far must have had no gap.
+    ///
+    /// # Errors
+    /// If a branch is open.
+    pub fn resume(&self, live: Arc<State>) -> Result<Self, Rejection> {
+        check_no_branch(&live)?;
+        Ok(Self {
+            gap: known_gap(&self.backup, &live),
+            live,
+            ..self.clone()
         })
     }
 

@@ -30,6 +30,7 @@ pub mod operator;
 mod paging;
 mod scope;
 pub(crate) mod token;
+mod trail_upload;
 
 /// The response of a streaming method.
 type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, tonic::Status>> + Send>>;

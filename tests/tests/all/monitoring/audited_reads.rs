@@ -129,8 +129,11 @@ fn message(rpc: &Rpc, fixture: &ReadFixture<'_>) -> ReadCase {
         }
         "audit.v1.AuditService/ListDroppedChanges" => Recorded(Vec::new()),
         "audit.v1.AuditService/ExportAccessReport" => {
-            let (parent, when) = (all, None);
-            Recorded(audit::ExportAccessReportRequest { parent, when }.encode_to_vec())
+            let message = audit::ExportAccessReportRequest {
+                parent: all,
+                ..Default::default()
+            };
+            Recorded(message.encode_to_vec())
         }
         "audit.v1.AuditService/GetCheckpoint" => {
             let line = "main".to_owned();
@@ -288,6 +291,9 @@ async fn read_rpc_is_audited_exactly_once_if_it_can_return_personal_data_and_oth
                     "/ExportArchive",
                     // It needs an upload first, so the recovery's own test checks its record.
                     "/DiffBackup",
+                    // These return nothing but a number, and warnings about the caller's own files.
+                    "/LoadArchives",
+                    "/LoadTrail",
                     "/AssessReinstatement",
                     "/OpenUnplanned",
                 ]

@@ -90,6 +90,7 @@ pub(in crate::console) async fn download(v: Visit) -> Reply {
     let request = ExportAccessReportRequest {
         parent: login.participant(),
         when: (!date.is_empty()).then(|| When::Date(date.to_owned())),
+        archives: 0,
     };
     let (file, summary) = match v
         .config()

@@ -17,8 +17,10 @@ use tests::cluster::{EAST, refused};
 use super::{Site, add_users, administrator, follow, user_ids};
 
 fn report_of(firm: &str) -> ExportAccessReportRequest {
-    let parent = format!("participants/{firm}");
-    ExportAccessReportRequest { parent, when: None }
+    ExportAccessReportRequest {
+        parent: format!("participants/{firm}"),
+        ..Default::default()
+    }
 }
 
 fn status(value: &str, user: &str) -> String {

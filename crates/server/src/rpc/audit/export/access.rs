@@ -6,19 +6,19 @@ use std::time::Duration;
 use consensus::cluster::audit::TrailCatalog;
 use consensus::storage::audit::Selector;
 use domain::apply::rules::Rules;
-use domain::audit::access::{AccessReplay, AccessReport, AccountAccess};
+use domain::audit::access::{AccessReplay, AccessReport};
 use domain::audit::retention::Retention;
 use domain::schedule::calendar::{Day, Zone};
 use domain::{LineId, ParticipantId, State, UnixMs};
-use evidence::export::access_report::{HEADER, PADDING, ReportSigner};
+use evidence::export::access_report::ReportSigner;
 use futures::{StreamExt as _, stream};
 use proto::audit::v1::export_access_report_request::When;
 use proto::audit::v1::{self as wire, AuditGapKind};
-use spreadsheet::{id_cell, text_cell};
 use tokio::sync::{Semaphore, mpsc};
 
-use crate::convert;
+use super::archives::{LOADED, LoadedArchives};
 use crate::convert::status::{Field, Refusal};
+use crate::convert::{self, access_report};
 use crate::edge::Edge;
 use crate::edge::request::RpcCall;
 use crate::rpc::audit::{ROWS_PER_READ, ResponseStream, Source, coverage, unavailable};
@@ -65,7 +65,11 @@ pub(in crate::rpc::audit) async fn export(
     }
     let zone = state.calendar().zone.clone();
     let at = read_when(call.body.when.as_ref(), &zone, now)?;
-    let mut report = build(edge, state, firm.clone(), at).await?;
+    let archives = match scope {
+        AdminScope::All => LOADED.get(call.body.archives)?,
+        AdminScope::UsersOf(_) => None,
+    };
+    let mut report = build(edge, state, firm.clone(), at, archives).await?;
     if view.consistency == ReadConsistency::Local {
         // An old primary cannot know how many of its last records a promotion has dropped.
         report.gaps.push(format!(
@@ -108,12 +112,7 @@ pub(in crate::rpc::audit) async fn export(
     heading.extend(report.gaps.iter().map(|gap| ("gap", gap.clone())));
     let unread = report.unread.iter();
     heading.extend(unread.map(|range| ("note", format!("older origins are unknown: {range}"))));
-    let mut text = HEADER.to_owned();
-    text.extend(
-        heading
-            .iter()
-            .map(|(kind, value)| format!("{kind},{}{PADDING}", text_cell(value))),
-    );
+    let mut text = access_report::heading(&heading);
 
     let about = format!("{} at={}", call.body.parent, at.0);
     let mut watch = edge.reads().record_watch(&call, &serving, about)?;
@@ -122,7 +121,7 @@ pub(in crate::rpc::audit) async fn export(
         let _permit = permit;
         let (mut signer, mut account_count) = (ReportSigner::default(), 0);
         for account in report.accounts() {
-            write_account(&mut text, &account, &zone);
+            access_report::write_account(&mut text, &account, &zone);
             watch.count(1);
             account_count += 1;
             if text.len() >= CHUNK_BYTES {
@@ -174,12 +173,14 @@ fn read_when(when: Option<&When>, zone: &Zone, now: UnixMs) -> Result<UnixMs, Re
     }
 }
 
-/// Reads the changes of access from the state's last record back to the newest gap.
+/// Reads the changes of access from the state's last record back to the newest gap, and on through
+/// the archives if they fill it.
 async fn build(
     edge: &Edge,
     state: &Arc<State>,
     participant: Option<ParticipantId>,
     at: UnixMs,
+    archives: Option<Arc<LoadedArchives>>,
 ) -> Result<AccessReport, Refusal> {
     let (end, floor) = (state.header().audit.sequence, coverage::floor(edge));
     let history = TrailCatalog::new(edge.node().audit()).main_history().await;
@@ -191,6 +192,8 @@ async fn build(
     let gaps = gaps.filter(|gap| gap.first_sequence < end && gap.end_sequence.is_some());
     let gap = gaps.max_by_key(|gap| gap.end_sequence);
     let first = gap.as_ref().map_or(0, |gap| gap.end_sequence());
+    let start = history.start();
+    let archives = archives.filter(|older| first == start.sequence && older.lead_to(start));
     let source = Source::Line(history.current);
     let mut replay = AccessReplay::new(Arc::clone(state), participant.clone(), at);
     let selector = Selector {
@@ -208,7 +211,13 @@ async fn build(
         rows.for_each(|row| replay.add(row));
         next = found.next;
     }
-    if let Some(gap) = gap {
+    if let Some(archives) = archives {
+        let read = tokio::task::spawn_blocking(move || {
+            let replayed = archives.replay(&mut replay);
+            replayed.map(|()| replay)
+        });
+        replay = read.await.map_err(Refusal::internal)??;
+    } else if let Some(gap) = gap {
         let oldest = source
             .page(edge, first, 1)
             .await?
@@ -227,30 +236,4 @@ async fn build(
     }
     coverage::check_not_archived(edge, floor)?;
     Ok(replay.finish())
-}
-
-fn write_account(text: &mut String, access: &AccountAccess<'_>, zone: &Zone) {
-    let (account, status) = (access.account, access.status);
-    let [id, firm] = [account.id.as_str(), account.participant.as_str()].map(id_cell);
-    let name = text_cell(&account.title);
-    for line in &access.lines {
-        let origin = line.origin.as_ref().map(|origin| {
-            let (since, by) = (zone.format(origin.at), &origin.authority);
-            let [maker, checkers] =
-                [&by.requested_by, &by.approved_by.join("; ")].map(|who| id_cell(who));
-            format!(
-                "{since},{maker},{checkers},{},{}",
-                by.event, origin.sequence
-            )
-        });
-        let origin = origin.as_deref().unwrap_or(",unknown,unknown,,");
-        let (kind, value, blocked) = (
-            line.kind,
-            text_cell(&line.value),
-            line.blocked.unwrap_or_default(),
-        );
-        text.push_str(&format!(
-            "{kind},{value},{id},{name},{firm},{status},{blocked},{origin}\r\n"
-        ));
-    }
 }

@@ -1,6 +1,7 @@
 //! Exports an audit trail as a signed file, and signs the current head of a trail's hash chain.
 
 pub(super) mod access;
+pub(super) mod archives;
 
 use std::collections::VecDeque;
 use std::ops::Range;

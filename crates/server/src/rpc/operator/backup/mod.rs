@@ -39,7 +39,7 @@ type BackupStream = ResponseStream<operator::TakeBackupResponse>;
 service! {
     unary: [recover::approve],
     download: [take, recover::diff],
-    upload: [verify::verify],
+    upload: [verify::verify, recover::load_trail],
 }
 
 async fn take(

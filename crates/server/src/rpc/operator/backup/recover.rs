@@ -8,13 +8,16 @@ use consensus::cluster::audit::TrailCatalog;
 use credential::keys::associated::AssociatedData;
 use domain::access::keys::account_secrets_mut;
 use domain::apply::outcome;
+use domain::audit::Row;
 use domain::recovery::{Batch, RecoveryPlan, Scope, TrailReplay, difference};
 use domain::topology::cluster;
 use domain::{Command, OperatorId, Rejection, State};
+use evidence::export::joined::RowSink;
 use futures::{StreamExt as _, stream};
 use proto::operator::v1 as wire;
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
+use tonic::Streaming;
 
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
@@ -24,10 +27,32 @@ use crate::edge::request::{CallHead, RpcCall};
 use crate::edge::{Edge, WriteMode};
 use crate::identity::Caller;
 use crate::rpc::ResponseStream;
+use crate::rpc::dispatch::next_chunk;
+use crate::rpc::trail_upload::{self, FileChunk, KeptUploads, OlderRecords, missing_archive};
 
 const LINES_PER_MESSAGE: usize = 256;
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 const ROWS_PER_READ: usize = 16_384;
+
+static LOADED_TRAILS: KeptUploads<LoadedTrail> = KeptUploads::new();
+
+/// A backup's accounts, brought up to date with the archived records that follow it.
+struct LoadedTrail {
+    backup: Arc<VerifiedBackup>,
+    scope: Option<Scope>,
+    replay: Box<TrailReplay>,
+}
+
+impl RowSink for LoadedTrail {
+    fn add(&mut self, row: &Row) -> Result<(), String> {
+        self.replay.add(row).map_err(|_| {
+            format!(
+                "record {} does not continue the backup; if a promotion dropped the backup's last changes, use an earlier one",
+                row.sequence
+            )
+        })
+    }
+}
 
 pub(super) fn operator(call: &CallHead) -> Result<OperatorId, Refusal> {
     let Caller::Operator(id) = &call.caller else {
@@ -43,6 +68,7 @@ struct Comparison {
     live: Arc<State>,
     scope: Option<Scope>,
     operator: OperatorId,
+    trail: Option<Arc<LoadedTrail>>,
 }
 
 impl Comparison {
@@ -63,7 +89,13 @@ impl Comparison {
         let scope = scope
             .transpose()
             .map_err(|error| malformed(&error.to_string()))?;
-        let loaded = edge.loaded_backup().borrow().clone();
+        let trail = LOADED_TRAILS.get(selection.trail)?;
+        if trail.as_ref().is_some_and(|trail| trail.scope != scope) {
+            return Err(malformed("the selection that the trail was loaded for"));
+        }
+        // A long upload of archives may outlast the loaded backup.
+        let loaded = trail.as_ref().map(|trail| Arc::clone(&trail.backup));
+        let loaded = loaded.or_else(|| edge.loaded_backup().borrow().clone());
         let loaded = loaded.filter(|one| one.backup.id.to_string() == selection.backup);
         let loaded = loaded
             .ok_or_else(|| malformed("the backup that this node loaded last; load it again"))?;
@@ -85,25 +117,33 @@ impl Comparison {
             live,
             scope,
             operator,
+            trail,
         })
+    }
+
+    /// Starts at the backup, or at the end of the loaded archives.
+    async fn begin_replay(self, edge: &Edge) -> Result<Box<TrailReplay>, Refusal> {
+        let now = edge.now(&self.live);
+        let scope = self.scope.ok_or_else(|| {
+            Refusal::malformed(Field::Other("selection"), "one participant or one account")
+        })?;
+        let (backup, live) = (Arc::clone(&self.loaded.state), self.live);
+        let (operator, trail) = (self.operator, self.trail);
+        let begun = spawn_blocking(move || {
+            let replay = match trail {
+                Some(trail) => trail.replay.resume(live),
+                None => TrailReplay::new(backup, live, scope, operator),
+            };
+            replay.map(Box::new)
+        });
+        let begun = begun.await.map_err(Refusal::internal)?;
+        begun.map_err(|rejection| Refusal::rejected(rejection, now))
     }
 
     async fn plan(self, edge: &Edge) -> Result<RecoveryPlan, Refusal> {
         let (now, id) = (edge.now(&self.live), self.loaded.backup.id);
         let rejected = |rejection| Refusal::rejected(rejection, now);
-        let scope = self.scope.ok_or_else(|| {
-            Refusal::malformed(Field::Other("selection"), "one participant or one account")
-        })?;
-        let begun = spawn_blocking(move || {
-            TrailReplay::new(
-                Arc::clone(&self.loaded.state),
-                self.live,
-                scope,
-                self.operator,
-            )
-            .map(Box::new)
-        });
-        let mut replay = begun.await.map_err(Refusal::internal)?.map_err(rejected)?;
+        let mut replay = self.begin_replay(edge).await?;
         let catalog = TrailCatalog::new(edge.node().audit());
         // Records that cannot be read become a gap, which holds the accounts.
         let history = catalog.main_history().await.ok();
@@ -124,6 +164,40 @@ impl Comparison {
         }
         let plan = spawn_blocking(move || replay.finish(id)).await;
         plan.map_err(Refusal::internal)?.map_err(rejected)
+    }
+}
+
+pub(super) async fn load_trail(
+    edge: &Edge,
+    call: RpcCall<Streaming<wire::LoadTrailRequest>>,
+) -> Result<wire::LoadTrailResponse, Refusal> {
+    let RpcCall { head, mut body } = call;
+    let first = next_chunk(&mut body).await?;
+    let mut both = Comparison::new(edge, &head, first.selection.as_ref()).await?;
+    both.trail = None;
+    let (backup, scope) = (Arc::clone(&both.loaded), both.scope.clone());
+    let from = backup.backup.audit.sequence;
+    let trail = LoadedTrail {
+        backup,
+        scope,
+        replay: both.begin_replay(edge).await?,
+    };
+    let reader = OlderRecords::reader(edge, from, trail).await?;
+    let split = |message: wire::LoadTrailRequest| FileChunk {
+        file: message.file,
+        chunk: message.chunk,
+        last: message.last,
+    };
+    let (older, extent) = trail_upload::read(first, &mut body, split, reader)
+        .await?
+        .finish();
+    // Records before a hole are not proven, and a forged one could grant a role.
+    match older.finish()? {
+        (_, Some(records)) => Err(missing_archive(&records)),
+        (trail, None) => Ok(wire::LoadTrailResponse {
+            trail: LOADED_TRAILS.keep(trail),
+            warnings: extent.warnings(),
+        }),
     }
 }
 

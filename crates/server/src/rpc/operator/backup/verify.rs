@@ -16,6 +16,7 @@ use crate::edge::Edge;
 use crate::edge::backup_file::{OpenError, VerifiedBackup};
 use crate::edge::request::RpcCall;
 use crate::rpc::dispatch::next_chunk;
+use crate::rpc::trail_upload::release;
 
 const FILE_BYTES_MAX: u64 = 64 << 30;
 const LOADED_FOR: Duration = Duration::from_secs(600);
@@ -117,11 +118,6 @@ fn keep(edge: &Edge, opened: VerifiedBackup) {
             release(slot.send_replace(None));
         }
     });
-}
-
-/// Freeing a large state takes too long for a thread that serves calls.
-fn release(value: impl Send + 'static) {
-    tokio::task::spawn_blocking(move || drop(value));
 }
 
 struct Upload {

@@ -1,4 +1,4 @@
-//! Verifies an audit file that an operator uploads, and holds the removals that it shows.
+//! Verifies the audit files that an operator uploads, and holds the removals that they show.
 //!
 //! One operator can forge unsigned records. A hold from one blocks no more than suspending every
 //! firm would, and a change that takes two operators cannot be repeated from one.
@@ -23,6 +23,7 @@ use crate::convert::status::Refusal;
 use crate::edge::Edge;
 use crate::edge::request::RpcCall;
 use crate::rpc::dispatch::next_chunk;
+use crate::rpc::trail_upload::{self, FileChunk, invalid};
 
 /// How many records before the promotion's head the old primary's chain may fork.
 const FORK_DEPTH_MAX: usize = 16_384;
@@ -30,30 +31,21 @@ const FORK_DEPTH_MAX: usize = 16_384;
 const UNSIGNED_ITEMS_MAX: usize = ITEMS_MAX / 2;
 const ACTOR_CHARS_MAX: usize = 128;
 
-fn invalid(problem: impl ToString) -> Refusal {
-    Refusal::rejected(Rejection::BadValues(vec![problem.to_string()]), UnixMs(0))
-}
-
 pub(super) async fn supply(
     edge: &Edge,
     mut call: RpcCall<Streaming<SupplyTrailRequest>>,
 ) -> Result<SupplyTrailResponse, Refusal> {
-    let mut message = next_chunk(&mut call.body).await?;
+    let message = next_chunk(&mut call.body).await?;
     let (id, is_dry_run) = (read_session(&message.session)?, message.validate_only);
     let state = edge.node().main().read_state().await?;
     let known = known_chain(edge, &state, &id).await?;
-    let mut reader = Box::new(TrailReader::new(known, &state, edge.keyring()));
-    loop {
-        let chunk = std::mem::take(&mut message.chunk);
-        let read = tokio::task::spawn_blocking(move || reader.take(&chunk).map(|()| reader)).await;
-        reader = read
-            .map_err(|error| Refusal::Internal(error.to_string()))?
-            .map_err(invalid)?;
-        if message.last {
-            break;
-        }
-        message = next_chunk(&mut call.body).await?;
-    }
+    let reader = Box::new(TrailReader::new(known, &state, edge.keyring()));
+    let split = |message: SupplyTrailRequest| FileChunk {
+        file: message.file,
+        chunk: message.chunk,
+        last: message.last,
+    };
+    let reader = trail_upload::read(message, &mut call.body, split, reader).await?;
     let (call, mut found) = (call.map(()), reader.finish().map_err(invalid)?);
     let (_, state) = edge.router().read_latest(&call).await?;
     let is_new = |item: &MustRepeat| !ledger::is_stored(&state, &id, item);
@@ -76,7 +68,7 @@ pub(super) async fn supply(
     };
     if stored + count > limit {
         return Err(invalid(format!(
-            "the file would bring the stored items to over {limit}"
+            "the files would bring the stored items to over {limit}"
         )));
     }
     let mut response = SupplyTrailResponse {
