@@ -7,6 +7,7 @@ pub mod directory;
 pub(crate) mod interrupt;
 pub mod sessions;
 pub mod setup;
+pub(crate) mod trail_files;
 
 use crate::args::{Change, Confirm, accept_if_done};
 use crate::exit::Failure;

@@ -3,6 +3,7 @@
 mod failures;
 mod feed;
 mod harness;
+mod joined;
 mod newer;
 mod retention;
 mod upkeep;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use domain::apply::rules::{V5, V6};
-use domain::audit::access::{AccessReplay, AccessReport};
+use domain::audit::access::{AccessReplay, AccessReport, TrailAccess};
 use domain::audit::{Kind, Row, Verdict};
 use domain::auth::factor::{ChannelKind, Method};
 use domain::directory::account::{Account, Class, Imported};
@@ -319,4 +319,58 @@ fn leaver_has_left_at_midnight_even_before_the_suspension() {
         origin(&report(&world, world.now), "AU1", "left"),
         "LeavingDateSet: AD1 / AD2"
     );
+}
+
+/// The report from these records, without the state.
+fn report_offline(rows: &[Row], firm: Option<&str>, at: UnixMs) -> AccessReport {
+    let mut access = TrailAccess::new(Default::default(), firm.map(|id| id.parse().unwrap()));
+    let needed: Vec<&Row> = rows.iter().filter(|row| access.add(row)).collect();
+    let mut replay = access.into_replay(at);
+    for row in needed.into_iter().rev() {
+        replay.add(row);
+    }
+    replay.finish()
+}
+
+#[test]
+fn report_from_the_records_alone_shows_the_same_access_and_origins() {
+    let mut world = World::in_session_1();
+    let mut past = vec![pause(&mut world)];
+    world.initiate("AU1", "first", false);
+    world.suspend(&operator("dan"), None, "AU1");
+    past.push(pause(&mut world));
+    world.apply_change("AU1", Act::Resume);
+    world.apply_change("AU2", Act::Delete);
+    past.push(pause(&mut world));
+    world.suspend_firm("ann", "A");
+    past.push(world.state.clone());
+    for state in &past {
+        let (at, mut lines) = (state.header().clock, expected(state));
+        let offline = report_offline(&world.rows, None, at);
+        assert_eq!(reported(&offline), lines);
+        assert_eq!(offline.gaps, Vec::<String>::new());
+        assert_eq!(
+            origin(&offline, "AU1", "smartcard"),
+            origin(&report(&world, at), "AU1", "smartcard")
+        );
+        lines.retain(|line| line.contains(" A "));
+        assert_eq!(reported(&report_offline(&world.rows, Some("A"), at)), lines);
+    }
+}
+
+#[test]
+fn report_from_the_records_alone_names_what_they_cannot_show() {
+    let gaps = |rows: &[Row], at| report_offline(rows, None, at).gaps.concat();
+    let (main, branch) = drill();
+    assert!(gaps(&main.rows, branch.now).contains("how S2 ended"));
+    assert!(gaps(&main.rows, MONDAY_0800).contains("the records end at"));
+    assert_eq!(gaps(&main.rows, SATURDAY_1800), "");
+    assert!(gaps(&main.rows[3..], SATURDAY_1800).contains("before record 3"));
+    let mut old = World::in_session_1_under(V5);
+    assert!(gaps(&old.rows, SATURDAY_1800).contains("no change of access"));
+    old.submit(
+        &node(),
+        Command::Cluster(cluster::Command::RaiseRules { to: V6 }),
+    );
+    assert!(gaps(&old.rows, old.now).contains("are not listed"));
 }

@@ -19,7 +19,7 @@ pub enum Audit {
     /// Write a signed CSV file of who had which access on a date. Exits with 6 if it is incomplete.
     #[command(after_help = "Example:\n  tidemark audit access access.csv --on 2023-06-30")]
     Access(Access),
-    /// List events of all epochs, oldest first. Exits with 6 if the node lacks some.
+    /// List events of all epochs, oldest first. Exits with 6 if some are missing.
     #[command(
         after_help = "Example:\n  tidemark audit list --account C00001U1 --from \"2023-06-10 \
          18:00\""
@@ -111,12 +111,27 @@ pub struct Export {
     pub connection: Connection,
 }
 
+/// Files that add to the live trail, or replace it.
+#[derive(Debug, Clone, Args)]
+pub struct TrailParts {
+    /// Also read this folder of archives, or this archive or export. Repeatable, in any order.
+    /// Without a profile, only these files are read.
+    #[arg(long, value_name = "PATH")]
+    pub archives: Vec<PathBuf>,
+    /// A trusted public key for the files' signatures, as `tidemark key list` prints it.
+    #[arg(long = "key", value_name = "HEX", requires = "archives")]
+    pub keys: Vec<PublicKey>,
+    /// Without a profile: the cluster's time zone, such as Europe/London. Default: UTC.
+    #[arg(long, value_name = "ZONE", requires = "archives")]
+    pub time_zone: Option<domain::schedule::calendar::Zone>,
+}
+
 /// Flags of `audit access`.
 #[derive(Debug, Clone, Args)]
 pub struct Access {
     /// The file to write.
     pub file: PathBuf,
-    /// Report the end of this day. Default: now.
+    /// Report the end of this day. Default: now, or offline the end of the files.
     #[arg(long, value_name = "DATE")]
     pub on: Option<domain::schedule::calendar::Day>,
     /// Report this local time, such as `2023-06-30 12:00`.
@@ -126,7 +141,9 @@ pub struct Access {
     #[arg(long, value_name = "ID", value_parser = crate::value::participant)]
     pub participant: Option<String>,
     #[command(flatten)]
-    pub connection: Connection,
+    pub parts: TrailParts,
+    #[command(flatten)]
+    pub connection: MaybeConnection,
 }
 
 /// Selects events.
@@ -164,7 +181,9 @@ pub struct List {
     #[arg(long, default_value_t = 1_000)]
     pub limit: usize,
     #[command(flatten)]
-    pub connection: Connection,
+    pub parts: TrailParts,
+    #[command(flatten)]
+    pub connection: MaybeConnection,
 }
 
 /// Flags of `audit watch`.

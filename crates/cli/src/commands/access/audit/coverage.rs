@@ -1,6 +1,10 @@
 //! Reports the records that an audit result lacks, in its JSON, on stderr and by the exit code.
 
+use std::ops::Range;
+
+use domain::UnixMs;
 use evidence::export::ExportSummary;
+use evidence::export::joined::{MAIN, TrailExtent};
 use proto::audit::v1::{AuditCoverage, AuditGap, AuditGapKind, ListAuditEventsRequest};
 use serde::{Serialize, Serializer};
 use serde_json::{Value, json};
@@ -15,13 +19,15 @@ pub(super) struct Coverage {
     gaps: Vec<AuditGap>,
     /// The user's limit cut the result short.
     truncated: bool,
+    /// Whether another file could fill the gaps, and not another node.
+    is_of_files: bool,
 }
 
 impl From<AuditCoverage> for Coverage {
     fn from(coverage: AuditCoverage) -> Self {
         Self {
             gaps: coverage.gaps,
-            truncated: false,
+            ..Self::default()
         }
     }
 }
@@ -83,6 +89,50 @@ impl Coverage {
         }
     }
 
+    /// The gaps of joined files that may have records of this period.
+    pub(super) fn from_extent(extent: &TrailExtent, line: &str, period: &Range<UnixMs>) -> Self {
+        // Only a restore starts the main line late without a hole.
+        let is_restored = line == MAIN && extent.holes.iter().all(|hole| hole.after.is_some());
+        let first = extent.first.filter(|_| is_restored).unwrap_or_default();
+        let mut coverage = Self::starting_at(first, true);
+        coverage.is_of_files = true;
+        let mut add = |first_sequence, end_sequence, description| {
+            coverage.gaps.push(AuditGap {
+                line: line.to_owned(),
+                kind: AuditGapKind::Missing.into(),
+                first_sequence,
+                end_sequence,
+                description,
+            });
+        };
+        let ends_after = |time: Option<UnixMs>| time.is_none_or(|time| time < period.end);
+        for hole in &extent.holes {
+            let Range { start, end } = hole.records;
+            if ends_after(hole.after) && hole.before.is_none_or(|time| period.start <= time) {
+                let (last, next) = (end.saturating_sub(1), &hole.next_part);
+                let text = format!(
+                    "an archive is missing before {next}: no file has records {start} to {last}"
+                );
+                add(start, Some(end), text);
+            }
+        }
+        if let Some(cut) = &extent.cut_end
+            && ends_after(extent.last_at)
+        {
+            let (part, end) = (&cut.part, extent.end);
+            let text = format!("{part} is truncated: no file has the records from {end} on");
+            add(end, None, text);
+        }
+        coverage
+    }
+
+    /// Keeps only the gap of a fenced node. Files may fill the others.
+    pub(super) fn into_fencing(mut self) -> Self {
+        self.gaps
+            .retain(|gap| gap.kind() == AuditGapKind::AfterFencing);
+        self
+    }
+
     /// The gaps of the main line at a 0.1.0 node, which lists its current epoch only.
     pub(super) async fn probe(node: &Operator) -> Result<Self, Failure> {
         let message = ListAuditEventsRequest {
@@ -116,6 +166,10 @@ impl Coverage {
         self.truncated = true;
     }
 
+    pub(super) fn is_truncated(&self) -> bool {
+        self.truncated
+    }
+
     pub(super) fn is_partial(&self) -> bool {
         self.truncated || !self.gaps.is_empty()
     }
@@ -139,6 +193,11 @@ impl Coverage {
         }
     }
 
+    /// The text of each gap.
+    pub(super) fn descriptions(self) -> impl Iterator<Item = String> {
+        self.gaps.into_iter().map(|gap| gap.description)
+    }
+
     /// One line for each gap.
     pub(super) fn notes(&self) -> impl Iterator<Item = String> {
         self.gaps.iter().map(|gap| match gap.kind() {
@@ -151,10 +210,12 @@ impl Coverage {
         })
     }
 
-    /// Fails if another node could return more. No node has archived records, or those from before a
+    /// Fails if another node or file could add more. No node has archived records, or those from before a
     /// restore.
     pub(super) fn verdict(&self) -> Result<(), Failure> {
-        let next = if self.has(AuditGapKind::Missing) {
+        let next = if self.has(AuditGapKind::Missing) && self.is_of_files {
+            "add the files that have those records with --archives"
+        } else if self.has(AuditGapKind::Missing) {
             "try again, or use another node with --node; tidemark doctor shows which nodes lack \
              a trail"
         } else if self.is_fenced() {

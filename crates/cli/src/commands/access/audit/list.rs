@@ -3,12 +3,13 @@
 use proto::audit::v1::{AuditEvent, AuditFilter, ListAuditEventsRequest};
 
 use super::coverage::Coverage;
+use super::joined;
 use crate::commands::access::audit::args::{Filter, List};
 use crate::exit::Failure;
-use crate::operator::{Operator, read_response};
+use crate::operator::read_response;
 use crate::render::{LongList, Output, Table, or_dash, subject_cell, wire};
 
-const PAGE: usize = 1_000;
+pub(super) const PAGE: usize = 1_000;
 
 /// Converts the filter flags for the API.
 pub(super) fn filter(flags: &Filter) -> AuditFilter {
@@ -58,7 +59,7 @@ pub(crate) fn cells(event: &AuditEvent) -> [String; 6] {
 /// The headings of `cells`.
 pub(super) const HEADINGS: [&str; 6] = ["ROW", "TIME", "WHAT", "BY", "ABOUT", "DETAIL"];
 
-fn table(events: &[AuditEvent]) -> Table {
+pub(super) fn table(events: &[AuditEvent]) -> Table {
     let mut table = Table::new(&HEADINGS);
     for event in events {
         table.row(cells(event));
@@ -67,7 +68,10 @@ fn table(events: &[AuditEvent]) -> Table {
 }
 
 pub(super) async fn run(flags: &List, output: Output) -> Result<(), Failure> {
-    let node = Operator::connect(&flags.connection).await?;
+    let node = match joined::connect(&flags.connection, &flags.parts, output).await? {
+        Some(node) if flags.parts.archives.is_empty() => node,
+        node => return Box::pin(joined::list::run(flags, node.as_ref(), output)).await,
+    };
     let filter = AuditFilter {
         from_time: flags.from.map(|at| at.resolve()),
         until_time: flags.until.map(|at| at.resolve()),
@@ -103,9 +107,21 @@ pub(super) async fn run(flags: &List, output: Output) -> Result<(), Failure> {
     }
     if !page_token.is_empty() {
         coverage.truncate();
+    }
+    let document = serde_json::json!({ "line": flags.line });
+    print(events, document, &coverage, output)
+}
+
+/// Prints the events, and what they lack.
+pub(super) fn print(
+    events: LongList,
+    mut document: serde_json::Value,
+    coverage: &Coverage,
+    output: Output,
+) -> Result<(), Failure> {
+    if coverage.is_truncated() {
         output.note("partial: more events match; raise --limit, or narrow the filter");
     }
-    let mut document = serde_json::json!({ "line": flags.line });
     coverage.add_to(&mut document);
     events.print("events", document)?;
     coverage.report(output)

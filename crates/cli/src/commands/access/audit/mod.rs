@@ -6,13 +6,15 @@ use std::path::Path;
 
 use domain::Digest;
 use evidence::counted;
+use evidence::export::joined::{PartError, TrailError};
 use evidence::export::{ExportSummary, ExportVerifier, Fault, Reader, Record, WitnessSummary};
 use proto::audit::v1::ExportAuditRequest;
 use serde::Serialize;
 
-use self::archive::ArchiveJoiner;
 use self::coverage::Coverage;
+use self::joined::verify::{VerifiedArchives, end_of_chain};
 use crate::commands::access::audit::args::{Audit, Export, Verify};
+use crate::commands::trail_files::read_chunks;
 use crate::exit::{Failure, file_failure};
 use crate::operator::{Operator, read_response};
 use crate::profile::Profile;
@@ -25,6 +27,7 @@ mod archive;
 pub mod args;
 mod coverage;
 mod feed;
+mod joined;
 pub(crate) mod list;
 mod position;
 mod report;
@@ -136,16 +139,6 @@ fn head(summary: &ExportSummary) -> String {
         .unwrap_or_default()
 }
 
-/// Returns an intact chain, with the fault if it has newer rows. Its head can be compared even then.
-fn end_of_chain(verifier: ExportVerifier) -> Result<(ExportSummary, Option<Fault>), Fault> {
-    verifier.end().map(|whole| (whole, None)).or_else(|fault| {
-        let Fault::NewerRow { chain, .. } = &fault else {
-            return Err(fault);
-        };
-        Ok(((**chain).clone(), Some(fault)))
-    })
-}
-
 /// Verifies an exported trail offline.
 fn verify_file(path: &Path, flags: &Verify, output: Output) -> Result<(), Failure> {
     if flags.keys.is_empty() && flags.head.is_none() {
@@ -167,9 +160,18 @@ fn verify_file(path: &Path, flags: &Verify, output: Output) -> Result<(), Failur
         Some(Record::Checkpoint(_)) | None => 0,
     };
     let mut chain =
-        ArchiveJoiner::new(flags.archives.as_deref(), &flags.keys).verifier_at(first)?;
-    archive::verify_rest(&mut chain, beginning.as_slice().chain(file), path)?;
-    let (whole, newer) = end_of_chain(chain).map_err(wrong)?;
+        VerifiedArchives::new(flags.archives.as_deref(), &flags.keys).verifier_at(first)?;
+    let broken = |cause: TrailError| {
+        let part = path.display().to_string();
+        joined::verify::failure(PartError { part, cause })
+    };
+    let progress = progress::bytes("verifying");
+    read_chunks(beginning.as_slice().chain(file), path, |chunk| {
+        progress.inc(chunk.len() as u64);
+        chain.take(&chunk).map_err(broken)
+    })?;
+    progress.finish_and_clear();
+    let (whole, newer) = chain.end().map_err(broken)?;
     check_head(
         whole.head.map(|head| head.hash).as_ref(),
         flags.head.as_ref(),
@@ -222,7 +224,7 @@ async fn verify(flags: &Verify, output: Output) -> Result<(), Failure> {
         (vec![Operator::connect(&connection).await?], Vec::new())
     };
     let mut found = Vec::new();
-    let mut archives = ArchiveJoiner::new(flags.archives.as_deref(), &flags.keys);
+    let mut archives = VerifiedArchives::new(flags.archives.as_deref(), &flags.keys);
     for node in &nodes {
         match Box::pin(verify_node(node, &flags.line, &mut archives)).await {
             Ok(mut verified) => {
@@ -311,7 +313,7 @@ fn first_failure(unread: Vec<(u64, Failure)>) -> Result<(), Failure> {
 async fn verify_node(
     node: &Operator,
     line: &str,
-    archives: &mut ArchiveJoiner<'_>,
+    archives: &mut VerifiedArchives<'_>,
 ) -> Result<Verified, Failure> {
     let mut chain = archives.verifier_for(node).await?;
     let progress = progress::bytes(&format!("verifying node {}", node.node()));
@@ -320,11 +322,15 @@ async fn verify_node(
         chain.take(part)
     })
     .await?;
-    let ended = taken.and_then(|coverage| Ok((coverage, end_of_chain(chain)?)));
+    let ended = taken.and_then(|coverage| Ok((coverage, chain.end()?)));
     Ok(match ended {
         // The folder is incomplete, not the node's trail.
-        Err(fault @ Fault::Missing { .. }) => return Err(Failure::mismatch(fault.to_string())),
-        Err(fault @ Fault::NewerFormat) => return Err(Failure::newer(fault.to_string())),
+        Err(cause @ TrailError::Missing { .. }) => {
+            return Err(Failure::mismatch(cause.to_string()));
+        }
+        Err(cause @ TrailError::Export(Fault::NewerFormat)) => {
+            return Err(Failure::newer(cause.to_string()));
+        }
         Ok((coverage, (whole, newer))) => Verified {
             node: node.node(),
             rows: whole.rows,
@@ -387,7 +393,7 @@ async fn export(flags: &Export, output: Output) -> Result<(), Failure> {
     })
     .await??;
     progress.finish_and_clear();
-    let (whole, newer) = end_of_chain(chain).map_err(wrong)?;
+    let (whole, newer) = end_of_chain(chain.end()).map_err(wrong)?;
     file.finish(&flags.file)?;
     if let Some(fault) = newer {
         let saved = format!("{} is saved, but {fault}", flags.file.display());

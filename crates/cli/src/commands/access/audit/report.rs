@@ -11,8 +11,9 @@ use proto::audit::v1::export_access_report_request::When;
 use serde_json::json;
 
 use super::args::{Access, Verify};
+use super::joined;
 use crate::exit::{Exit, Failure, file_failure};
-use crate::operator::{Operator, read_response};
+use crate::operator::read_response;
 use crate::render::output_file::OutputFile;
 use crate::render::refusal::read_failure;
 use crate::render::{Output, wire};
@@ -21,9 +22,11 @@ use crate::render::{Output, wire};
 const BUILD_TIME: Duration = Duration::from_secs(600);
 
 pub(super) async fn run(flags: &Access, output: Output) -> Result<(), Failure> {
-    let node = Operator::connect(&flags.connection)
-        .await?
-        .with_extra_time(BUILD_TIME);
+    let Some(node) = joined::connect(&flags.connection, &flags.parts, output).await? else {
+        return joined::report::write_offline(flags, output);
+    };
+    let node = node.with_extra_time(BUILD_TIME);
+    let archives = joined::report::load(&node, &flags.parts.archives, output).await?;
     let date = flags.on.map(|day| When::Date(day.to_string()));
     let message = ExportAccessReportRequest {
         parent: format!(
@@ -31,6 +34,7 @@ pub(super) async fn run(flags: &Access, output: Output) -> Result<(), Failure> {
             flags.participant.as_deref().unwrap_or("-")
         ),
         when: date.or(flags.at.map(|at| When::Time(at.resolve()))),
+        archives,
     };
     let (mut file, mut summary) = (OutputFile::create(&flags.file)?, None);
     let request = node.request(message, None);
@@ -48,7 +52,7 @@ pub(super) async fn run(flags: &Access, output: Output) -> Result<(), Failure> {
     let document = json!({
         "file": flags.file, "at": at, "accounts": summary.account_count,
         "complete": summary.gaps.is_empty(), "gaps": summary.gaps,
-        "unread_records": summary.unread_records,
+        "unread_records": summary.unread_records, "signed": true,
     });
     output.data(&document, || {
         format!(
@@ -65,7 +69,7 @@ pub(super) async fn run(flags: &Access, output: Output) -> Result<(), Failure> {
     require_complete(&summary.gaps)
 }
 
-fn require_complete(gaps: &[String]) -> Result<(), Failure> {
+pub(super) fn require_complete(gaps: &[String]) -> Result<(), Failure> {
     match gaps.is_empty() {
         true => Ok(()),
         false => Err(Failure::new(
@@ -91,7 +95,7 @@ pub(super) fn verify(
     let heading = heading.map_err(|error| file_failure("read", path, &error))?;
     let heading = heading.ok_or_else(|| {
         Failure::mismatch(format!(
-            "{}: the access report was altered, or signed with another key",
+            "{}: the access report was altered, signed with another key, or written offline",
             path.display()
         ))
         .next("verify the original file; saving it in a spreadsheet program alters it")

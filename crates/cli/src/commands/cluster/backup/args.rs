@@ -88,6 +88,10 @@ pub struct Diff {
 pub struct Recover {
     #[command(flatten)]
     pub source: Diff,
+    /// The folder of archives, or an archive or export, if records after the backup are archived.
+    /// Repeatable, in any order.
+    #[arg(long, value_name = "PATH")]
+    pub audit: Vec<PathBuf>,
     #[command(flatten)]
     pub change: Change,
 }
@@ -109,10 +113,10 @@ pub struct Restore {
     pub keys: PathBuf,
     #[command(flatten)]
     pub key_source: UnwrapWith,
-    /// The old cluster's audit export or audit feed file. Access that was removed after the backup
-    /// is then on hold from the start. Without it, that access works again. Give it again for a
-    /// branch's export.
-    #[arg(long, value_name = "FILE")]
+    /// The old cluster's folder of archives, or an archive, audit export or audit feed file. Access
+    /// that was removed after the backup is then on hold from the start. Without it, that access
+    /// works again. Repeatable, in any order.
+    #[arg(long, value_name = "PATH")]
     pub audit: Vec<PathBuf>,
     /// The directory to create, laid out as by `tidemark init`. It must not exist.
     #[arg(long, value_name = "DIR")]

@@ -1,5 +1,6 @@
 //! `backup diff` and `backup recover`: compare a backup with the cluster, and undo a deletion.
 
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use domain::UnixMs;
@@ -8,11 +9,13 @@ use domain::recovery::difference::Difference;
 use domain::recovery::{Scope, Terms};
 use domain::topology::backup::Backup;
 use proto::operator::v1::{
-    BackupSelection, DiffBackupRequest, RecoverBackupRequest, RecoverBackupResponse,
+    BackupSelection, DiffBackupRequest, LoadTrailRequest, RecoverBackupRequest,
+    RecoverBackupResponse,
 };
 
 use super::args::{Diff, Recover};
 use super::upload::{self, Purpose, WORK_TIME};
+use crate::commands::trail_files::{FileKinds, TrailFiles};
 use crate::exit::{Exit, Failure};
 use crate::operator::{Operator, read_response};
 use crate::render::refusal::read_failure;
@@ -29,7 +32,13 @@ struct Comparison {
 }
 
 impl Comparison {
-    async fn fetch(flags: &Diff, recovery: bool, output: Output) -> Result<Self, Failure> {
+    /// A `recovery` has the paths of its archives, of which there may be none.
+    async fn fetch(
+        flags: &Diff,
+        recovery: Option<&[PathBuf]>,
+        output: Output,
+    ) -> Result<Self, Failure> {
+        let archives = TrailFiles::require(recovery.unwrap_or_default(), FileKinds::Exports)?;
         let node = upload::connect(&flags.connection).await?;
         let (backup, _) = upload::send(&node, &flags.file, Purpose::Load).await?;
         output.note(&format!(
@@ -38,15 +47,19 @@ impl Comparison {
             local_time::format(backup.clock),
             node.node()
         ));
-        let selection = BackupSelection {
+        let mut selection = BackupSelection {
             backup: backup.id.to_string(),
             participant: flags.participant.clone().unwrap_or_default(),
             account: flags.account.clone().unwrap_or_default(),
+            trail: 0,
         };
+        if !archives.files.is_empty() {
+            selection.trail = load_trail(&node, selection.clone(), archives, output).await?;
+        }
         let mut request = node.request(
             DiffBackupRequest {
                 selection: Some(selection.clone()),
-                recovery,
+                recovery: recovery.is_some(),
             },
             None,
         );
@@ -109,6 +122,30 @@ impl Comparison {
     }
 }
 
+/// Returns the number under which the node keeps the archives' changes.
+async fn load_trail(
+    node: &Operator,
+    selection: BackupSelection,
+    archives: TrailFiles,
+    output: Output,
+) -> Result<u64, Failure> {
+    let mut warnings = archives.warnings.clone();
+    let (request, local) = archives.upload(node, None, move |part| LoadTrailRequest {
+        selection: Some(selection.clone()),
+        file: part.file,
+        chunk: part.chunk,
+        last: part.last,
+    });
+    let response = node.backup().load_trail(request).await;
+    local.check()?;
+    let loaded = read_response(response)?;
+    warnings.extend(loaded.warnings);
+    for warning in warnings {
+        output.note(&format!("warning: {warning}"));
+    }
+    Ok(loaded.trail)
+}
+
 fn scope(flags: &Diff) -> Result<Option<Scope>, Failure> {
     let firm = flags
         .participant
@@ -127,7 +164,7 @@ fn scope(flags: &Diff) -> Result<Option<Scope>, Failure> {
 
 pub(super) async fn diff(flags: &Diff, output: Output) -> Result<(), Failure> {
     scope(flags)?;
-    let found = Comparison::fetch(flags, false, output).await?;
+    let found = Comparison::fetch(flags, None, output).await?;
     output.note(&format!("changes since the backup: {}", found.lines.len()));
     output.list(&found.lines, || found.table())
 }
@@ -138,7 +175,7 @@ pub(super) async fn recover(flags: &Recover, output: Output) -> Result<(), Failu
     })?;
     let reason = flags.change.required_reason()?;
     let began = Instant::now();
-    let found = Comparison::fetch(&flags.source, true, output).await;
+    let found = Comparison::fetch(&flags.source, Some(flags.audit.as_slice()), output).await;
     let mut found = found.map_err(|failure| match failure.exit == Exit::Already {
         true => Failure::new(
             Exit::Already,

@@ -1,7 +1,7 @@
 //! Prepares the holds with which a restored cluster starts (I13).
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use credential::keys::keyring::Keyring;
 use domain::access::registration::{CallerId, OPERATORS_MIN};
@@ -9,14 +9,15 @@ use domain::audit::RepeatReason;
 use domain::removal::ledger::{self, Cause, ITEMS_MAX};
 use domain::removal::{Removal, hold};
 use domain::schedule::session::{AccessTarget, MustRepeat};
-use domain::{OperatorId, State, UnixMs};
+use domain::{OperatorId, State};
 use evidence::export::dropped::{
     DroppedRemovals, KnownChain, TrailError, TrailReader, unsettled_branches,
 };
+use evidence::export::joined::PartError;
 
 use super::file::VerifiedBackup;
 use crate::bootstrap::Plan;
-use crate::commands::sessions::session::trail::read_chunks;
+use crate::commands::trail_files::{FileKinds, TrailFiles};
 use crate::exit::Failure;
 
 /// The removals that came after a backup.
@@ -36,16 +37,12 @@ impl LaterRemovals {
         plan: &Plan,
         by: &OperatorId,
     ) -> Result<Self, Failure> {
-        let (mut items, mut warnings, mut covered_until) = (Vec::new(), Vec::new(), UnixMs(0));
-        for path in trails {
-            let found = read(path, opened, keyring)?;
-            // Whoever restores has the key file and could sign anything, so unsigned records count.
-            items.extend(found.signed.into_iter().chain(found.unsigned));
-            warnings.extend(found.warnings);
-            covered_until = covered_until.max(found.covered_until);
-        }
+        let found = read(trails, opened, keyring)?;
+        let (mut warnings, covered_until) = (found.warnings, found.covered_until);
+        // Whoever restores has the key file and could sign anything, so unsigned records count.
+        let mut items = found.signed;
+        items.extend(found.unsigned);
         items.sort_by_key(|item| (item.sequence, item.at));
-        items.dedup();
         let mut state = State::clone(&opened.state);
         let mut callers: Vec<_> = plan
             .operators
@@ -78,7 +75,7 @@ impl LaterRemovals {
             .format(covered_until.max(opened.backup.clock));
         let remedy = match trails.first() {
             Some(_) => "the trail does not prove that nothing else was removed",
-            None => "pass the old cluster's audit export or feed with --audit FILE",
+            None => "pass the old cluster's archives, audit export or feed with --audit FILE",
         };
         warnings.push(format!(
             "access that was removed after {from} may work again: {remedy}"
@@ -99,7 +96,7 @@ impl LaterRemovals {
 }
 
 fn read(
-    path: &Path,
+    paths: &[PathBuf],
     opened: &VerifiedBackup,
     keyring: &Keyring,
 ) -> Result<DroppedRemovals, Failure> {
@@ -111,17 +108,24 @@ fn read(
         backup_clock: Some(opened.backup.clock),
         branches: unsettled_branches(&opened.state),
     };
-    let invalid = |error: TrailError| {
-        let what = format!("{}: {error}; nothing was written", path.display());
-        if error.may_be_newer() {
-            return Failure::newer(what);
-        }
-        Failure::mismatch(what)
-            .next("pass an audit export or feed of the old cluster that goes on after the backup, and its latest key file")
-    };
+    let files = TrailFiles::require(paths, FileKinds::ExportsAndFeeds)?;
     let mut reader = TrailReader::new(known, &opened.state, keyring);
-    read_chunks(path, |chunk| reader.take(&chunk).map_err(invalid))?;
-    reader.finish().map_err(invalid)
+    for file in files.files {
+        file.pass_to(&mut reader, invalid)?;
+    }
+    let mut found = reader.finish().map_err(invalid)?;
+    found.warnings.extend(files.warnings);
+    Ok(found)
+}
+
+fn invalid(error: PartError) -> Failure {
+    let what = format!("{error}; nothing was written");
+    if error.cause.may_be_newer() {
+        return Failure::newer(what);
+    }
+    Failure::mismatch(what).next(
+        "pass the old cluster's archives, audit export or feed from the backup on, and its latest key file",
+    )
 }
 
 /// A hold in the backup names the caller's old key. Returns an item that holds the new one.
