@@ -435,6 +435,7 @@ hold-why-address = The e-mail address was reported as compromised.
 hold-why-method = The login method was switched off.
 hold-why-other = This access was removed.
 hold-dropped = That change, made at { $time }, was dropped after { $cause }.
+hold-main-line = That change was made at the primary data centre, at { $time }. It applies in this session too.
 hold-rollover = a session at the secondary data centre
 hold-promotion = the loss of a data centre
 hold-restore = a restore from a backup

@@ -425,6 +425,7 @@ hold-why-address = 電郵地址曾被報告外洩。
 hold-why-method = 該登入方式曾被停用。
 hold-why-other = 此權限曾被取消。
 hold-dropped = 該項於 { $time } 作出的更改已在{ $cause }後被捨棄。
+hold-main-line = 該項更改於 { $time } 在主數據中心作出，在本時段同樣生效。
 hold-rollover = 後備數據中心時段
 hold-promotion = 數據中心故障
 hold-restore = 系統從備份還原

@@ -28,6 +28,7 @@ async fn introspect(
         }),
         function_status: String::new(),
         roles: Vec::new(),
+        staff: false,
         carry_forward: CarryForward::CarriedForward.into(),
         line: Some(LineReference {
             cluster: "0188a1f0-0000-7abc-8123-456789abcdef".to_owned(),

@@ -286,6 +286,7 @@ fn stable_fields(account: &Account) -> impl PartialEq + '_ {
         taken_at: _,      // Only the time of another change.
         transfer: _,      // Changes only with an initiation or a deletion.
         last_counters: _, // Set only by a deletion.
+        lost: _,          // Only the reason for another change.
         subject,
         roles,
         methods,

@@ -216,5 +216,6 @@ fn hold(state: &State, id: &AccountId, sequence: u64) -> MustRepeat {
         by: "recovery".to_owned(),
         stands_for: None,
         removals: vec![Removal::Suspension],
+        firm: None,
     }
 }

@@ -5,6 +5,8 @@
 
 use super::{Removal, application_rule, legacy};
 use crate::audit::RepeatReason;
+use crate::audit::help_desk::{self, right};
+use crate::auth::authenticator::AuthenticatorId;
 use crate::auth::authenticator::recovery::RecoveryCodes;
 use crate::auth::factor::{ChannelKind, Method};
 use crate::auth::migration::Switch;
@@ -26,6 +28,9 @@ pub fn is_gone(state: &State, item: &MustRepeat) -> bool {
 /// Restates the item's removals in terms of this line's own credentials.
 pub(super) fn bind(state: &State, item: &MustRepeat) -> Vec<Removal> {
     let mut bound = Vec::new();
+    if item.has_namesake(state) {
+        return bound;
+    }
     // From rules version 6, these changes void the recovery codes. The record names none if a
     // routine reset in the same dropped history had already deleted them.
     let voids_codes = !item.removals.is_empty()
@@ -49,6 +54,24 @@ pub(super) fn bind(state: &State, item: &MustRepeat) -> Vec<Removal> {
     bound
 }
 
+/// If the item removed one authenticator together with those that it had replaced, returns its id.
+fn successor(item: &MustRepeat) -> Option<AuthenticatorId> {
+    let [Removal::Authenticator(id, _), Removal::AuthenticatorsExcept(_)] = item.removals[..]
+    else {
+        return None;
+    };
+    (item.kind == RepeatReason::AuthenticatorRemoval).then_some(id)
+}
+
+/// Returns what the item removed on its own line, without an authenticator's predecessors.
+pub(crate) fn named(item: &MustRepeat) -> Vec<Removal> {
+    let mut all = legacy::removals(item);
+    if successor(item).is_some() {
+        all.pop();
+    }
+    all
+}
+
 fn counterparts(state: &State, item: &MustRepeat, removal: Removal) -> Option<Vec<Removal>> {
     // A time ahead of the clock dates from before a clock repair.
     let is_older = |own: UnixMs| own <= item.at || own > state.header.clock;
@@ -69,6 +92,14 @@ fn counterparts(state: &State, item: &MustRepeat, removal: Removal) -> Option<Ve
     };
     Some(vec![match (removal, &item.of) {
         (Removal::TwoFactor(at), _) => Removal::TwoFactor(Some(covered(otp?.initiated_at, at)?)),
+        // This line has only the routine reset, after which nobody confirms the passkeys.
+        (Removal::Password(Method::Otp, _), _)
+            if state.rules().declares_by_effect() && account?.password(Method::Otp).is_none() =>
+        {
+            let older = otp?.authenticators();
+            let older = older.filter(|(label, _)| is_older(label.created_at));
+            return Some(older.map(|(label, _)| Removal::PasskeyAlone(label.id)).collect());
+        }
         (Removal::Password(method, at), _) => Removal::Password(
             method,
             Some(covered(account?.password(method)?.set_at, at)?),
@@ -80,7 +111,15 @@ fn counterparts(state: &State, item: &MustRepeat, removal: Removal) -> Option<Ve
             Removal::RecoveryCodes(covered(codes(state, account?)?.created_at, Some(at))?)
         }
         (Removal::AuthenticatorsExcept(kept), _) => {
-            return authenticators(&|id, _, is_older| is_older && !kept.contains(&id));
+            // Ids rise with time.
+            let last = successor(item).filter(|_| state.rules().declares_by_effect());
+            // On a line that has the authenticator itself, it replaced none of the others.
+            if last.is_some_and(|id| otp.is_some_and(|otp| otp.authenticator(id).is_some())) {
+                return None;
+            }
+            return authenticators(&|id, _, is_older| {
+                is_older && !kept.contains(&id) && last.is_none_or(|last| id < last)
+            });
         }
         // The mailbox is the same under any id.
         (Removal::Authenticator(named, ChannelKind::Email), _) => {
@@ -167,6 +206,13 @@ fn find(state: &State, of: &AccessTarget, removal: &Removal) -> Option<bool> {
             .settings
             .roles
             .contains(&role.name),
+        (Removal::Role(role), _) if right::is_right(state, role) => right::has(state, account?),
+        // Taking this role away would make its holder an administrator.
+        (Removal::Role(role), _)
+            if state.rules().declares_by_effect() && help_desk::is_role(state, role) =>
+        {
+            false
+        }
         (Removal::Role(role), _) => account?.roles.contains(role),
         (Removal::Method(method, removed), _) => {
             let own = switch(state, of, *method)?;

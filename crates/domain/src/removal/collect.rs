@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::ledger::Coverage;
 use super::{BATCH_MAX, Command, legacy, node};
+use crate::audit::help_desk::right;
 use crate::audit::{Kind, RepeatReason, Row, Verdict};
 use crate::auth::factor::Method;
 use crate::primitives::encoding;
@@ -40,13 +41,18 @@ impl ItemCollector {
             _ if row.verdict != Verdict::Done => None,
             Some(removed) => row.repeat.map(|reason| (reason, (**removed).clone())),
             None if self.is_branch && row.repeat.is_none() => None,
-            None => node::classify(row).or_else(|| legacy::classify(row)),
+            None => node::classify(row)
+                .or_else(|| right::removal(row.access.as_deref()))
+                .or_else(|| legacy::classify(row)),
         };
         // A promotion with loss and a restore void all recovery codes anyway.
         let found = found.filter(|(kind, _)| *kind != RepeatReason::RecoveryCodesVoided);
         let Some((kind, removed)) = found else { return };
         let mut item = MustRepeat::from_row(row, kind, removed.of);
         item.at = removed.at.unwrap_or(item.at);
+        if matches!(item.of, AccessTarget::Account(_)) {
+            item.firm.clone_from(&row.participant);
+        }
         let is_list = self.is_branch && item.of == AccessTarget::Cards;
         if !is_list {
             item.removals = removed.removals;
@@ -83,7 +89,8 @@ impl ItemCollector {
 }
 
 /// Returns the removal that a main-line record shows, if any.
-pub(crate) fn item_of(row: &Row) -> Option<MustRepeat> {
+#[must_use]
+pub fn item_of(row: &Row) -> Option<MustRepeat> {
     let mut collector = ItemCollector::default();
     collector.add(row);
     collector.finish().pop()

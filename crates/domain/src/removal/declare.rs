@@ -4,9 +4,10 @@ use super::{
     ApplicationRule, PolicyRule, Removal, RemovedAccess, application_rule, bind, ledger, legacy,
 };
 use crate::access::registration::CallerId;
+use crate::apply::rules::Rules;
 use crate::apply::{Effect, outcome};
 use crate::audit::{Event, Facts, Kind, RepeatReason};
-use crate::auth::factor::Method;
+use crate::auth::factor::{ChannelKind, Method};
 use crate::auth::migration::{Change, Subject, Switch};
 use crate::auth::revocation::List;
 use crate::directory::account::Account;
@@ -59,13 +60,18 @@ pub(crate) fn recording(
             event.repeat = (!removals.is_empty()).then_some(reason);
             // An empty list tells this record from an older one of the same kind.
             if event.repeat.is_some() || legacy::reason(event.kind).is_some() {
-                event.removed = Some(RemovedAccess {
-                    of,
-                    removals,
-                    at: None,
-                });
+                // The address that is lost is not the current one, but an earlier one.
+                let is_earlier = removals == [Removal::Address(None)];
+                let email = bind::account(state, &of).and_then(|one| one.email.as_ref());
+                let at = email.filter(|_| is_earlier).map(|one| one.since.minus(1));
+                event.removed = Some(RemovedAccess { of, removals, at });
             }
         }
+    }
+    if before.is_some() && state.rules().declares_by_effect() {
+        let removed = effect.events.iter().filter_map(|one| one.removed.as_ref());
+        let suspended = removed.filter(|one| one.removals.contains(&Removal::Suspension));
+        ledger::end_set_ups(state, &suspended.map(|one| one.of.clone()).collect());
     }
     effect
 }
@@ -82,7 +88,7 @@ fn compare(
         (Removes::Accounts | Removes::Authenticators, kind) if kind != Kind::ActUnreviewed => {
             let id = event.account.as_ref()?;
             let accounts = (before.account(id)?, after.account(id)?);
-            let (reason, removals) = from_account(scope, event, accounts);
+            let (reason, removals) = from_account(after.rules(), scope, event, accounts);
             (AccessTarget::Account(id.clone()), reason, removals)
         }
         (Removes::Participant, Kind::ParticipantSuspended) => {
@@ -198,6 +204,7 @@ fn from_application(id: &ApplicationId, before: &State, after: &State) -> Option
 }
 
 fn from_account(
+    rules: Rules,
     scope: Removes<'_>,
     event: &Event,
     (before, after): (&Account, &Account),
@@ -247,7 +254,9 @@ fn from_account(
         (Reason::Deletion, _) => vec![Removal::Deletion],
         (Reason::OtpRevocation, _) => vec![two_factor],
         (Reason::EmailCompromised, _) => {
-            let since = before.email.as_ref().map(|email| email.since);
+            let replaced = before.email.as_ref();
+            let is_kept = rules.declares_by_effect() && replaced == after.email.as_ref();
+            let since = replaced.filter(|_| !is_kept).map(|email| email.since);
             vec![Removal::Address(since)]
         }
         (Reason::CardReplacement, _) if number(before) == number(after) => {
@@ -270,7 +279,15 @@ fn from_account(
                 .collect()
         }
         (Reason::AuthenticatorRemoval, Some(Facts::Authenticator { id, kind })) => {
-            vec![Removal::Authenticator(*id, *kind)]
+            // A set-up replaces every authenticator, and a replacement all but the passkeys. So only
+            // the oldest of those can have predecessors, which another line may still have.
+            let is_rival = |other| *kind == ChannelKind::Passkey || other != ChannelKind::Passkey;
+            let is_oldest = !kept.iter().any(|(other, kind)| other < id && is_rival(*kind));
+            let chain = (is_oldest && rules.declares_by_effect()).then_some(earlier);
+            [Removal::Authenticator(*id, *kind)]
+                .into_iter()
+                .chain(chain)
+                .collect()
         }
         (Reason::AuthenticatorRemoval | Reason::ChannelCompromised | Reason::ChannelReset, _) => {
             lost.into_iter().chain([earlier]).chain(voided).collect()

@@ -1,6 +1,6 @@
 //! Finds the access that a thief could gain because a removal was missing from this line.
 
-use super::{Removal, bind, legacy, repeat};
+use super::{Removal, bind, repeat};
 use crate::auth::factor::{Method, Otp};
 use crate::directory::account::Account;
 use crate::directory::change_request::Act;
@@ -20,7 +20,10 @@ fn widen(state: &State, item: &MustRepeat, held: &mut Vec<Removal>) {
     let AccessTarget::Account(id) = &item.of else {
         return;
     };
-    let removals = legacy::removals(item);
+    if item.has_namesake(state) {
+        return;
+    }
+    let removals = bind::named(item);
     let account = bind::account(state, &item.of);
     let mut found = account.map_or_else(Vec::new, |one| successors(one, item.at, &removals, held));
     // Such a request waits again if its approval was dropped too.

@@ -184,6 +184,7 @@ pub(crate) fn upgrade(state: &mut State) -> Vec<Event> {
                 by: String::new(),
                 stands_for: None,
                 removals: Vec::new(),
+                firm: None,
             });
             ledger::open_branch(state, id, None);
             events.extend(ledger::record(state, id, &[item]));

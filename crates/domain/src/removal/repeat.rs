@@ -4,9 +4,11 @@ use super::ledger::{self, Baseline, Cause, HoldRelease, Item};
 use super::{Removal, bind};
 use crate::access::registration::Retired;
 use crate::apply::planted::{self, Fault};
+use crate::audit::help_desk::right;
 use crate::audit::{Event, Facts, Kind, RepeatReason};
 use crate::auth::factor::{Channel, Method};
 use crate::auth::migration::{Migration, ParticipantTerms};
+use crate::directory::account::lost::{self, Resettable};
 use crate::directory::account::{Account, By, Status};
 use crate::directory::change_request::{self, ChangeRequest, Decision};
 use crate::primitives::id::{AccountId, OperatorId};
@@ -35,7 +37,7 @@ pub(super) fn repeat(
     let source = match ledger::history(state, &item.history).map(|one| one.cause) {
         Some(Cause::Promotion { .. }) => "promotion",
         Some(Cause::Restore) => "restore",
-        Some(Cause::Branch) | None => "branch",
+        Some(Cause::Branch | Cause::MainLine) | None => "branch",
     };
     let reason = format!("repeated after the {source}: {}", item.change.describe());
     let retired = Retired {
@@ -45,6 +47,10 @@ pub(super) fn repeat(
     };
     let mut events = Vec::new();
     for held in &item.held {
+        // Only the help-desk role takes this right away, and granting that takes two operators.
+        if matches!(held, Removal::Role(role) if right::is_right(state, role)) {
+            continue;
+        }
         let removal = substitute(state, &item, held);
         if !bind::is_present(state, of, held) || !bind::is_present(state, of, &removal) {
             continue;
@@ -205,6 +211,9 @@ fn from_account(
         change_request::outdate_grants(state, at, &account, role);
     } else {
         account.taken_at = Some(at);
+    }
+    if kind == Kind::OtpRevoked {
+        lost::note(state, &mut account, &Resettable::TWO_FACTOR, true);
     }
     // A substitute removes more than the hold blocked.
     if matches!(kind, Kind::AccountSuspended | Kind::OtpRevoked) {

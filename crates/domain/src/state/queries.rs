@@ -271,7 +271,7 @@ impl State {
             .filter(|(_, id)| !excluded.contains(&By::Account(id.clone())))
             .filter_map(|(_, id)| self.accounts.get(id))
             .filter(|account| {
-                account.active() && crate::audit::help_desk::role_of(self, account).is_none()
+                account.active() && crate::audit::help_desk::right::may_administer(self, account)
             })
     }
 

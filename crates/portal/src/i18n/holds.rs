@@ -23,7 +23,7 @@ pub(crate) fn why(h: &HoldTexts, change_kind: &str) -> &'static str {
 
 pub(crate) fn cause(h: &HoldTexts, cause: DropCause) -> &'static str {
     match cause {
-        DropCause::Rollover | DropCause::Unspecified => h.rollover,
+        DropCause::Rollover | DropCause::MainLine | DropCause::Unspecified => h.rollover,
         DropCause::Promotion => h.promotion,
         DropCause::Restore => h.restore,
     }

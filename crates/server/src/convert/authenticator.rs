@@ -130,6 +130,7 @@ pub(crate) mod tests {
             taken_at: None,
             leaving: None,
             last_counters: None,
+            lost: Default::default(),
             transfer: None,
             methods: Default::default(),
             subject: None,

@@ -130,7 +130,8 @@ impl LineRouter {
     }
 
     /// Whether a removal of access for the serving line reached the main line after a session's
-    /// boundary. A paused main line still accepts it, but the branch that now serves lacks it.
+    /// boundary. A paused main line still accepts it, but the branch that now serves holds it only a
+    /// moment later, and under rules version 6 not at all.
     pub(super) fn missed_branch(call: &CallHead, line: &Line, outcome: &Outcome) -> bool {
         let is_in_effect = match &outcome.result {
             outcome::Result::Done(_) => true,

@@ -196,6 +196,7 @@ pub(crate) fn account_secrets(
         leaving: _,       // A date.
         transfer: _,      // A name and a mark.
         last_counters: _, // Counts.
+        lost: _,          // Kinds of credentials.
     } = account;
 
     let verifier = |method, password| {

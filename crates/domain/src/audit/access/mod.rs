@@ -99,7 +99,8 @@ pub struct DroppedPeriod {
     pub from: UnixMs,
     /// Its end; `None` if an old primary may have gone on serving.
     pub until: Option<UnixMs>,
-    /// Set for a promotion that accepted no loss. It counts only if a loss is found later.
+    /// Set for a promotion that accepted no loss, which counts only if a loss is found later. Also
+    /// set for a branch without changes, which counts only once the main line has changed beside it.
     pub is_lossless: bool,
 }
 
@@ -204,6 +205,7 @@ impl<'a> AccessFields<'a> {
             taken_at: _,
             transfer: _,
             last_counters: _,
+            lost: _,
         } = account;
         Self {
             status,

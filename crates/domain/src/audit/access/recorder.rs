@@ -10,7 +10,7 @@ use super::{
 use crate::access::approval::{ApprovalMap, PendingApproval, still_valid};
 use crate::apply::envelope::{Actor, Command};
 use crate::apply::{Context, Effect, outcome};
-use crate::audit::{Event, Facts, Kind};
+use crate::audit::{Event, Facts, Kind, help_desk};
 use crate::auth::migration::{Migration, ParticipantTerms, Proposal};
 use crate::directory::account::{Account, By, Status};
 use crate::directory::participant::Participant;
@@ -127,6 +127,7 @@ impl AccessBefore {
                     .write(after, &mut effect.events, &of, (&old, &new));
             }
         }
+        help_desk::right::declare(after, &mut effect.events);
     }
 
     /// The targets whose facts may differ, apart from written accounts.
@@ -166,20 +167,25 @@ impl AccessBefore {
                 is_lossless: one.gap.is_none(),
             }));
         }
+        let lists_all = after.rules().follows_main_line_removals();
         let ended = (self.plans.changed_keys(&after.plans))
             .filter(|id| !self.plans.get(id).is_some_and(Plan::branch_is_over))
             .filter_map(|id| after.plan(id))
             .filter(|plan| {
-                plan.branch_is_over() && plan.boundary.is_some() && plan.shadow.is_none()
+                let may_have_served =
+                    plan.boundary.is_some() || (lists_all && plan.ended_without_secondary());
+                plan.branch_is_over() && may_have_served && plan.shadow.is_none()
             });
         for plan in ended {
             let evidence = plan.sealed.as_ref().and_then(|it| it.evidence.as_ref());
-            if evidence.is_none_or(|evidence| !evidence.forgotten.is_empty()) {
+            let has_changes = evidence.is_none_or(|evidence| !evidence.forgotten.is_empty());
+            if has_changes || lists_all {
                 periods.push(DroppedPeriod {
                     history: plan.session.id.clone(),
                     from: plan.opened_at.min(plan.session.opens),
                     until: Some(evidence.map_or(plan.session.closes, |it| it.closed_at)),
-                    is_lossless: false,
+                    // Without the primary, a branch may start from a copy that is out of date.
+                    is_lossless: !has_changes && plan.unplanned.is_none(),
                 });
             }
         }

@@ -102,20 +102,44 @@ pub struct AccessReplay {
     reinstated_at: Option<UnixMs>,
     /// Whether that promotion turned out to have lost writes.
     is_loss_found: bool,
+    /// The session that served at the report's time, unless it is already named as a gap. It becomes
+    /// one if the main line changed access between its boundary and that time.
+    session: Option<DroppedPeriod>,
+}
+
+/// The end of every gap that is a session at the secondary.
+const MAY_HAVE_WORKED: &str = "access that the main line had removed may have worked there";
+/// A session may have been opened without the primary this long before the main line learns of it.
+const UNKNOWN_SESSION_MS: u64 = 24 * 3_600_000;
+
+/// Describes the sessions at this time that the main line has no final record of.
+fn unfinished_sessions(state: &State, at: UnixMs) -> Vec<String> {
+    let open = state.active_branch().and_then(|id| state.plan(id));
+    let open = open.filter(|plan| plan.opened_at.min(plan.session.opens) <= at);
+    let mut gaps = Vec::from_iter(open.map(|plan| {
+        let id = &plan.session.id;
+        format!(
+            "session {id} is open at the secondary, and its changes are not included; {MAY_HAVE_WORKED}"
+        )
+    }));
+    if let Some(primary) = state.primary().map(|centre| &centre.name)
+        && state.header.clock.since(at) < UNKNOWN_SESSION_MS
+    {
+        let due = state.calendar.sessions_between(at, at.plus(1), primary);
+        let due = due.iter().filter(|one| one.centre != *primary && one.holds(at));
+        gaps.extend(due.filter(|one| state.plan(&one.id).is_none()).map(|one| {
+            let id = &one.id;
+            format!("session {id} may have been opened without the primary; {MAY_HAVE_WORKED}")
+        }));
+    }
+    gaps
 }
 
 impl AccessReplay {
     /// Starts a report of one participant, or of all. It includes the changes made exactly at `at`.
     #[must_use]
     pub fn new(state: Arc<State>, participant: Option<ParticipantId>, at: UnixMs) -> Self {
-        let open = state.active_branch().and_then(|id| state.plan(id));
-        let open = open.filter(|plan| plan.opened_at.min(plan.session.opens) <= at);
-        let gaps = Vec::from_iter(open.map(|plan| {
-            format!(
-                "session {} is open at the secondary, and its changes are not included",
-                plan.session.id
-            )
-        }));
+        let gaps = unfinished_sessions(&state, at);
         let named = BTreeMap::new();
         Self {
             report: AccessReport {
@@ -130,6 +154,7 @@ impl AccessReplay {
             is_order_unknown: false,
             reinstated_at: None,
             is_loss_found: false,
+            session: None,
         }
     }
 
@@ -155,6 +180,11 @@ impl AccessReplay {
         match (row.access.as_deref(), row.kind) {
             (Some(AccessRecord::Changed(change)), _) if self.is_rewound => {
                 self.report.facts.attribute(row, change);
+                if let Some(period) = self.session.take().filter(|one| one.from <= row.at) {
+                    let id = period.history;
+                    let gap = format!("access changed during session {id}; {MAY_HAVE_WORKED}");
+                    self.report.gaps.push(gap);
+                }
             }
             (Some(AccessRecord::Changed(change)), _) => {
                 self.report.facts.undo(change);
@@ -188,12 +218,21 @@ impl AccessReplay {
             }
         }
         if (period.from..until.unwrap_or(UnixMs::NEVER)).contains(&self.report.at) {
+            // A promotion's record may also carry the period of the branch that it dropped.
+            let is_branch = !id.as_str().starts_with("promotion-");
+            if is_branch && period.is_lossless {
+                self.session = Some(period.clone());
+                return;
+            }
             let when = ledger::Gap {
                 from: period.from,
                 until,
             }
             .describe(&state.calendar.zone);
-            let gap = format!("any changes {when} were dropped with {id}, and are not included");
+            let mut gap = format!("any changes {when} were dropped with {id}, and are not included");
+            if is_branch {
+                gap.push_str(&format!("; {MAY_HAVE_WORKED}"));
+            }
             self.report.gaps.push(gap);
         }
     }

@@ -3,6 +3,7 @@
 //! A delegated administrator manages the participant's users. An operator manages delegated
 //! administrators, and can remove anyone's access.
 
+use super::lost::{self, Resettable};
 use super::{Account, By, Class, Command, Status, import, leaving, review, roles, stolen};
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
@@ -250,8 +251,7 @@ fn check_may_grant_access(state: &State, context: &Context<'_>) -> Result<(), Re
     }
 }
 
-/// Suspends the account at once, even on a paused main line. A suspension on one line does not
-/// reach the other, so in an emergency it must be sent to both (accounts.md, "Administration").
+/// Suspends the account at once, even on a paused main line.
 fn suspend(
     state: &mut State,
     context: &Context<'_>,
@@ -291,10 +291,11 @@ fn revoke_otp(
         Err(rejection) => return reject_for_account(rejection, event, account),
     };
     let event = Event::for_account(Kind::OtpRevoked, &account).detail(reason);
-    if account.otp.is_none() {
+    if account.otp.is_none() && !lost::is_unreported(state, &account, &Resettable::TWO_FACTOR) {
         return Effect::rejected(Rejection::AlreadySo, event);
     }
     account.revoke_otp();
+    lost::note(state, &mut account, &Resettable::TWO_FACTOR, true);
     account.taken_at = Some(context.now);
     state.short_lived.tokens.end_for_account(&account.id);
     state.put_account(account);

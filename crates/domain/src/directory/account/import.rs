@@ -326,6 +326,9 @@ pub(super) fn import_part(
                 .outbox
                 .note(&account, notice::Kind::CredentialsImported);
         }
+        // A firm may import the same person again, with the same credentials.
+        let is_other = |firm: Option<&_>| firm.is_some_and(|firm| *firm != account.participant);
+        crate::removal::ledger::release_name(state, &account.id, is_other);
         crate::sso::subject::put_new_account(state, account);
     }
     let people = u32::try_from(accounts.len()).unwrap_or(u32::MAX);

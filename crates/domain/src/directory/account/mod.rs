@@ -11,6 +11,7 @@ mod command;
 pub mod import;
 pub mod leaving;
 pub mod login_name;
+pub mod lost;
 pub mod review;
 pub mod roles;
 pub(crate) mod stolen;
@@ -217,6 +218,9 @@ pub struct Account {
     /// The login name and the mark of imported credentials. It needs rules version 6.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub transfer: Option<Box<transfer::TransferRecord>>,
+    /// The credentials whose last reset or replacement was a removal. It needs rules version 7.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub lost: BTreeSet<lost::Resettable>,
 }
 
 impl Record for Account {
@@ -368,6 +372,7 @@ impl Account {
         self.methods = Methods::default();
         self.roles = BTreeSet::new();
         self.leaving = None;
+        self.lost = BTreeSet::new();
         if let Some(record) = &mut self.transfer {
             record.name = None;
         }
@@ -469,6 +474,7 @@ impl Imported {
             leaving: None,
             last_counters: None,
             transfer: None,
+            lost: BTreeSet::new(),
         };
         if let Some((number, verifier)) = self.card {
             account.card = Some(Box::new(Card {

@@ -4,6 +4,7 @@
 //! is left: a set-up needs a new second half from an administrator. The account is also suspended,
 //! so that the way back takes two people, as a reset does (S34).
 
+use super::lost::{self, Resettable};
 use super::{Account, By, Class, Status, review};
 use crate::apply::outcome::Answer;
 use crate::apply::{Context, Effect};
@@ -29,6 +30,7 @@ pub(super) fn report(
     // Unfinished logins and set-ups end with the passwords. Step-ups and OpenID Connect logins end
     // with the tokens.
     account.revoke_otp();
+    lost::note(state, &mut account, &Resettable::TWO_FACTOR, true);
     state.short_lived.tokens.end_for_account(&account.id);
     // These name the thief's IP addresses as known ones.
     account.attempts.clear();

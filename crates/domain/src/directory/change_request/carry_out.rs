@@ -7,11 +7,13 @@ use crate::auth::attempts::Attempts;
 use crate::auth::change::{Reason, compromise};
 use crate::auth::factor::{Card, Method, Reset};
 use crate::auth::migration::Switch;
+use crate::directory::account::lost::{self, Resettable};
 use crate::directory::account::{Account, By, Email, Status, leaving, roles};
 use crate::directory::notice;
 use crate::primitives::id::CardNumber;
 use crate::primitives::time::UnixMs;
 use crate::removal::hold::{self, Credential};
+use crate::removal::ledger;
 use crate::schedule::calendar::Day;
 use crate::state::State;
 
@@ -39,6 +41,7 @@ pub(super) fn validate(
         false => Ok(()),
     };
     match &request.act {
+        _ if only_reports_loss(state, request, account) => {}
         Act::Create(_) | Act::Delete => {}
         Act::Resume => reject_if_unchanged(account.active() && !leaving::has_left(state, account))?,
         Act::SetLeavingDate(day) => {
@@ -82,6 +85,36 @@ pub(super) fn validate(
         }
         Some(_) | None => Ok(()),
     }
+}
+
+/// Returns the credentials that the request replaces, and whether it calls them lost.
+fn replaced(request: &ChangeRequest) -> (&'static [Resettable], bool) {
+    let is_lost = request.change_reason == Reason::LostOrCompromised;
+    match request.act {
+        Act::ResetPassword => (&[Resettable::Password], is_lost),
+        Act::ResetChannel => (&[Resettable::Channel], is_lost),
+        Act::ResetBoth => (&Resettable::TWO_FACTOR, true),
+        Act::SetEmail(_) => (&[Resettable::Address], is_lost),
+        Act::Create(_)
+        | Act::Resume
+        | Act::Unlock(_)
+        | Act::RegisterCard { .. }
+        | Act::Delete
+        | Act::AllowMethod(_)
+        | Act::SetLeavingDate(_)
+        | Act::GrantRole(_) => (&[], false),
+    }
+}
+
+/// Whether a routine change has already done what the request asks, so that only its reason is new.
+fn only_reports_loss(state: &State, request: &ChangeRequest, account: &Account) -> bool {
+    let (credentials, is_lost) = replaced(request);
+    let is_made = if let Act::SetEmail(address) = &request.act {
+        account.email.as_ref().map(|email| &email.address) == Some(address)
+    } else {
+        request.act != Act::ResetBoth || account.otp.is_none()
+    };
+    is_lost && is_made && lost::is_unreported(state, account, credentials)
 }
 
 fn validate_new_account(
@@ -165,6 +198,12 @@ pub(super) fn carry_out(
         .repeat(repeat)
         .detail(request.reason.clone());
     match &request.act {
+        _ if only_reports_loss(state, request, &account) => {
+            account.invalidate_procedures();
+            if request.act == Act::ResetPassword {
+                compromise::mark(state, &mut account);
+            }
+        }
         Act::Create(_) if state.rules().welcomes_new_accounts() => {
             state.outbox.note(&account, notice::Kind::Welcome);
         }
@@ -217,8 +256,12 @@ pub(super) fn carry_out(
             event = roles::event(event.kind, &account, role, &request.reason);
         }
     }
+    let (credentials, is_lost) = replaced(request);
+    lost::note(state, &mut account, credentials, is_lost);
     if let Some(new) = request.act.new_account() {
         leaving::set(state, &mut account, new.leaves_on, checker);
+        // Two people have created a new person, who has none of an earlier one's credentials.
+        ledger::release_name(state, &account.id, |_| true);
     }
     if request.act.resets() || account.deleted() || matches!(request.act, Act::RegisterCard { .. })
     {

@@ -365,8 +365,7 @@ fn maker_still_authorised(state: &State, request: &ChangeRequest) -> bool {
             account.active()
                 && !leaving::has_left(state, account)
                 && participant::allows_login(state, account)
-                && account.class == Class::DelegatedAdmin
-                && help_desk::role_of(state, account).is_none()
+                && help_desk::right::may_administer(state, account)
                 && account.participant == request.participant
         }),
         By::Operator(id) => state

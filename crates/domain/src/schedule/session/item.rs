@@ -16,6 +16,7 @@ use crate::primitives::time::UnixMs;
 use crate::removal::ledger::Baseline;
 use crate::removal::{Removal, legacy};
 use crate::sso::role::Role;
+use crate::state::State;
 
 /// Whoever lost access through a change.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -117,6 +118,10 @@ pub struct MustRepeat {
     /// Exactly what was removed. Empty before rules version 6, so use `legacy::removals`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub removals: Vec<Removal>,
+    /// The account's participant, because another firm may use the same user id on another line.
+    /// It is stored from rules version 7 on, and is no part of a branch's evidence.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub firm: Option<ParticipantId>,
 }
 
 impl MustRepeat {
@@ -132,7 +137,18 @@ impl MustRepeat {
             by: row.by.clone(),
             stands_for: None,
             removals: Vec::new(),
+            firm: None,
         }
+    }
+
+    /// Whether the target's user id belongs to somebody at another firm on this line.
+    #[must_use]
+    pub fn has_namesake(&self, state: &State) -> bool {
+        let (AccessTarget::Account(id), Some(firm)) = (&self.of, &self.firm) else {
+            return false;
+        };
+        state.rules().declares_by_effect()
+            && state.account(id).is_some_and(|one| one.participant != *firm)
     }
 
     /// Describes the change. A repeat's audit record has this text, so changing it needs a new rules

@@ -362,8 +362,10 @@ impl Evidence {
             )
         });
         self.unlisted = typed.len().saturating_sub(MUST_REPEAT_MAX) as u64;
+        // Every release's verifier counts this list again, so it must not gain a field.
+        let listed = typed.into_iter().take(MUST_REPEAT_MAX);
         self.must_repeat
-            .extend(typed.into_iter().take(MUST_REPEAT_MAX));
+            .extend(listed.map(|item| MustRepeat { firm: None, ..item }));
         self.must_repeat.sort_by_key(|item| item.sequence);
     }
 }

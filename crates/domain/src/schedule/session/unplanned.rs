@@ -23,6 +23,7 @@ use crate::line::{self, LineId, LogId};
 use crate::primitives::digest::Digest;
 use crate::primitives::id::{AccountId, ParticipantId, SessionId};
 use crate::primitives::time::UnixMs;
+use crate::removal::mirror;
 use crate::schedule::calendar;
 use crate::state::State;
 
@@ -346,6 +347,7 @@ pub(super) fn begin(
     state.plans.set(order.plan());
     state.header.line_since = context.now;
     line::end_with_floor(state, context.now);
+    mirror::open_gap(state, order.clock);
     plan_answer(id, Phase::Opening)
 }
 

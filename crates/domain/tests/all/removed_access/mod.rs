@@ -1,5 +1,7 @@
 //! Removing access, and keeping it removed when history is dropped (I13).
 
 pub(crate) mod by_one_person;
+pub(crate) mod effect;
+pub(crate) mod labels;
 pub(crate) mod must_repeat;
 pub(crate) mod thief;

@@ -36,6 +36,8 @@ use domain::{
     Rejection, Sealed, State, UnixMs, apply, line,
 };
 
+use crate::removed_access::effect;
+
 pub const TIMETABLE: &str = r#"
 [[weekly]]
 id = "day"
@@ -159,6 +161,8 @@ pub struct World {
     pub rows: Vec<Row>,
     /// Issued tokens, oldest first.
     pub tokens: Vec<TokenId>,
+    /// Each entry's effect on access is checked from this rules version on.
+    pub checked_from: u32,
     counter: u64,
 }
 
@@ -172,6 +176,7 @@ impl World {
             log: Vec::new(),
             rows: Vec::new(),
             tokens: Vec::new(),
+            checked_from: domain::apply::rules::V7,
             counter: 0,
         }
     }
@@ -274,7 +279,13 @@ impl World {
     pub fn propose(&mut self, mut envelope: Envelope) -> Applied {
         let at = self.next_log_id();
         envelope.command = self.signed(&envelope.actor, envelope.command);
+        let is_checked =
+            self.state.header().rules_version >= self.checked_from && effect::is_small(&self.state);
+        let before = is_checked.then(|| self.state.clone());
         let applied = apply(&mut self.state, &self.line, at, &envelope);
+        if let Some(Err(violation)) = before.map(|one| effect::check(&one, &self.state, &applied.audit)) {
+            std::panic::panic_any(violation);
+        }
         self.log.push((at, envelope));
         self.rows.extend(applied.audit.iter().cloned());
         applied
@@ -463,6 +474,7 @@ impl World {
             log: Vec::new(),
             rows: Vec::new(),
             tokens: Vec::new(),
+            checked_from: self.checked_from,
             counter: 1 << 32,
         }
     }

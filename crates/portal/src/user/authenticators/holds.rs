@@ -1,6 +1,6 @@
 //! Explains an account's holds, to its owner and in the console.
 
-use proto::account::v1::{AccountHold, Authenticator, HeldAccess};
+use proto::account::v1::{AccountHold, DropCause, Authenticator, HeldAccess};
 
 use super::Row;
 use crate::i18n::HoldTexts;
@@ -31,13 +31,19 @@ impl HoldNote {
                 .iter()
                 .map(|hold| access(v, hold, authenticators))
                 .collect();
-            let dropped = h.dropped(
-                crate::i18n::holds::cause(h, first.cause()),
-                &v.time(first.change_time),
+            let time = v.time(first.change_time);
+            let (why, heading) = (
+                crate::i18n::holds::why(h, &first.change_kind),
+                h.held(&what.join(v.language().comma())),
             );
+            if first.cause() == DropCause::MainLine {
+                let text = v.language().sentences(&[why, &h.main_line(&time)]);
+                return Some(Self { heading, text });
+            }
+            let dropped = h.dropped(crate::i18n::holds::cause(h, first.cause()), &time);
             let reference = h.reference(&first.history, &first.item.to_string());
             let sentences = [
-                crate::i18n::holds::why(h, &first.change_kind),
+                why,
                 &dropped,
                 if first.lasting {
                     h.lasting
@@ -47,7 +53,7 @@ impl HoldNote {
                 &reference,
             ];
             Some(Self {
-                heading: h.held(&what.join(v.language().comma())),
+                heading,
                 text: v.language().sentences(&sentences),
             })
         });

@@ -31,6 +31,7 @@ fn state(variant: u64) -> State {
             taken_at: None,
             leaving: None,
             last_counters: None,
+            lost: Default::default(),
             transfer: None,
             methods: Default::default(),
             subject: None,

@@ -85,7 +85,9 @@ pub(super) async fn list(
 
 /// Returns each history's cause and time, newest first. The ledger lacks branches without removals.
 fn histories(state: &State) -> Vec<(SessionId, (Cause, UnixMs))> {
-    let stored = ledger::histories(state).map(|one| (one.id.clone(), (one.cause, one.at)));
+    // The main line's own changes were not dropped.
+    let stored = ledger::histories(state).filter(|one| one.cause != Cause::MainLine);
+    let stored = stored.map(|one| (one.id.clone(), (one.cause, one.at)));
     let plans = state
         .plans()
         .filter(|plan| plan.shadow.is_none() && plan.sealed.is_some());
@@ -115,7 +117,7 @@ async fn trail(edge: &Edge, id: &SessionId, cause: Cause) -> Result<Option<Sourc
             let longest = catalog.longest_dropped(epoch).await.map_err(unavailable)?;
             longest.map(|trail| trail.name)
         }
-        Cause::Restore => None,
+        Cause::Restore | Cause::MainLine => None,
     };
     Ok(folder.map(Source::Folder))
 }
@@ -157,7 +159,12 @@ impl ChangePage<'_> {
     fn item_event(&self, item: &Item) -> Option<wire::AuditEvent> {
         let change = &item.change;
         let (account, firm) = if let AccessTarget::Account(id) = &change.of {
-            (Some(id), &self.state.account(id)?.participant)
+            // The id may belong to another firm by now. An item without a firm still has its author's.
+            let author = change.by.parse().ok();
+            let known = author.and_then(|author| self.state.account(&author));
+            let known = known.or_else(|| self.state.account(id));
+            let known = known.map(|one| &one.participant);
+            (Some(id), change.firm.as_ref().or(known)?)
         } else if let AccessTarget::Participant(firm) = &change.of {
             (None, firm)
         } else {

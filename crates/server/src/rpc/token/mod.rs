@@ -4,8 +4,10 @@ use consensus::Line;
 use credential::secret;
 use domain::access::registration::CallerId;
 use domain::apply::outcome::BusinessFunctions;
+use domain::audit::help_desk;
 use domain::auth::portal::Portal;
 use domain::auth::token::{ACTIVITY_MS_MIN, Command, Token};
+use domain::directory::account::Class;
 use domain::primitives::id::FrontEndId;
 use domain::sso::access::{self, Denial, LOGIN_SCOPE};
 use domain::{Rejection, State, UnixMs};
@@ -178,6 +180,7 @@ async fn introspection(
         carry_forward: convert::carry(reference.line.carry()).into(),
         line: Some(convert::line_reference(&reference)),
         roles: roles(state, token, scope).unwrap_or_default(),
+        staff: token.class == Class::DelegatedAdmin && !help_desk::administers(state, token),
     };
     Ok((introspection, None))
 }

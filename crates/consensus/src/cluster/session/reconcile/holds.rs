@@ -1,17 +1,20 @@
-//! Copies the main line's new holds to the branch that this node leads (I13).
+//! Holds the main line's removals, and copies its holds, on the branch that this node leads (I13).
 
 use domain::apply::outcome;
-use domain::removal::mirror;
-use domain::{LineId, State};
+use domain::removal::mirror::{self, MainLineFollower};
+use domain::{Command, LineId};
 
 use super::{PAUSE, POLL_EVERY};
 use crate::cluster::{Error, Node};
 use crate::replication::line::propose::outcome_name;
 use crate::replication::{Line, Proposal};
 
-/// Background task. It compares the lines only after the main line's items have changed.
+/// The number of audit records that are read at once.
+const PAGE: usize = 1_024;
+
+/// Background task. It compares the lines only after the main line has changed.
 pub(super) async fn follow(node: &Node) {
-    let mut copied = None;
+    let (mut copied, mut lines, mut next) = (None, None, None);
     loop {
         tokio::time::sleep(POLL_EVERY).await;
         let has_begun = |branch: &Line| branch.state().header().line != LineId::Main;
@@ -21,23 +24,100 @@ pub(super) async fn follow(node: &Node) {
         else {
             continue;
         };
-        let main = node.main().state();
-        let current = Some((branch.reference(), mirror::fingerprint(&main)));
-        if copied == current {
-            continue;
+        let main = node.main();
+        let (state, pair) = (main.state(), Some((main.reference(), branch.reference())));
+        if lines != pair {
+            (copied, lines, next) = (None, pair, None);
         }
-        match Box::pin(copy(node, &main, &branch)).await {
-            Ok(()) => copied = current,
-            Err(error) => {
-                tracing::warn!(%error, "cannot place the main line's holds on the branch yet; retrying");
-                tokio::time::sleep(PAUSE).await;
+        // One failure must not delay the other kind of hold.
+        let mut result = Box::pin(hold_removals(node, &main, &branch, &mut next)).await;
+        let current = Some(mirror::fingerprint(&state));
+        if copied != current {
+            let commands = mirror::commands(&state, &branch.state());
+            match Box::pin(propose(node, &branch, commands)).await {
+                Ok(()) => copied = current,
+                Err(error) => result = Err(error),
             }
+        }
+        if let Err(error) = result {
+            tracing::warn!(%error, "cannot hold the main line's removals on the branch yet; retrying");
+            tokio::time::sleep(PAUSE).await;
         }
     }
 }
 
-async fn copy(node: &Node, main: &State, branch: &Line) -> Result<(), Error> {
-    for command in mirror::commands(main, &branch.state()) {
+/// Reads the main line's audit records from `next` on. It advances `next` only if none is missing,
+/// as after a snapshot, but holds the removals behind a missing record too.
+async fn hold_removals(
+    node: &Node,
+    main: &Line,
+    branch: &Line,
+    next: &mut Option<u64>,
+) -> Result<(), Error> {
+    let state = main.state();
+    let end = state.header().audit.sequence;
+    let follower = MainLineFollower::new(&state, &branch.state());
+    let Some(follower) = follower.filter(|_| *next != Some(end)) else {
+        return Ok(());
+    };
+    let mut from = match *next {
+        Some(next) => next,
+        None => first_record(node, main, branch, &follower).await?,
+    };
+    let mut missing = None;
+    while from < end {
+        let line = main.reference();
+        let rows = node.audit().audit_rows(&line, from, PAGE).await?;
+        let (first, own, mut items) = (from, branch.state(), Vec::new());
+        for row in rows.iter().take_while(|row| row.sequence < end) {
+            missing = missing.or((row.sequence != from).then_some(from));
+            from = row.sequence.saturating_add(1);
+            items.extend(follower.item(&state, &own, row));
+        }
+        if from == first {
+            missing = missing.or(Some(from));
+            break;
+        }
+        propose(node, branch, follower.commands(&state, &own, items, false)).await?;
+    }
+    if let Some(missing) = missing {
+        return Err(Error::Branch(format!(
+            "audit record {missing} of the main line is missing here, and will be fetched"
+        )));
+    }
+    let closing = follower.commands(&state, &branch.state(), Vec::new(), true);
+    propose(node, branch, closing).await?;
+    *next = Some(end);
+    Ok(())
+}
+
+/// Returns a position in the main line's trail before which the genesis has every record.
+async fn first_record(
+    node: &Node,
+    main: &Line,
+    branch: &Line,
+    follower: &MainLineFollower,
+) -> Result<u64, Error> {
+    let (line, start) = (main.reference(), main.initial_audit_head().sequence);
+    let own = main.state().header().audit.sequence;
+    let mut from = branch.initial_audit_head().sequence.min(own);
+    while from > start {
+        let before = node.audit().audit_rows(&line, from - 1, 1).await?;
+        let before = before.first().filter(|row| row.sequence < from);
+        if before.is_some_and(|row| follower.is_in_genesis(row)) {
+            break;
+        }
+        from -= 1;
+        // The caller reports the missing record, and starts again once it has been fetched.
+        if before.is_none() {
+            break;
+        }
+    }
+    Ok(from)
+}
+
+async fn propose(node: &Node, branch: &Line, commands: Vec<Command>) -> Result<(), Error> {
+    for command in commands {
         let outcome = branch
             .propose(Proposal::by_node(node.id(), command))
             .await?;

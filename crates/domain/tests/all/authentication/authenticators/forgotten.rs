@@ -116,6 +116,34 @@ fn reset(proof: ResetProof, world: &mut World) {
 }
 
 #[test]
+fn reset_that_began_before_a_suspension_ends_with_it_i13() {
+    use domain::directory::participant::ParticipantChange::Resume;
+    for is_firm in [false, true] {
+        let (mut world, key) = offered(ready());
+        assert!(is_mailed(&mut world, "AU1"));
+        let (result, confirm) = begin(by_passkey(&world, signed(&world, key)), &mut world);
+        assert!(is_done(&result) && is_done(&world.clone().submit(&front(), confirm.clone()).result));
+        if is_firm {
+            world.suspend_firm("ann", "A");
+            for who in ["ann", "ben"] {
+                world.approve_firm_change(who, "A", Resume);
+            }
+        } else {
+            world.suspend(&operator("ann"), None, "AU1");
+            world.apply_change("AU1", domain::directory::change_request::Act::Resume);
+        }
+        assert!(world.state.activation(&id("AU1"), world.now).is_none());
+        assert_refused(&mut world, confirm, Rejection::ProcedureEnded);
+        reset(mailed_again(&mut world), &mut world);
+    }
+}
+
+fn mailed_again(world: &mut World) -> ResetProof {
+    assert!(is_mailed(world, "AU1"));
+    mailed(world, "AU1", true, card_of("AU1"))
+}
+
+#[test]
 fn each_proof_resets_once_ends_the_logins_and_the_wait_and_notifies_the_firm() {
     let (mut start, key) = offered(ready());
     let token = start.card_token("AU1");

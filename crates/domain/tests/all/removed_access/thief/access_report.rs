@@ -9,7 +9,7 @@ use crate::accounts::access_history::assert_report_matches;
 
 #[test]
 fn access_report_equals_the_past_state_across_drills_promotions_and_restores() {
-    let (seed, start) = (setting("TIDEMARK_SEED", 0), Scene::new(V6));
+    let (seed, start) = (setting("TIDEMARK_SEED", 0), Scene::new(V7));
     let mut seen = BTreeSet::new();
     for number in 0..setting("TIDEMARK_REPORTS", 300) {
         let mut scene = start.clone();

@@ -27,6 +27,8 @@ pub(super) struct Loot {
     pub(super) tokens: Vec<(TokenId, Vec<Access>)>,
     /// The certificates from 1 to this number are revoked.
     pub(super) revoked: u8,
+    /// Each authenticator that took the place of others, with all of those.
+    pub(super) chains: Vec<(AuthenticatorId, Vec<Access>)>,
 }
 
 #[derive(Debug, Clone)]
@@ -176,6 +178,7 @@ impl Loot {
         all.extend(self.tokens.iter().map(|(token, _)| Attempt::Token(*token)));
         all.extend(ROLES.map(Access::Role).map(Attempt::Right));
         all.extend([Access::Grant, Access::RecoveryCodes, Access::WithoutRole].map(Attempt::Right));
+        all.push(Attempt::Right(Access::Administers));
         all
     }
 
@@ -511,6 +514,10 @@ fn has_right(world: &mut World, access: &Access) -> bool {
             wiki.settings
                 .admit(state, stranger, factor::Factor::PasskeyAlone)
                 .is_ok()
+        }
+        Access::Administers => {
+            let admin = state.account(&id(super::names::STAFF)).unwrap();
+            domain::audit::help_desk::right::may_administer(state, admin)
         }
         Access::Grant => {
             let run = script::Command::Run {

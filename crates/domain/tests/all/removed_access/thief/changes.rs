@@ -53,6 +53,7 @@ impl Scene {
             loot: Loot::default(),
             oracle: Oracle::default(),
             lines: lines::Lines::default(),
+            last: None,
         };
         let additions = [ChannelKind::Authenticator, ChannelKind::Passkey].map(Change::Add);
         for change in additions
@@ -71,14 +72,38 @@ impl Scene {
     /// Returns `None`, and changes nothing, if the line refuses the change.
     pub(super) fn change(&mut self, change: Change) -> Option<()> {
         let intent = intent(&self.world, &self.loot, change);
-        or_undo(&mut self.world, |world| {
+        let made = or_undo(&mut self.world, |world| {
             make(world, &mut self.loot, &mut self.admins, change)
-        })?;
+        });
+        // Whoever reports a loss means it, even if the line replies that nothing is left to reset.
+        let is_report = matches!(
+            (self.last, change),
+            (Some(Change::ResetPassword(Routine)), Change::ResetPassword(Lost))
+                | (Some(Change::ResetChannel(Routine)), Change::ResetChannel(Lost))
+        );
+        made.or(is_report.then_some(()))?;
+        if matches!(change, Change::ReplaceChannel(_) | Change::SetUp) {
+            self.note_chain(change);
+        }
         match intent {
             Intent::Removes(all) => self.oracle.remove(change, all, self.world.now),
             Intent::Grants(access) => self.oracle.grant(&access),
         }
         Some(())
+    }
+
+    /// A new authenticator follows every earlier one that is gone, but a replacement keeps passkeys.
+    fn note_chain(&mut self, change: Change) {
+        let (stored, seen) = (stored(&self.world), &self.loot.seen);
+        let is_replaced = |one: &&Access| {
+            matches!(one, Access::Authenticator(kind, _)
+                if change == Change::SetUp || *kind != ChannelKind::Passkey)
+                && !stored.contains(one)
+        };
+        let earlier: Vec<_> = seen.iter().filter(is_replaced).cloned().collect();
+        let mut all = authenticators(&self.world);
+        let new = all.find(|(kind, id)| !seen.contains(&Access::Authenticator(*kind, *id)));
+        self.loot.chains.extend(new.map(|(_, id)| (id, earlier)));
     }
 }
 
@@ -127,6 +152,7 @@ fn intent(world: &World, loot: &Loot, change: Change) -> Intent {
         C::RemoveRole => Some(A::Role(ROLES[0])),
         C::ToggleDeclaredRole if settings.roles.len() == ROLES.len() => Some(A::Role(ROLES[0])),
         C::WithdrawGrant => Some(A::Grant),
+        C::MakeStaff => Some(A::Administers),
         _ => None,
     };
     let is_removed = |access: &&Access| match (change, *access) {
@@ -155,7 +181,10 @@ fn intent(world: &World, loot: &Loot, change: Change) -> Intent {
         }
         (C::ReplaceChannel(Lost), A::Authenticator(kind, _)) => *kind != ChannelKind::Passkey,
         (C::Revoke(kind) | C::RemoveOwn(kind), A::Authenticator(_, id)) => {
-            first_of(world, kind) == Some(*id)
+            let removed = first_of(world, kind);
+            let mut chains = loot.chains.iter();
+            removed == Some(*id)
+                || chains.any(|(last, earlier)| removed == Some(*last) && earlier.contains(access))
         }
         (C::Recover, A::Code(_) | A::Authenticator(..))
         | (C::NewSecret, A::Secret(_))
@@ -192,6 +221,9 @@ fn make(
         C::SetPassword(method, why) => return set_password(world, loot, method, why),
         C::ReplaceChannel(why) => return replace_channel(world, loot, why),
         C::Add(_) | C::RemoveOwn(_) | C::NewCodes => return manage(world, loot, change),
+        C::MakeStaff | C::ForgeStaffRemoval | C::CreateAndSuspend | C::CreateNamesake => {
+            return names::make(world, admins, change);
+        }
         C::LogIn => {
             loot.take_tokens(world);
             return Some(());
@@ -210,13 +242,22 @@ fn make(
         }
         _ => return by_one_operator(world, loot, change),
     };
+    by_two_admins(world, admins, VICTIM, (act, why))
+}
+
+pub(super) fn by_two_admins(
+    world: &mut World,
+    admins: &mut [TokenId; 2],
+    who: &str,
+    request: (Act, Reason),
+) -> Option<()> {
     for (token, name) in admins.iter_mut().zip(["AD1", "AD2"]) {
         if !world.is_live(*token) {
             done(&world.login(name, SmartcardSecurity, "friday"))?;
             *token = world.tokens.pop()?;
         }
     }
-    let (request, made) = world.make_for(&front(), Some(admins[0]), VICTIM, (act, why));
+    let (request, made) = world.make_for(&front(), Some(admins[0]), who, request);
     done(&made)?;
     done(&world.approve_change(&front(), Some(admins[1]), request))
 }
@@ -250,6 +291,13 @@ fn by_one_operator(world: &mut World, loot: &mut Loot, change: Change) -> Option
             token,
             method,
             from: None,
+            reason,
+        }),
+        C::DisableFrom(days) => Command::Account(A::DisableMethod {
+            account,
+            token,
+            method: Method::Otp,
+            from: Some(world.now.plus(days * 24 * HOUR)),
             reason,
         }),
         C::RemoveRole => Command::Account(A::RemoveRole {

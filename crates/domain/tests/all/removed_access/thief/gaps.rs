@@ -80,7 +80,7 @@ fn any_works(scene: &mut Scene, access: &[Access]) -> bool {
 
 #[test]
 fn credentials_set_with_a_removed_one_are_held_and_end_with_its_repeat_i13() {
-    let start = Scene::new(V6);
+    let start = Scene::new(V7);
     let removals = [
         SetPassword(Otp, Lost),
         ResetPassword(Lost),
@@ -130,7 +130,7 @@ fn credentials_that_no_removed_one_can_have_set_keep_working() {
         (ResetPassword(Lost), &[ResetBoth, SetUp]),
         (RevokeCard, &[NewCard, Add(Passkey)]),
     ] {
-        let scene = &mut Scene::new(V6);
+        let scene = &mut Scene::new(V7);
         let unread = UnreadItems::new(scene, |scene| make(scene, removal));
         let gained = gain(scene, in_gap);
         unread.record(&mut scene.world);
@@ -143,7 +143,7 @@ fn credentials_that_no_removed_one_can_have_set_keep_working() {
 
 #[test]
 fn unconfirmed_passkey_still_needs_the_password_if_the_card_passwords_change_is_dropped_i13() {
-    let scene = &mut Scene::new(V6);
+    let scene = &mut Scene::new(V7);
     let unread = UnreadItems::new(scene, |Scene { world, loot, .. }| {
         let command = change::Command::Password {
             token: loot.log_in(world, Smartcard).unwrap().0,
@@ -178,7 +178,7 @@ fn unconfirmed_passkey_still_needs_the_password_if_the_card_passwords_change_is_
 fn request_that_was_approved_and_undone_in_dropped_history_cannot_be_approved_again_i13() {
     let newcomer = Imported {
         id: id("AU9"),
-        participant: victim(&Scene::new(V6).world).participant.clone(),
+        participant: victim(&Scene::new(V7).world).participant.clone(),
         class: Class::User,
         title: "new".into(),
         email: None,
@@ -198,7 +198,7 @@ fn request_that_was_approved_and_undone_in_dropped_history_cannot_be_approved_ag
         ("AU9", Act::Create(Box::new(newcomer)), None),
     ] {
         println!("{act:?}");
-        let scene = &mut Scene::new(V6);
+        let scene = &mut Scene::new(V7);
         removal.iter().for_each(|one| make(scene, *one));
         let maker = scene.world.card_token("AD1");
         let (request, _) = scene.world.make(&front(), Some(maker), who, act);
@@ -228,7 +228,7 @@ fn late_holds_reach_an_open_branch_once_and_are_none_of_its_items_i13() {
         (Suspend, Access::Account),
         (RevokeSerial, Access::Serial(1)),
     ] {
-        let (scene, access) = (&mut Scene::new(V6), [access]);
+        let (scene, access) = (&mut Scene::new(V7), [access]);
         let unread = UnreadItems::new(scene, |scene| make(scene, removal));
         let mut main = scene.world.clone();
         take(scene, Step::Branch);
@@ -280,7 +280,7 @@ fn upgrade_lists_the_earlier_holds_in_the_audit_trail_i13() {
 
 #[test]
 fn item_keeps_the_login_of_the_gap_after_the_owner_logs_in() {
-    let scene = &mut Scene::new(V6);
+    let scene = &mut Scene::new(V7);
     let unread = UnreadItems::new(scene, |scene| make(scene, RevokeOtp));
     make(scene, LogIn);
     let in_gap = victim(&scene.world).last_login;

@@ -43,26 +43,32 @@ pub(super) fn timetable() -> String {
 
 /// An earlier point of the main line.
 #[derive(Clone)]
-struct Mark {
-    state: State,
+pub(super) struct Mark {
+    pub(super) state: State,
     rows: usize,
-    in_force: Vec<RemovalInForce>,
+    pub(super) in_force: Vec<RemovalInForce>,
 }
 
 #[derive(Clone, Default)]
 pub(super) struct Lines {
     marks: Vec<Mark>,
     /// The main line and its audit trail, while a branch serves.
-    paused: Option<(Mark, Vec<Row>)>,
+    pub(super) paused: Option<(Mark, Vec<Row>)>,
+    /// The secondary's copy of the main line, while it is cut off.
+    pub(super) stale: Option<State>,
     hour: u64,
 }
 
 impl Lines {
-    fn session(&self) -> SessionId {
+    pub(super) fn session(&self) -> SessionId {
         session(&format!("H{}", self.hour))
     }
 
-    fn next_hour(&mut self) -> UnixMs {
+    pub(super) fn next_session(&self) -> SessionId {
+        session(&format!("H{}", self.hour + 1))
+    }
+
+    pub(super) fn next_hour(&mut self) -> UnixMs {
         self.hour += 1;
         SATURDAY_1800.plus(self.hour * HOUR)
     }
@@ -72,11 +78,17 @@ impl Scene {
     /// Returns `None` if the step is not possible now.
     pub(super) fn take(&mut self, step: Step, coverage: &mut Coverage) -> Option<()> {
         match step {
+            // The server checks a card against the lists of both lines, so no hold is needed.
+            Step::Do(Change::RevokeSerial) if self.lines.stale.is_some() => return None,
             Step::Do(change) => self.change(change)?,
+            Step::OnMain(change) => self.change_on_main(change)?,
+            Step::StaleBranch => self.stale_branch()?,
+            _ if self.lines.stale.is_some() => return None,
             Step::RollOver(answers) => self.roll_over(answers)?,
             _ if self.lines.paused.is_some() => return None,
             Step::Mark => self.mark(),
-            Step::Branch if self.lines.hour == LAST_HOUR => return None,
+            Step::Branch | Step::CutOff if self.lines.hour == LAST_HOUR => return None,
+            Step::CutOff => self.cut_off(),
             Step::Branch => self.branch(),
             Step::Promote(mark) => self.go_back(mark, None, coverage),
             Step::Restore(mark, trail) => self.go_back(mark, Some(trail), coverage),
@@ -93,7 +105,7 @@ impl Scene {
         Some(())
     }
 
-    fn here(&self) -> Mark {
+    pub(super) fn here(&self) -> Mark {
         Mark {
             state: self.world.state.clone(),
             rows: self.world.rows.len(),
@@ -118,7 +130,8 @@ impl Scene {
         Some((history, at, items))
     }
 
-    fn branch(&mut self) {
+    /// A promotion leaves the cluster without a secondary.
+    pub(super) fn reinstate(&mut self) {
         let world = &mut self.world;
         if world.state.secondary_nodes().next().is_none() {
             let centres = world.state.centres().unwrap();
@@ -131,6 +144,11 @@ impl Scene {
                 world.done(&operator(who), centre::change_nodes(&change));
             }
         }
+    }
+
+    fn branch(&mut self) {
+        self.reinstate();
+        let world = &mut self.world;
         world.close(self.lines.session().as_str(), self.lines.next_hour());
         let id = self.lines.session();
         let session = || id.clone();
@@ -220,6 +238,21 @@ impl Scene {
         Some(())
     }
 
+    /// The thief replaces a password whose removal has not been read yet.
+    fn change_password_in_gap(&mut self, kept: &[RemovalInForce], coverage: &mut Coverage) {
+        let password = |world: &World| {
+            let mut all = attempt::stored(world).into_iter();
+            all.find(|one| matches!(one, Access::Password(Method::Otp, _)))
+        };
+        let Some(used) = password(&self.world).filter(|one| self.oracle.is_removed(one)) else {
+            return;
+        };
+        if self.change(Change::SetPassword(Method::Otp, Routine)).is_some() {
+            self.oracle.extend(kept, &used, &password(&self.world).unwrap());
+            count(coverage, "gained".to_owned());
+        }
+    }
+
     /// Restores a mark, or without `trail`, promotes nodes that have nothing after it.
     fn go_back(&mut self, choice: usize, trail: Option<Trail>, coverage: &mut Coverage) {
         let (world, marks) = (&mut self.world, &mut self.lines.marks);
@@ -249,10 +282,16 @@ impl Scene {
         if trail != Some(Trail::AtOnce) {
             // The thief is quicker than the records.
             self.loot.take_tokens(world);
+            if items.iter().any(|one| one.of.to_string() == "JLEE") {
+                or_undo(world, names::create_namesake);
+            }
+            if choice == 0 {
+                self.change_password_in_gap(&mark.in_force, coverage);
+            }
             for command in
                 removal::record_commands(&history, items, Some(ledger::Coverage::Until(until)))
             {
-                world.done(&operator("ann"), command);
+                self.world.done(&operator("ann"), command);
             }
         }
         if self.oracle.drop_history(mark.in_force, &history) {
@@ -263,7 +302,7 @@ impl Scene {
 }
 
 /// Promotes the primary's own nodes, so that the timetable stays valid. Returns the dropped history.
-pub(super) fn promote(world: &mut World) -> SessionId {
+pub(crate) fn promote(world: &mut World) -> SessionId {
     let history = session(&format!(
         "promotion-{}",
         world.state.header().audit.sequence

@@ -8,9 +8,10 @@
 //! The oracle knows only which steps succeeded, and reads no audit record or hold. It also requires
 //! that a hold on one authenticator or role blocks no other. A run fails if any kind of event is
 //! too rare. Under rules version 5, the same generator finds the reset that release 0.3.0 skips
-//! after a suspension.
+//! after a suspension, and under version 6 the faults of release 0.4.0.
 //!
-//! `step` generates histories, `changes` and `lines` play them, `attempt` is the thief, and `oracle`
+//! `step` generates histories, `changes`, `names`, `lines` and `two_lines` play them,
+//! `attempt` is the thief, and `oracle`
 //! decides which access is removed.
 #![allow(
     clippy::print_stdout,
@@ -25,9 +26,12 @@ mod changes;
 mod gaps;
 mod lines;
 mod measure;
+mod names;
 mod oracle;
+mod two_lines;
 mod step;
 
+use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -35,12 +39,13 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use crate::world::*;
 use attempt::{Attempt, Loot};
 use domain::apply::outcome::Result as ApplyResult;
-use domain::apply::rules::{V5, V6};
+use domain::apply::rules::{V5, V6, V7};
 use domain::auth::change::Reason::{LostOrCompromised as Lost, Routine};
 use domain::auth::factor::{ChannelKind, Method};
 use domain::auth::token::TokenId;
 use domain::directory::account::Account;
 use domain::{Actor, Command, Digest, Outcome, State};
+pub(crate) use lines::promote;
 use oracle::{Access, Oracle};
 use step::{Change, Step};
 
@@ -59,6 +64,8 @@ struct Scene {
     oracle: Oracle,
     lines: lines::Lines,
     admins: [TokenId; 2],
+    /// The previous step, if it was a change.
+    last: Option<Change>,
 }
 
 fn victim(world: &World) -> &Account {
@@ -112,6 +119,11 @@ impl Scene {
             };
             count(coverage, name);
         }
+        self.last = match step {
+            Step::Do(change) if is_taken => Some(change),
+            _ => None,
+        };
+        names::check(&self.world, coverage)?;
         // By then the apps show a code that is neither used nor paused.
         self.world.now = self.world.now.plus(3 * MINUTE / 2);
         self.loot.copy_from(&self.world);
@@ -140,10 +152,13 @@ impl Scene {
 
     fn works(&mut self, attempt: &Attempt) -> bool {
         let mut works = false;
+        // The same commands are checked when a step makes them.
+        let checked_from = std::mem::replace(&mut self.world.checked_from, u32::MAX);
         or_undo(&mut self.world, |world| {
             works = attempt.make(world, &self.loot).is_some();
             None::<()>
         });
+        self.world.checked_from = checked_from;
         works
     }
 
@@ -155,7 +170,8 @@ impl Scene {
                 .iter()
                 .try_for_each(|step| scene.play(*step, coverage).map(drop))
         };
-        catch_unwind(AssertUnwindSafe(play)).map_or(Some("Panic".to_owned()), Result::err)
+        let text = |panic: Box<dyn Any + Send>| panic.downcast().map_or("Panic".to_owned(), |text| *text);
+        catch_unwind(AssertUnwindSafe(play)).map_or_else(|panic| Some(text(panic)), Result::err)
     }
 
     /// Leaves out every step that a failing history does not need.
@@ -182,6 +198,8 @@ fn setting(name: &str, default: u64) -> u64 {
 fn required_events() -> impl Iterator<Item = String> {
     let groups = [
         ("", "Branch RollOver Promote Restore Repeat Waive nested"),
+        ("", "CutOff StaleBranch OnMain namesake gained"),
+        ("dropped ", "Administers"),
         ("refused ", "Login Passwordless StepUp Recovery SetUp Token"),
         ("spared ", "Login Passwordless Right"),
         (
@@ -202,7 +220,7 @@ fn required_events() -> impl Iterator<Item = String> {
 fn removed_access_never_comes_back_i13() {
     let seed = setting("TIDEMARK_SEED", 0);
     let histories = setting("TIDEMARK_HISTORIES", 10_000);
-    let (start, mut coverage) = (Scene::new(V6), Coverage::new());
+    let (start, mut coverage) = (Scene::new(V7), Coverage::new());
     let mut failures = Vec::new();
     for number in 0..histories {
         let history = step::history(seed, number);
@@ -228,7 +246,7 @@ fn thief_finds_the_reset_that_rules_version_5_skip_after_a_suspension() {
     use Step::{Branch, Do, RollOver};
     let (seed, start) = (setting("TIDEMARK_SEED", 0), Scene::new(V5));
     // Those rules lose every removal in a promotion or a restore, which would hide this fault.
-    let is_lossy = |step: &Step| matches!(step, Step::Promote(_) | Step::Restore(..));
+    let is_lossy = |step: &Step| matches!(step, Step::Promote(_) | Step::Restore(..) | Step::CutOff | Step::OnMain(_));
     let found = (0..100_000)
         .map(|number| step::history(seed, number))
         .filter(|history| !history.iter().any(is_lossy))
@@ -256,10 +274,48 @@ fn thief_finds_the_reset_that_rules_version_5_skip_after_a_suspension() {
     );
 }
 
+/// Each fault of release 0.4.0, as the steps that its shortest history must have and its violation.
+const FAULTS_OF_VERSION_6: [(&[&str], &str); 9] = [
+    (&["StaleBranch"], "is back"),
+    (&["OnMain"], "is back"),
+    (&["ResetPassword(Routine)", "ResetPassword(Lost"], "is back"),
+    (&["ResetChannel(Routine)", "ResetChannel(Lost"], "is back"),
+    (&["ReplaceChannel(Routine)", "Revoke(Authenticator)"], "is back"),
+    (&["MakeStaff"], "ends Administers"),
+    (&["MakeStaff"], "Administers is back"),
+    (&["CreateAndSuspend"], "namesake"),
+    (&["DisableFrom"], "I15"),
+];
+
+#[test]
+fn generator_finds_the_faults_of_rules_version_6_by_itself() {
+    let (seed, unchecked) = (setting("TIDEMARK_SEED", 0), Scene::new(V6));
+    let mut checked = unchecked.clone();
+    checked.world.checked_from = V6;
+    for (steps, violation) in FAULTS_OF_VERSION_6 {
+        // A violation of the effect checks would hide what the thief can do after it.
+        let start = if violation.contains("is back") { &unchecked } else { &checked };
+        let has_steps = |history: &[Step]| {
+            let text = format!("{history:?}");
+            steps.iter().all(|step| text.contains(step))
+        };
+        // To save time, only the histories with those steps are played.
+        let found = (0..100_000)
+            .map(|number| step::history(seed, number))
+            .filter(|history| has_steps(history))
+            .filter(|history| start.violation(history, &mut Coverage::new()).is_some())
+            .map(|history| start.shrink(history))
+            .find(|(history, found)| has_steps(history) && found.contains(violation));
+        let (history, found) = found.unwrap_or_else(|| panic!("not found: {steps:?}, {violation}"));
+        println!("{history:?}\n  {found}");
+        assert_eq!(Scene::new(V7).violation(&history, &mut Coverage::new()), None);
+    }
+}
+
 /// Otherwise a refusal would prove nothing.
 #[test]
 fn every_attempt_of_the_thief_works_while_nothing_is_removed() {
-    let (start, mut failed, mut kinds) = (Scene::new(V6), Vec::new(), BTreeSet::new());
+    let (start, mut failed, mut kinds) = (Scene::new(V7), Vec::new(), BTreeSet::new());
     for reset in [
         None,
         Some(Change::ResetPassword(Routine)),

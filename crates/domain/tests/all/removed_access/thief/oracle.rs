@@ -33,6 +33,8 @@ pub(super) enum Access {
     RecoveryCodes,
     /// The application admits people without a role.
     WithoutRole,
+    /// Another firm's administrator manages its users.
+    Administers,
 }
 
 #[derive(Debug, Clone)]
@@ -69,6 +71,28 @@ impl Oracle {
                 listed: None,
             });
         }
+    }
+
+    /// Puts in force on this line what the other one removed at this time.
+    pub(super) fn copy_removals(&mut self, other: &[RemovalInForce], at: UnixMs) {
+        let new = other.iter().filter(|one| one.made_at == at);
+        self.in_force.extend(new.cloned());
+    }
+
+    pub(super) fn is_removed(&self, access: &Access) -> bool {
+        self.in_force.iter().any(|one| one.access == *access)
+    }
+
+    /// The thief set `gained` with `used`, so each removal of `used` that is not `kept` covers it too.
+    pub(super) fn extend(&mut self, kept: &[RemovalInForce], used: &Access, gained: &Access) {
+        let is_dropped = |one: &&RemovalInForce| {
+            one.access == *used && kept.iter().all(|kept| kept.made_at != one.made_at)
+        };
+        let dropped: Vec<_> = self.in_force.iter().filter(is_dropped).cloned().collect();
+        self.in_force.extend(dropped.into_iter().map(|one| RemovalInForce {
+            access: gained.clone(),
+            ..one
+        }));
     }
 
     pub(super) fn grant(&mut self, access: &Access) {

@@ -44,6 +44,16 @@ pub(super) enum Change {
     RetireCaller,
     NewCallerKey,
     WithdrawGrant,
+    /// Turns 2FA logins off in this many days.
+    DisableFrom(u64),
+    /// Another firm's administrator becomes help-desk staff.
+    MakeStaff,
+    /// One operator supplies a forged removal of the help-desk role, and repeats it.
+    ForgeStaffRemoval,
+    /// The victim's firm creates a user, and suspends them.
+    CreateAndSuspend,
+    /// Another firm takes that user's id, if it is free.
+    CreateNamesake,
 }
 
 /// The answers at a rollover.
@@ -72,6 +82,12 @@ pub(super) enum Step {
     /// A backup is taken, and the secondary may have nothing later.
     Mark,
     Branch,
+    /// The secondary stops, so it misses the changes that follow.
+    CutOff,
+    /// A session opens without the primary, from the secondary's copy. Then the primary returns.
+    StaleBranch,
+    /// An operator sends a removal only to the main line, while a branch serves.
+    OnMain(Change),
     RollOver(Answers),
     Promote(usize),
     Restore(usize, Trail),
@@ -136,6 +152,12 @@ pub(super) const CHANGES: &[(usize, Change)] = {
         (2, RetireCaller),
         (2, NewCallerKey),
         (1, WithdrawGrant),
+        (2, DisableFrom(1)),
+        (1, DisableFrom(3_650)),
+        (2, MakeStaff),
+        (1, ForgeStaffRemoval),
+        (2, CreateAndSuspend),
+        (1, CreateNamesake),
     ]
 };
 
@@ -154,6 +176,14 @@ impl Dice {
             return Step::Do(match *change {
                 Change::Suspend | Change::ReportStolen | Change::Delete => Change::Resume,
                 Change::SuspendFirm | Change::DeleteFirm => Change::ResumeFirm,
+                Change::ResetPassword(Routine) if self.below(2) == 0 => Change::ResetPassword(Lost),
+                Change::ResetChannel(Routine) if self.below(2) == 0 => Change::ResetChannel(Lost),
+                Change::ReplaceChannel(Routine) if self.below(2) == 0 => {
+                    Change::Revoke(ChannelKind::Authenticator)
+                }
+                Change::DisableFrom(_) => Change::DisableFrom(3_650),
+                Change::MakeStaff => Change::ForgeStaffRemoval,
+                Change::CreateAndSuspend => Change::CreateNamesake,
                 Change::ResetBoth | Change::ResetPassword(_) | Change::ResetChannel(_) => {
                     Change::SetUp
                 }
@@ -181,7 +211,14 @@ pub(super) fn history(seed: u64, number: u64) -> Vec<Step> {
     }
     for round in 0..[1, 1, 1, 2, 2, 3][dice.below(6)] {
         let mark = dice.below(1 + 2 * round);
-        let (first, last) = match dice.below(7) {
+        let (first, last) = match dice.below(8) {
+            7 => {
+                steps.push(Step::CutOff);
+                for _ in 0..=dice.below(2) {
+                    steps.push(dice.change(&steps));
+                }
+                (Step::StaleBranch, Step::RollOver(Answers::Automatic))
+            }
             0 => (Step::Branch, Step::RollOver(Answers::Automatic)),
             1 => (Step::Branch, Step::RollOver(Answers::RepeatAll)),
             2 => (Step::Branch, Step::RollOver(Answers::Mixed(dice.below(27)))),
@@ -191,7 +228,11 @@ pub(super) fn history(seed: u64, number: u64) -> Vec<Step> {
         };
         steps.push(first);
         for _ in 0..dice.below(3) + usize::from(round == 0) {
-            steps.push(dice.change(&steps));
+            let is_branch = matches!(last, Step::RollOver(_));
+            steps.push(match dice.change(&steps) {
+                Step::Do(change) if is_branch && dice.below(4) == 0 => Step::OnMain(change),
+                step => step,
+            });
         }
         steps.push(last);
         for _ in 0..dice.below(4) {

@@ -65,6 +65,7 @@ pub(super) fn all(
     check_witness(edge, state, views, service, &mut reasons);
     reasons.extend(witness::pending_reinstatement(edge, state));
     reasons.extend(super::removals::reasons(state));
+    reasons.extend(super::removals::branch_gap(edge));
     reasons.extend(waiting::recoveries(state, now).map(|text| (Verdict::Warning, text)));
     // Removals of access often await review, so this is no warning. `tidemark doctor` warns if they
     // wait too long.

@@ -111,7 +111,7 @@ pub(super) async fn status(
         mail_delivery: Some(edge.parts().outbox.stats().status()),
         pending_acts: waiting::pending_acts(edge, &state, now),
         held_count: waiting::held_count(&state),
-        removal_checks: super::removals::checks(&state),
+        removal_checks: super::removals::checks(edge, &state),
         sealed_epoch: node
             .failover()
             .standing()

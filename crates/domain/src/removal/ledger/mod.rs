@@ -4,22 +4,24 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Removal, RemovedAccess, application_rule, bind, exposure, hold, legacy};
-use crate::access::policy::Policy;
-use crate::access::registration::CallerId;
+mod logins;
+mod settings;
+
+pub(super) use self::logins::end_set_ups;
+use self::logins::{end_logins, end_tokens};
+pub use self::settings::Baseline;
+pub(super) use self::settings::replace_settings;
+use self::settings::{current_settings, refresh_settings};
+use super::{Removal, RemovedAccess, bind, exposure, legacy};
 use crate::audit::{Event, Head, Kind};
-use crate::auth::factor::Method;
 use crate::line::LineId;
-use crate::primitives::id::{ClusterId, SessionId};
+use crate::primitives::id::{AccountId, ClusterId, ParticipantId, SessionId};
 use crate::primitives::table::Record;
 use crate::primitives::time::UnixMs;
 use crate::schedule::calendar::Zone;
 use crate::schedule::session::{AccessTarget, Hold, MustRepeat, Reply};
-use crate::sso::application::{self, Settings};
-use crate::sso::client_login;
 use crate::state::State;
 use crate::topology::backup::Backup;
-use crate::topology::cluster;
 
 /// Maximum number of stored items.
 pub const ITEMS_MAX: usize = 2_000_000;
@@ -40,6 +42,8 @@ pub enum Cause {
     },
     /// They were written after the backup that was restored.
     Restore,
+    /// The main line wrote them after this branch's boundary. Only a branch has such a history.
+    MainLine,
 }
 
 /// A period in which access may have been removed without this line having the record.
@@ -162,36 +166,19 @@ impl Item {
     /// Builds an audit event about the item's target that names these removals.
     pub(super) fn event(&self, state: &State, kind: Kind, removals: Vec<Removal>) -> Event {
         let of = self.change.of.clone();
-        let account = bind::account(state, &of);
+        let account = bind::account(state, &of).filter(|_| !self.change.has_namesake(state));
         let mut event =
             account.map_or_else(|| Event::new(kind), |one| Event::for_account(kind, one));
         if let AccessTarget::Participant(id) = &of {
             event.participant = Some(id.clone());
+        } else if account.is_none() {
+            event.participant.clone_from(&self.change.firm);
         }
         event.method = self.change.method;
         let removals = removals.into_iter().map(Removal::for_audit).collect();
         let at = (kind == Kind::RemovalListed).then_some(self.change.at);
         event.removed = Some(RemovedAccess { of, removals, at });
         event.repeat(self.change.kind)
-    }
-}
-
-/// A policy or an application's settings as they would be without their holds.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Baseline {
-    /// The policy.
-    Policy(Box<Policy>),
-    /// An application's settings.
-    Application(Box<Settings>),
-}
-
-impl Baseline {
-    pub(super) fn tighten(&mut self, removal: &Removal) {
-        match (self, removal) {
-            (Self::Policy(policy), Removal::Policy(rule)) => rule.apply(policy),
-            (Self::Application(settings), Removal::Application(rule)) => rule.apply(settings),
-            _ => {}
-        }
     }
 }
 
@@ -364,6 +351,9 @@ pub fn is_stored(state: &State, id: &SessionId, change: &MustRepeat) -> bool {
 
 /// Returns the change as a new item with a free number, or `None` if it is already stored.
 fn numbered(state: &State, id: &SessionId, mut change: MustRepeat) -> Option<Item> {
+    if !state.rules().declares_by_effect() {
+        change.firm = None;
+    }
     while let Some(known) = item(state, id, change.sequence).map(|item| &item.change) {
         // Compare the removals too, so that a forged record cannot displace the genuine one.
         if (&known.of, known.kind, known.at, &known.by)
@@ -396,7 +386,8 @@ pub(crate) fn record(state: &mut State, id: &SessionId, changes: &[MustRepeat]) 
         };
         let (of, removals) = (&change.of, legacy::removals(change));
         item.held = exposure::covered(state, change);
-        let last_login = bind::account(state, of).and_then(|account| account.last_login);
+        let account = bind::account(state, of).filter(|_| !change.has_namesake(state));
+        let last_login = account.and_then(|account| account.last_login);
         item.later_login = last_login.filter(|at| *at > change.at);
         let mut per_event = usize::MAX;
         if *of == AccessTarget::Cards {
@@ -438,55 +429,21 @@ pub(crate) fn record(state: &mut State, id: &SessionId, changes: &[MustRepeat]) 
     events
 }
 
-/// Ends an account's logins that may rest on what the item blocks. Returns whether the target
-/// needs `end_tokens`, which scans whole tables and so runs once for many items.
-fn end_logins(state: &mut State, item: &Item) -> bool {
-    let mut needs_scan = false;
-    for removal in item.blocked(state).cloned().collect::<Vec<_>>() {
-        match (removal, &item.change.of) {
-            (Removal::Role(role), AccessTarget::Account(id)) => {
-                client_login::end_for_account(state, id, &role.application);
+/// Lifts the holds on a user id that a new account takes, for the items that are about somebody
+/// else. `is_other` gets an item's firm, if that is known.
+pub(crate) fn release_name(
+    state: &mut State,
+    id: &AccountId,
+    is_other: impl Fn(Option<&ParticipantId>) -> bool,
+) {
+    let hold = state.holds.get(&AccessTarget::Account(id.clone()));
+    let hold = hold.filter(|_| state.rules().declares_by_effect());
+    for key in hold.map(|hold| hold.items.clone()).unwrap_or_default() {
+        state.items.change(&key, |item| {
+            if is_other(item.change.firm.as_ref()) {
+                item.held.clear();
             }
-            (Removal::Role(role), _) => {
-                client_login::end_where(state, |state, login| {
-                    let account = state.account(&login.account);
-                    login.client == role.application
-                        && account.is_some_and(|one| one.roles.contains(&role))
-                });
-            }
-            (Removal::Method(..), _) => needs_scan = true,
-            (_, AccessTarget::Account(id)) => {
-                state.short_lived.tokens.end_for_account(id);
-                state.short_lived.activations.remove(id);
-                needs_scan = true;
-            }
-            _ => needs_scan = true,
-        }
-    }
-    needs_scan
-}
-
-fn end_tokens(state: &mut State, targets: &BTreeSet<AccessTarget>) {
-    if targets.is_empty() {
-        return;
-    }
-    let tokens = state.tokens().live().iter().filter(|token| {
-        let caller = AccessTarget::Caller(CallerId::FrontEnd(token.front_end.clone()));
-        let is_refused = |one| hold::login_refusal(state, one, token.method()).is_some();
-        targets.contains(&caller)
-            || (token.method() == Method::Smartcard && targets.contains(&AccessTarget::Cards))
-            || state.account(&token.account).is_some_and(is_refused)
-    });
-    for id in tokens.map(|token| token.id).collect::<Vec<_>>() {
-        state.short_lived.tokens.end(&id);
-    }
-    // A set-up or a recovery has no token, and may have begun with a held credential.
-    let procedures = &mut state.short_lived.procedures;
-    let begun = procedures
-        .iter()
-        .filter(|one| targets.contains(&AccessTarget::Account(one.account.clone())));
-    for id in begun.map(|one| one.id).collect::<Vec<_>>() {
-        procedures.remove(&id);
+        });
     }
 }
 
@@ -536,57 +493,4 @@ impl HoldRelease {
             }
         }
     }
-}
-
-fn current_settings(state: &State, of: &AccessTarget) -> Option<Baseline> {
-    let AccessTarget::Application(id) = of else {
-        return Some(Baseline::Policy(Box::new(state.policy().clone())));
-    };
-    Some(Baseline::Application(Box::new(application_rule::settings(
-        state, id,
-    )?)))
-}
-
-/// Brings the policy or an application in line with its holds.
-fn refresh_settings(state: &mut State, of: &AccessTarget) {
-    let mut settings = state.holds.get(of).and_then(|hold| hold.baseline.clone());
-    let signed = if let Some(Baseline::Policy(policy)) = &settings {
-        policy.approvals
-    } else {
-        0
-    };
-    if let Some(settings) = &mut settings {
-        hold::on(state, of).for_each(|(_, held)| settings.tighten(held));
-    }
-    if let AccessTarget::Application(id) = of {
-        super::application_rule::hold_credentials(state, id);
-    }
-    match settings {
-        Some(Baseline::Policy(mut policy)) => {
-            // Operators must stay able to answer, so never require more of them than there are.
-            let operators = u32::try_from(state.operators().count()).unwrap_or(u32::MAX);
-            policy.approvals = policy.approvals.min(operators.max(signed));
-            cluster::put_policy(state, &policy);
-        }
-        Some(Baseline::Application(settings)) => application::put_settings(state, *settings),
-        None => {}
-    }
-}
-
-/// Ends the holds on a policy's or an application's rules, because two operators have just signed
-/// all of its settings.
-pub(super) fn replace_settings(state: &mut State, of: &AccessTarget) {
-    let Some(hold) = state.holds.get(of).cloned() else {
-        return;
-    };
-    for key in &hold.items {
-        state
-            .items
-            .change(key, |item| item.held.retain(|one| !one.is_rule()));
-    }
-    state.holds.set(Hold {
-        baseline: None,
-        ..hold
-    });
-    refresh_settings(state, of);
 }
