@@ -122,6 +122,7 @@ pub async fn call_as<M: proto::Rpc>(
     let mut request = request.map(|message| message.to_wire().into());
     request.extensions_mut().insert(CallContext {
         caller: Caller::Operator(operator),
+        key: None,
         rpc: edge.parts().table.get(M::METHOD.path),
         is_shadow: false,
         read_consistency: Arc::default(),

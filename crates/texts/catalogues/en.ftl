@@ -1020,7 +1020,7 @@ demo-message = Whole message
 
 ## Audit events by kind, in the past tense. $user is the affected account, and $change the requested change.
 
-did-LoginBegun = entered the right password
+did-LoginBegun = started a login
 did-LoginVerified = logged in
 did-CodeResent = asked for another code
 did-LoginLookedUp = looked up the login attempts of { $user }

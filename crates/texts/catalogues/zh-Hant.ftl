@@ -1002,7 +1002,7 @@ demo-message = 郵件全文
 
 ## Audit events by kind, in the past tense. $user is the affected account, and $change the requested change.
 
-did-LoginBegun = 通過登入密碼核對
+did-LoginBegun = 開始登入
 did-LoginVerified = 登入
 did-CodeResent = 要求重發驗證碼
 did-LoginLookedUp = 查詢 { $user } 的登入嘗試
@@ -1079,7 +1079,7 @@ did-NoticeGivenUp = 因郵件被拒收而放棄向 { $user } 寄出通知
 
 ## The same events in the infinitive.
 
-do-LoginBegun = 通過登入密碼核對
+do-LoginBegun = 開始登入
 do-LoginVerified = 登入
 do-CodeResent = 要求重發驗證碼
 do-LoginLookedUp = 查詢 { $user } 的登入嘗試

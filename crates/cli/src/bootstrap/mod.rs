@@ -64,6 +64,8 @@ pub struct Plan {
     pub institution: Option<Box<domain::auth::institution::Institution>>,
     /// The policy's `[passkeys]` table, if the portal's address is known already.
     pub passkeys: Option<Box<PasskeySettings>>,
+    /// The policy's `two_operator_waivers`.
+    pub two_operator_waivers: bool,
     /// The centre that is primary at first.
     pub primary: CentreName,
     /// The secondary centre; `None` in a single-centre cluster.
@@ -351,6 +353,7 @@ fn record(plan: &Plan, cluster: ClusterId) -> Result<Founding, Failure> {
         policy: Policy {
             institution: plan.institution.clone(),
             passkeys: plan.passkeys.clone(),
+            two_operator_waivers: plan.two_operator_waivers,
             ..Policy::for_new_cluster()
         },
         calendar: plan

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::approval::Act;
 use super::policy::Policy;
+use super::registration::{self, RegistrationTerms};
 use crate::apply::Effect;
 use crate::apply::envelope::Command;
 use crate::apply::outcome;
@@ -84,6 +85,25 @@ impl ClientRules {
             let seen = is_current.then(|| stored.digest()).or(*seen);
             return Some((Command::SetPolicy { policy, seen }, kept));
         }
+        if let Command::Registration(registration::Command::Register {
+            registering,
+            reason,
+        }) = command
+        {
+            // The limit is a restriction, so even a retired script keeps it.
+            let limited = state.registrations.get(&registering.holder)?.limited;
+            let (mut registering, reason) = (registering.clone(), reason.clone());
+            let stored = RegistrationTerms {
+                limited,
+                ..registering.clone()
+            };
+            let kept = self.keep(REGISTRATION, &mut registering, &stored);
+            let update = registration::Command::Register {
+                registering,
+                reason,
+            };
+            return Some((Command::Registration(update), kept));
+        }
         let Command::Sso(update @ sso::Command::Register { settings, .. }) = command else {
             return None;
         };
@@ -149,7 +169,9 @@ impl CompletedUpdate {
 /// Iterates over the stored names of all fields that an update can keep.
 pub fn keepable_fields() -> impl Iterator<Item = &'static str> {
     let policy = POLICY.iter().map(|field| field.name);
-    policy.chain(APPLICATION.iter().map(|field| field.name))
+    let application = APPLICATION.iter().map(|field| field.name);
+    let registration = REGISTRATION.iter().map(|field| field.name);
+    policy.chain(application).chain(registration)
 }
 
 /// A field that a later rules version added to a `T`.
@@ -192,6 +214,8 @@ const APPLICATION: &[Field<Settings>] = &[
     field!(V6, client_options, idle_timeout_s),
     field!(V6, client_options, is_passive),
 ];
+
+const REGISTRATION: &[Field<RegistrationTerms>] = &[field!(V7, Some, limited)];
 
 fn passkey_settings(policy: &mut Policy) -> Option<&mut PasskeySettings> {
     policy.passkeys.as_deref_mut()

@@ -205,6 +205,7 @@ fn breaks_policy_rule(policy: &Policy, rule: &PolicyRule) -> Option<bool> {
         PolicyRule::RevocationListRequired => !policy.revocation_list_required,
         PolicyRule::NoSelfServiceReset => policy.self_service_reset,
         PolicyRule::NoCredentialImport => !policy.credential_import_closed,
+        PolicyRule::TwoOperatorWaivers => !policy.two_operator_waivers,
         PolicyRule::NoRecoveryCodes => policy.recovery_codes,
         PolicyRule::PhishingResistantAdministrators => !policy.phishing_resistant_administrators,
         PolicyRule::NoScope(option, scope) => policy.institution().offers().any(|offer| {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use super::{RecoveryPlan, Scope, batch, check_no_branch};
 use crate::apply::outcome::Rejection;
 use crate::apply::rules::Rules;
+use crate::audit::help_desk::{self, right};
 use crate::audit::{Facts, Head, Kind, Row, Verdict};
 use crate::auth::factor::{Channel, ChannelKind, Method, Reset};
 use crate::auth::migration::ParticipantTerms;
@@ -168,9 +169,12 @@ impl TrailReplay {
     }
 
     fn add_removal(&mut self, kind: Kind, item: MustRepeat) {
-        let named = legacy::removals(&item);
+        let named = removal::named(&item);
         let is_own =
             matches!(&item.of, AccessTarget::Account(id) if self.accounts.contains_key(id));
+        if item.has_namesake(&self.live) {
+            return;
+        }
         if kind != Kind::RemovalListed {
             self.remove(&item, &named);
         } else if is_own || matches!(item.of, AccessTarget::Participant(_)) {
@@ -199,6 +203,16 @@ impl TrailReplay {
             match (&item.of, one) {
                 (AccessTarget::Account(id), Removal::Deletion) => {
                     self.deleted.insert(id.clone());
+                }
+                // Neither a forged record nor an older backup may make staff administrators.
+                (_, Removal::Role(role)) if help_desk::is_role(&self.live, role) => {}
+                (AccessTarget::Account(id), Removal::Role(role))
+                    if right::is_right(&self.live, role) =>
+                {
+                    self.accounts
+                        .get_mut(id)
+                        .into_iter()
+                        .for_each(right::withdraw);
                 }
                 (AccessTarget::Account(id), _) => {
                     if let Some(account) = self.accounts.get_mut(id) {

@@ -57,8 +57,10 @@ impl Command {
     pub(crate) fn descriptor(&self) -> Descriptor<'_> {
         match self {
             // It copies its removals from the must-repeat items.
-            Self::Record { .. } => {
-                declare("RecordRemovals", Kind::DroppedRecordsRead, V6, Nothing).plain()
+            Self::Record { items, .. } => {
+                use crate::apply::rules::{V7, needed_if};
+                let rules = needed_if(items.iter().any(super::key::is_retirement), V7).max(V6);
+                declare("RecordRemovals", Kind::DroppedRecordsRead, rules, Nothing).plain()
             }
             // It copies its removals from the must-repeat items.
             Self::Repeat { .. } => {
@@ -183,10 +185,12 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
         matches!(context.actor, Actor::Node(_)),
     );
     let result = match command {
-        Command::Record { history, items, .. }
-            if is_branch && is_node && items.len() <= BATCH_MAX =>
-        {
-            Ok(mirror::record(state, history, items))
+        Command::Record {
+            history,
+            items,
+            coverage,
+        } if is_branch && is_node && items.len() <= BATCH_MAX => {
+            Ok(mirror::record(state, history, items, *coverage))
         }
         _ if is_branch => Err(Rejection::MainLineOnly),
         Command::Record {

@@ -56,7 +56,10 @@ pub(super) fn bind(state: &State, item: &MustRepeat) -> Vec<Removal> {
 
 /// If the item removed one authenticator together with those that it had replaced, returns its id.
 fn successor(item: &MustRepeat) -> Option<AuthenticatorId> {
-    let [Removal::Authenticator(id, _), Removal::AuthenticatorsExcept(_)] = item.removals[..]
+    let [
+        Removal::Authenticator(id, _),
+        Removal::AuthenticatorsExcept(_),
+    ] = item.removals[..]
     else {
         return None;
     };
@@ -98,7 +101,11 @@ fn counterparts(state: &State, item: &MustRepeat, removal: Removal) -> Option<Ve
         {
             let older = otp?.authenticators();
             let older = older.filter(|(label, _)| is_older(label.created_at));
-            return Some(older.map(|(label, _)| Removal::PasskeyAlone(label.id)).collect());
+            return Some(
+                older
+                    .map(|(label, _)| Removal::PasskeyAlone(label.id))
+                    .collect(),
+            );
         }
         (Removal::Password(method, at), _) => Removal::Password(
             method,
@@ -136,7 +143,9 @@ fn counterparts(state: &State, item: &MustRepeat, removal: Removal) -> Option<Ve
         (Removal::Caller(named), AccessTarget::Caller(id)) => {
             let known = state.registrations.get(id)?;
             // A restore registers the backup's callers again, with new keys and without approvals.
-            let is_retired = item.kind == RepeatReason::CallerRetirement
+            let is_limited = state.rules().restores_restrictions()
+                && crate::access::registration::restore::lacks_drill_limit(state, item);
+            let is_retired = (item.kind == RepeatReason::CallerRetirement || is_limited)
                 && (is_older(known.since) || known.approvals.is_empty());
             (is_retired || named == Some(known.key)).then_some(Removal::Caller(Some(known.key)))?
         }
@@ -245,6 +254,7 @@ fn find(state: &State, of: &AccessTarget, removal: &Removal) -> Option<bool> {
         (Removal::Unknown(_), AccessTarget::Caller(id)) => caller(id).is_some(),
         (Removal::Unknown(_), AccessTarget::Participant(id)) => state.firm(id).is_some(),
         (Removal::Unknown(_), _) => account.is_some(),
+        (Removal::Key(id), _) => super::key::is_present(state, of, *id),
         // A hold never blocks a node.
         (Removal::Node(_), _) => false,
         // `bind` replaces the first two, and the others do not fit their target.

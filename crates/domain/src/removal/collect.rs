@@ -42,6 +42,7 @@ impl ItemCollector {
             Some(removed) => row.repeat.map(|reason| (reason, (**removed).clone())),
             None if self.is_branch && row.repeat.is_none() => None,
             None => node::classify(row)
+                .or_else(|| super::key::classify(row))
                 .or_else(|| right::removal(row.access.as_deref()))
                 .or_else(|| legacy::classify(row)),
         };
@@ -57,6 +58,7 @@ impl ItemCollector {
         if !is_list {
             item.removals = removed.removals;
         }
+        crate::access::registration::restore::mark_drill_limit(row, &mut item);
         let is_own = matches!(
             kind,
             RepeatReason::PasswordCompromised | RepeatReason::ChannelCompromised

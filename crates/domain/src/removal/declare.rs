@@ -133,6 +133,8 @@ fn compare(
                 .filter(|old| old.retired.is_none());
             let old = old.unwrap_or(new);
             let is_ended = new.retired.is_some() || new.key != old.key || (new.drill && !old.drill);
+            let is_ended =
+                is_ended || (after.rules().limits_scripts() && new.limited && !old.limited);
             let portals = super::dropped(&old.portals, &new.portals).map(Removal::Portal);
             let key = is_ended.then_some(Removal::Caller(Some(old.key)));
             let reason = match new.retired {
@@ -282,7 +284,9 @@ fn from_account(
             // A set-up replaces every authenticator, and a replacement all but the passkeys. So only
             // the oldest of those can have predecessors, which another line may still have.
             let is_rival = |other| *kind == ChannelKind::Passkey || other != ChannelKind::Passkey;
-            let is_oldest = !kept.iter().any(|(other, kind)| other < id && is_rival(*kind));
+            let is_oldest = !kept
+                .iter()
+                .any(|(other, kind)| other < id && is_rival(*kind));
             let chain = (is_oldest && rules.declares_by_effect()).then_some(earlier);
             [Removal::Authenticator(*id, *kind)]
                 .into_iter()

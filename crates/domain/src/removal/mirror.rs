@@ -103,12 +103,13 @@ impl MainLineFollower {
         // A branch reads the main line's revocation lists, and no hold blocks a node.
         if matches!(
             item.kind,
-            RepeatReason::RevocationList | RepeatReason::NodeRemoval
+            RepeatReason::RevocationList | RepeatReason::NodeRemoval | RepeatReason::KeyRetirement
         ) {
             return None;
         }
         // Nobody can lift a hold on a branch, so skip what two people have granted again since.
-        item.removals.retain(|one| !is_granted_again(main, &item.of, one));
+        item.removals
+            .retain(|one| !is_granted_again(main, &item.of, one));
         let is_new = !ledger::is_stored(branch, &self.history, &item);
         (is_new && !item.removals.is_empty()).then_some(item)
     }

@@ -3,7 +3,7 @@
 //! 1. `declare` writes into each audit record exactly what its command removed.
 //! 2. A rollover, a promotion or a restore drops records. `collect` turns them into must-repeat
 //!    items.
-//! 3. `ledger` stores the items, and `bind` finds what the main line still has of each. `exposure`
+//! 3. `ledger` stores the items, and `bind` finds what the main line still has of each. The ledger
 //!    adds what a thief may have gained meanwhile.
 //! 4. `hold` blocks that access, without changing any account. `mirror` extends it to an open branch.
 //! 5. `answer` repeats or waives the items.
@@ -14,8 +14,8 @@ mod bind;
 pub(crate) mod branch;
 mod collect;
 pub(crate) mod declare;
-mod exposure;
 pub mod hold;
+pub mod key;
 pub mod ledger;
 pub mod legacy;
 pub mod mirror;
@@ -28,12 +28,12 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use answer::apply;
-pub use answer::{BATCH_MAX, Command, Selection, Waiver, repeat_refusal};
+pub use answer::{BATCH_MAX, Command, Selection, Waiver, repeat_refusal, waiver_takes_two};
 pub use application_rule::ApplicationRule;
 pub use bind::is_gone;
 pub(crate) use bind::{named, stricter};
 pub use collect::{ItemCollector, item_of, record_commands};
-pub(crate) use exposure::covered;
+pub(crate) use ledger::exposure::covered;
 pub use policy_rule::{PolicyLimit, PolicyRule};
 pub(crate) use repeat::{reject_waiting, remove_from};
 
@@ -130,6 +130,8 @@ pub enum Removal {
     Unknown(crate::audit::Kind),
     /// The membership of the node in this slot.
     Node(crate::NodeId),
+    /// The key of the key file with this id, and the signing keys that belong to it.
+    Key(u32),
 }
 
 impl fmt::Display for Removal {
@@ -167,6 +169,7 @@ impl fmt::Display for Removal {
             Self::Grant => "the grant",
             Self::Policy(rule) => return rule.fmt(f),
             Self::Application(rule) => return rule.fmt(f),
+            Self::Key(id) => return write!(f, "key {id}"),
             Self::Node(slot) => return write!(f, "node {slot}"),
             Self::Unknown(kind) => return write!(f, "whatever {kind} removed"),
         })

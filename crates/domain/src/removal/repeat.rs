@@ -261,6 +261,7 @@ fn from_other(
                 .registrations
                 .change(id, |known| known.portals.retain(|one| one != portal));
         }
+        (Removal::Key(id), _) => return super::key::repeat(state, *id),
         (Removal::Grant, AccessTarget::Grant(id)) => {
             state
                 .grants

@@ -58,12 +58,15 @@ pub(crate) fn descriptions(state: &State, of: &AccessTarget) -> Vec<String> {
 fn describe(state: &State, item: &Item, held: &Removal) -> Option<String> {
     let (change, history) = (&item.change, &item.history);
     let cause = ledger::history(state, history)?.cause;
+    let (why, number) = (change.describe(), change.sequence);
     let answer = match (&item.reply, cause) {
+        (_, Cause::MainLine) => {
+            return Some(format!("{held} ({why}); the main line has this removal"));
+        }
         (Some(_), _) => "make that change again, or have two operators waive",
         (None, Cause::Branch) => "an operator repeats or waives",
         (None, Cause::Promotion { .. } | Cause::Restore) => "an operator repeats, or two waive,",
     };
-    let (why, number) = (change.describe(), change.sequence);
     Some(format!(
         "{held} ({why}); {answer} item {number} of {history}"
     ))
@@ -129,6 +132,7 @@ pub(crate) fn drop_cause(cause: Cause) -> DropCause {
         Cause::Branch => DropCause::Rollover,
         Cause::Promotion { .. } => DropCause::Promotion,
         Cause::Restore => DropCause::Restore,
+        Cause::MainLine => DropCause::MainLine,
     }
 }
 

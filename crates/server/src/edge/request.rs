@@ -58,6 +58,8 @@ impl<B> Deref for RpcCall<B> {
 pub struct CallHead {
     /// The authenticated caller.
     pub caller: Caller,
+    /// The registered key with which it was authenticated. A node has none.
+    pub(crate) caller_key: Option<domain::topology::cluster::KeyPin>,
     /// The RPC's entry in the method table.
     pub rpc: Arc<Rpc>,
     /// Whether the call is for the branch of a shadow drill, which runs beside production.
@@ -90,12 +92,14 @@ impl CallHead {
     pub fn parse(metadata: &MetadataMap, extensions: &Extensions) -> Result<Self, Refusal> {
         let CallContext {
             caller,
+            key,
             rpc,
             is_shadow,
             read_consistency,
         } = call_context(extensions)?;
         Ok(Self {
             caller,
+            caller_key: key,
             rpc: rpc.ok_or_else(|| {
                 Refusal::Internal("the method is missing from the method table".to_owned())
             })?,

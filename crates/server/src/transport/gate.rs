@@ -14,6 +14,7 @@ use domain::access::registration::{self, CallerId};
 use domain::access::script_limit::ScriptLimit;
 use domain::schedule::session::shadow;
 use domain::topology::cluster::Founding;
+use domain::topology::cluster::KeyPin;
 use domain::topology::protection::Mode;
 use domain::{NodeId, Rejection, State};
 use futures::StreamExt as _;
@@ -78,6 +79,8 @@ impl SimulatedChain {
 pub struct CallContext {
     /// The authenticated caller.
     pub caller: Caller,
+    /// The registered key with which it was authenticated. A node has none.
+    pub(crate) key: Option<KeyPin>,
     /// The called method; `None` for health and reflection.
     pub rpc: Option<Arc<Rpc>>,
     /// Whether the call is for a shadow drill, which runs on a branch beside production. Production
@@ -251,12 +254,20 @@ impl Gate {
             None => false,
         };
         Ok(CallContext {
+            key: registered_key(&state, &caller),
             caller,
             rpc,
             is_shadow,
             read_consistency: Arc::default(),
         })
     }
+}
+
+fn registered_key(main: &State, caller: &Caller) -> Option<KeyPin> {
+    Some(
+        main.registered(&CallerId::from_actor(&caller.actor())?)?
+            .key,
+    )
 }
 
 /// Returns the caller's id if this node's branch has retired it. A closed branch counts too, until
@@ -267,16 +278,20 @@ fn retired_on_branch(node: &Node, main: &State, caller: &Caller) -> Option<Calle
         .filter(|holder| registration::is_retired_on_branch(main, &branch.state(), holder))
 }
 
-/// Checks that neither line has retired the caller, and that it is no limited script, which may
+/// Checks that neither line has retired the caller or replaced its `key`, and that it is no limited script, which may
 /// watch nothing. A watch passes the gate only once, so it must repeat this check.
-pub(crate) fn check_still_registered(node: &Node, caller: &Caller) -> Result<(), Refusal> {
+pub(crate) fn check_still_registered(
+    node: &Node,
+    caller: &Caller,
+    key: Option<KeyPin>,
+) -> Result<(), Refusal> {
     let main = node.main().state();
     if ScriptLimit::for_actor(&main, None, &caller.actor()).is_some() {
         let clock = main.header().clock;
         return Err(Refusal::rejected(Rejection::ScriptMayNot, clock));
     }
     let holder = CallerId::from_actor(&caller.actor());
-    let is_registered = holder.is_none_or(|holder| main.registered(&holder).is_some());
+    let is_registered = holder.is_none() || (key.is_some() && registered_key(&main, caller) == key);
     match is_registered && retired_on_branch(node, &main, caller).is_none() {
         true => Ok(()),
         false => Err(Refusal::rejected(

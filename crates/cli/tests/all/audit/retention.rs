@@ -178,6 +178,14 @@ fn archived_records_leave_every_node_and_still_verify_with_the_live_trail() {
     archive(&cluster, PRE_CHECK, "alice placed a legal hold");
     let (_, report) = cluster.operator(&["doctor"]);
     assert!(!report.contains("--lift-hold"), "{report}");
+    cluster.expect(&words("audit retention --hold --reason other"), 0, &[]);
+    let lift = words("audit retention --lift-hold --reason test");
+    cluster.expect(&lift, crate::exit::USAGE, &["several", "--matter"]);
+    let shown = cluster.expect(&words("audit retention"), 0, &["by alice: other"]);
+    let (_, listed) = shown.split_once("legal hold    ").unwrap();
+    let (number, _) = listed.split_once(',').unwrap();
+    cluster.expect_two_approvals(&with(&lift, &["--matter", number]), 0, "done");
+    archive(&cluster, PRE_CHECK, "alice placed a legal hold: other");
     cluster.expect_two_approvals(
         &words("audit retention --lift-hold --reason test"),
         0,
@@ -188,10 +196,11 @@ fn archived_records_leave_every_node_and_still_verify_with_the_live_trail() {
     archive(&cluster, PRE_CHECK, "within the retention period");
     let bytes = fs::read(&first).unwrap();
     fs::write(&first, &bytes[..bytes.len() / 2]).unwrap();
-    archive(&cluster, PRE_CHECK, "truncated");
     cluster.expect(&words("audit list"), 0, &["Founded"]);
-    fs::remove_file(&first).unwrap();
     archive(&cluster, 0, "the nodes now delete them");
+    // The torn file was neither replaced nor relied on.
+    assert_eq!(fs::read(&first).unwrap(), bytes[..bytes.len() / 2]);
+    fs::rename(folder.join("main-00000000000000000000.2.audit"), &first).unwrap();
     for node in NODES {
         until("a snapshot replaces the old log entries", || {
             count_files(&cluster, node, "snapshots/main.e1", "snapshot") == 1

@@ -11,6 +11,7 @@ use std::str::FromStr;
 mod branch;
 mod deletion;
 mod pending;
+pub mod restore;
 mod terms;
 
 pub(crate) use branch::check_line_retires;

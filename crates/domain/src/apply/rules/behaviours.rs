@@ -199,8 +199,8 @@ behaviours! {
         has_legal_matters,
         /// A registration can limit a script to what its grants need.
         limits_scripts,
-        /// The owner gets a notice when the help desk sees the verdict on a guessed password.
-        notifies_of_password_verdicts,
+        /// An administrator can request an unlock without a failure, so a refusal reveals no verdict.
+        hides_failed_passwords,
         /// A restore keeps every restriction of the backup's callers.
         restores_restrictions,
         /// Retiring a key is a removal, so it stays retired after a restore.

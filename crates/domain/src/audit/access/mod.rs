@@ -4,6 +4,7 @@
 //! after each main-line entry, so no command has to declare its effect. [`AccessReplay`] starts from
 //! the current state and undoes those changes, so archiving older records never alters a result.
 
+mod from_trail;
 pub(crate) mod recorder;
 mod replay;
 mod report;
@@ -12,6 +13,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::from_trail::TrailAccess;
 pub use self::replay::{AccessReplay, Origin};
 pub use self::report::{AccessLine, AccessReport, AccountAccess};
 use super::{Facts, Kind, Row, Verdict};

@@ -126,7 +126,9 @@ fn unfinished_sessions(state: &State, at: UnixMs) -> Vec<String> {
         && state.header.clock.since(at) < UNKNOWN_SESSION_MS
     {
         let due = state.calendar.sessions_between(at, at.plus(1), primary);
-        let due = due.iter().filter(|one| one.centre != *primary && one.holds(at));
+        let due = due
+            .iter()
+            .filter(|one| one.centre != *primary && one.holds(at));
         gaps.extend(due.filter(|one| state.plan(&one.id).is_none()).map(|one| {
             let id = &one.id;
             format!("session {id} may have been opened without the primary; {MAY_HAVE_WORKED}")
@@ -156,6 +158,20 @@ impl AccessReplay {
             is_loss_found: false,
             session: None,
         }
+    }
+
+    /// Like `new`, from the facts of every target. `state` only stands in for the accounts, so `gaps`
+    /// has whatever a real state would show.
+    pub(super) fn from_facts(
+        state: State,
+        facts: BTreeMap<AccessTarget, Vec<DatedFact>>,
+        gaps: Vec<String>,
+        at: UnixMs,
+    ) -> Self {
+        let mut replay = Self::new(Arc::new(state), None, at);
+        replay.report.facts.named = facts;
+        replay.report.gaps.extend(gaps);
+        replay
     }
 
     /// Whether older records are of no use.
@@ -229,7 +245,8 @@ impl AccessReplay {
                 until,
             }
             .describe(&state.calendar.zone);
-            let mut gap = format!("any changes {when} were dropped with {id}, and are not included");
+            let mut gap =
+                format!("any changes {when} were dropped with {id}, and are not included");
             if is_branch {
                 gap.push_str(&format!("; {MAY_HAVE_WORKED}"));
             }

@@ -7,6 +7,7 @@ mod firm_view;
 pub mod history;
 pub mod obstacles;
 mod reference;
+pub mod right;
 
 use serde::{Deserialize, Serialize};
 
@@ -81,5 +82,6 @@ pub(crate) fn role_of<'a>(state: &State, account: &'a Account) -> Option<&'a Rol
 #[must_use]
 pub fn administers(state: &State, token: &Token) -> bool {
     let account = state.account(&token.account);
-    token.class == Class::DelegatedAdmin && account.is_none_or(|one| role_of(state, one).is_none())
+    token.class == Class::DelegatedAdmin
+        && account.is_none_or(|one| right::may_administer(state, one))
 }

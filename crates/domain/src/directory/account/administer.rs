@@ -407,7 +407,14 @@ fn disable_method(
     {
         return Effect::rejected(Rejection::AlreadySo, event);
     }
-    account.methods.set(method, switch.to_stored(context.now));
+    // One person can only bring the time forward. A later one would grant the time in between (I15).
+    let (current, stored) = (account.methods.get(method), switch.to_stored(context.now));
+    if state.rules().judges_switches_by_effect()
+        && crate::removal::stricter(current, stored, context.now) == current
+    {
+        return Effect::rejected(Rejection::AlreadySo, event);
+    }
+    account.methods.set(method, stored);
     if state.rules().ends_logins_of_disabled_methods() && switch.off(method, context.now).is_some()
     {
         state.short_lived.tokens.end_for_method(&account.id, method);

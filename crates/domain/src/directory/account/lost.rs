@@ -32,7 +32,9 @@ impl Resettable {
             || account.email.as_ref().is_some_and(|email| !email.unproved);
         match self {
             Self::Password => was_initiated && account.password(Method::Otp).is_none(),
-            Self::Channel => was_initiated && otp.is_none_or(|otp| otp.reset == Some(Reset::Channel)),
+            Self::Channel => {
+                was_initiated && otp.is_none_or(|otp| otp.reset == Some(Reset::Channel))
+            }
             Self::Address => account.email.is_some(),
         }
     }

@@ -48,6 +48,10 @@ pub(super) fn validate(
             reject_if_unchanged(account.leaving.as_ref().map(|date| date.day) == *day)?;
             check_leaving_date(state, *day, UnixMs(0))?;
         }
+        // `AlreadySo` would show an administrator that a guessed password was right.
+        Act::Unlock(_)
+            if matches!(request.maker, By::Account(_))
+                && state.rules().hides_failed_passwords() => {}
         Act::Unlock(method) => {
             let failures = account.attempts.get(method);
             reject_if_unchanged(failures.is_none_or(Attempts::is_clear))?;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+pub(super) mod exposure;
 mod logins;
 mod settings;
 
@@ -12,7 +13,7 @@ use self::logins::{end_logins, end_tokens};
 pub use self::settings::Baseline;
 pub(super) use self::settings::replace_settings;
 use self::settings::{current_settings, refresh_settings};
-use super::{Removal, RemovedAccess, bind, exposure, legacy};
+use super::{Removal, RemovedAccess, bind, legacy};
 use crate::audit::{Event, Head, Kind};
 use crate::line::LineId;
 use crate::primitives::id::{AccountId, ClusterId, ParticipantId, SessionId};
@@ -343,10 +344,24 @@ fn evict(state: &mut State) {
     }
 }
 
-/// Whether the history already has an item for this change.
+/// Whether the history already has an item for this change, or the line's rules can have none.
 #[must_use]
 pub fn is_stored(state: &State, id: &SessionId, change: &MustRepeat) -> bool {
-    numbered(state, id, change.clone()).is_none()
+    (super::key::is_retirement(change) && !state.rules().holds_retired_keys())
+        || numbered(state, id, change.clone()).is_none()
+}
+
+/// Returns the item for this change. Its number differs if another record had taken the change's own.
+pub(super) fn find<'a>(state: &'a State, id: &SessionId, change: &MustRepeat) -> Option<&'a Item> {
+    std::iter::successors(Some(change.sequence), |one| one.checked_add(FORK_OFFSET))
+        .map_while(|number| item(state, id, number))
+        .find(|known| is_same_change(&known.change, change))
+}
+
+/// Compares the removals too, so that a forged record cannot displace the genuine one.
+fn is_same_change(known: &MustRepeat, change: &MustRepeat) -> bool {
+    (&known.of, known.kind, known.at, &known.by) == (&change.of, change.kind, change.at, &change.by)
+        && (change.of == AccessTarget::Cards || legacy::removals(known) == legacy::removals(change))
 }
 
 /// Returns the change as a new item with a free number, or `None` if it is already stored.
@@ -355,12 +370,7 @@ fn numbered(state: &State, id: &SessionId, mut change: MustRepeat) -> Option<Ite
         change.firm = None;
     }
     while let Some(known) = item(state, id, change.sequence).map(|item| &item.change) {
-        // Compare the removals too, so that a forged record cannot displace the genuine one.
-        if (&known.of, known.kind, known.at, &known.by)
-            == (&change.of, change.kind, change.at, &change.by)
-            && (change.of == AccessTarget::Cards
-                || legacy::removals(known) == legacy::removals(&change))
-        {
+        if is_same_change(known, &change) {
             return None;
         }
         change.sequence = change.sequence.checked_add(FORK_OFFSET)?;

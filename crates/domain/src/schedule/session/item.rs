@@ -148,7 +148,9 @@ impl MustRepeat {
             return false;
         };
         state.rules().declares_by_effect()
-            && state.account(id).is_some_and(|one| one.participant != *firm)
+            && state
+                .account(id)
+                .is_some_and(|one| one.participant != *firm)
     }
 
     /// Describes the change. A repeat's audit record has this text, so changing it needs a new rules
@@ -194,6 +196,7 @@ impl MustRepeat {
             Reason::RoleRemoval => return format!("{removals} was removed"),
             Reason::AuthenticatorRemoval
             | Reason::NodeRemoval
+            | Reason::KeyRetirement
             | Reason::ApplicationRestriction
             | Reason::PolicyRestriction => return format!("removed: {removals}"),
             Reason::Unclassified => return format!("an unsigned or older record: {removals}"),

@@ -52,10 +52,30 @@ fn first_report_of_a_loss_after_a_routine_change_is_a_removal_and_the_second_is_
     let address = Act::SetEmail("new@example.com".to_owned());
     let both = [Act::ResetPassword, Act::ResetChannel];
     for (routine, lost, credential, again) in [
-        (&both[..1], Act::ResetPassword, password, Rejection::AlreadySo),
-        (&both[..], Act::ResetPassword, password, Rejection::InitiationRequired),
-        (&both[..], Act::ResetBoth, password, Rejection::InitiationRequired),
-        (std::slice::from_ref(&address), address.clone(), Credential::Address, Rejection::AlreadySo),
+        (
+            &both[..1],
+            Act::ResetPassword,
+            password,
+            Rejection::AlreadySo,
+        ),
+        (
+            &both[..],
+            Act::ResetPassword,
+            password,
+            Rejection::InitiationRequired,
+        ),
+        (
+            &both[..],
+            Act::ResetBoth,
+            password,
+            Rejection::InitiationRequired,
+        ),
+        (
+            std::slice::from_ref(&address),
+            address.clone(),
+            Credential::Address,
+            Rejection::AlreadySo,
+        ),
     ] {
         let mut start = World::in_session_1();
         start.initiate("AU1", "first", false);
@@ -78,7 +98,10 @@ fn first_report_of_a_loss_after_a_routine_change_is_a_removal_and_the_second_is_
 
 #[test]
 fn report_of_an_earlier_address_does_not_block_the_current_one() {
-    let (mut world, act) = (World::in_session_1(), Act::SetEmail("new@example.com".to_owned()));
+    let (mut world, act) = (
+        World::in_session_1(),
+        Act::SetEmail("new@example.com".to_owned()),
+    );
     world.at(world.now.plus(MINUTE));
     world.apply_change_for("AU1", act.clone(), Routine);
     let history = drop_changes(&mut world, |world| world.apply_change_for("AU1", act, Lost));
@@ -99,7 +122,10 @@ fn operator_revokes_two_factor_once_after_routine_resets_have_ended_it_i13() {
         };
         world.done(&operator("ann"), revoke("AU1"));
         for who in ["AU1", "AU2"] {
-            assert_eq!(world.rejected(&operator("ann"), revoke(who)), Rejection::AlreadySo);
+            assert_eq!(
+                world.rejected(&operator("ann"), revoke(who)),
+                Rejection::AlreadySo
+            );
         }
     });
     assert!(is_held(&world, "AU1", Credential::Password(Method::Otp)));
@@ -153,7 +179,10 @@ fn stale_branch_has_a_gap_until_the_main_line_knows_it_and_the_report_names_its_
     main.approve(plan::Act::Open(session("S2")));
     let order = order_by(operator("ann"), &main.state, SATURDAY_2200).unwrap();
     let mut branch = serving(&main, &order);
-    assert_eq!(mirror::gap(&branch.state).map(|gap| gap.from), Some(order.clock));
+    assert_eq!(
+        mirror::gap(&branch.state).map(|gap| gap.from),
+        Some(order.clock)
+    );
     main.suspend(&operator("ann"), None, "AU1");
     // This one is granted again before the branch reads it.
     main.suspend(&operator("ann"), None, "AD1");
@@ -173,8 +202,15 @@ fn stale_branch_has_a_gap_until_the_main_line_knows_it_and_the_report_names_its_
         }
         commands.len()
     };
-    assert_eq!([follow(&main, &mut branch), follow(&main, &mut branch)], [1, 0]);
-    let held = ["AU1", "AD1"].map(|who| branch.state.is_held(branch.state.account(&id(who)).unwrap()));
+    assert_eq!(
+        [follow(&main, &mut branch), follow(&main, &mut branch)],
+        [1, 0]
+    );
+    let held = ["AU1", "AD1"].map(|who| {
+        branch
+            .state
+            .is_held(branch.state.account(&id(who)).unwrap())
+    });
     assert_eq!(held, [true, false]);
     assert!(mirror::gap(&branch.state).is_some());
     main.done(&node(), adopt(&order, BoundaryOutcome::OnMainLine));
@@ -213,7 +249,10 @@ fn grant_of_the_help_desk_role_is_an_item_also_in_the_trail_of_release_0_4_0_i13
         let mut dropped = World::in_session_1_under(version);
         dropped.rows.clear();
         dropped.apply_change("AD1", Act::GrantRole("tidemark/help-desk".parse().unwrap()));
-        let found: Vec<_> = items(&dropped.rows).iter().map(MustRepeat::describe).collect();
+        let found: Vec<_> = items(&dropped.rows)
+            .iter()
+            .map(MustRepeat::describe)
+            .collect();
         assert_eq!(found, ["the role tidemark/administrator was removed"]);
     }
 }

@@ -283,7 +283,9 @@ impl World {
             self.state.header().rules_version >= self.checked_from && effect::is_small(&self.state);
         let before = is_checked.then(|| self.state.clone());
         let applied = apply(&mut self.state, &self.line, at, &envelope);
-        if let Some(Err(violation)) = before.map(|one| effect::check(&one, &self.state, &applied.audit)) {
+        if let Some(Err(violation)) =
+            before.map(|one| effect::check(&one, &self.state, &applied.audit))
+        {
             std::panic::panic_any(violation);
         }
         self.log.push((at, envelope));

@@ -1,6 +1,6 @@
 //! Explains an account's holds, to its owner and in the console.
 
-use proto::account::v1::{AccountHold, DropCause, Authenticator, HeldAccess};
+use proto::account::v1::{AccountHold, Authenticator, DropCause, HeldAccess};
 
 use super::Row;
 use crate::i18n::HoldTexts;

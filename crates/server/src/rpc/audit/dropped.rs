@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use consensus::cluster::audit::TrailCatalog;
 use consensus::storage::audit::Selector;
 use domain::audit::Row;
+use domain::audit::help_desk::firm_view;
 use domain::removal::Removal;
 use domain::removal::ledger::{self, Cause, Item};
 use domain::schedule::session::{AccessTarget, Reply};
@@ -217,7 +218,8 @@ impl ChangePage<'_> {
                 if self.changes.len() == self.size {
                     return Ok(Some(IN_TRAIL | row.sequence));
                 }
-                self.push(event(row), self.row_fate(row));
+                let view = self.firm.as_ref().and_then(|_| firm_view(row));
+                self.push(event(view.as_ref().unwrap_or(row)), self.row_fate(row));
             }
             match found.next {
                 Some(next) => from = next,

@@ -15,7 +15,7 @@ use crate::rpc::service;
 service! {
     unary: [get, approve, place_hold],
     download: [archive::export],
-    upload: [archive::prune],
+    upload: [archive::prune, super::export::archives::load],
 }
 
 pub(super) fn line_command(command: Command) -> domain::Command {

@@ -234,7 +234,7 @@ impl AuditWatch {
 
     /// Checks that the caller is still authorised: it is registered, and any token is live.
     fn check_still_authorised(&self, state: &State) -> Result<(), Refusal> {
-        gate::check_still_registered(self.edge.node(), &self.call.caller)?;
+        gate::check_still_registered(self.edge.node(), &self.call.caller, self.call.caller_key)?;
         if matches!(self.call.caller, Caller::FrontEnd(..)) {
             self.call.live_token(state, self.edge.now(state))?;
         }

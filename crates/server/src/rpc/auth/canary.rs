@@ -120,6 +120,7 @@ async fn admit(edge: &Edge, call: &CallHead) -> Result<(Line, Arc<State>), Refus
 fn relayed<T>(call: &CallHead, body: T) -> RpcCall<T> {
     let head = CallHead {
         caller: call.caller.clone(),
+        caller_key: call.caller_key,
         rpc: Arc::clone(&call.rpc),
         is_shadow: call.is_shadow,
         token: call.token,

@@ -199,7 +199,11 @@ impl RevocationWatch {
     /// Waits for the next revocations, or until a heartbeat is due.
     async fn next(&mut self) -> Result<Vec<WatchEvent>, Refusal> {
         loop {
-            gate::check_still_registered(self.edge.node(), &self.call.caller)?;
+            gate::check_still_registered(
+                self.edge.node(),
+                &self.call.caller,
+                self.call.caller_key,
+            )?;
             let line = self.edge.router().serving_line();
             let mut applied = line.applied();
             applied.mark_unchanged();

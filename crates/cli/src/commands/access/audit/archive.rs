@@ -1,4 +1,4 @@
-//! `audit archive`, and the folder of archives that `audit verify` joins to the live trail.
+//! `audit archive`: stores the expired records, and reads them back for a node.
 //!
 //! An archive is an export, named after its first record. It is never overwritten, because it may
 //! be the only copy. Nor is it renamed, so an interrupted run may leave a part of one, which
@@ -11,7 +11,6 @@ use std::io::{self, Read, Seek as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use credential::keys::checkpoint::PublicKey;
 use evidence::counted;
 use evidence::export::{ExportVerifier, Fault};
 use proto::audit::v1::{
@@ -20,8 +19,9 @@ use proto::audit::v1::{
 use tokio::sync::mpsc;
 
 use super::args::Archive;
-use super::store::{ArchiveStore, names_in};
+use super::store::ArchiveStore;
 use super::{PART_BYTES, retention};
+use crate::commands::trail_files::parse_archive_name;
 use crate::exit::{Exit, Failure, file_failure};
 use crate::operator::{Operator, read_response, write_response};
 use crate::render::refusal::read_failure;
@@ -237,32 +237,17 @@ fn file_name(first: u64, copy: u32) -> String {
     }
 }
 
-/// The first record and the number of the copy, if this is an archive's name.
-fn parse_name(name: &str) -> Option<(u64, u32)> {
-    let stem = name.strip_prefix("main-")?.strip_suffix(".audit")?;
-    let (first, copy) = stem.split_once('.').unwrap_or((stem, "1"));
-    Some((first.parse().ok()?, copy.parse().ok()?))
-}
-
 /// The last copy of each archive among these names, by its first record.
 fn last_copies(names: Vec<String>) -> BTreeMap<u64, StoredCopy> {
     let mut copies: BTreeMap<u64, StoredCopy> = BTreeMap::new();
     for name in names {
-        if let Some((first, number)) = parse_name(&name)
+        if let Some((first, number)) = parse_archive_name(&name)
             && copies.get(&first).is_none_or(|known| known.number < number)
         {
             copies.insert(first, StoredCopy { number, name });
         }
     }
     copies
-}
-
-/// The folder's archives, by their first record.
-fn list(folder: &Path) -> Result<BTreeMap<u64, PathBuf>, Failure> {
-    let copies = last_copies(names_in(folder)?).into_iter();
-    Ok(copies
-        .map(|(first, copy)| (first, folder.join(copy.name)))
-        .collect())
 }
 
 pub(super) fn file_fault(path: &Path, fault: &Fault) -> Failure {
@@ -282,7 +267,7 @@ pub(super) fn read_part(file: impl Read, path: &Path) -> Result<Vec<u8>, Failure
 }
 
 /// Passes the rest of a file to the verifier.
-pub(super) fn verify_rest(
+fn verify_rest(
     chain: &mut ExportVerifier,
     mut file: impl Read,
     path: &Path,
@@ -298,54 +283,6 @@ pub(super) fn verify_rest(
             .take(&part)
             .map_err(|fault| file_fault(path, &fault))?;
         progress.inc(part.len() as u64);
-    }
-}
-
-/// Verifies a folder's archives, once for all the trails that continue them.
-pub(super) struct ArchiveJoiner<'a> {
-    folder: Option<&'a Path>,
-    keys: &'a [PublicKey],
-    verified: BTreeMap<u64, ExportVerifier>,
-}
-
-impl<'a> ArchiveJoiner<'a> {
-    /// Without a folder, each trail is verified on its own.
-    pub(super) fn new(folder: Option<&'a Path>, keys: &'a [PublicKey]) -> Self {
-        Self {
-            folder,
-            keys,
-            verified: BTreeMap::new(),
-        }
-    }
-
-    /// Returns a verifier that has read the archives before record `first`.
-    pub(super) fn verifier_at(&mut self, first: u64) -> Result<ExportVerifier, Failure> {
-        let Some(folder) = self.folder else {
-            return Ok(ExportVerifier::trusting(self.keys));
-        };
-        if let Some(chain) = self.verified.get(&first) {
-            return Ok(chain.clone());
-        }
-        let mut chain = ExportVerifier::joining(self.keys);
-        for (_, path) in list(folder)?.range(..first) {
-            verify_rest(&mut chain, crate::stream::open_binary(path)?, path)?;
-            chain
-                .next_file()
-                .map_err(|fault| file_fault(path, &fault))?;
-        }
-        self.verified.insert(first, chain.clone());
-        Ok(chain)
-    }
-
-    /// Returns a verifier for the node's trail.
-    pub(super) async fn verifier_for(
-        &mut self,
-        node: &Operator,
-    ) -> Result<ExportVerifier, Failure> {
-        if self.folder.is_none() {
-            return self.verifier_at(0);
-        }
-        self.verifier_at(archived_end(node).await?)
     }
 }
 

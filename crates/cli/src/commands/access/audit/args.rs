@@ -31,7 +31,7 @@ pub enum Audit {
          watch --output json --position-file audit.position"
     )]
     Watch(Watch),
-    /// Show or set how long the main line's records are kept, or place or lift a legal hold.
+    /// Show or set how long the main line's records are kept, or place or lift legal holds.
     #[command(
         after_help = "Example:\n  tidemark audit retention --days 400 --reason \"records policy\""
     )]
@@ -54,12 +54,21 @@ pub struct Retention {
     /// Keep all records since this many of the newest backups; 168 at first. Needs two operators.
     #[arg(long, value_name = "COUNT", conflicts_with_all = ["hold", "lift_hold"])]
     pub backups: Option<u32>,
-    /// Place a legal hold, which stops all deletion. One operator is enough.
+    /// Place a legal hold, which stops all deletion, for the matter that `--reason` names. One
+    /// operator is enough.
     #[arg(long, group = "action")]
     pub hold: bool,
-    /// Lift the legal hold. Needs two operators.
+    /// Lift one legal hold. Needs two operators.
     #[arg(long, group = "action")]
     pub lift_hold: bool,
+    /// The hold to lift if there are several, by the number that `audit retention` shows.
+    #[arg(
+        long,
+        value_name = "NUMBER",
+        requires = "lift_hold",
+        conflicts_with_all = ["days", "unlimited", "backups", "hold"]
+    )]
+    pub matter: Option<u64>,
     #[command(flatten)]
     pub change: Change,
     #[command(flatten)]
@@ -69,8 +78,11 @@ pub struct Retention {
 /// Flags of `audit archive`.
 #[derive(Debug, Clone, Args)]
 pub struct Archive {
-    /// The folder of this cluster's archives. It must exist.
+    /// The folder of this cluster's archives. It must exist. With `--store`, that program's location.
     pub folder: PathBuf,
+    /// Store the files with one of the backup job's store programs, such as `store-rclone`.
+    #[arg(long, value_name = "PROGRAM")]
+    pub store: Option<PathBuf>,
     #[command(flatten)]
     pub connection: Connection,
 }

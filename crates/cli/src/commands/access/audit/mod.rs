@@ -32,6 +32,7 @@ pub(crate) mod list;
 mod position;
 mod report;
 mod retention;
+mod store;
 mod watch;
 
 const ESCALATE: &str =

@@ -112,7 +112,7 @@ impl ArchiveStore<'_> {
 }
 
 /// The names in a folder.
-pub(super) fn names_in(folder: &Path) -> Result<Vec<String>, Failure> {
+fn names_in(folder: &Path) -> Result<Vec<String>, Failure> {
     let failed = |error: io::Error| file_failure("read", folder, &error);
     let mut names = Vec::new();
     for entry in fs::read_dir(folder).map_err(failed)? {

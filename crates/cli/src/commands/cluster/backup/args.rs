@@ -108,7 +108,7 @@ pub struct Show {
 pub struct Restore {
     /// The backup file.
     pub file: PathBuf,
-    /// The old cluster's key file. The new cluster uses the same keys.
+    /// The old cluster's key file. The new cluster uses the same keys, but replaces retired ones.
     #[arg(long, value_name = "FILE")]
     pub keys: PathBuf,
     #[command(flatten)]

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use credential::keys::keyring::Keyring;
-use domain::access::registration::{CallerId, OPERATORS_MIN};
+use domain::access::registration::{CallerId, OPERATORS_MIN, restore};
 use domain::audit::RepeatReason;
 use domain::removal::ledger::{self, Cause, ITEMS_MAX};
 use domain::removal::{Removal, hold};
@@ -53,14 +53,19 @@ impl LaterRemovals {
         callers.extend(plan.front_ends.iter().cloned().map(CallerId::FrontEnd));
         callers.extend(plan.back_ends.iter().cloned().map(CallerId::BackEnd));
         items.extend(callers.iter().filter_map(|id| carry_hold(&state, id)));
+        items.extend(
+            callers
+                .iter()
+                .filter_map(|id| restore::retirement(&state, id)),
+        );
         if items.len() > ITEMS_MAX {
             return Err(Failure::pre_check(
                 TrailError::TooMany("removals").to_string(),
             ));
         }
-        let retired = items
-            .iter()
-            .filter(|item| item.kind == RepeatReason::CallerRetirement);
+        let retired = items.iter().filter(|item| {
+            item.kind == RepeatReason::CallerRetirement || restore::lacks_drill_limit(&state, item)
+        });
         let retired: BTreeSet<_> = retired.map(|item| &item.of).collect();
         callers.retain(|id| retired.contains(&AccessTarget::Caller(id.clone())));
         check_operators(&state, plan, by, &callers)?;

@@ -37,7 +37,12 @@ pub(super) async fn of(
 ) -> Vec<Check> {
     let now = wire::unix_ms(status.clock_time.as_ref());
     let or_not_run = |name: &'static str, asked: Result<Vec<Check>, Failure>| {
-        asked.unwrap_or_else(|failure| vec![Check::not_run(name, &failure)])
+        match asked {
+            Ok(checks) => checks,
+            // A limited script runs `doctor` before each drill, and may read no person.
+            Err(failure) if failure.reason.as_deref() == Some("SCRIPT_MAY_NOT") => Vec::new(),
+            Err(failure) => vec![Check::not_run(name, &failure)],
+        }
     };
     let mut checks = or_not_run("keys", keys(node).await);
     checks.extend(or_not_run("calendar", calendar(node, now).await));

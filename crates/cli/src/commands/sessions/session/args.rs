@@ -170,11 +170,12 @@ pub struct AnswerHolds {
     /// Accept that the removals of the period shown may be missing. It takes two operators.
     #[arg(long)]
     pub accept_gap: bool,
-    /// Hold the removals in this audit export or audit feed file, for a history with a gap.
-    #[arg(long, value_name = "FILE", conflicts_with_all = [
+    /// Hold the removals in this folder of archives, or this archive, audit export or audit feed file,
+    /// for a history with a gap. Repeatable, in any order.
+    #[arg(long, value_name = "PATH", conflicts_with_all = [
         "list", "repeat", "waive", "repeat_all", "waive_all", "accept_gap", "actor", "from", "until",
     ])]
-    pub audit: Option<PathBuf>,
+    pub audit: Vec<PathBuf>,
     #[command(flatten)]
     pub connection: Connection,
     #[command(flatten)]

@@ -92,6 +92,10 @@ impl HeldItems {
                 self.unanswered()
             ),
             (true, _) => "no items are on hold".to_owned(),
+            (false, true) if explained.iter().any(|item| item.two_operator_waiver) => format!(
+                "{}\nOne operator can repeat an item, or waive one that is not marked as taking two.",
+                must_repeat_table(&explained)
+            ),
             (false, true) => format!(
                 "{}\nOne operator can repeat or waive an item.",
                 must_repeat_table(&explained)
@@ -136,6 +140,9 @@ impl HeldItems {
 fn explained(held: &HeldItem) -> MustRepeat {
     let mut item = held.item.clone().unwrap_or_default();
     let mut parts = vec![item.reason];
+    if item.two_operator_waiver && !held.repeated {
+        parts.push("waiving it takes two operators".to_owned());
+    }
     parts.extend((!held.blocked.is_empty()).then(|| format!("blocks {}", held.blocked.join(", "))));
     if held.repeated {
         parts.push(

@@ -23,8 +23,9 @@ pub(super) async fn run(flags: &AnswerHolds, output: Output) -> Result<(), Failu
     let Some(id) = &flags.session else {
         return held::show_histories(&node, output).await;
     };
-    if let Some(path) = &flags.audit {
-        return Box::pin(super::trail::supply(&node, id, path, &flags.change, output)).await;
+    if !flags.audit.is_empty() {
+        let supplied = super::trail::supply(&node, id, &flags.audit, &flags.change, output);
+        return Box::pin(supplied).await;
     }
     let is_filtered = flags.actor.is_some() || flags.from.is_some() || flags.until.is_some();
     let matching = (is_filtered || flags.repeat_all || flags.waive_all).then(|| ItemSelection {

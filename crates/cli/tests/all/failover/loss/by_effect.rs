@@ -25,7 +25,10 @@ fn session_from_a_stale_copy_has_a_gap_until_it_holds_the_main_lines_removals_i1
         grpc.cluster.at("2023-06-10 21:55").await;
     });
     for who in ["alice", "bob"] {
-        run(&cluster, &format!("session approve {S2} --primary-off --as {who}"));
+        run(
+            &cluster,
+            &format!("session approve {S2} --primary-off --as {who}"),
+        );
     }
     cluster.wait_until_protected();
     cluster.kill(&SECONDARY);
@@ -39,13 +42,17 @@ fn session_from_a_stale_copy_has_a_gap_until_it_holds_the_main_lines_removals_i1
     });
     skip(&grpc, WEST, 10);
     until("the thief logs in", || {
-        grpc.runtime.block_on(drill::scenario::Clock::new(grpc.cluster.operators_at(WEST)).now()).is_ok()
+        grpc.runtime
+            .block_on(drill::scenario::Clock::new(grpc.cluster.operators_at(WEST)).now())
+            .is_ok()
             && card_works(&grpc, WEST, &CHAN)
     });
     assert_prints(&cluster, "status --node 4", GAP);
 
     cluster.spawn(&PRIMARY);
-    until("the gap closes", || !printed(&cluster, "status --node 4").contains(GAP));
+    until("the gap closes", || {
+        !printed(&cluster, "status --node 4").contains(GAP)
+    });
     assert!(!card_works(&grpc, WEST, &CHAN) && card_works(&grpc, WEST, &TAM));
 
     // A removal that is sent only to the main line follows too.
@@ -74,8 +81,15 @@ fn restore_holds_a_loss_reported_after_a_routine_reset_and_the_right_that_staff_
     let reset = format!("account reset-password {}", CHEUNG.resource());
     request_and_approve(&old, &reset);
     request_and_approve(&old, &format!("{reset} --lost"));
-    old.expect(&words(&format!("{reset} --lost --reason again")), ALREADY, &[]);
-    request_and_approve(&old, &format!("account grant-role {} tidemark/help-desk", MAK.id));
+    old.expect(
+        &words(&format!("{reset} --lost --reason again")),
+        ALREADY,
+        &[],
+    );
+    request_and_approve(
+        &old,
+        &format!("account grant-role {} tidemark/help-desk", MAK.id),
+    );
     let trail = export(&old, "old.audit");
     old.kill(&ALL);
 
@@ -90,11 +104,21 @@ fn restore_holds_a_loss_reported_after_a_routine_reset_and_the_right_that_staff_
             let people = &grpc.cluster;
             let option = tests::cast::Person::card_option(person);
             let front = people.front_at(EAST);
-            let token = people.log_in_at(&front, person, option, CARD, By::Card).await.unwrap();
+            let token = people
+                .log_in_at(&front, person, option, CARD, By::Card)
+                .await
+                .unwrap();
             let checked = people.introspect(&token, "openid").await;
             assert!(checked.active);
-            let user = if person.id == MAK.id { &tests::cast::NG } else { &LEE };
-            (checked.staff, people.end_tokens_of(&token, user).await.is_ok())
+            let user = if person.id == MAK.id {
+                &tests::cast::NG
+            } else {
+                &LEE
+            };
+            (
+                checked.staff,
+                people.end_tokens_of(&token, user).await.is_ok(),
+            )
         })
     };
     let (_, answer) = history(&new, "restore");

@@ -3,7 +3,9 @@
 
 #![allow(clippy::print_stdout, reason = "the test prints its measurements")]
 
+mod archived;
 mod branches;
+mod by_effect;
 mod harness;
 mod node_changes;
 mod promoted;

@@ -156,8 +156,8 @@ impl EvidenceCollector {
     pub async fn hold_unlisted(&self, evidence: &Evidence) -> Result<(), Error> {
         let main = self.local.main().state();
         let plan = main.plan(&evidence.session);
-        let names_firms = main.rules().declares_by_effect()
-            && plan.is_some_and(|plan| plan.shadow.is_none());
+        let names_firms =
+            main.rules().declares_by_effect() && plan.is_some_and(|plan| plan.shadow.is_none());
         let is_free = |item: &MustRepeat| matches!(&item.of, AccessTarget::Account(id) if main.account(id).is_none());
         // Only a main line that was not paused throughout can have given the id to somebody else.
         let has_served =

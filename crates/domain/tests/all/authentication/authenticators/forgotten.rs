@@ -122,7 +122,9 @@ fn reset_that_began_before_a_suspension_ends_with_it_i13() {
         let (mut world, key) = offered(ready());
         assert!(is_mailed(&mut world, "AU1"));
         let (result, confirm) = begin(by_passkey(&world, signed(&world, key)), &mut world);
-        assert!(is_done(&result) && is_done(&world.clone().submit(&front(), confirm.clone()).result));
+        assert!(
+            is_done(&result) && is_done(&world.clone().submit(&front(), confirm.clone()).result)
+        );
         if is_firm {
             world.suspend_firm("ann", "A");
             for who in ["ann", "ben"] {

@@ -74,7 +74,10 @@ pub(super) fn differing(state: &State, other: &State, now: UnixMs) -> Facts {
     if !std::ptr::eq(state.migration(), other.migration())
         || !std::ptr::eq(state.calendar(), other.calendar())
     {
-        add(AccessTarget::Service, of_service(state, state.migration(), now));
+        add(
+            AccessTarget::Service,
+            of_service(state, state.migration(), now),
+        );
     }
     for key in own(state.keys(), other.keys()) {
         let fact = (key.stage != Stage::Retired).then_some(Fact::Key(key.id));
@@ -107,7 +110,10 @@ pub(super) fn differing(state: &State, other: &State, now: UnixMs) -> Facts {
     for item in own(items(state), items(other)) {
         let is_waived = matches!(item.reply, Some(Reply::Waived { .. }));
         let fact = Fact::Waiver(item.history.to_string(), item.change.sequence);
-        add(item.change.of.clone(), Vec::from_iter(is_waived.then_some(fact)));
+        add(
+            item.change.of.clone(),
+            Vec::from_iter(is_waived.then_some(fact)),
+        );
     }
     all
 }
@@ -119,8 +125,11 @@ fn items(state: &State) -> impl Iterator<Item = &ledger::Item> {
 /// A state and its clone share each record until it is written, so comparing addresses is enough.
 fn own<'a, T>(all: impl Iterator<Item = &'a T>, other: impl Iterator<Item = &'a T>) -> Vec<&'a T> {
     let shared: Vec<*const T> = other.map(std::ptr::from_ref).collect();
-    let is_shared = |index: usize, one: *const T| shared.get(index) == Some(&one) || shared.contains(&one);
-    let own = all.enumerate().filter(|(index, one)| !is_shared(*index, *one));
+    let is_shared =
+        |index: usize, one: *const T| shared.get(index) == Some(&one) || shared.contains(&one);
+    let own = all
+        .enumerate()
+        .filter(|(index, one)| !is_shared(*index, *one));
     own.map(|(_, one)| one).collect()
 }
 
@@ -134,7 +143,10 @@ fn dated(is_on: impl Fn(Method, UnixMs) -> bool, now: UnixMs) -> Vec<Fact> {
 }
 
 fn switches(methods: Methods, now: UnixMs) -> Vec<Fact> {
-    dated(|method, at| methods.get(method).off(method, at).is_none(), now)
+    dated(
+        |method, at| methods.get(method).off(method, at).is_none(),
+        now,
+    )
 }
 
 fn of_service(state: &State, migration: &Migration, now: UnixMs) -> Vec<Fact> {
@@ -167,16 +179,33 @@ fn of_account(account: &Account, now: UnixMs) -> Vec<Fact> {
         facts.extend(password.map(|one| Fact::Password(method, one.version)));
     }
     if let Some(otp) = &account.otp {
-        facts.extend(otp.authenticators().map(|(label, _)| Fact::Authenticator(label.id)));
+        facts.extend(
+            otp.authenticators()
+                .map(|(label, _)| Fact::Authenticator(label.id)),
+        );
         let alone = otp.passkeys().filter(|(_, passkey)| passkey.verifies_user);
         facts.extend(alone.map(|(id, _)| Fact::PasskeyAlone(id)));
         let codes = otp.inventory.recovery.as_ref();
         facts.extend(codes.map(|codes| Fact::RecoveryCodes(codes.created_at)));
     }
-    facts.extend(account.card.iter().map(|card| Fact::Card(card.number.to_string())));
-    facts.extend(account.email.iter().map(|email| Fact::Address(email.address.clone())));
+    facts.extend(
+        account
+            .card
+            .iter()
+            .map(|card| Fact::Card(card.number.to_string())),
+    );
+    facts.extend(
+        account
+            .email
+            .iter()
+            .map(|email| Fact::Address(email.address.clone())),
+    );
     facts.extend(account.roles.iter().cloned().map(Fact::Role));
-    let is_staff = account.roles.iter().any(|role| role.to_string() == "tidemark/help-desk");
-    facts.extend((account.class == Class::DelegatedAdmin && !is_staff).then_some(Fact::Administers));
+    let is_staff = account
+        .roles
+        .iter()
+        .any(|role| role.to_string() == "tidemark/help-desk");
+    facts
+        .extend((account.class == Class::DelegatedAdmin && !is_staff).then_some(Fact::Administers));
     facts
 }

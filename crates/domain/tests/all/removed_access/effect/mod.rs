@@ -34,16 +34,25 @@ pub(crate) fn check(before: &State, after: &State, rows: &[Row]) -> Result<(), S
         facts::differing(before, after, now),
         facts::differing(after, before, now),
     );
-    let rows: Vec<_> = rows.iter().filter(|row| row.verdict == Verdict::Done).collect();
+    let rows: Vec<_> = rows
+        .iter()
+        .filter(|row| row.verdict == Verdict::Done)
+        .collect();
     let kinds = || Vec::from_iter(rows.iter().map(|row| row.kind));
     for (of, fact) in old.difference(&new) {
         if !is_declared(&rows, of, fact) && !is_routine(after, &rows, of, fact) {
-            return Err(format!("I13: {:?} ends {fact:?} of {of}, but declares no removal", kinds()));
+            return Err(format!(
+                "I13: {:?} ends {fact:?} of {of}, but declares no removal",
+                kinds()
+            ));
         }
     }
     for (of, fact) in new.difference(&old) {
         if !has_two_people(&rows, of) && !is_exception(before, &rows, of, fact) {
-            return Err(format!("I15: {:?} adds {fact:?} to {of}, by one person", kinds()));
+            return Err(format!(
+                "I15: {:?} adds {fact:?} to {of}, by one person",
+                kinds()
+            ));
         }
     }
     Ok(())
@@ -51,7 +60,10 @@ pub(crate) fn check(before: &State, after: &State, rows: &[Row]) -> Result<(), S
 
 fn is_declared(rows: &[&Row], of: &AccessTarget, fact: &Fact) -> bool {
     rows.iter().any(|row| {
-        let declared = row.removed.as_ref().map(|one| (one.of.clone(), one.removals.clone()));
+        let declared = row
+            .removed
+            .as_ref()
+            .map(|one| (one.of.clone(), one.removals.clone()));
         let declared = declared.or_else(|| removal::item_of(row).map(|one| (one.of, one.removals)));
         declared.is_some_and(|(target, removals)| {
             removals.iter().any(|one| match (&target, one, fact) {

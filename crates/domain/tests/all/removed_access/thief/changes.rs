@@ -78,8 +78,13 @@ impl Scene {
         // Whoever reports a loss means it, even if the line replies that nothing is left to reset.
         let is_report = matches!(
             (self.last, change),
-            (Some(Change::ResetPassword(Routine)), Change::ResetPassword(Lost))
-                | (Some(Change::ResetChannel(Routine)), Change::ResetChannel(Lost))
+            (
+                Some(Change::ResetPassword(Routine)),
+                Change::ResetPassword(Lost)
+            ) | (
+                Some(Change::ResetChannel(Routine)),
+                Change::ResetChannel(Lost)
+            )
         );
         made.or(is_report.then_some(()))?;
         if matches!(change, Change::ReplaceChannel(_) | Change::SetUp) {

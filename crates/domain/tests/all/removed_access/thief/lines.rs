@@ -247,8 +247,12 @@ impl Scene {
         let Some(used) = password(&self.world).filter(|one| self.oracle.is_removed(one)) else {
             return;
         };
-        if self.change(Change::SetPassword(Method::Otp, Routine)).is_some() {
-            self.oracle.extend(kept, &used, &password(&self.world).unwrap());
+        if self
+            .change(Change::SetPassword(Method::Otp, Routine))
+            .is_some()
+        {
+            self.oracle
+                .extend(kept, &used, &password(&self.world).unwrap());
             count(coverage, "gained".to_owned());
         }
     }

@@ -28,8 +28,8 @@ mod lines;
 mod measure;
 mod names;
 mod oracle;
-mod two_lines;
 mod step;
+mod two_lines;
 
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
@@ -170,7 +170,8 @@ impl Scene {
                 .iter()
                 .try_for_each(|step| scene.play(*step, coverage).map(drop))
         };
-        let text = |panic: Box<dyn Any + Send>| panic.downcast().map_or("Panic".to_owned(), |text| *text);
+        let text =
+            |panic: Box<dyn Any + Send>| panic.downcast().map_or("Panic".to_owned(), |text| *text);
         catch_unwind(AssertUnwindSafe(play)).map_or_else(|panic| Some(text(panic)), Result::err)
     }
 
@@ -246,7 +247,12 @@ fn thief_finds_the_reset_that_rules_version_5_skip_after_a_suspension() {
     use Step::{Branch, Do, RollOver};
     let (seed, start) = (setting("TIDEMARK_SEED", 0), Scene::new(V5));
     // Those rules lose every removal in a promotion or a restore, which would hide this fault.
-    let is_lossy = |step: &Step| matches!(step, Step::Promote(_) | Step::Restore(..) | Step::CutOff | Step::OnMain(_));
+    let is_lossy = |step: &Step| {
+        matches!(
+            step,
+            Step::Promote(_) | Step::Restore(..) | Step::CutOff | Step::OnMain(_)
+        )
+    };
     let found = (0..100_000)
         .map(|number| step::history(seed, number))
         .filter(|history| !history.iter().any(is_lossy))
@@ -280,7 +286,10 @@ const FAULTS_OF_VERSION_6: [(&[&str], &str); 9] = [
     (&["OnMain"], "is back"),
     (&["ResetPassword(Routine)", "ResetPassword(Lost"], "is back"),
     (&["ResetChannel(Routine)", "ResetChannel(Lost"], "is back"),
-    (&["ReplaceChannel(Routine)", "Revoke(Authenticator)"], "is back"),
+    (
+        &["ReplaceChannel(Routine)", "Revoke(Authenticator)"],
+        "is back",
+    ),
     (&["MakeStaff"], "ends Administers"),
     (&["MakeStaff"], "Administers is back"),
     (&["CreateAndSuspend"], "namesake"),
@@ -294,7 +303,11 @@ fn generator_finds_the_faults_of_rules_version_6_by_itself() {
     checked.world.checked_from = V6;
     for (steps, violation) in FAULTS_OF_VERSION_6 {
         // A violation of the effect checks would hide what the thief can do after it.
-        let start = if violation.contains("is back") { &unchecked } else { &checked };
+        let start = if violation.contains("is back") {
+            &unchecked
+        } else {
+            &checked
+        };
         let has_steps = |history: &[Step]| {
             let text = format!("{history:?}");
             steps.iter().all(|step| text.contains(step))
@@ -308,7 +321,10 @@ fn generator_finds_the_faults_of_rules_version_6_by_itself() {
             .find(|(history, found)| has_steps(history) && found.contains(violation));
         let (history, found) = found.unwrap_or_else(|| panic!("not found: {steps:?}, {violation}"));
         println!("{history:?}\n  {found}");
-        assert_eq!(Scene::new(V7).violation(&history, &mut Coverage::new()), None);
+        assert_eq!(
+            Scene::new(V7).violation(&history, &mut Coverage::new()),
+            None
+        );
     }
 }
 

@@ -89,10 +89,11 @@ impl Oracle {
             one.access == *used && kept.iter().all(|kept| kept.made_at != one.made_at)
         };
         let dropped: Vec<_> = self.in_force.iter().filter(is_dropped).cloned().collect();
-        self.in_force.extend(dropped.into_iter().map(|one| RemovalInForce {
-            access: gained.clone(),
-            ..one
-        }));
+        self.in_force
+            .extend(dropped.into_iter().map(|one| RemovalInForce {
+                access: gained.clone(),
+                ..one
+            }));
     }
 
     pub(super) fn grant(&mut self, access: &Access) {

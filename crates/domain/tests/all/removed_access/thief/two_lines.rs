@@ -57,7 +57,10 @@ impl Scene {
 
     pub(super) fn change_on_main(&mut self, change: Change) -> Option<()> {
         // The server checks a card against the lists of both lines, and no person can reach this one.
-        if matches!(change, Change::RevokeSerial | Change::LogIn | Change::ForgeStaffRemoval) {
+        if matches!(
+            change,
+            Change::RevokeSerial | Change::LogIn | Change::ForgeStaffRemoval
+        ) {
             return None;
         }
         let (mut main, mut rows) = self.lines.paused.take()?;
@@ -65,7 +68,10 @@ impl Scene {
         swap(&mut self.world.state, &mut main.state);
         swap(&mut self.world.rows, &mut rows);
         self.world.at(self.world.now);
-        let (on_branch, known) = (replace(&mut self.oracle.in_force, main.in_force), self.world.now);
+        let (on_branch, known) = (
+            replace(&mut self.oracle.in_force, main.in_force),
+            self.world.now,
+        );
         let made = self.change(change);
         main.in_force = replace(&mut self.oracle.in_force, on_branch);
         self.oracle.copy_removals(&main.in_force, known);
@@ -83,7 +89,9 @@ impl Scene {
         let Some(follower) = MainLineFollower::new(&main.state, &world.state) else {
             return;
         };
-        let items = rows.iter().filter_map(|row| follower.item(&main.state, &world.state, row));
+        let items = rows
+            .iter()
+            .filter_map(|row| follower.item(&main.state, &world.state, row));
         for command in follower.commands(&main.state, &world.state, items.collect(), true) {
             world.done(&node(), command);
         }

@@ -2,6 +2,7 @@
 
 use credential::keys::associated::{ActivationHalf, AssociatedData};
 use credential::otp::code::Half;
+use domain::audit::help_desk::obstacles;
 use domain::auth::authenticator::passkey;
 use domain::auth::factor::Method;
 use domain::auth::migration::Switch;
@@ -87,7 +88,13 @@ async fn get(
         let selected = all.filter(|method| selects(*method));
         selected.map(|it| convert::method(it).into()).collect()
     };
-    let has_failures = |method| (account.attempts.get(&method)).is_some_and(|it| !it.is_clear());
+    let has_failures = |method: Method| match &scope {
+        AdminScope::All => (account.attempts.get(&method)).is_some_and(|it| !it.is_clear()),
+        // A first failure would show whether a guessed password was right. Anybody can see a wait.
+        AdminScope::UsersOf(_) => {
+            account.locked(method) || obstacles::wait_end(account, method, UnixMs(0)).is_some()
+        }
+    };
     let chosen_by = (account.email.iter()).flat_map(|email| email.restricted_people(now));
     Ok(admin::GetAccountResponse {
         account: Some(convert::account(&state, account)),

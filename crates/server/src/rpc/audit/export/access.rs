@@ -109,6 +109,11 @@ pub(in crate::rpc::audit) async fn export(
             if report.gaps.is_empty() { "yes" } else { "no" }.to_owned(),
         ),
     ];
+    // A firm could compare the trail's head with the hashes of both verdicts on a guessed password.
+    if matches!(scope, AdminScope::UsersOf(_)) {
+        let trail = heading.iter_mut().filter(|(kind, _)| *kind == "trail");
+        trail.for_each(|(_, value)| *value = "withheld".to_owned());
+    }
     heading.extend(report.gaps.iter().map(|gap| ("gap", gap.clone())));
     let unread = report.unread.iter();
     heading.extend(unread.map(|range| ("note", format!("older origins are unknown: {range}"))));

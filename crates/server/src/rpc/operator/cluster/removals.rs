@@ -7,11 +7,12 @@ use domain::access::keys::Stage;
 use domain::access::registration::OPERATORS_MIN;
 use domain::audit::retention::Retention;
 use domain::removal::ledger::{self, Cause, DroppedHistory, Item};
-use domain::removal::{key, legacy, node};
+use domain::removal::{key, legacy, mirror, node};
 use domain::schedule::session::{AccessTarget, Hold};
 use proto::operator::v1::{RemovalCheck, Verdict};
 
 use super::reasons::Reason;
+use crate::edge::Edge;
 
 /// With more holds than this, the status gives only their numbers.
 const HOLDS_MAX: usize = 10;
@@ -191,6 +192,7 @@ fn gap(state: &State, history: &DroppedHistory) -> Option<Reason> {
         Cause::Promotion { .. } => format!(
             "start the old primary's nodes (the gap remains if the promotion dropped a change to them), or supply its records with tidemark session answer-holds {id} --audit FILE"
         ),
+        Cause::MainLine => return None,
         Cause::Restore => format!(
             "supply the old cluster's records with tidemark session answer-holds {id} --audit FILE"
         ),
@@ -215,13 +217,26 @@ fn gap(state: &State, history: &DroppedHistory) -> Option<Reason> {
     ))
 }
 
-pub(super) fn checks(state: &State) -> Vec<RemovalCheck> {
+/// Warns while the branch at this node has not read the removals of the main line.
+pub(super) fn branch_gap(edge: &Edge) -> Option<Reason> {
+    let branch = edge.router().pausing_branch()?.state();
+    let gap = mirror::gap(&branch).filter(|_| !branch.header().ended)?;
+    let text = format!(
+        "access that the main line removed {} works in this session: start the primary, which closes \
+         this gap, or remove that access again with --both-lines",
+        gap.describe(&branch.calendar().zone)
+    );
+    Some((Verdict::Warning, text))
+}
+
+pub(super) fn checks(edge: &Edge, state: &State) -> Vec<RemovalCheck> {
     let check = |name: &str, (verdict, text): Reason| RemovalCheck {
         check: name.to_owned(),
         verdict: verdict.into(),
         text,
     };
     let gaps = ledger::histories(state).filter_map(|one| gap(state, one));
+    let gaps = gaps.chain(branch_gap(edge));
     let mut checks: Vec<_> = gaps.map(|gap| check("GAP", gap)).collect();
     let skipped = legacy::skipped_repeats(state)
         .map(|(id, item)| format!("{} ({id}: {})", item.of, item.describe()));

@@ -321,6 +321,7 @@ mod tests {
                 by: String::new(),
                 stands_for: None,
                 removals: Vec::new(),
+                firm: None,
             };
             item(&main, &removal).reason
         };

@@ -54,6 +54,7 @@ fn history_message(state: &State, history: &DroppedHistory) -> operator::Dropped
         Cause::Branch => "branch",
         Cause::Promotion { .. } => "promotion",
         Cause::Restore => "restore",
+        Cause::MainLine => "main-line",
     };
     operator::DroppedHistory {
         session: history.id.to_string(),

@@ -107,6 +107,7 @@ async fn known_chain(edge: &Edge, state: &State, id: &SessionId) -> Result<Known
     let (epoch, branches) = match history.cause {
         Cause::Promotion { epoch } => (Some(epoch), BTreeSet::new()),
         Cause::Restore => (None, unsettled_branches(state)),
+        Cause::MainLine => return Err(unknown()),
         Cause::Branch => {
             let boundary = state.plan(id).and_then(|plan| plan.boundary);
             let epoch = boundary.map_or(state.header().epoch, |one| one.epoch);
@@ -162,8 +163,9 @@ async fn known_chain(edge: &Edge, state: &State, id: &SessionId) -> Result<Known
 fn restrict(state: &State, mut item: MustRepeat) -> Vec<MustRepeat> {
     let by = item.by.chars().filter(|one| !is_misleading(*one));
     item.by = by.take(ACTOR_CHARS_MAX).collect();
-    if item.of == AccessTarget::Cards {
-        // The ledger does not compare lists, so a forged one must not pass for the genuine one.
+    if item.of == AccessTarget::Cards || item.has_namesake(state) {
+        // The ledger compares neither lists nor firms, so a forged one must not pass for the genuine
+        // one. With another firm, it would hold nothing.
         item.by.push_str(" (unsigned)");
     }
     let mut removals = legacy::removals(&item);

@@ -1,10 +1,10 @@
 //! Finds the access that a thief could gain because a removal was missing from this line.
 
-use super::{Removal, bind, repeat};
 use crate::auth::factor::{Method, Otp};
 use crate::directory::account::Account;
 use crate::directory::change_request::Act;
 use crate::primitives::time::UnixMs;
+use crate::removal::{Removal, bind, repeat};
 use crate::schedule::session::{AccessTarget, MustRepeat};
 use crate::state::State;
 
