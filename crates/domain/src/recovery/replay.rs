@@ -16,7 +16,7 @@ use crate::auth::migration::ParticipantTerms;
 use crate::directory::account::{Account, By, Status};
 use crate::primitives::id::{AccountId, CardNumber, OperatorId};
 use crate::primitives::time::UnixMs;
-use crate::removal::{self, Removal, hold, ledger, legacy};
+use crate::removal::{self, Removal, hold, ledger};
 use crate::schedule::session::{AccessTarget, MustRepeat, Reply};
 use crate::state::State;
 use crate::topology::backup::BackupId;

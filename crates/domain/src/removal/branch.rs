@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::ledger::{self, Cause, HoldRelease, Item};
-use super::{Removal, answer, bind, exposure};
+use super::{Removal, answer, bind};
 use crate::access::registration::CallerId;
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::Rejection;
@@ -140,7 +140,7 @@ fn is_repeated(state: &State, item: &MustRepeat) -> bool {
         return bind::is_gone(state, item);
     }
     // If the evidence is late, the thief may have replaced the stolen credentials meanwhile.
-    let covered = exposure::covered(state, item);
+    let covered = super::covered(state, item);
     !covered
         .iter()
         .any(|one| bind::is_present(state, &item.of, one))
