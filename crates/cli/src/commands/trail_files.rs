@@ -235,9 +235,17 @@ impl TrailFiles {
             let (name, path) = (entry.file_name(), entry.path());
             let name = name.to_string_lossy();
             if let Some((first, copy)) = parse_archive_name(&name) {
-                if last_copies.get(&first).is_none_or(|last| last.0 < copy) {
-                    last_copies.insert(first, (copy, path));
+                let mut last = (copy, path);
+                if let Some(mut other) = last_copies.remove(&first) {
+                    if other.0 > last.0 {
+                        std::mem::swap(&mut other, &mut last);
+                    }
+                    self.ignore(
+                        &other.1,
+                        "a later copy replaces it; name this file to read it",
+                    );
                 }
+                last_copies.insert(first, last);
             } else if kinds != FileKinds::Archives && !name.starts_with('.') {
                 let is_feed = kinds == FileKinds::ExportsAndFeeds && name.contains(".jsonl");
                 self.add_entry(&path, is_feed || name.ends_with(".audit"))?;

@@ -61,7 +61,8 @@ impl<'a> ScriptLimit<'a> {
     pub fn session_period(&self, plan: &Plan) -> Option<RangeInclusive<UnixMs>> {
         let is_granted = self.grants.iter().any(|terms| {
             if plan.shadow.is_some() {
-                terms.is_shadow()
+                let mut approvals = plan.approved_by.values();
+                terms.is_shadow() && approvals.any(|one| one.statement.arguments == terms.id())
             } else {
                 terms.session == plan.session.id
             }

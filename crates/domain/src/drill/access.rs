@@ -33,6 +33,7 @@ fn lookup(state: &State, item: &MustRepeat, removal: &Removal) -> Option<bool> {
     let (mut account, mut firm, mut caller) = (None, None, None);
     let (mut grant, mut application) = (None, None);
     match &item.of {
+        AccessTarget::Account(_) if item.has_namesake(state) => return None,
         AccessTarget::Account(id) => {
             account = Some(state.account(id).filter(|one| !state.is_deleted(one))?);
         }

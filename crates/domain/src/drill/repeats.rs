@@ -10,7 +10,7 @@ use crate::audit::{Kind, Row, Verdict};
 use crate::line::LogId;
 use crate::primitives::id::SessionId;
 use crate::removal::ledger::{self, Gap};
-use crate::removal::{Removal, legacy, node};
+use crate::removal::{Removal, named, node};
 use crate::schedule::session::{AccessTarget, Evidence, MustRepeat, Reply};
 use crate::state::State;
 
@@ -108,7 +108,7 @@ impl RepeatCheck {
                 list: Box::new(list.clone()),
                 is_truncated: false,
             })),
-            None => legacy::removals(item),
+            None => named(item),
         };
         let is_unknown = left.iter().any(|one| matches!(one, Removal::Unknown(_)));
         left.retain(|one| remains(state, item, one));
@@ -199,7 +199,8 @@ fn grants(row: &Row, removal: &Removal) -> bool {
             node::track(&mut removed, row);
             !removed.contains(slot)
         }
-        (Kind::AccountResumed | Kind::ParticipantResumed, Removal::Suspension)
+        (Kind::AccountCreated, _)
+        | (Kind::AccountResumed | Kind::ParticipantResumed, Removal::Suspension)
         | (Kind::LeavingDateSet, Removal::Leaving(_))
         | (Kind::CardRegistered, Removal::Card(_))
         | (Kind::GoLiveSet, Removal::GoLive(_))

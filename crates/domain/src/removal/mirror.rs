@@ -131,8 +131,20 @@ impl MainLineFollower {
     }
 }
 
-/// Whether the main line has this right or setting again. A credential never comes back.
+/// Whether the main line has this right or setting again. A person's credential never comes back.
 fn is_granted_again(main: &State, of: &AccessTarget, removal: &Removal) -> bool {
+    // Servers check keys and secrets on the main line, so a hold would block only their successors.
+    if let (Removal::Caller(_), AccessTarget::Caller(id)) = (removal, of) {
+        return main.registered(id).is_some_and(|known| !known.drill);
+    }
+    if let (Removal::Client(_) | Removal::ClientSecret(_), AccessTarget::Application(id)) =
+        (removal, of)
+    {
+        return main
+            .sso
+            .application(id)
+            .is_some_and(|known| known.client().is_some());
+    }
     if let Removal::Policy(rule) = removal {
         return rule.would_change(&main.policy);
     }

@@ -430,7 +430,7 @@ pub fn account(state: &State, stored: &Account) -> account::Account {
         channel: channel(otp.map(|otp| otp.channel.kind())).into(),
         has_card: stored.card.is_some(),
         last_login_time: stored.last_login.map(time),
-        etag: stored.etag().to_string(),
+        etag: stored.shown_etag(state).to_string(),
         title: stored.title.clone(),
         email_codes_from_time: stored
             .email

@@ -109,7 +109,8 @@ pub struct AccessReplay {
 
 /// The end of every gap that is a session at the secondary.
 const MAY_HAVE_WORKED: &str = "access that the main line had removed may have worked there";
-/// A session may have been opened without the primary this long before the main line learns of it.
+/// A session without a record may have been opened without the primary. That is assumed for this
+/// long, and until a later session has been opened.
 const UNKNOWN_SESSION_MS: u64 = 24 * 3_600_000;
 
 /// Describes the sessions at this time that the main line has no final record of.
@@ -123,9 +124,11 @@ fn unfinished_sessions(state: &State, at: UnixMs) -> Vec<String> {
         )
     }));
     if let Some(primary) = state.primary().map(|centre| &centre.name)
-        && state.header.clock.since(at) < UNKNOWN_SESSION_MS
+        && (state.header.clock.since(at) < UNKNOWN_SESSION_MS
+            || state.plans().all(|plan| plan.session.opens <= at))
     {
-        let due = state.calendar.sessions_between(at, at.plus(1), primary);
+        let opened = at.minus(UNKNOWN_SESSION_MS);
+        let due = state.calendar.sessions_between(opened, at.plus(1), primary);
         let due = due
             .iter()
             .filter(|one| one.centre != *primary && one.holds(at));

@@ -120,7 +120,9 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
                 .and_then(|found| check_operator_scope(state, found, &[]))
                 .and_then(|found| check_may_grant_access(state, context).map(|()| found))
                 .and_then(|found| match seen {
-                    Some(seen) if *seen != found.0.etag() => Err(Rejection::ChangedSince),
+                    Some(seen) if *seen != found.0.shown_etag(state) => {
+                        Err(Rejection::ChangedSince)
+                    }
                     Some(_) | None => Ok(found),
                 });
             match target {

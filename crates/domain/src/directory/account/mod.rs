@@ -323,6 +323,29 @@ impl Account {
         Digest::of("etag", &[&encoding::encode(self)])
     }
 
+    /// Returns the etag that callers see. It omits what a failed or unfinished login changes, or it
+    /// would show whether a guessed password was right.
+    #[must_use]
+    pub fn shown_etag(&self, state: &State) -> Digest {
+        if !state.rules().hides_failed_passwords() {
+            return self.etag();
+        }
+        let mut shown = self.clone();
+        shown.attempts.clear();
+        let blank = Sealed {
+            key: 0,
+            nonce: [0; 12],
+            bytes: Vec::new(),
+        };
+        if let Some(otp) = &mut shown.otp {
+            (otp.failures, otp.password.verifier) = (0, blank.clone());
+        }
+        if let Some(card) = &mut shown.card {
+            card.password.verifier = blank;
+        }
+        shown.etag()
+    }
+
     /// Returns the credentials that the person can set up, if any.
     #[must_use]
     pub fn set_up(&self) -> Option<SetUp> {

@@ -315,7 +315,7 @@ fn check_preconditions(
     }
     let current_etag = state
         .account(&request.account)
-        .map(crate::directory::account::Account::etag);
+        .map(|account| account.shown_etag(state));
     if seen.is_some() && seen != current_etag {
         return Err(Rejection::ChangedSince);
     }

@@ -4,7 +4,7 @@ use crate::auth::factor::{Method, Otp};
 use crate::directory::account::Account;
 use crate::directory::change_request::Act;
 use crate::primitives::time::UnixMs;
-use crate::removal::{Removal, bind, repeat};
+use crate::removal::{Removal, bind, legacy, repeat};
 use crate::schedule::session::{AccessTarget, MustRepeat};
 use crate::state::State;
 
@@ -23,7 +23,11 @@ fn widen(state: &State, item: &MustRepeat, held: &mut Vec<Removal>) {
     if item.has_namesake(state) {
         return;
     }
-    let removals = bind::named(item);
+    let removals = if state.rules().declares_by_effect() {
+        bind::named(item)
+    } else {
+        legacy::removals(item)
+    };
     let account = bind::account(state, &item.of);
     let mut found = account.map_or_else(Vec::new, |one| successors(one, item.at, &removals, held));
     // Such a request waits again if its approval was dropped too.

@@ -53,7 +53,12 @@ pub(super) fn end_tokens(state: &mut State, targets: &BTreeSet<AccessTarget>) {
     for id in tokens.map(|token| token.id).collect::<Vec<_>>() {
         state.short_lived.tokens.end(&id);
     }
-    end_set_ups(state, targets);
+    // A hold on one of a firm's login methods leaves its people's set-ups alone.
+    let is_ended = |of: &&AccessTarget| {
+        !matches!(of, AccessTarget::Participant(_)) || hold::blocks_all(state, of)
+    };
+    let ended = targets.iter().filter(is_ended).cloned().collect();
+    end_set_ups(state, &ended);
 }
 
 /// Ends the set-ups, resets and recoveries of these accounts and participants. They have no token,

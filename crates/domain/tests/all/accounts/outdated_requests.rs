@@ -13,7 +13,7 @@ use domain::{ChangeRequestId, Command, Rejection};
 #[test]
 fn request_with_a_stale_etag_is_rejected() {
     let (mut world, maker, _) = two_admins();
-    let seen = account(&world, "AU1").etag();
+    let seen = account(&world, "AU1").shown_etag(&world.state);
     world.suspend(&operator("ann"), None, "AU1");
     let make = |world: &mut World, seen| {
         let request = ChangeRequestId(world.next_id());
@@ -37,7 +37,7 @@ fn request_with_a_stale_etag_is_rejected() {
         make(&mut world, seen),
         ApplyResult::Rejected(Rejection::ChangedSince)
     );
-    let seen = account(&world, "AU1").etag();
+    let seen = account(&world, "AU1").shown_etag(&world.state);
     assert_eq!(make(&mut world, seen), CARRIED);
 }
 
@@ -196,5 +196,16 @@ fn change_request_cannot_be_approved_once_the_field_that_it_targets_has_changed_
         world.login("AU1", LandingOption::OtpOnline, "first");
         let approved = world.approve_change(&checker.0, checker.1, request);
         assert_eq!(approved.result, CARRIED, "{at}");
+    }
+}
+
+#[test]
+fn etag_does_not_show_whether_a_guessed_password_was_right() {
+    let mut world = World::in_session_1();
+    let seen = account(&world, "AU1").shown_etag(&world.state);
+    for guess in ["friday", "a guess"] {
+        let option = domain::auth::portal::LandingOption::SmartcardOnlineAndReports;
+        world.open_login("AU1", option, guess, None);
+        assert_eq!(account(&world, "AU1").shown_etag(&world.state), seen);
     }
 }

@@ -59,11 +59,13 @@ impl TrailReader {
     #[must_use]
     pub fn new(known: KnownChain, state: &State, keyring: &Keyring) -> Self {
         let mut keys: Vec<_> = keyring.checkpoint_keys().map(|(_, key)| key).collect();
-        let mut retired_keys = Vec::new();
+        let (mut retired_keys, dropped) = (Vec::new(), domain::removal::key::retired(state));
         for key in state.keys() {
             let public = key.public.map(|public| PublicKey(public.0));
             keys.extend(public);
-            retired_keys.extend(public.filter(|_| key.stage == Stage::Retired));
+            // A retirement in dropped records counts too, although this line still has the key.
+            let is_retired = key.stage == Stage::Retired || dropped.contains(&key.id);
+            retired_keys.extend(public.filter(|_| is_retired));
         }
         Self {
             has_keys: !keys.is_empty(),
@@ -125,6 +127,17 @@ impl TrailReader {
     }
 
     fn end_export(&mut self) -> Result<(), PartError> {
+        // Overlapping exports repeat their items, so the limit of one part would not bound them all.
+        let max = domain::removal::ledger::ITEMS_MAX;
+        for items in [&mut self.found.signed, &mut self.found.unsigned] {
+            if items.len() > 2 * max {
+                items.sort_by_key(|item| (item.sequence, item.at));
+                items.dedup();
+                if items.len() > max {
+                    return Err(self.joiner.error(TrailError::TooMany("removals")));
+                }
+            }
+        }
         let (part, aside) = (self.joiner.end_part()?, self.aside.take());
         if let Some(fault) = part.cut {
             self.warn(self.joiner.error(fault).to_string());

@@ -78,6 +78,13 @@ pub struct TrailExtent {
 }
 
 impl TrailExtent {
+    /// Whether a checkpoint follows every record. A truncated part may have none, so anybody could
+    /// have written it, unless a whole part continues its chain.
+    #[must_use]
+    pub fn is_signed(&self) -> bool {
+        self.truncated.is_empty() || (self.holes.is_empty() && self.cut_end.is_none())
+    }
+
     /// Names each part that was truncated or skipped.
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {

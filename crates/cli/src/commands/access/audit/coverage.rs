@@ -108,7 +108,10 @@ impl Coverage {
         let ends_after = |time: Option<UnixMs>| time.is_none_or(|time| time < period.end);
         for hole in &extent.holes {
             let Range { start, end } = hole.records;
-            if ends_after(hole.after) && hole.before.is_none_or(|time| period.start <= time) {
+            let is_in_period =
+                ends_after(hole.after) && hole.before.is_none_or(|time| period.start <= time);
+            // The times in a truncated part are not signed, so they cannot rule a gap out.
+            if is_in_period || !extent.is_signed() {
                 let (last, next) = (end.saturating_sub(1), &hole.next_part);
                 let text = format!(
                     "an archive is missing before {next}: no file has records {start} to {last}"
@@ -116,9 +119,7 @@ impl Coverage {
                 add(start, Some(end), text);
             }
         }
-        if let Some(cut) = &extent.cut_end
-            && ends_after(extent.last_at)
-        {
+        if let Some(cut) = &extent.cut_end {
             let (part, end) = (&cut.part, extent.end);
             let text = format!("{part} is truncated: no file has the records from {end} on");
             add(end, None, text);

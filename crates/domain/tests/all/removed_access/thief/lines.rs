@@ -78,8 +78,12 @@ impl Scene {
     /// Returns `None` if the step is not possible now.
     pub(super) fn take(&mut self, step: Step, coverage: &mut Coverage) -> Option<()> {
         match step {
-            // The server checks a card against the lists of both lines, so no hold is needed.
-            Step::Do(Change::RevokeSerial) if self.lines.stale.is_some() => return None,
+            // The server checks cards, keys and secrets on the main line too, so they need no hold.
+            Step::Do(Change::RevokeSerial | Change::NewCallerKey | Change::NewSecret)
+                if self.lines.stale.is_some() =>
+            {
+                return None;
+            }
             Step::Do(change) => self.change(change)?,
             Step::OnMain(change) => self.change_on_main(change)?,
             Step::StaleBranch => self.stale_branch()?,

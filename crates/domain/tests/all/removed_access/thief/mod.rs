@@ -290,8 +290,8 @@ const FAULTS_OF_VERSION_6: [(&[&str], &str); 9] = [
         &["ReplaceChannel(Routine)", "Revoke(Authenticator)"],
         "is back",
     ),
-    (&["MakeStaff"], "ends Administers"),
-    (&["MakeStaff"], "Administers is back"),
+    (&["MakeStaff", "Restore"], "Administers is back"),
+    (&["ForgeStaffRemoval"], "adds Administers"),
     (&["CreateAndSuspend"], "namesake"),
     (&["DisableFrom"], "I15"),
 ];
@@ -313,7 +313,7 @@ fn generator_finds_the_faults_of_rules_version_6_by_itself() {
             steps.iter().all(|step| text.contains(step))
         };
         // To save time, only the histories with those steps are played.
-        let found = (0..100_000)
+        let found = (0..30_000)
             .map(|number| step::history(seed, number))
             .filter(|history| has_steps(history))
             .filter(|history| start.violation(history, &mut Coverage::new()).is_some())

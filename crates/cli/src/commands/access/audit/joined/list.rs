@@ -205,7 +205,12 @@ pub(crate) async fn run(
     }
     // The live trail's hashes cover every record that leads up to it.
     let leads_to_node = live_end == Some(extent.end) && extent.holes.is_empty();
-    let is_verified = leads_to_node || !parts.keys.is_empty();
+    let is_verified = leads_to_node || (extent.is_signed() && !parts.keys.is_empty());
+    if !is_verified && live_end.is_some_and(|end| end < extent.end) {
+        let what = "a file goes on after the node's trail, so the node cannot confirm it";
+        let next = "pass --key HEX, use another node, or leave that file out";
+        return Err(Failure::mismatch(what).next(next));
+    }
     if !is_verified {
         output.note(UNSIGNED);
     }

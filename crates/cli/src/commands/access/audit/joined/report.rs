@@ -130,7 +130,11 @@ pub(crate) fn write_offline(flags: &Access, output: Output) -> Result<(), Failur
     let scope = firm.map(|id| format!("participant {id}"));
     let head = summary.head.unwrap_or_default();
     let is_complete = if report.gaps.is_empty() { "yes" } else { "no" };
-    let checked = if keys.is_empty() { "not " } else { "" };
+    let checked = if keys.is_empty() || !extent.is_signed() {
+        "not "
+    } else {
+        ""
+    };
     let note = format!(
         "written offline, without names or a signature; the trail's signatures were {checked}checked"
     );
