@@ -76,7 +76,7 @@ fn remove_access_on_main_line(cluster: &Cluster, name: &str) {
 }
 
 #[test]
-fn emergency_revocation_is_per_line_and_main_line_change_survives_rollover_r9() {
+fn main_line_revocation_is_held_on_the_branch_and_survives_rollover_r9() {
     let cluster = Cluster::start();
     let grpc = GrpcClients::connect(&cluster);
     let people = &grpc.cluster;
@@ -93,9 +93,18 @@ fn emergency_revocation_is_per_line_and_main_line_change_survives_rollover_r9() 
         cluster.expect(&by_id, USAGE, &["resource name"]);
     }
     remove_access_on_main_line(&cluster, &WONG.resource());
-    // Main-line changes do not reach the branch, so the branch needs its own command.
+    // The branch holds what the main line removed, but its own account is unchanged.
     let show = ["account", "show", WONG.id];
-    cluster.expect(&show, 0, &["active", "initiated"]);
+    until_ok("the branch holds the removals", || {
+        let (_, output) = cluster.operator(&show);
+        let words = [
+            "initiated",
+            "every login",
+            "the password and all authenticators",
+        ];
+        let is_held = words.iter().all(|word| output.contains(word));
+        is_held.then_some(()).ok_or(output)
+    });
     let here = with(&["account", "suspend", WONG.id], &WHY);
     cluster.expect(&here, 0, &["suspended participants/"]);
     cluster.expect(&show, 0, &["suspended", "initiated"]);

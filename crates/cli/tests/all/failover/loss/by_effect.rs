@@ -22,7 +22,7 @@ fn session_from_a_stale_copy_has_a_gap_until_it_holds_the_main_lines_removals_i1
     let (mut cluster, grpc) = start();
     grpc.runtime.block_on(async {
         grpc.cluster.shut_at("2023-06-10 20:01").await;
-        grpc.cluster.at("2023-06-10 21:55").await;
+        grpc.cluster.at("2023-06-10 22:00").await;
     });
     for who in ["alice", "bob"] {
         run(
@@ -40,13 +40,7 @@ fn session_from_a_stale_copy_has_a_gap_until_it_holds_the_main_lines_removals_i1
         let (code, text) = cluster.operator(&words(&open));
         [0, ALREADY].contains(&code).then_some(()).ok_or(text)
     });
-    skip(&grpc, WEST, 10);
-    until("the thief logs in", || {
-        grpc.runtime
-            .block_on(drill::scenario::Clock::new(grpc.cluster.operators_at(WEST)).now())
-            .is_ok()
-            && card_works(&grpc, WEST, &CHAN)
-    });
+    until("the thief logs in", || card_works(&grpc, WEST, &CHAN));
     assert_prints(&cluster, "status --node 4", GAP);
 
     cluster.spawn(&PRIMARY);

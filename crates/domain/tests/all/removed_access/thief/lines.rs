@@ -198,8 +198,19 @@ impl Scene {
         );
         world.close(id.as_str(), now);
         let evidence = world.evidence();
+        let mut collector = ItemCollector::for_branch();
+        world.rows.iter().for_each(|row| collector.add(row));
         (world.state, world.rows, world.line) = (main.state, rows, LineId::Main);
         world.close(id.as_str(), now);
+        // The evidence names no firm, so a node first records the items about an id that is free.
+        let mut free = collector.finish();
+        free.retain(|item| {
+            matches!(&item.of, AccessTarget::Account(id) if world.state.account(id).is_none())
+                && world.state.rules().declares_by_effect()
+        });
+        for command in removal::record_commands(&id, free, None) {
+            world.done(&node(), command);
+        }
         self.oracle.drop_history(main.in_force, &id);
         let (actor, mut digits, items) = match answers {
             Answers::ByNode => (node(), 0, &[][..]),
