@@ -46,7 +46,12 @@ async fn next_command(node: &Node, main: &Line) -> Option<domain::Command> {
         ))));
     }
     let is_degraded = state.header().protection.degraded_since.is_some();
+    // In a switchover the secondary votes, so the line could not commit a degrade without it. The
+    // unused grant would then stop this centre from taking over. A quorum does not rule that out:
+    // nodes whose disks hang acknowledge heartbeats for some seconds.
+    let is_needed = !main.group().has_no_voter_among(state.secondary_nodes());
     let due = *main.inner.due.borrow();
+    let due = due.filter(|due| !(is_needed && *due == Degrade));
     let secondary = match (is_degraded, due) {
         (true, Some(Recover)) => Replication::Following,
         (true, _) | (false, Some(Degrade)) => Replication::Unreachable,
