@@ -51,7 +51,7 @@ fn session_from_a_stale_copy_has_a_gap_until_it_holds_the_main_lines_removals_i1
 
     // A removal that is sent only to the main line follows too.
     assert!(card_works(&grpc, WEST, &LEE));
-    change(&cluster, &format!("account suspend {} --main-line", LEE.id));
+    change(&cluster, &format!("account suspend {} --main-line", LEE.resource()));
     until("the hold arrives", || !card_works(&grpc, WEST, &LEE));
 
     grpc.runtime.block_on(async {
