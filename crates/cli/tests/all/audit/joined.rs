@@ -131,6 +131,11 @@ fn offline_commands_join_a_folder_and_name_each_file_that_does_not_fit() {
     assert_eq!(Vec::from_iter(numbers), Vec::from_iter(0..60));
     let found = expect(&format!("{list} --account U2"), 0, "AccessChanged");
     assert_eq!(found["events"][0]["sequence"], 20);
+    expect(
+        &format!("{list} --until 2030-01-01T00:00"),
+        LOSS,
+        "the files end at",
+    );
     let unsigned = expect(&format!("audit list {files}"), 0, "were not checked");
     assert!(listed["verified"] == true && unsigned["verified"] == false);
     let report = aside.path().join("access.csv");

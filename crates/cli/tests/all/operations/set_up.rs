@@ -256,6 +256,16 @@ fn set_up_needs_two_operators_and_config_shows_exactly_its_effects() {
     run("bob", approve, DONE, "the set-up is approved");
     run("bob", approve, ALREADY, "already approved");
     expect(folder, &backup, DONE, "");
+    let doctor = Command::new(TIDEMARK)
+        .current_dir(folder)
+        .arg("doctor")
+        .args(script.split(' '))
+        .output();
+    let text = String::from_utf8(doctor.unwrap().stdout).unwrap();
+    assert!(
+        text.contains("skipped: this script") && !text.contains("no active grant"),
+        "{text}"
+    );
     let people = format!("account list {script}");
     expect(folder, &people, REFUSED, "SCRIPT_MAY_NOT");
     let after = run("alice", "config", DONE, "");

@@ -8,6 +8,7 @@ use credential::keys::checkpoint::PublicKey;
 use credential::keys::keyring::Keyring;
 use domain::State;
 use domain::access::keys::Stage;
+use domain::audit::{Kind, Row, Verdict};
 use domain::removal::ledger::Cause;
 use domain::schedule::session::MustRepeat;
 
@@ -102,6 +103,7 @@ impl TrailReader {
                 Record::Row(row) => {
                     let added = group.forest.add_exported(self.joiner.part_line(), &row);
                     added.map_err(|cause| self.joiner.error(cause))?;
+                    self.note_legal_hold(&row);
                 }
                 Record::Checkpoint(checkpoint) => {
                     let mut retired = self.retired_keys.iter();
@@ -213,6 +215,19 @@ impl TrailReader {
                 Ok(())
             }
             Err(cause) => Err(PartError { part, cause }),
+        }
+    }
+
+    /// A legal hold is no removal of access, so it is not held again. Operators must not overlook it.
+    fn note_legal_hold(&mut self, row: &Row) {
+        let is_dropped =
+            row.sequence >= self.known.head.sequence && self.known.cause != Cause::Branch;
+        if is_dropped && row.kind == Kind::LegalHoldPlaced && row.verdict == Verdict::Done {
+            let matter = row.detail.as_deref().unwrap_or_default().escape_debug();
+            self.warn(format!(
+                "the dropped records placed a legal hold for \"{matter}\"; unless that matter has \
+                 ended, place it again with tidemark audit retention --hold"
+            ));
         }
     }
 

@@ -19,7 +19,8 @@ pub enum Audit {
     /// Write a signed CSV file of who had which access on a date. Exits with 6 if it is incomplete.
     #[command(after_help = "Example:\n  tidemark audit access access.csv --on 2023-06-30")]
     Access(Access),
-    /// List events of all epochs, oldest first. Exits with 6 if some are missing.
+    /// List events of all epochs, oldest first. Exits with 6 if some are missing, other than
+    /// those that are archived or precede a restore.
     #[command(
         after_help = "Example:\n  tidemark audit list --account C00001U1 --from \"2023-06-10 \
          18:00\""

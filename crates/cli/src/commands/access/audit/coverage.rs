@@ -127,6 +127,17 @@ impl Coverage {
         coverage
     }
 
+    /// Notes that the files end at the record `end`, before the requested period does.
+    pub(super) fn add_end_of_files(&mut self, line: &str, end: u64, time: &str) {
+        self.gaps.push(AuditGap {
+            line: line.to_owned(),
+            kind: AuditGapKind::Missing.into(),
+            first_sequence: end,
+            end_sequence: None,
+            description: format!("the files end at {time}, so later records are not included"),
+        });
+    }
+
     /// Keeps only the gap of a fenced node. Files may fill the others.
     pub(super) fn into_fencing(mut self) -> Self {
         self.gaps
@@ -203,10 +214,12 @@ impl Coverage {
     pub(super) fn notes(&self) -> impl Iterator<Item = String> {
         self.gaps.iter().map(|gap| match gap.kind() {
             AuditGapKind::Dropped => gap.description.clone(),
+            AuditGapKind::Archived => {
+                format!("partial: {}; --archives reads them", gap.description)
+            }
             AuditGapKind::Unspecified
             | AuditGapKind::Missing
             | AuditGapKind::BeforeRestore
-            | AuditGapKind::Archived
             | AuditGapKind::AfterFencing => format!("partial: {}", gap.description),
         })
     }

@@ -109,8 +109,20 @@ impl Check {
         Self::problem(level, name, fault.found, fault.next)
     }
 
-    /// A check that could not run counts as a warning.
+    /// Whether the node refused a check because the caller is a limited script. A warning would only
+    /// invite the operators to widen its rights.
+    fn is_beyond_grants(failure: &Failure) -> bool {
+        matches!(
+            failure.reason.as_deref(),
+            Some("SCRIPT_MAY_NOT" | "NOT_GRANTED")
+        )
+    }
+
+    /// A check that could not run counts as a warning, unless this script may not run it.
     fn not_run(name: &'static str, failure: &Failure) -> Self {
+        if Self::is_beyond_grants(failure) {
+            return Self::ok(name, "skipped: this script's grants do not cover the check");
+        }
         let next = failure
             .next
             .as_deref()

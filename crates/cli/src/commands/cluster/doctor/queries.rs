@@ -287,6 +287,9 @@ pub(super) async fn audit(found: &[NodeProbe<'_>]) -> Check {
                 let at = heads.entry(signed.event_count).or_default();
                 at.entry(signed.hash).or_default().push(found.node.id);
             }
+            Err(failure) if Check::is_beyond_grants(&failure) => {
+                return Check::not_run(NAME, &failure);
+            }
             Err(failure) => failed.push(format!("node {}: {}", found.node.id, failure.what)),
         }
     }

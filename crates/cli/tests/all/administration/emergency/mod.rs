@@ -52,18 +52,13 @@ fn remove_access_on_main_line(cluster: &Cluster, name: &str) {
 
     let revoke = with(&["account", "revoke-otp", name], &WHY);
     let suspend = with(&["account", "suspend", name, "--main-line"], &WHY);
-    for (args, would, done, branch_hint) in [
-        (
-            revoke,
-            "would revoke the OTP of",
-            "revoked the OTP of",
-            "is on a branch: switch the account's OTP off and end its tokens there",
-        ),
+    let branch_hint = "is on a branch, which holds this removal";
+    for (args, would, done) in [
+        (revoke, "would revoke the OTP of", "revoked the OTP of"),
         (
             suspend,
             "would suspend on the main line",
             "suspended on the main line",
-            "is on a branch: do the same there",
         ),
     ] {
         let dry = with(&args, &["--dry-run"]);

@@ -51,7 +51,10 @@ fn session_from_a_stale_copy_has_a_gap_until_it_holds_the_main_lines_removals_i1
 
     // A removal that is sent only to the main line follows too.
     assert!(card_works(&grpc, WEST, &LEE));
-    change(&cluster, &format!("account suspend {} --main-line", LEE.resource()));
+    change(
+        &cluster,
+        &format!("account suspend {} --main-line", LEE.resource()),
+    );
     until("the hold arrives", || !card_works(&grpc, WEST, &LEE));
 
     grpc.runtime.block_on(async {
@@ -84,10 +87,13 @@ fn restore_holds_a_loss_reported_after_a_routine_reset_and_the_right_that_staff_
         &old,
         &format!("account grant-role {} tidemark/help-desk", MAK.id),
     );
+    run(&old, "audit retention --hold --reason lawsuit");
     let trail = export(&old, "old.audit");
     old.kill(&ALL);
 
     let flags = format!("--by alice --audit {trail}");
+    let (_, _, text) = restore(&old, &backup, &format!("{flags} --dry-run"));
+    assert!(text.contains("a legal hold for \"lawsuit\""), "{text}");
     let new = restored(&old, &backup, &flags, "2 removals");
     move_people(&mut grpc, &new);
     grpc.runtime.block_on(grpc.cluster.at("2023-06-10 18:20"));

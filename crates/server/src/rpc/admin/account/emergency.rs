@@ -25,11 +25,17 @@ service! {
 }
 
 /// Builds the notice that an operator sees after a change on the main line. If a branch is open,
-/// the notice also asks the operator to perform `branch_action` there.
+/// the notice also says how the removal reaches it. Before rules version 7, the operator must perform
+/// `branch_action` there.
 fn main_line_notice(edge: &Edge, branch_action: &str) -> String {
     let notice = edge.notice_text(Carry::CarriedForward);
-    match edge.node().main().state().header().fence.clone() {
+    let main = edge.node().main().state();
+    match &main.header().fence {
         None => notice,
+        Some(session) if main.rules().follows_main_line_removals() => format!(
+            "{notice} Session {session} is on a branch, which holds this removal once the secondary \
+             has it. To confirm that, run the command again with --both-lines."
+        ),
         Some(session) => format!(
             "{notice} Session {session} is on a branch: {branch_action} there, at the centre that serves."
         ),

@@ -215,6 +215,18 @@ pub(crate) async fn run(
         output.note(UNSIGNED);
     }
     let mut coverage = Coverage::from_extent(&extent, line, &matching.filter.period);
+    // Without a node, nothing shows that the last file is the end of the trail.
+    if let Some(last) = extent
+        .last_at
+        .filter(|_| node.is_none() && !matching.is_truncated)
+    {
+        let (period, time) = (&matching.filter.period, local_time::zone().format(last));
+        if last < period.start || (last < period.end && period.end != UnixMs::NEVER) {
+            coverage.add_end_of_files(line, extent.end, &time);
+        } else if last < period.end {
+            output.note(&format!("the files end at {time}"));
+        }
+    }
     coverage.merge(live.unwrap_or_default());
     if matching.is_truncated {
         coverage.truncate();
