@@ -151,6 +151,10 @@ fn is_granted_again(main: &State, of: &AccessTarget, removal: &Removal) -> bool 
     if let (Removal::Application(rule), AccessTarget::Application(id)) = (removal, of) {
         return application_rule::settings(main, id).is_some_and(|own| rule.would_change(&own));
     }
+    // Declaring a role again gives it back to none of its holders.
+    if matches!(of, AccessTarget::Application(_)) {
+        return false;
+    }
     let is_right = matches!(
         removal,
         Removal::Suspension | Removal::Leaving(_) | Removal::Role(_) | Removal::Method(..)

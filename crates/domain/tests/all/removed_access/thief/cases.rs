@@ -48,3 +48,9 @@ fn routine_reset_of_a_held_password_does_not_free_the_thiefs_passkey() {
     let alone = attempts.find(|one| matches!(one, Attempt::Passwordless(_)));
     assert!(!scene.works(&alone.unwrap()));
 }
+
+#[test]
+fn role_that_was_withdrawn_and_declared_again_is_held_on_a_stale_branch() {
+    let toggle = Do(Change::ToggleDeclaredRole);
+    played(&[Step::CutOff, toggle, toggle, Step::StaleBranch]);
+}

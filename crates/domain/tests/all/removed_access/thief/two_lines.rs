@@ -64,6 +64,8 @@ impl Scene {
             return None;
         }
         let (mut main, mut rows) = self.lines.paused.take()?;
+        // The previous change was on the other line.
+        self.last = None;
         let line = replace(&mut self.world.line, LineId::Main);
         swap(&mut self.world.state, &mut main.state);
         swap(&mut self.world.rows, &mut rows);
