@@ -31,6 +31,11 @@ pub(crate) fn check(before: &State, after: &State, rows: &[Row]) -> Result<(), S
         return Ok(());
     }
     let now = after.header().clock;
+    // The password confirms its owner's passkey, even if the login is then refused.
+    let confirms = |of: &AccessTarget, fact: &Fact| {
+        let is_login = |row: &Row| is_about(row, of) && row.actor.starts_with("front-end/");
+        matches!(fact, Fact::PasskeyAlone(_)) && rows.iter().any(is_login)
+    };
     let (old, new) = (
         facts::differing(before, after, now),
         facts::differing(after, before, now),
@@ -49,7 +54,10 @@ pub(crate) fn check(before: &State, after: &State, rows: &[Row]) -> Result<(), S
         }
     }
     for (of, fact) in new.difference(&old) {
-        if !has_two_people(&rows, of) && !is_exception(before, &rows, of, fact) {
+        if !has_two_people(&rows, of)
+            && !is_exception(before, &rows, of, fact)
+            && !confirms(of, fact)
+        {
             return Err(format!(
                 "I15: {:?} adds {fact:?} to {of}, by one person",
                 kinds()

@@ -84,6 +84,13 @@ impl Scene {
             {
                 return None;
             }
+            // These would register a retired client again, which also replaces its secret.
+            Step::Do(Change::ToggleDeclaredRole | Change::ToggleRequiredRole)
+                if self.lines.stale.is_some()
+                    && attempt::wiki(&self.world.state).retired.is_some() =>
+            {
+                return None;
+            }
             Step::Do(change) => self.change(change)?,
             Step::OnMain(change) => self.change_on_main(change)?,
             Step::StaleBranch => self.stale_branch()?,
