@@ -40,7 +40,7 @@ impl Resettable {
     }
 }
 
-/// Whether one of these credentials has ended, but no removal says so yet.
+/// Whether one of these credentials has ended without a declared removal.
 pub(crate) fn is_unreported(state: &State, account: &Account, any: &[Resettable]) -> bool {
     let is_unreported = |one: &Resettable| one.is_gone(account) && !account.lost.contains(one);
     state.rules().declares_by_effect() && any.iter().any(is_unreported)

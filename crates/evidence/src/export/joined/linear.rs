@@ -55,7 +55,7 @@ impl Hole {
     }
 }
 
-/// What the parts so far cover.
+/// The records that the parts so far cover.
 #[derive(Debug, Clone, Default)]
 pub struct TrailExtent {
     /// The missing records, in order.
@@ -119,7 +119,7 @@ impl<S: RowSink> LinearTrail<S> {
         &self.sink
     }
 
-    /// What the parts so far cover.
+    /// The records that the parts so far cover.
     #[must_use]
     pub fn extent(&self) -> &TrailExtent {
         &self.extent
