@@ -36,7 +36,7 @@ pub(crate) enum FileKinds {
 }
 
 /// The first record and the number of the copy, if this is an archive's name.
-pub(crate) fn parse_archive_name(name: &str) -> Option<(u64, u32)> {
+pub(crate) fn parse_archive_name(name: &str) -> Option<(u64, u64)> {
     let stem = name.strip_prefix("main-")?.strip_suffix(".audit")?;
     let (first, copy) = stem.split_once('.').unwrap_or((stem, "1"));
     Some((first.parse().ok()?, copy.parse().ok()?))
@@ -229,7 +229,7 @@ impl TrailFiles {
     fn add_folder(&mut self, folder: &Path, kinds: FileKinds) -> Result<(), Failure> {
         let failed = |error| file_failure("read", folder, &error);
         // Write-once storage keeps a damaged archive beside the numbered copy that replaced it.
-        let mut last_copies: BTreeMap<u64, (u32, PathBuf)> = BTreeMap::new();
+        let mut last_copies: BTreeMap<u64, (u64, PathBuf)> = BTreeMap::new();
         for entry in fs::read_dir(folder).map_err(failed)? {
             let entry = entry.map_err(failed)?;
             let (name, path) = (entry.file_name(), entry.path());

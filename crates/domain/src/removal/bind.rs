@@ -134,6 +134,12 @@ fn counterparts(state: &State, item: &MustRepeat, removal: Removal) -> Option<Ve
                 id == named || (is_older && kind == ChannelKind::Email)
             });
         }
+        // It took effect at once, on a line whose clock was ahead.
+        (Removal::Method(method, Switch::OffFrom(at)), _)
+            if state.rules().judges_switches_by_effect() && at <= item.at =>
+        {
+            Removal::Method(method, Switch::OffFrom(at.min(state.header.clock)))
+        }
         (Removal::Card(named), _) => {
             let card = account?.card.as_ref()?;
             let is_same = named.is_none_or(|number| number == card.number);

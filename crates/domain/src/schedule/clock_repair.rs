@@ -21,6 +21,7 @@ use crate::auth::totp;
 use crate::directory::account::Account;
 use crate::line::{self, LineId};
 use crate::primitives::time::UnixMs;
+use crate::removal::ledger;
 use crate::schedule::session::Plan;
 use crate::state::{Digested, State};
 
@@ -139,6 +140,7 @@ impl ClockRepair {
         let mut migration = Migration::clone(&state.migration);
         migration.otp = switch(migration.otp);
         state.migration = Digested::new(migration);
+        ledger::change_held_switches(state, switch);
     }
 
     /// Sets back the login delays of user ids that do not exist. They must match the delays of real

@@ -13,8 +13,7 @@ use consensus::Node;
 use domain::access::registration::{self, CallerId};
 use domain::access::script_limit::ScriptLimit;
 use domain::schedule::session::shadow;
-use domain::topology::cluster::Founding;
-use domain::topology::cluster::KeyPin;
+use domain::topology::cluster::{Founding, KeyPin};
 use domain::topology::protection::Mode;
 use domain::{NodeId, Rejection, State};
 use futures::StreamExt as _;
@@ -270,16 +269,17 @@ fn registered_key(main: &State, caller: &Caller) -> Option<KeyPin> {
     )
 }
 
-/// Returns the caller's id if this node's branch has retired it. A closed branch counts too, until
-/// the rollover deletes it.
+/// Returns the caller's id if a branch has retired it, at this node or at a peer. A closed branch
+/// counts too, until the rollover deletes it.
 fn retired_on_branch(node: &Node, main: &State, caller: &Caller) -> Option<CallerId> {
-    let branch = node.branch()?;
-    CallerId::from_actor(&caller.actor())
-        .filter(|holder| registration::is_retired_on_branch(main, &branch.state(), holder))
+    CallerId::from_actor(&caller.actor()).filter(|holder| match node.branch() {
+        Some(branch) => registration::is_retired_on_branch(main, &branch.state(), holder),
+        None => node.monitor().is_retired_at_peer(main, holder),
+    })
 }
 
-/// Checks that neither line has retired the caller or replaced its `key`, and that it is no limited script, which may
-/// watch nothing. A watch passes the gate only once, so it must repeat this check.
+/// Checks that neither line has retired the caller or replaced its `key`, and that it is no limited
+/// script, which may watch nothing. A watch passes the gate only once, so it must repeat this check.
 pub(crate) fn check_still_registered(
     node: &Node,
     caller: &Caller,

@@ -249,14 +249,14 @@ async fn firm_suspension_on_a_branch_can_be_repeated_at_rollover_r44() {
         "PARTICIPANT_SUSPENDED"
     );
     assert!(cluster.is_valid(&lau, lau.scope()).await);
-    // In an emergency, each line needs its own command.
+    // The branch holds a removal that is made at the main line.
     let main = cluster.suspend_firm_main("C00003").await.unwrap();
     assert_eq!(main.carry_forward(), CarryForward::CarriedForward);
-    assert!(main.notice.contains("do the same there"), "{}", main.notice);
-    assert!(
-        cluster.is_valid(&tam, tam.scope()).await,
-        "a main-line suspension must not affect the branch"
-    );
+    assert!(main.notice.contains("--both-lines"), "{}", main.notice);
+    until("the branch holds the suspension", async || {
+        (!cluster.is_valid(&tam, tam.scope()).await).then_some(())
+    })
+    .await;
     let paused = cluster.resume_firm(1, "C00003", "").await;
     assert_eq!(refused(paused), "BRANCH_OPEN");
 

@@ -20,6 +20,8 @@ use proto::operator::v1::{
     ApprovePlanRequest, GetPolicyRequest, PlanAct, PlanStage, RegisterScriptRequest,
     RetireCallerRequest, SetPolicyRequest, SetTimetableRequest,
 };
+use proto::token::v1::WatchRevocationsRequest;
+use proto::token::v1::token_service_client::TokenServiceClient;
 use tests::Cluster;
 use tests::calls::{call, send};
 use tests::cast::{CHAN, WONG};
@@ -495,6 +497,29 @@ async fn deregistered_caller_is_rejected_by_every_node_within_a_second_s32() {
     let ended = retire(&cluster, "front-end/web-1").await.unwrap();
     assert!(ended >= 2, "{ended} tokens");
     assert!(!cluster.is_valid(&token, token.scope()).await);
+    cluster.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn watch_ends_when_its_callers_key_is_replaced_s32() {
+    let cluster = Box::pin(Cluster::start()).await;
+    cluster.serves_at("2023-06-10 18:00").await;
+    let mut back = TokenServiceClient::new(cluster.back()[0].channel.clone());
+    let watch = back.watch_revocations(WatchRevocationsRequest::default());
+    let mut watch = watch.await.unwrap().into_inner();
+    watch.message().await.unwrap().unwrap();
+
+    for extension in ["pem", "key"] {
+        let old = format!("back-ends/ccms-1.{extension}");
+        std::fs::remove_file(cluster.folder().join(old)).unwrap();
+    }
+    issue_and_register(&cluster, "back-end/ccms-1", "back-ends").await;
+    let end = async {
+        while watch.message().await?.is_some() {}
+        Ok(())
+    };
+    let end = tokio::time::timeout(tests::cluster::WAIT_TIMEOUT, end).await;
+    assert_eq!(refused(end.unwrap()), "CALLER_NOT_REGISTERED");
     cluster.end().await;
 }
 

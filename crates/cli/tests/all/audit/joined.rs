@@ -24,7 +24,7 @@ use crate::exit::{LOSS, MISMATCH, PRE_CHECK};
 const ACCOUNTS: u64 = 500;
 
 /// Writes a main line in which every tenth record creates, suspends or resumes an account.
-struct TrailWriter {
+pub(super) struct TrailWriter {
     keyring: Keyring,
     cluster: ClusterId,
     head: Head,
@@ -78,7 +78,7 @@ impl TrailWriter {
     }
 
     /// Writes the next records as an archive, and returns its path.
-    fn archive(&mut self, folder: &Path, records: u64) -> String {
+    pub(super) fn archive(&mut self, folder: &Path, records: u64) -> String {
         let (first, mut bytes) = (self.head.sequence, export::BEGINNING.to_vec());
         for _ in 0..records {
             bytes.extend(export::row(&self.next_row()));
@@ -100,7 +100,7 @@ impl TrailWriter {
     }
 }
 
-fn new_cluster(number: u8) -> TrailWriter {
+pub(super) fn new_cluster(number: u8) -> TrailWriter {
     let at = UnixMs(1_686_391_200_000);
     let keys = key_file::generate(at, &SeededEntropy::new(number.into()));
     TrailWriter::new(&keys, ClusterId([number; 16]), Head::default(), at)

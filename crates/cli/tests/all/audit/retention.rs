@@ -193,13 +193,15 @@ fn archived_records_leave_every_node_and_still_verify_with_the_live_trail() {
     );
     let first = folder.join("main-00000000000000000000.audit");
     cluster.expect(&["audit", "export", first.to_str().unwrap()], 0, &[]);
-    archive(&cluster, PRE_CHECK, "within the retention period");
     let bytes = fs::read(&first).unwrap();
-    fs::write(&first, &bytes[..bytes.len() / 2]).unwrap();
+    fs::remove_file(&first).unwrap();
+    super::joined::new_cluster(2).archive(&folder, 5);
+    archive(&cluster, PRE_CHECK, "is an archive of cluster");
+    fs::write(&first, &bytes).unwrap();
     cluster.expect(&words("audit list"), 0, &["Founded"]);
     archive(&cluster, 0, "the nodes now delete them");
-    // The torn file was neither replaced nor relied on.
-    assert_eq!(fs::read(&first).unwrap(), bytes[..bytes.len() / 2]);
+    // The export had records that are not due. It was neither replaced nor relied on.
+    assert_eq!(fs::read(&first).unwrap(), bytes);
     fs::rename(folder.join("main-00000000000000000000.2.audit"), &first).unwrap();
     for node in NODES {
         until("a snapshot replaces the old log entries", || {

@@ -51,6 +51,12 @@ impl PeerStatuses {
         Some((at.elapsed(), status.clone()))
     }
 
+    /// Whether the latest status of some node satisfies the predicate.
+    pub(super) fn any(&self, predicate: impl Fn(&GetNodeStatusResponse) -> bool) -> bool {
+        let latest = read_lock(&self.latest);
+        latest.values().any(|(_, status)| predicate(status))
+    }
+
     /// The round trip to a node: the shortest of the recent status calls, because a call can also
     /// include connecting or waiting for a busy core.
     #[must_use]

@@ -3,6 +3,7 @@
 pub(crate) mod canary;
 pub mod clock_check;
 pub mod facts;
+mod retirements;
 pub(crate) mod status;
 
 use std::collections::BTreeSet;

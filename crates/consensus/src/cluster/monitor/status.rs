@@ -85,6 +85,7 @@ pub(crate) fn build(node: &Node) -> peer::GetNodeStatusResponse {
             .map(|at| at.0),
         frozen: Some(node.failover().standing().releasable().is_some()),
         clock_step_held_ms: node.clock_step_held_ms(),
+        retirements: super::retirements::report(node),
         store_batches: node.disk.batches(),
         peer_progress: node.rollback().peer_progress(node.peers()),
         witness: node

@@ -3,6 +3,7 @@
 use super::{CallerId, OPERATORS_MIN};
 use crate::apply::outcome::Rejection;
 use crate::line::LineId;
+use crate::primitives::time::UnixMs;
 use crate::state::State;
 
 /// Checks that this line can retire a caller or a client, or withdraw a grant.
@@ -16,10 +17,14 @@ pub(crate) fn check_line_retires(state: &State) -> Result<(), Rejection> {
 pub fn is_retired_on_branch(main: &State, branch: &State, holder: &CallerId) -> bool {
     let on_branch = branch.registrations.get(holder);
     let retired = on_branch.and_then(|known| known.retired.as_ref());
-    retired.is_some_and(|retired| {
-        let on_main = main.registrations.get(holder);
-        on_main.is_none_or(|known| known.since <= retired.at)
-    })
+    retired.is_some_and(|retired| is_registered_before(main, holder, retired.at))
+}
+
+/// Whether a branch's retirement at this time covers the main line's registration of the caller.
+#[must_use]
+pub fn is_registered_before(main: &State, holder: &CallerId, retired_at: UnixMs) -> bool {
+    let on_main = main.registrations.get(holder);
+    on_main.is_none_or(|known| known.since <= retired_at)
 }
 
 /// Checks that enough operators remain on both lines together. Each line counts only its own

@@ -15,7 +15,7 @@ pub mod restore;
 mod terms;
 
 pub(crate) use branch::check_line_retires;
-pub use branch::{check_operators_remain, is_retired_on_branch};
+pub use branch::{check_operators_remain, is_registered_before, is_retired_on_branch};
 pub use deletion::{Deleted, pending_key as deletion_of};
 pub(crate) use pending::check_script_known;
 pub use terms::RegistrationTerms;

@@ -15,6 +15,7 @@ pub(super) use self::settings::replace_settings;
 use self::settings::{current_settings, refresh_settings};
 use super::{Removal, RemovedAccess, bind, legacy};
 use crate::audit::{Event, Head, Kind};
+use crate::auth::migration::Switch;
 use crate::line::LineId;
 use crate::primitives::id::{AccountId, ClusterId, ParticipantId, SessionId};
 use crate::primitives::table::Record;
@@ -437,6 +438,20 @@ pub(crate) fn record(state: &mut State, id: &SessionId, changes: &[MustRepeat]) 
     refresh_settings(state, &AccessTarget::Service);
     end_tokens(state, &targets);
     events
+}
+
+/// Changes the time from which each hold switches a login method off, for a clock repair.
+pub(crate) fn change_held_switches(state: &mut State, change: impl Fn(Switch) -> Switch) {
+    let keys = state.holds.iter().flat_map(|hold| hold.items.clone());
+    for key in keys.collect::<Vec<_>>() {
+        state.items.change(&key, |item| {
+            for removal in &mut item.held {
+                if let Removal::Method(_, switch) = removal {
+                    *switch = change(*switch);
+                }
+            }
+        });
+    }
 }
 
 /// Lifts the holds on a user id that a new account takes, for the items that are about somebody

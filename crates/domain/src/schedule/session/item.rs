@@ -153,6 +153,14 @@ impl MustRepeat {
                 .is_some_and(|one| one.participant != *firm)
     }
 
+    /// Whether a node must record this item of a branch before the rollover. The evidence names no
+    /// firm, so it could not tell this person from a namesake, now or later.
+    #[must_use]
+    pub fn needs_firm(&self, main: &State) -> bool {
+        let is_free = matches!(&self.of, AccessTarget::Account(id) if main.account(id).is_none());
+        (is_free && main.rules().declares_by_effect()) || self.has_namesake(main)
+    }
+
     /// Describes the change. A repeat's audit record has this text, so changing it needs a new rules
     /// version.
     #[must_use]

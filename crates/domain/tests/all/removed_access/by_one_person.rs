@@ -27,7 +27,7 @@ fn refused(outcome: &Outcome) -> Rejection {
     }
 }
 
-fn disable_card(who: &str, token: Option<TokenId>, from: Option<UnixMs>) -> Command {
+pub(super) fn disable_card(who: &str, token: Option<TokenId>, from: Option<UnixMs>) -> Command {
     Command::Account(account::Command::DisableMethod {
         account: id(who),
         token,

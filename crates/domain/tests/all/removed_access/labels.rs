@@ -1,18 +1,22 @@
 //! Removals that a label, a name or a stale copy could hide, where the thief's histories do not reach.
 
+use domain::access::registration::CallerId;
 use domain::audit::Row;
 use domain::auth::change::Reason::{LostOrCompromised as Lost, Routine};
 use domain::auth::factor::Method;
+use domain::auth::migration::Switch;
+use domain::auth::portal::Portal;
 use domain::directory::account::{self, Class, Imported};
 use domain::directory::change_request::Act;
 use domain::removal::hold::{self, Credential};
 use domain::removal::mirror::{self, MainLineFollower};
-use domain::removal::{self, ItemCollector, ledger};
+use domain::removal::{self, ItemCollector, Removal, ledger};
 use domain::schedule::session::unplanned::BoundaryOutcome;
 use domain::schedule::session::{self as plan, MustRepeat};
 use domain::{Command, Rejection};
 
 use crate::accounts::access_history::report;
+use crate::operators::approval::{registered, retire};
 use crate::sessions::unplanned::{adopt, order_by, serving};
 use crate::world::*;
 
@@ -255,4 +259,46 @@ fn grant_of_the_help_desk_role_is_an_item_also_in_the_trail_of_release_0_4_0_i13
             .collect();
         assert_eq!(found, ["the role tidemark/administrator was removed"]);
     }
+}
+
+#[test]
+fn method_that_was_switched_off_under_a_wrong_clock_is_held_at_once_i13() {
+    // This line's clock is right, or it is as wrong and is repaired once the hold is in place.
+    for is_repaired in [false, true] {
+        let mut world = World::in_session_1();
+        let (right, wrong) = (world.now.plus(MINUTE), world.now.plus(3_653 * 24 * HOUR));
+        let mut dropped = world.clone();
+        dropped.rows.clear();
+        dropped.at(wrong);
+        let command = super::by_one_person::disable_card("AU1", None, None);
+        dropped.done(&operator("ann"), command);
+        world.now = if is_repaired { wrong } else { right };
+        let history = super::thief::promote(&mut world);
+        for command in removal::record_commands(&history, items(&dropped.rows), None) {
+            world.done(&node(), command);
+        }
+        if is_repaired {
+            crate::log_entries::clock_repair::repair(&mut world, right);
+        }
+        let account = world.state.account(&id("AU1")).unwrap();
+        let held = hold::on_account(&world.state, account).map(|(_, held)| held.clone());
+        let expected = Removal::Method(Method::Smartcard, Switch::OffFrom(right));
+        assert_eq!(Vec::from_iter(held), [expected], "{is_repaired}");
+    }
+}
+
+#[test]
+fn branch_does_not_hold_a_caller_whose_key_the_main_line_replaced() {
+    let (mut main, branch) = drill();
+    let follower = MainLineFollower::new(&main.state, &branch.state).unwrap();
+    let held = |main: &World| {
+        let rows = main.rows.iter();
+        rows.filter_map(|row| follower.item(&main.state, &branch.state, row))
+            .count()
+    };
+    let web: CallerId = "front-end/web".parse().unwrap();
+    main.done(&operator("ann"), retire(web.clone()));
+    assert_eq!(held(&main), 1);
+    registered(&mut main, web, 60, &[Portal::Ccms, Portal::Dms]);
+    assert_eq!(held(&main), 0);
 }

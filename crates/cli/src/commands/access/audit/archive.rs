@@ -34,7 +34,7 @@ const FILES_MAX: usize = 1_000;
 /// A run starts no further file for fewer records. On a busy cluster, some expire all the time.
 const FURTHER_ROWS_MIN: u64 = 100_000;
 /// The most copies of one archive. A store that damages every file would get one at each run.
-const COPIES_MAX: u32 = 100;
+const COPIES_MAX: usize = 100;
 
 pub(super) async fn run(flags: &Archive, output: Output) -> Result<(), Failure> {
     let _lock = lock_profile(&flags.connection.profile)?;
@@ -46,13 +46,20 @@ pub(super) async fn run(flags: &Archive, output: Output) -> Result<(), Failure> 
     let node = Operator::connect(&flags.connection)
         .await?
         .with_extra_time(TRANSFER_TIME);
-    if stored.is_empty() && archived_end(&node).await? > 0 {
+    let floor = archived_end(&node).await?;
+    if stored.is_empty() && floor > 0 {
         let what = format!(
             "{} has none of the earlier archives",
             flags.folder.display()
         );
         return Err(Failure::pre_check(what).next("mount the archives' storage, or copy them here"));
     }
+    let archiver = Archiver {
+        cluster: node.status().await?.cluster,
+        node: &node,
+        store,
+        output,
+    };
     let (mut files, mut rows, mut rows_min) = (Vec::new(), 0, 1);
     while files.len() < FILES_MAX {
         let next = retention::read(&node).await?;
@@ -64,18 +71,21 @@ pub(super) async fn run(flags: &Archive, output: Output) -> Result<(), Failure> 
             break;
         }
         let first = next.first_sequence;
+        if let Some((_, newest)) = stored.range(..first).next_back()
+            && files.is_empty()
+        {
+            Box::pin(archiver.check_newest(newest, floor)).await?;
+        }
         // An interrupted run may have stored the file already, or a part of it.
         let earlier = stored.get(&first);
-        let intact = Box::pin(reuse(&store, earlier, output)).await?;
-        let (file, path) = match intact {
-            Some(found) => found,
+        let (count, path) = match Box::pin(archiver.reuse(earlier)).await? {
+            Some(pruned) => pruned,
             None => {
                 rows_min = FURTHER_ROWS_MIN;
-                let copy = earlier.map_or(1, |earlier| earlier.number.saturating_add(1));
-                Box::pin(write(&node, &store, first, copy)).await?
+                Box::pin(archiver.write(first, earlier)).await?
             }
         };
-        rows += upload(&node, file, &path).await?;
+        rows += count;
         output.note(&format!("node {} verified {}", node.node(), path.display()));
         files.push(path);
     }
@@ -92,7 +102,7 @@ pub(super) async fn run(flags: &Archive, output: Output) -> Result<(), Failure> 
 }
 
 /// Keeps a second run of the script out. It would take this run's unfinished file for a damaged
-/// one, or replace it in a bucket. The store itself cannot hold a lock, because nothing is deleted.
+/// one. The store itself cannot hold a lock, because nothing is deleted.
 fn lock_profile(profile: &Path) -> Result<Option<File>, Failure> {
     // Connecting reports a missing profile.
     let Some(file) = profile
@@ -118,39 +128,116 @@ async fn archived_end(node: &Operator) -> Result<u64, Failure> {
     Ok(archived.map_or(0, |gap| gap.end_sequence()))
 }
 
-/// Reads back the copy that an earlier run stored, unless there is none or it is damaged.
-async fn reuse(
-    store: &ArchiveStore<'_>,
-    earlier: Option<&StoredCopy>,
+/// An intact archive, as the store returned it.
+struct StoredArchive {
+    file: File,
+    path: PathBuf,
+    /// The number after its last record.
+    end: u64,
+}
+
+/// Moves one cluster's records from a node to the store.
+struct Archiver<'a> {
+    node: &'a Operator,
+    store: ArchiveStore<'a>,
+    cluster: String,
     output: Output,
-) -> Result<Option<(File, PathBuf)>, Failure> {
-    let Some(earlier) = earlier else {
-        return Ok(None);
-    };
-    match read_back(store, &earlier.name).await {
-        Err(damage) if damage.exit == Exit::Mismatch && earlier.number < COPIES_MAX => {
-            output.note(&format!("{}; storing another copy", damage.what));
-            Ok(None)
+}
+
+impl Archiver<'_> {
+    /// Warns if the store's newest archive does not reach the `floor`. A refusal would not bring
+    /// those records back, and would let the nodes' disks fill.
+    async fn check_newest(&self, newest: &StoredCopy, floor: u64) -> Result<(), Failure> {
+        let problem = match self.read_back(&newest.name).await {
+            Ok(found) if found.end >= floor => return Ok(()),
+            Ok(found) => format!("no file has records {} to {}", found.end, floor - 1),
+            Err(damage) if damage.exit == Exit::Mismatch => damage.what,
+            Err(failure) => return Err(failure),
+        };
+        self.output.note(&format!(
+            "warning: {problem}; the nodes have deleted them, so check that {} is the right store",
+            self.store.location.display()
+        ));
+        Ok(())
+    }
+
+    /// Has the node verify the copy that an earlier run stored. Returns its number of records and its
+    /// name, or `None` if a new copy is needed.
+    async fn reuse(&self, earlier: Option<&StoredCopy>) -> Result<Option<(u64, PathBuf)>, Failure> {
+        let Some(earlier) = earlier else {
+            return Ok(None);
+        };
+        // Only the node can check the signatures, and that the records are due.
+        let is_bad = |failure: &Failure| {
+            failure.exit == Exit::Mismatch || failure.reason.as_deref() == Some("BAD_VALUES")
+        };
+        match self.prune(&earlier.name).await {
+            Err(failure) if is_bad(&failure) && earlier.count < COPIES_MAX => {
+                self.output
+                    .note(&format!("{}; storing another copy", failure.what));
+                Ok(None)
+            }
+            result => result.map(Some),
         }
-        result => result.map(Some),
+    }
+
+    /// Stores a new copy of the archive that starts with record `first`, and has the node verify it.
+    async fn write(
+        &self,
+        first: u64,
+        earlier: Option<&StoredCopy>,
+    ) -> Result<(u64, PathBuf), Failure> {
+        let mut copy = earlier.map_or(1, |earlier| earlier.number.saturating_add(1));
+        let path = self.store.path(&file_name(first, copy));
+        let (content, end) = Box::pin(download(self.node, first, &path)).await?;
+        // In a bucket, the upload of a killed run may end later, and replace the file of that name.
+        // So the name must differ whenever the records do, and the longest copy must be the last.
+        if self.store.program.is_some() {
+            copy = copy.max(end);
+        }
+        let name = file_name(first, copy);
+        self.store.put(&name, content).await?;
+        self.prune(&name).await
+    }
+
+    async fn prune(&self, name: &str) -> Result<(u64, PathBuf), Failure> {
+        let found = self.read_back(name).await?;
+        let count = upload(self.node, found.file, &found.path).await?;
+        Ok((count, found.path))
+    }
+
+    /// Fails with `Exit::Mismatch` only if the file is damaged.
+    async fn read_back(&self, name: &str) -> Result<StoredArchive, Failure> {
+        let (mut file, path) = (self.store.get(name).await?, self.store.path(name));
+        let mut chain = ExportVerifier::default();
+        let verified = verify_rest(&mut chain, &mut file, &path)
+            .and_then(|()| chain.end().map_err(|fault| file_fault(&path, &fault)));
+        let summary = verified.map_err(|failure| {
+            if failure.exit != Exit::Mismatch {
+                return failure;
+            }
+            failure.next("the nodes keep these records; repair the storage, and repeat")
+        })?;
+        let cluster = summary.trail.map(|trail| trail.cluster().to_string());
+        if let Some(other) = cluster.filter(|other| *other != self.cluster) {
+            let what = format!("{} is an archive of cluster {other}", path.display());
+            let next = "give each cluster, also a restored one, its own folder or prefix";
+            return Err(Failure::pre_check(what).next(next));
+        }
+        file.rewind()
+            .map_err(|error| file_failure("read", &path, &error))?;
+        let end = summary.head.unwrap_or_default().sequence;
+        Ok(StoredArchive { file, path, end })
     }
 }
 
-/// Stores a copy of the archive that starts with record `first`, and reads it back.
-async fn write(
+/// Receives an archive in a temporary file, so that a lost node leaves nothing in the store. Also
+/// returns the number after its last record.
+async fn download(
     node: &Operator,
-    store: &ArchiveStore<'_>,
-    first: u64,
-    copy: u32,
-) -> Result<(File, PathBuf), Failure> {
-    let name = file_name(first, copy);
-    let content = Box::pin(download(node, first, &store.path(&name))).await?;
-    store.put(&name, content).await?;
-    read_back(store, &name).await
-}
-
-/// Receives an archive in a temporary file, so that a lost node leaves nothing in the store.
-async fn download(node: &Operator, first_sequence: u64, path: &Path) -> Result<File, Failure> {
+    first_sequence: u64,
+    path: &Path,
+) -> Result<(File, u64), Failure> {
     let failed = |error: io::Error| {
         file_failure("write a temporary file in", &std::env::temp_dir(), &error)
             .next("set TMPDIR to a folder with room for one archive")
@@ -165,25 +252,8 @@ async fn download(node: &Operator, first_sequence: u64, path: &Path) -> Result<F
             .map_err(|fault| file_fault(path, &fault))?;
         file.write_all(&part.chunk).map_err(failed)?;
     }
-    chain.end().map_err(|fault| file_fault(path, &fault))?;
-    Ok(file)
-}
-
-/// Returns a stored archive and its full name. Fails with `Exit::Mismatch` only if it is damaged.
-async fn read_back(store: &ArchiveStore<'_>, name: &str) -> Result<(File, PathBuf), Failure> {
-    let (mut file, path) = (store.get(name).await?, store.path(name));
-    let mut chain = ExportVerifier::default();
-    let verified = verify_rest(&mut chain, &mut file, &path)
-        .and_then(|()| chain.end().map_err(|fault| file_fault(&path, &fault)));
-    if let Err(failure) = verified {
-        if failure.exit != Exit::Mismatch {
-            return Err(failure);
-        }
-        return Err(failure.next("the nodes keep these records; repair the storage, and repeat"));
-    }
-    file.rewind()
-        .map_err(|error| file_failure("read", &path, &error))?;
-    Ok((file, path))
+    let summary = chain.end().map_err(|fault| file_fault(path, &fault))?;
+    Ok((file, summary.head.unwrap_or_default().sequence))
 }
 
 /// Sends the stored file to the node, and returns its number of records.
@@ -223,14 +293,17 @@ async fn upload(node: &Operator, mut file: File, path: &Path) -> Result<u64, Fai
     Ok(pruned.event_count)
 }
 
-/// A stored copy of an archive.
+/// The last stored copy of an archive.
+#[derive(Default)]
 struct StoredCopy {
-    /// Copies count from 1.
-    number: u32,
+    /// Each copy has a greater number than the earlier ones. The plain name is copy 1.
+    number: u64,
     name: String,
+    /// The number of copies, including this one.
+    count: usize,
 }
 
-fn file_name(first: u64, copy: u32) -> String {
+fn file_name(first: u64, copy: u64) -> String {
     match copy {
         1 => format!("main-{first:020}.audit"),
         _ => format!("main-{first:020}.{copy}.audit"),
@@ -241,10 +314,12 @@ fn file_name(first: u64, copy: u32) -> String {
 fn last_copies(names: Vec<String>) -> BTreeMap<u64, StoredCopy> {
     let mut copies: BTreeMap<u64, StoredCopy> = BTreeMap::new();
     for name in names {
-        if let Some((first, number)) = parse_archive_name(&name)
-            && copies.get(&first).is_none_or(|known| known.number < number)
-        {
-            copies.insert(first, StoredCopy { number, name });
+        if let Some((first, number)) = parse_archive_name(&name) {
+            let last = copies.entry(first).or_default();
+            last.count += 1;
+            if last.number <= number {
+                (last.number, last.name) = (number, name);
+            }
         }
     }
     copies

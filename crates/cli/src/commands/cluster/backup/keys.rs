@@ -88,9 +88,8 @@ fn dropped_rotations(file: &Keyring, state: &State) -> Vec<String> {
     let warning = |purpose: Purpose| {
         let used = state.key_in_use(purpose)?.id;
         let (newer, _, _) = file.keys().find(|(id, own, _)| {
-            let is_unused = state
-                .key(*id)
-                .is_none_or(|key| key.stage == Stage::Announced);
+            let is_unused =
+                *id > used && (state.key(*id)).is_none_or(|key| key.stage == Stage::Announced);
             *own == purpose && is_unused && !retired.contains(id) && !retired.contains(&used)
         })?;
         Some(format!(

@@ -128,6 +128,12 @@ fn invalid(error: PartError) -> Failure {
     if error.cause.may_be_newer() {
         return Failure::newer(what);
     }
+    if matches!(error.cause, TrailError::OtherCluster { .. }) {
+        return Failure::mismatch(what).next(
+            "leave that file out; if it is of an earlier restore, use a backup of that cluster, or \
+             make its removals again before the first login",
+        );
+    }
     Failure::mismatch(what).next(
         "pass the old cluster's archives, audit export or feed from the backup on, and its latest key file",
     )

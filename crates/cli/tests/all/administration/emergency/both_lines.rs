@@ -256,6 +256,19 @@ fn retirements_take_effect_on_the_branch_while_the_primary_is_off() {
         cluster.operator(&suspend).1.contains("main line: done")
     });
 
+    // The primary refuses the back end too, although its line still has it.
+    let east = people.back().iter().find(|at| at.node == 1).unwrap();
+    let mut back = TokenServiceClient::new(east.channel.clone());
+    until("the primary refuses the retired back end", || {
+        let watch = back.watch_revocations(WatchRevocationsRequest::default());
+        let refusal = grpc.runtime.block_on(watch).err();
+        refusal
+            .as_ref()
+            .and_then(tests::calls::reason_of)
+            .as_deref()
+            == Some("CALLER_NOT_REGISTERED")
+    });
+
     // The rollover holds the three retirements, until an operator repeats them.
     cluster.wait_until_protected();
     grpc.runtime.block_on(async {

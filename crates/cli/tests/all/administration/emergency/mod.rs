@@ -1,5 +1,5 @@
 //! Tests emergency commands: inspecting a leaked token, and removing access during a session on a
-//! branch. Without `--both-lines`, each line needs its own command.
+//! branch.
 
 mod both_lines;
 mod waivers;

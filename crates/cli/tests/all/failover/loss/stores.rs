@@ -11,7 +11,6 @@ use crate::exit::PRE_CHECK;
 use crate::grpc_clients::GrpcClients;
 
 const FIRST_COPY: &str = "main-00000000000000000000.audit";
-const SECOND_COPY: &str = "main-00000000000000000000.2.audit";
 
 /// One of the shipped store programs, and its location.
 struct Store {
@@ -104,11 +103,22 @@ fn assert_archives_despite_a_torn_file(cluster: &Cluster, store: &Store, program
             .then_some(())
             .ok_or(text)
     });
-    assert_eq!(store.names(".audit"), [SECOND_COPY, FIRST_COPY]);
+    let names = store.names(".audit");
+    assert!(names.len() == 2 && names[1] == FIRST_COPY, "{names:?}");
+    // A store program's names depend on the records, so that no upload replaces other ones.
+    let copy = if program.is_empty() {
+        2.into()
+    } else {
+        run(cluster, "audit retention")["first"].clone()
+    };
+    assert_eq!(
+        names[0],
+        FIRST_COPY.replace(".audit", &format!(".{copy}.audit"))
+    );
 
     let folder = cluster.path("fetched");
     fs::create_dir(&folder).unwrap();
-    for name in [FIRST_COPY, SECOND_COPY] {
+    for name in &names {
         fs::write(folder.join(name), store.read(&["get", name])).unwrap();
     }
     let verify = format!("audit verify --all-nodes --archives {}", folder.display());
@@ -121,13 +131,11 @@ fn assert_archives_despite_a_torn_file(cluster: &Cluster, store: &Store, program
 }
 
 fn assert_backs_up_without_deleting(cluster: &Cluster, store: &Store) {
-    let names = back_up_three_times(cluster, &store.settings("2"));
+    let names = back_up_three_times(cluster, &store.settings("all"));
     assert_eq!(store.names(".backup"), names);
-    for (keep, warns) in [("2", true), ("all", false)] {
-        let (code, text) = run_job(cluster, &store.settings(keep));
-        assert_eq!(code, 0, "{text}");
-        assert_eq!(text.contains("refused a deletion"), warns, "{text}");
-    }
+    let (code, text) = run_job(cluster, &store.settings("2"));
+    assert!(code == 1 && text.contains("KEEP=all"), "{text}");
+    assert_eq!(store.names(".backup").len(), 4);
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use domain::apply::planted::{self, Fault};
 use domain::removal::{self, ItemCollector};
-use domain::schedule::session::{AccessTarget, Evidence, MustRepeat, Phase, Plan};
+use domain::schedule::session::{Evidence, MustRepeat, Phase, Plan};
 use domain::{LineRef, NodeId, SessionId};
 use futures::future::join_all;
 use proto::peer::v1 as peer;
@@ -158,11 +158,10 @@ impl EvidenceCollector {
         let plan = main.plan(&evidence.session);
         let names_firms =
             main.rules().declares_by_effect() && plan.is_some_and(|plan| plan.shadow.is_none());
-        let is_free = |item: &MustRepeat| matches!(&item.of, AccessTarget::Account(id) if main.account(id).is_none());
         // Only a main line that was not paused throughout can have given the id to somebody else.
         let has_served =
             plan.is_some_and(|plan| plan.unplanned.is_some() || plan.phase == Phase::Abandoned);
-        let may_differ = |item| has_served || is_free(item);
+        let may_differ = |item: &MustRepeat| has_served || item.needs_firm(&main);
         if evidence.unlisted == 0 && !(names_firms && evidence.must_repeat.iter().any(may_differ)) {
             return Ok(());
         }
@@ -180,7 +179,7 @@ impl EvidenceCollector {
             listed
                 .binary_search_by_key(&item.sequence, |one| one.sequence)
                 .is_err()
-                || (names_firms && (is_free(item) || item.has_namesake(&main)))
+                || (names_firms && item.needs_firm(&main))
         });
         for command in removal::record_commands(&evidence.session, items, None) {
             self.local

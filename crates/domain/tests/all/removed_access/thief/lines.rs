@@ -209,14 +209,9 @@ impl Scene {
         world.rows.iter().for_each(|row| collector.add(row));
         (world.state, world.rows, world.line) = (main.state, rows, LineId::Main);
         world.close(id.as_str(), now);
-        // The evidence names no firm, so a node first records the items about an id that is free,
-        // or that belongs to another firm.
+        // As a node does, record the items that the evidence cannot tell from a namesake's.
         let mut free = collector.finish();
-        free.retain(|item| {
-            let is_free =
-                matches!(&item.of, AccessTarget::Account(id) if world.state.account(id).is_none());
-            (is_free && world.state.rules().declares_by_effect()) || item.has_namesake(&world.state)
-        });
+        free.retain(|item| item.needs_firm(&world.state));
         for command in removal::record_commands(&id, free, None) {
             world.done(&node(), command);
         }

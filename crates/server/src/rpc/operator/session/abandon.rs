@@ -132,8 +132,8 @@ impl Abandonment<'_> {
             && state.policy().two_operator_waivers
             && !plan.branch_is_over()
         {
-            // Abandoning a branch drops its retirements, and a key that only the branch has retired
-            // still approves here. So a branch that can be read has to be rolled over.
+            // Abandoning a branch drops its retirements, as a waiver would. So a branch that can be
+            // read has to be rolled over.
             self.check_branch_is_lost(&state, &plan.session).await?;
         }
         self.submit(command(refused.clone()))
