@@ -3,6 +3,7 @@
 //! TLS checks that the operators' authority issued the certificate. Every request then checks that
 //! its key belongs to an operator who is not retired.
 
+mod assessment;
 mod snapshot;
 mod view;
 mod witness;

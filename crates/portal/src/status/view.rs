@@ -2,12 +2,13 @@
 
 use askama::Template;
 use jiff::tz::TimeZone;
-use proto::health::{self, has_quorum};
+use proto::health::{self, Code, has_quorum};
 use proto::operator::v1::{
     CentreRole, CentreStatus, GetStatusResponse, LineRole, LineStatus, NodeStatus, PlanStage,
     PromotionOutlook, ProtectionMode, ProtectionStatus, Session, Verdict,
 };
 
+use super::assessment::AssessmentView;
 use super::snapshot::Snapshot;
 use super::witness::WitnessView;
 use crate::i18n::StatusTexts;
@@ -16,8 +17,6 @@ use crate::web::{Tone, format};
 /// The timetable shows this many finished sessions, and this many in all.
 const PAST_SESSIONS: usize = 2;
 const SESSIONS: usize = 8;
-/// The runbook for an outage for which the node names none.
-const GENERAL_RUNBOOK: &str = "docs/runbooks/alerts.md#nobody-serves";
 
 #[derive(Template)]
 #[template(path = "status.html")]
@@ -29,9 +28,8 @@ pub(super) struct Overview<'a> {
     toggle_url: String,
     clock: String,
     verdict: Tag,
-    outage: Option<Outage<'a>>,
-    /// The verdict's reasons, apart from the outage.
-    reasons: Vec<&'a str>,
+    is_outage: bool,
+    assessment: AssessmentView,
     silent_nodes: usize,
     /// The primary comes first.
     centres: Vec<CentreView<'a>>,
@@ -54,31 +52,6 @@ impl Tag {
             class: tone.class(),
             text,
         }
-    }
-}
-
-/// The node's `SERVICE_DOWN` reason: a session is due, and no reachable node serves it.
-#[derive(Clone, Copy)]
-struct Outage<'a> {
-    cause: &'a str,
-    /// The next step, with its command. Empty if the node gives none.
-    next: &'a str,
-    runbook: &'a str,
-}
-
-impl<'a> Outage<'a> {
-    /// Splits `SERVICE_DOWN: CAUSE: NEXT; see RUNBOOK`. Older nodes may name no runbook.
-    fn parse(reason: &'a str) -> Option<Self> {
-        let text = reason.strip_prefix("SERVICE_DOWN: ")?;
-        let (text, runbook) = text
-            .rsplit_once("; see ")
-            .unwrap_or((text, GENERAL_RUNBOOK));
-        let (cause, next) = text.split_once(": ").unwrap_or((text, ""));
-        Some(Self {
-            cause,
-            next,
-            runbook,
-        })
     }
 }
 
@@ -157,9 +130,9 @@ impl<'a> Overview<'a> {
             .iter()
             .skip(past.saturating_sub(PAST_SESSIONS));
         let zone = &snapshot.zone();
-        let outage = status.reasons.iter().find_map(|text| Outage::parse(text));
-        let mut reasons = status.reasons.iter();
-        let are_codes_paused = reasons.any(|text| text.starts_with("CODES_PAUSED:"));
+        let assessment = AssessmentView::new(status);
+        let is_outage = assessment.has(Code::ServiceDown);
+        let are_codes_paused = assessment.has(Code::CodesPaused);
         let session = |session: &'a Session| {
             let current = status.session.as_ref();
             let current = current.filter(|current| current.session == session.session);
@@ -170,7 +143,7 @@ impl<'a> Overview<'a> {
             } else if seconds(session.open_time) > seconds(status.clock_time) {
                 SessionService::Future
             } else if !session.shadow
-                && (current.is_some() || outage.is_some() || session.stage() == PlanStage::Open)
+                && (current.is_some() || is_outage || session.stage() == PlanStage::Open)
             {
                 SessionService::Unserved
             } else {
@@ -191,17 +164,11 @@ impl<'a> Overview<'a> {
                 Verdict::Ok | Verdict::Warning => Tag::new(Tone::Warning, t.warning),
                 Verdict::Error | Verdict::Unspecified => Tag::new(Tone::Bad, t.error),
             },
-            outage,
+            is_outage,
             silent_nodes: snapshot.silent_nodes,
-            reasons: status
-                .reasons
-                .iter()
-                .map(String::as_str)
-                .filter(|text| Outage::parse(text).is_none())
-                .collect(),
             centres: centres
                 .into_iter()
-                .map(|centre| CentreView::new(t, status, centre))
+                .map(|centre| CentreView::new(t, status, &assessment, centre))
                 .collect(),
             replication: status
                 .protection
@@ -215,12 +182,21 @@ impl<'a> Overview<'a> {
                 .map(|outlook| PromotionView::new(t, outlook)),
             witness: (status.witness.as_ref()).map(|witness| WitnessView::new(t, zone, witness)),
             timetable: shown.take(SESSIONS).map(session).collect(),
+            assessment,
         }
     }
 }
 
 impl<'a> CentreView<'a> {
-    fn new(t: &StatusTexts, status: &GetStatusResponse, centre: &'a CentreStatus) -> Self {
+    fn new(
+        t: &StatusTexts,
+        status: &GetStatusResponse,
+        assessment: &AssessmentView,
+        centre: &'a CentreStatus,
+    ) -> Self {
+        let is_former_primary = centre.role() != CentreRole::Primary
+            && (assessment.has(Code::PromotedAutomatically)
+                || assessment.has(Code::ReinstatementPending));
         let nodes = status
             .nodes
             .iter()
@@ -232,24 +208,29 @@ impl<'a> CentreView<'a> {
             } else {
                 t.secondary
             },
-            state: if !has_quorum(&status.nodes, &centre.centre) {
+            state: if is_former_primary {
+                Tag::new(Tone::Warning, t.not_reinstated)
+            } else if !has_quorum(&status.nodes, &centre.centre) {
                 Tag::new(Tone::Bad, t.no_quorum)
             } else if centre.serving {
                 Tag::new(Tone::Good, t.serving)
             } else {
                 Tag::new(Tone::Neutral, t.not_serving)
             },
-            nodes: nodes.map(|node| NodeView::new(t, status, node)).collect(),
+            nodes: nodes
+                .map(|node| NodeView::new(t, status, assessment, node))
+                .collect(),
         }
     }
 }
 
 impl NodeView {
-    fn new(t: &StatusTexts, status: &GetStatusResponse, node: &NodeStatus) -> Self {
-        let tone = |fault: health::Fault| match fault.impact.verdict() {
-            Verdict::Error => Tone::Bad,
-            Verdict::Ok | Verdict::Warning | Verdict::Unspecified => Tone::Warning,
-        };
+    fn new(
+        t: &StatusTexts,
+        status: &GetStatusResponse,
+        assessment: &AssessmentView,
+        node: &NodeStatus,
+    ) -> Self {
         let stall = node.stalls.first();
         let role = |line: &LineStatus| match line.role() {
             LineRole::Leader => t.leader,
@@ -265,7 +246,7 @@ impl NodeView {
             state: match (stall, main) {
                 _ if !node.reachable => Tag::new(Tone::Bad, t.unreachable),
                 _ if node.frozen => Tag::new(Tone::Bad, t.frozen),
-                (Some(stall), _) => Tag::new(tone(health::stalled(node, stall)), t.stalled),
+                (Some(_), _) => Tag::new(assessment.stall_tone(node.node_id), t.stalled),
                 (None, Some(main)) => Tag::new(Tone::Good, role(main)),
                 (None, None) => Tag::new(Tone::Bad, t.stopped),
             },
@@ -486,18 +467,56 @@ mod tests {
         let other = "node 2 cannot be reached";
         assert!(!page(150, true, &[other]).contains("cannot log in"));
 
-        let reason = "SERVICE_DOWN: no leader: run tidemark doctor; see docs/runbooks/nodes.md";
+        let reason = "SERVICE_DOWN: no leader: restart it; see docs/runbooks/nodes.md";
         let shown = page(150, false, &[reason, other]);
         for text in [
             "People cannot log in",
             ">no leader<",
-            ">run tidemark doctor<",
+            ">restart it<",
             ">docs/runbooks/nodes.md<",
             other,
         ] {
             assert_eq!(shown.matches(text).count(), 1, "{text}: {shown}");
         }
         let from_older_node = page(150, false, &["SERVICE_DOWN: no leader: restore its nodes"]);
-        assert!(from_older_node.contains(GENERAL_RUNBOOK));
+        assert!(from_older_node.contains(Code::ServiceDown.runbook()));
+    }
+
+    #[test]
+    fn the_page_shows_the_nodes_answers_step_and_predictions() {
+        use proto::operator::v1::{Assessment, HealthAnswer, LossPrediction, NextStep};
+        let answer = |text: &str| HealthAnswer {
+            text: text.to_owned(),
+            ..HealthAnswer::default()
+        };
+        let mut found = snapshot(150, true, &["SERVICE_DOWN: a reason is not read"]);
+        found.status.assessment = Some(Assessment {
+            login: Some(answer("Yes, at east.")),
+            protection: Some(answer("No, since 03:12.")),
+            next: Some(NextStep {
+                check_first: "west is powered off".to_owned(),
+                command: vec!["tidemark".to_owned(), "witness".to_owned()],
+                ..NextStep::default()
+            }),
+            predictions: vec![LossPrediction {
+                text: "nobody serves".to_owned(),
+                ..LossPrediction::default()
+            }],
+            ..Assessment::default()
+        });
+        let shown = render(&found);
+        let order = [
+            "Yes, at east.",
+            "No, since 03:12.",
+            "west is powered off",
+            "<code>tidemark witness</code>",
+            "nobody serves",
+        ];
+        assert!(
+            order
+                .map(|part| shown.find(part).expect(&shown))
+                .is_sorted()
+        );
+        assert!(!shown.contains("cannot log in"), "{shown}");
     }
 }

@@ -7,6 +7,7 @@ use crate::operator::v1::{
 };
 
 mod code;
+pub mod reader;
 
 pub use code::Code;
 

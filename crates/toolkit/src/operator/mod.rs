@@ -4,6 +4,7 @@
 pub mod approval;
 mod change;
 pub mod mailbox;
+pub mod protection;
 pub mod queries;
 pub mod tls;
 pub mod token;
@@ -101,6 +102,18 @@ pub fn is_outside(status: &GetStatusResponse) -> bool {
     !status.promoted_centre.is_empty() || status.node_centre.is_empty()
 }
 
+/// The failure for a node that runs, but does not accept the caller.
+fn unregistered_failure(status: &Status) -> Option<Failure> {
+    let reason = refusal::reason(status).filter(|reason| reason == "CALLER_NOT_REGISTERED")?;
+    let what = format!("the cluster refuses you: {}", refusal::describe(status));
+    let next = "ask another operator to run tidemark caller list, and tidemark session \
+                answer-holds --list for a hold; see docs/rules/certificates.md#callers";
+    Some(Failure {
+        reason: Some(reason),
+        ..Failure::pre_check(what).next(next)
+    })
+}
+
 /// An operator's connection to one node.
 #[derive(Debug, Clone)]
 pub struct Operator {
@@ -129,8 +142,12 @@ impl Operator {
     }
 
     /// Returns the first of these nodes that responds.
-    async fn first(nodes: Vec<Self>) -> Result<Self, Failure> {
+    ///
+    /// # Errors
+    /// If none does.
+    pub async fn first(nodes: Vec<Self>) -> Result<Self, Failure> {
         let (mut failures, mut stalled, mut fenced) = (Vec::new(), None, None);
+        let mut unregistered = None;
         let (mut left, mut probes) = (nodes.into_iter(), JoinSet::new());
         loop {
             if let Some(node) = left.next() {
@@ -160,6 +177,7 @@ impl Operator {
                     }
                 }
                 Some(Ok((node, Err(status)))) => {
+                    unregistered = unregistered.or_else(|| unregistered_failure(&status));
                     failures.push(format!(
                         "node {}: {}",
                         node.node,
@@ -172,6 +190,9 @@ impl Operator {
         }
         if let Some(node) = stalled.or(fenced) {
             return Ok(node);
+        }
+        if let Some(failure) = unregistered {
+            return Err(failure);
         }
         failures.sort_unstable();
         let what = format!("no node answers:\n  {}", failures.join("\n  "));
@@ -420,6 +441,9 @@ services! {
 /// The node's refusal.
 pub fn write_response<T>(answer: Result<tonic::Response<T>, Status>) -> Result<T, Failure> {
     clear_unconfirmed(&answer);
+    if let Ok(response) = &answer {
+        protection::note_lowered(response.metadata());
+    }
     answer
         .map(tonic::Response::into_inner)
         .map_err(|status| refusal::failure(&status, RequestKind::Act))

@@ -1,4 +1,4 @@
-//! The measured round trip between the centres, for `status` and `doctor`.
+//! The measured round trip between the centres, for `status`.
 
 use proto::operator::v1::{GetStatusResponse, NodeStatus};
 

@@ -1,38 +1,41 @@
 //! `doctor`: runs read-only health checks and prints a next step for each problem.
 //!
+//! The nodes assess the cluster. This command adds the checks that need the operator's machine or a
+//! further call.
+//!
 //! Every node is queried directly, to find one that its peers can reach but operators cannot. Audit
 //! trails are not read in full, because that is slow: use `audit verify --all-nodes`.
 
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
-use proto::health::Fault;
-use proto::operator::v1::{GetStatusRequest, GetStatusResponse, NodeStatus, Verdict};
+use proto::operator::v1::{
+    GetStatusRequest, GetStatusResponse, HealthFinding, NodeStatus, Verdict,
+};
 use serde::Serialize;
 use tonic::Status;
 
 use self::args::Doctor;
-use super::format::{ESCALATE, counted};
+use super::format::counted;
+use super::status::source::staleness;
 use crate::args::Connection;
 use crate::exit::{Exit, Failure};
-use crate::operator::{Operator, is_outside, is_stalled, read_response};
+use crate::operator::{Operator, read_response};
 use crate::profile::Profile;
-use crate::render::{Output, Table};
+use crate::render::Output;
 
+mod archive;
 pub mod args;
 mod audit_trails;
 mod certificates;
-mod cluster;
-mod drills;
-mod faults;
+mod findings;
 mod grants;
 mod mail;
-mod nodes;
 mod queries;
+mod report;
 mod revocations;
 mod unwrapping;
 mod waivers;
-mod witness;
 
 /// The timeout for one node's response.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
@@ -72,41 +75,48 @@ impl From<Verdict> for Level {
 }
 
 /// The result of one check.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq)]
 struct Check {
     level: Level,
-    name: &'static str,
+    name: String,
     found: String,
     next: Option<String>,
+    /// The node's finding, if the check is one.
+    finding: Option<HealthFinding>,
 }
 
 impl Check {
-    fn ok(name: &'static str, found: impl Into<String>) -> Self {
+    fn ok(name: &str, found: impl Into<String>) -> Self {
         Self {
             level: Level::Ok,
-            name,
+            name: name.to_owned(),
             found: found.into(),
             next: None,
+            finding: None,
         }
     }
 
     fn problem(
         level: Level,
-        name: &'static str,
+        name: &str,
         found: impl Into<String>,
         next: impl Into<String>,
     ) -> Self {
         Self {
             level,
-            name,
-            found: found.into(),
             next: Some(next.into()),
+            ..Self::ok(name, found)
         }
     }
 
-    fn from_fault(name: &'static str, fault: Fault) -> Self {
-        let level = fault.impact.before_operation().into();
-        Self::problem(level, name, fault.found, fault.next)
+    /// Whether the check passed, but has advice or news for the operator.
+    fn is_note(&self) -> bool {
+        self.level == Level::Ok && (self.next.is_some() || self.finding.is_some())
+    }
+
+    fn code(&self) -> Option<&str> {
+        let code = self.finding.as_ref().map(|finding| finding.code.as_str());
+        code.filter(|code| !code.is_empty())
     }
 
     /// Whether the node refused a check because the caller is a limited script. A warning would only
@@ -123,23 +133,9 @@ impl Check {
         if Self::is_beyond_grants(failure) {
             return Self::ok(name, "skipped: this script's grants do not cover the check");
         }
-        let next = failure
-            .next
-            .as_deref()
-            .unwrap_or("run tidemark doctor again");
-        Self::problem(
-            Level::Warning,
-            name,
-            format!("check did not run: {}", failure.what),
-            next,
-        )
-    }
-
-    fn document(&self) -> serde_json::Value {
-        serde_json::json!({
-            "verdict": self.level.word(), "check": self.name,
-            "found": self.found, "next": self.next,
-        })
+        let found = format!("check did not run: {}", failure.what);
+        let next = "resolve that cause and the other problems, then run tidemark doctor again";
+        Self::problem(Level::Warning, name, found, next)
     }
 }
 
@@ -158,6 +154,25 @@ impl NodeProbe<'_> {
         let mut nodes = status.nodes.iter();
         nodes.find(|node| node.node_id == status.node_id)
     }
+
+    /// Whether operators reach the node.
+    fn reached(&self) -> Check {
+        const NAME: &str = "reached";
+        let id = self.itself().map_or(self.node.id, |node| node.node_id);
+        let who = format!("node {id} of {}", self.node.centre);
+        let Err(failure) = &self.answer else {
+            let took = self.took.as_millis();
+            return Check::ok(NAME, format!("{who} responded in {took} ms"));
+        };
+        let (address, what) = (&self.node.operator, &failure.what);
+        let next = crate::operator::tls::next_step(what).unwrap_or(
+            "start the node, or check the network path to its operator port; if it runs, look for \
+             \"a TLS handshake failed\" or a lost data folder in its log. If it was removed, delete \
+             it from the profile instead",
+        );
+        let found = format!("{who} is unreachable at {address}: {what}");
+        Check::problem(Level::Error, NAME, found, next)
+    }
 }
 
 /// Checks everything.
@@ -167,29 +182,33 @@ impl NodeProbe<'_> {
 pub async fn run(flags: &Doctor, output: Output) -> Result<(), Failure> {
     let began = Instant::now();
     let connection = &flags.connection;
+    if let Some(path) = &flags.support_archive {
+        archive::check_unused(path)?;
+    }
     let profile = Profile::read(&connection.profile)?;
     let mut found = probe_nodes(connection, &profile).await?;
     let (wraps, is_outdated) = Box::pin(unwrapping::check(&found)).await;
     if is_outdated {
         found = probe_nodes(connection, &profile).await?;
     }
-    let mut checks = nodes::reached(&found);
+    let mut checks: Vec<Check> = found.iter().map(NodeProbe::reached).collect();
     checks.extend(wraps);
     checks.extend(certificates::of_profile(&profile));
     let answers = || {
         let answers = found.iter();
         answers.filter_map(|found| Some((&found.client, found.answer.as_ref().ok()?)))
     };
-    // A node that is stalled, removed or stopped by a promotion has an outdated view of the cluster.
-    let current = answers().min_by_key(|(_, status)| (is_outside(status), is_stalled(status)));
+    // During an upgrade, a node of this release assesses more than an older one.
+    let current =
+        answers().min_by_key(|(_, status)| (staleness(status), status.assessment.is_none()));
     if let Some((node, status)) = current {
         crate::render::local_time::set_zone(&status.time_zone);
-        checks.extend(nodes::facts(&found, status));
+        let statuses: Vec<_> = answers().map(|(_, status)| status).collect();
+        checks.extend(findings::checks(status, &statuses));
+        checks.extend(certificates::of_nodes(&found, status));
         checks.extend(certificates::shared_profile(&profile, status));
-        checks.extend(cluster::of_status(status));
         mail::add_delivery_checks(&mut checks, answers().map(|(_, status)| status));
         checks.extend(queries::of(connection, node, status).await);
-        let statuses: Vec<_> = answers().map(|(_, status)| status).collect();
         let now = crate::render::wire::unix_ms(status.clock_time.as_ref());
         checks.extend(revocations::check(node, &statuses, now).await);
         checks.push(queries::audit(&found).await);
@@ -201,7 +220,11 @@ pub async fn run(flags: &Doctor, output: Output) -> Result<(), Failure> {
     }
     // Worst first. The sort is stable, so that two runs are easy to compare.
     checks.sort_by_key(|check| std::cmp::Reverse(check.level));
-    print_report(&checks, began.elapsed(), output)?;
+    report::print(&checks, began.elapsed(), flags, output)?;
+    if let Some(path) = &flags.support_archive {
+        archive::write(path, &found, &checks)?;
+        output.note(&format!("wrote the support archive {}", path.display()));
+    }
     exit_status(&checks)
 }
 
@@ -256,44 +279,14 @@ fn summary(checks: &[Check]) -> String {
     }
 }
 
-fn print_report(checks: &[Check], took: Duration, output: Output) -> Result<(), Failure> {
-    let worst = checks.iter().map(|check| check.level).max();
-    let verdict = worst.unwrap_or(Level::Error).word();
-    let all: Vec<_> = checks.iter().map(Check::document).collect();
-    let document = serde_json::json!({
-        "verdict": verdict, "summary": summary(checks), "checks": all,
-        "took_ms": u64::try_from(took.as_millis()).unwrap_or(u64::MAX),
-    });
-    let mut table = Table::new(&["VERDICT", "CHECK", "FOUND"]);
-    for check in checks {
-        let next = check.next.as_ref();
-        let next = next.map_or_else(String::new, |next| format!("; next: {next}"));
-        table.row([
-            check.level.word().to_owned(),
-            check.name.to_owned(),
-            format!("{}{next}", check.found),
-        ]);
-    }
-    if output.csv() {
-        return output.rows(&table);
-    }
-    output.data(&document, || {
-        format!(
-            "{verdict}  {}   (took {:.1} s)\n\n{}",
-            summary(checks),
-            took.as_secs_f32(),
-            table.text()
-        )
-    })
-}
-
 fn exit_status(checks: &[Check]) -> Result<(), Failure> {
     let exit = match checks.iter().map(|check| check.level).max() {
         Some(Level::Ok) => return Ok(()),
         Some(Level::Warning) => Exit::Loss,
         Some(Level::Error) | None => Exit::PreCheck,
         Some(Level::Mismatch) => {
-            return Err(Failure::mismatch("replicas have diverged").next(ESCALATE));
+            let next = "change nothing, preserve the data directories, and escalate";
+            return Err(Failure::mismatch("replicas have diverged").next(next));
         }
     };
     Err(Failure::new(exit, summary(checks))

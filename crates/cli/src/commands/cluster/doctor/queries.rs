@@ -47,10 +47,6 @@ pub(super) async fn of(
     let mut checks = or_not_run("keys", keys(node).await);
     checks.extend(or_not_run("calendar", calendar(node, now).await));
     checks.extend(or_not_run("grants", grants::check(node, now).await));
-    checks.extend(or_not_run(
-        "drills",
-        super::drills::check(node, status).await,
-    ));
     // Under earlier rules, operators could not follow the advice.
     if status.rules_version >= domain::apply::rules::V6 {
         checks.extend(or_not_run("clients", clients(node).await));

@@ -54,9 +54,9 @@ async fn test(probe: &NodeProbe<'_>, node: &NodeStatus) -> Result<Option<KeyWrap
     Ok(read_response(response)?.key_wrapping)
 }
 
+/// Checks the arrangement of the wraps. The nodes report a failed unwrap themselves.
 fn assess(nodes: &[NodeStatus]) -> Vec<Check> {
-    let faults = nodes.iter().filter_map(proto::health::key_wrapping);
-    let mut checks: Vec<Check> = faults.map(|fault| Check::from_fault(NAME, fault)).collect();
+    let mut checks = Vec::new();
     let mut working: BTreeMap<(&str, &str), Vec<u64>> = BTreeMap::new();
     let (mut plain, mut without_recovery) = (Vec::new(), Vec::new());
     for node in nodes {
@@ -131,12 +131,8 @@ mod tests {
 
     #[test]
     fn each_weak_arrangement_of_wraps_is_one_finding() {
-        let failing = node(2, "b", |it| it.problem = "no token".to_owned());
-        let recovering = node(2, "b", |it| it.uses_recovery_key = true);
         let unrecoverable = node(2, "b", |it| it.has_recovery_wrap = false);
         for (west, level, words) in [
-            (failing, Level::Error, "node 2 of west cannot unwrap"),
-            (recovering, Level::Warning, "recovery key"),
             (
                 unrecoverable,
                 Level::Warning,

@@ -123,7 +123,7 @@ pub(super) fn grouped(status: &GetStatusResponse, rows: &[LineRow]) -> String {
         "APPLIED",
         "LAG",
         "REPLICATION",
-        "CLOCK OFFSET",
+        "CLOCK",
         "DIGEST",
     ]);
     for centre in &status.centres {
@@ -168,14 +168,10 @@ pub(super) fn grouped(status: &GetStatusResponse, rows: &[LineRow]) -> String {
     table.text()
 }
 
-/// The entry that all have applied, or the first and the last.
+/// The latest entry that any has applied.
 fn applied(rows: &[&LineRow]) -> String {
-    let entries = || rows.iter().filter_map(|row| row.applied);
-    match (entries().min(), entries().max()) {
-        (Some(least), Some(most)) if least == most => thousands(most),
-        (Some(least), Some(most)) => format!("{} to {}", thousands(least), thousands(most)),
-        (_, _) => "-".to_owned(),
-    }
+    let most = rows.iter().filter_map(|row| row.applied).max();
+    most.map_or_else(|| "-".to_owned(), thousands)
 }
 
 /// The largest lag, in log entries.
@@ -362,7 +358,7 @@ mod tests {
             node(1, Some(line(9, "aaaa0000000000a1"))),
             node(2, Some(line(7, "bbbb0000000000b1"))),
         ]);
-        assert!(shown(&status).contains("7 to 9"));
+        assert!(shown(&status).contains("epoch 1  9        2 "));
         assert!(shown(&status).contains("aaaa…a1"));
         assert_eq!(rows(&status)[1].trails, Some(2));
     }

@@ -1,26 +1,32 @@
-//! `status`: shows the cluster's health on one screen, verdict first.
+//! `status`: shows the cluster's health on one screen, beginning with the three answers.
 
+use std::path::Path;
 use std::time::{Duration, Instant};
 
+use proto::health::reader;
 use proto::operator::v1::{
-    GetStatusRequest, GetStatusResponse, PlanStage, ProtectionStatus, RolloverStatus, Session,
-    Verdict,
+    GetStatusResponse, PlanStage, ProtectionStatus, RolloverStatus, Session, Verdict,
 };
 
 use self::args::Status;
 use self::lines::{LineRow, grouped, short};
+use self::screen::wrapped;
 use super::format::{ESCALATE, counted, duration, log_position, mode};
 use crate::args::Connection;
 use crate::commands::cluster::round_trip;
 use crate::commands::sessions::calendar::verdict;
 use crate::exit::{Exit, Failure};
-use crate::operator::{Operator, read_response};
+use crate::operator::Operator;
+use crate::profile::Profile;
 use crate::render::Output;
 use crate::render::wire;
 
+pub(super) mod answers;
 pub mod args;
 mod lines;
 mod outlook;
+pub(super) mod screen;
+pub(super) mod source;
 mod watch;
 mod witness;
 
@@ -32,25 +38,32 @@ pub async fn run(flags: &Status, output: Output) -> Result<(), Failure> {
     if flags.watch {
         return watch::run(flags, output).await;
     }
-    let look = StatusReport::fetch(&flags.connection).await?;
-    output.data(&look.document(), || look.text(flags.nodes))?;
-    exit_status(&look.status, flags.fail_on_warning)
+    let nodes = profile_nodes(&flags.connection)?;
+    let report = StatusReport::fetch(nodes).await.inspect_err(|failure| {
+        if failure.exit == Exit::PreCheck {
+            output.progress(&answers::text(&answers::without_node(failure), None));
+        }
+    })?;
+    output.data(&report.document(), || report.text(flags))?;
+    exit_status(&report.status, flags.fail_on_warning)
+}
+
+fn profile_nodes(connection: &Connection) -> Result<Vec<Operator>, Failure> {
+    Operator::each(connection, &Profile::read(&connection.profile)?)
 }
 
 /// One node's status response.
 struct StatusReport {
     status: GetStatusResponse,
     rows: Vec<LineRow>,
-    /// When the request was sent, which bounds the age of the response.
+    /// When the first request was sent, which bounds the age of the response.
     asked: Instant,
 }
 
 impl StatusReport {
-    async fn fetch(connection: &Connection) -> Result<Self, Failure> {
-        let node = Operator::connect(connection).await?;
-        let request = node.request(GetStatusRequest {}, None);
+    async fn fetch(nodes: Vec<Operator>) -> Result<Self, Failure> {
         let asked = Instant::now();
-        let status = read_response(node.cluster().get_status(request).await)?;
+        let status = Box::pin(source::current_status(nodes)).await?;
         let rows = lines::rows(&status);
         Ok(Self {
             status,
@@ -63,12 +76,17 @@ impl StatusReport {
         document(&self.status, &self.rows, self.asked.elapsed())
     }
 
-    fn text(&self, each_node: bool) -> String {
-        text(&self.status, &self.rows, self.asked.elapsed(), each_node)
+    fn text(&self, flags: &Status) -> String {
+        let profile = screen::profile_flag(&flags.connection);
+        let mut text = text(&self.status, &self.rows, self.asked.elapsed(), profile);
+        if flags.nodes {
+            text.push_str(&format!("\n\n{}", lines::each(&self.rows)));
+        }
+        text
     }
 }
 
-/// Maps the verdict to an exit code.
+/// Maps the verdict to an exit code. The next step is already in the output.
 fn exit_status(status: &GetStatusResponse, fail_on_warning: bool) -> Result<(), Failure> {
     if status.digests_differ {
         return Err(Failure::mismatch(
@@ -80,19 +98,26 @@ fn exit_status(status: &GetStatusResponse, fail_on_warning: bool) -> Result<(), 
         Verdict::Warning if fail_on_warning => Err(Failure::new(
             Exit::Loss,
             format!("the cluster has warnings: {}", status.summary),
-        )
-        .next("tidemark doctor")),
+        )),
         Verdict::Ok | Verdict::Warning => Ok(()),
         Verdict::Error | Verdict::Unspecified => Err(Failure::new(
             Exit::Loss,
             format!("the cluster needs attention: {}", status.summary),
-        )
-        .next("tidemark doctor")),
+        )),
     }
 }
 
 fn document(status: &GetStatusResponse, rows: &[LineRow], age: Duration) -> serde_json::Value {
+    let assessment = reader::assessment(status);
+    let findings = assessment.findings.iter().map(answers::finding_document);
+    let findings: Vec<_> = findings.collect();
+    let predictions = assessment.predictions.iter();
+    let predictions: Vec<_> = predictions.map(answers::prediction_document).collect();
     serde_json::json!({
+        "answers": answers::document(&assessment),
+        "findings": findings,
+        "predictions": predictions,
+        "waiting_approvals": status.pending_acts.len(),
         "verdict": verdict(status.verdict()),
         "summary": status.summary,
         "reasons": status.reasons,
@@ -157,23 +182,39 @@ fn rollover(rollover: &RolloverStatus) -> serde_json::Value {
     })
 }
 
-fn text(status: &GetStatusResponse, rows: &[LineRow], age: Duration, each_node: bool) -> String {
-    let mut text = format!(
+fn text(
+    status: &GetStatusResponse,
+    rows: &[LineRow],
+    age: Duration,
+    profile: Option<&Path>,
+) -> String {
+    let assessment = reader::assessment(status);
+    let mut parts = vec![answers::text(&assessment, profile)];
+    parts.extend(answers::predictions_text(&assessment.predictions));
+    if !status.pending_acts.is_empty() {
+        parts.push(format!(
+            "Waiting for a second operator: {}. See `tidemark approval list`.",
+            counted(status.pending_acts.len(), "operation")
+        ));
+    }
+    let heading = format!(
         "{}  {}   (checked {:.1} s ago at node {})",
         verdict(status.verdict()),
         status.summary,
         age.as_secs_f32(),
         status.node_id
     );
-    for reason in &status.reasons {
-        text.push_str(&format!("\n    {reason}"));
-    }
-    text.push_str(&format!("\n\n{}", grouped(status, rows)));
-    if each_node {
-        text.push_str(&format!("\n\n{}", lines::each(rows)));
-    }
+    let mut lines = vec![wrapped("", &heading), grouped(status, rows)];
+    lines.extend(details(status, rows).lines().map(|line| wrapped("", line)));
+    parts.push(lines.join("\n"));
+    parts.join("\n\n")
+}
+
+/// The session, replication, the witness, the promotion and the clock, a line or two for each.
+fn details(status: &GetStatusResponse, rows: &[LineRow]) -> String {
+    let mut text = String::new();
     if let Some(session) = &status.session {
-        text.push_str(&format!("\n\n{}", session_line(status, session)));
+        text.push_str(&session_line(status, session));
         if let Some(rollover) = status
             .rollover
             .as_ref()
@@ -225,7 +266,8 @@ fn text(status: &GetStatusResponse, rows: &[LineRow], age: Duration, each_node: 
         "" => "not set yet",
         day => day,
     };
-    format!("{text}\nclock {clock}{simulated}, business day {day}")
+    text.push_str(&format!("\nclock {clock}{simulated}, business day {day}"));
+    text.trim_start().to_owned()
 }
 
 fn session_line(status: &GetStatusResponse, session: &Session) -> String {
@@ -301,7 +343,121 @@ fn rollover_text(session: &Session, rollover: &RolloverStatus) -> String {
 
 #[cfg(test)]
 mod tests {
+    use proto::line::v1::{Digests, LineReference, LogId};
+    use proto::operator::v1::{
+        Assessment, CentreRole, CentreStatus, HealthAnswer, LineStatus, LossPrediction, NodeStatus,
+        PromotionOutlook, ProtectionMode, WitnessGrant, WitnessMode, WitnessSettings,
+        WitnessStatus,
+    };
+
     use super::*;
+
+    fn node(node_id: u64) -> NodeStatus {
+        NodeStatus {
+            node_id,
+            centre: if node_id <= 3 { "east" } else { "west" }.to_owned(),
+            reachable: true,
+            clock_ahead_ms: Some(-109),
+            canary_age_ms: Some(640),
+            round_trip_us: Some(31_000),
+            lines: vec![LineStatus {
+                line: Some(LineReference {
+                    line: "main".to_owned(),
+                    epoch: 1,
+                    ..LineReference::default()
+                }),
+                applied_log_id: Some(LogId {
+                    index: 128_734_000 + node_id,
+                    ..LogId::default()
+                }),
+                digests: Some(Digests {
+                    full: "ab".repeat(32),
+                    ..Digests::default()
+                }),
+                ..LineStatus::default()
+            }],
+            ..NodeStatus::default()
+        }
+    }
+
+    /// Six nodes and a witness, with the longest predictions that a node may send.
+    fn healthy() -> GetStatusResponse {
+        let centre = |name: &str, role: CentreRole| CentreStatus {
+            centre: name.to_owned(),
+            role: role.into(),
+            serving: role == CentreRole::Primary,
+        };
+        let yes = HealthAnswer {
+            text: "Yes, at east.".to_owned(),
+            ..HealthAnswer::default()
+        };
+        let prediction = |name: &str| LossPrediction {
+            name: name.to_owned(),
+            text: "a few words more ".repeat(5).chars().take(80).collect(),
+            ..LossPrediction::default()
+        };
+        let at = |seconds| Some(prost_types::Timestamp { seconds, nanos: 0 });
+        GetStatusResponse {
+            verdict: Verdict::Ok.into(),
+            summary: "primary session open-2027-01-02-0759Z is open, on plan".to_owned(),
+            node_centre: "east".to_owned(),
+            clock_time: at(1_798_880_000),
+            centres: vec![
+                centre("east", CentreRole::Primary),
+                centre("west", CentreRole::Secondary),
+            ],
+            nodes: (1..=6).map(node).collect(),
+            session: Some(Session {
+                session: "open-2027-01-02-0759Z".to_owned(),
+                centre: "east".to_owned(),
+                stage: PlanStage::Open.into(),
+                open_time: at(1_798_876_740),
+                close_time: at(1_798_900_000),
+                ..Session::default()
+            }),
+            protection: Some(ProtectionStatus {
+                mode: ProtectionMode::Sync.into(),
+                ..ProtectionStatus::default()
+            }),
+            witness: Some(WitnessStatus {
+                settings: Some(WitnessSettings {
+                    address: "witness.example.com:7450".to_owned(),
+                    mode: WitnessMode::Automatic.into(),
+                    ..WitnessSettings::default()
+                }),
+                grant: WitnessGrant::None.into(),
+                standing_order_signers: vec!["alice".to_owned(), "bob".to_owned()],
+                ..WitnessStatus::default()
+            }),
+            promotion: Some(PromotionOutlook {
+                ready: true,
+                loses_nothing: true,
+                ..PromotionOutlook::default()
+            }),
+            assessment: Some(Assessment {
+                login: Some(yes.clone()),
+                protection: Some(yes),
+                predictions: ["east", "west", "the witness", "the link"]
+                    .map(prediction)
+                    .to_vec(),
+                ..Assessment::default()
+            }),
+            ..GetStatusResponse::default()
+        }
+    }
+
+    #[test]
+    fn a_healthy_status_begins_with_the_answers_and_fits_24_lines_of_100_characters() {
+        let status = healthy();
+        let shown = text(&status, &lines::rows(&status), Duration::ZERO, None);
+        let start = "Can people log in?      Yes, at east.\n\
+                     Is the data protected?  Yes, at east.\n\
+                     What must I do?         Nothing.\n";
+        assert!(shown.starts_with(start), "{shown}");
+        assert!(shown.lines().count() <= 24, "{shown}");
+        let fits = |line: &str| line.chars().count() <= screen::WIDTH;
+        assert!(shown.lines().all(fits), "{shown}");
+    }
 
     #[test]
     fn a_warning_fails_only_with_the_flag() {

@@ -31,10 +31,14 @@ pub(super) fn text(of: &PromotionOutlook) -> String {
         ),
         (false, false) => "data loss unknown".to_owned(),
     };
-    format!(
-        "PROMOTION if {} is lost now: {} {ready} ({}/{} nodes), {loss}\n  {}",
-        of.primary, of.centre, of.reachable_count, of.node_count, of.reason
-    )
+    let mut text = format!(
+        "PROMOTION if {} is lost now: {} {ready} ({}/{} nodes), {loss}",
+        of.primary, of.centre, of.reachable_count, of.node_count
+    );
+    if !of.loses_nothing && !of.loses_nothing_if_fenced {
+        text.push_str(&format!("\n  {}", of.reason));
+    }
+    text
 }
 
 #[cfg(test)]
@@ -64,7 +68,7 @@ mod tests {
             ..sync.clone()
         };
         for (of, wanted, claimed) in [
-            (&strict, "west ready (3/3 nodes), no data loss\n", Some(0)),
+            (&strict, "west ready (3/3 nodes), no data loss", Some(0)),
             (
                 &sync,
                 "no data loss if east acknowledges fencing, otherwise unknown",

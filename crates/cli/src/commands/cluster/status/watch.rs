@@ -7,7 +7,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::MissedTickBehavior;
 
 use super::args::Status;
-use super::{StatusReport, exit_status};
+use super::{StatusReport, answers, exit_status, profile_nodes};
 use crate::exit::Failure;
 use crate::render::Output;
 
@@ -23,7 +23,7 @@ pub(super) async fn run(flags: &Status, output: Output) -> Result<(), Failure> {
     while left > 0 {
         let looked = async {
             every.tick().await;
-            StatusReport::fetch(&flags.connection).await
+            StatusReport::fetch(profile_nodes(&flags.connection)?).await
         };
         let looked = tokio::select! {
             looked = looked => looked,
@@ -53,12 +53,16 @@ fn show(
         };
         return output.event(&document, String::new);
     }
-    let before = seen.map(|look| look.text(flags.nodes));
+    let before = seen.map(|look| look.text(flags));
     output.redraw(&match missed {
         None => before.unwrap_or_default(),
         Some(failure) => {
             let before = before.map(|text| format!("\n\nlast known status:\n{text}"));
-            format!("ERROR  {failure}{}", before.unwrap_or_default())
+            let unknown = answers::text(&answers::without_node(failure), None);
+            format!(
+                "{unknown}\n\nERROR  {failure}{}",
+                before.unwrap_or_default()
+            )
         }
     });
     Ok(())
@@ -66,6 +70,7 @@ fn show(
 
 fn unanswered(missed: Option<&Failure>) -> serde_json::Value {
     serde_json::json!({
+        "answers": missed.map(|failure| answers::document(&answers::without_node(failure))),
         "verdict": "ERROR",
         "summary": missed.map(|failure| failure.what.as_str()),
     })

@@ -1,0 +1,117 @@
+//! Turns the nodes' assessments into checks. The nodes have validated them; nothing is decided here.
+
+use proto::health::{Code, reader};
+use proto::operator::v1::{FindingImpact, GetStatusResponse, HealthFinding, NextStep};
+
+use super::{Check, Level};
+use crate::operator::is_outside;
+
+/// Returns the checks of `current`, the most current status, with the findings that only another of
+/// the nodes in `all` can report.
+pub(super) fn checks(current: &GetStatusResponse, all: &[&GetStatusResponse]) -> Vec<Check> {
+    let assessment = reader::assessment(current).into_owned();
+    let (mut findings, mut passed) = (assessment.findings, assessment.passed_checks);
+    for status in all.iter().filter(|status| !is_outside(status)) {
+        for finding in status.assessment.iter().flat_map(|own| &own.findings) {
+            let is_known = findings.iter().any(|known| covers(known, finding));
+            if !is_known && is_first_hand(finding, status.node_id) {
+                passed.retain(|check| check.check != finding.check);
+                findings.push(finding.clone());
+            }
+        }
+    }
+    let mut checks: Vec<Check> = findings.into_iter().map(from_finding).collect();
+    let passed = passed.into_iter();
+    checks.extend(passed.map(|check| Check::ok(&check.check, check.observed)));
+    if current.assessment.is_none() {
+        let found = format!(
+            "node {} runs an earlier release, which does not check disks, backups or fence hooks",
+            current.node_id
+        );
+        let next = "until the upgrade, also run that release's own doctor";
+        checks.push(Check::problem(Level::Ok, "versions", found, next));
+    }
+    checks
+}
+
+/// Whether the finding is about the reporting node, or about its own contact with its peers.
+fn is_first_hand(finding: &HealthFinding, node_id: u64) -> bool {
+    finding.node_ids.contains(&node_id)
+        || finding.check == Code::NodeUnreachable.check()
+        || finding.is(Code::ReplicasDiverged)
+}
+
+fn covers(known: &HealthFinding, other: &HealthFinding) -> bool {
+    known.code == other.code && other.node_ids.iter().all(|id| known.node_ids.contains(id))
+}
+
+fn from_finding(finding: HealthFinding) -> Check {
+    let level = if finding.impact() == FindingImpact::Diverged {
+        Level::Mismatch
+    } else {
+        finding.doctor_verdict().into()
+    };
+    Check {
+        level,
+        name: finding.check.clone(),
+        found: finding.observed.clone(),
+        next: finding.next.as_ref().map(NextStep::sentence),
+        finding: Some(finding),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::operator::v1::{Assessment, PassedCheck};
+
+    use super::*;
+
+    fn status(node_id: u64, findings: &[(Code, FindingImpact, u64)]) -> GetStatusResponse {
+        let findings = findings.iter().map(|&(code, impact, about)| HealthFinding {
+            code: code.to_string(),
+            check: code.check().to_owned(),
+            impact: impact.into(),
+            node_ids: vec![about],
+            ..HealthFinding::default()
+        });
+        GetStatusResponse {
+            node_id,
+            node_centre: "east".to_owned(),
+            assessment: Some(Assessment {
+                findings: findings.collect(),
+                passed_checks: vec![PassedCheck {
+                    check: "peers".to_owned(),
+                    ..PassedCheck::default()
+                }],
+                ..Assessment::default()
+            }),
+            ..GetStatusResponse::default()
+        }
+    }
+
+    #[test]
+    fn a_one_way_gap_fails_the_check_once_and_hearsay_is_left_out() {
+        let gap = (Code::NodeUnreachable, FindingImpact::Redundancy, 4);
+        let hearsay = (Code::NodeBehind, FindingImpact::Attention, 1);
+        let all = [
+            status(1, &[]),
+            status(2, &[gap, hearsay]),
+            status(3, &[gap]),
+        ];
+        let found = checks(&all[0], &all.each_ref());
+        assert_eq!(found.len(), 1, "{found:?}");
+        assert_eq!(found[0].name, "peers");
+        assert_eq!(found[0].level, Level::Error);
+    }
+
+    #[test]
+    fn a_note_passes_and_diverged_replicas_are_a_mismatch() {
+        for (impact, level) in [
+            (FindingImpact::Note, Level::Ok),
+            (FindingImpact::Diverged, Level::Mismatch),
+        ] {
+            let status = status(1, &[(Code::ReplicasDiverged, impact, 1)]);
+            assert_eq!(checks(&status, &[])[0].level, level);
+        }
+    }
+}
