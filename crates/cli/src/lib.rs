@@ -42,12 +42,13 @@ pub async fn run(flags: Tidemark) -> Exit {
 }
 
 fn report(result: Result<(), Failure>, output: Output) -> Exit {
+    // A command that fails may have made some of its changes.
+    if let Some(warning) = operator::protection::take_warning() {
+        output.note(&warning);
+    }
     match result {
         Ok(()) if operator::was_degraded() => {
-            output.note(
-                "committed, not protected: the secondary centre has not confirmed the change, so \
-                 it is lost if the primary fails now\n  next: tidemark status",
-            );
+            output.note(operator::protection::degraded_result());
             Exit::Loss
         }
         Ok(()) => {

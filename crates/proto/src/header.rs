@@ -22,3 +22,6 @@ pub const SHADOW: &str = "shadow";
 /// The request header in which a client names the rules version that it knows. An update keeps the
 /// stored fields of later versions. Without the header, the version is 6.
 pub const RULES: &str = "tidemark-rules";
+/// A response header for operators, once for each safeguard that their change weakens. Its value is
+/// a sentence for people. A dry run and a first approval have it too.
+pub const LOWERS: &str = "tidemark-lowers";

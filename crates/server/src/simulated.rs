@@ -126,6 +126,7 @@ pub async fn call_as<M: proto::Rpc>(
         rpc: edge.parts().table.get(M::METHOD.path),
         is_shadow: false,
         read_consistency: Arc::default(),
+        lowered: Arc::default(),
     });
     let handler = rpc::handlers(Listener::Operator)
         .into_iter()
@@ -141,9 +142,8 @@ pub async fn call_as<M: proto::Rpc>(
 /// # Errors
 /// If it cannot be encoded.
 pub fn metrics(edge: &Edge) -> Result<String, std::fmt::Error> {
-    let (mut text, registry) = (
-        String::new(),
-        crate::health::metrics::registry(edge, &Default::default()),
-    );
+    let assess = crate::rpc::operator::cluster::assess;
+    let registry = crate::health::metrics::registry(edge, &Default::default(), assess);
+    let mut text = String::new();
     prometheus_client::encoding::text::encode(&mut text, &registry).map(|()| text)
 }

@@ -93,6 +93,10 @@ pub struct Plan {
 }
 
 impl Plan {
+    fn has_health(&self) -> bool {
+        self.nodes.iter().any(|node| node.health.is_some())
+    }
+
     /// The centres' names, for messages.
     #[must_use]
     pub fn centres(&self) -> String {
@@ -123,7 +127,7 @@ pub struct Base<'b> {
     pub reason: String,
 }
 
-/// A new key file that is already wrapped.
+/// A new cluster's key file, with the wraps that `--wrap` adds.
 pub(crate) struct WrappedKeys {
     pub(crate) text: String,
     pub(crate) keyring: Keyring,
@@ -194,8 +198,7 @@ pub(crate) fn found_with(
         let key = certify(&authorities.operator, Holder::Script(role.id()?))?;
         scripts.insert(*role, key.to_string());
     }
-    let has_health = plan.nodes.iter().any(|node| node.health.is_some());
-    let generate = |planned: &PlannedWitness| NewWitness::generate(planned, has_health);
+    let generate = |planned: &PlannedWitness| NewWitness::generate(planned, plan.has_health());
     let new_witness = plan.witness.as_ref().map(generate).transpose()?;
     if let Some(new) = &new_witness {
         founding.witness = Some(Box::new(new.appoint(cluster, &callers, plan.now)?));
@@ -205,7 +208,7 @@ pub(crate) fn found_with(
         .keys
         .as_ref()
         .map(|keys| (keys.text.as_str(), &keys.keyring));
-    let given = base.map(|base| (base.keys, base.keyring)).or(wrapped);
+    let given = wrapped.or(base.map(|base| (base.keys, base.keyring)));
     let keys = match given {
         Some((text, _)) => Zeroizing::new(text.to_owned()),
         None => key_file::generate(plan.now, &SystemEntropy::new()),
@@ -271,6 +274,10 @@ pub fn check(plan: &Plan, base: &Base<'_>) -> Result<(), Failure> {
             key: KeyPin([number; 32]),
         })
         .collect();
+    if let Some(planned) = &plan.witness {
+        let new = NewWitness::generate(planned, plan.has_health())?;
+        founding.witness = Some(Box::new(new.appoint(base.backup.cluster, &[], plan.now)?));
+    }
     apply_backup(&mut founding, base, plan.now)
 }
 

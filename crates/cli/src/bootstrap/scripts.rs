@@ -20,7 +20,7 @@ use crate::exit::Failure;
 pub(crate) const SET_UP_FILE: &str = "operators/set-up.toml";
 const GRANT_MS: u64 = 365 * 86_400_000;
 
-/// A script for which the package has a timer.
+/// A script that `install-role` can install.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum, Serialize, Deserialize,
 )]
@@ -30,6 +30,8 @@ pub(crate) enum ScriptRole {
     Drill,
     /// Takes backups, and has them verified.
     Backup,
+    /// Reads the status for the status page. It needs no grant.
+    Status,
 }
 
 impl ScriptRole {
@@ -38,6 +40,7 @@ impl ScriptRole {
         let id = ScriptId::parse(match self {
             Self::Drill => "drill",
             Self::Backup => "backup",
+            Self::Status => "status",
         });
         id.map_err(|error| Failure::internal(error.to_string()))
     }

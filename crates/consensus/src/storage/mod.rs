@@ -8,6 +8,7 @@ pub mod base;
 pub mod export;
 pub mod files;
 pub mod frame;
+pub mod full;
 pub mod genesis;
 pub mod identity;
 pub mod image;

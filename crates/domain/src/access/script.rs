@@ -338,6 +338,9 @@ fn grant(state: &mut State, context: &Context<'_>, terms: &Terms, reason: &str) 
             used: 0,
             withdrawn: None,
         });
+        if terms.deeds.contains(&ScriptOperation::Archive) {
+            crate::topology::shape::update(state, |shape| shape.archive_job = false);
+        }
         let done = Event::new(Kind::ScriptGranted)
             .detail(detail)
             .approved(counted.act);

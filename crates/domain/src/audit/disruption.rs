@@ -56,7 +56,9 @@ impl ServiceBefore {
             return;
         };
         match &mut event.facts {
-            Some(Facts::Promotion { disruption, .. }) => *disruption = Some(found),
+            Some(
+                Facts::Promotion { disruption, .. } | Facts::RestoredWitness { disruption, .. },
+            ) => *disruption = Some(found),
             facts => {
                 facts.get_or_insert(Facts::Disruption(found));
             }

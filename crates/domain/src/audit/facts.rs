@@ -86,13 +86,24 @@ pub enum Facts {
     WitnessChange(Change),
     /// The entry used or stored this record of the witness.
     WitnessRecord(SignedRecord),
+    /// A restored cluster starts with this witness. Release 0.4.0's verifier would report a
+    /// `WitnessChange` in that record as forged; it reports this kind as newer.
+    RestoredWitness {
+        /// The witness.
+        settings: Settings,
+        /// The restore's effect on people.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        disruption: Option<Disruption>,
+    },
 }
 
 impl Facts {
     pub(super) fn disruption(&self) -> Option<Disruption> {
         match self {
             Self::Disruption(disruption) => Some(*disruption),
-            Self::Promotion { disruption, .. } => *disruption,
+            Self::Promotion { disruption, .. } | Self::RestoredWitness { disruption, .. } => {
+                *disruption
+            }
             Self::Switchover { .. }
             | Self::Reinstatement { .. }
             | Self::Loss { .. }

@@ -56,6 +56,7 @@ use crate::topology::centre::Centres;
 use crate::topology::cluster::Founding;
 use crate::topology::promotion::PromotionOrder;
 use crate::topology::protection::Protection;
+use crate::topology::shape::Shape;
 use crate::topology::witness::Witnessing;
 
 /// The newest rules version (the version of `apply`'s behaviour) that this binary supports. The
@@ -145,6 +146,9 @@ pub struct Header {
     /// Rises whenever the witness's grants end within an epoch, as at a switchover.
     #[serde(default, skip_serializing_if = "crate::access::policy::is_zero")]
     pub tenure_generation: u64,
+    /// After a restore, the parts of the backup's cluster that are not back yet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub awaited_shape: Option<Shape>,
 }
 
 /// The replicated state of a line.
@@ -235,6 +239,7 @@ impl State {
                 reinstatement_paused: None,
                 last_backup: None,
                 verified_backup: None,
+                awaited_shape: None,
                 retention: None,
                 kept_tokens: None,
                 first_cluster: None,

@@ -3,6 +3,8 @@
 //! A restored cluster is a new one, with its own UUID, nodes and certificates, and a log that
 //! starts at entry 0. Its first entry ends all tokens and single-use codes from the backup.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 
 use crate::access::keys::Stage;
@@ -13,7 +15,7 @@ use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::request::Requests;
 use crate::apply::{Context, Effect};
 use crate::audit::retention::Retention;
-use crate::audit::{self, Event, Kind};
+use crate::audit::{self, Event, Facts, Kind};
 use crate::line::{self, LineId, LogId};
 use crate::primitives::digest::Digest;
 use crate::primitives::id::{CentreName, ClusterId, NodeId, OperatorId};
@@ -24,6 +26,8 @@ use crate::state::{Digested, Digests, State};
 use crate::topology::centre::{Centres, move_business_sessions};
 use crate::topology::cluster::{Founding, KeyProof};
 use crate::topology::protection::Protection;
+use crate::topology::shape::{self, Shape};
+use crate::topology::witness::Witnessing;
 
 /// A backup's id: 16 random bytes, written as a UUID.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -166,6 +170,7 @@ pub fn base(backup: &State) -> State {
     base.header.epoch = 1;
     // A witness belongs to one cluster.
     base.header.witness = None;
+    Shape::from_backup(backup).await_in(&mut base);
     // So does a backup.
     (base.header.last_backup, base.header.verified_backup) = (None, None);
     Retention::update(&mut base, Retention::start_new_trail);
@@ -189,6 +194,9 @@ pub(crate) fn record_backup(
         state.header.last_backup = Some(context.now);
         let sequence = state.header.audit.sequence;
         Retention::update(state, |retention| retention.add_backup(id, sequence));
+    }
+    if matches!(context.actor, Actor::Script(_)) {
+        shape::update(state, |shape| shape.backup_job = false);
     }
     Effect::done(Answer::Nothing, event)
 }
@@ -293,9 +301,15 @@ pub(crate) fn begin(
         backup.digests.full,
         restored.reason,
     );
-    let event = Event::new(Kind::Restored)
+    let mut event = Event::new(Kind::Restored)
         .by(format!("operator/{}", restored.by))
         .detail(detail);
+    if let Some(witness) = &founding.witness {
+        event = event.facts(Facts::RestoredWitness {
+            settings: witness.settings.clone(),
+            disruption: None,
+        });
+    }
     let mut effect = Effect::done(Answer::Nothing, event);
     effect.events.extend(end_sessions(state, context));
     line::end_with_floor(state, context.now);
@@ -332,6 +346,10 @@ pub(crate) fn begin(
             .events
             .extend(crate::removal::key::begin_restore(state, backup));
     }
+    if let Some(witness) = founding.witness.as_deref() {
+        state.header.witness = Some(Arc::new(Witnessing::new(witness.clone())));
+    }
+    shape::note_witness(state);
     // The log restarts at 0, so queued notices need ids that cannot collide with new ones.
     state.outbox.rename(context.at);
     effect

@@ -178,7 +178,11 @@ impl Founding {
             let (has_secondary, mode) = (self.secondary.is_some(), self.policy.protection);
             problems.extend(witness.settings.problem(has_secondary, mode));
             let rules = self.rules_version.map(Rules::from_version);
-            if !rules.is_some_and(Rules::has_witnesses) || self.restored.is_some() {
+            let is_supported = match self.restored {
+                Some(_) => rules.is_some_and(Rules::restores_shape),
+                None => rules.is_some_and(Rules::has_witnesses),
+            };
+            if !is_supported {
                 problems.push("add the witness once this cluster is running".to_owned());
             }
         }

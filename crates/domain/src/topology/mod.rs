@@ -5,4 +5,6 @@ pub mod centre;
 pub mod cluster;
 pub mod promotion;
 pub mod protection;
+pub mod safeguards;
+pub mod shape;
 pub mod witness;

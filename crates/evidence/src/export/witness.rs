@@ -97,6 +97,9 @@ impl WitnessVerifier {
             (Kind::Founded, Some(Facts::WitnessChange(change))) if is_founding => {
                 self.apply_change(change);
             }
+            (Kind::Restored, Some(Facts::RestoredWitness { settings, .. })) if is_founding => {
+                self.apply_change(&Change::Set(settings.clone()));
+            }
             (Kind::WitnessChanged, Some(Facts::WitnessChange(change))) => {
                 if !is_approved(row, &Act::Witness(change.clone())) {
                     return Err("its change of the witness differs from the approved one");
@@ -109,7 +112,14 @@ impl WitnessVerifier {
                 Some(Facts::WitnessRecord(signed)),
             ) => self.verify_record(row, signed)?,
             (Kind::WitnessChanged | Kind::WitnessRecorded, _)
-            | (_, Some(Facts::WitnessChange(_) | Facts::WitnessRecord(_))) => {
+            | (
+                _,
+                Some(
+                    Facts::WitnessChange(_)
+                    | Facts::WitnessRecord(_)
+                    | Facts::RestoredWitness { .. },
+                ),
+            ) => {
                 return Err("its kind does not match its facts about the witness");
             }
             (Kind::ProtectionDegraded, _) if self.current.is_some() && !is_overridden => {

@@ -32,6 +32,7 @@ use crate::convert::status::{self, Refusal};
 use crate::edge::account_index::AccountIndex;
 use crate::edge::monitor::login_report::LoginReporter;
 use crate::edge::monitor::logouts::LogoutStats;
+use crate::edge::monitor::lowered::Comparison;
 use crate::edge::monitor::progress::ProgressTracker;
 use crate::edge::monitor::revocation_fetches::RevocationFetches;
 use crate::edge::monitor::tally::Tally;
@@ -379,6 +380,7 @@ impl Edge {
         request: Option<Key>,
         command: Command,
     ) -> Result<AppliedCommand, Refusal> {
+        let comparison = Comparison::begin(call, || line.state(), &command);
         let proposal = Proposal {
             actor: call.caller.actor(),
             request,
@@ -401,6 +403,9 @@ impl Edge {
         // The caller must repeat it on the branch, so that both lines have the change.
         if LineRouter::missed_branch(call, line, &outcome) {
             return Err(unknown());
+        }
+        if let Some(comparison) = comparison {
+            comparison.report(&line.state(), &outcome);
         }
         if let Some(reference) = Reference::for_refusal(
             (&call.caller.actor(), request),
@@ -447,6 +452,7 @@ impl Edge {
     ) -> Result<AppliedCommand, Refusal> {
         let id = line.reference().line;
         let now = self.now(&state);
+        let comparison = Comparison::begin(call, || Arc::clone(&state), &command);
         let mut state = State::clone(&state);
         let mut at = state.header().applied;
         // Advance the copy's clock first, as the leader does before it appends to an idle line.
@@ -472,7 +478,11 @@ impl Edge {
         at.index = at.index.saturating_add(1);
         domain::apply(&mut state, &id, at, &advance);
         at.index = at.index.saturating_add(1);
-        into_applied(domain::apply(&mut state, &id, at, &envelope).outcome)
+        let outcome = domain::apply(&mut state, &id, at, &envelope).outcome;
+        if let Some(comparison) = comparison {
+            comparison.report(&state, &outcome);
+        }
+        into_applied(outcome)
     }
 
     /// Derives 16 secret bytes from a request's idempotency key, so that a retry gets the same ids

@@ -81,6 +81,8 @@ pub struct CallHead {
     /// Whether the leader confirmed the call's first `view_main` read. If not, the `gate`
     /// middleware marks the response as unconfirmed.
     pub(crate) read_consistency: Arc<OnceLock<ReadConsistency>>,
+    /// The safeguards that the call's change weakens. The `gate` middleware reports them.
+    pub(crate) lowered: Arc<OnceLock<Vec<String>>>,
 }
 
 impl CallHead {
@@ -96,6 +98,7 @@ impl CallHead {
             rpc,
             is_shadow,
             read_consistency,
+            lowered,
         } = call_context(extensions)?;
         Ok(Self {
             caller,
@@ -114,6 +117,7 @@ impl CallHead {
             address: OnceLock::new(),
             reference: Arc::default(),
             read_consistency,
+            lowered,
         })
     }
 

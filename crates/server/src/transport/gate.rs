@@ -21,7 +21,7 @@ use futures::StreamExt as _;
 use futures::future::{self, Either, Ready};
 use http::{HeaderMap, HeaderValue, Request, Response};
 use pin_project_lite::pin_project;
-use proto::header::{BRANCH, LINE, MAIN, PROTECTION, SHADOW, UNCONFIRMED};
+use proto::header::{BRANCH, LINE, LOWERS, MAIN, PROTECTION, SHADOW, UNCONFIRMED};
 use tonic::body::Body;
 #[cfg(not(feature = "simulation"))]
 use tonic::transport::server::{TcpConnectInfo, TlsConnectInfo};
@@ -89,6 +89,8 @@ pub struct CallContext {
     /// Whether the leader confirmed this call's read of the main line. It is set once the read is
     /// done.
     pub(crate) read_consistency: Arc<OnceLock<ReadConsistency>>,
+    /// The safeguards that this call's change weakens. It is set once they are known.
+    pub(crate) lowered: Arc<OnceLock<Vec<String>>>,
 }
 
 /// The layer that authenticates the callers of one listener.
@@ -259,6 +261,7 @@ impl Gate {
             rpc,
             is_shadow,
             read_consistency: Arc::default(),
+            lowered: Arc::default(),
         })
     }
 }
@@ -417,6 +420,7 @@ pin_project! {
         gate: Arc<Gate>,
         rpc: Option<Arc<Rpc>>,
         read_consistency: Arc<OnceLock<ReadConsistency>>,
+        lowered: Arc<OnceLock<Vec<String>>>,
         began: Instant,
     }
 }
@@ -480,6 +484,11 @@ where
             let value = HeaderValue::from_static(value);
             response.headers_mut().insert(PROTECTION, value);
         }
+        for text in this.lowered.get().into_iter().flatten() {
+            if let Ok(value) = HeaderValue::from_str(text) {
+                response.headers_mut().append(LOWERS, value);
+            }
+        }
         Poll::Ready(Ok(response))
     }
 }
@@ -514,12 +523,14 @@ where
                 // protection header.
                 let rpc = call.rpc.clone().filter(|_| !call.is_shadow);
                 let read_consistency = call.read_consistency.clone();
+                let lowered = Arc::clone(&call.lowered);
                 request.extensions_mut().insert(call);
                 Either::Left(GatedResponse {
                     response: self.inner.call(request),
                     gate: Arc::clone(&self.gate),
                     rpc,
                     read_consistency,
+                    lowered,
                     began: Instant::now(),
                 })
             }

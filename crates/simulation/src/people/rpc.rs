@@ -19,12 +19,13 @@ const TRIES_MAX: u32 = 4;
 const PAUSE_MS: (u64, u64) = (100, 600);
 /// The error reasons that cause a retry: the request may have executed, or may succeed at another
 /// node.
-const RETRYABLE_REASONS: [&str; 8] = [
+const RETRYABLE_REASONS: [&str; 9] = [
     "CENTRE_CHANGING",
     "CLOCK_OFF",
     "INTERNAL",
     "LINE_CHANGED",
     "LOG_DAMAGED",
+    "NODE_STOPPING",
     "NO_LEADER",
     "OUTCOME_UNKNOWN",
     "SECONDARY_UNREACHABLE",

@@ -11,7 +11,7 @@ use tonic::{Code, Status};
 use uuid::Uuid;
 
 use super::approval::{self, LinePosition};
-use super::{DEGRADED, MESSAGE_BYTES_MAX, Operator, clear_unconfirmed};
+use super::{DEGRADED, MESSAGE_BYTES_MAX, Operator, clear_unconfirmed, protection};
 use crate::args::Change;
 use crate::exit::Failure;
 use crate::render::Output;
@@ -78,6 +78,7 @@ impl Operator {
             match answer {
                 Ok(response) => {
                     DEGRADED.fetch_or(!change.dry_run && is_degraded(&response), Ordering::Relaxed);
+                    protection::note_lowered(response.metadata());
                     return Ok(response.into_inner());
                 }
                 Err(status) => wait_for_retry(status, id, deadline).await?,

@@ -146,7 +146,20 @@ async fn reload_on_hangup(node: &Node, hangups: &mut Signal, output: Output) {
     }
 }
 
+/// The failure for a full disk, if that is the cause. The usual advice would discard good data.
+fn full_disk(cause: &str) -> Option<Failure> {
+    consensus::storage::full::is_cause_of(cause).then(|| {
+        Failure::pre_check(format!("the disk is full; nothing is damaged: {cause}")).next(
+            "free space, or enlarge the disk, and start the node. Keep its data folder; see \
+             docs/runbooks/alerts.md#disk-space",
+        )
+    })
+}
+
 fn failure(fault: &Fault) -> Failure {
+    if let Some(failure) = full_disk(&fault.to_string()) {
+        return failure;
+    }
     let next = match fault {
         Fault::Line { .. } => {
             "restart the node. If the error names a newer tidemark version, use that version. If \
@@ -194,7 +207,8 @@ fn read(path: &Path) -> Result<Config, Failure> {
 }
 
 fn not_started(error: server::node::Error) -> Failure {
-    node_failure(&error, format!("cannot start the node: {error}"))
+    let what = format!("cannot start the node: {error}");
+    full_disk(&what).unwrap_or_else(|| node_failure(&error, what))
 }
 
 /// A rejected PIN has its own exit code, so that a supervisor does not retry until the token locks.
@@ -220,4 +234,27 @@ pub(crate) async fn stopped() -> Result<(), Failure> {
         _ = interrupt.recv() => {}
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use consensus::replication::line;
+
+    use super::*;
+
+    #[test]
+    fn node_with_a_full_disk_exits_with_3_and_is_not_to_be_rebuilt() {
+        let stopped = |code| {
+            let cause = std::io::Error::from_raw_os_error(code).to_string();
+            failure(&Fault::Line {
+                line: domain::LineId::Main,
+                source: line::Error::Storage(cause),
+            })
+        };
+        let (full, broken) = (stopped(28), stopped(5));
+        assert_eq!((full.exit, broken.exit), (Exit::PreCheck, Exit::Internal));
+        assert!(full.what.starts_with("the disk is full"), "{full}");
+        assert!(!full.to_string().contains("node replace"), "{full}");
+        assert!(broken.to_string().contains("node replace"), "{broken}");
+    }
 }

@@ -1,4 +1,5 @@
-//! `witness serve`, `witness init` and the witness's flags of `init`. None of them calls a node.
+//! `witness serve`, `witness init` and the witness's flags of `init` and `backup restore`. None
+//! of them calls a node.
 
 use std::path::{Path, PathBuf};
 use std::pin::pin;
@@ -15,7 +16,7 @@ use super::notify::{ServiceState, notify};
 use super::serve::{listen_for, stopped};
 use crate::bootstrap::certificates::{read_bundle, shell_word, unusable};
 use crate::bootstrap::witness::{FOLDER, NewWitness, config_path, read_founding};
-use crate::bootstrap::{self, PlannedNode, PlannedWitness};
+use crate::bootstrap::{self, Plan, PlannedNode, PlannedWitness};
 use crate::exit::Failure;
 use crate::logging;
 use crate::profile::Profile;
@@ -77,12 +78,12 @@ pub struct InitWitness {
     pub ca: Option<PathBuf>,
 }
 
-/// The witness's flags of `init`.
+/// The witness's flags of `init` and `backup restore`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct FirstWitness {
     /// Create a witness too, in this mode. It runs at a third site, and allows a failover without
     /// loss.
-    #[arg(long, value_name = "MODE", conflicts_with = "single_centre")]
+    #[arg(long, value_name = "MODE")]
     pub witness: Option<ModeArg>,
     /// The address at which the nodes reach the witness. Required unless all nodes are on loopback;
     /// the default is then eight ports above --port. With --health, it uses the next port too.
@@ -160,9 +161,28 @@ fn require_dialable(address: &HostPort) -> Result<(), Failure> {
     problem.map_or(Ok(()), |problem| Err(Failure::usage(problem)))
 }
 
-/// Returns the lines that `init` adds to its next steps, for the cluster in `dir`. A set-up file
-/// includes the standing order.
-pub(super) fn next_steps(witness: &Appointment, dir: &Path, has_set_up: bool) -> String {
+/// Reads the witness of the new cluster in `dir`, if the plan has one.
+pub(crate) fn read_first(plan: &Plan, dir: &Path) -> Result<Option<Box<Appointment>>, Failure> {
+    match plan.witness {
+        Some(_) => Ok(read_founding(&dir.join("nodes/1/founding.json"))?.witness),
+        None => Ok(None),
+    }
+}
+
+/// Describes the witness of the new cluster in `dir`, for JSON output.
+pub(crate) fn document(witness: &Appointment, dir: &Path) -> serde_json::Value {
+    serde_json::json!({
+        "key": witness.settings.key.to_string(),
+        "address": witness.settings.address,
+        "mode": witness.settings.mode.name(),
+        "standing_order_signers": witness.by.keys().collect::<Vec<_>>(),
+        "config": config_path(&dir.join(FOLDER)),
+    })
+}
+
+/// Returns the lines that a witness adds to the next steps of the new cluster in `dir`. A set-up
+/// file includes the standing order.
+pub(crate) fn next_steps(witness: &Appointment, dir: &Path, has_set_up: bool) -> String {
     let (folder, Settings { address, mode, .. }) = (dir.join(FOLDER), &witness.settings);
     let mut text = format!(
         "\nCopy {} to the third site, {address}, and start the witness there:\n  \
@@ -274,8 +294,9 @@ fn init(flags: &InitWitness, output: Output) -> Result<(), Failure> {
         return Err(unusable(&ca, "it holds no CA certificate")
             .next("pass --ca with the cluster's ca/peer.pem, or a node's anchors/peer.pem"));
     }
+    // The folder does not record a mode. Operators choose it when they add the witness.
     let planned = PlannedWitness {
-        mode: WitnessMode::Manual,
+        mode: WitnessMode::Automatic,
         address: flags.address.clone(),
     };
     let witness = NewWitness::generate(&planned, flags.health)?;
@@ -295,8 +316,9 @@ fn init(flags: &InitWitness, output: Output) -> Result<(), Failure> {
             "created witness {key} for cluster {cluster}\n\
              Start it at the third site:\n  \
              tidemark witness serve --config {config}\n\
-             Then two operators add it, in the mode manual, observe or automatic:\n  \
-             tidemark witness add --address {address} --key {key} --mode manual --reason \"third site\"\n\
+             Then two operators add it, which turns automatic failover on:\n  \
+             tidemark witness add --address {address} --key {key} --mode automatic --reason \"third site\"\n\
+             With the mode observe or manual, a lost primary stays down until two operators promote.\n\
              If the cluster has a witness already, they replace that one instead:\n  \
              tidemark witness replace --address {address} --key {key} --reason \"new witness\""
         )

@@ -111,6 +111,7 @@ fn witness_init_needs_only_public_files_and_overwrites_nothing() {
         let created = expect(folder, &line, DONE, &founding(folder).cluster.to_string());
         let key = created.split(' ').nth(2).unwrap();
         assert!(created.contains(&format!("witness add --address 127.0.0.1:7446 --key {key}")));
+        assert!(created.contains("--mode automatic") && !created.contains("--mode manual"));
         expect(folder, &line, PRE_CHECK, "is not empty");
         expect(folder, &format!("{CHECK} {dir}/witness.toml"), DONE, key);
     }

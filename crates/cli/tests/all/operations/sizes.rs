@@ -46,7 +46,7 @@ fn one_node_per_centre_passes_the_annex_and_switches_over_both_ways() {
     wait_until_serving(&cluster, "east");
     cluster.expect(&SHOW, 0, &["A firm"]);
     // Ignore the exit code: other checks depend on the test machine.
-    let text = cluster.operator(&["doctor"]).1;
+    let text = cluster.operator(&["doctor", "--all"]).1;
     assert!(text.contains("all 2 nodes can reach each other"), "{text}");
 }
 
@@ -71,7 +71,7 @@ fn one_node_per_centre_supports_promotion_and_reinstatement() {
     });
     let back = ["centre", "reinstate", "--centre", "east", "--node", "2"];
     let back = [&back[..], &["--confirm", "east", "--reason", "repaired"]].concat();
-    cluster.expect_two_approvals(&back, LOSS, "1 of 1 nodes are back");
+    cluster.expect_two_approvals(&back, LOSS, "succeeded, and the data is protected again");
     switchover(&cluster, "east", "2");
     cluster.expect(&[&SHOW[..], &["--node", "1"]].concat(), 0, &["A firm"]);
 }
@@ -101,7 +101,7 @@ fn single_centre_serves_and_reports_that_it_has_no_secondary() {
     let alone = "replication none: east is the only centre";
     cluster.expect(&["status"], 0, &["OK", alone]);
     // Ignore the exit code: other checks depend on the test machine.
-    let text = cluster.operator(&["doctor"]).1;
+    let text = cluster.operator(&["doctor", "--all"]).1;
     assert!(text.contains("none: east is the only centre"), "{text}");
 
     let west = ["--to", "west", "--confirm", "west", "--reason", "a drill"];

@@ -15,6 +15,7 @@ use crate::schedule::session::{self, Fencing};
 use crate::state::State;
 use crate::topology::centre::can_be_dialled;
 use crate::topology::protection::Mode;
+use crate::topology::shape;
 
 /// A change that two operators must approve.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -129,6 +130,8 @@ pub fn check_change(state: &State, change: &Change) -> Result<(), Rejection> {
             let problem = settings.problem(centres.secondary.is_some(), mode);
             problem.map_or(Ok(()), |problem| Err(invalid(problem)))
         }
+        // Operators decide that a restored cluster does without the old one's witness.
+        Change::Remove(None) if shape::awaited(state).witness.is_some() => Ok(()),
         Change::Remove(_) if current.is_none() => Err(Rejection::AlreadySo),
         // A removal that the secondary has not confirmed holds the primary up like a witness.
         Change::Override(_) if current.is_none() && protection.witnessed_until == 0 => {
@@ -181,8 +184,14 @@ pub(super) fn approve(
         .events
         .push(changed.facts(facts).approved(counted.act));
     match change {
-        Change::Set(settings) => appoint(state, context, settings, counted.by),
-        Change::Remove(_) => dismiss(state, context),
+        Change::Set(settings) => {
+            appoint(state, context, settings, counted.by);
+            shape::note_witness(state);
+        }
+        Change::Remove(_) => {
+            dismiss(state, context);
+            shape::update(state, |shape| shape.witness = None);
+        }
         Change::Override(_) => {}
     }
     if change.fencing().is_some() {

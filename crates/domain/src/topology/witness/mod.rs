@@ -72,8 +72,8 @@ impl std::str::FromStr for WitnessKey {
     }
 }
 
-/// Who promotes the secondary.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+/// Who promotes the secondary. The modes are in order of strength.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum WitnessMode {
     /// Two operators.

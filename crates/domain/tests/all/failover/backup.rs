@@ -35,7 +35,7 @@ pub(super) fn take_backup(world: &mut World) -> Backup {
 }
 
 /// The bootstrap record of a cluster that is restored from the backup.
-fn restore_record(backup: &Backup, state: &State) -> Founding {
+pub(super) fn restore_record(backup: &Backup, state: &State) -> Founding {
     let mut founding = founding();
     founding.cluster = ClusterId([1; 16]);
     founding.operators = ["ann", "cat"]

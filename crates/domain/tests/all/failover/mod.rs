@@ -6,5 +6,7 @@ pub(crate) mod disaster;
 pub(crate) mod node_move;
 pub(crate) mod promotion_logins;
 mod restored_access;
+mod safeguards;
+mod shape;
 mod unattended;
 pub(crate) mod witness;

@@ -34,7 +34,7 @@ fn automatic(key: u8) -> Change {
     Change::Set(settings(key, WitnessMode::Automatic))
 }
 
-fn command(change: Change, is_fenced: bool) -> Command {
+pub(super) fn command(change: Change, is_fenced: bool) -> Command {
     Command::Witness(Box::new(witness::Command::Change {
         change,
         reason: "a test".to_owned(),

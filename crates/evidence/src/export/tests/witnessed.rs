@@ -147,6 +147,23 @@ fn expired_standing_order_from_an_earlier_epoch_allows_automatic_promotions() {
 }
 
 #[test]
+fn witness_of_a_restored_cluster_is_in_force_from_its_first_record() {
+    let restored = |settings| {
+        let mut trail = Operators::new().trail();
+        let facts = Facts::RestoredWitness {
+            settings,
+            disruption: None,
+        };
+        trail[0] = event(Kind::Restored, Some(facts));
+        trail
+    };
+    let expected = verified(Operators::new().trail());
+    assert_eq!(verified(restored(automatic())), expected);
+    let other = restored(settings(2, WitnessMode::Automatic));
+    assert_row_fault(other, 1, "witness in force");
+}
+
+#[test]
 fn forged_missing_or_reused_grant_to_degrade_is_detected() {
     let whole = Operators::new().trail();
     let degraded = |signed| using(Kind::ProtectionDegraded, signed);

@@ -359,8 +359,12 @@ pub fn from_refusal_at(
     };
     let mut spec = spec::from_refusal(refusal);
     let reference = recorded.unwrap_or_else(|| unrecorded_reference(&spec.reason, spec.code, now));
-    if let Some(fault) = fault {
-        tracing::error!(%reference, fault, "internal error in a request");
+    match fault {
+        Some(fault) if consensus::storage::full::is_cause_of(&fault) => {
+            tracing::error!(%reference, fault, "the disk is full, so a request was refused");
+        }
+        Some(fault) => tracing::error!(%reference, fault, "internal error in a request"),
+        None => {}
     }
     spec.message = zone.localise(&spec.message);
     let mut details = ErrorDetails::new();

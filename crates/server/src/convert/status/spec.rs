@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use consensus::replication::line;
+use consensus::storage::full;
 use domain::primitives::id::NodeId;
 use domain::{Rejection, UnixMs};
 use tonic::Code;
@@ -319,6 +320,9 @@ pub(super) fn from_refusal(refusal: Refusal) -> ErrorSpec {
             ErrorSpec::new(Code::NotFound, "NOT_FOUND", format!("there is no {what}"))
         }
         Refusal::NotAllowed { why } => ErrorSpec::new(Code::PermissionDenied, "NOT_ALLOWED", why),
+        Refusal::DataLoss { what, .. } | Refusal::Internal(what) if full::is_cause_of(&what) => {
+            disk_full()
+        }
         Refusal::DataLoss { reason, what } => ErrorSpec::new(Code::DataLoss, reason, what),
         Refusal::Internal(_) => ErrorSpec::new(
             Code::Internal,
@@ -327,6 +331,13 @@ pub(super) fn from_refusal(refusal: Refusal) -> ErrorSpec {
              node's log",
         ),
     }
+}
+
+/// A caller acts as it does when a node shuts down, which this one does if it cannot write its log.
+fn disk_full() -> ErrorSpec {
+    let message = "this node's disk is full; nothing is damaged. Use another node";
+    let next = "free space on the node's data disk; see docs/runbooks/alerts.md#disk-space";
+    ErrorSpec::retry(Code::Unavailable, "NODE_STOPPING", RETRY_SOON, message).with("next", next)
 }
 
 fn listed_nodes(nodes: &[NodeId]) -> String {
@@ -366,6 +377,7 @@ fn from_line_error(error: line::Error) -> ErrorSpec {
             RETRY_SOON,
             "this node has stopped serving the line; try again, or use another node",
         ),
+        line::Error::Storage(detail) if full::is_cause_of(&detail) => disk_full(),
         line::Error::Storage(detail) => ErrorSpec::new(Code::DataLoss, "LOG_DAMAGED", detail),
         line::Error::TooLarge { .. } => ErrorSpec::invalid(
             "TOO_LARGE",

@@ -290,3 +290,25 @@ fn long_list_of_errors_is_truncated_to_fit_in_grpc_headers() {
     });
     assert!(single.message().contains(&cause), "{single:?}");
 }
+
+#[test]
+fn full_disk_sends_the_caller_to_another_node_and_is_not_damage() {
+    let cause = |code| format!("/data/wal: {}", std::io::Error::from_raw_os_error(code));
+    for text in [cause(28), cause(122)] {
+        let data_loss = Refusal::DataLoss {
+            reason: "LOG_DAMAGED",
+            what: text.clone(),
+        };
+        let log = Refusal::Line(line::Error::Storage(text.clone()));
+        for refusal in [log, data_loss, Refusal::Internal(text)] {
+            let status = status(refusal);
+            assert_eq!(status.code(), Code::Unavailable);
+            assert_eq!(reason(&status), "NODE_STOPPING");
+            assert!(status.message().contains("disk is full"), "{status}");
+            assert!(!status.message().contains("/data"), "{status}");
+            assert!(status.get_details_retry_info().is_some());
+        }
+    }
+    let failed = status(Refusal::Line(line::Error::Storage(cause(5))));
+    assert_eq!(reason(&failed), "LOG_DAMAGED");
+}

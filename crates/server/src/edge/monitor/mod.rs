@@ -3,6 +3,7 @@
 pub(crate) mod halt;
 pub(crate) mod login_report;
 pub(crate) mod logouts;
+pub(crate) mod lowered;
 pub(crate) mod progress;
 pub(crate) mod revocation_fetches;
 pub(crate) mod service;

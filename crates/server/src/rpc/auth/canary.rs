@@ -131,6 +131,7 @@ fn relayed<T>(call: &CallHead, body: T) -> RpcCall<T> {
         address: call.address.clone(),
         reference: Arc::clone(&call.reference),
         read_consistency: Arc::clone(&call.read_consistency),
+        lowered: Arc::clone(&call.lowered),
     };
     RpcCall { head, body }
 }

@@ -155,6 +155,12 @@ pub struct Restore {
     /// Switch the metrics listener off, even if the old cluster had one.
     #[arg(long, conflicts_with = "metrics")]
     pub no_metrics: bool,
+    /// A new witness. The old cluster's cannot be used again.
+    #[command(flatten)]
+    pub first_witness: crate::commands::setup::witness::FirstWitness,
+    /// The new cluster's key sources. Each replaces the key file's wrap of the same name.
+    #[command(flatten)]
+    pub wraps: crate::commands::setup::init::KeyWraps,
     /// The TLS server name of both centres. Default: the old cluster's.
     #[arg(long)]
     pub server_name: Option<String>,

@@ -9,6 +9,8 @@ use std::path::{Path, PathBuf};
 
 use consensus::storage::base::UNFINISHED;
 use domain::access::registration::{CallerId, Registration};
+use domain::topology::shape::Shape;
+use domain::topology::witness::Appointment;
 use domain::{ClusterId, OperatorId, State, UnixMs};
 use input::file::InputFile;
 
@@ -19,9 +21,10 @@ use super::keys::RestoredKeys;
 use super::removals::LaterRemovals;
 use super::settings::NodeSettings;
 use crate::args::read_input;
-use crate::bootstrap::{self, Base, Plan};
+use crate::bootstrap::{self, Additions, Base, Plan};
 use crate::commands::cluster::key::file::KeyFile;
 use crate::commands::setup::init::{self, Init};
+use crate::commands::setup::witness;
 use crate::exit::{Failure, file_failure};
 use crate::render::Output;
 
@@ -42,27 +45,28 @@ pub(super) fn run(flags: &Restore, output: Output) -> Result<(), Failure> {
     let mut settings = NodeSettings::choose(flags, opened.deployment.as_ref());
     let shared_keys = flags.sources.shared_keys_warning(&flags.init);
     settings.warnings.extend(shared_keys);
-    if opened.state.witness().is_some() {
-        settings.warnings.push("the new cluster has no witness, and so no automatic failover; add one as in docs/runbooks/witness.md".to_owned());
-    }
+    let plan = plan(flags, &settings, &opened)?;
+    settings.warnings.extend(lost_witness(&opened.state, &plan));
+    let wraps = flags.wraps.plan(&plan, "--init", &flags.init)?;
+    let kept_wraps = custody::wraps(&keys.text);
+    settings.warnings.extend(wraps.warnings(&plan, &kept_wraps));
     // A recovery key belongs in offline storage, never in a node's configuration.
     let unwrap_with = keys.source.as_ref().filter(|it| !it.is_recovery_key());
-    if keys.source.is_some() {
+    if keys.source.is_some() && !wraps.covers_centres(&plan) {
         let advice = match unwrap_with {
             Some(_) => {
-                "each node.toml gets this command's key source as unwrap_with; change it \
-                        where a centre uses another"
+                "each node.toml gets this command's key source as unwrap_with; where a centre \
+                 uses another, add --wrap CENTRE=SOURCE"
             }
             None => {
                 "set unwrap_with in each node.toml to its centre's key source before you \
-                     start the node"
+                 start the node, or restore with --wrap CENTRE=SOURCE"
             }
         };
         settings
             .warnings
             .push(format!("the key file is wrapped: {advice}"));
     }
-    let plan = plan(flags, &settings, &opened)?;
     let by: OperatorId = flags
         .by
         .parse()
@@ -116,18 +120,50 @@ pub(super) fn run(flags: &Restore, output: Output) -> Result<(), Failure> {
         None
     } else {
         output.note("writing the new cluster");
-        let fill = |dir: &Path| flags.production.fill(&plan, Some(&base), &additions, dir);
-        Some(write(&flags.init, fill)?)
+        let written = wraps.with_wrapped_keys(&new_keys.text, keys.source.as_ref(), |keys| {
+            let additions = Additions { keys, ..additions };
+            write(&flags.init, |dir| {
+                flags.production.fill(&plan, Some(&base), &additions, dir)
+            })
+        });
+        Some(NewCluster {
+            id: written?,
+            witness: witness::read_first(&plan, &flags.init)?,
+            recovery_key: wraps.new_recovery_key(),
+        })
     };
     print_result(
         flags,
         &opened,
         &plan,
         &settings,
-        cluster,
+        cluster.as_ref(),
         later.count,
         output,
     )
+}
+
+/// The cluster that a restore has written.
+struct NewCluster<'a> {
+    id: ClusterId,
+    witness: Option<Box<Appointment>>,
+    /// The recovery key that the restore created.
+    recovery_key: Option<&'a Path>,
+}
+
+/// Warns if the new cluster's witness is missing, or in a weaker mode than the old cluster's.
+fn lost_witness(backup: &State, plan: &Plan) -> Option<String> {
+    let old = Shape::from_backup(backup).witness?;
+    let lack = match &plan.witness {
+        None => "no witness, and so no automatic failover".to_owned(),
+        Some(new) if new.mode < old => format!("its witness in {} mode", new.mode.name()),
+        Some(_) => return None,
+    };
+    Some(format!(
+        "the new cluster has {lack}; to have one like the old cluster's, restore with --witness {} \
+         --witness-address HOST:PORT",
+        old.name()
+    ))
 }
 
 fn print_result(
@@ -135,7 +171,7 @@ fn print_result(
     opened: &VerifiedBackup,
     plan: &Plan,
     settings: &NodeSettings,
-    cluster: Option<ClusterId>,
+    cluster: Option<&NewCluster<'_>>,
     held: usize,
     output: Output,
 ) -> Result<(), Failure> {
@@ -154,8 +190,12 @@ fn print_result(
         )
     });
     let placement = hosts.clone().map(|(node, address, centre, role)| serde_json::json!({ "node": node, "address": address, "centre": centre, "role": role }));
+    let appointed = cluster.and_then(|new| new.witness.as_deref());
+    let recovery_key = cluster.and_then(|new| new.recovery_key);
     let document = serde_json::json!({
-        "cluster": cluster.map(|cluster| cluster.to_string()),
+        "cluster": cluster.map(|new| new.id.to_string()),
+        "witness": appointed.map(|one| witness::document(one, &flags.init)),
+        "recovery_key": recovery_key,
         "dry_run": flags.dry_run,
         "folder": flags.init,
         "nodes": plan.nodes.iter().map(|node| node.id.0).collect::<Vec<u64>>(),
@@ -188,24 +228,27 @@ fn print_result(
         if !flags.audit.is_empty() || held > 0 {
             from.push_str(&format!("\n{held} removals of access start on hold; see tidemark session answer-holds --list"));
         }
-        let Some(cluster) = cluster else {
+        let Some(cluster) = cluster.map(|new| new.id) else {
             return format!("{from}\ndry run: the backup can be restored; nothing was written");
         };
         let profile = flags.sources.profile_hint(&flags.init);
+        let has_set_up = flags.production.set_up_file(&flags.init).is_some();
+        let witness_steps = appointed.map(|one| witness::next_steps(one, &flags.init, has_set_up));
         format!(
-            "{from}\n\
-                 cluster {cluster}: {} nodes in {}, account digest {}\n\
+            "restored as cluster {cluster}: {} nodes in {}, account digest {}\n\
+                 {from}\n\
                  next:\n\
                  1. distribute the new certificates in {dir}/operators, front-ends and \
                  back-ends; the old ones are no longer trusted\n\
                  2. start each node: tidemark serve --config {dir}/nodes/1/node.toml\n\
                  3. check the cluster: tidemark status --profile {profile}\n\
-                 4. move {dir}/ca/*.key to offline storage; no node needs them{}{}",
+                 4. move {dir}/ca/*.key to offline storage; no node needs them{}{}{}",
             plan.nodes.len(),
             plan.centres(),
             backup.digests.account,
             flags.sources.next_steps(&flags.init),
-            flags.production.next_steps(None, &flags.init),
+            witness_steps.unwrap_or_default(),
+            flags.production.next_steps(recovery_key, &flags.init),
         )
     })
 }
@@ -262,7 +305,7 @@ fn plan(
         port: flags.port,
         health: settings.health,
         metrics: settings.metrics,
-        first_witness: Default::default(),
+        first_witness: flags.first_witness.clone(),
         server_name: Some(settings.server_name.clone()),
         sources: flags.sources.clone(),
         operators: or(&flags.operators, |known| match &known.holder {

@@ -14,7 +14,7 @@ use crate::commands::cluster::node;
 use crate::commands::sessions::session::held;
 use crate::commands::{already, confirmed, would};
 use crate::exit::{Exit, Failure};
-use crate::operator::{Operator, read_response};
+use crate::operator::{Operator, protection, read_response};
 use crate::poll::Poller;
 use crate::render::Output;
 use crate::render::refusal::malformed;
@@ -104,6 +104,8 @@ pub(super) async fn run(flags: &Reinstate, output: Output) -> Result<(), Failure
     held::note_unsettled(&operator, output).await;
     if is_approved {
         wait_for_catch_up(&operator, &rejoining, began, output).await?;
+        output.note(&format!("{} is reinstated as the secondary", flags.centre));
+        protection::wait_for_recovery(&operator).await;
         output.note(&super::topology(&operator.status().await?));
         output.note(super::report::HINT);
         if !lost.is_empty() {

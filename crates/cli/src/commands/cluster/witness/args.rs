@@ -32,7 +32,7 @@ pub(super) enum WitnessCommand {
     Process(ProcessCommand),
     /// Add a running witness to the cluster. Needs two operators.
     #[command(
-        after_help = "Example:\n  tidemark witness add --address witness.example.net:7446 --mode manual \
+        after_help = "Example:\n  tidemark witness add --address witness.example.net:7446 --mode automatic \
         --key 9f3c00a15be2d47788c1e06a4d92b3f05c7e18a6d3b4092fe1a85c6d7b20e94f --reason \"third site\""
     )]
     Add(Add),

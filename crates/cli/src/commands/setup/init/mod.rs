@@ -14,11 +14,10 @@ use input::file::InputFile;
 use server::config::address::Host;
 
 pub use self::production::Production;
-use self::wraps::PlannedWraps;
+pub use self::wraps::KeyWraps;
 use super::witness::{self, FirstWitness};
 use crate::args::read_input;
 use crate::bootstrap::certificates::KeySources;
-use crate::bootstrap::witness::{FOLDER, config_path, read_founding};
 use crate::bootstrap::{Plan, PlannedNode};
 use crate::commands::access::institution;
 use crate::exit::Failure;
@@ -40,11 +39,8 @@ const DEFAULT_BACK_END: &str = "ccms-1";
 pub struct InitCommand {
     #[command(flatten)]
     cluster: Init,
-    /// Wrap the key file before it is written. Repeat it for each centre, with the `pkcs11:` URI or
-    /// `hook:PROGRAM` that its nodes use, and for `recovery=file:PATH`, which is created if missing.
-    // Parsed later, because clap would quote an invalid source, and it may hold a PIN.
-    #[arg(long, value_name = "NAME=SOURCE")]
-    wrap: Vec<String>,
+    #[command(flatten)]
+    wraps: KeyWraps,
     /// Require two operators to waive a theft, or the retirement of a key or secret. It needs three
     /// operators.
     #[arg(long)]
@@ -72,7 +68,7 @@ pub struct Init {
     #[arg(long, default_value = "west")]
     pub secondary: String,
     /// Create only the primary centre. There is then no failover.
-    #[arg(long, conflicts_with = "secondary")]
+    #[arg(long, conflicts_with_all = ["secondary", "witness"])]
     pub single_centre: bool,
     /// The number of nodes in each centre.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=7))]
@@ -144,19 +140,16 @@ pub fn run(command: &InitCommand, output: Output) -> Result<(), Failure> {
         let what = "--two-operator-waivers needs three operators, so that a hold on one leaves two";
         return Err(Failure::usage(what).next("name a third, as in --operators alice,bob,carol"));
     }
-    let wraps = PlannedWraps::parse(&command.wrap, &plan, &flags.dir)?;
+    let wraps = command.wraps.plan(&plan, "--dir", &flags.dir)?;
     let cluster = production.write(&plan, &wraps, &flags.dir)?;
     let set_up = production.set_up_file(&flags.dir);
     let mut warnings = warnings(&plan, flags);
-    warnings.extend(wraps.warnings(&plan));
+    warnings.extend(wraps.warnings(&plan, &[]));
     warnings.extend(production.warnings(&plan, plan.passkeys.as_deref()));
     for warning in &warnings {
         output.note(&format!("warning: {warning}"));
     }
-    let appointed = match plan.witness {
-        Some(_) => read_founding(&flags.dir.join("nodes/1/founding.json"))?.witness,
-        None => None,
-    };
+    let appointed = witness::read_first(&plan, &flags.dir)?;
     let document = serde_json::json!({
         "cluster": cluster.to_string(),
         "folder": flags.dir,
@@ -164,13 +157,7 @@ pub fn run(command: &InitCommand, output: Output) -> Result<(), Failure> {
         "warnings": warnings,
         "set_up": set_up,
         "recovery_key": wraps.new_recovery_key(),
-        "witness": appointed.as_ref().map(|one| serde_json::json!({
-            "key": one.settings.key.to_string(),
-            "address": one.settings.address,
-            "mode": one.settings.mode.name(),
-            "standing_order_signers": one.by.keys().collect::<Vec<_>>(),
-            "config": config_path(&flags.dir.join(FOLDER)),
-        })),
+        "witness": appointed.as_ref().map(|one| witness::document(one, &flags.dir)),
     });
     output.data(&document, || {
         let mut text = next_steps(&plan, cluster, flags);

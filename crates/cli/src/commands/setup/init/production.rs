@@ -4,6 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use credential::SystemEntropy;
+use credential::keys::key_file;
 use domain::ClusterId;
 use domain::auth::authenticator::passkey::PasskeySettings;
 
@@ -87,7 +89,7 @@ impl Production {
         warnings
     }
 
-    pub(super) fn set_up_file(&self, dir: &Path) -> Option<PathBuf> {
+    pub(crate) fn set_up_file(&self, dir: &Path) -> Option<PathBuf> {
         (!self.scripts.is_empty()).then(|| dir.join(SET_UP_FILE))
     }
 
@@ -101,7 +103,9 @@ impl Production {
         let additions = self.additions(plan)?;
         let existed = dir.exists();
         bootstrap::ensure_empty(dir)?;
-        let written = wraps.with_new_keys(plan.now, |keys| {
+        // Without a wrap these keys are dropped, and the folder gets plain ones of its own.
+        let plain = key_file::generate(plan.now, &SystemEntropy::new());
+        let written = wraps.with_wrapped_keys(&plain, None, |keys| {
             let additions = Additions { keys, ..additions };
             // Another command may have filled the folder while the key sources were called.
             bootstrap::ensure_empty(dir)?;

@@ -1,12 +1,11 @@
-//! `init --wrap`: generates a cluster's keys and wraps them in memory.
+//! `--wrap` of `init` and `backup restore`: wraps a new cluster's key file in memory.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use credential::SystemEntropy;
-use credential::keys::key_file;
-use custody::KeySource;
-use domain::{CentreName, UnixMs};
+use clap::Args;
+use custody::{KeySource, WrapInfo};
+use domain::CentreName;
 
 use crate::bootstrap::{Plan, WrappedKeys};
 use crate::commands::cluster::key::{file, wrap};
@@ -14,9 +13,19 @@ use crate::exit::Failure;
 
 const RECOVERY: &str = "recovery";
 
-/// The wraps of a new key file. Without any, the file is plain.
+/// The key sources of a new cluster.
+#[derive(Debug, Clone, Args)]
+pub struct KeyWraps {
+    /// Wrap the key file before it is written. Repeat it for each centre, with the `pkcs11:` URI or
+    /// `hook:PROGRAM` that its nodes use, and for `recovery=file:PATH`, which is created if missing.
+    // Parsed later, because clap would quote an invalid source, and it may hold a PIN.
+    #[arg(long, value_name = "NAME=SOURCE")]
+    wrap: Vec<String>,
+}
+
+/// The wraps to add to a new cluster's key file.
 #[derive(Default)]
-pub(super) struct PlannedWraps {
+pub(crate) struct PlannedWraps {
     sources: BTreeMap<String, KeySource>,
     new_recovery_key: Option<PathBuf>,
 }
@@ -26,12 +35,18 @@ fn centres(plan: &Plan) -> Vec<&str> {
     centres.map(CentreName::as_str).collect()
 }
 
-impl PlannedWraps {
-    /// Reads the values of `--wrap`. No error quotes one, because it may hold a PIN.
-    pub(super) fn parse(values: &[String], plan: &Plan, dir: &Path) -> Result<Self, Failure> {
-        let (mut wraps, centres) = (Self::default(), centres(plan));
+impl KeyWraps {
+    /// Reads the values, for a cluster in the folder `dir`, which `dir_flag` names. No error quotes
+    /// a value, because it may hold a PIN.
+    pub(crate) fn plan(
+        &self,
+        plan: &Plan,
+        dir_flag: &str,
+        dir: &Path,
+    ) -> Result<PlannedWraps, Failure> {
+        let (mut wraps, centres) = (PlannedWraps::default(), centres(plan));
         let dir = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
-        for value in values {
+        for value in &self.wrap {
             let pair = value.split_once('=');
             let pair = pair.filter(|(name, _)| *name == RECOVERY || centres.contains(name));
             let (name, source) = pair.ok_or_else(|| {
@@ -48,7 +63,7 @@ impl PlannedWraps {
                     return refuse("a centre needs a pkcs11: URI or hook:PROGRAM");
                 }
                 (KeySource::File(key), false) if key.starts_with(&dir) => {
-                    return refuse("keep the recovery key outside --dir");
+                    return refuse(&format!("keep the recovery key outside {dir_flag}"));
                 }
                 (KeySource::File(key), false) => {
                     wraps.new_recovery_key = (!key.exists()).then(|| key.clone())
@@ -64,17 +79,27 @@ impl PlannedWraps {
         }
         Ok(wraps)
     }
+}
+
+impl PlannedWraps {
+    /// Whether every centre has a key source.
+    pub(crate) fn covers_centres(&self, plan: &Plan) -> bool {
+        let mut centres = centres(plan).into_iter();
+        centres.all(|centre| self.sources.contains_key(centre))
+    }
 
     /// The recovery key that this command creates.
-    pub(super) fn new_recovery_key(&self) -> Option<&Path> {
+    pub(crate) fn new_recovery_key(&self) -> Option<&Path> {
         self.new_recovery_key.as_deref()
     }
 
-    /// Names the wraps that a wrapped file still needs.
-    pub(super) fn warnings(&self, plan: &Plan) -> Vec<String> {
+    /// Names the wraps that a wrapped file still needs. It already has those in `kept`.
+    pub(crate) fn warnings(&self, plan: &Plan, kept: &[WrapInfo]) -> Vec<String> {
         let names = centres(plan).into_iter().chain([RECOVERY]);
-        let missing =
-            names.filter(|name| !self.sources.is_empty() && !self.sources.contains_key(*name));
+        let has = |name: &str| {
+            self.sources.contains_key(name) || kept.iter().any(|wrap| wrap.name == name)
+        };
+        let missing = names.filter(|name| !self.sources.is_empty() && !has(name));
         let warning = |name| {
             let effect = match name {
                 RECOVERY => "losing its key sources loses every key",
@@ -87,29 +112,30 @@ impl PlannedWraps {
         missing.map(warning).collect()
     }
 
-    /// Passes a new wrapped key file to `write`. A new recovery key stays only if that succeeds.
-    pub(super) fn with_new_keys<T>(
+    /// Wraps the key file `text`, which `source` opens, and passes the result to `write`. Without
+    /// any wrap, it passes `None`. A new recovery key stays only if `write` succeeds.
+    pub(crate) fn with_wrapped_keys<T>(
         &self,
-        now: UnixMs,
+        text: &str,
+        source: Option<&KeySource>,
         write: impl FnOnce(Option<WrappedKeys>) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
         if let Some(key) = &self.new_recovery_key {
             wrap::create_recovery_key(key)?;
         }
-        let written = self.generate(now).and_then(write);
+        let written = self.wrap(text, source).and_then(write);
         if let (Err(_), Some(key)) = (&written, &self.new_recovery_key) {
             let _gone = std::fs::remove_file(key);
         }
         written
     }
 
-    fn generate(&self, now: UnixMs) -> Result<Option<WrappedKeys>, Failure> {
+    fn wrap(&self, text: &str, source: Option<&KeySource>) -> Result<Option<WrappedKeys>, Failure> {
         if self.sources.is_empty() {
             return Ok(None);
         }
-        let plain = key_file::generate(now, &SystemEntropy::new());
-        let mut opened = custody::open(&plain, None, None)
-            .map_err(|error| Failure::internal(format!("cannot load the keys: {error}")))?;
+        let mut opened = custody::open(text, source, None)
+            .map_err(|error| file::failure(Path::new("keys.toml"), &error))?;
         let mut text = String::new();
         for (name, source) in &self.sources {
             let failed = |error| file::failure(Path::new(&format!("--wrap {name}")), &error);

@@ -6,4 +6,5 @@ mod matrix;
 mod membership;
 mod overrides;
 mod promotion;
+mod restore;
 mod unattended;

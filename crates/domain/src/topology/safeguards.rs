@@ -1,0 +1,212 @@
+//! Compares the cluster's protection before and after a change.
+//!
+//! Retiring an operator can turn automatic failover off, although the command is not about the
+//! witness. So no command declares its own effect: a node compares the two states. `apply` does
+//! not use this module.
+
+use crate::access::approval::{Act, Approval, Signed, TTL_MS_MAX};
+use crate::access::registration::CallerId;
+use crate::access::script::ScriptOperation;
+use crate::apply::outcome;
+use crate::primitives::id::{CentreName, OperatorId};
+use crate::primitives::time::UnixMs;
+use crate::state::State;
+use crate::topology::protection::Mode;
+use crate::topology::shape;
+use crate::topology::witness::{self, WitnessMode};
+use crate::{Actor, Answer, Command, Envelope};
+
+/// The most operators whose approval is tried in a forecast.
+const APPROVERS_MAX: usize = 16;
+
+/// One thing that protects the service, its data or its administration.
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Safeguard {
+    Replication,
+    Witness,
+    AutomaticFailover,
+    /// The primary degrades only with the witness's grant.
+    GrantToDegrade,
+    Nodes(CentreName),
+    Approvals,
+    EnoughOperators,
+    TwoOperatorWaivers,
+    /// A script's grant, and the name of its job for people.
+    Job(ScriptOperation, &'static str),
+}
+
+impl Safeguard {
+    /// Returns its strength in `state`. Only the order of two values has a meaning.
+    fn level(&self, state: &State, now: UnixMs) -> usize {
+        let policy = state.policy();
+        let approvals = usize::try_from(policy.approvals).unwrap_or(usize::MAX);
+        match self {
+            Self::Replication => match policy.protection {
+                Mode::Async => 0,
+                Mode::Sync => 1,
+                Mode::Strict => 2,
+            },
+            Self::Witness => usize::from(state.witness().is_some()),
+            Self::AutomaticFailover => witness::standing_order(state)
+                .map_or(0, |order| 1 + usize::from(order.settings.unattended)),
+            Self::GrantToDegrade => {
+                usize::from(state.witness().is_none_or(|witness| !witness.is_overridden))
+            }
+            Self::Nodes(centre) => state.nodes_of(centre).count(),
+            Self::Approvals => approvals,
+            Self::EnoughOperators => usize::from(state.operators().count() >= approvals),
+            Self::TwoOperatorWaivers => usize::from(policy.two_operator_waivers),
+            Self::Job(operation, _) => usize::from(shape::has_job(state, *operation, now)),
+        }
+    }
+
+    /// Describes `state`, in which the safeguard has fallen to `level`.
+    fn describe(&self, state: &State, level: usize) -> String {
+        let mode = state.witness().map(|witness| witness.settings().mode);
+        let text = match self {
+            Self::Replication if level == 0 => {
+                "replication is asynchronous, so a failover can lose acknowledged writes"
+            }
+            Self::Replication => {
+                "the primary continues without the secondary, and a failover can then lose writes"
+            }
+            Self::Witness => {
+                "there is no witness, so a promotion needs a fence to rule out loss and a split brain"
+            }
+            Self::AutomaticFailover if level > 0 => {
+                "the standing order does not cover drills, switchovers or reinstatement"
+            }
+            Self::AutomaticFailover if mode == Some(WitnessMode::Automatic) => {
+                "automatic failover is off, because the standing order lacks valid signatures; to \
+                 turn it on, operators run tidemark witness mode automatic --reason \"sign again\""
+            }
+            Self::AutomaticFailover => {
+                "automatic failover is off, so operators must promote the secondary"
+            }
+            Self::GrantToDegrade => {
+                "the witness is overridden, so a promotion that it grants can lose writes"
+            }
+            Self::Nodes(centre) => {
+                let spare = level.saturating_sub(1) / 2;
+                return format!(
+                    "{centre} has fewer nodes: {level}, of which {spare} may fail without losing \
+                     its quorum"
+                );
+            }
+            Self::Approvals => return format!("{level} operators suffice for an approval"),
+            Self::EnoughOperators => "too few operators remain to approve any change",
+            Self::TwoOperatorWaivers => {
+                "one operator can waive a theft, or the retirement of a key or secret"
+            }
+            Self::Job(_, job) => return format!("no script has a grant for {job}, so they stop"),
+        };
+        text.to_owned()
+    }
+}
+
+/// The strength of each safeguard at one time.
+#[derive(Debug, Clone)]
+pub struct Safeguards {
+    levels: Vec<(Safeguard, usize)>,
+    /// Both states are assessed at this time, so that no expiry counts as the change's effect.
+    at: UnixMs,
+}
+
+impl Safeguards {
+    /// Assesses the state before a change.
+    #[must_use]
+    pub fn from_state(state: &State, at: UnixMs) -> Self {
+        let centres = state.centres().into_iter().flat_map(|both| both.all());
+        let levels = [
+            Safeguard::AutomaticFailover,
+            Safeguard::Replication,
+            Safeguard::Witness,
+            Safeguard::GrantToDegrade,
+            Safeguard::Approvals,
+            Safeguard::EnoughOperators,
+            Safeguard::TwoOperatorWaivers,
+            Safeguard::Job(ScriptOperation::Backup, "regular backups"),
+            Safeguard::Job(ScriptOperation::Archive, "audit archives"),
+            Safeguard::Job(ScriptOperation::Shadow, "shadow drills"),
+        ]
+        .into_iter()
+        .chain(centres.map(|centre| Safeguard::Nodes(centre.name.clone())))
+        .map(|safeguard| {
+            let level = safeguard.level(state, at);
+            (safeguard, level)
+        })
+        .collect();
+        Self { levels, at }
+    }
+
+    /// Describes each safeguard that is weaker in `after`.
+    #[must_use]
+    pub fn lowered_in(&self, after: &State) -> Vec<String> {
+        let lowered = self.levels.iter().filter_map(|(safeguard, before)| {
+            let level = safeguard.level(after, self.at);
+            (level < *before).then(|| safeguard.describe(after, level))
+        });
+        lowered.collect()
+    }
+}
+
+/// Describes each safeguard that `command` weakens once `caller` and enough other operators have
+/// approved it. Empty if the command takes no approvals.
+///
+/// It applies the command to a copy, with approvals that have no signature. Only a server checks
+/// signatures, and the copy is dropped.
+#[must_use]
+pub fn lowered_once_approved(state: &State, caller: &OperatorId, command: &Command) -> Vec<String> {
+    let command = if let Command::Signed(signed) = command {
+        &signed.command
+    } else {
+        command
+    };
+    let (Some(act), Some(cluster)) = (Act::from_command(state, command), state.cluster()) else {
+        return Vec::new();
+    };
+    let header = state.header();
+    let statement = act.statement((cluster, header.epoch), 0, header.clock.plus(TTL_MS_MAX));
+    let mut approvers = Vec::new();
+    for known in state.operators() {
+        if let CallerId::Operator(id) = &known.holder {
+            approvers.push((id, known.key));
+        }
+    }
+    approvers.sort_by_key(|(id, _)| *id != caller);
+    let (mut copy, mut at) = (state.clone(), header.applied);
+    for (operator, key) in approvers.into_iter().take(APPROVERS_MAX) {
+        let approval = Approval {
+            statement: statement.clone(),
+            key,
+            certificate: Vec::new(),
+            signature: Vec::new(),
+        };
+        let envelope = Envelope {
+            at: header.clock,
+            actor: Actor::Operator(operator.clone()),
+            line: header.line.clone(),
+            request: None,
+            command: Command::Signed(Box::new(Signed {
+                approval,
+                command: command.clone(),
+            })),
+            address: None,
+        };
+        at.index = at.index.saturating_add(1);
+        let applied = crate::apply(&mut copy, &header.line, at, &envelope);
+        // A rejection may concern only this operator, so the next one is tried.
+        if let outcome::Result::Done(answer) = &applied.outcome.result
+            && !awaits_approvals(answer)
+        {
+            break;
+        }
+    }
+    Safeguards::from_state(state, header.clock).lowered_in(&copy)
+}
+
+/// Whether this result counts an approval, and more are needed.
+#[must_use]
+pub fn awaits_approvals(answer: &Answer) -> bool {
+    matches!(answer, Answer::Approved { have, need } if have < need)
+}
