@@ -35,7 +35,7 @@ use tokio::sync::Notify;
 
 pub use self::history::{EpochSpan, MainHistory};
 pub use self::registry::Trails;
-pub use self::search::{Candidates, Selector};
+pub use self::search::{Candidates, Selector, is_cluster_event};
 
 use self::backlog::Backlog;
 use self::index::Index;

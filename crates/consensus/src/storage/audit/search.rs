@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Mutex;
 
-use domain::audit::Row;
+use domain::audit::{Kind, Row, Verdict};
 use domain::{AccountId, ParticipantId, UnixMs};
 
 use super::index::Block;
@@ -28,6 +28,8 @@ pub struct Selector {
     /// Only the rows that the access report reads. `participant` then also matches those that name
     /// no participant.
     pub access_only: bool,
+    /// Only the rows for which [`is_cluster_event`] holds.
+    pub cluster_events_only: bool,
     /// Searches backwards from the end of the range.
     pub newest_first: bool,
 }
@@ -42,6 +44,34 @@ impl Selector {
             false => position..u64::MAX,
         }
     }
+}
+
+/// Whether the row starts, ends or qualifies an event of the cluster's history, such as a takeover.
+/// The index marks these rows, so raise its `FORMAT` when you add a kind. Daily events, such as the
+/// start of a session, are left out to keep the search short.
+#[must_use]
+pub fn is_cluster_event(row: &Row) -> bool {
+    row.verdict == Verdict::Done
+        && matches!(
+            row.kind,
+            Kind::Promoted
+                | Kind::LossFound
+                | Kind::SwitchStarted
+                | Kind::SwitchDone
+                | Kind::SwitchGivenUp
+                | Kind::ProtectionDegraded
+                | Kind::ProtectionRecovered
+                | Kind::PolicySet
+                | Kind::NodesChanged
+                | Kind::Restored
+                | Kind::SessionOpened
+                | Kind::SessionAdopted
+                | Kind::RolledOver
+                | Kind::SessionAbandoned
+                | Kind::SessionMissed
+                | Kind::ShadowCancelled
+                | Kind::DrillRecorded
+        )
 }
 
 /// The file offsets of rows at which backward searches began to read. The open segment has no

@@ -470,3 +470,33 @@ async fn search_for_changes_of_access_reads_only_their_blocks() {
         assert!(found.iter().map(|row| &row.sequence).eq(expected));
     }
 }
+
+#[tokio::test]
+async fn search_for_cluster_events_reads_only_their_blocks() {
+    use domain::audit::{Kind, Verdict};
+    let (mut rows, mut head) = (chain(97), Head::default());
+    for row in &mut rows {
+        (row.kind, row.verdict) = match row.sequence {
+            30 => (Kind::Promoted, Verdict::Done),
+            400 => (Kind::Promoted, Verdict::Failed),
+            700 => (Kind::ProtectionRecovered, Verdict::Done),
+            _ => (Kind::LoginVerified, Verdict::Done),
+        };
+        row.previous = head.hash;
+        head = row.head();
+    }
+    let data = tempfile::tempdir().unwrap();
+    let trails = Trails::new(data.path());
+    let trail = trails.for_line(&sample::main_line()).unwrap();
+    write(&trail, &rows);
+    Upkeep::new(trails).pass().await;
+    let selector = Selector {
+        cluster_events_only: true,
+        newest_first: true,
+        ..Selector::default()
+    };
+    let mut found = trail.search(0..u64::MAX, &selector, 1_000).unwrap().rows;
+    assert_eq!(found.len(), TAIL_ROWS + 3 * 2);
+    found.retain(super::is_cluster_event);
+    assert!(found.iter().map(|row| row.sequence).eq([700, 30]));
+}

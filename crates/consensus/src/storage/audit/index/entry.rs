@@ -17,11 +17,11 @@ use domain::audit::access;
 use domain::{AccountId, ParticipantId, UnixMs};
 
 use crate::storage::audit::segment::{self, Segment};
-use crate::storage::audit::{Error, Selector};
+use crate::storage::audit::{Error, Selector, is_cluster_event};
 
 /// The encoding's version, which is part of every key. Raise it when the encoding changes, so that
 /// older entries are rebuilt.
-pub(super) const FORMAT: u8 = 2;
+pub(super) const FORMAT: u8 = 3;
 const BUCKETS: u8 = 64;
 const BLOCK_BITS: u32 = 7;
 const BLOCKS_MAX: u64 = 1 << BLOCK_BITS;
@@ -63,6 +63,9 @@ impl Term {
             .into_iter()
             .chain(participant.map(|id| hash(1, id.as_str())))
     }
+
+    /// Marks every row that the cluster's history reads.
+    const CLUSTER_EVENT: Self = Self(0xc105_7e2e);
 
     /// Marks every row that the access report reads.
     const ACCESS: Self = Self(0xacce_55ed);
@@ -158,6 +161,7 @@ impl Entry {
                 .then(|| [Term::ACCESS, Term::access(row.participant.as_ref())]);
             for term in Term::all(row.account.as_ref(), row.participant.as_ref())
                 .chain(access.into_iter().flatten())
+                .chain(is_cluster_event(row).then_some(Term::CLUSTER_EVENT))
             {
                 if let Some(bucket) = entry.buckets.get_mut(usize::from(term.bucket().0)) {
                     bucket.push(term.tag() | block);
@@ -214,6 +218,9 @@ pub(super) fn select(
     };
     for term in Term::all(selector.account.as_ref(), participant) {
         selected &= term.blocks(&value)?;
+    }
+    if selector.cluster_events_only {
+        selected &= Term::CLUSTER_EVENT.blocks(&value)?;
     }
     if selected == 0 {
         return Some(Vec::new());
