@@ -108,6 +108,66 @@ pub(crate) fn is_shadow_step(row: &Row) -> bool {
     session_named(row).starts_with(shadow::ID_PREFIX)
 }
 
+/// The session that the record approves, opens, ends or reports on. The main line writes most such
+/// records while no session is open, so their `session` field is empty.
+#[allow(
+    clippy::wildcard_enum_match_arm,
+    reason = "no other kind's detail names a session"
+)]
+pub(crate) fn subject_session(row: &Row) -> Option<&str> {
+    let detail = row.detail.as_deref()?;
+    let mut words = detail.split([':', ' ']);
+    match row.kind {
+        Kind::SessionOpened
+        | Kind::SessionConfirmed
+        | Kind::SessionAdopted
+        | Kind::BranchStarted
+        | Kind::SessionStarted
+        | Kind::SessionClosed
+        | Kind::RolledOver
+        | Kind::SessionAbandoned
+        | Kind::SessionMissed
+        | Kind::ShadowCancelled
+        | Kind::ResumeDeferred
+        | Kind::PrimaryOffAnnounced
+        | Kind::HoldsAnswered => words.next(),
+        // The detail of a session's approval is its id alone.
+        Kind::ActApproved => words.next().filter(|id| *id == detail),
+        Kind::DrillRecorded => words.nth(1).filter(|id| *id != "-"),
+        _ => None,
+    }
+}
+
+/// Whether the record was written during the session, or is about it.
+#[must_use]
+pub fn concerns_session(row: &Row, session: &SessionId) -> bool {
+    row.session.as_ref() == Some(session) || subject_session(row) == Some(session.as_str())
+}
+
+/// Whether a `DrillRecorded` record reports a pass.
+pub(crate) fn is_drill_passed(row: &Row) -> bool {
+    let detail = row.detail.as_deref().unwrap_or_default();
+    between(detail, ": ", ",") == Some("PASS")
+}
+
+/// The centre that a `SwitchStarted` record moves the primary role to.
+pub(crate) fn switchover_target(row: &Row) -> Option<&str> {
+    between(row.detail.as_deref()?, "to ", ":")
+}
+
+/// The centre and the change of a `NodesChanged` record, without the operators' reason.
+pub(crate) fn node_change(row: &Row) -> Option<(&str, &str)> {
+    let mut parts = row.detail.as_deref()?.split(": ");
+    parts.next().zip(parts.next())
+}
+
+/// The length of the degraded period that a `ProtectionRecovered` record ends, in whole seconds.
+pub(crate) fn degraded_seconds(row: &Row) -> Option<u64> {
+    between(row.detail.as_deref()?, "after ", " s")?
+        .parse()
+        .ok()
+}
+
 #[allow(
     clippy::wildcard_enum_match_arm,
     reason = "the released kinds are fixed"

@@ -22,11 +22,13 @@ pub mod view;
 #[cfg(test)]
 mod tests;
 
-pub use detail::ended_epoch;
+pub use detail::{concerns_session, ended_epoch};
 pub use periods::Periods;
 pub use plural::counted;
 pub use proof::{Proof, Severity, Verdict};
 pub use verify::claims::{Basis, Claim};
+pub use verify::history;
+pub use verify::protection::RestoredProtection;
 pub use verify::signers::{Signer, Signers};
 pub use verify::timestamp::{Timestamp, TimestampStatus};
 pub use verify::witness::WitnessedPromotion;

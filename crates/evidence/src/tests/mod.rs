@@ -2,6 +2,7 @@
 
 mod access_report;
 mod fixture;
+mod history;
 mod logouts;
 mod newer;
 mod outage;

@@ -1,6 +1,7 @@
 //! Tests of the report of a promotion under the witness's grant.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::Cursor;
 
 use credential::witness::WitnessSigner;
 use domain::access::approval::Act;
@@ -9,12 +10,12 @@ use domain::topology::promotion::{Loss, Terms};
 use domain::topology::witness::{Claim, Grant, Record, Settings, Tenure, WitnessMode};
 use domain::{ClusterId, Digest, LogId};
 
-use super::fixture::{CLUSTER, Drill, approvals, chain, row};
+use super::fixture::{CLUSTER, Drill, approvals, chain, keyring, keys, row};
 use super::outage::{disruption, promotion};
 use super::{failed, result_of};
-use crate::bundle::BundleSubject;
+use crate::bundle::{BundleSubject, Extract};
 use crate::verify::claims::LossList;
-use crate::{Severity, Verdict, view};
+use crate::{Assessment, Severity, Verdict, view};
 
 fn signer() -> WitnessSigner {
     WitnessSigner::from_seed(&[1; 32]).unwrap()
@@ -38,7 +39,7 @@ fn approved(act: &Act) -> Box<Approved> {
 
 /// West promotes itself at the end of epoch 3, under a standing order from epoch 1. Nobody has read
 /// the old primary. `change` can alter the claim and the accepted loss.
-fn witnessed(change: fn(&mut Claim, &mut Loss)) -> Drill {
+pub(super) fn witnessed(change: fn(&mut Claim, &mut Loss)) -> Drill {
     let record = Record {
         sequence: 9,
         tenure: Some(Tenure {
@@ -92,6 +93,39 @@ fn report_of_an_automatic_promotion_is_complete_without_the_old_primary() {
     }
     let unwitnessed = serde_json::to_value(promotion(None, &[]).assess()).unwrap();
     assert_eq!(unwitnessed.get("witness"), None);
+}
+
+#[test]
+fn report_of_a_promotion_ends_with_the_return_of_protection() {
+    let report = |recovery_second: u64, detail: &str| {
+        let mut drill = witnessed(|_, _| {});
+        let mut recovered = row(recovery_second, Kind::ProtectionRecovered, None);
+        recovered.detail = Some(detail.to_owned());
+        // A node adds later records singly, after the unbroken extract.
+        recovered.sequence = 900;
+        let (mut writer, run) = drill.writer();
+        writer.row(Extract::Selected, &recovered);
+        let bundle = [writer.sign(&keyring(1)).unwrap(), run].concat();
+        let with = Assessment::from_bundle(Cursor::new(bundle), &keys(1)).unwrap();
+        let without = drill.assess();
+        assert_eq!(with.verdict(), without.verdict());
+        assert_eq!(with.summary[..4], without.summary[..4]);
+        assert_eq!(without.protection, None);
+        // A recovery from before the promotion does not count.
+        drill.main[0].kind = Kind::ProtectionRecovered;
+        chain(&mut drill.main, Head::default());
+        assert_eq!(drill.assess().protection, None);
+        with
+    };
+    let recovered = report(631, "after 600 s without the secondary");
+    assert_eq!(
+        recovered.summary[4],
+        "After the failover, the service ran without the protection of a second data centre for \
+         10 min; both were in service again at 2023-06-10 15:10:31+01:00. Nothing needs action."
+    );
+    assert_eq!(recovered.protection.unwrap().unprotected_ms, 600_000);
+    let later_period = report(631, "after 5 s without the secondary");
+    assert!(later_period.summary[4].contains("for at most 10 min;"));
 }
 
 #[test]

@@ -5,8 +5,10 @@
 pub(crate) mod claims;
 pub(crate) mod contents;
 mod extracts;
+pub mod history;
 pub(crate) mod impact;
 mod overview;
+pub(crate) mod protection;
 pub(crate) mod recovery;
 mod repeats;
 pub(crate) mod signers;
@@ -29,6 +31,7 @@ use self::claims::{Basis, Claim, LossList, found};
 use self::contents::{Contents, LocalTime};
 use self::extracts::AuditSummary;
 use self::impact::Impact;
+use self::protection::RestoredProtection;
 use self::recovery::Objective;
 use self::signers::{Signed, Signers};
 use self::timeline::Timeline;
@@ -107,6 +110,9 @@ pub struct Assessment {
     /// For a promotion under the witness's grant: its authority, and that grant.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub witness: Option<WitnessedPromotion>,
+    /// For a promotion: the return of the second centre, if the bundle shows it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub protection: Option<RestoredProtection>,
     /// The plan and the lists.
     #[serde(flatten)]
     pub contents: Contents,
@@ -223,6 +229,11 @@ impl Assessment {
         for (label, value) in witness.iter().flat_map(WitnessedPromotion::lines) {
             contents.describe(label, value);
         }
+        let protection = loss_list.and_then(|_| RestoredProtection::find(&audit, &time));
+        if let Some(protection) = &protection {
+            contents.describe("Protection restored", &protection.restored_at);
+            contents.describe("Time without protection", protection.duration_text());
+        }
 
         let mut assessment = Self {
             summary: Default::default(),
@@ -245,6 +256,7 @@ impl Assessment {
             impact,
             loss_list,
             witness,
+            protection,
             contents,
             timeline: Timeline::new(&facts, &audit, &run),
             facts,

@@ -12,7 +12,21 @@ use crate::proof::{Severity, Verdict};
 
 /// Summarises the event, the logins, the outage, the fate of the data, and the open actions.
 pub(super) fn sentences(a: &Assessment) -> [String; 5] {
-    [event(a), logins(a), outage(a), data(a), actions(a)]
+    [event(a), logins(a), outage(a), data(a), conclusion(a)]
+}
+
+/// The recovery from a promotion, if the bundle shows it, and the open actions.
+fn conclusion(a: &Assessment) -> String {
+    let Some(protection) = &a.protection else {
+        return actions(a);
+    };
+    format!(
+        "After the failover, the service ran without the protection of a second data centre for \
+         {}; both were in service again at {}. {}",
+        protection.duration_text(),
+        protection.restored_at,
+        actions(a)
+    )
 }
 
 fn is_shadow(a: &Assessment) -> bool {
@@ -176,6 +190,12 @@ fn remedy(a: &Assessment, claim: &Claim) -> String {
         (repeats::EFFECT, ..) => "remove the access again that a repeat left in place",
         (_, Severity::Mismatch, _) => "have the operators investigate the failed checks",
         (_, Severity::Incomplete, _) => "find out why the drill was not completed, and repeat it",
+        // The centre has nodes again, so no reinstatement is left to complete the list.
+        (_, Severity::Loss, Some(LossList::NotListed | LossList::Provisional))
+            if a.protection.is_some() =>
+        {
+            "ask the participants which changes were lost"
+        }
         (_, Severity::Loss, Some(LossList::NotListed)) => {
             "reinstate the old primary to establish the loss"
         }
@@ -211,8 +231,8 @@ fn actions(a: &Assessment) -> String {
         .is_some_and(|it| it.gap.is_some() && !it.is_gap_accepted);
     let others = [
         (
-            // The bundle does not show the cluster's present state.
-            matches!(a.facts.subject, BundleSubject::RoleChange { .. }) && a.loss_list.is_some(),
+            // An older node's bundle may lack the record of the recovery, so only ask for a check.
+            a.loss_list.is_some() && a.protection.is_none(),
             "have the operators confirm that both data centres are in service again".to_owned(),
         ),
         (

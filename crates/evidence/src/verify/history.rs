@@ -1,0 +1,462 @@
+//! Derives the cluster's history from the main line's audit records: its takeovers, switchovers,
+//! drills, degraded periods, restores and node changes.
+//!
+//! No figure depends on the timetable or another setting. The records do not show when a session was
+//! due, so an outage is often an upper bound, or unknown. A signed report has the timetable too.
+
+use domain::UnixMs;
+use domain::audit::{Facts, Kind, Row, Verdict};
+use domain::topology::promotion::Loss;
+
+use crate::detail::{self, is_shadow_step, subject_session};
+use crate::periods::Periods;
+
+/// A longer bound on a drill's outage consists mostly of closed hours, and would only mislead.
+const DRILL_BOUND_MS_MAX: u64 = 3_600_000;
+
+/// The type of an event in the history.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum EventKind {
+    /// A promotion.
+    Takeover,
+    /// A planned change of primary.
+    Switchover,
+    /// A session at the secondary, or a recorded drill without a session.
+    Drill,
+    /// A period in which writes did not wait for the secondary.
+    Degraded,
+    /// The cluster's start from a backup.
+    Restore,
+    /// A change of a centre's nodes, which includes a reinstatement.
+    NodeChange,
+}
+
+/// The end of an event.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum EventEnd {
+    /// The event is a single record, or no record shows its end.
+    Unrecorded,
+    /// It has not ended.
+    Ongoing,
+    /// It ended at this time.
+    At(UnixMs),
+}
+
+/// The time in which an event kept people from logging in, in milliseconds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum EventOutage {
+    /// The event does not move the service.
+    NotApplicable,
+    /// The records give no bound.
+    Unknown,
+    /// The records show the start and the end.
+    Exactly(u64),
+    /// The figure may include idle time, or time in which no session was due.
+    AtMost(u64),
+}
+
+/// The acknowledged writes that an event lost.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum EventLoss {
+    /// The event drops no records.
+    NotApplicable,
+    /// The records give no bound.
+    Unknown,
+    /// Nothing was lost.
+    Nothing,
+    /// A rollover discarded the branch's changes, as planned.
+    Discarded,
+    /// At most this many log entries, as the operators accepted.
+    Entries(u64),
+    /// At most this many audit records, as the reinstatement counted them.
+    Records(u64),
+    /// Whatever happened after the backup.
+    AfterBackup,
+}
+
+/// The records around an event, from which its outage is computed. Each list is oldest first, and
+/// may be empty.
+#[derive(Debug, Default)]
+pub struct NearbyRows {
+    /// The main line's records just before the event's first one.
+    pub before: Vec<Row>,
+    /// The main line's records just after its last one.
+    pub after: Vec<Row>,
+    /// The first and the last records of a drill's branch.
+    pub branch: Vec<Row>,
+}
+
+/// One line of the history.
+#[derive(Debug, Clone)]
+pub struct HistoryEvent {
+    /// Its type.
+    pub kind: EventKind,
+    /// Its first record.
+    pub first: Row,
+    /// Its end.
+    pub end: EventEnd,
+    /// What happened, in English. It has no operator's reason, and names no person.
+    pub summary: String,
+    /// Its outage. See [`Self::measure`].
+    pub outage: EventOutage,
+    /// Its loss.
+    pub loss: EventLoss,
+    /// The record that ended it.
+    last: Option<Row>,
+}
+
+impl HistoryEvent {
+    fn new(kind: EventKind, first: &Row, summary: String) -> Self {
+        Self {
+            kind,
+            first: first.clone(),
+            end: EventEnd::Unrecorded,
+            summary,
+            outage: EventOutage::NotApplicable,
+            loss: EventLoss::NotApplicable,
+            last: None,
+        }
+    }
+
+    fn ongoing(mut self) -> Self {
+        self.end = EventEnd::Ongoing;
+        self
+    }
+
+    fn with_effect(mut self, outage: EventOutage, loss: EventLoss) -> Self {
+        (self.outage, self.loss) = (outage, loss);
+        self
+    }
+
+    fn finish(&mut self, row: &Row, how: &str) {
+        self.end = EventEnd::At(row.at);
+        self.last = Some(row.clone());
+        self.summary.push_str(how);
+    }
+
+    /// A drill's session, if it has one.
+    #[must_use]
+    pub fn session(&self) -> Option<&str> {
+        subject_session(&self.first)
+    }
+
+    /// The sequence number of the event's last record.
+    #[must_use]
+    pub fn last_sequence(&self) -> u64 {
+        self.last.as_ref().unwrap_or(&self.first).sequence
+    }
+
+    /// Whether the outage is unknown until [`Self::measure`] is called.
+    #[must_use]
+    pub fn needs_nearby_rows(&self) -> bool {
+        let is_planned_drill = self.first.kind == Kind::SessionOpened;
+        self.kind == EventKind::Takeover || (is_planned_drill && self.loss == EventLoss::Discarded)
+    }
+
+    /// Computes the outage of a takeover, or of a drill that paused the main line.
+    pub fn measure(&mut self, nearby: &NearbyRows) {
+        let outage = if self.kind == EventKind::Takeover {
+            takeover_outage(&self.first, nearby)
+        } else {
+            let rollover = self.last.as_ref();
+            rollover.and_then(|rollover| drill_outage(&self.first, rollover, nearby))
+        };
+        self.outage = outage.unwrap_or(self.outage);
+    }
+}
+
+/// The period in which the record's entry made the line refuse one-time codes.
+fn code_pause(row: &Row) -> Option<(UnixMs, UnixMs)> {
+    Some((row.at, row.disruption()?.codes_paused_until?))
+}
+
+/// When the service stopped, by a record that closed a session. That record may be written late.
+fn stop_time(closed: &Row) -> Option<UnixMs> {
+    Some(closed.disruption()?.since)
+}
+
+fn is_done(row: &Row, kind: Kind) -> bool {
+    row.kind == kind && row.verdict == Verdict::Done
+}
+
+fn takeover_outage(promoted: &Row, nearby: &NearbyRows) -> Option<EventOutage> {
+    let has_expired = |row: &Row| {
+        is_done(row, Kind::SessionClosed) && stop_time(row).is_some_and(|at| at < promoted.at)
+    };
+    // Unless one session spans the takeover, only the timetable shows who waited. Records without
+    // facts do not show a pause of codes.
+    if promoted.session.is_none()
+        || promoted.facts.is_none()
+        || nearby.after.iter().any(has_expired)
+    {
+        return None;
+    }
+    let previous = nearby.before.last();
+    let previous = previous.filter(|row| row.sequence.saturating_add(1) == promoted.sequence);
+    let served_until = detail::served_until(promoted);
+    let from = served_until.max(previous.map(|row| row.at))?;
+    let until = code_pause(promoted).map_or(promoted.at, |(at, until)| until.max(at));
+    Some(match served_until {
+        Some(_) => EventOutage::Exactly(until.since(from)),
+        None => EventOutage::AtMost(until.since(from)),
+    })
+}
+
+/// Adds up the handover to the branch, the handover back, and the pauses of codes.
+fn drill_outage(opened: &Row, rollover: &Row, nearby: &NearbyRows) -> Option<EventOutage> {
+    // An evicted session's id can be used again, so check that this is the drill's own branch.
+    let fork = nearby.branch.first()?.sequence;
+    if fork <= opened.sequence || fork > rollover.sequence {
+        return None;
+    }
+    let pairs = nearby.before.iter().zip(nearby.before.iter().skip(1));
+    let stops = pairs.filter(|(earlier, row)| earlier.session.is_some() && row.session.is_none());
+    let (_, stopped) = stops.max_by_key(|(_, row)| row.sequence)?;
+    let on_branch = |kind: Kind| nearby.branch.iter().find(|row| is_done(row, kind));
+    let mut later = nearby.after.iter();
+    let resumed = later.find(|row| is_done(row, Kind::SessionStarted))?;
+    let handovers = [
+        (stop_time(stopped)?, on_branch(Kind::SessionStarted)?.at),
+        (stop_time(on_branch(Kind::SessionClosed)?)?, resumed.at),
+    ];
+    let rows = [stopped, opened, rollover, resumed].into_iter();
+    let pauses = rows.chain(&nearby.branch).filter_map(code_pause);
+    let unserved: Periods = pauses.chain(handovers).collect();
+    let ms = unserved.total_ms();
+    (ms <= DRILL_BOUND_MS_MAX).then_some(EventOutage::AtMost(ms))
+}
+
+/// Builds the history from the main line's records.
+#[derive(Debug, Default)]
+pub struct HistoryBuilder {
+    events: Vec<HistoryEvent>,
+    /// Whether the policy changed during the latest degraded period. A change to `strict` mode
+    /// ends that period without a record of its own.
+    has_policy_changed: bool,
+}
+
+impl HistoryBuilder {
+    /// Adds the next record. An end whose start was not added is ignored.
+    #[allow(
+        clippy::wildcard_enum_match_arm,
+        reason = "most kinds are not part of the history"
+    )]
+    pub fn add(&mut self, row: &Row) {
+        if row.verdict != Verdict::Done {
+            return;
+        }
+        match row.kind {
+            Kind::Promoted => self.add_takeover(row),
+            Kind::LossFound => self.add_found_loss(row),
+            Kind::NodesChanged => self.add_node_change(row),
+            Kind::SwitchStarted => {
+                let to = detail::switchover_target(row).unwrap_or("the other centre");
+                let event = HistoryEvent::new(EventKind::Switchover, row, format!("to {to}"));
+                let event = event.with_effect(EventOutage::Unknown, EventLoss::Nothing);
+                self.events.push(event.ongoing());
+            }
+            Kind::SwitchDone => self.end_switchover(row, ""),
+            Kind::SwitchGivenUp => self.end_switchover(row, "; cancelled"),
+            Kind::ProtectionDegraded => self.add_degradation(row),
+            Kind::ProtectionRecovered => self.end_degraded(row, ""),
+            Kind::PolicySet => self.has_policy_changed = true,
+            Kind::Restored => {
+                let summary = "this cluster began from a backup".to_owned();
+                let event = HistoryEvent::new(EventKind::Restore, row, summary);
+                let event = event.with_effect(EventOutage::Unknown, EventLoss::AfterBackup);
+                self.events.push(event);
+            }
+            Kind::SessionOpened | Kind::SessionAdopted => self.start_drill(row),
+            Kind::RolledOver => self.end_drill(row, "", EventLoss::Discarded),
+            Kind::ShadowCancelled => self.end_drill(row, "; cancelled", EventLoss::Nothing),
+            Kind::SessionAbandoned => self.end_drill(row, "; abandoned", EventLoss::Unknown),
+            Kind::SessionMissed => self.end_drill(row, "; missed", EventLoss::Nothing),
+            Kind::DrillRecorded => self.add_drill_result(row),
+            _ => {}
+        }
+    }
+
+    /// Returns the events, newest first. `is_degraded` is the state after the last record.
+    #[must_use]
+    pub fn finish(mut self, is_degraded: bool) -> Vec<HistoryEvent> {
+        if !is_degraded && let Some(period) = self.ongoing(EventKind::Degraded) {
+            period.end = EventEnd::Unrecorded;
+        }
+        self.events.reverse();
+        self.events
+    }
+
+    fn ongoing(&mut self, kind: EventKind) -> Option<&mut HistoryEvent> {
+        let latest = self.events.iter_mut().rfind(|event| event.kind == kind);
+        latest.filter(|event| event.end == EventEnd::Ongoing)
+    }
+
+    /// The takeover that ended this epoch.
+    fn takeover(&mut self, epoch: u64) -> Option<&mut HistoryEvent> {
+        self.events.iter_mut().rfind(|event| {
+            event.kind == EventKind::Takeover && detail::ended_epoch(&event.first) == Some(epoch)
+        })
+    }
+
+    /// The latest drill of the session that the record is about.
+    fn drill(&mut self, row: &Row) -> Option<&mut HistoryEvent> {
+        let session = subject_session(row)?;
+        let mut events = self.events.iter_mut();
+        events.rfind(|event| event.session() == Some(session))
+    }
+
+    fn add_takeover(&mut self, row: &Row) {
+        self.end_switchover(row, "; ended by a takeover");
+        if !self.has_policy_changed {
+            self.end_degraded(row, "; ended by a takeover");
+        }
+        let loss = match detail::facts(row) {
+            // The witness's grant proves this, even if the operators would have accepted a loss.
+            Some(Facts::Promotion { claim: Some(_), .. }) => EventLoss::Nothing,
+            Some(Facts::Promotion { loss, .. }) => match loss {
+                Loss::None => EventLoss::Nothing,
+                Loss::AtMost(entries) => EventLoss::Entries(entries),
+                Loss::Unknown => EventLoss::Unknown,
+            },
+            Some(_) | None => EventLoss::Unknown,
+        };
+        let how = match detail::standing_order(row) {
+            Some(_) => "automatically",
+            None => "on the operators' order",
+        };
+        let summary = format!("{} took over {how}", detail::new_primary(row));
+        let event = HistoryEvent::new(EventKind::Takeover, row, summary);
+        self.events
+            .push(event.with_effect(EventOutage::Unknown, loss));
+        self.start_degraded(row, "no secondary after the takeover");
+    }
+
+    fn add_found_loss(&mut self, row: &Row) {
+        if let Some(Facts::Loss { epoch }) = detail::facts(row)
+            && let Some(takeover) = self.takeover(epoch)
+        {
+            takeover.loss = EventLoss::Unknown;
+            let note = "; acknowledged writes were found at the old primary";
+            takeover.summary.push_str(note);
+        }
+    }
+
+    fn add_node_change(&mut self, row: &Row) {
+        let (centre, change) = detail::node_change(row).unwrap_or_default();
+        let mut summary = format!("{centre}: {change}");
+        if let Some(Facts::Reinstatement {
+            epoch,
+            records,
+            complete,
+            standing_order,
+            ..
+        }) = detail::facts(row)
+        {
+            summary = format!("{centre} was reinstated");
+            if let Some(takeover) = self.takeover(epoch).filter(|_| complete) {
+                // An override of the witness voids its proof, and only the dropped records show
+                // one. An automatic reinstatement has checked them.
+                let is_unchecked =
+                    detail::witness_claim(&takeover.first).is_some() && standing_order.is_none();
+                if records == 0 {
+                    takeover.loss = EventLoss::Nothing;
+                } else if takeover.loss != EventLoss::Nothing || is_unchecked {
+                    takeover.loss = EventLoss::Records(records);
+                }
+            }
+        }
+        let event = HistoryEvent::new(EventKind::NodeChange, row, summary);
+        self.events.push(event);
+    }
+
+    fn end_switchover(&mut self, row: &Row, how: &str) {
+        let Some(switchover) = self.ongoing(EventKind::Switchover) else {
+            return;
+        };
+        switchover.finish(row, how);
+        let (started, is_takeover) = (&switchover.first, row.kind == Kind::Promoted);
+        let ms = row.at.since(started.at);
+        let was_due = row.session.is_some() && row.session == started.session;
+        switchover.outage = if was_due && !is_takeover {
+            EventOutage::Exactly(ms)
+        } else {
+            EventOutage::AtMost(ms)
+        };
+        if is_takeover {
+            switchover.loss = EventLoss::NotApplicable;
+        }
+    }
+
+    fn add_degradation(&mut self, row: &Row) {
+        // A witness's second grant within one period is recorded too.
+        if self.has_policy_changed || self.ongoing(EventKind::Degraded).is_none() {
+            self.start_degraded(row, "writes did not wait for the secondary");
+        }
+    }
+
+    fn end_degraded(&mut self, row: &Row, how: &str) {
+        if let Some(period) = self.ongoing(EventKind::Degraded) {
+            period.finish(row, how);
+        }
+    }
+
+    fn start_degraded(&mut self, row: &Row, summary: &str) {
+        if let Some(earlier) = self.ongoing(EventKind::Degraded) {
+            earlier.end = EventEnd::Unrecorded;
+        }
+        self.has_policy_changed = false;
+        let event = HistoryEvent::new(EventKind::Degraded, row, summary.to_owned());
+        self.events.push(event.ongoing());
+    }
+
+    fn start_drill(&mut self, row: &Row) {
+        self.events.push(drill_event(row).ongoing());
+    }
+
+    fn end_drill(&mut self, row: &Row, how: &str, loss: EventLoss) {
+        let open = self.drill(row);
+        if let Some(drill) = open.filter(|drill| drill.end == EventEnd::Ongoing) {
+            drill.finish(row, how);
+            if !is_shadow_step(row) {
+                drill.loss = loss;
+            }
+        } else if matches!(row.kind, Kind::SessionAbandoned | Kind::SessionMissed) {
+            // Such a session may never have been opened.
+            let mut drill = drill_event(row);
+            drill.summary.push_str(how);
+            drill.loss = loss;
+            self.events.push(drill);
+        }
+    }
+
+    fn add_drill_result(&mut self, row: &Row) {
+        let result = if detail::is_drill_passed(row) {
+            "; passed"
+        } else {
+            "; did not pass"
+        };
+        if let Some(drill) = self.drill(row) {
+            drill.summary.push_str(result);
+        } else if subject_session(row).is_none() {
+            // Its two switchovers have the figures.
+            let summary = format!("failover and return{result}");
+            let event = HistoryEvent::new(EventKind::Drill, row, summary);
+            self.events.push(event);
+        }
+    }
+}
+
+fn drill_event(row: &Row) -> HistoryEvent {
+    let session = subject_session(row).unwrap_or_default();
+    if is_shadow_step(row) {
+        let event = HistoryEvent::new(EventKind::Drill, row, session.to_owned());
+        return event.with_effect(EventOutage::Exactly(0), EventLoss::Nothing);
+    }
+    let summary = if row.kind == Kind::SessionAdopted {
+        format!("{session}, opened earlier without the primary")
+    } else {
+        format!("{session} at the secondary")
+    };
+    let event = HistoryEvent::new(EventKind::Drill, row, summary);
+    event.with_effect(EventOutage::Unknown, EventLoss::Unknown)
+}

@@ -1,0 +1,44 @@
+//! Finds the end of a promotion's incident: the record that the secondary has caught up again.
+
+use domain::audit::Kind;
+use serde::Serialize;
+
+use super::contents::LocalTime;
+use super::extracts::AuditSummary;
+use super::recovery::duration;
+use crate::detail::degraded_seconds;
+
+/// The return of the second centre after a promotion.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct RestoredProtection {
+    /// When the secondary had caught up, local.
+    pub restored_at: String,
+    /// The time from the promotion until then.
+    pub unprotected_ms: u64,
+    /// False if that time is only an upper bound.
+    pub is_exact: bool,
+}
+
+impl RestoredProtection {
+    /// Returns `None` if the bundle has no such record after its promotion. That does not show a
+    /// lack of protection: nodes up to release 0.4.0 leave later records of this kind out.
+    pub(crate) fn find(audit: &AuditSummary, time: &LocalTime) -> Option<Self> {
+        let promoted = audit.after_fork.as_ref()?;
+        let mut recoveries = audit.on_main(Kind::ProtectionRecovered);
+        let recovered = recoveries.find(|row| row.sequence > promoted.sequence)?;
+        let unprotected_ms = recovered.at.since(promoted.at);
+        Some(Self {
+            restored_at: time.full(recovered.at),
+            unprotected_ms,
+            // A change to `strict` mode ends a degraded period without a record of this kind, so
+            // the first such record may end a later period.
+            is_exact: degraded_seconds(recovered) == Some(unprotected_ms / 1_000),
+        })
+    }
+
+    /// The time without protection, for people.
+    pub(crate) fn duration_text(&self) -> String {
+        let bound = if self.is_exact { "" } else { "at most " };
+        format!("{bound}{}", duration(self.unprotected_ms))
+    }
+}
