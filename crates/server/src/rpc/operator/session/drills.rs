@@ -191,7 +191,11 @@ pub(in crate::rpc) fn missed_drills(
         Some((id, record.due.unwrap_or(opens)))
     });
     let others = missed_without_record(edge, state, until).into_iter();
-    let others = others.map(|(session, _)| (session.id.clone(), session.opens));
+    let others = others.map(|(session, _)| {
+        // A later timetable may give the drill another time.
+        let stored = state.plan(&session.id).map(|plan| &plan.session);
+        (session.id.clone(), stored.unwrap_or(session).opens)
+    });
     let mut missed: Vec<(SessionId, UnixMs)> = recorded.chain(others).collect();
     missed.sort_by_key(|(_, opens)| *opens);
     missed

@@ -1,6 +1,5 @@
 //! `SessionService`: approves, opens, closes and lists sessions. Submodules hold the other calls.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use consensus::{Line, Proposal};
@@ -14,6 +13,7 @@ use proto::operator::v1 as operator;
 use proto::operator::v1::Verdict;
 
 use self::advice::Approvers;
+pub(in crate::rpc) use self::advice::must_be_forced;
 pub(in crate::rpc) use self::drills::missed_drills;
 use super::cluster::checks;
 use crate::convert;
@@ -32,6 +32,7 @@ mod attest;
 mod drills;
 mod evidence;
 mod holds;
+mod listing;
 mod older_repeats;
 mod readiness;
 mod rollover;
@@ -81,7 +82,7 @@ fn read_page_start<T: std::str::FromStr + Default>(token: &str) -> Result<T, Ref
 }
 
 /// Returns the stored copy of a session that has been opened, or else its entry in the timetable.
-fn find_session(state: &State, id: &SessionId) -> Option<Session> {
+pub(in crate::rpc) fn find_session(state: &State, id: &SessionId) -> Option<Session> {
     match state.plan(id) {
         Some(plan) => Some(plan.session.clone()),
         None => state.calendar().session(id, &state.primary()?.name),
@@ -333,14 +334,11 @@ async fn list(
         ReadConsistency::Confirmed => now,
         ReadConsistency::Local => state.header().clock,
     };
-    let mut sessions =
+    let timetable =
         state
             .calendar()
             .sessions_between(now.minus(LISTED_MS), now.plus(LISTED_MS), &primary.name);
-    let known: BTreeSet<SessionId> = sessions.iter().map(|session| session.id.clone()).collect();
-    let opened = state.plans().map(|plan| plan.session.clone());
-    sessions.extend(opened.filter(|session| !known.contains(&session.id)));
-    sessions.sort_by(|a, b| (a.opens, &a.id).cmp(&(b.opens, &b.id)));
+    let sessions = listing::merge(timetable, &Vec::from_iter(state.plans()), now);
     let later = sessions.into_iter().skip(after);
     let (page, next_page_token) =
         paging::take(later, size, |_| after.saturating_add(size).to_string());
