@@ -21,7 +21,9 @@ pub const GROUPS: [(&str, &[&str]); 6] = [
     ),
     (
         "Monitor and audit",
-        &["status", "doctor", "config", "audit", "log", "bench"],
+        &[
+            "status", "doctor", "history", "config", "audit", "log", "bench",
+        ],
     ),
     (
         "Manage accounts",

@@ -69,12 +69,15 @@ pub enum Command {
          administrators --set-up"
     )]
     Login(login::Login),
-    /// Show the health of the cluster.
+    /// Show whether people can log in, whether the data is protected, and what to do.
     #[command(after_help = "Example:\n  tidemark status --nodes")]
     Status(status::args::Status),
     /// Check the cluster for problems and suggest fixes.
-    #[command(after_help = "Example:\n  tidemark doctor")]
+    #[command(after_help = "Examples:\n  tidemark doctor\n  tidemark doctor --support-archive support.zip")]
     Doctor(doctor::args::Doctor),
+    /// List takeovers, drills and other past events, with their outage and loss.
+    #[command(after_help = "Examples:\n  tidemark history\n  tidemark history --from 2023-06-01 --output csv")]
+    History(audit::history::History),
     /// Print the cluster's whole configuration, one sorted line per setting, for diff.
     #[command(after_help = "Example:\n  tidemark config > production.txt")]
     Config(crate::args::Connection),
@@ -187,6 +190,7 @@ impl Command {
             Self::Login(flags) => Box::pin(login::run(&flags, output)).await,
             Self::Status(flags) => status::run(&flags, output).await,
             Self::Doctor(flags) => Box::pin(doctor::run(&flags, output)).await,
+            Self::History(flags) => Box::pin(audit::history::run(&flags, output)).await,
             Self::Config(flags) => Box::pin(config::run(&flags, output)).await,
             Self::Drill(flags) => Box::pin(drill::run(&flags, output)).await,
             Self::Session(flags) => Box::pin(session::run(&flags, output)).await,
@@ -239,6 +243,7 @@ impl Command {
                 | Self::Caller(caller::args::Caller::List(_))
                 | Self::Doctor(_)
                 | Self::Drill(drill::args::Drill::List(_))
+                | Self::History(_)
                 | Self::Key(key::args::Key::List(_))
                 | Self::Log(log::args::Log::List(_))
                 | Self::Node(node::args::Node::List(_))

@@ -4,6 +4,7 @@
 //! its key belongs to an operator who is not retired.
 
 mod assessment;
+mod history;
 mod snapshot;
 mod view;
 mod witness;
@@ -119,12 +120,13 @@ async fn show(
     let (status, body) = match Box::pin(Snapshot::fetch(&page.nodes, &key.0)).await {
         Ok(Some(snapshot)) => {
             zone = Some(snapshot.zone());
+            let events = Box::pin(history::section(t, &page.nodes, &snapshot.status)).await;
             let toggled = Options {
                 refresh: !options.refresh,
                 ..options
             };
             let overview = Overview::new(t, &snapshot, options.refresh, toggled.url());
-            (StatusCode::OK, overview.render())
+            (StatusCode::OK, overview.render().map(|html| html + &events))
         }
         Ok(None) => refusal(StatusCode::FORBIDDEN, t.denied_title, t.denied),
         Err(error) => {

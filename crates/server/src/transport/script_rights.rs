@@ -16,6 +16,7 @@ const WITHOUT_GRANT: &[&Method] = &[
     operator::ListGrantsRequest::METHOD,
     operator::ListRegistrationsRequest::METHOD,
     operator::ListSessionsRequest::METHOD,
+    audit::GetHistoryRequest::METHOD,
 ];
 
 const BACKUP: &[&Method] = &[

@@ -61,7 +61,7 @@ async fn each_audit_filter_returns_exactly_the_matching_records() {
     let time = |seconds| Some(prost_types::Timestamp { seconds, nanos: 0 });
     let session = |event: &AuditEvent| {
         let detail: serde_json::Value = serde_json::from_str(&event.detail_json).unwrap();
-        detail["session"] == S1
+        detail["session"] == S1 || detail["detail"] == S1
     };
     let none = AuditFilter::default;
     type EventPredicate<'a> = Box<dyn Fn(&AuditEvent) -> bool + 'a>;

@@ -180,6 +180,7 @@ fn message(rpc: &Rpc, fixture: &ReadFixture<'_>) -> ReadCase {
             Recorded(message.encode_to_vec())
         }
         "audit.v1.AuditService/ListAuditTrails"
+        | "audit.v1.AuditService/GetHistory"
         | "audit.v1.AuditService/ListSecondarySessions"
         | "audit.v1.RetentionService/GetRetention"
         | "auth.v1.AuthService/ListLandingOptions"

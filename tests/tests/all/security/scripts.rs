@@ -338,11 +338,12 @@ async fn reachable(script: &Endpoint) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn limited_script_reaches_only_the_methods_that_its_grants_need() {
-    const WITHOUT_GRANT: &str = "GetStatus ListGrants ListRegistrations ListSessions";
+    const WITHOUT_GRANT: &str = "GetHistory GetStatus ListGrants ListRegistrations ListSessions";
     const FOR_DRILLS: &str = "AbandonSession AttestDrill BeginCanaryInitiation \
         ChangeCanaryPassword CheckSwitchover CloseSession ConfirmCanaryInitiation DeferResume \
-        ExportEvidence GetCalendar GetCanaries GetCheckpoint GetEvidence GetRetention \
-        GetRevocationList GetStatus LintCalendar ListAuditTrails ListDrills ListGrants ListHolds \
+        ExportEvidence GetCalendar GetCanaries GetCheckpoint GetEvidence GetHistory \
+        GetRetention GetRevocationList GetStatus LintCalendar ListAuditTrails \
+        ListDrills ListGrants ListHolds \
         ListKeys ListRegistrations ListSessions LogInCanary OpenSession OpenShadow OpenUnplanned \
         PreviewRollover RecordDrill RollOver Switchover TestKeyUnwrap";
     let cluster = Box::pin(Cluster::pair()).await;

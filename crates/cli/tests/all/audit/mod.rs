@@ -113,6 +113,15 @@ fn audit_spans_a_promotion_and_reaches_a_reinstated_node() {
     cluster.expect(&from_start, 0, &["Founded"]);
     let list = ["audit", "list", "--participant", "C00081"];
     cluster.expect(&west(&list), 0, &["ParticipantSet"]);
+    let of_session = west(&["audit", "list", "--session", SESSION]);
+    cluster.expect(&of_session, 0, &["SessionOpened", "RolledOver"]);
+    let events = ["west took over", "ongoing", SESSION, "branch discarded"];
+    cluster.expect(&west(&["history"]), 0, &events);
+    let latest = west(&["history", "--limit", "1", "--output", "csv"]);
+    let latest = cluster.expect(&latest, 0, &[",degraded,", "older events"]);
+    assert!(!latest.contains(SESSION), "{latest}");
+    let earlier = west(&["history", "--until", "2023-06-01", "--output", "json"]);
+    cluster.expect(&earlier, 0, &["\"events\": []"]);
     let file = cluster.path("main.audit");
     let file = file.to_str().unwrap();
     let export = with(&west(&["audit", "export"]), &[file]);
@@ -130,6 +139,7 @@ fn audit_spans_a_promotion_and_reaches_a_reinstated_node() {
     let partial = ["partial: records 0 to", "missing at node 2"];
     eventually(&cluster, &west(&["policy", "show"]), "");
     cluster.expect(&west(&list), LOSS, &partial);
+    cluster.expect(&west(&["history"]), LOSS, &partial);
     let json = with(&west(&list), &["--output", "json"]);
     cluster.expect(&json, LOSS, &["\"partial\": true"]);
     cluster.expect(&west(&["audit", "verify"]), LOSS, &["PARTIAL"]);
@@ -160,8 +170,19 @@ fn audit_spans_a_promotion_and_reaches_a_reinstated_node() {
     let branch = east(&["audit", "list", "--line", SESSION]);
     eventually(&cluster, &branch, "SessionClosed");
     eventually(&cluster, &["audit", "verify", "--all-nodes"], "whole");
+    until_ok("the history to show the recovery", || {
+        let (code, text) = cluster.operator(&west(&["history"]));
+        let is_over =
+            code == 0 && text.contains("east was reinstated") && !text.contains("ongoing");
+        is_over.then_some(()).ok_or(text)
+    });
+    let folder = cluster.path("incident");
+    let report = ["centre", "report", "--dir", folder.to_str().unwrap()];
+    cluster.operator(&with(&report, &["--node", "2"]));
+    let report = std::fs::read_to_string(folder.join("report.json")).unwrap();
+    assert!(report.contains("both were in service again"), "{report}");
     until("doctor finds every trail", || {
-        let (_, text) = cluster.operator(&["doctor"]);
+        let (_, text) = cluster.operator(&["doctor", "--all"]);
         text.contains("trails complete at 2 nodes")
     });
 }

@@ -99,6 +99,7 @@ fn assert_messages_allow_for_archives(cluster: &Cluster) {
     let folder = cluster.path("promotion");
     let command = ["centre", "report", "--dir", folder.to_str().unwrap()];
     cluster.expect(&command, PRE_CHECK, &["are archived"]);
+    cluster.expect(&["history"], 0, &["retention has archived the records"]);
 }
 
 /// Writes an access report, and verifies it offline. Both give the same exit code.
@@ -255,7 +256,7 @@ fn archived_records_leave_every_node_and_still_verify_with_the_live_trail() {
     eventually(&cluster, &verify, "whole");
     until("doctor misses no record", || {
         cluster
-            .operator(&["doctor"])
+            .operator(&["doctor", "--all"])
             .1
             .contains("trails complete at 2 nodes")
     });

@@ -101,7 +101,7 @@ impl Filter {
         }
         accepts(self.account.as_ref(), row.account.as_ref())
             && accepts(self.participant.as_ref(), row.participant.as_ref())
-            && accepts(self.session.as_ref(), row.session.as_ref())
+            && (self.session.as_ref()).is_none_or(|id| evidence::concerns_session(row, id))
             && self.by.as_ref().is_none_or(|by| by.as_str() == row.by)
             && !(self.unsuccessful && row.verdict == Verdict::Done)
             && (self.kinds.is_empty() || self.kinds.contains(&row.kind))

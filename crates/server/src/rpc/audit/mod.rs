@@ -25,10 +25,10 @@ mod evidence;
 mod explain;
 mod export;
 mod filter;
+mod history;
 mod list;
 mod matrix;
 pub(super) mod retention;
-mod service_facts;
 mod sessions;
 mod watch;
 
@@ -44,6 +44,7 @@ service! {
         matrix::matrix,
         sessions::list,
         dropped::list,
+        history::get,
     ],
     download: [watch::watch, export::export, evidence::export, export::access::export],
 }

@@ -171,7 +171,7 @@ pub struct Filter {
     /// Only these kinds of event, such as `PasswordChanged`.
     #[arg(long = "kind", value_name = "KIND", value_delimiter = ',', value_parser = crate::value::event_kind)]
     pub kinds: Vec<String>,
-    /// Only events in this online session.
+    /// Only events in this online session, or about it. `--line` selects its branch.
     #[arg(long, value_name = "ID")]
     pub session: Option<String>,
 }

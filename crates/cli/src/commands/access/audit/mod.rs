@@ -27,6 +27,7 @@ mod archive;
 pub mod args;
 mod coverage;
 mod feed;
+pub mod history;
 mod joined;
 pub(crate) mod list;
 mod position;

@@ -60,7 +60,7 @@ impl RowFilter {
     fn matches(&self, row: &Row) -> bool {
         (self.account.is_none() || self.account == row.account)
             && (self.participant.is_none() || self.participant == row.participant)
-            && (self.session.is_none() || self.session == row.session)
+            && (self.session.as_ref()).is_none_or(|id| evidence::concerns_session(row, id))
             && (self.kinds.is_empty() || self.kinds.contains(&row.kind))
             && self.period.contains(&row.at)
     }

@@ -28,7 +28,7 @@ use proto::audit::v1::{self as wire, AuditGapKind};
 
 use super::{
     ROWS_PER_READ, ResponseStream, Source, branch, coverage, drill_callers, operators_only,
-    service_facts, unavailable,
+    unavailable,
 };
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
@@ -37,6 +37,8 @@ use crate::edge::read_log::WatchRecord;
 use crate::edge::request::RpcCall;
 use crate::identity::Caller;
 use crate::rpc::fields::read_optional_time;
+
+mod service_facts;
 
 /// Maximum size of one streamed chunk, in bytes.
 const CHUNK_BYTES: usize = 256 * 1024;
@@ -51,8 +53,15 @@ struct RowRange {
     extract: Extract,
     source: Source,
     rows: Range<u64>,
-    /// If set, only successful rows of this kind and `LossFound` are copied.
+    /// If set, only successful rows of this kind, and those that `is_selected` adds, are copied.
     only: Option<Kind>,
+}
+
+/// Whether a range that is limited to one kind copies this row. A promotion's later rows show its
+/// loss, the reinstatement and the return of protection.
+fn is_selected(row: &Row, only: Kind) -> bool {
+    let is_recovery = only == Kind::NodesChanged && row.kind == Kind::ProtectionRecovered;
+    (is_recovery || [only, Kind::LossFound].contains(&row.kind)) && row.verdict == Verdict::Done
 }
 
 /// Selects the audit records to put into an evidence bundle.
@@ -548,9 +557,7 @@ impl BundleExport {
         }
         rows.retain(|row| row.sequence < range.rows.end);
         for row in &rows {
-            let is_kept =
-                |kind| [kind, Kind::LossFound].contains(&row.kind) && row.verdict == Verdict::Done;
-            if range.only.is_none_or(is_kept) {
+            if range.only.is_none_or(|kind| is_selected(row, kind)) {
                 writer.row(range.extract, row);
                 self.watch.count(1);
             }

@@ -90,10 +90,12 @@ fn due(state: &State, from: UnixMs, until: UnixMs) -> Periods {
     }
     // After a drill that ended early, nobody expects to log in, unless it fell in business hours.
     let window = |session: &Session| {
-        let plan = state
-            .plan(&session.id)
-            .filter(|plan| plan.boundary.is_some());
-        let closed = plan.map(closed_at);
+        let plan = state.plan(&session.id);
+        // A later timetable may give a past session other hours. A generated session's record has
+        // the time at which it started, but it was due from the start of its gap.
+        let stored = plan.filter(|_| !state.calendar().is_continuous(&session.id));
+        let session = stored.map_or(session, |plan| &plan.session);
+        let closed = plan.filter(|plan| plan.boundary.is_some()).map(closed_at);
         let closed = closed.filter(|at| !calendar::interrupts_business(state, session, *at));
         (session.opens, closed.unwrap_or(session.closes))
     };
