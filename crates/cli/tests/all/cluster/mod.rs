@@ -55,7 +55,26 @@ pub fn code_and_text(output: &Output) -> (i32, String) {
         String::from_utf8_lossy(&output.stdout),
         String::from_utf8_lossy(&output.stderr)
     );
-    (output.status.code().unwrap_or(-1), text)
+    (output.status.code().unwrap_or(-1), unwrapped(text))
+}
+
+/// Joins the lines that `status` and `doctor` wrapped, so that a test can look for a phrase. Their
+/// items are indented less than a wrapped line, and their tables' second rows more.
+fn unwrapped(text: String) -> String {
+    if !text.starts_with("Can people log in?") && !text.contains("   (took ") {
+        return text;
+    }
+    let mut joined = String::new();
+    for line in text.lines() {
+        let words = line.trim_start();
+        if (5..=24).contains(&(line.len() - words.len())) {
+            joined.pop();
+            joined.extend([" ", words, "\n"]);
+        } else {
+            joined.extend([line, "\n"]);
+        }
+    }
+    joined
 }
 
 /// Concatenates two argument lists.

@@ -223,7 +223,7 @@ fn node_with_clock_a_year_ahead_neither_leads_nor_changes_cluster_time() {
         output.contains("clock")
     });
     let (_, output) = code_and_text(&cluster.status(3, &[]));
-    assert!(output.starts_with("ERROR"), "{output}");
+    assert!(output.contains("\nERROR  "), "{output}");
 
     // A new change gets the correct nodes' time.
     let (code, output) = cluster.operator(&["session", "approve", S2, "--node", "2"]);

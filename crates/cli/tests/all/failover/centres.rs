@@ -121,7 +121,7 @@ fn wait_until_protected(cluster: &Cluster) {
 /// names such a node fails, and reports which centre is serving.
 fn assert_commands_skip_the_stopped_primary(cluster: &Cluster) {
     let status = cluster.operator(&["status"]).1;
-    assert!(!status.contains("west was promoted"), "{status}");
+    assert!(!status.contains("NODE_OUTDATED"), "{status}");
     let create = ["participant", "create", "C00083", "Made at the west"];
     cluster.expect(&create, LOSS, &["C00083"]);
     let named = ["participant", "create", "C00084", "A firm", "--node", "1"];

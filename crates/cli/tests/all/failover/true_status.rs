@@ -114,7 +114,7 @@ fn after_a_promotion_every_command_reports_the_new_primary() {
 
     cluster.spawn(&[1]);
     until("the old primary responds", || {
-        !cluster.status(1, &[]).stdout.is_empty()
+        !cluster.status(1, &["--output", "json"]).stdout.is_empty()
     });
     let east = with(&promote("east"), &["--ok-if-done"]);
     let words = ["west was promoted", "centre reinstate --centre east"];
@@ -145,7 +145,7 @@ fn doctor_reports_an_import_only_while_it_needs_an_approval() {
         cluster
             .operator(&["doctor"])
             .1
-            .contains("awaiting a second approval")
+            .contains("tidemark approval list")
     };
     cluster.expect(&import, 0, &["1 of 2"]);
     assert!(is_reported());

@@ -96,7 +96,7 @@ fn logins_need_no_hook_and_a_rotation_during_its_outage_completes_afterwards() {
     }
     let after = calls(&cluster, 1).len();
     assert!(after <= before + 1, "only the periodic test calls the hook");
-    let (_, report) = cluster.operator(&["doctor"]);
+    let (_, report) = cluster.operator(&["doctor", "--all"]);
     assert!(
         report.contains("east: wrap east opens at node 1"),
         "{report}"

@@ -258,7 +258,7 @@ fn set_up_needs_two_operators_and_config_shows_exactly_its_effects() {
     expect(folder, &backup, DONE, "");
     let doctor = Command::new(TIDEMARK)
         .current_dir(folder)
-        .arg("doctor")
+        .args(["doctor", "--all"])
         .args(script.split(' '))
         .output();
     let text = String::from_utf8(doctor.unwrap().stdout).unwrap();

@@ -1,9 +1,9 @@
 //! Tests `status --watch` and `doctor` on six processes, while nodes fail.
 
 use std::io::{BufRead as _, BufReader};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command, Output, Stdio};
 
-use crate::cluster::{ALL, Cluster, SECONDARY, TIDEMARK, code_and_text, tidemark, until};
+use crate::cluster::{ALL, Cluster, SECONDARY, TIDEMARK, code_and_text, tidemark, until, with};
 use crate::exit::{LOSS, PRE_CHECK};
 
 /// A running `status --watch` process. It is killed on drop.
@@ -70,6 +70,14 @@ fn doctor(cluster: &Cluster, more: &[&str]) -> (i32, serde_json::Value) {
     (output.status.code().unwrap(), document)
 }
 
+fn assert_fits_a_screen(output: &Output) {
+    let text = String::from_utf8_lossy(&output.stdout);
+    assert!(text.lines().count() <= 24, "{text}");
+    let is_command = |line: &str| line.starts_with("    tidemark ");
+    let fits = |line: &str| line.chars().count() <= 100 || is_command(line);
+    assert!(text.lines().all(fits), "{text}");
+}
+
 #[test]
 fn status_watch_survives_node_failures_and_doctor_reports_them() {
     let mut cluster = Cluster::start();
@@ -79,15 +87,16 @@ fn status_watch_survives_node_failures_and_doctor_reports_them() {
         let is_ok = |node: &u64| {
             code_and_text(&cluster.status(*node, &[]))
                 .1
-                .starts_with("OK")
+                .contains("\nOK  ")
         };
         ALL.iter().all(is_ok)
     });
-    // The watch prints one block per interval, with the verdict first.
+    assert_fits_a_screen(&cluster.status(1, &[]));
+    // The watch prints one block per interval.
     let output = cluster.status(1, &["--watch", "--interval", "50ms", "--count", "2"]);
     let (code, report) = code_and_text(&output);
     assert_eq!(code, 0, "{report}");
-    assert_eq!(report.matches("OK  ").count(), 2, "{report}");
+    assert_eq!(report.matches("\nOK  ").count(), 2, "{report}");
     assert_eq!(report.matches("LAG").count(), 2, "{report}");
     assert!(report.contains("checked 0."), "{report}");
     let json = [
@@ -155,6 +164,18 @@ fn status_watch_survives_node_failures_and_doctor_reports_them() {
         assert!(checks.iter().any(|check| check["check"] == name), "{name}");
     }
 
+    let (profile, archive) = (cluster.profile(), cluster.path("support.zip"));
+    let archived = ["doctor", "--profile", &profile, "--support-archive"];
+    let archived = with(&archived, &[archive.to_str().unwrap()]);
+    let output = tidemark(&archived);
+    if output.status.success() {
+        assert_fits_a_screen(&output);
+    }
+    let files = zip::ZipArchive::new(std::fs::File::open(&archive).unwrap()).unwrap();
+    assert_eq!(files.len(), ALL.len() + 1);
+    let (code, text) = code_and_text(&tidemark(&archived));
+    assert!(code == PRE_CHECK && text.contains("exists"), "{text}");
+
     let mut watch = Watch::start(&cluster);
     watch.until("OK  ");
     // The watch polls the first reachable node.
@@ -167,7 +188,7 @@ fn status_watch_survives_node_failures_and_doctor_reports_them() {
         || {
             let report = doctor(&cluster, &[]).1;
             let unreachable = finding(&report, "peers").unwrap_or_default();
-            finding(&report, "protection").is_some() && unreachable.contains("4 from node 2")
+            finding(&report, "protection").is_some() && unreachable.contains("west")
         },
     );
     let (code, report) = doctor(&cluster, &[]);
@@ -178,16 +199,15 @@ fn status_watch_survives_node_failures_and_doctor_reports_them() {
             .unwrap()
             .contains("is unreachable at")
     );
-    assert!(
-        finding(&report, "protection")
-            .unwrap()
-            .contains("degraded since")
-    );
+    let mut checks = report["checks"].as_array().unwrap().iter();
+    assert!(checks.any(|check| check["code"] == "REPLICATION_DEGRADED"));
 
     cluster.kill(&[2, 3]);
     let missed = watch.until("ERROR  no node answers");
     watch.until("last known status:");
     assert_eq!(watch.interrupt(), PRE_CHECK, "{missed}");
+    let unknown = ["Can people log in?      Cannot know", "What must I do?"];
+    cluster.expect(&["status"], PRE_CHECK, &unknown);
     let (code, report) = doctor(&cluster, &[]);
     assert_eq!(code, PRE_CHECK);
     assert_eq!(

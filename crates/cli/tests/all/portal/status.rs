@@ -125,6 +125,8 @@ fn only_active_operators_see_the_status_even_while_the_primary_is_down() {
         ">Synchronous<",
     ];
     let page = wait_for_page(&cluster, port, "operators/carol", "200", &healthy);
+    assert!(page.contains("id=\"history\""), "{page}");
+    assert!(!page.contains("The history could not be read"), "{page}");
     assert!(page.contains("content-security-policy: default-src 'none'"));
     assert!(
         !page.contains("<script") && !page.contains("<form"),
@@ -160,6 +162,6 @@ fn only_active_operators_see_the_status_even_while_the_primary_is_down() {
     wait_for_page(&cluster, port, "operators/carol", "403", &[]);
 
     cluster.kill(&SECONDARY);
-    let advice = ["cannot log in", "tidemark doctor", "docs/runbooks/"];
+    let advice = ["cannot log in", "tidemark status", "docs/runbooks/"];
     wait_for_page(&cluster, port, "operators/alice", "503", &advice);
 }

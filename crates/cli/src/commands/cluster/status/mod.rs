@@ -197,14 +197,14 @@ fn text(
             counted(status.pending_acts.len(), "operation")
         ));
     }
+    let label = format!("{}  ", verdict(status.verdict()));
     let heading = format!(
-        "{}  {}   (checked {:.1} s ago at node {})",
-        verdict(status.verdict()),
-        status.summary,
+        "checked {:.1} s ago at node {}: {}",
         age.as_secs_f32(),
-        status.node_id
+        status.node_id,
+        status.summary
     );
-    let mut lines = vec![wrapped("", &heading), grouped(status, rows)];
+    let mut lines = vec![wrapped(&label, &heading), grouped(status, rows)];
     lines.extend(details(status, rows).lines().map(|line| wrapped("", line)));
     parts.push(lines.join("\n"));
     parts.join("\n\n")

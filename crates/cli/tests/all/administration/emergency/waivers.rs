@@ -35,8 +35,11 @@ fn rollover_holds_a_waived_theft_and_names_the_command_for_two_operators() {
     let list = ["session", "answer-holds", S2, "--list"];
     cluster.expect(&list, 0, &["waiving it takes two operators"]);
     let answer = with(&["session", "answer-holds", S2], &waive);
-    cluster.expect_two_approvals(&answer, 0, "waived 1 items");
+    cluster.expect(&answer, 0, &["1 of 2"]);
+    let listed = cluster.expect(&["approval", "list"], 0, &["waive 1 removals"]);
+    let sign = crate::administration::approvals::printed_command(&listed);
+    cluster.expect(&with(&sign, &["--as", "bob"]), 0, &["waived 1 items"]);
     cluster.expect(&list, 0, &["no items are on hold"]);
-    let (_, report) = cluster.operator(&["doctor"]);
+    let (_, report) = cluster.operator(&["doctor", "--all"]);
     assert!(report.contains("or secret, takes two"), "{report}");
 }

@@ -100,8 +100,8 @@ fn every_proof_holds_without_a_fault_and_doctor_counts_the_drill() {
         cluster.expect(&set, DONE, &[]);
     }
     let check = || {
-        let output = cluster.operator(&["doctor"]).1;
-        let row = output.lines().find(|row| row.contains("last passed drill"));
+        let output = cluster.operator(&["doctor", "--all"]).1;
+        let row = output.lines().find(|row| row.contains("  drills: "));
         row.unwrap_or_else(|| panic!("{output}")).to_owned()
     };
     assert!(check().starts_with("OK"));

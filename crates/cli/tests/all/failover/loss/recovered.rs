@@ -168,7 +168,7 @@ fn the_backup_job_needs_a_grant_and_keeps_the_newest_verified_copies() {
     fs::set_permissions(&lossy, fs::metadata(&store).unwrap().permissions()).unwrap();
     let fails = || assert_ne!(run_job(&cluster, &[("TIDEMARK_BACKUP_STORE", &lossy)]).0, 0);
     fails();
-    assert_prints(&cluster, "doctor", "no node has verified one");
+    assert_prints(&cluster, "doctor --all", "no node has verified one");
     let names = back_up_three_times(&cluster, &[]);
     fails();
     assert_eq!(stored(), ["a.backup", &names[1], &names[2]]);
@@ -211,7 +211,7 @@ fn the_backup_job_needs_a_grant_and_keeps_the_newest_verified_copies() {
     );
     wait_for(
         &cluster,
-        "doctor --node 2",
+        "doctor --all --node 2",
         "the newest verified one is from",
     );
 }

@@ -61,7 +61,7 @@ fn register(cluster: &Cluster, certificate: &str, profiles: [&str; 2]) {
 }
 
 fn warns_of_shared_profile(cluster: &Cluster, profile: &str) -> bool {
-    let (_, report) = run(cluster, &format!("doctor --profile {profile}"));
+    let (_, report) = run(cluster, &format!("doctor --all --profile {profile}"));
     assert!(report.contains("certificates of nodes"), "{report}");
     report.contains(SHARED_KEYS)
 }

@@ -38,7 +38,7 @@ fn start(hsm: &SoftHsm, cluster: &mut Cluster) {
 
 /// Runs `doctor`, which makes each node unwrap again, and returns its report.
 fn doctor(cluster: &Cluster) -> String {
-    cluster.operator(&["doctor"]).1
+    cluster.operator(&["doctor", "--all"]).1
 }
 
 #[test]

@@ -155,7 +155,7 @@ fn token_keys_connect_and_approve_and_their_approvals_verify_offline() {
     let (_, key) = keys.split_once("\"checkpoint_key\": \"").unwrap();
     let verify = format!("audit verify audit.bin --key {}", &key[..64]);
     site.expect(&verify, 0, "6 operators' approvals good");
-    let (_, report) = site.run(&format!("doctor {dave}"));
+    let (_, report) = site.run(&format!("doctor --all {dave}"));
     assert!(report.contains("certificates of nodes"), "{report}");
     site.expect(
         "certificate renew own/operators/dave.pem --csr",
