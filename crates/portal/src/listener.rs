@@ -39,6 +39,9 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(15);
 const FIRST_REQUEST_GRACE: Duration = Duration::from_secs(2);
 /// The lifetime of a connection that may only probe.
 const PROBE_LIFETIME: Duration = Duration::from_secs(2);
+/// The lifetime of a connection for readiness or metrics. It outlasts one check of the nodes.
+const MONITORING_LIFETIME: Duration = Duration::from_secs(5);
+const MONITORING_CONNECTIONS_MAX: usize = 64;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// How a listener's connections are protected.
@@ -47,6 +50,8 @@ pub(crate) enum Transport {
     Tls(Arc<rustls::ServerConfig>),
     /// Only loopback and these proxies get more than the liveness probes.
     Plain(Arc<TrustedProxies>),
+    /// Plain HTTP for anybody, on a few short connections.
+    Monitoring,
 }
 
 /// The fingerprint of a verified client certificate's key, as the cluster registers it. It is a
@@ -107,6 +112,10 @@ async fn accept_all(
 ) {
     let (stop, stopping) = watch::channel(());
     let log = Arc::new(ProxyLog::default());
+    let cap = match transport {
+        Transport::Tls(_) | Transport::Plain(_) => CONNECTIONS_MAX,
+        Transport::Monitoring => MONITORING_CONNECTIONS_MAX,
+    };
     let set_up = move |stream, peer: SocketAddr, permit| {
         let connection = Connection {
             peer: peer.ip().to_canonical(),
@@ -117,7 +126,7 @@ async fn accept_all(
         };
         connection.accept(stream, transport.clone())
     };
-    let acceptor = Acceptor::new(listener, "portal", CONNECTIONS_MAX).queueing(ACCEPT_PAUSE);
+    let acceptor = Acceptor::new(listener, "portal", cap).queueing(ACCEPT_PAUSE);
     let mut connections = acceptor.run(shutdown, set_up).await;
     drop(stop);
     while connections.join_next().await.is_some() {}
@@ -147,6 +156,10 @@ impl Connection {
             }
             Transport::Plain(proxies) if self.peer.is_loopback() || proxies.contains(self.peer) => {
                 Box::pin(self.serve(stream, None)).await;
+            }
+            Transport::Monitoring => {
+                let serving = Box::pin(self.serve(stream, None));
+                let _too_slow = timeout(MONITORING_LIFETIME, serving).await;
             }
             Transport::Plain(_) => {
                 self.router = untrusted_routes(self.peer, Arc::clone(&self.log));

@@ -10,7 +10,9 @@ use proto::audit::v1::audit_service_client::AuditServiceClient;
 use proto::audit::v1::{AccessReportSummary, ExportAccessReportRequest};
 use proto::auth::v1::{ListLandingOptionsRequest, ListLandingOptionsResponse};
 use proto::call::{Connection, Pending};
-use proto::token::v1::{Denial, IntrospectTokenRequest, Introspection};
+use proto::token::v1::{
+    BatchIntrospectTokensRequest, Denial, IntrospectTokenRequest, Introspection,
+};
 use tokio::time::{Instant, sleep};
 
 /// The most that a node sends. A large firm's results of a session come near it.
@@ -181,6 +183,27 @@ impl Cluster {
             Err(error) if is_closed(&error) => Ok(Err(Denial::Unspecified)),
             Err(error) => Err(error),
         }
+    }
+
+    /// Checks that the nodes serve both of the portal's identities. A closed session is no fault.
+    /// The error names only the reason's code, because anybody may read it.
+    pub(crate) async fn check_access(&self) -> Result<(), String> {
+        let deadline = Deadline::after(INFO_TIMEOUT);
+        // An empty batch changes nothing, but needs the serving line's leader like any other.
+        let no_tokens = BatchIntrospectTokensRequest::default();
+        let (front, back) = tokio::join!(
+            Box::pin(self.read(ListLandingOptionsRequest::default(), deadline)),
+            Box::pin(read(&self.back, no_tokens, deadline)),
+        );
+        for (identity, error) in [("front end", front.err()), ("back end", back.err())] {
+            if let Some(error) = error.filter(|error| !is_closed(error)) {
+                let cause = error.reason().unwrap_or("no connection");
+                return Err(format!(
+                    "no node serves this portal's {identity} ({cause}); run tidemark status"
+                ));
+            }
+        }
+        Ok(())
     }
 
     /// Calls the front-end listener with a message that two nodes may serve at the same time.

@@ -37,6 +37,14 @@ pub(super) struct ConfigFile {
     #[serde(default)]
     pub(super) application: Vec<Application>,
     pub(super) status: Option<StatusSection>,
+    pub(super) health: Option<ListenerSection>,
+    pub(super) metrics: Option<ListenerSection>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ListenerSection {
+    pub(super) listen: SocketAddr,
 }
 
 #[derive(Deserialize)]

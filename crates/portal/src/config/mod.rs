@@ -60,6 +60,10 @@ pub struct Config {
     pub applications: Vec<Application>,
     /// The operators' status page. Pass it to [`crate::StatusPage::new`].
     pub status: Option<StatusConfig>,
+    /// The address for [`crate::Monitoring::serve_health`], if any.
+    pub health: Option<SocketAddr>,
+    /// The address for [`crate::Monitoring::serve_metrics`], if any.
+    pub metrics: Option<SocketAddr>,
 }
 
 impl Config {
@@ -82,6 +86,8 @@ impl Config {
             brand: Brand::default(),
             applications: Vec::new(),
             status: None,
+            health: None,
+            metrics: None,
         }
     }
 
@@ -107,6 +113,8 @@ impl Config {
             brand: file.brand.load(folder, file.texts)?,
             applications: file.application,
             status: file.status.map(|status| status.load(folder)).transpose()?,
+            health: file.health.map(|section| section.listen),
+            metrics: file.metrics.map(|section| section.listen),
         };
         config.validate()?;
         Ok(config)

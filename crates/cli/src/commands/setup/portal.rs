@@ -112,37 +112,56 @@ pub async fn run(flags: &Portal, output: Output) -> Result<(), Failure> {
 
 /// The portal's sockets. They stay open across reloads, so that no connection is refused.
 struct Listeners {
-    /// As configured: a port may be 0.
-    addresses: (SocketAddr, Option<SocketAddr>),
+    addresses: ListenAddresses,
     pages: std::net::TcpListener,
     status: Option<std::net::TcpListener>,
+    health: Option<std::net::TcpListener>,
+    metrics: Option<std::net::TcpListener>,
+}
+
+/// The listeners' addresses as configured: a port may be 0.
+#[derive(PartialEq, Eq)]
+struct ListenAddresses {
+    pages: SocketAddr,
+    status: Option<SocketAddr>,
+    health: Option<SocketAddr>,
+    metrics: Option<SocketAddr>,
+}
+
+impl ListenAddresses {
+    fn from_config(config: &Config) -> Self {
+        Self {
+            pages: config.listen,
+            status: config.status.as_ref().map(|status| status.listen),
+            health: config.health,
+            metrics: config.metrics,
+        }
+    }
 }
 
 impl Listeners {
-    fn addresses(config: &Config) -> (SocketAddr, Option<SocketAddr>) {
-        let status = config.status.as_ref();
-        (config.listen, status.map(|status| status.listen))
-    }
-
     async fn bind(config: &Config, path: &Path) -> Result<Self, Failure> {
-        let addresses = Self::addresses(config);
-        let pages = bind(addresses.0, "listen", path).await?;
-        let status = match addresses.1 {
-            Some(address) => Some(bind(address, "status.listen", path).await?),
-            None => None,
-        };
+        let addresses = ListenAddresses::from_config(config);
         Ok(Self {
+            pages: bind(addresses.pages, "listen", path).await?,
+            status: bind_if_set(addresses.status, "status.listen", path).await?,
+            health: bind_if_set(addresses.health, "health.listen", path).await?,
+            metrics: bind_if_set(addresses.metrics, "metrics.listen", path).await?,
             addresses,
-            pages,
-            status,
         })
     }
 
     fn describe(&self, config: &Config) -> String {
         let address = self.pages.local_addr().unwrap_or(config.listen);
         let mut text = format!("portal listening on {address}; open {}", config.public_url);
-        if let Some(Ok(address)) = self.status.as_ref().map(std::net::TcpListener::local_addr) {
-            text.push_str(&format!("\nstatus page listening on {address}"));
+        for (name, listener) in [
+            ("status page", &self.status),
+            ("health probes", &self.health),
+            ("metrics", &self.metrics),
+        ] {
+            if let Some(Ok(address)) = listener.as_ref().map(std::net::TcpListener::local_addr) {
+                text.push_str(&format!("\n{name} listening on {address}"));
+            }
         }
         text
     }
@@ -155,12 +174,14 @@ impl Listeners {
         clock: Option<Pool>,
         servers: &mut JoinSet<()>,
     ) -> Result<oneshot::Sender<()>, Failure> {
-        if Self::addresses(&config) != self.addresses {
-            let what = "a change of listen or status.listen needs a restart";
+        if ListenAddresses::from_config(&config) != self.addresses {
+            let what = "a change of listen, in any table, needs a restart";
             return Err(Failure::pre_check(what));
         }
         let pages = share(&self.pages)?;
         let status = self.status.as_ref().map(share).transpose()?;
+        let health = self.health.as_ref().map(share).transpose()?;
+        let metrics = self.metrics.as_ref().map(share).transpose()?;
         let settings = config.status.take();
         let page = settings.map(|settings| StatusPage::new(settings, config.brand.clone()));
         let ids = config.cluster.request_ids().clone();
@@ -169,6 +190,16 @@ impl Listeners {
         let replaced = replaced.map(drop).shared();
         if let Some((page, listener)) = page.zip(status) {
             servers.spawn(page.serve(listener, replaced.clone()));
+        }
+        if let Some(listener) = health {
+            servers.spawn(portal.monitoring().serve_health(listener, replaced.clone()));
+        }
+        if let Some(listener) = metrics {
+            servers.spawn(
+                portal
+                    .monitoring()
+                    .serve_metrics(listener, replaced.clone()),
+            );
         }
         servers.spawn(async move {
             tokio::select! {
@@ -190,6 +221,17 @@ async fn bind(
         Failure::pre_check(format!("cannot listen on {address}: {error}"))
             .next(format!("change {setting} in {}", config.display()))
     })
+}
+
+async fn bind_if_set(
+    address: Option<SocketAddr>,
+    setting: &str,
+    config: &Path,
+) -> Result<Option<std::net::TcpListener>, Failure> {
+    match address {
+        Some(address) => bind(address, setting, config).await.map(Some),
+        None => Ok(None),
+    }
 }
 
 fn share(listener: &std::net::TcpListener) -> Result<TcpListener, Failure> {

@@ -46,3 +46,26 @@ fn sighup_applies_valid_settings_and_ignores_unusable_ones() {
             .ok_or("no HSTS header".to_owned())
     });
 }
+
+#[test]
+fn readiness_and_metrics_keep_their_listeners_across_a_reload() {
+    let cluster = Cluster::initialise();
+    let settings = config("127.0.0.1:0", "http")
+        + "[health]\nlisten = '127.0.0.1:0'\n[metrics]\nlisten = '127.0.0.1:0'\n";
+    fs::write(cluster.parent().join("portal.toml"), settings).unwrap();
+    fs::write(cluster.parent().join("portal.key"), "ab".repeat(32)).unwrap();
+    let server = Server::start(cluster.parent(), &["portal", "--config", "portal.toml"]);
+    let health = server.port("health probes listening on 127.0.0.1:", "\n");
+    let metrics = server.port("metrics listening on 127.0.0.1:", "\n");
+    server.hang_up();
+    until_ok("the reload", || {
+        let output = server.output();
+        output.contains("reloaded").then_some(()).ok_or(output)
+    });
+
+    // No node runs.
+    let probe = exchange(connect(health), "GET /readyz HTTP/1.0\r\n\r\n").unwrap();
+    assert!(probe.starts_with("HTTP/1.0 503"), "{probe}");
+    let page = exchange(connect(metrics), "GET /metrics HTTP/1.0\r\n\r\n").unwrap();
+    assert!(page.contains("tidemark_portal_ready 0\n"), "{page}");
+}

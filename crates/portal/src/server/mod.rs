@@ -1,5 +1,7 @@
 //! The portal's routes for users and delegated administrators.
 
+mod monitoring;
+
 use std::sync::Arc;
 
 use axum::Router;
@@ -8,6 +10,7 @@ use axum::http::header::STRICT_TRANSPORT_SECURITY;
 use axum::response::Response;
 use tokio::net::TcpListener;
 
+pub use self::monitoring::Monitoring;
 use crate::config::{Config, ConfigError};
 use crate::listener::{self, Transport};
 use crate::web::{Failure, Site, handle_page, secure_headers};
@@ -18,6 +21,7 @@ use crate::{console, forward_auth, oidc, user};
 pub struct Portal {
     site: Arc<Site>,
     pages: Router,
+    monitoring: Monitoring,
 }
 
 impl Portal {
@@ -27,8 +31,10 @@ impl Portal {
     /// If settings contradict each other.
     pub fn new(config: Config) -> Result<Self, ConfigError> {
         config.validate()?;
+        let site = Arc::new(Site::new(config));
         Ok(Self {
-            site: Arc::new(Site::new(config)),
+            monitoring: Monitoring::new(Arc::clone(&site)),
+            site,
             pages: user::routes().merge(console::routes()).merge(oidc::pages()),
         })
     }
@@ -38,6 +44,12 @@ impl Portal {
     pub fn merge(mut self, pages: Router) -> Self {
         self.pages = self.pages.merge(pages);
         self
+    }
+
+    /// Returns the portal's readiness and metrics, to serve on other listeners.
+    #[must_use]
+    pub fn monitoring(&self) -> Monitoring {
+        self.monitoring.clone()
     }
 
     /// Serves until `shutdown` completes, then lets requests in progress finish.
@@ -50,9 +62,14 @@ impl Portal {
     }
 
     fn into_router(self) -> Router {
-        let Self { site, pages } = self;
+        let Self {
+            site,
+            pages,
+            monitoring,
+        } = self;
         let https = site.config.public_url.scheme() == "https";
         let add_headers = move |mut response: Response| {
+            monitoring.count(response.status());
             let headers = response.headers_mut();
             secure_headers(headers);
             if https {
@@ -108,6 +125,44 @@ mod tests {
     async fn text(response: Response) -> String {
         let body = to_bytes(response.into_body(), usize::MAX).await.unwrap();
         String::from_utf8_lossy(&body).into_owned()
+    }
+
+    #[tokio::test]
+    async fn readiness_and_metrics_report_a_lost_cluster_on_their_own_listeners_only() {
+        let config = Config::new(
+            "127.0.0.1:0".parse().unwrap(),
+            "http://localhost".parse().unwrap(),
+            Cluster::new(&Pool::new([]), &Pool::new([])),
+            CookieKeys::parse(&"ab".repeat(32)).unwrap(),
+        );
+        let peer = config.listen.ip();
+        let get = |path: &str| {
+            let request = Request::builder().uri(path).extension(PeerAddress(peer));
+            request.body(Body::empty()).unwrap()
+        };
+        let portal = Portal::new(config).unwrap();
+        let mut health = portal.monitoring().health_routes();
+        let mut metrics = portal.monitoring().metrics_routes();
+        let mut public = portal.into_router();
+
+        for path in ["/readyz", "/metrics"] {
+            assert_eq!(public.call(get(path)).await.unwrap().status(), 404);
+        }
+        assert_eq!(health.call(get("/livez")).await.unwrap().status(), 200);
+        assert_eq!(health.call(get("/metrics")).await.unwrap().status(), 404);
+        let probe = health.call(get("/readyz")).await.unwrap();
+        assert_eq!(probe.status(), 503);
+        let reason = text(probe).await;
+        assert!(reason.starts_with("not ready: no node serves"), "{reason}");
+
+        let page = text(metrics.call(get("/metrics")).await.unwrap()).await;
+        for line in [
+            "tidemark_portal_ready 0\n",
+            "tidemark_portal_responses_total{status=\"4xx\"} 2\n",
+            "tidemark_portal_responses_total{status=\"5xx\"} 0\n",
+        ] {
+            assert!(page.contains(line), "{page}");
+        }
     }
 
     #[tokio::test]
