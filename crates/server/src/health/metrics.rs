@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use consensus::Line;
+use consensus::cluster::monitor::clock_check::STATUS_AGE_MAX;
 use consensus::cluster::monitor::facts::{CertificateExpiry, VERSION};
 use consensus::runtime::clock::ClockVerdict;
 use domain::topology::witness::WitnessMode;
@@ -17,6 +18,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::Registry;
 
+use super::assessment::{self, Assess};
 use super::{probes, rules};
 use crate::config::certificates;
 use crate::edge::Edge;
@@ -50,11 +52,11 @@ struct ModeLabel {
 }
 
 /// The routes of the metrics listener.
-pub fn page(edge: &Edge, rpc_metrics: &RpcMetrics) -> axum::Router {
+pub(crate) fn page(edge: &Edge, rpc_metrics: &RpcMetrics, assess: Assess) -> axum::Router {
     let (edge, rpc_metrics) = (edge.clone(), rpc_metrics.clone());
     plain_http::router(&["/metrics"], KIND, move |_| {
         let mut text = String::new();
-        match text::encode(&mut text, &registry(&edge, &rpc_metrics)) {
+        match text::encode(&mut text, &registry(&edge, &rpc_metrics, assess)) {
             Ok(()) => (StatusCode::OK, text),
             Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n")),
         }
@@ -71,7 +73,7 @@ fn signed(value: u64) -> i64 {
     i64::try_from(value).unwrap_or(i64::MAX)
 }
 
-pub(crate) fn registry(edge: &Edge, rpc_metrics: &RpcMetrics) -> Registry {
+pub(crate) fn registry(edge: &Edge, rpc_metrics: &RpcMetrics, assess: Assess) -> Registry {
     let mut metrics = Registry::with_prefix("tidemark");
     let node = edge.node();
     let state = node.main().state();
@@ -99,11 +101,22 @@ pub(crate) fn registry(edge: &Edge, rpc_metrics: &RpcMetrics) -> Registry {
     );
     // Omit this gauge if a promotion has replaced this node's main line. The node cannot tell
     // whether the new primary is serving.
-    if edge.router().superseded().is_none() && halt::replaced_by(edge).is_none() {
+    let is_replaced = edge.router().superseded().is_some() || halt::replaced_by(edge).is_some();
+    if !is_replaced {
         let is_down = matches!(Service::current(edge), Service::Down(..));
         let help = "1 while a session is due and no reachable node serves it";
         gauge(&mut metrics, "service_down", help, i64::from(is_down));
     }
+    let is_outdated = is_replaced || edge.router().is_removed();
+    let help = "1 if this node was removed, or a promotion has replaced its main line";
+    gauge(&mut metrics, "outdated", help, i64::from(is_outdated));
+    let primary: Family<[(&'static str, String); 1], Gauge> = Family::default();
+    if let Some(centre) = state.primary().filter(|_| !is_outdated) {
+        let label = [("centre", centre.name.to_string())];
+        primary.get_or_create(&label).set(1);
+    }
+    metrics.register("primary", "The primary centre", primary);
+    assessment::register(&mut metrics, &assess(edge));
     faults(&mut metrics, edge);
     let (now, plan) = (edge.now(&state), current_branch_plan(&state));
     protection(&mut metrics, edge, &state, now);
@@ -250,6 +263,8 @@ fn drills(metrics: &mut Registry, edge: &Edge, state: &domain::State, now: UnixM
     );
     let passed = drill::records(state).filter(|record| record.result.passed);
     let last = passed.map(|record| record.at).max();
+    let help = "1 if a drill has passed";
+    gauge(metrics, "drill_passed", help, i64::from(last.is_some()));
     if let Some(since) = last.or_else(|| edge.node().audit().backups().began) {
         let help = "Time since the last passed drill, or without one, since the first audit record";
         gauge(
@@ -263,9 +278,16 @@ fn drills(metrics: &mut Registry, edge: &Edge, state: &domain::State, now: UnixM
 
 fn backups(metrics: &mut Registry, edge: &Edge, state: &domain::State, now: UnixMs) {
     let verified = state.header().verified_backup.filter(|at| *at <= now);
-    if let Some(since) = verified.or_else(|| edge.node().audit().backups().began) {
-        let help =
-            "The age of the newest verified backup, or without one, of the first audit record";
+    let help = "1 if a backup of this cluster has been verified";
+    gauge(
+        metrics,
+        "backup_verified",
+        help,
+        i64::from(verified.is_some()),
+    );
+    let newest = verified.or_else(|| domain::topology::shape::restored_backup_time(state));
+    if let Some(since) = newest.or_else(|| edge.node().audit().backups().began) {
+        let help = "The age of the newest verified backup, or else of the restored one or the first audit record";
         gauge(
             metrics,
             "verified_backup_age_seconds",
@@ -307,6 +329,8 @@ fn logouts(metrics: &mut Registry, edge: &Edge) {
     for (client, backlog) in backlogs(edge) {
         let label = [("client", client.to_string())];
         queued.get_or_create(&label).set(signed(backlog.count));
+        // Create the counters at zero, so that an alert on their increase sees the first event.
+        edge.logout_stats().count(&client, 0, 0);
         wait_ms = backlog.wait_ms.max(wait_ms);
     }
     let help = "Back-channel logouts that await delivery";
@@ -378,8 +402,15 @@ fn lines(metrics: &mut Registry, edge: &Edge) {
 fn peers(metrics: &mut Registry, edge: &Edge) {
     let node = edge.node();
     let last_contact: Family<NodeLabel, Gauge> = Family::default();
+    let (statuses, mut offsets_ms) = (node.monitor().statuses(), Vec::new());
     for peer in node.peers().others() {
-        if let Some((ago, _)) = node.monitor().statuses().latest(peer.node) {
+        if let Some((ago, report)) = statuses.latest(peer.node) {
+            if ago <= STATUS_AGE_MAX {
+                let age = ago + statuses.round_trip(peer.node).unwrap_or_default() / 2;
+                let age_ms = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
+                let theirs = report.clock_base_ms.saturating_add(age_ms);
+                offsets_ms.push(node.base_time().0.abs_diff(theirs));
+            }
             let ago_ms = i64::try_from(ago.as_millis()).unwrap_or(i64::MAX);
             let label = NodeLabel { node: peer.node.0 };
             last_contact.get_or_create(&label).set(ago_ms);
@@ -387,6 +418,18 @@ fn peers(metrics: &mut Registry, edge: &Edge) {
     }
     let help = "Time since the last contact with a peer; absent before the first contact";
     metrics.register("peer_heard_milliseconds", help, last_contact);
+    // If two centres of equal size drift apart, each node's own verdict sides with its centre, and
+    // `clock_offset_milliseconds` stays near zero.
+    offsets_ms.sort_unstable();
+    if let Some(median) = offsets_ms.get(offsets_ms.len().saturating_sub(1) / 2) {
+        let help = "The clocks of most reachable peers are at least this far from this machine's";
+        gauge(
+            metrics,
+            "clock_distance_milliseconds",
+            help,
+            signed(*median),
+        );
+    }
 }
 
 fn machine(metrics: &mut Registry, edge: &Edge) {

@@ -15,7 +15,9 @@ use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_server::{Health, HealthServer};
 use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
+mod assessment;
 pub mod metrics;
+pub mod prediction;
 pub mod probes;
 pub mod rules;
 

@@ -328,7 +328,8 @@ impl Node {
             self.serving.add_page(bound, probes::page(&self.edge))?;
         }
         if let Some(bound) = bound.metrics {
-            let page = metrics::page(&self.edge, &rpc_metrics);
+            let assess = crate::rpc::operator::cluster::assess;
+            let page = metrics::page(&self.edge, &rpc_metrics, assess);
             self.serving.add_page(bound, page)?;
         }
         Ok(())

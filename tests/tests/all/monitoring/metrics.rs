@@ -49,6 +49,12 @@ async fn metrics_count_rpc_responses_and_replication_degradations() {
     let before = scrape(&cluster, 1).await;
     let degradations = "tidemark_protection_degradations_total";
     assert_eq!(before["tidemark_clock_good"], 1.0);
+    assert_eq!(before["tidemark_outdated"], 0.0);
+    assert_eq!(before["tidemark_backup_verified"], 0.0);
+    assert_eq!(before["tidemark_drill_passed"], 0.0);
+    let is_primary = |name: &String| name.starts_with("tidemark_primary{centre=");
+    assert!(before.keys().any(is_primary), "{before:?}");
+    wait_for_metric(&cluster, 1, "tidemark_login_state{state=\"yes\"}", 1.0).await;
     assert_eq!(before["tidemark_line_running{line=\"main\"}"], 1.0);
 
     cluster.with_card(&CHAN).await;
@@ -73,6 +79,7 @@ async fn metrics_count_rpc_responses_and_replication_degradations() {
     cluster.stop(6).await;
     cluster.with_card(&CHAN).await;
     wait_for_metric(&cluster, 1, "tidemark_protection_degraded", 1.0).await;
+    wait_for_metric(&cluster, 1, "tidemark_protection_state{state=\"no\"}", 1.0).await;
     let after = scrape(&cluster, 1).await;
     assert_eq!(after[degradations], before[degradations] + 1.0);
     let spent = "tidemark_protection_degraded_seconds_total";
@@ -105,4 +112,9 @@ async fn an_overdue_rollover_and_a_lost_quorum_show_in_the_metrics() {
     cluster.stop(2).await;
     cluster.stop(3).await;
     wait_for_metric(&cluster, 1, has_leader, 0.0).await;
+    until("a critical finding without a quorum", async || {
+        let mut names = scrape(&cluster, 1).await.into_keys();
+        names.find(|name| name.starts_with("tidemark_finding{") && name.contains("critical"))
+    })
+    .await;
 }
