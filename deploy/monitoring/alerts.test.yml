@@ -13,7 +13,7 @@ tests:
       - alertname: TidemarkNodeDown
         eval_time: 8m
         exp_alerts:
-          - exp_labels: {job: tidemark, instance: a, severity: warning}
+          - exp_labels: {job: tidemark, instance: a, severity: warning, code: NODE_UNREACHABLE}
             exp_annotations:
               summary: a does not respond to Prometheus.
               runbook: docs/runbooks/alerts.md#a-node-is-down
@@ -36,7 +36,7 @@ tests:
       - alertname: TidemarkNoLeader
         eval_time: 12m
         exp_alerts:
-          - exp_labels: {job: tidemark, line: main, severity: critical}
+          - exp_labels: {job: tidemark, line: main, severity: critical, code: NO_LEADER}
             exp_annotations:
               summary: No node reaches a leader of line main.
               runbook: docs/runbooks/alerts.md#no-leader
@@ -46,12 +46,14 @@ tests:
     input_series:
       - {series: 'tidemark_protection_degraded{job="tidemark",instance="a"}', values: '0 1 0 0 1x10'}
       - {series: 'tidemark_protection_degraded{job="tidemark",instance="b"}', values: '0x14'}
+      - {series: 'tidemark_ready{job="tidemark",instance="a"}', values: '1x100'}
+      - {series: 'tidemark_ready{job="tidemark",instance="b"}', values: '1x100'}
     alert_rule_test:
       - {alertname: TidemarkReplicationDegraded, eval_time: 1m}
       - alertname: TidemarkReplicationDegraded
         eval_time: 6m
         exp_alerts:
-          - exp_labels: {job: tidemark, severity: critical}
+          - exp_labels: {job: tidemark, severity: critical, code: REPLICATION_DEGRADED}
             exp_annotations:
               summary: New writes are lost if the primary fails.
               runbook: docs/runbooks/protection.md
@@ -66,7 +68,7 @@ tests:
       - alertname: TidemarkNodeStalled
         eval_time: 7m
         exp_alerts:
-          - exp_labels: {job: tidemark, instance: a, line: main, severity: warning}
+          - exp_labels: {job: tidemark, instance: a, line: main, severity: warning, code: NODE_STALLED}
             exp_annotations:
               summary: a makes no progress on line main.
               runbook: docs/runbooks/alerts.md#a-node-is-stalled-or-not-ready
@@ -74,7 +76,7 @@ tests:
       - alertname: TidemarkNodeNotReady
         eval_time: 11m
         exp_alerts:
-          - exp_labels: {job: tidemark, instance: a, severity: warning}
+          - exp_labels: {job: tidemark, instance: a, severity: warning, code: NODE_NOT_READY}
             exp_annotations:
               summary: a runs, but could not serve.
               runbook: docs/runbooks/alerts.md#a-node-is-stalled-or-not-ready
@@ -89,7 +91,7 @@ tests:
       - alertname: TidemarkClockOffset
         eval_time: 8m
         exp_alerts:
-          - exp_labels: {job: tidemark, instance: a, severity: warning}
+          - exp_labels: {job: tidemark, instance: a, severity: warning, code: CLOCK_OFFSET}
             exp_annotations:
               summary: The clock of a is 501 ms from its peers'.
               runbook: docs/runbooks/alerts.md#clock-offset
@@ -97,7 +99,7 @@ tests:
       - alertname: TidemarkLineClockAhead
         eval_time: 8m
         exp_alerts:
-          - exp_labels: {job: tidemark, line: main, severity: critical}
+          - exp_labels: {job: tidemark, line: main, severity: critical, code: CLOCK_AHEAD}
             exp_annotations:
               summary: Logins fail, because the clock of line main is ahead.
               runbook: docs/runbooks/clock.md
@@ -160,12 +162,13 @@ tests:
       - {series: 'tidemark_revocation_list_due_seconds{job="tidemark",instance="a"}', values: '600x70'}
       - {series: 'tidemark_revocation_list_expiry_seconds{job="tidemark",instance="a"}', values: '9000x70'}
       - {series: 'tidemark_revocation_fetch_failing{job="tidemark",instance="a",url="http://crl.example/a"}', values: '0 1x70'}
+      - {series: 'tidemark_ready{job="tidemark",instance="a"}', values: '1x100'}
     alert_rule_test:
       - {alertname: TidemarkRevocationListOverdue, eval_time: 24m}
       - alertname: TidemarkRevocationListOverdue
         eval_time: 27m
         exp_alerts:
-          - exp_labels: {job: tidemark, severity: warning}
+          - exp_labels: {job: tidemark, severity: warning, code: REVOCATION_LIST_OVERDUE}
             exp_annotations:
               summary: The next update of a revocation list is overdue.
               runbook: docs/runbooks/alerts.md#revocation-lists
@@ -173,7 +176,7 @@ tests:
       - alertname: TidemarkRevocationListExpiring
         eval_time: 37m
         exp_alerts:
-          - exp_labels: {job: tidemark, severity: critical}
+          - exp_labels: {job: tidemark, severity: critical, code: REVOCATION_LIST_OVERDUE}
             exp_annotations:
               summary: Smartcards will be refused within two hours, or already are.
               runbook: docs/runbooks/alerts.md#revocation-lists
@@ -191,6 +194,8 @@ tests:
     input_series:
       - {series: 'tidemark_revocation_uncovered_issuers{job="tidemark",instance="a"}', values: '0x4 1x20 0x10'}
       - {series: 'tidemark_revocation_uncovered_issuers{job="tidemark",instance="b"}', values: '0x36'}
+      - {series: 'tidemark_ready{job="tidemark",instance="a"}', values: '1x100'}
+      - {series: 'tidemark_ready{job="tidemark",instance="b"}', values: '1x100'}
     alert_rule_test:
       - {alertname: TidemarkCardsWithoutRevocationList, eval_time: 19m}
       - alertname: TidemarkCardsWithoutRevocationList
@@ -213,7 +218,7 @@ tests:
       - alertname: TidemarkDiskFilling
         eval_time: 205m
         exp_alerts:
-          - exp_labels: {job: tidemark, instance: a, severity: warning}
+          - exp_labels: {job: tidemark, instance: a, severity: warning, code: DISK_LOW}
             exp_annotations:
               summary: a will fill its disk in 20 days.
               runbook: docs/runbooks/alerts.md#disk-space
@@ -230,11 +235,11 @@ tests:
       - alertname: TidemarkDiskLow
         eval_time: 16m
         exp_alerts:
-          - exp_labels: {job: tidemark, instance: a, severity: warning}
+          - exp_labels: {job: tidemark, instance: a, severity: warning, code: DISK_LOW}
             exp_annotations:
               summary: a has under 10 % or 2 GiB of disk space left.
               runbook: docs/runbooks/alerts.md#disk-space
-          - exp_labels: {job: tidemark, instance: b, severity: warning}
+          - exp_labels: {job: tidemark, instance: b, severity: warning, code: DISK_LOW}
             exp_annotations:
               summary: b has under 10 % or 2 GiB of disk space left.
               runbook: docs/runbooks/alerts.md#disk-space
@@ -242,11 +247,11 @@ tests:
       - alertname: TidemarkDiskAlmostFull
         eval_time: 22m
         exp_alerts:
-          - exp_labels: {job: tidemark, instance: a, severity: critical}
+          - exp_labels: {job: tidemark, instance: a, severity: critical, code: DISK_FULL}
             exp_annotations:
               summary: a has under 2 % or 512 MiB of disk space left.
               runbook: docs/runbooks/alerts.md#disk-space
-          - exp_labels: {job: tidemark, instance: b, severity: critical}
+          - exp_labels: {job: tidemark, instance: b, severity: critical, code: DISK_FULL}
             exp_annotations:
               summary: b has under 2 % or 512 MiB of disk space left.
               runbook: docs/runbooks/alerts.md#disk-space
@@ -255,14 +260,15 @@ tests:
     interval: 1m
     input_series:
       - {series: 'tidemark_verified_backup_age_seconds{job="tidemark",instance="a"}', values: '90000x9 94000x9 60x9'}
+      - {series: 'tidemark_ready{job="tidemark",instance="a"}', values: '1x100'}
     alert_rule_test:
       - {alertname: TidemarkBackupOld, eval_time: 9m}
       - alertname: TidemarkBackupOld
         eval_time: 16m
         exp_alerts:
-          - exp_labels: {job: tidemark, severity: warning}
+          - exp_labels: {job: tidemark, severity: warning, code: BACKUP_OVERDUE}
             exp_annotations:
-              summary: No backup from the last 26 hours has been verified.
+              summary: The backups have stopped, or none from the last 26 hours has been verified.
               runbook: docs/runbooks/backup.md
       - {alertname: TidemarkBackupOld, eval_time: 22m}
 
@@ -271,12 +277,13 @@ tests:
     input_series:
       - {series: 'tidemark_notices_waiting{job="tidemark",instance="a"}', values: '20x19 21x30'}
       - {series: 'tidemark_mail_abandoned_total{job="tidemark",instance="a",kind="login-code"}', values: '0x19 1x30'}
+      - {series: 'tidemark_ready{job="tidemark",instance="a"}', values: '1x100'}
     alert_rule_test:
       - {alertname: TidemarkMailBacklog, eval_time: 30m}
       - alertname: TidemarkMailBacklog
         eval_time: 36m
         exp_alerts:
-          - exp_labels: {job: tidemark, severity: warning}
+          - exp_labels: {job: tidemark, severity: warning, code: MAIL_LATE}
             exp_annotations:
               summary: 21 notices are waiting to be mailed.
               runbook: docs/runbooks/alerts.md#mail-is-not-delivered
@@ -322,12 +329,13 @@ tests:
     interval: 1m
     input_series:
       - {series: 'tidemark_backchannel_logout_wait_seconds{job="tidemark",instance="a"}', values: '0+60x3 0x4 60+60x10'}
+      - {series: 'tidemark_ready{job="tidemark",instance="a"}', values: '1x100'}
     alert_rule_test:
       - {alertname: TidemarkLogoutsUnconfirmed, eval_time: 8m}
       - alertname: TidemarkLogoutsUnconfirmed
         eval_time: 17m
         exp_alerts:
-          - exp_labels: {job: tidemark, severity: warning}
+          - exp_labels: {job: tidemark, severity: warning, code: LOGOUTS_UNCONFIRMED}
             exp_annotations:
               summary: An application does not confirm its back-channel logouts.
               runbook: docs/runbooks/alerts.md#logouts-are-not-confirmed
@@ -336,12 +344,13 @@ tests:
     interval: 1m
     input_series:
       - {series: 'tidemark_rollover_overdue{job="tidemark",instance="a"}', values: '0 1 1 0x6 1x10'}
+      - {series: 'tidemark_ready{job="tidemark",instance="a"}', values: '1x100'}
     alert_rule_test:
       - {alertname: TidemarkRolloverOverdue, eval_time: 7m}
       - alertname: TidemarkRolloverOverdue
         eval_time: 16m
         exp_alerts:
-          - exp_labels: {job: tidemark, severity: critical}
+          - exp_labels: {job: tidemark, severity: critical, code: ROLLOVER_PENDING}
             exp_annotations:
               summary: A closed branch blocks the next session at the primary.
               runbook: docs/runbooks/alerts.md#the-rollover-is-overdue
@@ -351,13 +360,15 @@ tests:
     input_series:
       - {series: 'tidemark_service_down{job="tidemark",instance="a"}', values: '1x15'}
       - {series: 'tidemark_service_down{job="tidemark",instance="b"}', values: '0x4 1 0x2 1x6'}
+      - {series: 'tidemark_ready{job="tidemark",instance="a"}', values: '1x100'}
+      - {series: 'tidemark_ready{job="tidemark",instance="b"}', values: '1x100'}
     alert_rule_test:
       - {alertname: TidemarkServiceDown, eval_time: 4m}
       - {alertname: TidemarkServiceDown, eval_time: 5m}
       - alertname: TidemarkServiceDown
         eval_time: 11m
         exp_alerts:
-          - exp_labels: {job: tidemark, severity: critical}
+          - exp_labels: {job: tidemark, severity: critical, code: SERVICE_DOWN}
             exp_annotations:
               summary: A session is due, and nobody serves it.
               runbook: docs/runbooks/alerts.md#nobody-serves
@@ -369,23 +380,25 @@ tests:
       - {series: 'tidemark_drill_interval_seconds{job="tidemark-a",instance="a"}', values: '86400x100'}
       - {series: 'tidemark_drill_age_seconds{job="tidemark-b",instance="b"}', values: '689400+60x100'}
       - {series: 'tidemark_drill_interval_seconds{job="tidemark-b",instance="b"}', values: '0x100'}
+      - {series: 'tidemark_ready{job="tidemark-a",instance="a"}', values: '1x100'}
+      - {series: 'tidemark_ready{job="tidemark-b",instance="b"}', values: '1x100'}
     alert_rule_test:
       - {alertname: TidemarkDrillOverdue, eval_time: 69m}
       - alertname: TidemarkDrillOverdue
         eval_time: 75m
         exp_alerts:
-          - exp_labels: {job: tidemark-a, severity: warning}
+          - exp_labels: {job: tidemark-a, severity: warning, code: DRILL_OVERDUE}
             exp_annotations:
               summary: No drill has passed recently.
               runbook: docs/runbooks/alerts.md#no-drill-has-passed
       - alertname: TidemarkDrillOverdue
         eval_time: 95m
         exp_alerts:
-          - exp_labels: {job: tidemark-a, severity: warning}
+          - exp_labels: {job: tidemark-a, severity: warning, code: DRILL_OVERDUE}
             exp_annotations:
               summary: No drill has passed recently.
               runbook: docs/runbooks/alerts.md#no-drill-has-passed
-          - exp_labels: {job: tidemark-b, severity: warning}
+          - exp_labels: {job: tidemark-b, severity: warning, code: DRILL_OVERDUE}
             exp_annotations:
               summary: No drill has passed recently.
               runbook: docs/runbooks/alerts.md#no-drill-has-passed
@@ -400,7 +413,7 @@ tests:
       - alertname: TidemarkKeyUnwrapFailing
         eval_time: 8m
         exp_alerts:
-          - exp_labels: {job: tidemark, instance: a, severity: warning}
+          - exp_labels: {job: tidemark, instance: a, severity: warning, code: KEY_UNWRAP_FAILING}
             exp_annotations:
               summary: a cannot unwrap its key file. Do not restart it.
               runbook: docs/runbooks/alerts.md#keys-cannot-be-unwrapped
@@ -417,12 +430,16 @@ tests:
       - {series: 'tidemark_automatic_promotion_off{job="tidemark",instance="b"}', values: '0x9 1x20'}
       - {series: 'tidemark_promoted_automatically{job="tidemark",instance="a"}', values: '0x4 1x25'}
       - {series: 'tidemark_promoted_automatically{job="tidemark",instance="b"}', values: '0x30'}
+      - {series: 'tidemark_ready{job="tidemark",instance="a"}', values: '1x100'}
+      - {series: 'tidemark_ready{job="tidemark",instance="b"}', values: '1x100'}
+      - {series: 'tidemark_service_down{job="tidemark",instance="a"}', values: '0x100'}
+      - {series: 'tidemark_service_down{job="tidemark",instance="b"}', values: '0x100'}
     alert_rule_test:
       - {alertname: TidemarkWitnessUnusable, eval_time: 6m}
       - alertname: TidemarkWitnessUnusable
         eval_time: 8m
         exp_alerts:
-          - exp_labels: {job: tidemark, severity: warning}
+          - exp_labels: {job: tidemark, severity: warning, code: WITNESS_UNUSABLE}
             exp_annotations:
               summary: "Nodes that cannot use the witness: 1."
               runbook: docs/runbooks/witness.md#the-witness-is-unreachable
@@ -430,7 +447,7 @@ tests:
       - alertname: TidemarkWitnessOverridden
         eval_time: 11m
         exp_alerts:
-          - exp_labels: {job: tidemark, severity: warning}
+          - exp_labels: {job: tidemark, severity: warning, code: WITNESS_OVERRIDDEN}
             exp_annotations:
               summary: The witness is overridden, and may grant a promotion that loses writes.
               runbook: docs/runbooks/witness.md#the-primary-has-lost-both-the-witness-and-the-secondary
@@ -438,7 +455,7 @@ tests:
       - alertname: TidemarkAutomaticPromotionOff
         eval_time: 21m
         exp_alerts:
-          - exp_labels: {job: tidemark, severity: warning}
+          - exp_labels: {job: tidemark, severity: warning, code: AUTOMATIC_PROMOTION_OFF}
             exp_annotations:
               summary: The secondary would not promote itself if the primary failed.
               runbook: docs/runbooks/alerts.md#automatic-promotion-is-off
@@ -446,7 +463,44 @@ tests:
       - alertname: TidemarkPromotedAutomatically
         eval_time: 6m
         exp_alerts:
-          - exp_labels: {job: tidemark, severity: critical}
+          - exp_labels: {job: tidemark, severity: critical, code: PROMOTED_AUTOMATICALLY}
             exp_annotations:
               summary: The secondary promoted itself, and the old primary is not reinstated.
               runbook: docs/runbooks/witness.md#after-an-automatic-promotion
+
+  - name: the only portal stops
+    interval: 1m
+    input_series:
+      - {series: 'up{job="tidemark",instance="p",component="portal"}', values: '1x4 0x10'}
+    alert_rule_test:
+      - {alertname: TidemarkPortalNotReady, eval_time: 6m}
+      - alertname: TidemarkPortalNotReady
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: {job: tidemark, instance: p, severity: warning}
+            exp_annotations:
+              summary: The portal at p is down, or no node serves it.
+              runbook: docs/runbooks/alerts.md#a-portal-is-not-ready
+      - {alertname: TidemarkPortalDown, eval_time: 5m}
+      - alertname: TidemarkPortalDown
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {job: tidemark, severity: critical}
+            exp_annotations:
+              summary: No portal is ready, so nobody can log in through one.
+              runbook: docs/runbooks/alerts.md#a-portal-is-not-ready
+
+  - name: the replicas diverge
+    interval: 1m
+    input_series:
+      - {series: 'tidemark_ready{job="tidemark",instance="a"}', values: '1x10'}
+      - {series: 'tidemark_finding{job="tidemark",instance="a",code="REPLICAS_DIVERGED",severity="critical"}', values: '1x10'}
+    alert_rule_test:
+      - {alertname: TidemarkFinding, eval_time: 4m}
+      - alertname: TidemarkFinding
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {job: tidemark, severity: critical, code: REPLICAS_DIVERGED}
+            exp_annotations:
+              summary: The nodes report REPLICAS_DIVERGED. Run tidemark status.
+              runbook: docs/runbooks/alerts.md#any-other-finding

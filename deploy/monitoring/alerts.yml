@@ -1,54 +1,90 @@
-# Prometheus alert rules. docs/operate/monitoring.md lists them, and alerts.test.yml tests them.
+# Prometheus alert rules. docs/operate/monitoring.md lists them, and alerts*.test.yml test them.
 # Give each cluster its own job, with a name that starts with "tidemark".
+# Give its portals the label component="portal". An alert's `code` is that of its finding in `status`.
 # Runbook paths are relative to the repository, or to /usr/share/doc/tidemark.
 groups:
   - name: tidemark
     rules:
+      # Nodes that were removed, or replaced by a promotion. Release 0.4.0 has no gauge for this, but
+      # a replaced node of it omits tidemark_service_down.
+      - record: tidemark:outdated
+        expr: |
+          max by (job, instance) (tidemark_outdated == 1)
+          or max by (job, instance) (tidemark_promoted_automatically unless tidemark_service_down)
+
+      # The nodes to believe about the cluster. One that is cut off or stalled still exports its old
+      # state, so the ready nodes count. If none is ready, all count that are not outdated.
+      - record: tidemark:current
+        expr: |
+          count by (job, instance) (tidemark_ready == 1 or (tidemark_ready unless on (job) tidemark_ready == 1))
+          unless tidemark:outdated
+
+      # A node reports a caller's old certificate until that caller returns to it.
+      - record: tidemark:replaced_certificate
+        expr: |
+          tidemark_certificate_expiry_seconds{certificate=~"caller/.*"}
+            < on (job, certificate) group_left () max by (job, certificate) (tidemark_certificate_expiry_seconds)
+
+      # The logins of the last ten minutes. The first step succeeds even with a wrong password, so
+      # only its faults count.
+      - record: tidemark:logins:increase10m
+        expr: |
+          sum by (job, code) (
+            increase(tidemark_answers_total{call=~"auth.v1.*/(VerifyFactor|LogInWithPasskey)"}[10m])
+            or increase(tidemark_answers_total{call="auth.v1.AuthService/BeginLogin",code=~"ResourceExhausted|Internal"}[10m])
+          )
+
       - alert: TidemarkClusterDown
-        expr: max by (job) (up{job=~"tidemark.*"}) == 0
+        expr: |
+          max by (job) (up{job=~"tidemark.*",component!="portal"} unless on (job, instance) tidemark:outdated) == 0
+          or absent(up{job=~"tidemark.*",component!="portal"})
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: No node of {{ $labels.job }} responds to Prometheus.
+          summary: No node of {{ or $labels.job "any cluster" }} responds to Prometheus.
           runbook: docs/runbooks/alerts.md#a-node-is-down
 
       # One node that reaches a serving centre proves the others wrong.
       - alert: TidemarkServiceDown
-        expr: min by (job) (tidemark_service_down) == 1
+        expr: min by (job) (tidemark_service_down and on (job, instance) tidemark:current) == 1
         for: 15s
-        labels: {severity: critical}
+        labels: {severity: critical, code: SERVICE_DOWN}
         annotations:
           summary: A session is due, and nobody serves it.
           runbook: docs/runbooks/alerts.md#nobody-serves
 
       - alert: TidemarkNodeDown
-        expr: up{job=~"tidemark.*"} == 0
+        expr: up{job=~"tidemark.*",component!="portal"} == 0
         for: 2m
-        labels: {severity: warning}
+        labels: {severity: warning, code: NODE_UNREACHABLE}
         annotations:
           summary: "{{ $labels.instance }} does not respond to Prometheus."
           runbook: docs/runbooks/alerts.md#a-node-is-down
 
       - alert: TidemarkNoLeader
-        expr: max by (job, line) (tidemark_line_has_leader) == 0
+        expr: max by (job, line) (tidemark_line_has_leader unless on (job, instance) tidemark:outdated) == 0
         for: 1m
-        labels: {severity: critical}
+        labels: {severity: critical, code: NO_LEADER}
         annotations:
           summary: No node reaches a leader of line {{ $labels.line }}.
           runbook: docs/runbooks/alerts.md#no-leader
 
+      # Replication degrades only at a write. The answer also covers a secondary that is lost while
+      # nobody writes, and an old primary that is not reinstated.
       - alert: TidemarkReplicationDegraded
-        expr: max by (job) (tidemark_protection_degraded) == 1
+        expr: |
+          max by (job) (tidemark_protection_degraded and on (job, instance) tidemark:current) == 1
+          or min by (job) (tidemark_protection_state{state="no"} and on (job, instance) tidemark:current) == 1
         for: 1m
-        labels: {severity: critical}
+        labels: {severity: critical, code: REPLICATION_DEGRADED}
         annotations:
           summary: New writes are lost if the primary fails.
           runbook: docs/runbooks/protection.md
 
       - alert: TidemarkWitnessUnusable
-        expr: sum by (job) (tidemark_witness_unusable) > 0
+        expr: sum by (job) (tidemark_witness_unusable unless on (job, instance) tidemark:outdated) > 0
         for: 2m
-        labels: {severity: warning}
+        labels: {severity: warning, code: WITNESS_UNUSABLE}
         annotations:
           summary: "Nodes that cannot use the witness: {{ $value }}."
           runbook: docs/runbooks/witness.md#the-witness-is-unreachable
@@ -56,30 +92,33 @@ groups:
       - alert: TidemarkKeyUnwrapFailing
         expr: tidemark_key_unwrap_failing == 1
         for: 2m
-        labels: {severity: warning}
+        labels: {severity: warning, code: KEY_UNWRAP_FAILING}
         annotations:
           summary: "{{ $labels.instance }} cannot unwrap its key file. Do not restart it."
           runbook: docs/runbooks/alerts.md#keys-cannot-be-unwrapped
 
       - alert: TidemarkWitnessOverridden
-        expr: max by (job) (tidemark_witness_overridden) == 1
+        expr: max by (job) (tidemark_witness_overridden and on (job, instance) tidemark:current) == 1
         for: 5m
-        labels: {severity: warning}
+        labels: {severity: warning, code: WITNESS_OVERRIDDEN}
         annotations:
           summary: The witness is overridden, and may grant a promotion that loses writes.
           runbook: docs/runbooks/witness.md#the-primary-has-lost-both-the-witness-and-the-secondary
 
+      # A node that cannot use the witness reports 0 if it does not know.
       - alert: TidemarkAutomaticPromotionOff
-        expr: min by (job) (tidemark_automatic_promotion_off) == 1
+        expr: |
+          min by (job) (tidemark_automatic_promotion_off and on (job, instance) tidemark:current
+            unless (tidemark_automatic_promotion_off == 0 and tidemark_witness_unusable == 1)) == 1
         for: 10m
-        labels: {severity: warning}
+        labels: {severity: warning, code: AUTOMATIC_PROMOTION_OFF}
         annotations:
           summary: The secondary would not promote itself if the primary failed.
           runbook: docs/runbooks/alerts.md#automatic-promotion-is-off
 
       - alert: TidemarkPromotedAutomatically
-        expr: max by (job) (tidemark_promoted_automatically) == 1
-        labels: {severity: critical}
+        expr: max by (job) (tidemark_promoted_automatically and on (job, instance) tidemark:current) == 1
+        labels: {severity: critical, code: PROMOTED_AUTOMATICALLY}
         annotations:
           summary: The secondary promoted itself, and the old primary is not reinstated.
           runbook: docs/runbooks/witness.md#after-an-automatic-promotion
@@ -87,7 +126,7 @@ groups:
       - alert: TidemarkNodeStalled
         expr: tidemark_line_stalled == 1
         for: 1m
-        labels: {severity: warning}
+        labels: {severity: warning, code: NODE_STALLED}
         annotations:
           summary: "{{ $labels.instance }} makes no progress on line {{ $labels.line }}."
           runbook: docs/runbooks/alerts.md#a-node-is-stalled-or-not-ready
@@ -95,30 +134,36 @@ groups:
       - alert: TidemarkNodeNotReady
         expr: tidemark_ready == 0
         for: 5m
-        labels: {severity: warning}
+        labels: {severity: warning, code: NODE_NOT_READY}
         annotations:
           summary: "{{ $labels.instance }} runs, but could not serve."
           runbook: docs/runbooks/alerts.md#a-node-is-stalled-or-not-ready
 
+      # The second gauge covers two centres that drift apart.
       - alert: TidemarkClockOffset
-        expr: abs(tidemark_clock_offset_milliseconds) > 500
+        expr: abs(tidemark_clock_offset_milliseconds) > 500 or tidemark_clock_distance_milliseconds > 500
         for: 2m
-        labels: {severity: warning}
+        labels: {severity: warning, code: CLOCK_OFFSET}
         annotations:
           summary: The clock of {{ $labels.instance }} is {{ $value }} ms from its peers'.
           runbook: docs/runbooks/alerts.md#clock-offset
 
+      # A ready node on the same line proves that the others have missed the repair.
       - alert: TidemarkLineClockAhead
-        expr: max by (job, line) (tidemark_line_clock_ahead_seconds) > 0
+        expr: |
+          max by (job, line) (tidemark_line_clock_ahead_seconds unless on (job, instance) tidemark:outdated) > 0
+          unless on (job, line) (tidemark_line_clock_ahead_seconds == 0 and on (job, instance) tidemark_ready == 1)
         for: 1m
-        labels: {severity: critical}
+        labels: {severity: critical, code: CLOCK_AHEAD}
         annotations:
           summary: Logins fail, because the clock of line {{ $labels.line }} is ahead.
           runbook: docs/runbooks/clock.md
 
       # Nodes before 0.4.0 report only the expiry.
       - alert: TidemarkCertificateExpiresSoon
-        expr: (tidemark_certificate_warning_seconds or tidemark_certificate_expiry_seconds - 30 * 86400) < time()
+        expr: |
+          (tidemark_certificate_warning_seconds or tidemark_certificate_expiry_seconds - 30 * 86400) < time()
+          unless tidemark:replaced_certificate
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -126,7 +171,9 @@ groups:
           runbook: docs/runbooks/certificates.md
 
       - alert: TidemarkCertificateExpiring
-        expr: (tidemark_certificate_error_seconds or tidemark_certificate_expiry_seconds - 2 * 86400) < time()
+        expr: |
+          (tidemark_certificate_error_seconds or tidemark_certificate_expiry_seconds - 2 * 86400) < time()
+          unless tidemark:replaced_certificate
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -134,17 +181,17 @@ groups:
           runbook: docs/runbooks/certificates.md
 
       - alert: TidemarkRevocationListOverdue
-        expr: max by (job) (tidemark_revocation_list_due_seconds) < time()
+        expr: max by (job) (tidemark_revocation_list_due_seconds and on (job, instance) tidemark:current) < time()
         for: 15m
-        labels: {severity: warning}
+        labels: {severity: warning, code: REVOCATION_LIST_OVERDUE}
         annotations:
           summary: The next update of a revocation list is overdue.
           runbook: docs/runbooks/alerts.md#revocation-lists
 
       - alert: TidemarkRevocationListExpiring
-        expr: max by (job) (tidemark_revocation_list_expiry_seconds) - time() < 2 * 3600
+        expr: max by (job) (tidemark_revocation_list_expiry_seconds and on (job, instance) tidemark:current) - time() < 2 * 3600
         for: 5m
-        labels: {severity: critical}
+        labels: {severity: critical, code: REVOCATION_LIST_OVERDUE}
         annotations:
           summary: Smartcards will be refused within two hours, or already are.
           runbook: docs/runbooks/alerts.md#revocation-lists
@@ -158,7 +205,7 @@ groups:
           runbook: docs/runbooks/alerts.md#revocation-lists
 
       - alert: TidemarkCardsWithoutRevocationList
-        expr: max by (job) (tidemark_revocation_uncovered_issuers) > 0
+        expr: max by (job) (tidemark_revocation_uncovered_issuers and on (job, instance) tidemark:current) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -168,7 +215,7 @@ groups:
       - alert: TidemarkDiskFilling
         expr: tidemark_disk_free_bytes / tidemark_disk_growth_bytes_per_day < 30
         for: 1h
-        labels: {severity: warning}
+        labels: {severity: warning, code: DISK_LOW}
         annotations:
           summary: '{{ $labels.instance }} will fill its disk in {{ $value | printf "%.0f" }} days.'
           runbook: docs/runbooks/alerts.md#disk-space
@@ -176,7 +223,7 @@ groups:
       - alert: TidemarkDiskLow
         expr: tidemark_disk_free_bytes < 0.1 * tidemark_disk_total_bytes or tidemark_disk_free_bytes < 2 * 2^30
         for: 5m
-        labels: {severity: warning}
+        labels: {severity: warning, code: DISK_LOW}
         annotations:
           summary: "{{ $labels.instance }} has under 10 % or 2 GiB of disk space left."
           runbook: docs/runbooks/alerts.md#disk-space
@@ -184,23 +231,29 @@ groups:
       - alert: TidemarkDiskAlmostFull
         expr: tidemark_disk_free_bytes < 0.02 * tidemark_disk_total_bytes or tidemark_disk_free_bytes < 512 * 2^20
         for: 1m
-        labels: {severity: critical}
+        labels: {severity: critical, code: DISK_FULL}
         annotations:
           summary: "{{ $labels.instance }} has under 2 % or 512 MiB of disk space left."
           runbook: docs/runbooks/alerts.md#disk-space
 
       - alert: TidemarkBackupOld
-        expr: min by (job) (tidemark_verified_backup_age_seconds) > 26 * 3600
+        expr: |
+          min by (job) (tidemark_verified_backup_age_seconds and on (job, instance) tidemark:current) > 26 * 3600
+          or max by (job) (tidemark_finding{code="BACKUP_OVERDUE",severity!="note"} and on (job, instance) tidemark:current)
         for: 5m
-        labels: {severity: warning}
+        labels: {severity: warning, code: BACKUP_OVERDUE}
         annotations:
-          summary: No backup from the last 26 hours has been verified.
+          summary: The backups have stopped, or none from the last 26 hours has been verified.
           runbook: docs/runbooks/backup.md
 
+      # The finding covers a few notices that have waited for long.
       - alert: TidemarkMailBacklog
-        expr: max by (job) (tidemark_notices_waiting) > 20
+        expr: |
+          max by (job) (tidemark_notices_waiting and on (job, instance) tidemark:current) > 20
+          or max by (job) (tidemark_notices_waiting and on (job, instance) tidemark:current
+            and on (job, instance) tidemark_finding{code="MAIL_LATE"})
         for: 15m
-        labels: {severity: warning}
+        labels: {severity: warning, code: MAIL_LATE}
         annotations:
           summary: "{{ $value }} notices are waiting to be mailed."
           runbook: docs/runbooks/alerts.md#mail-is-not-delivered
@@ -212,20 +265,21 @@ groups:
           summary: Mail of kind {{ $labels.kind }} was given up.
           runbook: docs/runbooks/alerts.md#mail-is-not-delivered
 
+      # A logout that the application rejects is given up before it has waited for a minute.
       - alert: TidemarkLogoutsUnconfirmed
-        expr: max by (job) (tidemark_backchannel_logout_wait_seconds) > 60
+        expr: |
+          max by (job) (tidemark_backchannel_logout_wait_seconds and on (job, instance) tidemark:current) > 60
+          or sum by (job) (increase(tidemark_backchannel_logouts_failed_total[10m])) > 0
         for: 5m
-        labels: {severity: warning}
+        labels: {severity: warning, code: LOGOUTS_UNCONFIRMED}
         annotations:
           summary: An application does not confirm its back-channel logouts.
           runbook: docs/runbooks/alerts.md#logouts-are-not-confirmed
 
       - alert: TidemarkLoginFailures
         expr: |
-          sum by (job) (increase(tidemark_answers_total{call="auth.v1.AuthService/VerifyFactor",code!="Ok"}[10m])) > 20
-          and
-          sum by (job) (increase(tidemark_answers_total{call="auth.v1.AuthService/VerifyFactor",code!="Ok"}[10m]))
-            > 0.5 * sum by (job) (increase(tidemark_answers_total{call="auth.v1.AuthService/VerifyFactor"}[10m]))
+          sum by (job) (tidemark:logins:increase10m{code!="Ok"}) > 20
+          and sum by (job) (tidemark:logins:increase10m{code!="Ok"}) > 0.5 * sum by (job) (tidemark:logins:increase10m)
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -233,9 +287,9 @@ groups:
           runbook: docs/runbooks/alerts.md#logins-fail
 
       - alert: TidemarkRolloverOverdue
-        expr: max by (job) (tidemark_rollover_overdue) == 1
+        expr: max by (job) (tidemark_rollover_overdue and on (job, instance) tidemark:current) == 1
         for: 5m
-        labels: {severity: critical}
+        labels: {severity: critical, code: ROLLOVER_PENDING}
         annotations:
           summary: A closed branch blocks the next session at the primary.
           runbook: docs/runbooks/alerts.md#the-rollover-is-overdue
@@ -243,11 +297,39 @@ groups:
       # The limit is the policy's drill_interval_ms, or eight days if it sets none.
       - alert: TidemarkDrillOverdue
         expr: |
-          min by (job) (tidemark_drill_age_seconds)
-            > (max by (job) (tidemark_drill_interval_seconds) > 0
-              or max by (job) (tidemark_drill_interval_seconds) + 8 * 86400)
+          min by (job) (tidemark_drill_age_seconds and on (job, instance) tidemark:current)
+            > (max by (job) (tidemark_drill_interval_seconds and on (job, instance) tidemark:current) > 0
+              or 0 * max by (job) (tidemark_drill_interval_seconds) + 8 * 86400)
         for: 1h
-        labels: {severity: warning}
+        labels: {severity: warning, code: DRILL_OVERDUE}
         annotations:
           summary: No drill has passed recently.
           runbook: docs/runbooks/alerts.md#no-drill-has-passed
+
+      - alert: TidemarkPortalNotReady
+        expr: max by (job, instance) (tidemark_portal_ready or up{job=~"tidemark.*",component="portal"}) == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: The portal at {{ $labels.instance }} is down, or no node serves it.
+          runbook: docs/runbooks/alerts.md#a-portal-is-not-ready
+
+      - alert: TidemarkPortalDown
+        expr: max by (job) (tidemark_portal_ready or up{job=~"tidemark.*",component="portal"}) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: No portal is ready, so nobody can log in through one.
+          runbook: docs/runbooks/alerts.md#a-portal-is-not-ready
+
+      # Every finding above a note, with its own severity, unless an alert above has its code and
+      # at least that severity. This rule must come last, because it reads their results.
+      - alert: TidemarkFinding
+        expr: |
+          max by (job, code, severity) (tidemark_finding{severity!="note"} and on (job, instance) tidemark:current)
+          unless on (job, code, severity) ALERTS{alertname!="TidemarkFinding"}
+          unless on (job, code) ALERTS{alertname!="TidemarkFinding",severity="critical"}
+        for: 5m
+        annotations:
+          summary: The nodes report {{ $labels.code }}. Run tidemark status.
+          runbook: docs/runbooks/alerts.md#any-other-finding

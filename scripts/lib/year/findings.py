@@ -10,9 +10,11 @@ from .cli import ANY
 from .machines import METRICS, NODES
 from .world import World
 
-# The shipped rules that compare one metric with a constant. `doctor` covers the others' conditions.
+# The shipped rules that begin by comparing one metric with a constant, here over all nodes.
+# `doctor` covers the other conditions.
 RULES = re.findall(
-    r"alert: (\w+)\n +expr: (?:(max|min|sum) by \([^)]*\) \()?(tidemark_\w+)\)? (==|>) ([\d *]+)\n",
+    r"alert: (\w+)\n +expr: (?:\|\n +)?(?:(max|min|sum) by \([^)]*\) \()?(tidemark_\w+)"
+    r"(?: (?:and|unless) on \(job, instance\) tidemark:\w+(?:\n +unless \(.*?\))?)?\)? (==|>) ([\d *]+)\n",
     (DEPLOY / "monitoring/alerts.yml").read_text(),
 )
 
