@@ -128,6 +128,9 @@ pub struct Header {
     /// When the newest backup that a node has verified was taken.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verified_backup: Option<UnixMs>,
+    /// When scripts took their latest backups, oldest first. Recorded from rules version 7 on.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub job_backups: Vec<UnixMs>,
     /// The retention of audit records. Read it with `Retention::from_state`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention: Option<Arc<audit::retention::Retention>>,
@@ -239,6 +242,7 @@ impl State {
                 reinstatement_paused: None,
                 last_backup: None,
                 verified_backup: None,
+                job_backups: Vec::new(),
                 awaited_shape: None,
                 retention: None,
                 kept_tokens: None,

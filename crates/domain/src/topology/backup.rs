@@ -29,6 +29,11 @@ use crate::topology::protection::Protection;
 use crate::topology::shape::{self, Shape};
 use crate::topology::witness::Witnessing;
 
+/// The number of the backup job's runs whose times are kept.
+const JOB_RUNS_MAX: usize = 6;
+/// The next backup forgets runs of this age, so that a job can be retired.
+const JOB_FORGOTTEN_MS: u64 = 8 * 24 * 3_600_000;
+
 /// A backup's id: 16 random bytes, written as a UUID.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct BackupId(#[serde(with = "serde_bytes")] pub [u8; 16]);
@@ -173,6 +178,7 @@ pub fn base(backup: &State) -> State {
     Shape::from_backup(backup).await_in(&mut base);
     // So does a backup.
     (base.header.last_backup, base.header.verified_backup) = (None, None);
+    base.header.job_backups.clear();
     Retention::update(&mut base, Retention::start_new_trail);
     base
 }
@@ -194,6 +200,15 @@ pub(crate) fn record_backup(
         state.header.last_backup = Some(context.now);
         let sequence = state.header.audit.sequence;
         Retention::update(state, |retention| retention.add_backup(id, sequence));
+    }
+    if state.rules().times_backup_jobs() {
+        let (runs, now) = (&mut state.header.job_backups, context.now);
+        // A time ahead of the clock dates from before a clock repair.
+        runs.retain(|at| *at <= now && now.since(*at) < JOB_FORGOTTEN_MS);
+        if matches!(context.actor, Actor::Script(_)) {
+            runs.push(now);
+        }
+        runs.drain(..runs.len().saturating_sub(JOB_RUNS_MAX));
     }
     if matches!(context.actor, Actor::Script(_)) {
         shape::update(state, |shape| shape.backup_job = false);

@@ -121,19 +121,19 @@ catalogue! {
         "docs/runbooks/lost-hsm.md";
     /// A restored cluster lacks a protection that the backup's cluster had.
     RestoreIncomplete = "RESTORE_INCOMPLETE", "status",
-        "docs/runbooks/restore.md#verify";
+        "docs/runbooks/restore.md#bring-back-the-same-shape";
     /// The secondary would not promote itself, or not in every case.
     AutomaticPromotionOff = "AUTOMATIC_PROMOTION_OFF", "standing order",
         "docs/runbooks/alerts.md#automatic-promotion-is-off";
     /// A dropped removal of access must be repeated or waived.
     RemovalHeld = "REMOVAL_HELD", "holds",
-        "docs/rules/removed-access.md";
+        "docs/rules/removed-access.md#answer-the-items";
     /// Removals of access may be missing, because their records are.
     RemovalGap = "REMOVAL_GAP", "removal-gap",
-        "docs/rules/removed-access.md";
+        "docs/rules/removed-access.md#gaps";
     /// An earlier release did not repeat some removals of access.
     ResetsSkipped = "RESETS_SKIPPED", "skipped-resets",
-        "docs/rules/removed-access.md";
+        "docs/rules/removed-access.md#records-of-earlier-releases";
     /// An approved recovery from a backup has not finished.
     RecoveryUnfinished = "RECOVERY_UNFINISHED", "status",
         "docs/runbooks/recover.md#what-can-go-wrong";
@@ -148,7 +148,7 @@ catalogue! {
         "docs/operate/timetable.md";
     /// The go-live date has come without approval.
     GoLiveUnapproved = "GO_LIVE_UNAPPROVED", "status",
-        "docs/operate/operations.md";
+        "docs/rules/accounts.md#go-live";
     /// The queue of notices is late or long.
     MailLate = "MAIL_LATE", "mail",
         "docs/runbooks/alerts.md#mail-is-not-delivered";
@@ -190,7 +190,7 @@ catalogue! {
         "docs/operate/operations.md";
     /// Removals of access await review by a second person.
     ReviewPending = "REVIEW_PENDING", "status",
-        "docs/operate/operations.md";
+        "docs/operate/operations.md#removing-access";
     /// A shadow drill runs beside production.
     ShadowDrillRunning = "SHADOW_DRILL_RUNNING", "status",
         "docs/runbooks/shadow-drill.md";

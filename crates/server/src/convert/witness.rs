@@ -1,7 +1,6 @@
-//! Converts a witness's settings to and from their messages, and a change to its command line.
+//! Converts a witness's settings to and from their messages.
 
-use domain::schedule::session::Fencing;
-use domain::topology::witness::{Change, Settings, WitnessMode};
+use domain::topology::witness::{Settings, WitnessMode};
 use proto::operator::v1 as operator;
 
 use crate::convert::status::{Field, Refusal};
@@ -46,32 +45,6 @@ pub fn read_settings(message: &operator::WitnessSettings) -> Result<Settings, Re
     })
 }
 
-/// Returns the command that approves `change` while the witness has the `current` settings.
-#[must_use]
-pub fn command(change: &Change, current: Option<&Settings>) -> String {
-    let action = match change {
-        Change::Remove(_) => "remove".to_owned(),
-        Change::Override(_) => "override".to_owned(),
-        Change::Set(Settings {
-            key, address, mode, ..
-        }) => {
-            let mode = mode.name();
-            let flags = format!("--address {address} --key {key} --mode {mode}");
-            match current {
-                None => format!("add {flags}"),
-                Some(old) if old.key == *key && old.address == *address => format!("mode {mode}"),
-                Some(_) => format!("replace {flags}"),
-            }
-        }
-    };
-    let grounds = match change.fencing() {
-        None => "",
-        Some(Fencing::Hook) => " --fence",
-        Some(Fencing::SplitBrainAccepted) => " --accept-split-brain",
-    };
-    format!("tidemark witness {action}{grounds} --reason TEXT")
-}
-
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "a test may fail loudly")]
 mod tests {
@@ -102,32 +75,5 @@ mod tests {
         assert_eq!(reason(&message), "MALFORMED_MODE");
         message.key.truncate(63);
         assert_eq!(reason(&message), "MALFORMED_KEY");
-    }
-
-    #[test]
-    fn the_second_operators_command_depends_on_the_current_witness() {
-        let set = Change::Set(sample(7, WitnessMode::Automatic));
-        let flags = format!(
-            "--address witness.example.net:7450 --key {} --mode automatic",
-            "07".repeat(32)
-        );
-        let (same, other) = (
-            sample(7, WitnessMode::Manual),
-            sample(8, WitnessMode::Manual),
-        );
-        for (change, current, action) in [
-            (set.clone(), None, format!("add {flags}")),
-            (set.clone(), Some(&other), format!("replace {flags}")),
-            (set, Some(&same), "mode automatic".to_owned()),
-            (Change::Remove(None), Some(&same), "remove".to_owned()),
-            (
-                Change::Override(Fencing::Hook),
-                Some(&same),
-                "override --fence".to_owned(),
-            ),
-        ] {
-            let expected = format!("tidemark witness {action} --reason TEXT");
-            assert_eq!(command(&change, current), expected);
-        }
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use consensus::{Node, Proposal};
 use domain::topology::centre::nodes::Change;
 use domain::topology::witness::{Command, reinstatement};
-use domain::{CentreName, State, UnixMs};
+use domain::{CentreName, NodeId, State};
 use tokio::time::{Duration, sleep};
 
 use super::membership::assess_reinstatement;
@@ -14,21 +14,28 @@ use crate::convert::status::Refusal;
 const CHECK_EVERY: Duration = Duration::from_millis(500);
 const RETRY_AFTER: Duration = Duration::from_secs(3);
 
-/// Runs for as long as the node does.
+/// Runs for as long as the node does. Every node times the old primary's return, so that each can
+/// report it.
 pub(super) async fn run(node: &Node) {
-    let (mut back_since, mut last_refusal) = (None::<UnixMs>, String::new());
+    let (mut last_fenced, mut last_refusal) = (BTreeSet::new(), String::new());
     loop {
         sleep(CHECK_EVERY).await;
-        let (state, now) = (node.main().state(), node.time());
-        let Some(centre) = returned(node, &state).await else {
-            back_since = None;
+        let (state, is_leader) = (node.main().state(), node.main().is_leader());
+        let fenced = fenced_nodes(node, &state);
+        // Counting the members reads the disk, so a follower does that only after a change.
+        if is_leader || fenced != last_fenced {
+            let is_back = !fenced.is_empty() && is_majority(node, &state, &fenced).await;
+            node.monitor().note_old_primary(is_back);
+            last_fenced = fenced;
+        }
+        let (back, now) = (node.monitor().old_primary_back_since(), node.time());
+        let is_due = is_leader
+            && back.is_some_and(|back| now.since(back) >= reinstatement::STEADY_MS)
+            && reinstatement::authority(&state, now).is_ok();
+        let Some(centre) = reinstatement::awaited(&state).filter(|_| is_due) else {
             continue;
         };
-        if now.since(*back_since.get_or_insert(now)) < reinstatement::STEADY_MS
-            || reinstatement::authority(&state, now).is_err()
-        {
-            continue;
-        }
+        let centre = centre.name.clone();
         if let Err(refusal) = Box::pin(reinstate(node, &state, centre)).await
             && let reason = refusal.message()
             && reason != last_refusal
@@ -40,28 +47,38 @@ pub(super) async fn run(node: &Node) {
     }
 }
 
-/// Returns the old primary, if this node leads and a majority of the old nodes reports as fenced.
-async fn returned(node: &Node, state: &State) -> Option<CentreName> {
-    let centre = &reinstatement::awaited(state)
-        .filter(|_| node.main().is_leader())?
-        .name;
-    let (mut members, mut fenced) = (0, 0);
-    for (id, was) in &state.centres()?.retired {
-        if was.centre == *centre
-            && !node
-                .dropped_tails()
-                .was_removed_before(*id, state.header().epoch)
-                .await
+/// The retired nodes of a primary that awaits its reinstatement.
+fn retired_nodes(state: &State) -> Vec<NodeId> {
+    let (Some(old), Some(centres)) = (reinstatement::awaited(state), state.centres()) else {
+        return Vec::new();
+    };
+    let retired = centres.retired.iter();
+    let own = retired.filter(|(_, was)| was.centre == old.name);
+    own.map(|(id, _)| *id).collect()
+}
+
+fn fenced_nodes(node: &Node, state: &State) -> BTreeSet<NodeId> {
+    let is_fenced = |id: &NodeId| {
+        let report = node.monitor().recent_report(*id);
+        report.is_some_and(|one| one.fenced)
+    };
+    retired_nodes(state).into_iter().filter(is_fenced).collect()
+}
+
+/// Whether `fenced` has most of the nodes that the old primary had at the promotion.
+async fn is_majority(node: &Node, state: &State, fenced: &BTreeSet<NodeId>) -> bool {
+    let (mut members, mut back) = (0, 0);
+    for id in retired_nodes(state) {
+        if !node
+            .dropped_tails()
+            .was_removed_before(id, state.header().epoch)
+            .await
         {
             members += 1;
-            fenced += usize::from(
-                node.monitor()
-                    .recent_report(*id)
-                    .is_some_and(|one| one.fenced),
-            );
+            back += usize::from(fenced.contains(&id));
         }
     }
-    (fenced > members / 2).then(|| centre.clone())
+    back > members / 2
 }
 
 async fn reinstate(node: &Node, state: &State, centre: CentreName) -> Result<(), Refusal> {

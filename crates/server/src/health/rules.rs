@@ -1,6 +1,5 @@
-//! Health thresholds, shared by `tidemark doctor`, the probes, the metrics and the checks before a
-//! switchover. The rules that classify node faults are in `proto::health`, so that the status page
-//! can use them too.
+//! Health thresholds, shared by the findings, `tidemark doctor`, the probes, the metrics and the
+//! checks before a switchover.
 
 use consensus::cluster::session::reconcile::rollover_due;
 use consensus::runtime::clock::AHEAD_MS_MAX;

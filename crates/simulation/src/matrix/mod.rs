@@ -176,6 +176,7 @@ impl<'a> CellRun<'a> {
 
     fn without_operators(&mut self, began_ms: u64) -> Result<(), String> {
         let (cell, survivor) = (self.cell, self.survivor());
+        statements::check_prediction(cell, survivor)?;
         if survivor != Some(Site::Secondary) && cell.situation != Situation::Switchover {
             self.shared.operators().witness.expectation = Expectation::NoPromotion;
         }

@@ -3,10 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::operator::v1::{GetStatusRequest, GetStatusResponse, Verdict};
+use proto::operator::v1::{GetStatusRequest, GetStatusResponse, LostPart, Verdict};
 use server::edge::Edge;
+use server::health::prediction::{self, LossFacts, SecondaryState, WitnessState};
 use server::health::probes;
 
+use super::{Cell, Site, Situation};
 use crate::operator;
 use crate::people::slots;
 use crate::world::Shared;
@@ -48,6 +50,54 @@ pub(super) fn serving(shared: &Shared) -> Vec<u64> {
         .into_keys()
         .filter(|id| all.get(id).is_some_and(|one| one.is_serving))
         .collect()
+}
+
+/// Checks that the status would have predicted `survivor`, the centre that the matrix requires to run
+/// the main line without operators.
+///
+/// # Errors
+/// The prediction, if it differs.
+pub(super) fn check_prediction(cell: Cell, survivor: Option<Site>) -> Result<(), String> {
+    let (secondary_state, witness) = if cell.situation == Situation::Degraded {
+        (SecondaryState::Behind, WitnessState::GrantsDegrade)
+    } else if cell.situation == Situation::JustPromoted {
+        (SecondaryState::Missing, WitnessState::GrantsDegrade)
+    } else {
+        (SecondaryState::InSync, WitnessState::PromotesSecondary)
+    };
+    let is_stopped = cell.stops(Site::Primary);
+    // A primary that may degrade survives its isolation.
+    let part = match cell.site {
+        Site::Witness => LostPart::Witness,
+        Site::Primary | Site::Secondary if !cell.loses_a_centre() => return Ok(()),
+        Site::Primary if is_stopped || secondary_state == SecondaryState::InSync => {
+            LostPart::Primary
+        }
+        Site::Secondary if cell.stops(Site::Secondary) => LostPart::Secondary,
+        Site::Primary | Site::Secondary => LostPart::Link,
+    };
+    let predictions = prediction::predict(&LossFacts {
+        primary: "primary",
+        secondary: "secondary",
+        secondary_state,
+        mode: cell.protection,
+        witness,
+        is_in_drill: false,
+        ends_lost_drills: true,
+        operators: 2,
+    });
+    let Some(found) = predictions.iter().find(|one| one.part() == part) else {
+        return Ok(());
+    };
+    let predicted = [("primary", Site::Primary), ("secondary", Site::Secondary)]
+        .into_iter()
+        .find(|(name, _)| found.operator_count == 0 && *name == found.serving_centre);
+    if predicted.map(|(_, site)| site) == survivor {
+        return Ok(());
+    }
+    Err(format!(
+        "{survivor:?} must survive, but the prediction is {found:?}"
+    ))
 }
 
 /// The facts that follow from a cell and from the people's logins.

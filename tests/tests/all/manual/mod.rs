@@ -1,6 +1,7 @@
 //! Checks the manual against the tree: every key is documented, and every link resolves.
 
 mod deployment;
+mod findings;
 mod keys;
 mod links;
 

@@ -223,7 +223,8 @@ async fn planned_and_unopened_drills(cluster: &Cluster) {
 
     cluster.until(london("16:00")).await;
     let status = Box::pin(assert_served_by(cluster, "an unopened drill", None)).await;
-    assert_reason(&status, "open forgotten; otherwise the primary resumes");
+    assert_reason(&status, "otherwise the primary resumes");
+    assert_reason(&status, "run tidemark session approve forgotten");
     assert_eq!(status.verdict_before_opening(), Verdict::Warning);
     cluster.until(cluster.now().await.plus(60_000)).await;
     Box::pin(assert_served_by(cluster, "a missed drill", Some(EAST))).await;

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, RwLock};
 use std::time::Duration;
 
 use domain::schedule::calendar::Session;
+use domain::topology::witness::LEADER_SILENCE_MS;
 use domain::{ClusterId, Digest, LineId, NodeId, UnixMs};
 use failover_rules::membership;
 use proto::peer::v1 as peer;
@@ -34,6 +35,7 @@ pub struct PeerMonitor {
     statuses: PeerStatuses,
     facts: RwLock<HostFacts>,
     canaries: Mutex<LeaderCanaries>,
+    old_primary_back: RwLock<Option<UnixMs>>,
 }
 
 impl PeerMonitor {
@@ -43,6 +45,7 @@ impl PeerMonitor {
             statuses: PeerStatuses::default(),
             facts: RwLock::default(),
             canaries: Mutex::default(),
+            old_primary_back: RwLock::default(),
         }
     }
 
@@ -133,6 +136,25 @@ impl PeerMonitor {
         reachable.retain(|node| self.recent_report(*node).is_some());
         let is_majority = reachable.len() > primary.nodes.len() / 2;
         (reachable, is_majority)
+    }
+
+    /// Whether the main line's leader has sent this node a message lately.
+    #[must_use]
+    pub fn hears_leader(&self) -> bool {
+        let age = self.local.main().inner.contact.age();
+        age.is_some_and(|age| age < Duration::from_millis(LEADER_SILENCE_MS))
+    }
+
+    /// Records whether most nodes of a replaced primary are back and fenced.
+    pub fn note_old_primary(&self, is_back: bool) {
+        let mut since = write_lock(&self.old_primary_back);
+        *since = is_back.then(|| since.unwrap_or_else(|| self.local.time()));
+    }
+
+    /// Since when most nodes of a replaced primary have been back and fenced, without a break.
+    #[must_use]
+    pub fn old_primary_back_since(&self) -> Option<UnixMs> {
+        *read_lock(&self.old_primary_back)
     }
 
     /// Since when replication is degraded. A secondary that the primary cannot call lacks that entry,

@@ -213,6 +213,8 @@ behaviours! {
         declares_by_effect,
         /// An open branch holds the main line's removals, and has a gap until it has read them.
         follows_main_line_removals,
+        /// The state has the times of the backup job's latest runs, which show when it has stopped.
+        times_backup_jobs,
         /// A restored cluster can start with a witness, and awaits the old one's witness and jobs.
         restores_shape,
     }

@@ -214,9 +214,11 @@ fn a_backup_grant_allows_any_number_of_backups_and_nothing_else() {
         ..standing(&world, &[ScriptOperation::Backup])
     };
     granted(&mut world, &terms);
-    for _ in 0..3 {
+    for _ in 0..7 {
         world.done(&script_actor(), take.clone());
     }
+    let runs = &world.state.header().job_backups;
+    assert_eq!((runs.len(), runs.last()), (6, Some(&world.now)));
     assert_eq!(world.state.header().last_backup, Some(world.now));
     assert_eq!(world.state.header().verified_backup, None);
     let switch = domain::topology::centre::Command::SwitchStart {

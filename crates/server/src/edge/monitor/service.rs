@@ -199,7 +199,7 @@ fn main_line_outage(
         return Some((OutageCause::Switchover, switch.since));
     }
     let own = edge.node().main().reference();
-    if !is_led(views, |line| *line == own) {
+    if !is_led(views, |line| *line == own) && !hears_unreachable_leader(edge, views) {
         return Some((OutageCause::NoLeader, UnixMs(0)));
     }
     if let Some(halt) = Halt::assess(edge, views) {
@@ -222,6 +222,15 @@ fn main_line_outage(
         && !secondary.is_empty()
         && !has_quorum(views, &secondary, &own);
     is_blocked.then_some((OutageCause::NoSecondary, UnixMs(0)))
+}
+
+/// Whether this node is at the secondary, and gets messages from a leader that it cannot call. Only
+/// the way back is broken then, and the primary still serves.
+pub(crate) fn hears_unreachable_leader(edge: &Edge, views: &[NodeView]) -> bool {
+    let (node, main) = (edge.node(), edge.node().main());
+    let leader = views.iter().find(|view| Some(view.id) == main.leader());
+    leader.is_some_and(|leader| !leader.is_reachable() && !node.is_at(&leader.centre))
+        && node.monitor().hears_leader()
 }
 
 /// Returns why the session's branch does not serve, and since when.

@@ -6,6 +6,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use domain::topology::protection::Mode;
+use proto::operator::v1::LostPart;
+use server::health::prediction::{self, LossFacts, SecondaryState, WitnessState};
 use tests::Recorder;
 use tests::cast::CHAN;
 use tests::record::{AttemptOutcome, ClientAttempt};
@@ -354,6 +357,37 @@ impl Cell {
     }
 }
 
+/// Checks that the status predicts the centre that runs the main line after the fault.
+fn assert_predicted(state: State, (site, fault): (Site, Fault), primary: u64) {
+    if matches!(
+        state,
+        State::Degraded | State::JustPromoted | State::Switchover
+    ) {
+        return;
+    }
+    let part = match site {
+        Site::Node(EAST) => LostPart::Primary,
+        Site::Node(_) if matches!(fault, Fault::CutOff | Fault::Unreachable) => LostPart::Link,
+        Site::Node(_) => LostPart::Secondary,
+        Site::Witness => LostPart::Witness,
+    };
+    let predictions = prediction::predict(&LossFacts {
+        primary: "east",
+        secondary: "west",
+        secondary_state: SecondaryState::InSync,
+        mode: Mode::Sync,
+        witness: WitnessState::PromotesSecondary,
+        is_in_drill: false,
+        ends_lost_drills: true,
+        operators: 2,
+    });
+    let found = predictions.iter().find(|one| one.part() == part).unwrap();
+    assert_eq!(
+        (found.serving_centre.as_str(), found.operator_count),
+        (centre(primary), 0)
+    );
+}
+
 fn expect_output(cluster: &Cluster, node: u64, args: &[&str], wanted: &str) {
     until_ok(wanted, || {
         let (_, text) = cluster.operator(&with(args, &["--node", &node.to_string()]));
@@ -375,6 +409,7 @@ fn run(state: State, fault: (Site, Fault)) {
             .operator(&crate::cluster::with(&SWITCH_TO_WEST, &["--node", "1"]));
     }
     let primary = cell.await_reaction();
+    assert_predicted(state, fault, primary);
     cell.expect_service(primary);
     let after = cell.clients(primary);
     cell.grpc.wait_for_logins(&after, centre(primary));

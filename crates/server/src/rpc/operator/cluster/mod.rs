@@ -12,15 +12,14 @@ use crate::edge::Edge;
 use crate::edge::request::RpcCall;
 use crate::rpc::service;
 
+mod assessment;
 pub(in crate::rpc) mod checks;
-mod current;
-mod node_faults;
 mod outlook;
-mod reasons;
-mod removals;
 mod status;
 mod waiting;
 mod witness;
+
+pub(crate) use assessment::assess;
 
 service! {
     unary: [status::status, digests, test_unwrap],

@@ -4,22 +4,21 @@ use domain::primitives::id::NodeId;
 use domain::schedule::session::{Plan, shadow};
 use domain::topology::cluster::Centre;
 use domain::topology::protection::Mode;
+use domain::topology::shape;
 use domain::{CentreName, State, UnixMs};
 use proto::operator::v1 as operator;
-use proto::operator::v1::Verdict;
 
 use super::super::session;
-use super::reasons::{self, is_contested};
-use super::{current, outlook, waiting, witness};
+use super::assessment::{self, Survey, is_contested};
+use super::{outlook, waiting, witness};
 use crate::convert;
 use crate::convert::status::Refusal;
 use crate::edge::Edge;
-use crate::edge::monitor::service::{OutageCause, Service};
-use crate::edge::monitor::views::{self, NodeView, current_branch_plan, digest_mismatches};
-use crate::edge::monitor::witness::WitnessView;
-use crate::edge::monitor::{halt, tally};
+use crate::edge::monitor::service::Service;
+use crate::edge::monitor::tally;
+use crate::edge::monitor::views::{self, NodeView, current_branch_plan};
 use crate::edge::request::RpcCall;
-use crate::rpc::audit;
+use crate::rpc::{approval, audit};
 
 pub(super) async fn status(
     edge: &Edge,
@@ -27,46 +26,20 @@ pub(super) async fn status(
 ) -> Result<operator::GetStatusResponse, Refusal> {
     views::refresh(edge).await;
     let node = edge.node();
-    let state = node.main().state();
-    let now = edge.now(&state);
-    let founding = node.founding();
-    let known = views::nodes(edge);
-    let differing = digest_mismatches(edge, &known);
-    let superseded = (edge.router().superseded()).or_else(|| halt::replaced_by(edge));
-    // If a promotion has made this node's main line obsolete, the node cannot know which session is
-    // open.
-    let service = match superseded {
-        None => Service::assess(edge, &known),
-        Some(_) => Service::Closed(None),
-    };
-    let rollover = rollover(edge, &state).await;
-    let witness_view = WitnessView::new(edge, &state, &known);
-    let would_grant = witness_view.as_ref().is_some_and(WitnessView::would_grant);
-    let mut reasons = reasons::all(edge, &state, &known, &differing, &service);
-    let other_verdict = reasons.first().map_or(Verdict::Ok, |(verdict, _)| *verdict);
-    if let Some(outage) = current::outage(edge, &state, &service, witness_view.as_ref()) {
-        // List the outage first, after any digest mismatches, which are more serious.
-        reasons.insert(differing.len().min(reasons.len()), outage);
-    }
-    let verdict = reasons.first().map_or(Verdict::Ok, |(verdict, _)| *verdict);
-    let verdict_before_opening = match matches!(service, Service::Down(_, OutageCause::Unopened)) {
-        true => other_verdict.max(Verdict::Warning),
-        false => verdict,
-    };
+    let rollover = rollover(edge, &node.main().state()).await;
+    let (state, known) = (node.main().state(), views::nodes(edge));
+    let survey = Survey::new(edge, &state, &known);
+    let judgement = assessment::judge(&survey, rollover.as_ref());
+    let (now, centres, service) = (survey.now, &survey.centres, &survey.service);
+    let (superseded, founding) = (survey.superseded.as_ref(), node.founding());
     let serving = service.served().map(|session| session.centre.as_str());
-    let centres = node.centres();
     let zone = &state.calendar().zone;
     Ok(operator::GetStatusResponse {
-        verdict: verdict.into(),
-        verdict_before_opening: verdict_before_opening.into(),
-        summary: match &superseded {
-            None => current::summary(&state, &service, verdict),
-            Some(promoted) => current::superseded_summary(edge, promoted),
-        },
-        reasons: reasons
-            .into_iter()
-            .map(|(_, text)| zone.localise(&text))
-            .collect(),
+        verdict: judgement.verdict.into(),
+        verdict_before_opening: judgement.verdict_before_opening.into(),
+        summary: judgement.summary,
+        reasons: judgement.reasons,
+        assessment: Some(judgement.assessment),
         time_zone: zone.name().to_owned(),
         cluster: node.cluster().to_string(),
         node_id: node.id().0,
@@ -83,14 +56,7 @@ pub(super) async fn status(
             .unwrap_or_default(),
         centres: centres
             .all()
-            .map(|member_centre| {
-                centre(
-                    member_centre,
-                    &centres.primary,
-                    superseded.as_ref(),
-                    serving,
-                )
-            })
+            .map(|member_centre| centre(member_centre, &centres.primary, superseded, serving))
             .collect(),
         nodes: known.iter().map(NodeView::message).collect(),
         lines: known
@@ -98,20 +64,20 @@ pub(super) async fn status(
             .filter(|known| known.id == node.id())
             .flat_map(|own| own.lines.iter().map(views::LineView::message))
             .collect(),
-        session: shown_session(edge, &state, &service).filter(|_| superseded.is_none()),
+        session: shown_session(edge, &state, service).filter(|_| superseded.is_none()),
         shadow: shadow_drill(edge, &state).filter(|_| superseded.is_none()),
         refused_outside_session_count: edge.router().refused_outside_session(),
         rules_version: state.header().rules_version,
         rollover,
-        digests_differ: !differing.is_empty(),
+        digests_differ: !survey.differing.is_empty(),
         revocation_fetch_failures: edge.revocation_fetches().failing(),
         uncovered_card_issuers: crate::edge::card::uncovered_issuers(edge),
         protection: protection(edge, &state, now),
         mail: Some(waiting::mail(edge)),
         mail_delivery: Some(edge.parts().outbox.stats().status()),
-        pending_acts: waiting::pending_acts(edge, &state, now),
+        pending_acts: approval::pending_acts(edge, &state, now),
         held_count: waiting::held_count(&state),
-        removal_checks: super::removals::checks(edge, &state),
+        removal_checks: judgement.removal_checks,
         sealed_epoch: node
             .failover()
             .standing()
@@ -119,20 +85,20 @@ pub(super) async fn status(
             .map_or(0, |seal| seal.epoch),
         // A node whose main line is obsolete has no current data from which to estimate a
         // promotion's loss.
-        promotion: match &superseded {
+        promotion: match superseded {
             None => outlook::estimate(
-                &centres,
+                centres,
                 &state,
                 &known,
                 is_contested(node),
-                would_grant,
-                node.monitor().degraded_since().is_some(),
+                survey.would_grant(),
+                survey.degraded_since().is_some(),
             ),
             Some(_) => None,
         },
-        promoted_centre: superseded.map_or_else(String::new, |centre| centre.to_string()),
+        promoted_centre: superseded.map_or_else(String::new, ToString::to_string),
         backup: Some(backup(node)),
-        witness: witness_view.and_then(|view| witness::message(edge, &state, &view)),
+        witness: (survey.witness.as_ref()).and_then(|view| witness::message(edge, &state, view)),
     })
 }
 
@@ -165,7 +131,8 @@ fn backup(node: &consensus::Node) -> operator::BackupStatus {
             .or(backups.last)
             .map(convert::time),
         verified_time: state.header().verified_backup.map(convert::time),
-        line_time: backups.began.map(convert::time),
+        // A restored cluster's data is as old as the backup that it came from.
+        line_time: (shape::restored_backup_time(&state).or(backups.began)).map(convert::time),
     }
 }
 

@@ -5,7 +5,6 @@ use consensus::cluster::session::unplanned::OpenRequest;
 use domain::schedule::session::unplanned::{BoundaryOutcome, UncommittedChange, Unplanned};
 use domain::{Rejection, SessionId, State};
 use proto::operator::v1 as operator;
-use proto::operator::v1::Verdict;
 use tokio::time::{Duration, Instant};
 
 use super::{advice, read_session, session_message};
@@ -93,7 +92,8 @@ fn not_opened(edge: &Edge, id: &SessionId, refusal: Refusal) -> Refusal {
     let Some(Rejection::NotApproved { have, need }) = refusal.rejection() else {
         return advice::for_opening(edge, id, refusal);
     };
-    let message = format!("{have} of {need} approvals were valid at the main line's last entry");
+    let tally = domain::access::approval::tally(*have, *need);
+    let message = format!("{tally}, as of the main line's last entry");
     let next = format!("while the primary runs, each operator runs tidemark session approve {id}");
     refusal.explained(Some(message), next)
 }
@@ -171,47 +171,4 @@ fn change(used: &UncommittedChange) -> operator::Change {
         time: Some(convert::time(used.time)),
         actor: used.by.clone(),
     }
-}
-
-/// Returns a status warning for each session that was opened without the primary and has not been
-/// rolled over yet.
-pub(in crate::rpc) fn reasons(edge: &Edge, state: &State) -> Vec<(Verdict, String)> {
-    let orders = edge.node().order_store().orders().into_iter();
-    let unknown = orders
-        .filter(|order| state.plan(&order.session.id).is_none())
-        .map(|order| Unplanned { order, found: None });
-    let known = state
-        .unplanned()
-        .filter_map(|plan| plan.unplanned.as_deref());
-    unknown
-        .chain(known.cloned())
-        .map(|unplanned| (Verdict::Warning, text(&unplanned)))
-        .collect()
-}
-
-fn text(unplanned: &Unplanned) -> String {
-    let order = &unplanned.order;
-    let missing = order
-        .degraded_since
-        .map(|since| format!("; it lacks the writes that the primary acknowledged since {since}"));
-    let found = match unplanned.found {
-        None => "the main line does not know of it yet".to_owned(),
-        Some(BoundaryOutcome::OnMainLine) => "boundary on the main line".to_owned(),
-        Some(BoundaryOutcome::NotOnMainLine { from }) => format!(
-            "boundary not on the main line from entry {from} on: tidemark session report {} lists \
-             the lost changes",
-            order.session.id
-        ),
-    };
-    format!(
-        "{} was opened without the primary by {} at {}: it starts from entry {}; entries up to {} are \
-         known to be committed, and it includes {} later changes{}; {found}",
-        order.session.id,
-        order.by,
-        order.at,
-        order.boundary.index,
-        order.committed.index,
-        order.used_count,
-        missing.unwrap_or_default(),
-    )
 }

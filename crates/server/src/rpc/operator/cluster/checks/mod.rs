@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use domain::{CentreName, LineId, Rejection, State, UnixMs};
-use proto::health::{self, LAG_MAX};
+use proto::health::LAG_MAX;
 use proto::operator::v1::{Check, Verdict};
 
 use crate::edge::Edge;
@@ -202,17 +202,13 @@ fn versions(views: &[NodeView]) -> Check {
 
 /// A switchover works without the witness, but the new primary has no grant until it is back.
 fn witness(views: &[NodeView]) -> Check {
-    let messages: Vec<_> = views.iter().map(NodeView::message).collect();
-    match health::witness_faults(&messages).first() {
+    match super::assessment::witness_problem(views) {
         None => check(
             "WITNESS",
             Verdict::Ok,
             "every reachable node can use the witness",
         ),
-        Some(fault) => {
-            let text = format!("{}: {}", fault.found, fault.next);
-            check("WITNESS", Verdict::Warning, text)
-        }
+        Some(text) => check("WITNESS", Verdict::Warning, text),
     }
 }
 

@@ -1,0 +1,585 @@
+//! Checks that each node is reachable, belongs to the current main line, and replicates it.
+
+use std::cmp::Ordering;
+use std::collections::BTreeMap;
+
+use domain::topology::promotion::PromotionOrder;
+use domain::{CentreName, LineId, NodeId};
+use proto::health::{self, Code, LAG_MAX};
+use proto::operator::v1::FindingImpact as Impact;
+
+use super::finding::{Finding, Findings, Step};
+use super::outage::{recover_primary, release, start_nodes};
+use super::survey::Survey;
+use crate::edge::monitor::progress::Lag;
+use crate::edge::monitor::service::Service;
+use crate::edge::monitor::views::{NodeView, current_branch_plan, listed};
+
+pub(super) fn check(survey: &Survey<'_>, findings: &mut Findings) {
+    let (state, views, node) = (survey.state, survey.views, survey.edge.node());
+    for what in &survey.differing {
+        let observed = format!("digests differ on {what}: the replicas have diverged");
+        let step = Step::physical("change nothing and escalate");
+        findings.add(Finding::new(Code::ReplicasDiverged, Impact::Diverged, observed).step(step));
+    }
+    findings.otherwise(
+        Code::ReplicasDiverged,
+        "nodes at the same log entry have equal digests",
+    );
+    if state.primary().is_none() {
+        let observed = "the cluster is not initialised yet";
+        let step = Step::physical("start all of its nodes");
+        findings.add(Finding::new(Code::NoLeader, Impact::Service, observed).step(step));
+    }
+    findings.all.extend(this_node(survey));
+    for centre in survey.centres.all() {
+        findings.all.extend(unreachable(survey, &centre.name));
+    }
+    let count = views.len();
+    findings.otherwise(
+        Code::NodeUnreachable,
+        format!("all {count} nodes can reach each other"),
+    );
+    check_lines(views, state.header().epoch, survey.operators(), findings);
+    if !node.failover().is_stopped_for_promotion() {
+        let own = node.main().reference().epoch;
+        let nodes = views.iter().filter(|node| node.is_reachable());
+        findings
+            .all
+            .extend(nodes.filter_map(|node| other_epoch(node, own, survey.operators())));
+    }
+    check_progress(node.id(), views, survey.operators(), findings);
+}
+
+/// Whether this node knows of two conflicting promotions for its current epoch or a later one.
+pub(in crate::rpc) fn is_contested(node: &consensus::Node) -> bool {
+    let epoch = node.main().reference().epoch;
+    node.failover().standing().is_contested(epoch)
+}
+
+fn outdated(observed: String, step: Step) -> Finding {
+    Finding::new(Code::NodeOutdated, Impact::Service, observed)
+        .effect("this node serves nobody, and its view is out of date")
+        .step(step)
+}
+
+/// Returns the first reason why this node cannot use its main line.
+fn this_node(survey: &Survey<'_>) -> Option<Finding> {
+    let (node, router, id) = (survey.edge.node(), survey.edge.router(), survey.own_id());
+    let is_frozen = node.failover().standing().releasable().is_some();
+    // If the primary has no quorum, that finding has the cause.
+    let has_other_cause = is_frozen || !survey.reaches(survey.primary());
+    let finding = if node.is_disk_hung() {
+        let step = Step::physical(format!("repair the storage of node {id}"));
+        Finding::new(Code::NodeNotReady, Impact::Service, health::DISK_HUNG).step(step)
+    } else if let Some(finding) = conflict(survey).or_else(|| stopped_by_promotion(node)) {
+        finding
+    } else if let Some(promoted) = router.superseded().filter(|_| !is_frozen) {
+        let step = "stop it, and add its machine again as a new node";
+        let observed = format!("node {id} was declared dead when {promoted} was promoted");
+        outdated(observed, Step::physical(step))
+    } else if router.is_removed() {
+        let step = "a replaced node rejoins by itself; stop a removed one, and delete it from the \
+                    profiles";
+        let observed = format!("node {id} was removed or replaced, so this status is out of date");
+        outdated(observed, Step::physical(step))
+    } else if let Some(promoted) = &survey.superseded
+        && router.superseded().is_none()
+    {
+        let step = if router.is_here(promoted) {
+            Step::wait("this node has not joined its main line yet: use another of its nodes")
+        } else {
+            Step::physical(format!(
+                "this centre is no longer the primary: repair the link between the centres, and \
+                 use a node of {promoted}"
+            ))
+        };
+        outdated(
+            format!("the witness reports that {promoted} was promoted"),
+            step,
+        )
+        .runbook(Code::PromotedAutomatically.runbook())
+    } else if !has_other_cause && !survey.has_leader() {
+        let observed = "the main line has no leader that this node can reach, so writes fail";
+        let step = "wait a few seconds for an election; if it lasts, read the logs of the \
+                    primary's nodes";
+        Finding::new(Code::NoLeader, Impact::Service, observed).step(Step::wait(step))
+    } else {
+        return None;
+    };
+    Some(finding.about(&[id]))
+}
+
+fn conflict(survey: &Survey<'_>) -> Option<Finding> {
+    let (node, id) = (survey.edge.node(), survey.own_id());
+    let standing = node.failover().standing();
+    let (Some(known), Some(other), true) = (
+        &standing.accepted,
+        &standing.conflicting,
+        is_contested(node),
+    ) else {
+        return None;
+    };
+    let describe = |order: &PromotionOrder| {
+        let voters: Vec<NodeId> = order.terms.voters.keys().copied().collect();
+        format!("{} with node {}", order.terms.centre, listed(&voters))
+    };
+    let observed = format!(
+        "node {id} has stopped: there are two promotion orders for epoch {}: {} (accepted here) \
+         and {}",
+        other.terms.epoch,
+        describe(known),
+        describe(other)
+    );
+    let (mut step, to) = (
+        Step::physical("escalate, and choose the history to keep"),
+        &known.terms.centre,
+    );
+    if survey.is_here(to) {
+        step = step
+            .or_run(&format!(
+                "centre promote --to {to} --node {id} --confirm {to} --accept-loss unknown"
+            ))
+            .reason(format!("keep the history of node {id}"))
+            .by_operators(survey.operators())
+            .check_first(format!(
+                "node {id} has the history to keep: the other one is dropped"
+            ));
+    }
+    Some(Finding::new(Code::PromotionConflict, Impact::Service, observed).step(step))
+}
+
+/// A node that is only frozen in preparation for a promotion is reported by `check_progress`.
+fn stopped_by_promotion(node: &consensus::Node) -> Option<Finding> {
+    let (standing, id) = (node.failover().standing(), node.id());
+    let terms = &standing.accepted.as_ref()?.terms;
+    let (centre, epoch) = (&terms.centre, terms.epoch);
+    let is_latest = (standing.sealed.as_ref()).is_none_or(|seal| seal.epoch <= epoch);
+    if !is_latest || !standing.stops(node.main().reference().epoch) {
+        return None;
+    }
+    let mut observed = format!("node {id} has stopped: {centre} was promoted, in epoch {epoch}");
+    if standing.apart >= epoch {
+        observed.push_str(", from a line that this node does not have");
+    }
+    let step = format!("leave it running, and use a node of {centre}, which has the next step");
+    Some(outdated(observed, Step::wait(step)))
+}
+
+fn unreachable(survey: &Survey<'_>, centre: &CentreName) -> Option<Finding> {
+    let ids: Vec<NodeId> = survey
+        .unreachable(centre)
+        .iter()
+        .map(|node| node.id)
+        .collect();
+    if ids.is_empty() {
+        return None;
+    }
+    let own = survey.own_id();
+    let observed = format!(
+        "node {} of {centre} cannot be reached from node {own}",
+        listed(&ids)
+    );
+    let is_primary = centre == survey.primary();
+    let has_branch =
+        current_branch_plan(survey.state).is_some_and(|plan| plan.session.centre == *centre);
+    let start = start_nodes(survey, centre);
+    let finding = if survey.reaches(centre) {
+        Finding::new(Code::NodeUnreachable, Impact::Redundancy, observed)
+            .step(Step::physical(start))
+    } else if is_primary && survey.hears_primary {
+        let observed = format!("{observed}, but its leader still sends entries here");
+        let step = format!("repair the network from node {own} to {centre}, and do not promote");
+        Finding::new(Code::CentreUnreachable, Impact::Redundancy, observed)
+            .effect("this node cannot pass calls on to the primary")
+            .step(Step::physical(step))
+    } else if is_primary || has_branch {
+        // While a session is due, its outage has the step. A drill may run with the primary off.
+        let step = match &survey.service {
+            Service::Closed(_) if is_primary && survey.superseded.is_none() => {
+                recover_primary(survey)
+            }
+            Service::Served(_) if is_primary => {
+                Step::physical(format!("{start}, unless {centre} is off for this drill"))
+            }
+            Service::Closed(_) | Service::Served(_) | Service::Changing(_) | Service::Down(..) => {
+                Step::physical(start)
+            }
+        };
+        let observed = format!("{observed}, so that centre has no quorum");
+        Finding::new(Code::CentreUnreachable, Impact::Service, observed).step(step)
+    } else {
+        Finding::new(Code::CentreUnreachable, Impact::Redundancy, observed)
+            .effect("the secondary is lost, so the data is not protected")
+            .step(Step::physical(start))
+    };
+    Some(finding.about(&ids).since(survey.last_contact(centre)))
+}
+
+/// Makes `step` end in wiping the node.
+fn or_replace(step: Step, id: NodeId, operators: u32) -> Step {
+    step.or_run(&format!("node replace {id} --confirm {id}"))
+        .reason(format!("node {id} does not replicate"))
+        .by_operators(operators)
+}
+
+/// Explains why a machine cannot join this epoch's main line without an operator. This happens if
+/// the old primary gave it a new node id, and the promotion lost that change. A machine wipes its
+/// disk and rejoins only when it is given an id greater than its own.
+fn left_behind(node: &NodeView, epoch: u64) -> Option<String> {
+    let mut lines = node.lines.iter();
+    let main = lines.find(|line| line.reference.line == LineId::Main)?;
+    let node_epoch = main.reference.epoch;
+    // The machine may have entered this epoch, but it gets no entries if they are addressed to
+    // another node id. If it has applied some, or is in a later epoch, it is this node that is out
+    // of date.
+    let gets_no_entries = node_epoch < epoch || (node_epoch == epoch && main.applied.is_none());
+    match node.runs_as.cmp(&node.id) {
+        Ordering::Greater if gets_no_entries => Some(format!(
+            "runs as node {}, which is not a member of the current main line",
+            node.runs_as
+        )),
+        Ordering::Equal if node.is_fenced && node_epoch < epoch => {
+            Some(format!("was fenced under this id in epoch {node_epoch}"))
+        }
+        Ordering::Greater | Ordering::Equal | Ordering::Less => None,
+    }
+}
+
+/// Reports a node that runs the main line of another epoch. Its lag cannot be measured.
+fn other_epoch(node: &NodeView, own: u64, operators: u32) -> Option<Finding> {
+    let mut lines = node.lines.iter();
+    let main = lines.find(|line| line.running && line.reference.line == LineId::Main)?;
+    let (id, epoch) = (node.id, main.reference.epoch);
+    let finding = match epoch.cmp(&own) {
+        Ordering::Less if node.runs_as == id => {
+            let observed =
+                format!("node {id} is still in epoch {epoch}, and gets no entries of epoch {own}");
+            let step = Step::wait("wait a minute; if it lasts, replace the node");
+            Finding::new(Code::NodeLeftBehind, Impact::Attention, observed)
+                .step(or_replace(step, id, operators))
+        }
+        Ordering::Greater => {
+            let observed = format!(
+                "node {id} is in epoch {epoch}, so this view from epoch {own} is out of date"
+            );
+            let step = Step::wait(format!("use --node {id} until this node has caught up"));
+            Finding::new(Code::NodeOutdated, Impact::Attention, observed).step(step)
+        }
+        Ordering::Less | Ordering::Equal => return None,
+    };
+    Some(finding.about(&[id]))
+}
+
+fn check_lines(views: &[NodeView], epoch: u64, operators: u32, findings: &mut Findings) {
+    let messages: Vec<_> = views.iter().map(NodeView::message).collect();
+    let mut furthest = 0;
+    for node in views {
+        let id = node.id;
+        let mut add = |code, impact, observed: String, step| {
+            findings.add(Finding::new(code, impact, observed).step(step).about(&[id]));
+        };
+        if let Some(refusal) = &node.refusal {
+            let observed = format!("node {id} refuses connections from this node: {refusal}");
+            let step = Step::physical(format!("correct that at node {id}"));
+            add(Code::NodeNotReady, Impact::Service, observed, step);
+        }
+        if !node.is_reachable() {
+            continue;
+        }
+        if let Some(why) = left_behind(node, epoch) {
+            let step = or_replace(Step::command("replace the node", ""), id, operators);
+            add(
+                Code::NodeLeftBehind,
+                Impact::Attention,
+                format!("node {id}: its machine {why}"),
+                step,
+            );
+            continue;
+        }
+        for line in node.lines.iter().filter(|line| !line.is_shadow) {
+            let (name, own) = (&line.reference.line, line.reference.epoch);
+            let is_main = *name == LineId::Main;
+            if is_main && node.is_frozen() {
+                continue;
+            }
+            if !line.running && own < epoch {
+                let observed = format!(
+                    "node {id}: {name} is stopped in epoch {own} and has not joined epoch {epoch} yet"
+                );
+                add(
+                    Code::NodeBehind,
+                    Impact::Attention,
+                    observed,
+                    Step::wait("wait for it to join"),
+                );
+            } else if !line.running {
+                let mut step = Step::physical(format!("read the log of node {id}, and restart it"));
+                // Release 0.1.0 does not report that it is frozen.
+                if is_main && node.frozen.is_none() && !node.is_fenced {
+                    step = step
+                        .or_run(&format!("centre release --centre {}", node.centre))
+                        .check_first("it is frozen for a promotion that nobody will finish");
+                }
+                let observed = format!("node {id}: {name} has stopped there");
+                add(Code::NodeNotReady, Impact::Service, observed, step);
+            }
+            let behind = health::lag(&messages, &line.message()).unwrap_or(0);
+            furthest = furthest.max(behind);
+            if behind > LAG_MAX {
+                let observed = format!("node {id}: {name} is {behind} entries behind");
+                add(
+                    Code::NodeBehind,
+                    Impact::Attention,
+                    observed,
+                    Step::wait("wait for it to catch up"),
+                );
+            }
+        }
+    }
+    findings.otherwise(
+        Code::NodeBehind,
+        format!("at most {furthest} entries behind"),
+    );
+}
+
+/// Reports the reachable nodes that are frozen or stalled, as node `own` sees them.
+fn check_progress(own: NodeId, views: &[NodeView], operators: u32, findings: &mut Findings) {
+    let nodes: Vec<&NodeView> = views.iter().filter(|node| node.is_reachable()).collect();
+    let mut frozen: BTreeMap<&CentreName, Vec<NodeId>> = BTreeMap::new();
+    for node in &nodes {
+        if node.is_frozen() {
+            frozen.entry(&node.centre).or_default().push(node.id);
+        }
+        for lag in &node.stalls {
+            let mut finding = stalled(node, lag, &nodes, operators);
+            if node.id == own {
+                finding.impact = Impact::Service;
+            }
+            findings.add(finding.about(&[node.id]));
+        }
+    }
+    for (centre, ids) in frozen {
+        let (noun, verb) = if ids.len() == 1 {
+            ("node", "is")
+        } else {
+            ("nodes", "are")
+        };
+        let observed = format!(
+            "{noun} {} of {centre} {verb} frozen for a promotion, so the main line does not \
+             replicate there",
+            listed(&ids)
+        );
+        let finding = Finding::new(Code::NodeFrozen, Impact::Service, observed);
+        findings.add(finding.step(release(centre)).about(&ids));
+    }
+    findings.otherwise(Code::NodeStalled, "no node is stalled or frozen");
+}
+
+/// A node that has stopped applying entries affects the service if it leads the line, or if the
+/// line has no quorum without it.
+fn stalled(node: &NodeView, lag: &Lag, nodes: &[&NodeView], operators: u32) -> Finding {
+    let (id, centre, name) = (node.id, &node.centre, &lag.line.line);
+    let (entries, seconds) = (lag.entries, lag.duration().as_secs());
+    let mut leaders = nodes.iter().filter_map(|other| {
+        let line = other.line(&lag.line);
+        line.filter(|line| line.leader == Some(other.id))
+    });
+    if node
+        .line(&lag.line)
+        .is_some_and(|line| line.leader == Some(id))
+    {
+        let observed = format!(
+            "node {id} leads {name} but has applied nothing for {seconds} s, with {entries} entries \
+             waiting"
+        );
+        let step = Step::physical(format!("check the logs and disks of the nodes of {centre}"));
+        return Finding::new(Code::NodeStalled, Impact::Service, observed).step(step);
+    }
+    let voters = leaders
+        .next()
+        .map_or(&[][..], |line| line.voters.as_slice());
+    let working = nodes.iter().filter(|other| {
+        voters.contains(&other.id) && other.stalls.iter().all(|stall| stall.line != lag.line)
+    });
+    let observed = format!(
+        "node {id} of {centre} is {entries} entries behind on {name} and has made no progress for \
+         {seconds} s"
+    );
+    let step =
+        Step::physical("check its log and disk, and restart it; if it stalls again, replace it");
+    if voters.contains(&id) && working.count() <= voters.len() / 2 {
+        // A replacement needs the quorum.
+        let step = Step::physical("check its log and disk, and restart it");
+        let observed = format!("{observed}; no quorum is left");
+        return Finding::new(Code::NodeStalled, Impact::Service, observed).step(step);
+    }
+    let step = or_replace(step, id, operators).check_first("it is not receiving a snapshot");
+    Finding::new(Code::NodeStalled, Impact::Redundancy, observed).step(step)
+}
+
+#[cfg(test)]
+#[allow(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    reason = "a test may fail loudly"
+)]
+mod tests {
+    use std::time::Duration;
+
+    use domain::{Digest, Digests};
+    use tokio::time::Instant;
+
+    use super::*;
+    use crate::edge::monitor::progress::ProgressTracker;
+    use crate::edge::monitor::views::digest_mismatches_with;
+
+    /// A node that has applied nothing in its epoch.
+    fn node(id: u64, runs_as: u64, epoch: u64) -> NodeView {
+        let mut view = NodeView::example(id, 0);
+        view.runs_as = NodeId(runs_as);
+        view.lines[0].reference.epoch = epoch;
+        view.lines[0].applied = None;
+        view
+    }
+
+    fn lines(views: &[NodeView], epoch: u64) -> Vec<Finding> {
+        let mut findings = Findings::default();
+        check_lines(views, epoch, 2, &mut findings);
+        findings.all
+    }
+
+    fn cluster(applied: [u64; 3]) -> Vec<NodeView> {
+        let nodes = (1..).zip(applied);
+        let mut nodes: Vec<NodeView> = nodes.map(|(id, at)| NodeView::example(id, at)).collect();
+        let (tracker, start) = (ProgressTracker::default(), Instant::now());
+        tracker.record(&nodes, None, start);
+        tracker.record(&nodes, None, start + Duration::from_secs(7));
+        for node in &mut nodes {
+            node.stalls = tracker.stalls(node);
+        }
+        nodes
+    }
+
+    fn progress(own: u64, nodes: &[NodeView]) -> Vec<Finding> {
+        let mut findings = Findings::default();
+        check_progress(NodeId(own), nodes, 2, &mut findings);
+        findings.all
+    }
+
+    #[track_caller]
+    fn assert_only(found: &[Finding], impact: Impact, words: &[&str]) {
+        assert_eq!(found.len(), 1, "{found:?}");
+        assert_eq!(found[0].impact, impact, "{found:?}");
+        for word in words {
+            assert!(found[0].reason().contains(word), "{found:?}");
+        }
+    }
+
+    #[test]
+    fn log_positions_and_digests_of_different_epochs_are_not_compared() {
+        let at = |id: u8, epoch, index| {
+            let (mut view, full) = (NodeView::example(id.into(), index), Digest([id; 32]));
+            view.lines[0].reference.epoch = epoch;
+            view.lines[0].digests = Some(Digests {
+                account: full,
+                full,
+            });
+            view
+        };
+        for (epoch, expected) in [(2, 1), (1, 0)] {
+            assert_eq!(
+                lines(&[at(4, 2, 7), at(5, epoch, 9_000)], 2).len(),
+                expected
+            );
+            let differing =
+                digest_mismatches_with(NodeId(4), &[at(4, 2, 7), at(5, epoch, 7)], |_, _| None);
+            assert_eq!(differing.len(), expected, "{differing:?}");
+        }
+    }
+
+    #[test]
+    fn both_sides_report_that_a_node_runs_an_earlier_epoch() {
+        let views = [node(4, 4, 3), node(6, 6, 1)];
+        for (own, advice) in [(3, "node replace 6"), (1, "--node 4")] {
+            let found = Vec::from_iter(views.iter().filter_map(|node| other_epoch(node, own, 2)));
+            assert_only(&found, Impact::Attention, &[advice]);
+        }
+    }
+
+    #[test]
+    fn stopped_shadow_branch_is_no_finding() {
+        for (is_shadow, expected) in [(false, 1), (true, 0)] {
+            let mut view = node(4, 4, 1);
+            view.lines[0].reference.line = LineId::Branch {
+                session: "shadow-1".parse().unwrap(),
+                genesis: Digest([7; 32]),
+            };
+            (view.lines[0].is_shadow, view.lines[0].running) = (is_shadow, false);
+            assert_eq!(lines(&[view], 1).len(), expected);
+        }
+    }
+
+    #[test]
+    fn node_that_is_still_fenced_under_its_current_id_must_be_replaced() {
+        // The second will wipe its own disk, and the third has not learnt of the promotion yet.
+        let mut views = [node(1_001, 1_001, 1), node(1_002, 2, 1), node(6, 6, 1)];
+        (views[0].is_fenced, views[1].is_fenced) = (true, true);
+        let words = [
+            "fenced under this id in epoch 1",
+            "node replace 1001 --confirm 1001 --reason",
+        ];
+        assert_only(&lines(&views, 2), Impact::Attention, &words);
+    }
+
+    #[test]
+    fn machine_whose_node_id_is_no_longer_a_member_must_be_replaced() {
+        // The third will wipe its own disk, and the fourth is in a later epoch.
+        let views = [
+            node(4, 4, 2),
+            node(5, 1_005, 1),
+            node(1_006, 6, 1),
+            node(1, 1_001, 3),
+        ];
+        assert_only(
+            &lines(&views, 2),
+            Impact::Attention,
+            &["tidemark node replace 5"],
+        );
+
+        let mut views = [node(6, 1_006, 2)];
+        assert_only(&lines(&views, 2), Impact::Attention, &["runs as node 1006"]);
+        // This machine receives entries, so it is a member. The reporting node is out of date.
+        views[0].lines[0].applied = Some(domain::LogId::default());
+        assert_eq!(left_behind(&views[0], 2), None);
+    }
+
+    #[test]
+    fn stalled_voter_affects_the_service_once_quorum_is_lost() {
+        assert!(progress(1, &cluster([9, 9, 9])).is_empty());
+        let mut nodes = cluster([9, 9, 6]);
+        let words = [
+            "NODE_STALLED: node 3 of east is 3 entries behind",
+            "node replace 3",
+        ];
+        assert_only(&progress(1, &nodes), Impact::Redundancy, &words);
+        assert_only(&progress(3, &nodes), Impact::Service, &words);
+        nodes[1].last_contact_ms = None;
+        assert_only(
+            &progress(1, &nodes),
+            Impact::Service,
+            &["no quorum is left"],
+        );
+    }
+
+    #[test]
+    fn frozen_nodes_of_a_centre_are_one_finding() {
+        let mut nodes = cluster([9, 9, 9]);
+        (nodes[1].frozen, nodes[2].frozen) = (Some(true), Some(true));
+        let words = [
+            "nodes 2, 3 of east",
+            "tidemark centre release --centre east",
+        ];
+        assert_only(&progress(1, &nodes), Impact::Service, &words);
+    }
+}

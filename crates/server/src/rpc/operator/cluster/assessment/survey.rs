@@ -1,0 +1,126 @@
+//! The facts that the checks share, read once so that all findings describe the same moment.
+
+use domain::topology::centre::Centres;
+use domain::{CentreName, NodeId, State, UnixMs};
+
+use crate::edge::Edge;
+use crate::edge::monitor::halt;
+use crate::edge::monitor::service::{self, Service};
+use crate::edge::monitor::views::{NodeView, digest_mismatches};
+use crate::edge::monitor::witness::WitnessView;
+
+/// A time this close to now is shown without its date.
+const NEAR_MS: u64 = 12 * 3_600_000;
+
+/// The cluster, as this node sees it.
+pub(in crate::rpc) struct Survey<'a> {
+    pub(in crate::rpc) edge: &'a Edge,
+    /// The main line's state.
+    pub(in crate::rpc) state: &'a State,
+    pub(in crate::rpc) views: &'a [NodeView],
+    pub(in crate::rpc) now: UnixMs,
+    pub(in crate::rpc) centres: Centres,
+    /// The promoted centre, if a promotion has made this node's main line obsolete.
+    pub(in crate::rpc) superseded: Option<CentreName>,
+    pub(in crate::rpc) service: Service,
+    pub(in crate::rpc) witness: Option<WitnessView<'a>>,
+    /// The log entries at which the nodes' digests differ.
+    pub(in crate::rpc) differing: Vec<String>,
+    /// Whether the primary's leader reaches this node, although this node cannot call it.
+    pub(super) hears_primary: bool,
+}
+
+impl<'a> Survey<'a> {
+    pub(in crate::rpc) fn new(edge: &'a Edge, state: &'a State, views: &'a [NodeView]) -> Self {
+        let superseded = (edge.router().superseded()).or_else(|| halt::replaced_by(edge));
+        // A node with an obsolete main line cannot know which session is open.
+        let service = match superseded {
+            None => Service::assess(edge, views),
+            Some(_) => Service::Closed(None),
+        };
+        Self {
+            edge,
+            state,
+            views,
+            now: edge.now(state),
+            centres: edge.node().centres(),
+            superseded,
+            service,
+            witness: WitnessView::new(edge, state, views),
+            differing: digest_mismatches(edge, views),
+            hears_primary: service::hears_unreachable_leader(edge, views),
+        }
+    }
+
+    pub(super) fn own_id(&self) -> NodeId {
+        self.edge.node().id()
+    }
+
+    pub(super) fn is_here(&self, centre: &CentreName) -> bool {
+        self.edge.router().is_here(centre)
+    }
+
+    pub(super) fn primary(&self) -> &CentreName {
+        &self.centres.primary.name
+    }
+
+    pub(super) fn secondary(&self) -> Option<&CentreName> {
+        self.centres.secondary.as_ref().map(|centre| &centre.name)
+    }
+
+    /// The number of operators who must approve an operation.
+    pub(super) fn operators(&self) -> u32 {
+        self.state.policy().approvals
+    }
+
+    pub(super) fn members(&self, centre: &CentreName) -> Vec<&'a NodeView> {
+        let views = self.views.iter();
+        views.filter(|node| node.centre == *centre).collect()
+    }
+
+    pub(super) fn unreachable(&self, centre: &CentreName) -> Vec<&'a NodeView> {
+        let mut members = self.members(centre);
+        members.retain(|node| !node.is_reachable());
+        members
+    }
+
+    /// Whether this node reaches a majority of the centre.
+    pub(super) fn reaches(&self, centre: &CentreName) -> bool {
+        self.unreachable(centre).len() * 2 < self.members(centre).len()
+    }
+
+    /// The node of `centre` that a command should call: this one, or else the first reachable one.
+    pub(super) fn node_at(&self, centre: &CentreName) -> Option<&'a NodeView> {
+        let members = self.members(centre).into_iter();
+        let reachable = members.filter(|node| node.is_reachable());
+        reachable.min_by_key(|node| node.id != self.own_id())
+    }
+
+    /// The last contact with any of the centre's unreachable nodes, if there was one.
+    pub(super) fn last_contact(&self, centre: &CentreName) -> Option<UnixMs> {
+        let unreachable = self.unreachable(centre).into_iter();
+        let ago = unreachable.filter_map(|node| node.last_contact_ms).min()?;
+        Some(self.now.minus(ago))
+    }
+
+    /// Whether this node reaches a leader of the main line, or hears from one.
+    pub(super) fn has_leader(&self) -> bool {
+        self.hears_primary || self.edge.router().has_leader(&self.edge.node().main())
+    }
+
+    pub(in crate::rpc) fn would_grant(&self) -> bool {
+        self.witness.as_ref().is_some_and(WitnessView::would_grant)
+    }
+
+    pub(in crate::rpc) fn degraded_since(&self) -> Option<UnixMs> {
+        self.edge.node().monitor().degraded_since()
+    }
+
+    /// Formats a time as `03:12`, and adds the date unless the time is near.
+    pub(super) fn short_time(&self, at: UnixMs) -> String {
+        let full = self.state.calendar().zone.format(at);
+        let is_near = self.now.since(at).max(at.since(self.now)) < NEAR_MS;
+        let start = if is_near { 11 } else { 0 };
+        full.get(start..16).unwrap_or(&full).to_owned()
+    }
+}

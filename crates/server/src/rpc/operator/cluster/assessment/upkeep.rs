@@ -1,0 +1,325 @@
+//! Checks the routine work around the cluster: backups, drills, revocation lists, mail, logouts,
+//! and whatever awaits a second person.
+
+use domain::access::approval::Act;
+use domain::auth::revocation::ListSet;
+use domain::directory::account::By;
+use domain::topology::shape::{self, Missing};
+use domain::{UnixMs, drill};
+use evidence::counted;
+use proto::health::Code;
+use proto::operator::v1::{FindingImpact as Impact, Verdict};
+
+use super::super::waiting;
+use super::finding::{Finding, Findings, Step};
+use super::survey::Survey;
+use crate::edge::monitor::logouts::backlogs;
+use crate::health::rules;
+
+const HOUR_MS: u64 = 3_600_000;
+/// Without a job, a backup is taken every week, and may come a day late.
+const BACKUP_OLD_MS: u64 = 8 * 24 * HOUR_MS;
+/// A notice that has waited this long to be mailed is late.
+const MAIL_LATE_MINUTES: i64 = 10;
+/// This many queued notices need attention, even if none is late.
+const MAIL_MANY: u64 = 1_000;
+
+pub(super) fn check(survey: &Survey<'_>, findings: &mut Findings) {
+    for missing in shape::missing(survey.state) {
+        findings.add(after_restore(survey, missing));
+    }
+    backups(survey, findings);
+    drills(survey, findings);
+    revocation_lists(survey, findings);
+    mail(survey, findings);
+    logouts(survey, findings);
+    second_person(survey, findings);
+    let (state, now) = (survey.state, survey.now);
+    if let Some(date) = state.migration().unapproved(now, &state.calendar().zone) {
+        let observed = format!(
+            "go-live was planned for {} but is not approved, so smartcards still work",
+            date.long()
+        );
+        let step = Step::command(
+            "withdraw it, and schedule a new day later",
+            "method go-live withdraw",
+        )
+        .reason("not approved in time")
+        .by_operators(survey.operators());
+        findings.add(Finding::new(Code::GoLiveUnapproved, Impact::Attention, observed).step(step));
+    }
+}
+
+fn take_backup(survey: &Survey<'_>, reason: &str) -> Step {
+    // The file must not exist yet.
+    let command = format!("backup take --out tidemark-{}.backup", survey.now.0 / 1_000);
+    Step::command("take a backup, and store it outside both centres", &command).reason(reason)
+}
+
+fn after_restore(survey: &Survey<'_>, missing: Missing) -> Finding {
+    let (code, step) = match missing {
+        Missing::Witness(mode) => {
+            let step = format!(
+                "set up a witness at a third site, and add it in {} mode",
+                mode.name()
+            );
+            (Code::RestoreIncomplete, Step::physical(step))
+        }
+        Missing::WitnessMode(mode) => {
+            let step = Step::command(
+                "change the witness's mode",
+                &format!("witness mode {}", mode.name()),
+            );
+            (
+                Code::RestoreIncomplete,
+                step.reason("as before the restore")
+                    .by_operators(survey.operators()),
+            )
+        }
+        Missing::FirstBackup => (
+            Code::BackupOverdue,
+            take_backup(survey, "after the restore"),
+        ),
+        Missing::BackupJob => (
+            Code::RestoreIncomplete,
+            Step::physical("approve and start the backup job again"),
+        ),
+        Missing::ArchiveJob => (
+            Code::RestoreIncomplete,
+            Step::physical("approve and start the archive job again"),
+        ),
+    };
+    Finding::new(code, Impact::Attention, missing.observed())
+        .effect("the cluster is less protected than before the restore")
+        .step(step)
+}
+
+/// Returns the usual time between the backups of a job that has missed two in a row. `runs` are
+/// its latest backups, oldest first, and `good` is the time of its last good one.
+fn missed_interval(runs: &[UnixMs], good: UnixMs, now: UnixMs) -> Option<u64> {
+    let later = runs.iter().skip(1);
+    let mut gaps: Vec<u64> = later
+        .zip(runs)
+        .map(|(later, earlier)| later.since(*earlier))
+        .collect();
+    gaps.sort_unstable();
+    // One gap is no habit. The median ignores a test run and a single miss.
+    let usual = *gaps.get(gaps.len() / 2).filter(|_| gaps.len() > 1)?;
+    let allowed = usual.max(HOUR_MS).saturating_mul(2).saturating_add(HOUR_MS);
+    (now.since(good) >= allowed).then_some(usual)
+}
+
+fn backups(survey: &Survey<'_>, findings: &mut Findings) {
+    let (header, now) = (survey.state.header(), survey.now);
+    let trail = survey.edge.node().audit().backups();
+    let (last, mut observed) = match (header.last_backup.or(trail.last), trail.began) {
+        // `after_restore` reports this.
+        (None, _) if shape::missing(survey.state).contains(&Missing::FirstBackup) => return,
+        (Some(last), _) => (last, format!("last backup at {last}")),
+        (None, Some(began)) => (began, format!("no backup since at least {began}")),
+        (None, None) => return,
+    };
+    let verified = header.verified_backup;
+    observed = match verified {
+        Some(at) => format!("{observed}; the newest verified one is from {at}"),
+        None => format!("{observed}; no node has verified one"),
+    };
+    // Once nodes verify backups, an unverified one means that the job fails halfway.
+    let good = |taken: UnixMs| verified.map_or(taken, |at| at.min(taken));
+    let job = header.job_backups.last().map(|taken| good(*taken));
+    if let Some(since) = job
+        && let Some(usual) = missed_interval(&header.job_backups, since, now)
+    {
+        let observed = format!(
+            "the backup job ran every {} min, but has stored no good backup for {} h: {observed}",
+            usual.div_ceil(60_000),
+            now.since(since) / HOUR_MS
+        );
+        let step = "read the backup job's log, and repair its timer, its grant or its store";
+        let finding = Finding::new(Code::BackupOverdue, Impact::Attention, observed)
+            .effect("a restore would lose more than planned")
+            .runbook("docs/runbooks/backup.md#back-up-every-hour");
+        findings.add(finding.since(job).step(Step::physical(step)));
+    } else if now.since(good(last)) >= BACKUP_OLD_MS {
+        let step = if now.since(last) >= BACKUP_OLD_MS {
+            take_backup(survey, "overdue")
+        } else {
+            Step::physical(
+                "have a node verify the newest backup file, with tidemark backup verify --online",
+            )
+        };
+        findings.add(Finding::upkeep(Code::BackupOverdue, Impact::Attention, observed).step(step));
+    } else {
+        findings.otherwise(Code::BackupOverdue, observed);
+    }
+}
+
+/// There is no check unless the policy sets an interval.
+fn drills(survey: &Survey<'_>, findings: &mut Findings) {
+    let Some(interval_ms) = survey.state.policy().drill_interval_ms else {
+        return;
+    };
+    let passed = drill::records(survey.state).filter(|record| record.result.passed);
+    let last = passed.map(|record| record.at).max();
+    let observed = match last {
+        Some(last) => format!("the last passed drill ended at {last}"),
+        None => "no drill has passed yet".to_owned(),
+    };
+    if last.is_some_and(|last| survey.now.since(last) <= interval_ms) {
+        findings.otherwise(Code::DrillOverdue, observed);
+        return;
+    }
+    let interval = match interval_ms / HOUR_MS {
+        hours @ ..48 => format!("{hours} h"),
+        hours => format!("{} days", hours / 24),
+    };
+    let observed = format!("{observed}, and the policy requires one every {interval}");
+    let step =
+        Step::physical("hold a drill; if a timer runs them, read its log and check its grant");
+    findings.add(Finding::upkeep(Code::DrillOverdue, Impact::Attention, observed).step(step));
+}
+
+/// Only the card issuers that this node trusts count. Cards from other issuers are refused anyway.
+fn revocation_lists(survey: &Survey<'_>, findings: &mut Findings) {
+    let (state, now) = (survey.state, survey.now);
+    let (anchors, policy) = (survey.edge.parts().anchors.get(), state.policy());
+    let mut add = |impact, observed: String| {
+        let step = "get the issuer's current list, and load that file with tidemark revocation set";
+        let finding = Finding::new(Code::RevocationListOverdue, impact, observed);
+        findings.add(
+            finding
+                .effect("smartcards need a current list")
+                .step(Step::physical(step)),
+        );
+    };
+    let trusted = state.revocations().filter(|list| anchors.trusts(list));
+    for list in trusted.filter(|list| list.next_update <= now && !list.is_superseded(state, now)) {
+        let observed = format!(
+            "the next revocation list of {} was due at {}: its smartcards are refused from {} on",
+            list.title(),
+            list.next_update,
+            ListSet::stored(state).covered_until(list, policy, now)
+        );
+        add(Impact::Attention, observed);
+    }
+    for anchor in anchors.issuers().iter() {
+        if policy.revocation_list_required && state.revocation_list(&anchor.id).is_none() {
+            let observed = format!(
+                "no revocation list of {anchor} is installed, so its smartcards are refused"
+            );
+            add(Impact::Service, observed);
+        }
+    }
+}
+
+fn mail(survey: &Survey<'_>, findings: &mut Findings) {
+    let (mail, now) = (waiting::mail(survey.edge), crate::convert::time(survey.now));
+    let oldest = mail.oldest_time.map_or(now.seconds, |at| at.seconds);
+    let (count, minutes) = (mail.waiting_count, now.seconds.saturating_sub(oldest) / 60);
+    let dropped = match mail.dropped_count {
+        0 => String::new(),
+        dropped => format!("; {dropped} were dropped because the queue was full"),
+    };
+    if minutes >= MAIL_LATE_MINUTES || count >= MAIL_MANY {
+        let observed = format!(
+            "{count} notices are waiting to be mailed, the oldest for {minutes} min{dropped}"
+        );
+        let step = Step::physical("check the mail server and the leader's log");
+        let finding = Finding::new(Code::MailLate, Impact::Attention, observed);
+        findings.add(finding.effect("people get their notices late").step(step));
+    }
+    findings.otherwise(Code::MailLate, format!("{count} notices queued{dropped}"));
+}
+
+fn logouts(survey: &Survey<'_>, findings: &mut Findings) {
+    for (client, backlog) in backlogs(survey.edge) {
+        if rules::logout_wait(backlog.wait_ms) == Verdict::Ok {
+            continue;
+        }
+        let observed = format!(
+            "application {client} has not confirmed {} for up to {} s",
+            counted(backlog.count, "back-channel logout"),
+            backlog.wait_ms / 1_000
+        );
+        let step = "repair the application, or its logout URI; the leader's log has the cause";
+        let finding = Finding::new(Code::LogoutsUnconfirmed, Impact::Attention, observed);
+        findings.add(
+            finding
+                .effect("people may still be logged in there")
+                .step(Step::physical(step)),
+        );
+    }
+}
+
+fn second_person(survey: &Survey<'_>, findings: &mut Findings) {
+    let (state, now) = (survey.state, survey.now);
+    let count = crate::rpc::approval::pending_acts(survey.edge, state, now).len();
+    if count > 0 {
+        let observed = format!(
+            "awaiting a second approval: {}",
+            counted(count, "operation")
+        );
+        let step = Step::command("list them for a second operator", "approval list");
+        findings
+            .add(Finding::upkeep(Code::ApprovalPending, Impact::Attention, observed).step(step));
+    }
+    findings.otherwise(
+        Code::ApprovalPending,
+        "no operations await a second approval",
+    );
+
+    // The removals that a firm's administrators made are that firm's work.
+    let unreviewed = state
+        .reviews(now)
+        .filter(|act| act.reviewed.is_none() && matches!(act.by, By::Operator(_)));
+    let acts = match unreviewed.count() {
+        0 => None,
+        1 => Some("1 removal of access awaits".to_owned()),
+        acts => Some(format!("{acts} removals of access await")),
+    };
+    findings.all.extend(acts.map(|acts| {
+        Finding::new(
+            Code::ReviewPending,
+            Impact::Note,
+            format!("{acts} review by a second person"),
+        )
+        .step(Step::command("list them", "account reviews"))
+    }));
+
+    for pending in state.pending(now) {
+        if let Act::Recovery(terms) = &pending.act
+            && pending.by.len() >= survey.operators() as usize
+        {
+            let observed = format!("the recovery of {} is unfinished", terms.scope);
+            let step =
+                "if its command has ended, repeat tidemark backup recover with the same file";
+            let finding = Finding::new(Code::RecoveryUnfinished, Impact::Attention, observed);
+            findings.add(
+                finding
+                    .effect("some of its accounts are still missing")
+                    .step(Step::physical(step)),
+            );
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn backup_job_is_overdue_after_two_missed_runs_of_its_own_interval() {
+        let missed = |hours: &[u64], now: u64| {
+            let runs: Vec<UnixMs> = hours.iter().map(|hour| UnixMs(hour * HOUR_MS)).collect();
+            let good = runs.last().copied().unwrap_or_default();
+            missed_interval(&runs, good, UnixMs(now * HOUR_MS)).map(|ms| ms / HOUR_MS)
+        };
+        assert_eq!(missed(&[1, 2, 3, 4], 6), None);
+        assert_eq!(missed(&[1, 2, 3, 4], 7), Some(1));
+        assert_eq!(missed(&[1, 2, 30, 31], 34), Some(1), "one earlier miss");
+        assert_eq!(missed(&[0, 24, 48], 96), None);
+        assert_eq!(missed(&[0, 24, 48], 97), Some(24));
+        assert_eq!(missed(&[1, 2], 100), None, "one gap is no habit");
+        assert_eq!(missed(&[], 100), None);
+    }
+}
