@@ -245,9 +245,9 @@ impl<'a> Operators<'a> {
         let response = nodes
             .send(message, rpc!(SessionServiceClient::approve_plan))
             .await?;
-        Ok(StepOutput::new(format!(
-            "{} of {} approvals",
-            response.approval_count, response.needed_count
+        Ok(StepOutput::new(domain::access::approval::tally(
+            response.approval_count,
+            response.needed_count,
         )))
     }
 

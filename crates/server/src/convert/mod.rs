@@ -3,6 +3,7 @@
 pub mod access_report;
 pub(crate) mod account_hold;
 pub mod application;
+pub mod approval;
 pub mod authenticator;
 pub mod import;
 pub(crate) mod plan;

@@ -20,6 +20,7 @@ use crate::health;
 use crate::identity::Listener;
 
 pub mod admin;
+mod approval;
 mod audit;
 mod auth;
 mod carry_forward;
@@ -61,6 +62,7 @@ pub(crate) fn handlers(listener: Listener) -> Vec<Handler> {
             operator::session::handlers,
             operator::calendar::handlers,
             operator::policy::handlers,
+            approval::handlers,
             operator::keys::handlers,
             operator::backup::handlers,
             operator::registration::handlers,

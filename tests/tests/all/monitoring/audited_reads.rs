@@ -110,6 +110,7 @@ fn message(rpc: &Rpc, fixture: &ReadFixture<'_>) -> ReadCase {
         | "admin.v1.ReadinessService/GetMigration"
         | "audit.v1.AuditService/WatchAuditEvents"
         | "operator.v1.ApplicationService/ListApplications"
+        | "operator.v1.ApprovalService/ListApprovals"
         | "operator.v1.RegistrationService/ListRegistrations"
         | "operator.v1.ScriptService/ListGrants"
         | "token.v1.TokenService/WatchRevocations" => Recorded(Vec::new()),

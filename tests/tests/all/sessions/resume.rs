@@ -247,7 +247,7 @@ async fn without_the_secondarys_promises_only_operators_can_resume() {
     assert_still_unopened(&cluster).await;
 
     let plain = abandon(&cluster, &AbandonSessionRequest::default()).await;
-    assert_refused(plain, "NO_SUCH_SESSION", "--fence or --accept-split-brain");
+    assert_refused(plain, "NO_SUCH_SESSION", "--accept-split-brain --reason");
     approve(&cluster, PlanAct::Abandon).await;
     let fence = AbandonSessionRequest {
         fence: true,
@@ -283,7 +283,7 @@ async fn forced_resume_holds_accounts_suspended_on_the_branch_when_the_secondary
 
     cluster.stop_together(&[4, 5, 6]).await;
     cluster.send_to(EAST);
-    let way_out = "--fence or --accept-split-brain";
+    let way_out = "--accept-split-brain --reason";
     let message = CloseSessionRequest {
         request_id: cluster.id(),
         session: S2.to_owned(),

@@ -4,12 +4,14 @@
 //! shown. The server verifies signatures; this module counts approvals and keeps them for audits.
 
 mod collect;
+mod waiting;
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::collect::{Target, require_enough};
+pub use self::waiting::{ApprovedAct, ID_DIGITS, approved_acts, tally};
 use crate::access::policy::Policy;
 use crate::access::registration::{self, CallerId, RegistrationTerms};
 use crate::access::script;

@@ -266,10 +266,17 @@ impl ChangeRequest {
         approval::Act::ChangeRequest(self.id, self.content(), self.verifier)
     }
 
-    /// Hashes the request without its decision. A card's encrypted password hash is left out too,
-    /// because a key rotation may re-encrypt it; its digest in `verifier` is included instead.
+    /// Hashes the request in the form that `as_signed` returns.
     #[must_use]
     pub fn content(&self) -> Digest {
+        let encoded = crate::primitives::encoding::encode(&self.as_signed());
+        Digest::of("tidemark change request", &[&encoded])
+    }
+
+    /// Returns the request without its decision. A card's encrypted password hash is left out too,
+    /// because a key rotation may re-encrypt it; its digest in `verifier` stands for it.
+    #[must_use]
+    pub fn as_signed(&self) -> Self {
         let placeholder = Sealed {
             key: 0,
             nonce: [0; 12],
@@ -297,10 +304,7 @@ impl ChangeRequest {
             | Act::SetLeavingDate(_)
             | Act::GrantRole(_) => {}
         }
-        Digest::of(
-            "tidemark change request",
-            &[&crate::primitives::encoding::encode(&normalised)],
-        )
+        normalised
     }
 }
 

@@ -341,8 +341,8 @@ R::ParticipantIdUsed => ErrorSpec::new(
         R::NotApproved { have, need } => ErrorSpec::precondition(
             "NOT_APPROVED",
             format!(
-                "{have} of {need} operators have approved; each must run `tidemark session \
-                 approve`"
+                "{}; each must run `tidemark session approve`",
+                domain::access::approval::tally(*have, *need)
             ),
         )
         .with("have", have)

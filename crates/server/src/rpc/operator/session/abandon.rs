@@ -5,6 +5,8 @@
 //! branch. Otherwise operators must fence the secondary or accept split brain. A shadow drill,
 //! which does not pause the primary, is simply cancelled.
 
+use std::sync::Arc;
+
 use consensus::Line;
 use domain::apply::request::Key;
 use domain::auth::used_steps;
@@ -16,6 +18,7 @@ use proto::operator::v1 as operator;
 
 use super::{advice, find_session, is_shadow, read_session, session_message};
 use crate::convert;
+use crate::convert::approval::abandon_command;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::request::RpcCall;
 use crate::edge::{Edge, WriteMode};
@@ -99,6 +102,20 @@ impl Abandonment<'_> {
             .map(drop)
     }
 
+    /// Validates the command before a step that cannot be undone. A dry run takes no such step, and
+    /// ends by validating the command again, so it may leave the approvals until then.
+    fn validate(&self, state: &Arc<State>, command: Command) -> Result<(), Refusal> {
+        let (line_and_state, key) = ((&self.line, state.clone()), Some(self.key));
+        let command = domain::Command::Session(command);
+        let Err(refusal) = self.edge.validate(self.call, line_and_state, key, command) else {
+            return Ok(());
+        };
+        let is_postponed = self.call.body.check_approvals_last
+            && self.write_mode == WriteMode::ValidateOnly
+            && matches!(refusal.rejection(), Some(Rejection::NotApproved { .. }));
+        if is_postponed { Ok(()) } else { Err(refusal) }
+    }
+
     /// Abandons the session. Before its scheduled end, first asks the branch's voters to promise
     /// that they will never start the branch. Returns the nodes that promised.
     async fn with_refusals(&self) -> Result<Vec<NodeId>, Refusal> {
@@ -114,9 +131,7 @@ impl Abandonment<'_> {
         if let Some(session) = session.filter(|session| !advice::is_over(edge, &state, session)) {
             // A node's refusal to start the branch is permanent, so validate the command first.
             let voters: Vec<NodeId> = state.nodes_of(&session.centre).collect();
-            let assumed = domain::Command::Session(command(voters.clone()));
-            let line_and_state = (&self.line, state.clone());
-            edge.validate(self.call, line_and_state, Some(self.key), assumed)?;
+            self.validate(&state, command(voters.clone()))?;
             let responding = advice::responding(edge, &state, session).await;
             let running = running_branch(edge, id, &responding);
             if voters.len().saturating_sub(running.len()) <= voters.len() / 2 {
@@ -148,7 +163,7 @@ impl Abandonment<'_> {
     /// Resumes the primary although the secondary's nodes have not promised to stop serving the
     /// session.
     async fn force(&self, fencing: Fencing) -> Result<(), Refusal> {
-        let (edge, id) = (self.edge, &self.id);
+        let id = &self.id;
         let command = Command::Resume {
             session: id.clone(),
             fencing,
@@ -156,9 +171,7 @@ impl Abandonment<'_> {
         };
         let state = self.line.read_state().await?;
         // Fencing powers a centre off, so validate the command and its approvals first.
-        let checked = domain::Command::Session(command.clone());
-        let line_and_state = (&self.line, state.clone());
-        edge.validate(self.call, line_and_state, Some(self.key), checked)?;
+        self.validate(&state, command.clone())?;
         // A retry of a successful request also passes validation, but must not fence the centre
         // again.
         let is_retry = state.plan(id).is_some_and(|plan| plan.branch_is_over());
@@ -184,11 +197,9 @@ impl Abandonment<'_> {
     }
 
     async fn fence(&self, session: &Session) -> Result<(), Refusal> {
-        let id = &self.id;
-        let instead = format!(
-            "two operators run tidemark session approve {id} --act resume, and one runs tidemark \
-             session abandon {id} --accept-split-brain"
-        );
+        let fencing = Some(Fencing::SplitBrainAccepted);
+        let command = abandon_command(self.id.as_str(), session.centre.as_str(), fencing);
+        let instead = format!("two operators each run: {command}");
         fence::fence_secondary(self.edge, &session.centre, self.write_mode, &instead).await
     }
 }

@@ -1,12 +1,14 @@
 //! Adds advice to the errors of session commands, when the operator's next step depends on the
 //! cluster's state.
 
+use domain::access::approval::tally;
 use domain::primitives::id::{NodeId, SessionId};
 use domain::schedule::calendar::{Purpose, Session};
-use domain::schedule::session::{self, Act, Ending, Phase, Plan, resume};
+use domain::schedule::session::{self, Act, Ending, Fencing, Phase, Plan, resume};
 use domain::{Rejection, State, UnixMs};
 
 use super::find_session;
+use crate::convert::approval::abandon_step;
 use crate::convert::status::Refusal;
 use crate::edge::Edge;
 
@@ -54,6 +56,12 @@ pub(super) async fn responding(edge: &Edge, state: &State, session: &Session) ->
     responded.insert(edge.node().id());
     let voters = state.nodes_of(&session.centre);
     voters.filter(|node| responded.contains(node)).collect()
+}
+
+/// Whether the session can be abandoned only by fencing its centre, or by accepting a split brain.
+pub(in crate::rpc) async fn must_be_forced(edge: &Edge, state: &State, session: &Session) -> bool {
+    let voters = state.nodes_of(&session.centre).count();
+    !is_over(edge, state, session) && responding(edge, state, session).await.len() <= voters / 2
 }
 
 /// Explains why a session was not opened.
@@ -130,7 +138,8 @@ pub(super) fn for_approvals(edge: &Edge, act: &Act, refusal: Refusal) -> Refusal
     };
     let message = (!lapsed.is_empty()).then(|| {
         format!(
-            "{have} of {need} approvals are valid: the approval by {} {cause}",
+            "{}: the approval by {} {cause}",
+            tally(*have, *need),
             lapsed.join(" and ")
         )
     });
@@ -194,14 +203,16 @@ pub(super) async fn for_ending(edge: &Edge, id: &SessionId, refusal: Refusal) ->
              tidemark calendar set"
         ),
         true => return refusal,
-        false if is_over => format!(
-            "{centre} has no quorum; restart its nodes, or two operators run tidemark session \
-             approve {id} --act abandon, and then tidemark session abandon {id}"
-        ),
-        false => format!(
-            "{centre} has no quorum; to resume the primary, two operators use tidemark session \
-             abandon {id} with --fence or --accept-split-brain"
-        ),
+        false => {
+            let has_hook = edge.parts().fence_hook.is_some() && !edge.node().is_at(centre);
+            let fencing = if has_hook {
+                Fencing::Hook
+            } else {
+                Fencing::SplitBrainAccepted
+            };
+            let step = abandon_step(id.as_str(), centre.as_str(), (!is_over).then_some(fencing));
+            format!("{centre} has no quorum; restart its nodes, or {step}")
+        }
     };
     let message = is_unopened.then(|| format!("{id} is due, but has not been opened"));
     refusal.explained(message, next)
