@@ -1,6 +1,7 @@
 //! The commands, one module each, and the output helpers that they share.
 
 pub mod access;
+pub mod approval;
 pub mod both_lines;
 pub mod cluster;
 pub mod directory;
@@ -9,28 +10,10 @@ pub mod sessions;
 pub mod setup;
 pub(crate) mod trail_files;
 
+use self::approval::approved;
 use crate::args::{Change, Confirm, accept_if_done};
 use crate::exit::Failure;
 use crate::render::Output;
-
-/// Reports how many operators have approved, and the next step.
-pub(crate) fn approved(output: Output, what: &str, have: u32, need: u32) -> Result<(), Failure> {
-    let done = have >= need;
-    let document = serde_json::json!({
-        "approved": what, "approvals": have, "needed": need, "done": done,
-    });
-    output.data(&document, || {
-        if done {
-            format!("{what}: done, {have} of {need} operators have approved")
-        } else {
-            format!(
-                "{what}: {have} of {need} operators have approved; nothing is changed until \
-                 another operator runs the same command within 25 minutes (--as OPERATOR). \
-                 Approvals with other arguments do not count"
-            )
-        }
-    })
-}
 
 /// Reports a dry run that a node has validated.
 pub(crate) fn would(output: Output, act: &str) -> Result<(), Failure> {

@@ -47,6 +47,7 @@ pub const GROUPS: [(&str, &[&str]); 6] = [
     (
         "Control access",
         &[
+            "approval",
             "application",
             "caller",
             "certificate",

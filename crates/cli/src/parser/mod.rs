@@ -5,6 +5,7 @@ use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use crate::commands::access::{
     application, audit, caller, canary, institution, log, policy, script,
 };
+use crate::commands::approval;
 use crate::commands::cluster::{
     backup, bench, centre, clock, config, doctor, key, node, status, witness,
 };
@@ -73,10 +74,14 @@ pub enum Command {
     #[command(after_help = "Example:\n  tidemark status --nodes")]
     Status(status::args::Status),
     /// Check the cluster for problems and suggest fixes.
-    #[command(after_help = "Examples:\n  tidemark doctor\n  tidemark doctor --support-archive support.zip")]
+    #[command(
+        after_help = "Examples:\n  tidemark doctor\n  tidemark doctor --support-archive support.zip"
+    )]
     Doctor(doctor::args::Doctor),
     /// List takeovers, drills and other past events, with their outage and loss.
-    #[command(after_help = "Examples:\n  tidemark history\n  tidemark history --from 2023-06-01 --output csv")]
+    #[command(
+        after_help = "Examples:\n  tidemark history\n  tidemark history --from 2023-06-01 --output csv"
+    )]
     History(audit::history::History),
     /// Print the cluster's whole configuration, one sorted line per setting, for diff.
     #[command(after_help = "Example:\n  tidemark config > production.txt")]
@@ -146,6 +151,9 @@ pub enum Command {
     /// Verify, export, list or watch the audit trail.
     #[command(subcommand)]
     Audit(audit::args::Audit),
+    /// List or sign the operations that wait for a second operator.
+    #[command(subcommand)]
+    Approval(approval::args::Approval),
     /// Register or retire operators, front ends, back ends and scripts.
     #[command(subcommand)]
     Caller(caller::args::Caller),
@@ -213,6 +221,7 @@ impl Command {
             Self::Manual(flags) => manual::run(&flags, Tidemark::command(), output),
             Self::Protos(flags) => protos::run(&flags, output),
             Self::Audit(flags) => audit::run(&flags, output).await,
+            Self::Approval(flags) => Box::pin(approval::run(&flags, output)).await,
             Self::Caller(flags) => Box::pin(caller::run(&flags, output)).await,
             Self::Application(flags) => Box::pin(application::run(&flags, output)).await,
             Self::Canary(flags) => Box::pin(canary::run(&flags, output)).await,
@@ -238,6 +247,7 @@ impl Command {
                             | account::person_args::AccountCommand::Authenticators(_)
                     )
             ) | Self::Application(application::args::Application::List(_))
+                | Self::Approval(approval::args::Approval::List(_))
                 | Self::Audit(audit::args::Audit::List(_))
                 | Self::Calendar(calendar::args::Calendar::Lint(_))
                 | Self::Caller(caller::args::Caller::List(_))

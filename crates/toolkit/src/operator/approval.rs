@@ -2,13 +2,15 @@
 //!
 //! `domain` defines the statement, so the CLI and the nodes agree on it.
 
+use std::sync::OnceLock;
+
 use credential::approval;
 use credential::pki::key::PrivateKey;
 use custody::pkcs11::TokenKey;
 use domain::access::approval::Act;
 use domain::schedule::session::Fencing;
 use domain::topology::witness::{self, WitnessMode};
-use domain::{ClusterId, UnixMs};
+use domain::{ClusterId, Digest, UnixMs};
 use proto::approval::v1::Approval;
 use proto::operator::v1::GetStatusResponse;
 use zeroize::Zeroizing;
@@ -16,10 +18,36 @@ use zeroize::Zeroizing;
 use super::token;
 use crate::exit::Failure;
 use crate::profile::{Identity, Profile};
-use crate::render::{Output, local_time, wire};
+use crate::render::{Output, local_time, one_line, wire};
 
 /// How long an approval is valid. Below the nodes' limit, to allow for clock skew.
 const LIFE_MS: u64 = 25 * 60_000;
+
+/// The digest of the only operation that this process may sign, once `approval sign` has shown it.
+static SHOWN: OnceLock<Digest> = OnceLock::new();
+
+/// Refuses every later signature of this process, unless it is for `act`.
+pub fn restrict_to(act: &Act) {
+    SHOWN.get_or_init(|| act.digest());
+}
+
+/// Whether this process signs an operation that was chosen by its id.
+#[must_use]
+pub fn is_restricted() -> bool {
+    SHOWN.get().is_some()
+}
+
+fn check_is_shown(shown: Option<&Digest>, act: &Act) -> Result<(), Failure> {
+    if shown.is_none_or(|shown| *shown == act.digest()) {
+        return Ok(());
+    }
+    let what = format!(
+        "these arguments have another id, {}: a file, a flag or the cluster's state differs from \
+         the first operator's; nothing was signed",
+        act.id()
+    );
+    Err(Failure::pre_check(what).next("compare the arguments above, or both run the whole command"))
+}
 
 /// The main line's position when the operator read the state that they approve.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -108,7 +136,7 @@ impl Signer {
     /// Signs the operation for the state at `seen`.
     ///
     /// # Errors
-    /// If the key or the certificate cannot be used.
+    /// If the key or the certificate cannot be used, or `restrict_to` named another operation.
     pub fn sign(&self, act: &Act, seen: &LinePosition) -> Result<Approval, Failure> {
         self.sign_until(act, seen, seen.now.plus(LIFE_MS))
     }
@@ -123,6 +151,7 @@ impl Signer {
         seen: &LinePosition,
         expires_at: UnixMs,
     ) -> Result<Approval, Failure> {
+        check_is_shown(SHOWN.get(), act)?;
         let statement = act.statement((seen.cluster, seen.epoch), seen.index, expires_at);
         let signed = match &self.key {
             Key::Pem(key) => approval::sign(key, &self.certificate_pem, statement),
@@ -179,17 +208,26 @@ fn consequence(act: &Act) -> Option<&'static str> {
     })
 }
 
+/// Formats the arguments, each on a new line.
+#[must_use]
+pub fn argument_lines(act: &Act) -> String {
+    let mut text = String::new();
+    for (name, value) in act.arguments() {
+        if !value.is_empty() {
+            let value = one_line(&display_argument(act, name, value));
+            text.push_str(&format!("\n  {name:<11} {value}"));
+        }
+    }
+    text
+}
+
 /// Prints the statement to be signed on stderr.
 pub fn show(act: &Act, seen: &LinePosition, output: Output) {
     let mut text = format!("signing       {}", act.name());
-    for (name, value) in act.arguments() {
-        if value.is_empty() {
-            continue;
-        }
-        text.push_str(&format!(
-            "\n  {name:<11} {}",
-            display_argument(act, name, value)
-        ));
+    if SHOWN.get() == Some(&act.digest()) {
+        text.push_str(", with the arguments above");
+    } else {
+        text.push_str(&argument_lines(act));
     }
     let until = local_time::format(seen.now.plus(LIFE_MS));
     text.push_str(&format!(
@@ -209,7 +247,7 @@ mod tests {
 
     use domain::access::script::{ScriptOperation, Terms};
     use domain::topology::centre::nodes::Change;
-    use domain::{CentreName, Digest, SessionId};
+    use domain::{CentreName, SessionId};
 
     use super::*;
 
@@ -234,6 +272,29 @@ mod tests {
         assert_eq!(shown(&act, "from"), "2023-06-10 20:00:00+08:00");
         assert_eq!(shown(&act, "until"), "2023-06-11 02:00:00+08:00");
         assert_eq!(shown(&act, "script"), "saturday");
+    }
+
+    fn go_live(reference: &str) -> Act {
+        Act::Migration(domain::auth::migration::Change::Approve {
+            date: "2023-06-12".parse().unwrap(),
+            reference: reference.to_owned(),
+        })
+    }
+
+    #[test]
+    fn only_the_operation_that_was_shown_can_be_signed() {
+        let (listed, other) = (go_live("REG-1"), go_live("REG-2"));
+        assert_eq!(check_is_shown(None, &other), Ok(()));
+        assert_eq!(check_is_shown(Some(&listed.digest()), &listed), Ok(()));
+        let refused = check_is_shown(Some(&listed.digest()), &other).unwrap_err();
+        assert!(refused.what.contains("nothing was signed"), "{refused}");
+    }
+
+    #[test]
+    fn an_argument_cannot_pass_for_further_lines() {
+        let text = argument_lines(&go_live("REG\n  date        2030-01-01\u{1b}[2K"));
+        assert_eq!(text.matches('\n').count(), 2, "{text}");
+        assert!(!text.contains('\u{1b}'), "{text}");
     }
 
     #[test]

@@ -413,6 +413,7 @@ macro_rules! services {
 services! {
     account: admin::account_service_client::AccountServiceClient,
     application: operator::application_service_client::ApplicationServiceClient,
+    approvals: operator::approval_service_client::ApprovalServiceClient,
     audit: audit::audit_service_client::AuditServiceClient,
     retention: audit::retention_service_client::RetentionServiceClient,
     backup: operator::backup_service_client::BackupServiceClient,

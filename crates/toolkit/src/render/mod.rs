@@ -276,6 +276,12 @@ fn escaped(letter: char) -> String {
     letter.escape_default().to_string()
 }
 
+/// Escapes line ends too, for somebody's text that must not pass for further lines of output.
+#[must_use]
+pub fn one_line(text: &str) -> String {
+    escape_where(text, is_misleading, escaped).into_owned()
+}
+
 /// Prepares a text for people: times in the cluster's zone, and no misleading characters.
 fn readable(text: &str) -> String {
     local_time::localise(&lines(text))

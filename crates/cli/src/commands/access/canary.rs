@@ -87,7 +87,8 @@ async fn enable(Switch { connection, change }: &Switch, output: Output) -> Resul
         return would(output, "approve: enable canary accounts");
     }
     let what = "enable canary accounts";
-    approved(output, what, counts.approval_count, counts.needed_count)
+    let count = (counts.approval_count, counts.needed_count);
+    approved(output, what, &act, count)
 }
 
 async fn disable(flags: &Disable, output: Output) -> Result<(), Failure> {

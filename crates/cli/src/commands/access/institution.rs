@@ -135,7 +135,8 @@ async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
     if dry_run {
         return would(output, what);
     }
-    approved(output, what, response.approval_count, response.needed_count)
+    let count = (response.approval_count, response.needed_count);
+    approved(output, what, &act, count)
 }
 
 /// One self-contained line for each setting, so that comparing lines misses no change.

@@ -33,8 +33,17 @@ fn request_and_approve(cluster: &Cluster, args: &[&str]) {
     assert_eq!(open["requests"], serde_json::json!([]), "{args:?}");
     let made = json(cluster, &args);
     let request = made["request"].as_str().unwrap();
-    let approve = ["request", "approve", request, "--as", "bob"];
-    cluster.expect(&approve, 0, &["is approved"]);
+    let listed = cluster.expect(&["approval", "list"], 0, &[]);
+    let id = request.trim_start_matches("changeRequests/");
+    let entry = listed.split("\n\n").find(|entry| entry.contains(id));
+    let sign = super::approvals::printed_command(entry.unwrap());
+    // A request with a card needs its issuer's file, which `request approve` does without.
+    let approve = if sign.len() > 3 {
+        vec!["request", "approve", request]
+    } else {
+        sign
+    };
+    cluster.expect(&with(&approve, &["--as", "bob"]), 0, &["is approved"]);
 }
 
 fn show(cluster: &Cluster, account: &str) -> serde_json::Value {

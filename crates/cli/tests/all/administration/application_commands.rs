@@ -72,8 +72,8 @@ fn register(cluster: &Cluster) {
 
     // An operator may correct their own approval, but not discard another's by mistake.
     cluster.expect(&with(&base, &["--timeout", "2m"]), 0, &["1 of 2"]);
-    let next = "tidemark application register trading --reason 'a test'";
-    cluster.expect(&full, 0, &["starts again", "1 of 2", next, "--as OPERATOR"]);
+    let next = "tidemark approval sign ";
+    cluster.expect(&full, 0, &["starts again", "1 of 2", next]);
     cluster.expect(
         &with(&base, BOB),
         PRE_CHECK,

@@ -65,7 +65,7 @@ fn the_migration_is_driven_from_the_command_line_r1_r6_r8_s36() {
         &["WAITS FOR ANOTHER", "not planned"],
     );
     let second = |line: &[&'static str]| [line, &["--as", "bob"]].concat();
-    cluster.expect(&second(&schedule), 0, &["done: 2 of 2"]);
+    cluster.expect(&second(&schedule), 0, &["done, 2 of 2"]);
     cluster.expect(&schedule, REFUSED, &["GO_LIVE_SCHEDULED", "method show"]);
     cluster.expect(&["method", "show"], 0, &["not approved"]);
     let bad_date = ["method", "go-live", "postpone", "12 June", "--reason", "x"];

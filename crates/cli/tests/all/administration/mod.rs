@@ -3,6 +3,7 @@
 pub(crate) mod access_commands;
 pub(crate) mod account_commands;
 pub(crate) mod application_commands;
+pub(crate) mod approvals;
 pub(crate) mod emergency;
 pub(crate) mod import;
 pub(crate) mod migration;

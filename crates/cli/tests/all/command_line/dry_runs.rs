@@ -33,7 +33,7 @@ fn audit_record_count(cluster: &Cluster) -> usize {
 fn run_as_both_operators(cluster: &Cluster, args: &[&str]) {
     assert_dry_run_passes(cluster, args);
     cluster.expect(&with(args, &["--as", "alice"]), 0, &["1 of 2"]);
-    cluster.expect(&with(args, &["--as", "bob"]), 0, &["done: 2 of 2"]);
+    cluster.expect(&with(args, &["--as", "bob"]), 0, &["done, 2 of 2"]);
 }
 
 fn go_live<'a>(args: &[&'a str]) -> Vec<&'a str> {

@@ -12,6 +12,7 @@ use tests::cast::LAU;
 use tests::cluster::{EAST, WEST};
 use tests::record::{ClientAttempt, Durability};
 
+use crate::administration::approvals::printed_command;
 use crate::cluster::{ALL, Cluster, PRIMARY, SECONDARY, TIDEMARK, repository, until, with};
 use crate::exit::{ALREADY, LOSS, PRE_CHECK, REFUSED, UNKNOWN, USAGE};
 use crate::grpc_clients::GrpcClients;
@@ -99,26 +100,35 @@ fn wait_for_stage(cluster: &Cluster, session: &str, stage: &str) {
 fn abandon_with_fence_resumes_the_primary_only_after_approvals_and_a_successful_hook() {
     let mut cluster = cluster_in_a_drill();
     cluster.kill(&[2]);
-    let way_out = ["session abandon d", "--fence or --accept-split-brain"];
     let close = ["session", "close", "d", "--confirm", "d"];
+    let way_out = [
+        "not merely cut off",
+        "abandon d --accept-split-brain --reason",
+    ];
     cluster.expect(&close, PRE_CHECK, &way_out);
+    // One refusal names everything that is missing, and the complete command.
+    let way_out = "tidemark session abandon d --fence --reason \"west is lost\" --confirm d";
+    let missing = ["needs --reason TEXT and --confirm d. Also, ", way_out];
+    let bare = cluster.expect(&["session", "abandon", "d"], USAGE, &missing);
+    assert!(!bare.contains("approved by"), "{bare}");
     let abandon = ["session", "abandon", "d", "--confirm", "d"];
-    let abandon = with(&abandon, &["--reason", "west is down"]);
-    cluster.expect(&abandon, REFUSED, &way_out);
+    let abandon = with(&abandon, &["--reason", "west is lost"]);
+    cluster.expect(&abandon, REFUSED, &[way_out]);
     let fence = with(&abandon, &["--fence"]);
     cluster.expect(&with(&fence, &["--accept-split-brain"]), USAGE, &[]);
 
     set_hook_exit_code(&cluster, "0");
-    cluster.expect(&fence, REFUSED, &["NOT_APPROVED", "--act abandon"]);
-    let approve = ["session", "approve", "d", "--act", "abandon"];
-    cluster.expect_two_approvals(&approve, LOSS, "2 of 2");
-    let split_brain = with(&abandon, &["--accept-split-brain"]);
-    cluster.expect(&split_brain, REFUSED, &["NOT_APPROVED", "--act resume"]);
-    cluster.expect(&with(&fence, &["--dry-run"]), 0, &["would fence west"]);
+    cluster.expect(&fence, LOSS, &["1 of 2", "approval sign", "--fence"]);
+    let listed = cluster.expect(&["approval", "list"], 0, &["abandon session d"]);
+    let sign = with(&printed_command(&listed), &["--as", "bob"]);
+    // An approval of fencing does not accept a split brain.
+    let split_brain = with(&abandon, &["--accept-split-brain", "--as", "bob"]);
+    cluster.expect(&split_brain, LOSS, &["1 of 2"]);
     assert_eq!(hook_calls(&cluster), "");
 
     set_hook_exit_code(&cluster, "1");
-    cluster.expect(&fence, REFUSED, &["NOT_FENCED", "has not resumed"]);
+    cluster.expect(&sign, REFUSED, &["NOT_FENCED", "has not resumed"]);
+    cluster.expect(&with(&fence, &["--dry-run"]), 0, &["would fence west"]);
     assert_eq!(hook_calls(&cluster), "1 west\n");
     wait_for_stage(&cluster, "d", "open");
 

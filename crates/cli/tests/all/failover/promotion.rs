@@ -243,7 +243,15 @@ fn two_promoted_halves_stop_until_operators_promote_one_again() {
     let running = [&alone[..], &["--name-dead", "4,5,6", "--dry-run"]].concat();
     cluster.expect(&running, USAGE, &["node 4 is running", "--name-dead 5,6"]);
     let dead = [&unknown[..], &["--name-dead", "5,6"]].concat();
-    promote_as_both_operators(&cluster, "4", &dead, LOSS, &["west is the primary"]);
+    // Without any quorum, the second operator finds the promotion, and signs it by its id.
+    let first = [&["--confirm", "west", "--node", "4"][..], &dead].concat();
+    cluster.expect(&promote(&first), 0, &["1 of 2"]);
+    let listed = cluster.expect(&["approval", "list"], 0, &["make west the primary"]);
+    let sign = crate::administration::approvals::printed_command(&listed);
+    let bare = [&sign[..3], &["--as", "bob"]].concat();
+    cluster.expect(&bare, USAGE, &["--accept-split-brain, --name-dead=5,6"]);
+    let second = [&sign[..], &["--as", "bob"]].concat();
+    cluster.expect(&second, LOSS, &["west is the primary"]);
     cluster.expect(
         &[&create("C00084")[..], &["--node", "4"]].concat(),
         LOSS,

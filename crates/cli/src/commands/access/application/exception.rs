@@ -6,6 +6,7 @@ use proto::operator::v1::{AdmitClientRequest, EndSecretOverlapRequest};
 use serde_json::json;
 
 use super::args::{Admit, Retire};
+use crate::commands::approval::progress;
 use crate::commands::{both_lines, would};
 use crate::exit::Failure;
 use crate::operator::Operator;
@@ -30,15 +31,16 @@ pub(super) async fn admit(flags: &Admit, output: Output) -> Result<(), Failure> 
     let document = json!({
         "application": id, "session": session,
         "approval_count": have, "needed_count": need, "done": have >= need,
+        "approval_id": act.id(),
     });
-    let count = format!("{have} of {need} operators have approved");
-    output.data(&document, || match have >= need {
-        true => format!(
-            "admit {id}: done, {count}. It works until {session} closes; after the rollover, run \
-             tidemark application update {id} --real-days"
-        ),
-        false => format!("admit {id}: {count}; another operator must run the same command"),
-    })
+    let mut text = format!("admit {id}: {}", progress(&act, (have, need), &[]));
+    if have >= need {
+        text.push_str(&format!(
+            ". It works until {session} closes; after the rollover, run tidemark application \
+             update {id} --real-days"
+        ));
+    }
+    output.data(&document, || text)
 }
 
 pub(super) async fn end_overlap(flags: &Retire, output: Output) -> Result<(), Failure> {

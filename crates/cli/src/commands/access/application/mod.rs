@@ -14,6 +14,7 @@ use serde_json::json;
 
 use self::args::{Application, Retire, Show};
 use self::paste::ClientConfig;
+pub(crate) use self::register::sign;
 use self::registry::{Entry, Registry};
 use crate::args::Connection;
 use crate::commands::{already, both_lines, would};

@@ -7,10 +7,12 @@ use proto::operator::v1::{RegisterApplicationRequest, RegisterApplicationRespons
 use serde_json::json;
 use server::convert::application::to_message;
 
-use super::args::{Register, Update};
+use super::args::{Program, Register, Update};
 use super::paste::ClientConfig;
 use super::registry::{Entry, Registry};
 use super::{edit, not_registered};
+use crate::args::{Change, Connection};
+use crate::commands::approval::progress;
 use crate::commands::would;
 use crate::exit::{Exit, Failure};
 use crate::operator::Operator;
@@ -46,19 +48,7 @@ pub(super) async fn run(
     if let Some(waiting) = registry.waiting(id).filter(|waiting| waiting.act() != act) {
         check_start_over(waiting, &act, flags, output)?;
     }
-    if let Some(known) = known.filter(|known| known.act() != act) {
-        output.note(&format!("changes to {id}:{}", known.differences(&act)));
-    }
-    let ends_secret = new_secret && overlap_s.is_none();
-    for warning in edit::warnings(known.map(|known| &known.settings), &settings, ends_secret) {
-        output.note(&format!("warning: {warning}"));
-    }
-    if new_secret && known.is_some_and(|known| known.record.overlap_end_time.is_some()) {
-        output.note("warning: the secret of the running overlap stops working at once");
-    }
-    if let Some(note) = edit::idle_note(&settings) {
-        output.note(&note);
-    }
+    show_changes(known, &settings, new_secret, overlap_s, output);
     let message = RegisterApplicationRequest {
         settings: Some(to_message(&settings)),
         new_secret,
@@ -84,7 +74,63 @@ pub(super) async fn run(
     if change.dry_run {
         return would(output, &format!("approve: {verb} {id}"));
     }
-    report(&format!("{verb} {id}"), &settings, &response, flags, output)
+    let operation = format!("{verb} {id}");
+    report(&operation, &act, &settings, &response, flags.print, output)
+}
+
+/// Approves settings that another operator has approved, for `approval sign`.
+pub(crate) async fn sign(
+    settings: &Settings,
+    new_secret: bool,
+    overlap_s: Option<u32>,
+    connection: &Connection,
+    change: &Change,
+    output: Output,
+) -> Result<(), Failure> {
+    let node = Operator::connect(connection).await?;
+    let seen = node.seen().await?;
+    let registry = Registry::read(&node).await?;
+    let known = registry.registered(settings.id.as_str());
+    show_changes(known, settings, new_secret, overlap_s, output);
+    let act = settings.act(new_secret, overlap_s);
+    let message = RegisterApplicationRequest {
+        settings: Some(to_message(settings)),
+        new_secret,
+        overlap_seconds: overlap_s.unwrap_or_default(),
+        reason: change.required_reason()?,
+        ..Default::default()
+    };
+    let response = node.approve(message, (&act, &seen), change, output).await?;
+    let verb = known.map_or("register", |_| "update");
+    let operation = format!("{verb} {}", settings.id);
+    if change.dry_run {
+        return would(output, &format!("approve: {operation}"));
+    }
+    report(&operation, &act, settings, &response, None, output)
+}
+
+/// Prints the differences from the registered settings, and warns of their effects.
+fn show_changes(
+    known: Option<&Entry>,
+    settings: &Settings,
+    new_secret: bool,
+    overlap_s: Option<u32>,
+    output: Output,
+) {
+    let (id, act) = (&settings.id, settings.act(new_secret, overlap_s));
+    if let Some(known) = known.filter(|known| known.act() != act) {
+        output.note(&format!("changes to {id}:{}", known.differences(&act)));
+    }
+    let ends_secret = new_secret && overlap_s.is_none();
+    for warning in edit::warnings(known.map(|known| &known.settings), settings, ends_secret) {
+        output.note(&format!("warning: {warning}"));
+    }
+    if new_secret && known.is_some_and(|known| known.record.overlap_end_time.is_some()) {
+        output.note("warning: the secret of the running overlap stops working at once");
+    }
+    if let Some(note) = edit::idle_note(settings) {
+        output.note(&note);
+    }
 }
 
 fn new_settings(
@@ -153,31 +199,22 @@ fn check_start_over(
 
 fn report(
     operation: &str,
+    act: &Act,
     settings: &Settings,
     response: &RegisterApplicationResponse,
-    flags: &Register,
+    print: Option<Program>,
     output: Output,
 ) -> Result<(), Failure> {
     let (have, need) = (response.approval_count, response.needed_count);
     let is_done = have >= need;
     let config = ClientConfig::new(settings, &response.client_secret).filter(|_| is_done);
-    let count = format!("{have} of {need} operators have approved");
-    let verdict = match (is_done, response.client_secret.is_empty()) {
-        (true, true) => format!("{operation}: done, {count}"),
-        (true, false) => format!("{operation}: done, {count}. The secret is shown only this once."),
-        (false, _) => format!(
-            "{operation}: {count}; nothing is changed until another operator runs this within 25 \
-             minutes:\n  {} --as OPERATOR",
-            shared_command(
-                std::env::args_os()
-                    .skip(1)
-                    .map(|word| word.to_string_lossy().into_owned())
-            )
-        ),
-    };
+    let mut verdict = format!("{operation}: {}", progress(act, (have, need), &[]));
+    if is_done && !response.client_secret.is_empty() {
+        verdict.push_str(". The secret is shown only this once.");
+    }
     let lines = config
         .as_ref()
-        .zip(flags.print)
+        .zip(print)
         .map(|(config, program)| config.lines(program));
     let mut document = config
         .as_ref()
@@ -188,11 +225,12 @@ fn report(
             ("approval_count", json!(have)),
             ("needed_count", json!(need)),
             ("done", json!(is_done)),
+            ("approval_id", json!(act.id())),
             ("configuration", json!(lines)),
         ];
         fields.extend(own.map(|(key, value)| (key.to_owned(), value)));
     }
-    if flags.print.is_some() && !output.json() {
+    if print.is_some() && !output.json() {
         // Stdout may be a configuration file.
         output.note(&verdict);
         return lines.map_or(Ok(()), |lines| output.data(&document, || lines));
@@ -201,35 +239,4 @@ fn report(
         Some(config) => format!("{verdict}\n{}", config.text()),
         None => verdict,
     })
-}
-
-/// Quotes a command line for a shell, without the flags that belong to one operator's call.
-fn shared_command(mut words: impl Iterator<Item = String>) -> String {
-    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_./:=,@%+".contains(letter);
-    let mut command = "tidemark".to_owned();
-    while let Some(word) = words.next() {
-        match word.split('=').next() {
-            Some(flag @ ("--as" | "--request-id")) if flag == word => drop(words.next()),
-            Some("--as" | "--request-id" | "--start-over") => {}
-            _ if !word.is_empty() && word.chars().all(is_plain) => {
-                command.extend([" ", word.as_str()])
-            }
-            _ => command.push_str(&format!(" '{}'", word.replace('\'', r"'\''"))),
-        }
-    }
-    command
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_second_operators_command_is_quoted_and_omits_the_first_ones_flags() {
-        let words = "application|update|a|--as|alice|--label|Kay's $HOME|--url||--request-id=1|--start-over|--public=false";
-        assert_eq!(
-            shared_command(words.split('|').map(str::to_owned)),
-            r"tidemark application update a --label 'Kay'\''s $HOME' --url '' --public=false"
-        );
-    }
 }

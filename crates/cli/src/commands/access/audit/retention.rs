@@ -82,10 +82,11 @@ pub(super) async fn run(flags: &Retention, output: Output) -> Result<(), Failure
     let response = node
         .approve(message, (&act, &seen), &flags.change, output)
         .await?;
-    match flags.change.dry_run {
-        true => would(output, what),
-        false => approved(output, what, response.approval_count, response.needed_count),
+    if flags.change.dry_run {
+        return would(output, what);
     }
+    let count = (response.approval_count, response.needed_count);
+    approved(output, what, &act, count)
 }
 
 /// The number of the hold that `--lift-hold` means. It never guesses among several matters.

@@ -21,6 +21,7 @@ use crate::args::read_input;
 use crate::commands::access::caller::args::{
     Caller, Delete, List, Portal as Named, Register, Retire, Role, Show,
 };
+use crate::commands::approval::{approved_with, file_flag};
 use crate::commands::{already, approved, both_lines, confirmed, would};
 use crate::exit::Failure;
 use crate::operator::{Operator, read_response};
@@ -340,7 +341,8 @@ async fn register(flags: &Register, output: Output) -> Result<(), Failure> {
     if validate_only {
         return would(output, &format!("approve: register {}", registering.holder));
     }
-    approved(output, &registering.holder.to_string(), have, need)
+    let (what, file) = (registering.holder.to_string(), &flags.certificate);
+    approved_with(output, &what, &act, (have, need), &[file_flag(file)])
 }
 
 async fn retire(Retire { of: flags, lines }: &Retire, output: Output) -> Result<(), Failure> {
@@ -408,5 +410,5 @@ async fn delete(flags: &Delete, output: Output) -> Result<(), Failure> {
         return would(output, &format!("approve: delete {caller}"));
     }
     let (have, need) = (answer.approval_count, answer.needed_count);
-    approved(output, &format!("delete {caller}"), have, need)
+    approved(output, &format!("delete {caller}"), &act, (have, need))
 }

@@ -14,6 +14,7 @@ use proto::operator::v1::{GetPolicyRequest, SetPolicyRequest};
 use crate::args::{Change, Connection, read_input};
 use crate::commands::access::policy::args::{Policy, Set};
 use crate::commands::already;
+use crate::commands::approval::progress;
 use crate::exit::Failure;
 use crate::operator::{Operator, read_response};
 use crate::render::Output;
@@ -94,13 +95,14 @@ async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
     }
     let before = passkeys::comparable(&before);
     // An invalid file is sent unsigned, so that the node reports all of its problems at once.
-    let approval = match parse(&text) {
-        Ok(policy) if !flags.change.dry_run => {
+    let policy = parse(&text).ok().filter(|_| !flags.change.dry_run);
+    let act = policy.map(|policy| Act::Policy(Box::new(policy), etag));
+    let approval = match &act {
+        Some(act) => {
             output.note(&differences(&before, &passkeys::comparable(&text)).join("\n"));
-            let act = Act::Policy(Box::new(policy), etag);
-            Some(node.sign(&act, &seen, output)?)
+            Some(node.sign(act, &seen, output)?)
         }
-        Ok(_) | Err(_) => None,
+        None => None,
     };
     let message = SetPolicyRequest {
         policy_toml: text,
@@ -118,15 +120,12 @@ async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
         "dry_run": flags.change.dry_run, "changes": changed, "policy": answer.policy_toml,
         "approvals": answer.approval_count, "needed": answer.needed_count,
         "done": answer.approval_count >= answer.needed_count,
+        "approval_id": act.as_ref().map(Act::id),
         "unlisted_passkeys": flags.change.dry_run.then(|| passkeys::unlisted_document(&answer)),
     });
-    if answer.approval_count < answer.needed_count && !flags.change.dry_run {
-        output.note(&format!(
-            "{} of {} operators have approved; nothing is changed until another operator runs \
-             the same command within 25 minutes (--as OPERATOR). This approval has replaced any \
-             pending one for a different policy",
-            answer.approval_count, answer.needed_count
-        ));
+    if let Some(act) = &act {
+        let count = (answer.approval_count, answer.needed_count);
+        output.note(&progress(act, count, &[]));
     }
     // The changes were already written to stderr, before signing.
     let is_on_screen =

@@ -198,7 +198,8 @@ async fn submit_approval(
     if change.dry_run {
         return would(output, &format!("approve: {what}"));
     }
-    approved(output, &what, answer.approval_count, answer.needed_count)
+    let count = (answer.approval_count, answer.needed_count);
+    approved(output, &what, &act, count)
 }
 
 fn granted_acts(flags: &args::Grant) -> BTreeSet<ScriptAct> {

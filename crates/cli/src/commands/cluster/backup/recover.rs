@@ -15,6 +15,7 @@ use proto::operator::v1::{
 
 use super::args::{Diff, Recover};
 use super::upload::{self, Purpose, WORK_TIME};
+use crate::commands::approval::{file_flag, progress};
 use crate::commands::trail_files::{FileKinds, TrailFiles};
 use crate::exit::{Exit, Failure};
 use crate::operator::{Operator, read_response};
@@ -227,23 +228,23 @@ pub(super) async fn recover(flags: &Recover, output: Output) -> Result<(), Failu
         "approvals": response.approval_count, "needed": response.needed_count,
         "done": response.approval_count >= response.needed_count,
         "accounts": response.account_count, "held_history": response.held_history,
-        "gap": found.gap, "differences": found.lines,
+        "gap": found.gap, "differences": found.lines, "approval_id": act.id(),
     });
+    let files = std::iter::once(&flags.source.file).chain(&flags.audit);
+    let files: Vec<String> = files.map(|path| file_flag(path)).collect();
     output.data(&document, || match flags.change.dry_run {
         true => format!(
             "{}\ndry run: would recover {scope}; nothing was changed",
             found.table().text()
         ),
-        false => format!("recover {scope}: {}", outcome(&response)),
+        false => format!("recover {scope}: {}", outcome(&act, &response, &files)),
     })
 }
 
-fn outcome(response: &RecoverBackupResponse) -> String {
+fn outcome(act: &Act, response: &RecoverBackupResponse, files: &[String]) -> String {
     let (have, need) = (response.approval_count, response.needed_count);
     if have < need {
-        return format!(
-            "{have} of {need} operators have approved; nothing is changed until another operator runs the same command within 25 minutes (--as OPERATOR)"
-        );
+        return progress(act, (have, need), files);
     }
     let done = format!("done; accounts recovered: {}", response.account_count);
     match response.held_history.as_str() {

@@ -117,7 +117,7 @@ pub struct Promote {
     pub confirm: Confirm,
 }
 
-fn accepted_loss(text: &str) -> Result<Loss, String> {
+pub(crate) fn accepted_loss(text: &str) -> Result<Loss, String> {
     match text {
         "0" => Ok(Loss::None),
         "unknown" => Ok(Loss::Unknown),

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use domain::NodeId;
+use domain::access::approval::Act;
 use domain::topology::promotion::Loss as AcceptedLoss;
 use prost_types::Timestamp;
 use proto::line::v1::LogId;
@@ -18,6 +19,7 @@ use proto::operator::v1::{
 use super::args::Promote;
 use super::former_primary;
 use super::release::{release_command, unfreeze};
+use crate::commands::approval::progress;
 use crate::commands::cluster::centre::terms;
 use crate::commands::cluster::format::{duration, listed, millis};
 use crate::commands::confirmed;
@@ -309,6 +311,7 @@ pub(super) async fn run(flags: &Promote, output: Output) -> Result<(), Failure> 
     // The signed loss voids the codes, even if fencing then shows that nothing was lost.
     let signed = message.terms.as_ref().map(PromotionTerms::accepted_loss);
     let voids_codes = signed != Some(Loss::None);
+    let act = signed_act(&message.terms.clone().unwrap_or_default())?;
     let mut client = node.centre();
     let promoted = client.promote(node.request(message, None));
     let answer = tokio::select! {
@@ -321,7 +324,7 @@ pub(super) async fn run(flags: &Promote, output: Output) -> Result<(), Failure> 
         calendar::warn_after_role_change(&node, output).await;
         held::note_unsettled(&node, output).await;
     }
-    show(&answer, node.node(), voids_codes, output)
+    show(&answer, &act, voids_codes, output)
 }
 
 /// Adds a failure to unfreeze to the original failure.
@@ -374,12 +377,15 @@ async fn confirm_and_sign(
     let Some(terms) = decided? else {
         return Ok(None);
     };
-    let act = domain::access::approval::Act::Promotion(Box::new(terms::read(&terms)?));
-    let approval = Some(node.sign(&act, seen, output)?);
+    let approval = Some(node.sign(&signed_act(&terms)?, seen, output)?);
     Ok(Some(PromoteRequest {
         terms: Some(terms),
         approval,
     }))
+}
+
+fn signed_act(signed: &PromotionTerms) -> Result<Act, Failure> {
+    Ok(Act::Promotion(Box::new(terms::read(signed)?)))
 }
 
 /// Unfreezes the nodes that the assessment froze, and describes the result.
@@ -507,7 +513,7 @@ fn fence(kind: Fence) -> &'static str {
 
 fn show(
     answer: &PromoteResponse,
-    node: u64,
+    act: &Act,
     voids_codes: bool,
     output: Output,
 ) -> Result<(), Failure> {
@@ -518,7 +524,7 @@ fn show(
         "primary": done.then_some(&answer.primary),
         "fence": done.then(|| fence(answer.fence())),
         "loss": done.then(|| loss(answer.loss(), answer.loss_entries)),
-        "duration_ms": done.then_some(ms),
+        "duration_ms": done.then_some(ms), "approval_id": act.id(),
         "recovery_codes_voided": done.then_some(voids_codes),
     });
     output.data(&document, || {
@@ -538,11 +544,7 @@ fn show(
                 answer.loss_reason
             )
         } else {
-            format!(
-                "{} of {} operators have approved; nothing is promoted yet\n\
-                     next: a second operator runs the same command with --as NAME --node {node}",
-                answer.approval_count, answer.needed_count
-            )
+            progress(act, (answer.approval_count, answer.needed_count), &[])
         }
     })?;
     if done {

@@ -9,6 +9,7 @@ use proto::line::v1 as line;
 use proto::operator::v1::{ChangeNodesRequest, DroppedTail, NodePlace, NodesChange};
 
 use crate::args;
+use crate::commands::approval::progress;
 use crate::exit::Failure;
 use crate::operator::Operator;
 use crate::render::Output;
@@ -76,31 +77,27 @@ pub(in crate::commands) async fn submit(
         ..Default::default()
     };
     let answer = node.approve(message, (&act, &seen), flags, output).await?;
-    report_approvals(answer.approval_count, answer.needed_count, flags, output)
+    let count = (answer.approval_count, answer.needed_count);
+    report_approvals(&act, count, flags, output)
 }
 
 /// Prints the approval count. Returns whether the change took effect.
 pub(in crate::commands) fn report_approvals(
-    have: u32,
-    need: u32,
+    act: &Act,
+    (have, need): (u32, u32),
     flags: &args::Change,
     output: Output,
 ) -> Result<bool, Failure> {
     let done = !flags.dry_run && have >= need;
     let document = serde_json::json!({
         "dry_run": flags.dry_run, "approvals": have, "needed": need, "done": done,
+        "approval_id": act.id(),
     });
     output.data(&document, || {
         if flags.dry_run {
             "dry run: the change is valid; nothing was changed".to_owned()
-        } else if done {
-            format!("done, {have} of {need} operators have approved")
         } else {
-            format!(
-                "{have} of {need} operators have approved; nothing is changed yet\n\
-                     next: within 25 minutes, a second operator runs the same command with --as \
-                     NAME"
-            )
+            progress(act, (have, need), &[])
         }
     })?;
     Ok(done)

@@ -157,7 +157,8 @@ async fn submit(
         ..Default::default()
     };
     let answer = node.approve(message, (&act, &seen), flags, output).await?;
-    let done = report_approvals(answer.approval_count, answer.needed_count, flags, output)?;
+    let count = (answer.approval_count, answer.needed_count);
+    let done = report_approvals(&act, count, flags, output)?;
     if done && change.fencing().is_some() {
         output.note(match action == WitnessAction::Remove {
             true => {

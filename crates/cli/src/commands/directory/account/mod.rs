@@ -1,5 +1,6 @@
 //! `account`: dispatches the account commands.
 
+pub(crate) use self::import::roles::holds_roles;
 use crate::commands::already;
 use crate::commands::directory::account::args::Account;
 use crate::exit::Failure;

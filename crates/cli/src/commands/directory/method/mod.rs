@@ -16,6 +16,7 @@ use proto::admin::v1::{
 use super::account::person::allow_method;
 use super::account::shown::find;
 use crate::args::{Change, Connection};
+use crate::commands::approval::progress;
 use crate::commands::both_lines;
 use crate::commands::directory::method::args::{
     Approve, GoLive, Method, OnDay, Set, State, Which, Withdraw,
@@ -122,6 +123,7 @@ fn report_approval(
     output: Output,
     change: &Change,
     what: &str,
+    act: &Act,
     (have, need): (u32, u32),
 ) -> Result<(), Failure> {
     if change.dry_run {
@@ -129,18 +131,10 @@ fn report_approval(
         let document = serde_json::json!({ "dry_run": true, "change": what, "needed": need });
         return output.data(&document, || format!("would approve: {what}"));
     }
-    let done = have >= need;
-    let document = serde_json::json!({ "operators": have, "needed": need, "done": done });
-    output.data(&document, || {
-        if done {
-            format!("done: {have} of {need} operators have approved")
-        } else {
-            format!(
-                "{have} of {need} operators have approved; nothing is changed until another \
-                 operator runs the same command within 25 minutes (--as OPERATOR)"
-            )
-        }
-    })
+    let document = serde_json::json!({
+        "operators": have, "needed": need, "done": have >= need, "approval_id": act.id(),
+    });
+    output.data(&document, || progress(act, (have, need), &[]))
 }
 
 /// Parses a date locally, so that a typing error fails before any call.
@@ -160,13 +154,12 @@ pub(crate) fn moment(text: &str) -> Result<LocalTime, Failure> {
 async fn submit<M: proto::ApprovedRpc>(
     node: &Operator,
     message: M,
-    change: migration::Change,
+    act: &Act,
     flags: &Change,
     output: Output,
 ) -> Result<M::Response, Failure> {
     let seen = node.seen().await?;
-    node.approve(message, (&Act::Migration(change), &seen), flags, output)
-        .await
+    node.approve(message, (act, &seen), flags, output).await
 }
 
 /// Converts the flags to the change that operators sign.
@@ -233,9 +226,10 @@ async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
         reason: flags.change.reason.clone().unwrap_or_default(),
         ..Default::default()
     };
-    let answer = submit(&node, message, change, &flags.change, output).await?;
+    let act = Act::Migration(change);
+    let answer = submit(&node, message, &act, &flags.change, output).await?;
     let count = (answer.approval_count, answer.needed_count);
-    report_approval(output, &flags.change, &what, count)
+    report_approval(output, &flags.change, &what, &act, count)
 }
 
 /// Sets one account's method. Off is immediate; on needs a change request (S34).
@@ -302,9 +296,10 @@ async fn schedule(flags: &OnDay, output: Output) -> Result<(), Failure> {
         reason: flags.change.reason.clone().unwrap_or_default(),
         ..Default::default()
     };
-    let answer = submit(&node, message, change, &flags.change, output).await?;
+    let act = Act::Migration(change);
+    let answer = submit(&node, message, &act, &flags.change, output).await?;
     let count = (answer.approval_count, answer.needed_count);
-    report_approval(output, &flags.change, &what, count)
+    report_approval(output, &flags.change, &what, &act, count)
 }
 
 async fn approve(flags: &Approve, output: Output) -> Result<(), Failure> {
@@ -321,9 +316,10 @@ async fn approve(flags: &Approve, output: Output) -> Result<(), Failure> {
         reason: flags.change.reason.clone().unwrap_or_default(),
         ..Default::default()
     };
-    let answer = submit(&node, message, change, &flags.change, output).await?;
+    let act = Act::Migration(change);
+    let answer = submit(&node, message, &act, &flags.change, output).await?;
     let count = (answer.approval_count, answer.needed_count);
-    report_approval(output, &flags.change, &what, count)
+    report_approval(output, &flags.change, &what, &act, count)
 }
 
 async fn postpone(flags: &OnDay, output: Output) -> Result<(), Failure> {
@@ -336,9 +332,10 @@ async fn postpone(flags: &OnDay, output: Output) -> Result<(), Failure> {
         reason: flags.change.reason.clone().unwrap_or_default(),
         ..Default::default()
     };
-    let answer = submit(&node, message, change, &flags.change, output).await?;
+    let act = Act::Migration(change);
+    let answer = submit(&node, message, &act, &flags.change, output).await?;
     let count = (answer.approval_count, answer.needed_count);
-    report_approval(output, &flags.change, &what, count)
+    report_approval(output, &flags.change, &what, &act, count)
 }
 
 async fn withdraw(flags: &Withdraw, output: Output) -> Result<(), Failure> {
@@ -348,7 +345,8 @@ async fn withdraw(flags: &Withdraw, output: Output) -> Result<(), Failure> {
         reason: flags.change.reason.clone().unwrap_or_default(),
         ..Default::default()
     };
-    let answer = submit(&node, message, change, &flags.change, output).await?;
+    let act = Act::Migration(change);
+    let answer = submit(&node, message, &act, &flags.change, output).await?;
     let count = (answer.approval_count, answer.needed_count);
-    report_approval(output, &flags.change, "go-live withdrawn", count)
+    report_approval(output, &flags.change, "go-live withdrawn", &act, count)
 }

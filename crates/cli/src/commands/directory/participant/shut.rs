@@ -108,7 +108,8 @@ pub(super) async fn resume(flags: &ParticipantFlags, output: Output) -> Result<(
         return dry(flags, "resume", output);
     }
     let what = format!("resume {}", found.name);
-    approved(output, &what, answer.approval_count, answer.needed_count)
+    let count = (answer.approval_count, answer.needed_count);
+    approved(output, &what, &act, count)
 }
 
 pub(super) async fn delete(flags: &Delete, output: Output) -> Result<(), Failure> {
@@ -140,5 +141,6 @@ pub(super) async fn delete(flags: &Delete, output: Output) -> Result<(), Failure
         return dry(target, "delete", output);
     }
     let what = format!("delete {}", found.name);
-    approved(output, &what, answer.approval_count, answer.needed_count)
+    let count = (answer.approval_count, answer.needed_count);
+    approved(output, &what, &act, count)
 }

@@ -1,41 +1,67 @@
 //! `session abandon`: gives up a lost branch, or cancels a shadow drill.
+//!
+//! If approvals are missing, and nothing else is, the command gives the operator's own. So two
+//! operators run the same command, and the second one abandons the session.
 
 use domain::UnixMs;
-use proto::operator::v1::{AbandonSessionRequest, AbandonSessionResponse, CentreRole, Session};
+use domain::access::approval::Act;
+use domain::schedule::session;
+use proto::operator::v1::{
+    AbandonSessionRequest, AbandonSessionResponse, ApprovePlanRequest, CentreRole, PlanAct,
+    Session, SessionEntry,
+};
 use serde_json::json;
 
 use super::args::Abandon;
-use super::{confirmed, entry, show, would};
-use crate::args::Connection;
+use super::{confirmed, entry, would};
+use crate::args::{Change, Connection};
+use crate::commands::approval::{approved_with, quoted};
 use crate::commands::cluster::format::listed;
-use crate::exit::Failure;
+use crate::exit::{Exit, Failure};
 use crate::operator::Operator;
+use crate::operator::approval::LinePosition;
+use crate::render::refusal::malformed;
 use crate::render::sessions::stage_text;
 use crate::render::{Output, wire};
 
 pub(super) async fn run(flags: &Abandon, output: Output) -> Result<(), Failure> {
-    let Some(reason) = flags.change.reason.clone() else {
-        return Err(super::reason_required("abandoning a session"));
-    };
     let is_forced = flags.fence || flags.accept_split_brain;
     let node = match is_forced {
         true => Box::pin(connect_to_primary(&flags.connection)).await?,
         false => Operator::connect(&flags.connection).await?,
     };
+    let seen = node.seen().await?;
     let entry = entry(&node, &flags.session).await?;
-    show(&entry, output);
-    let session = entry.session.unwrap_or_default();
-    if !flags.change.dry_run {
-        let warning = warning(flags, &session);
-        confirmed(&flags.confirm, &flags.session, &warning, output)?;
-    }
+    let session = entry.session.clone().unwrap_or_default();
+    output.note(&format!(
+        "{} at {}, {} to {}, {}",
+        flags.session,
+        session.centre,
+        wire::local(session.open_time.as_ref()),
+        wire::local(session.close_time.as_ref()),
+        stage_text(&session)
+    ));
+    let reason = flags.change.reason.clone();
     let message = AbandonSessionRequest {
         session: flags.session.clone(),
-        reason,
+        reason: reason.unwrap_or_else(|| format!("{} is lost", session.centre)),
         fence: flags.fence,
         accept_split_brain: flags.accept_split_brain,
         ..Default::default()
     };
+    let checked = if session.shadow {
+        Ok(false)
+    } else {
+        Box::pin(lacks_approvals(&node, &message, &flags.change)).await
+    };
+    let needs_approval = check_flags(flags, &message.reason, checked, output.can_ask())?;
+    if !flags.change.dry_run {
+        let warning = warning(flags, &session);
+        confirmed(&flags.confirm, &flags.session, &warning, output)?;
+    }
+    if needs_approval && !Box::pin(approve(&node, flags, &entry, &seen, output)).await? {
+        return Ok(());
+    }
     let answer = node.submit(message, &flags.change).await?;
     let (id, centre) = (&flags.session, &session.centre);
     if flags.change.dry_run {
@@ -48,7 +74,7 @@ pub(super) async fn run(flags: &Abandon, output: Output) -> Result<(), Failure> 
     }
     let codes_resume = answer.codes_resume_time.as_ref();
     let document = json!({
-        "session": id, "stage": "abandoned", "refused_by": answer.refused_node_ids,
+        "session": id, "stage": "abandoned", "done": true, "refused_by": answer.refused_node_ids,
         "ending": answer.session.as_ref().map(|session| &session.ending),
         "codes_paused_until": codes_resume.map(|at| wire::local(Some(at))),
     });
@@ -61,6 +87,114 @@ pub(super) async fn run(flags: &Abandon, output: Output) -> Result<(), Failure> 
         ));
     }
     Ok(())
+}
+
+/// Runs the request as a dry run. Returns whether approvals are missing, or any other refusal.
+async fn lacks_approvals(
+    node: &Operator,
+    message: &AbandonSessionRequest,
+    change: &Change,
+) -> Result<bool, Failure> {
+    let dry_run = Change {
+        dry_run: true,
+        request_id: None,
+        ..change.clone()
+    };
+    let message = AbandonSessionRequest {
+        check_approvals_last: true,
+        ..message.clone()
+    };
+    match node.submit(message, &dry_run).await {
+        Ok(_) => Ok(false),
+        Err(failure) if failure.reason.as_deref() == Some("NOT_APPROVED") => Ok(true),
+        // Only the request itself can show that a retry has already succeeded.
+        Err(_) if change.request_id.is_some() => Ok(false),
+        Err(failure) => Err(failure),
+    }
+}
+
+/// Returns the dry run's result, or one failure that also names every missing flag.
+fn check_flags(
+    flags: &Abandon,
+    reason: &str,
+    checked: Result<bool, Failure>,
+    can_ask: bool,
+) -> Result<bool, Failure> {
+    let id = &flags.session;
+    let mut missing = Vec::new();
+    if flags.change.reason.is_none() {
+        missing.push("--reason TEXT".to_owned());
+    }
+    if flags.confirm.confirm.is_none() && !can_ask && !flags.change.dry_run {
+        missing.push(format!("--confirm {id}"));
+    }
+    if missing.is_empty() {
+        return checked;
+    }
+    let mut what = format!("abandoning {id} needs {}", missing.join(" and "));
+    let flag = match (flags.fence, flags.accept_split_brain) {
+        (true, _) => " --fence",
+        (false, true) => " --accept-split-brain",
+        (false, false) => "",
+    };
+    let reason = quoted(&format!("--reason={reason}"));
+    let mut next = format!("tidemark session abandon {id}{flag} {reason} --confirm {id}");
+    match checked {
+        Ok(false) => {}
+        Ok(true) => next = format!("two operators each run: {next}"),
+        Err(failure) if failure.exit == Exit::Already => {}
+        Err(failure) => {
+            what.push_str(&format!(". Also, {}", failure.what));
+            next = failure.next.unwrap_or(next);
+        }
+    }
+    Err(Failure::usage(format!("{what}; nothing was changed")).next(next))
+}
+
+/// Gives the operator's approval. Returns whether that makes enough; if not, prints the result.
+async fn approve(
+    node: &Operator,
+    flags: &Abandon,
+    entry: &SessionEntry,
+    seen: &LinePosition,
+    output: Output,
+) -> Result<bool, Failure> {
+    let id = flags.session.parse().map_err(|_| malformed("session"))?;
+    let plan = entry.plan_digest.parse();
+    let plan = plan.map_err(|_| malformed("plan digest"))?;
+    let (sent, approved) = if flags.accept_split_brain {
+        (PlanAct::Resume, session::Act::Resume(id))
+    } else {
+        (PlanAct::Abandon, session::Act::Abandon(id))
+    };
+    let act = Act::Session(approved, plan);
+    let message = ApprovePlanRequest {
+        session: flags.session.clone(),
+        act: sent.into(),
+        plan_digest: entry.plan_digest.clone(),
+        ..Default::default()
+    };
+    // A request id that the operator gave is the abandonment's.
+    let change = Change {
+        request_id: None,
+        ..flags.change.clone()
+    };
+    let response = node.approve(message, (&act, seen), &change, output).await?;
+    let (what, count) = (
+        format!("abandon {}", flags.session),
+        (response.approval_count, response.needed_count),
+    );
+    if change.dry_run {
+        would(output, &format!("approve: {what}"))?;
+        return Ok(false);
+    }
+    if count.0 >= count.1 {
+        return Ok(true);
+    }
+    let mut known = Vec::from_iter(flags.fence.then(|| "--fence".to_owned()));
+    known.extend(change.reason.map(|reason| format!("--reason={reason}")));
+    approved_with(output, &what, &act, count, &known)?;
+    Ok(false)
 }
 
 /// Connects to a node of the primary, unless `--node` names one. The first node that responds may

@@ -26,7 +26,8 @@ pub enum Session {
         tidemark session rollover S2-2023-06-10 --repeat 7 --waive 9 --reason \"test account\""
     )]
     Rollover(Rollover),
-    /// Abandon a session whose branch is lost, so that the primary resumes. Cancels a shadow drill.
+    /// Abandon a session whose branch is lost, so that the primary resumes. Two operators run it. One
+    /// cancels a shadow drill.
     #[command(
         after_help = "Examples:\n  tidemark session abandon S2-2023-06-10 --reason \"west is lost\"\n  \
         tidemark session abandon S2-2023-06-10 --fence --reason \"west is down\""
@@ -187,12 +188,10 @@ pub struct AnswerHolds {
 pub struct Abandon {
     /// The session id, as shown by `session list`.
     pub session: String,
-    /// Stop the secondary with the fence hook, and resume the primary now. Needs approvals with
-    /// --act abandon.
+    /// Stop the secondary with the fence hook, and resume the primary now.
     #[arg(long, conflicts_with = "accept_split_brain")]
     pub fence: bool,
-    /// Resume the primary now, although the secondary may still be serving. Needs approvals with
-    /// --act resume.
+    /// Resume the primary now, although the secondary may still be serving.
     #[arg(long)]
     pub accept_split_brain: bool,
     #[command(flatten)]

@@ -13,8 +13,9 @@ use serde_json::json;
 use super::answers::{DecisionFlags, answers};
 use super::args::AnswerHolds;
 use super::held::{self, HeldItems};
+use crate::commands::approval::progress;
 use crate::exit::{Exit, Failure};
-use crate::operator::Operator;
+use crate::operator::{Operator, approval};
 use crate::render::refusal::{DECIDE_ITEMS, malformed};
 use crate::render::{Output, wire};
 
@@ -55,6 +56,7 @@ pub(super) async fn run(flags: &AnswerHolds, output: Output) -> Result<(), Failu
     output.note(&held.text());
     let takes_two = |item: &MustRepeat| is_named(item) && item.two_operator_waiver;
     if flags.waive_all
+        || approval::is_restricted()
         || flags.accept_gap
         || lifts_block
         || open.iter().any(takes_two)
@@ -187,11 +189,29 @@ async fn waive(
         "done": done,
         "answered": if done { items.len() } else { 0 },
         "gap_accepted": done && gap.is_some(),
+        "approval_id": act.id(),
     });
-    output.data(&document, || match done {
-        true => format!("waived {what}"),
-        false => format!(
-            "{have} of {need} approvals for waiving {what}; another operator runs the same command"
-        ),
+    let count = progress(&act, (have, need), &selection_flags(flags));
+    output.data(&document, || {
+        if done {
+            format!("waived {what}: {count}")
+        } else {
+            format!("waive {what}: {count}")
+        }
     })
+}
+
+/// Returns the flags with which `approval sign` selects the same items.
+fn selection_flags(flags: &AnswerHolds) -> Vec<String> {
+    if !flags.waive_all {
+        let items = flags.waive.iter();
+        return items.map(|item| format!("--waive={item}")).collect();
+    }
+    let mut words = vec!["--waive-all".to_owned()];
+    words.extend(flags.actor.iter().map(|actor| format!("--actor={actor}")));
+    for (name, time) in [("from", flags.from), ("until", flags.until)] {
+        let time = time.map(|time| wire::local(Some(&time.resolve())));
+        words.extend(time.map(|time| format!("--{name}={time}")));
+    }
+    words
 }

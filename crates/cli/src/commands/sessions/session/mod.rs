@@ -1,13 +1,16 @@
 //! `session`: approves, opens, closes, abandons and lists sessions. Irreversible operations ask for
 //! the session id as confirmation.
 
+use domain::schedule::session::Fencing;
 use proto::operator::v1::{
     ApprovePlanRequest, CentreRole, CloseSessionRequest, DeferResumeRequest, OpenSessionRequest,
     PlanAct, PlanStage, SessionEntry,
 };
+use server::convert::approval::abandon_step;
 
 use self::args::{Approve, ApprovedOperation, Close, List, Open, Session};
 use crate::args::Connection;
+use crate::commands::approval::progress;
 use crate::commands::cluster::format::log_position;
 use crate::commands::{already, confirmed, would};
 use crate::exit::{Exit, Failure};
@@ -65,7 +68,7 @@ fn reason_required(operation: &str) -> Failure {
 pub(crate) fn show(entry: &SessionEntry, output: Output) {
     if let (Some(row), Some(session)) = (session_row(entry), &entry.session) {
         output.note(&format!(
-            "{} at {} ({}), {} to {}, {}; approved by {}",
+            "{} at {} ({}), {} to {}, {}; opening approved by {}",
             row.session,
             row.centre,
             row.role,
@@ -148,13 +151,20 @@ async fn approve(flags: &Approve, output: Output) -> Result<(), Failure> {
         "plan_digest": entry.plan_digest,
         "approvals": answer.approval_count,
         "needed": answer.needed_count,
+        "approval_id": signed.id(),
     });
-    output.data(&document, || {
-        format!(
-            "{} of {} approvals",
-            answer.approval_count, answer.needed_count
-        )
-    })
+    let count = (answer.approval_count, answer.needed_count);
+    let mut text = progress(&signed, count, &[]);
+    if count.0 >= count.1 {
+        let (command, flag) = match flags.act {
+            ApprovedOperation::Open => ("open", ""),
+            ApprovedOperation::Abandon => ("abandon", " --reason TEXT"),
+            ApprovedOperation::Resume => ("abandon", " --accept-split-brain --reason TEXT"),
+        };
+        let id = &flags.session;
+        text.push_str(&format!("\nnext: tidemark session {command} {id}{flag}"));
+    }
+    output.data(&document, || text)
 }
 
 async fn open(flags: &Open, output: Output) -> Result<(), Failure> {
@@ -255,11 +265,9 @@ fn holder_unreachable(failure: Failure, session: &proto::operator::v1::Session) 
     {
         return failure;
     }
-    failure.next(format!(
-        "if {} is down, two operators resume the primary with tidemark session abandon {} and \
-         --fence or --accept-split-brain",
-        session.centre, session.session
-    ))
+    let (centre, fencing) = (&session.centre, Some(Fencing::SplitBrainAccepted));
+    let step = abandon_step(&session.session, centre, fencing);
+    failure.next(format!("if {centre} is lost, {step}"))
 }
 
 /// Keeps the sessions that were opened, and the next ones that will be. Of the shadow drills, which

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use domain::access::approval::Act;
 use domain::directory::account::import::{PARTS_MAX, Terms};
 use futures::{StreamExt as _, stream};
 use indicatif::ProgressBar;
@@ -17,6 +18,7 @@ use proto::admin::v1::{
 use uuid::Uuid;
 
 mod check;
+mod pending;
 pub(super) mod roles;
 
 use check::Checked;
@@ -143,7 +145,7 @@ pub(super) async fn run(flags: &Import, output: Output) -> Result<(), Failure> {
     importer.import = terms.id().to_string();
     let approved = approve(&node, (id, &flags.change), &terms, output).await?;
     if approved.approval_count < approved.needed_count {
-        return importer.report_pending(&approved);
+        return importer.report_pending(&terms.act(), &approved);
     }
     importer.import(&parts).await
 }
@@ -257,15 +259,14 @@ struct Importer<'c> {
 
 impl Importer<'_> {
     /// Reports that the import needs another operator's approval.
-    fn report_pending(&self, approved: &ApproveImportResponse) -> Result<(), Failure> {
+    fn report_pending(&self, act: &Act, approved: &ApproveImportResponse) -> Result<(), Failure> {
         let (have, need) = (approved.approval_count, approved.needed_count);
-        self.output.note(&format!(
-            "{have} of {need} operators have approved; nothing is imported until another \
-             operator imports the same files within 25 minutes (--as OPERATOR)"
-        ));
+        let text = pending::for_accounts(self.flags, act, (have, need));
+        self.output.note(&text);
         let document = serde_json::json!({
             "dry_run": false, "approvals": have, "needed": need, "done": false,
             "import": self.import, "participants": 0, "accounts": 0, "problems": [],
+            "approval_id": act.id(),
         });
         self.output
             .data(&document, || "nothing was imported yet".to_owned())

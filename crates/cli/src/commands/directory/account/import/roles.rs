@@ -6,7 +6,7 @@ use domain::sso::role::Role;
 use proto::admin::v1::{ImportRolesRequest, ImportRolesResponse, RoleImportRow};
 use uuid::Uuid;
 
-use super::{approve, part_id};
+use super::{approve, part_id, pending};
 use crate::args::Change;
 use crate::commands::directory::account::args::ImportRoles;
 use crate::exit::{Exit, Failure};
@@ -47,6 +47,19 @@ fn terms(grants: &[Grant]) -> Terms {
         accounts: u32::try_from(grants.len()).unwrap_or(u32::MAX),
         parts: grants.chunks(ROWS_MAX).map(digest).collect(),
     }
+}
+
+/// Whether the file has the roles of this import. An import's terms do not say what its rows are.
+pub(crate) fn holds_roles(path: &std::path::Path, import: &Terms) -> bool {
+    let source = Source {
+        path,
+        encoding: None,
+        sheet: None,
+    };
+    // A pipe could not be read again.
+    import.participants == 0
+        && path.is_file()
+        && RoleFile::read(source).is_ok_and(|file| terms(&file.grants) == *import)
 }
 
 pub(in super::super) async fn run(flags: &ImportRoles, output: Output) -> Result<(), Failure> {
@@ -104,14 +117,11 @@ pub(in super::super) async fn run(flags: &ImportRoles, output: Output) -> Result
             granted += sent?.granted_count;
         }
     } else {
-        output.note(&format!(
-            "{have} of {need} operators have approved; nothing is granted until another operator \
-             imports the same file within 25 minutes (--as OPERATOR)"
-        ));
+        output.note(&pending::for_roles(flags, &terms.act(), (have, need)));
     }
     let document = serde_json::json!({
         "dry_run": false, "done": is_done, "approvals": have, "needed": need,
-        "import": approved.import_digest, "roles": granted,
+        "import": approved.import_digest, "roles": granted, "approval_id": terms.act().id(),
     });
     output.data(&document, || format!("{granted} roles granted"))
 }
