@@ -21,7 +21,9 @@ pub const GROUPS: [(&str, &[&str]); 6] = [
     ),
     (
         "Monitor and audit",
-        &["status", "doctor", "config", "audit", "log", "bench"],
+        &[
+            "status", "doctor", "history", "config", "audit", "log", "bench",
+        ],
     ),
     (
         "Manage accounts",
@@ -45,6 +47,7 @@ pub const GROUPS: [(&str, &[&str]); 6] = [
     (
         "Control access",
         &[
+            "approval",
             "application",
             "caller",
             "certificate",

@@ -5,6 +5,7 @@ use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use crate::commands::access::{
     application, audit, caller, canary, institution, log, policy, script,
 };
+use crate::commands::approval;
 use crate::commands::cluster::{
     backup, bench, centre, clock, config, doctor, key, node, status, witness,
 };
@@ -69,12 +70,19 @@ pub enum Command {
          administrators --set-up"
     )]
     Login(login::Login),
-    /// Show the health of the cluster.
+    /// Show whether people can log in, whether the data is protected, and what to do.
     #[command(after_help = "Example:\n  tidemark status --nodes")]
     Status(status::args::Status),
     /// Check the cluster for problems and suggest fixes.
-    #[command(after_help = "Example:\n  tidemark doctor")]
+    #[command(
+        after_help = "Examples:\n  tidemark doctor\n  tidemark doctor --support-archive support.zip"
+    )]
     Doctor(doctor::args::Doctor),
+    /// List takeovers, drills and other past events, with their outage and loss.
+    #[command(
+        after_help = "Examples:\n  tidemark history\n  tidemark history --from 2023-06-01 --output csv"
+    )]
+    History(audit::history::History),
     /// Print the cluster's whole configuration, one sorted line per setting, for diff.
     #[command(after_help = "Example:\n  tidemark config > production.txt")]
     Config(crate::args::Connection),
@@ -143,6 +151,9 @@ pub enum Command {
     /// Verify, export, list or watch the audit trail.
     #[command(subcommand)]
     Audit(audit::args::Audit),
+    /// List or sign the operations that wait for a second operator.
+    #[command(subcommand)]
+    Approval(approval::args::Approval),
     /// Register or retire operators, front ends, back ends and scripts.
     #[command(subcommand)]
     Caller(caller::args::Caller),
@@ -187,6 +198,7 @@ impl Command {
             Self::Login(flags) => Box::pin(login::run(&flags, output)).await,
             Self::Status(flags) => status::run(&flags, output).await,
             Self::Doctor(flags) => Box::pin(doctor::run(&flags, output)).await,
+            Self::History(flags) => Box::pin(audit::history::run(&flags, output)).await,
             Self::Config(flags) => Box::pin(config::run(&flags, output)).await,
             Self::Drill(flags) => Box::pin(drill::run(&flags, output)).await,
             Self::Session(flags) => Box::pin(session::run(&flags, output)).await,
@@ -209,6 +221,7 @@ impl Command {
             Self::Manual(flags) => manual::run(&flags, Tidemark::command(), output),
             Self::Protos(flags) => protos::run(&flags, output),
             Self::Audit(flags) => audit::run(&flags, output).await,
+            Self::Approval(flags) => Box::pin(approval::run(&flags, output)).await,
             Self::Caller(flags) => Box::pin(caller::run(&flags, output)).await,
             Self::Application(flags) => Box::pin(application::run(&flags, output)).await,
             Self::Canary(flags) => Box::pin(canary::run(&flags, output)).await,
@@ -234,11 +247,13 @@ impl Command {
                             | account::person_args::AccountCommand::Authenticators(_)
                     )
             ) | Self::Application(application::args::Application::List(_))
+                | Self::Approval(approval::args::Approval::List(_))
                 | Self::Audit(audit::args::Audit::List(_))
                 | Self::Calendar(calendar::args::Calendar::Lint(_))
                 | Self::Caller(caller::args::Caller::List(_))
                 | Self::Doctor(_)
                 | Self::Drill(drill::args::Drill::List(_))
+                | Self::History(_)
                 | Self::Key(key::args::Key::List(_))
                 | Self::Log(log::args::Log::List(_))
                 | Self::Node(node::args::Node::List(_))

@@ -56,6 +56,7 @@ use crate::topology::centre::Centres;
 use crate::topology::cluster::Founding;
 use crate::topology::promotion::PromotionOrder;
 use crate::topology::protection::Protection;
+use crate::topology::shape::Shape;
 use crate::topology::witness::Witnessing;
 
 /// The newest rules version (the version of `apply`'s behaviour) that this binary supports. The
@@ -127,6 +128,9 @@ pub struct Header {
     /// When the newest backup that a node has verified was taken.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verified_backup: Option<UnixMs>,
+    /// When scripts took their latest backups, oldest first. Recorded from rules version 7 on.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub job_backups: Vec<UnixMs>,
     /// The retention of audit records. Read it with `Retention::from_state`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention: Option<Arc<audit::retention::Retention>>,
@@ -145,6 +149,9 @@ pub struct Header {
     /// Rises whenever the witness's grants end within an epoch, as at a switchover.
     #[serde(default, skip_serializing_if = "crate::access::policy::is_zero")]
     pub tenure_generation: u64,
+    /// After a restore, the parts of the backup's cluster that are not back yet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub awaited_shape: Option<Shape>,
 }
 
 /// The replicated state of a line.
@@ -235,6 +242,8 @@ impl State {
                 reinstatement_paused: None,
                 last_backup: None,
                 verified_backup: None,
+                job_backups: Vec::new(),
+                awaited_shape: None,
                 retention: None,
                 kept_tokens: None,
                 first_cluster: None,

@@ -110,6 +110,7 @@ fn message(rpc: &Rpc, fixture: &ReadFixture<'_>) -> ReadCase {
         | "admin.v1.ReadinessService/GetMigration"
         | "audit.v1.AuditService/WatchAuditEvents"
         | "operator.v1.ApplicationService/ListApplications"
+        | "operator.v1.ApprovalService/ListApprovals"
         | "operator.v1.RegistrationService/ListRegistrations"
         | "operator.v1.ScriptService/ListGrants"
         | "token.v1.TokenService/WatchRevocations" => Recorded(Vec::new()),
@@ -180,6 +181,7 @@ fn message(rpc: &Rpc, fixture: &ReadFixture<'_>) -> ReadCase {
             Recorded(message.encode_to_vec())
         }
         "audit.v1.AuditService/ListAuditTrails"
+        | "audit.v1.AuditService/GetHistory"
         | "audit.v1.AuditService/ListSecondarySessions"
         | "audit.v1.RetentionService/GetRetention"
         | "auth.v1.AuthService/ListLandingOptions"
