@@ -162,7 +162,8 @@ pub fn abandon_command(session: &str, centre: &str, fencing: Option<Fencing>) ->
         Some(Fencing::SplitBrainAccepted) => " --accept-split-brain",
     };
     format!(
-        "tidemark session abandon {session}{flag} --reason \"{centre} is lost\" --confirm {session}"
+        "tidemark session abandon {session} --approve{flag} --reason \"{centre} is lost\" \
+         --confirm {session}"
     )
 }
 

@@ -192,7 +192,7 @@ fn words(act: &Act, flags: &Sign, circumstances: Circumstances<'_>) -> Option<Wo
     Some(match act {
         Act::Session(SessionAct::Open(id), _) => Words::new("session approve").value(id),
         Act::Session(SessionAct::Abandon(id) | SessionAct::Resume(id), _) => {
-            Words::new("session abandon").value(id)
+            Words::new("session abandon --approve").value(id)
         }
         Act::Migration(change) => migration_words(change),
         Act::Participant(act) => match act.wanted {

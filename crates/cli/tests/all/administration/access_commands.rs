@@ -373,7 +373,7 @@ fn abandon_session(cluster: &Cluster) {
         assert_eq!(code, PRE_CHECK, "{text}");
         text.contains("durable at 1 of the 3 nodes") && text.contains("--accept-gap REASON")
     });
-    cluster.expect(&abandon, 0, &["1 of 2", "nothing is changed yet"]);
+    cluster.expect(&abandon, REFUSED, &["NOT_APPROVED", "--approve"]);
     for who in ["alice", "bob"] {
         let approve = ["session", "approve", S2, "--act", "abandon", "--as", who];
         cluster.expect(&approve, 0, &["session.abandon"]);

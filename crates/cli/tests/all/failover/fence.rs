@@ -103,11 +103,11 @@ fn abandon_with_fence_resumes_the_primary_only_after_approvals_and_a_successful_
     let close = ["session", "close", "d", "--confirm", "d"];
     let way_out = [
         "not merely cut off",
-        "abandon d --accept-split-brain --reason",
+        "abandon d --approve --accept-split-brain --reason",
     ];
     cluster.expect(&close, PRE_CHECK, &way_out);
     // One refusal names everything that is missing, and the complete command.
-    let way_out = "tidemark session abandon d --fence --reason \"west is lost\" --confirm d";
+    let way_out = "session abandon d --approve --fence --reason \"west is lost\" --confirm d";
     let missing = ["needs --reason TEXT and --confirm d. Also, ", way_out];
     let bare = cluster.expect(&["session", "abandon", "d"], USAGE, &missing);
     assert!(!bare.contains("approved by"), "{bare}");
@@ -118,11 +118,18 @@ fn abandon_with_fence_resumes_the_primary_only_after_approvals_and_a_successful_
     cluster.expect(&with(&fence, &["--accept-split-brain"]), USAGE, &[]);
 
     set_hook_exit_code(&cluster, "0");
-    cluster.expect(&fence, LOSS, &["1 of 2", "approval sign", "--fence"]);
+    // A released script takes any result but a refusal to mean that the session has ended.
+    cluster.expect(&fence, REFUSED, &["NOT_APPROVED", "d --approve --fence"]);
+    cluster.expect(&["approval", "list"], 0, &["nothing waits"]);
+    let approve = with(&fence, &["--approve"]);
+    cluster.expect(&approve, LOSS, &["1 of 2", "approval sign", "--fence"]);
     let listed = cluster.expect(&["approval", "list"], 0, &["abandon session d"]);
     let sign = with(&printed_command(&listed), &["--as", "bob"]);
     // An approval of fencing does not accept a split brain.
-    let split_brain = with(&abandon, &["--accept-split-brain", "--as", "bob"]);
+    let split_brain = with(
+        &abandon,
+        &["--accept-split-brain", "--approve", "--as", "bob"],
+    );
     cluster.expect(&split_brain, LOSS, &["1 of 2"]);
     assert_eq!(hook_calls(&cluster), "");
 

@@ -1,7 +1,8 @@
 //! `session abandon`: gives up a lost branch, or cancels a shadow drill.
 //!
-//! If approvals are missing, and nothing else is, the command gives the operator's own. So two
-//! operators run the same command, and the second one abandons the session.
+//! With `--approve`, the command gives the operator's own approval if nothing else is missing. So
+//! two operators run the same command, and the second one abandons the session. Without the flag it
+//! is refused, because released scripts take success to mean that the session has ended.
 
 use domain::UnixMs;
 use domain::access::approval::Act;
@@ -59,10 +60,16 @@ pub(super) async fn run(flags: &Abandon, output: Output) -> Result<(), Failure> 
         let warning = warning(flags, &session);
         confirmed(&flags.confirm, &flags.session, &warning, output)?;
     }
-    if needs_approval && !Box::pin(approve(&node, flags, &entry, &seen, output)).await? {
+    let approves = needs_approval && flags.approve;
+    if approves && !Box::pin(approve(&node, flags, &entry, &seen, output)).await? {
         return Ok(());
     }
-    let answer = node.submit(message, &flags.change).await?;
+    let with_approval = complete_command(flags, &message.reason, true);
+    let advise = |failure: Failure| match failure.reason.as_deref() {
+        Some("NOT_APPROVED") => failure.next(with_approval),
+        Some(_) | None => failure,
+    };
+    let answer = node.submit(message, &flags.change).await.map_err(advise)?;
     let (id, centre) = (&flags.session, &session.centre);
     if flags.change.dry_run {
         let act = match (session.shadow, flags.fence) {
@@ -113,6 +120,21 @@ async fn lacks_approvals(
     }
 }
 
+/// The command with every flag that it needs, and who runs it.
+fn complete_command(flags: &Abandon, reason: &str, needs_approval: bool) -> String {
+    let (id, reason) = (&flags.session, quoted(&format!("--reason={reason}")));
+    let flag = match (flags.fence, flags.accept_split_brain) {
+        (true, _) => " --fence",
+        (false, true) => " --accept-split-brain",
+        (false, false) => "",
+    };
+    let rest = format!("{flag} {reason} --confirm {id}");
+    if needs_approval {
+        return format!("two operators each run: tidemark session abandon {id} --approve{rest}");
+    }
+    format!("tidemark session abandon {id}{rest}")
+}
+
 /// Returns the dry run's result, or one failure that also names every missing flag.
 fn check_flags(
     flags: &Abandon,
@@ -132,16 +154,9 @@ fn check_flags(
         return checked;
     }
     let mut what = format!("abandoning {id} needs {}", missing.join(" and "));
-    let flag = match (flags.fence, flags.accept_split_brain) {
-        (true, _) => " --fence",
-        (false, true) => " --accept-split-brain",
-        (false, false) => "",
-    };
-    let reason = quoted(&format!("--reason={reason}"));
-    let mut next = format!("tidemark session abandon {id}{flag} {reason} --confirm {id}");
+    let mut next = complete_command(flags, reason, !matches!(checked, Ok(false)));
     match checked {
-        Ok(false) => {}
-        Ok(true) => next = format!("two operators each run: {next}"),
+        Ok(_) => {}
         Err(failure) if failure.exit == Exit::Already => {}
         Err(failure) => {
             what.push_str(&format!(". Also, {}", failure.what));

@@ -26,11 +26,10 @@ pub enum Session {
         tidemark session rollover S2-2023-06-10 --repeat 7 --waive 9 --reason \"test account\""
     )]
     Rollover(Rollover),
-    /// Abandon a session whose branch is lost, so that the primary resumes. Two operators run it. One
-    /// cancels a shadow drill.
+    /// Abandon a session whose branch is lost, so that the primary resumes. Cancels a shadow drill.
     #[command(
-        after_help = "Examples:\n  tidemark session abandon S2-2023-06-10 --reason \"west is lost\"\n  \
-        tidemark session abandon S2-2023-06-10 --fence --reason \"west is down\""
+        after_help = "Examples:\n  tidemark session abandon S2-2023-06-10 --approve --reason \"west is lost\"\n  \
+        tidemark session abandon S2-2023-06-10 --approve --fence --reason \"west is down\""
     )]
     Abandon(Abandon),
     /// List, repeat or waive the removals that are on hold after a rollover, promotion or restore.
@@ -188,6 +187,9 @@ pub struct AnswerHolds {
 pub struct Abandon {
     /// The session id, as shown by `session list`.
     pub session: String,
+    /// Give your own approval if approvals are missing. The last approval abandons the session.
+    #[arg(long)]
+    pub approve: bool,
     /// Stop the secondary with the fence hook, and resume the primary now.
     #[arg(long, conflicts_with = "accept_split_brain")]
     pub fence: bool,

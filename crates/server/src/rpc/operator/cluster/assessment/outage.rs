@@ -218,7 +218,10 @@ fn abandon(survey: &Survey<'_>, session: &Session) -> Step {
         None => "abandon the session",
     };
     let step = Step::physical(format!("{start}; if {centre} is lost, {otherwise}"));
-    let command = format!("session abandon {id} --node {} --confirm {id}", node.id);
+    let command = format!(
+        "session abandon {id} --approve --node {} --confirm {id}",
+        node.id
+    );
     let mut fact = format!("{centre} will not return in time: the session's changes are discarded");
     let step = if session.closes.plus(policy.clock_skew_ms) <= survey.now {
         step.or_run(&command)
