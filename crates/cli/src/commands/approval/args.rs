@@ -17,8 +17,8 @@ pub enum Approval {
     List(Connection),
     /// Show one waiting operation, and sign it. The last signature carries it out.
     #[command(
-        after_help = "Examples:\n  tidemark approval sign 5be2d47788c1e06a --dry-run\n  \
-        tidemark approval sign 5be2d47788c1e06a --confirm C00001 --as bob"
+        after_help = "Examples:\n  tidemark approval sign 5be2d47788c1e06a4d92b3f05c7e18a6 --dry-run\n  \
+        tidemark approval sign 5be2d47788c1e06a4d92b3f05c7e18a6 --confirm C00001 --as bob"
     )]
     Sign(Box<Sign>),
 }

@@ -4,9 +4,9 @@ use super::{Act, ApprovalMap, TTL_MS_MAX, still_valid};
 use crate::primitives::time::UnixMs;
 use crate::state::State;
 
-/// The number of hexadecimal digits in an operation's id. An operator signs by id, so nobody must
-/// be able to find other arguments with the same id while an approval is valid.
-pub const ID_DIGITS: usize = 16;
+/// The number of hexadecimal digits in an operation's id. The first operator chooses the arguments.
+/// With a shorter id, they could find two operations that share it, show one and have the other signed.
+pub const ID_DIGITS: usize = 32;
 
 impl Act {
     /// Returns the id under which the operation waits: the start of its digest.

@@ -342,7 +342,7 @@ R::ParticipantIdUsed => ErrorSpec::new(
             "NOT_APPROVED",
             format!(
                 "{}; each must run `tidemark session approve`",
-                domain::access::approval::tally(*have, *need)
+                domain::access::approval::tally(have, need)
             ),
         )
         .with("have", have)
