@@ -5,6 +5,7 @@ rules compare a time with Prometheus's own clock.
 """
 
 import itertools
+import json
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -40,6 +41,10 @@ def case(*alerts: str) -> Callable[[Steps], Steps]:
 def write(site: Site) -> None:
     """Replication degrades, and a node falls behind, only when there is something to replicate."""
     site.attempt(f"participant create P{time.time_ns() % 10**8} Harbour --node=1 --timeout=10s")
+
+
+def has_finding(site: Site, code: str) -> bool:
+    return any(one["code"] == code for one in json.loads(site.cli("status --output=json"))["findings"])
 
 
 @case("PortalNotReady", "PortalDown")
@@ -139,7 +144,9 @@ def old_certificate(site: Site, prometheus: Prometheus) -> None:
 def small_disk(site: Site, prometheus: Prometheus) -> None:
     site.resize_disk("500M")
     prometheus.fires("DiskLow", "DiskAlmostFull")
+    until("the finding", lambda: has_finding(site, "DISK_FULL"))
     site.resize_disk("4G")
+    until("the finding's end", lambda: not has_finding(site, "DISK_FULL"))
     prometheus.clears("DiskLow", "DiskAlmostFull")
 
 

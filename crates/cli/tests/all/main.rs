@@ -15,6 +15,7 @@ mod compat;
 mod drill_runs;
 mod exit;
 mod failover;
+mod findings;
 mod grpc_clients;
 mod key_management;
 mod operations;

@@ -123,9 +123,23 @@ fn report_of_a_promotion_ends_with_the_return_of_protection() {
         "After the failover, the service ran without the protection of a second data centre for \
          10 min; both were in service again at 2023-06-10 15:10:31+01:00. Nothing needs action."
     );
-    assert_eq!(recovered.protection.unwrap().unprotected_ms, 600_000);
+    assert_eq!(recovered.protection.unwrap().unprotected_ms, Some(600_000));
     let later_period = report(631, "after 5 s without the secondary");
     assert!(later_period.summary[4].contains("for at most 10 min;"));
+}
+
+#[test]
+fn time_without_protection_is_unknown_across_a_clock_repair() {
+    let (mut writer, run) = witnessed(|_, _| {}).writer();
+    for (sequence, kind) in [(899, Kind::ClockRepaired), (900, Kind::ProtectionRecovered)] {
+        let mut later = row(31, kind, None);
+        (later.sequence, later.detail) = (sequence, Some("after 0 s without the secondary".into()));
+        writer.row(Extract::Selected, &later);
+    }
+    let bundle = [writer.sign(&keyring(1)).unwrap(), run].concat();
+    let report = Assessment::from_bundle(Cursor::new(bundle), &keys(1)).unwrap();
+    assert!(report.summary[4].contains("for an unknown time;"));
+    assert_eq!(report.protection.unwrap().unprotected_ms, None);
 }
 
 #[test]

@@ -178,6 +178,8 @@ pub(crate) struct AuditSummary {
     pub(crate) lost: Vec<Row>,
     /// Whether the old primary degraded replication in the dropped rows.
     pub(crate) dropped_degrade: bool,
+    /// The sequence numbers of the main line's clock repairs.
+    pub(crate) clock_repairs: Vec<u64>,
     pub(crate) logins: BTreeMap<(ParticipantId, AccountId, Class, Method), LoginCount>,
     /// All logins on the branch, or between a drill's two switchovers, including the canaries'.
     pub(crate) secondary_logins: LoginCount,
@@ -219,6 +221,12 @@ impl AuditSummary {
         let is_done = row.verdict == Verdict::Done;
         if is_done && extract != Extract::Dropped && milestone(&row).is_some() {
             self.milestones.push((extract, row.clone()));
+        }
+        if is_done
+            && row.kind == Kind::ClockRepaired
+            && matches!(extract, Extract::Main | Extract::Selected)
+        {
+            self.clock_repairs.push(row.sequence);
         }
         if matches!(extract, Extract::Main | Extract::Branch) {
             self.note_effect(extract, &row);

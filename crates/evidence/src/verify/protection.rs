@@ -13,8 +13,8 @@ use crate::detail::degraded_seconds;
 pub struct RestoredProtection {
     /// When the secondary had caught up, local.
     pub restored_at: String,
-    /// The time from the promotion until then.
-    pub unprotected_ms: u64,
+    /// The time from the promotion until then. Unknown if the line's clock was set back in between.
+    pub unprotected_ms: Option<u64>,
     /// False if that time is only an upper bound.
     pub is_exact: bool,
 }
@@ -27,18 +27,23 @@ impl RestoredProtection {
         let mut recoveries = audit.on_main(Kind::ProtectionRecovered);
         let recovered = recoveries.find(|row| row.sequence > promoted.sequence)?;
         let unprotected_ms = recovered.at.since(promoted.at);
+        let between = promoted.sequence..recovered.sequence;
+        let is_comparable = !audit.clock_repairs.iter().any(|at| between.contains(at));
         Some(Self {
             restored_at: time.full(recovered.at),
-            unprotected_ms,
+            unprotected_ms: is_comparable.then_some(unprotected_ms),
             // A change to `strict` mode ends a degraded period without a record of this kind, so
             // the first such record may end a later period.
-            is_exact: degraded_seconds(recovered) == Some(unprotected_ms / 1_000),
+            is_exact: is_comparable && degraded_seconds(recovered) == Some(unprotected_ms / 1_000),
         })
     }
 
     /// The time without protection, for people.
     pub(crate) fn duration_text(&self) -> String {
         let bound = if self.is_exact { "" } else { "at most " };
-        format!("{bound}{}", duration(self.unprotected_ms))
+        let known = self
+            .unprotected_ms
+            .map(|ms| format!("{bound}{}", duration(ms)));
+        known.unwrap_or_else(|| "an unknown time".to_owned())
     }
 }

@@ -107,7 +107,7 @@ mod tests {
         for (condition, found, expected) in [
             ("milliseconds) > 500", [500, 501].map(clock_offset), warning),
             (
-                "wait_seconds) > 60",
+                "wait_seconds and on (job, instance) tidemark:current) > 60",
                 [60_000, 60_001].map(logout_wait),
                 warning,
             ),

@@ -15,6 +15,7 @@ use domain::sso::client::{Algorithm, Authentication, Client};
 use domain::sso::{logout, signing_key};
 use drill::report::{Subject, publish};
 use evidence::run::RunRecord;
+use proto::health::Code;
 use proto::oidc::v1::authorize_response::Next;
 use proto::oidc::v1::provider_service_client::ProviderServiceClient;
 use proto::oidc::v1::{self as oidc, AuthorizeRequest, BrowserLogins, CallEndpointRequest};
@@ -309,6 +310,34 @@ async fn logout_suspension_and_idle_expiry_each_send_a_signed_logout_token() {
     wait_until_queued(&cluster, 0).await;
     assert_eq!(mock.sids().len(), 3);
     cluster.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unconfirmed_logout_is_reported_until_the_application_is_repaired() {
+    let (cluster, mock, wiki) = Box::pin(start()).await;
+    let login = cluster.with_card(&CHAN).await;
+    let sid = wiki.sid(&cluster.front(), &login).await;
+    mock.set_down(true);
+    cluster.log_out(&login).await.unwrap();
+    mock.attempts(&sid, 1).await;
+    cluster.at("2023-06-10 18:10").await;
+    until("status reports the logout", async || {
+        reports_logouts(&cluster).await.then_some(())
+    })
+    .await;
+
+    mock.set_down(false);
+    mock.confirmed(&sid).await;
+    until("the finding has gone", async || {
+        (!reports_logouts(&cluster).await).then_some(())
+    })
+    .await;
+    cluster.end().await;
+}
+
+async fn reports_logouts(cluster: &Cluster) -> bool {
+    let findings = cluster.status(1).await.assessment.unwrap().findings;
+    findings.iter().any(|one| one.is(Code::LogoutsUnconfirmed))
 }
 
 #[tokio::test(flavor = "multi_thread")]

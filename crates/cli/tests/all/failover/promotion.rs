@@ -6,13 +6,13 @@ use std::process::{Command, Stdio};
 use crate::cluster::{Cluster, TIDEMARK, until};
 use crate::exit::{ALREADY, LOSS, PRE_CHECK, REFUSED, USAGE};
 
-fn started() -> Cluster {
+pub(crate) fn started() -> Cluster {
     let cluster = Cluster::start();
     cluster.wait_until_protected();
     cluster
 }
 
-fn promote<'a>(more: &[&'a str]) -> Vec<&'a str> {
+pub(crate) fn promote<'a>(more: &[&'a str]) -> Vec<&'a str> {
     let args = ["centre", "promote", "--to", "west", "--reason", "a drill"];
     [&args[..], more].concat()
 }
@@ -22,7 +22,7 @@ fn create(firm: &str) -> [&str; 4] {
 }
 
 /// Promotes west as both operators, through `node`. The second run must exit with `code`.
-fn promote_as_both_operators(
+pub(crate) fn promote_as_both_operators(
     cluster: &Cluster,
     node: &str,
     more: &[&str],

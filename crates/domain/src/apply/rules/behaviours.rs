@@ -215,6 +215,8 @@ behaviours! {
         follows_main_line_removals,
         /// The state has the times of the backup job's latest runs, which show when it has stopped.
         times_backup_jobs,
+        /// If a timetable reuses a closed session's id, that session's record stays, under another id.
+        keeps_reopened_sessions,
         /// A restored cluster can start with a witness, and awaits the old one's witness and jobs.
         restores_shape,
     }

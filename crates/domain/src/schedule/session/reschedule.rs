@@ -5,7 +5,7 @@
 //! is accepted but has no effect.
 
 use super::{Phase, Plan};
-use crate::primitives::id::CentreName;
+use crate::primitives::id::{CentreName, NAME_BYTES_MAX, SessionId};
 use crate::primitives::time::UnixMs;
 use crate::schedule::calendar::{Calendar, Purpose, Session, due_when_always_open};
 use crate::state::State;
@@ -61,20 +61,21 @@ pub(super) fn continue_as(state: &mut State, open: Plan, session: Session, now: 
 enum PlanUpdate {
     /// The open session continues with this calendar entry, possibly under another id.
     Continue(Box<Session>),
-    /// The closed session's record is removed, so that the timetable starts the session again.
+    /// The closed session's record gives up its id, so that the timetable starts the session again.
     Reopen,
 }
 
 impl PlanUpdate {
     fn apply(self, state: &mut State, mut plan: Plan, now: UnixMs) {
         match self {
-            Self::Reopen => drop(state.plans.remove(&plan.session.id)),
+            Self::Reopen => free_id(state, &plan.session.id),
             Self::Continue(session) if session.id == plan.session.id => {
                 plan.session = *session;
                 state.plans.set(plan);
             }
             // Switch to the new id without a normal close, which would end every token.
             Self::Continue(session) => {
+                free_id(state, &session.id);
                 state.header.current = Some(session.id.clone());
                 state.plans.set(Plan {
                     session: *session,
@@ -88,6 +89,23 @@ impl PlanUpdate {
                 state.plans.set(plan);
             }
         }
+    }
+}
+
+/// Moves the record of a closed session, if there is one, to an id such as `was-1686355200-day`.
+/// Lists and reports take a past session's hours from its record.
+fn free_id(state: &mut State, id: &SessionId) {
+    let Some(mut plan) = state.plan(id).cloned() else {
+        return;
+    };
+    state.plans.remove(id);
+    let name = format!("was-{}-{id}", plan.opened_at.0 / 1_000);
+    let name: String = name.chars().take(NAME_BYTES_MAX).collect();
+    if state.rules().keeps_reopened_sessions()
+        && let Ok(former) = SessionId::from_stored(&name)
+    {
+        plan.session.id = former;
+        state.plans.set(plan);
     }
 }
 

@@ -75,6 +75,10 @@ fn session_that_just_closed_can_reopen_when_the_timetable_extends_its_hours() {
     world.done(&operator("ann"), set(&weekly("08:00", "22:00")));
     world.start(MONDAY, monday_at(21));
     assert!(issued(&world.login("AU1", Card, "friday")));
+    let mondays = world.state.plans().map(|plan| &plan.session);
+    let mondays = mondays.filter(|one| one.id.as_str().ends_with(MONDAY));
+    let ends = Vec::from_iter(mondays.map(|one| one.closes));
+    assert_eq!(ends, [monday_at(22), monday_at(20)]);
 }
 
 #[test]

@@ -289,7 +289,11 @@ fn method_that_was_switched_off_under_a_wrong_clock_is_held_at_once_i13() {
 
 #[test]
 fn branch_does_not_hold_a_caller_whose_key_the_main_line_replaced() {
-    let (mut main, branch) = drill();
+    let mut main = World::in_session_1();
+    main.close("S1", SATURDAY_2000);
+    main.approve(plan::Act::Open(session("S2")));
+    let order = order_by(operator("ann"), &main.state, SATURDAY_2200).unwrap();
+    let branch = serving(&main, &order);
     let follower = MainLineFollower::new(&main.state, &branch.state).unwrap();
     let held = |main: &World| {
         let rows = main.rows.iter();

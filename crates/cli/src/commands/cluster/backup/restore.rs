@@ -53,6 +53,14 @@ pub(super) fn run(flags: &Restore, output: Output) -> Result<(), Failure> {
     // A recovery key belongs in offline storage, never in a node's configuration.
     let unwrap_with = keys.source.as_ref().filter(|it| !it.is_recovery_key());
     if keys.source.is_some() && !wraps.covers_centres(&plan) {
+        let mut replaced = keys.opened.wrap.iter().filter(|name| wraps.replaces(name));
+        if let (Some(name), Some(_)) = (replaced.next(), unwrap_with) {
+            let what = format!(
+                "--wrap {name} replaces the wrap that this command's key source opens, so the \
+                 other centre would have no key source"
+            );
+            return Err(Failure::usage(what).next("add --wrap CENTRE=SOURCE for each centre"));
+        }
         let advice = match unwrap_with {
             Some(_) => {
                 "each node.toml gets this command's key source as unwrap_with; where a centre \

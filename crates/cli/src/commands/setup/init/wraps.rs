@@ -88,6 +88,11 @@ impl PlannedWraps {
         centres.all(|centre| self.sources.contains_key(centre))
     }
 
+    /// Whether the wrap of this name gets a new source.
+    pub(crate) fn replaces(&self, name: &str) -> bool {
+        self.sources.contains_key(name)
+    }
+
     /// The recovery key that this command creates.
     pub(crate) fn new_recovery_key(&self) -> Option<&Path> {
         self.new_recovery_key.as_deref()

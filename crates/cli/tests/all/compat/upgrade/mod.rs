@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
+use proto::health::Code;
 use tests::Recorder;
 use tests::cast::LAU;
 use tests::cluster::{EAST, S2};
@@ -15,6 +16,7 @@ use crate::cluster::{
     ALL, Cluster, PRIMARY, SECONDARY, TIDEMARK, code_and_text, repository, run, until, until_ok,
 };
 use crate::exit::{DONE, LOSS};
+use crate::findings::reader::Reader;
 use crate::grpc_clients::GrpcClients;
 
 #[test]
@@ -39,6 +41,7 @@ fn rolling_upgrade_from_previous_release_loses_nothing_i11() {
 
     let began = Instant::now();
     cluster.use_binary(&current);
+    let mut versions = None;
     for node in SECONDARY.into_iter().chain(PRIMARY) {
         if PRIMARY.last() == Some(&node) {
             // The old CLI cannot read the records of the next rules version, which follows this node.
@@ -52,7 +55,12 @@ fn rolling_upgrade_from_previous_release_loses_nothing_i11() {
         until("the node rejoins", || cluster.is_healthy(EAST, &number));
         await_progress(&grpc, &clients);
         operators.use_every_node();
+        if versions.is_none() {
+            let finding = Reader::at(node).sees(&cluster, Code::VersionsDiffer);
+            versions = Some(finding.advises("physical", "finish the rolling upgrade"));
+        }
     }
+    versions.unwrap().goes(&cluster);
     until("the rules version is raised", || {
         let status = cluster.status(1, &["--output", "json"]).stdout;
         let status: serde_json::Value = serde_json::from_slice(&status).unwrap_or_default();

@@ -19,7 +19,7 @@ use crate::grpc_clients::GrpcClients;
 
 const ISSUER: &str = "https://login.example";
 
-pub(super) fn words(command: &str) -> Vec<&str> {
+pub(crate) fn words(command: &str) -> Vec<&str> {
     command.split_whitespace().collect()
 }
 
@@ -41,7 +41,7 @@ pub(super) fn start_binary(binary: &Path) -> (Cluster, GrpcClients) {
 
 /// Runs a command that must succeed, with or without a secondary, and returns its JSON.
 #[track_caller]
-pub(super) fn run(cluster: &Cluster, command: &str) -> Value {
+pub(crate) fn run(cluster: &Cluster, command: &str) -> Value {
     let output = tidemark(&with(
         &words(command),
         &[
@@ -59,12 +59,12 @@ pub(super) fn run(cluster: &Cluster, command: &str) -> Value {
 }
 
 #[track_caller]
-pub(super) fn change(cluster: &Cluster, command: &str) -> Value {
+pub(crate) fn change(cluster: &Cluster, command: &str) -> Value {
     run(cluster, &format!("{command} --reason test"))
 }
 
 #[track_caller]
-pub(super) fn approve_twice(cluster: &Cluster, command: &str) -> Value {
+pub(crate) fn approve_twice(cluster: &Cluster, command: &str) -> Value {
     change(cluster, command);
     change(cluster, &format!("{command} --as bob"))
 }
@@ -199,18 +199,18 @@ pub(super) fn forge(feed: &mut Vec<String>, mut row: Row) {
     feed.push(json!({ "line": "main", "hash": row.hash().to_string(), "record": row }).to_string());
 }
 
-pub(super) fn save(cluster: &Cluster, name: &str, content: impl AsRef<[u8]>) -> String {
+pub(crate) fn save(cluster: &Cluster, name: &str, content: impl AsRef<[u8]>) -> String {
     std::fs::write(cluster.path(name), content).unwrap();
     cluster.path(name).display().to_string()
 }
 
-pub(super) fn export(cluster: &Cluster, name: &str) -> String {
+pub(crate) fn export(cluster: &Cluster, name: &str) -> String {
     let path = cluster.path(name).display().to_string();
     run(cluster, &format!("audit export {path}"));
     path
 }
 
-pub(super) fn back_up(cluster: &Cluster) -> PathBuf {
+pub(crate) fn back_up(cluster: &Cluster) -> PathBuf {
     let path = cluster.path("last.backup");
     change(cluster, &format!("backup take --out {}", path.display()));
     path
@@ -232,7 +232,7 @@ pub(super) fn restore(old: &Cluster, backup: &Path, flags: &str) -> (Cluster, i3
 }
 
 /// Restores and starts a cluster. The command must print `expected`.
-pub(super) fn restored(old: &Cluster, backup: &Path, flags: &str, expected: &str) -> Cluster {
+pub(crate) fn restored(old: &Cluster, backup: &Path, flags: &str, expected: &str) -> Cluster {
     Cluster::start_nodes(&[1, 2], || {
         let (new, code, text) = restore(old, backup, flags);
         assert!(code == 0 && text.contains(expected), "{text}");

@@ -6,10 +6,10 @@
 mod archived;
 mod branches;
 mod by_effect;
-mod harness;
+pub(crate) mod harness;
 mod node_changes;
 mod promoted;
-mod recovered;
+pub(crate) mod recovered;
 mod restored;
 mod stores;
 

@@ -101,7 +101,7 @@ fn a_deleted_firm_logs_in_again_after_a_key_rotation_and_other_removals_stay_i13
 }
 
 /// Registers `script/backup`, without a grant.
-pub(super) fn with_script() -> Cluster {
+pub(crate) fn with_script() -> Cluster {
     let cluster = two_nodes();
     let folder = cluster.path("").display().to_string();
     let issued = tidemark(&["certificate", "issue", "script/backup", "--dir", &folder]);
@@ -113,9 +113,9 @@ pub(super) fn with_script() -> Cluster {
     cluster
 }
 
-pub(super) const GRANT: &str = "script grant backup --act backup --until 2024-05-01";
+pub(crate) const GRANT: &str = "script grant backup --act backup --until 2024-05-01";
 
-pub(super) fn run_job(cluster: &Cluster, settings: &[(&str, &str)]) -> (i32, String) {
+pub(crate) fn run_job(cluster: &Cluster, settings: &[(&str, &str)]) -> (i32, String) {
     let mut job = Command::new(repository("deploy/backup/run"));
     job.env("TIDEMARK_BIN", TIDEMARK)
         .env(

@@ -19,17 +19,17 @@ use crate::cluster::{Cluster, TIDEMARK, repository, tidemark, until_ok, with};
 use crate::exit::{ALREADY, DONE, LOSS};
 
 /// The only node of east, which is the first primary.
-pub(super) const EAST: u64 = 1;
+pub(crate) const EAST: u64 = 1;
 /// The only node of west.
-pub(super) const WEST: u64 = 2;
+pub(crate) const WEST: u64 = 2;
 const TIMETABLE: &str = "deploy/london/timetable.toml";
 
 /// A `witness serve` process. Dropping it sends SIGKILL.
-pub(super) struct Witness(Child);
+pub(crate) struct Witness(Child);
 
 impl Witness {
     /// Starts the witness whose `witness.toml` is in `folder`.
-    pub(super) fn start(folder: &Path) -> Self {
+    pub(crate) fn start(folder: &Path) -> Self {
         let log = File::options()
             .create(true)
             .append(true)
@@ -44,7 +44,7 @@ impl Witness {
         Self(child.unwrap())
     }
 
-    pub(super) fn process(&self) -> u32 {
+    pub(crate) fn process(&self) -> u32 {
         self.0.id()
     }
 }
@@ -58,19 +58,19 @@ impl Drop for Witness {
 
 /// Initialises an always-open service with one node per centre. Its timetable has no drill for
 /// years, so nothing blocks an automatic promotion.
-pub(super) fn initialise(flags: &[&str]) -> Cluster {
+pub(crate) fn initialise(flags: &[&str]) -> Cluster {
     let timetable = repository(TIMETABLE);
     Cluster::initialise_with(&timetable, &with(&["--nodes", "1"], flags))
 }
 
 /// Starts a cluster from `init --witness MODE`, and waits until it is ready for a disaster.
 /// `configure` runs before any process starts. A node's disk hangs while it has `data/hang`.
-pub(super) fn start(mode: &str, configure: impl Fn(&Cluster)) -> (Cluster, Witness) {
+pub(crate) fn start(mode: &str, configure: impl Fn(&Cluster)) -> (Cluster, Witness) {
     start_with(Path::new(TIDEMARK), mode, configure)
 }
 
 /// Like `start`, with the nodes of another release.
-pub(super) fn start_with(
+pub(crate) fn start_with(
     binary: &Path,
     mode: &str,
     configure: impl Fn(&Cluster),
@@ -107,14 +107,14 @@ pub(super) fn start_with(
 }
 
 /// The `witness` object of a node's status, or `None` if the node does not respond.
-pub(super) fn status(cluster: &Cluster, node: u64) -> Option<Value> {
+pub(crate) fn status(cluster: &Cluster, node: u64) -> Option<Value> {
     let output = cluster.status(node, &["--output", "json"]);
     let document: Value = serde_json::from_slice(&output.stdout).ok()?;
     Some(document["witness"].clone())
 }
 
 /// Waits until a node's `witness` object meets the condition, and returns it.
-pub(super) fn wait_for(
+pub(crate) fn wait_for(
     cluster: &Cluster,
     node: u64,
     awaited: &str,
@@ -130,7 +130,7 @@ pub(super) fn wait_for(
 }
 
 /// Waits until the witness would let this node of the secondary be promoted.
-pub(super) fn wait_until_ready(cluster: &Cluster, node: u64) -> Value {
+pub(crate) fn wait_until_ready(cluster: &Cluster, node: u64) -> Value {
     wait_for(cluster, node, "the witness is ready", |witness| {
         witness["grant"] == "none"
             && witness["problem"].is_null()
@@ -140,23 +140,23 @@ pub(super) fn wait_until_ready(cluster: &Cluster, node: u64) -> Value {
 }
 
 /// Runs a command that must succeed, whether or not the secondary confirms it.
-pub(super) fn succeed(cluster: &Cluster, args: &[&str]) {
+pub(crate) fn succeed(cluster: &Cluster, args: &[&str]) {
     let (code, text) = cluster.operator(args);
     assert!([DONE, LOSS].contains(&code), "{args:?}: {code}\n{text}");
 }
 
 /// Returns the same command for the second operator.
-pub(super) fn as_bob<'a>(args: &[&'a str]) -> Vec<&'a str> {
+pub(crate) fn as_bob<'a>(args: &[&'a str]) -> Vec<&'a str> {
     with(args, &["--as", "bob"])
 }
 
 /// The command that creates a participant.
-pub(super) fn create(firm: &str) -> [&str; 4] {
+pub(crate) fn create(firm: &str) -> [&str; 4] {
     ["participant", "create", firm, "A firm"]
 }
 
 /// Waits until a node shows the participant.
-pub(super) fn wait_for_firm(cluster: &Cluster, node: u64, firm: &str) {
+pub(crate) fn wait_for_firm(cluster: &Cluster, node: u64, firm: &str) {
     let node = node.to_string();
     until_ok("the node has the participant", || {
         let (code, text) = cluster.operator(&["participant", "show", firm, "--node", &node]);
@@ -165,7 +165,7 @@ pub(super) fn wait_for_firm(cluster: &Cluster, node: u64, firm: &str) {
 }
 
 /// Waits until a node runs the main line of this epoch.
-pub(super) fn wait_for_epoch(cluster: &Cluster, node: u64, epoch: u64) {
+pub(crate) fn wait_for_epoch(cluster: &Cluster, node: u64, epoch: u64) {
     let node = node.to_string();
     until_ok("the node runs the epoch", || {
         let (_, text) = cluster.operator(&["status", "--node", &node]);
@@ -175,23 +175,23 @@ pub(super) fn wait_for_epoch(cluster: &Cluster, node: u64, epoch: u64) {
 }
 
 /// The id of the drill that `schedule_drill` adds.
-pub(super) const DRILL: &str = "D";
+pub(crate) const DRILL: &str = "D";
 
 /// Schedules a drill at west, from 19:00 to 20:00 on the cluster's first day.
-pub(super) fn schedule_drill(cluster: &Cluster) {
+pub(crate) fn schedule_drill(cluster: &Cluster) {
     let text = "zone = 'Europe/London'\nalways_open = true\n[[day]]\ndate = 2023-06-10\n\
         [[day.session]]\nid = 'D'\ncentre = 'west'\npurpose = 'drill'\nopens = '19:00'\ncloses = '20:00'\n";
     set_timetable(cluster, text);
 }
 
-pub(super) fn set_timetable(cluster: &Cluster, text: &str) {
+pub(crate) fn set_timetable(cluster: &Cluster, text: &str) {
     let file = cluster.path("drill.toml");
     std::fs::write(&file, text).unwrap();
     succeed(cluster, &["calendar", "set", file.to_str().unwrap()]);
 }
 
 /// Repeats a command at a node until it succeeds.
-pub(super) fn until_done(cluster: &Cluster, node: u64, args: &[&str]) {
+pub(crate) fn until_done(cluster: &Cluster, node: u64, args: &[&str]) {
     let node = node.to_string();
     until_ok(&args.join(" "), || {
         let (code, text) = cluster.operator(&with(args, &["--node", &node]));
@@ -203,7 +203,7 @@ pub(super) fn until_done(cluster: &Cluster, node: u64, args: &[&str]) {
 }
 
 /// Adds key 3 to this node's key file only, and makes it the active key.
-pub(super) fn rotate_key(cluster: &Cluster, node: u64) {
+pub(crate) fn rotate_key(cluster: &Cluster, node: u64) {
     let keys = cluster.path(&format!("nodes/{node}/keys.toml"));
     let added = tidemark(&["key", "add", keys.to_str().unwrap()]);
     assert!(added.status.success(), "{added:?}");
@@ -212,7 +212,7 @@ pub(super) fn rotate_key(cluster: &Cluster, node: u64) {
 }
 
 /// Advances the simulated clock to this time of the first day.
-pub(super) fn advance(cluster: &Cluster, node: u64, time: &str) {
+pub(crate) fn advance(cluster: &Cluster, node: u64, time: &str) {
     let zone: Zone = "Europe/London".parse().unwrap();
     let at = zone
         .at("2023-06-10".parse().unwrap(), time.parse().unwrap())
@@ -223,7 +223,7 @@ pub(super) fn advance(cluster: &Cluster, node: u64, time: &str) {
 }
 
 /// Makes one attempt to set the simulated clock, given its time.
-pub(super) fn set_clock(
+pub(crate) fn set_clock(
     cluster: &Cluster,
     node: u64,
     to: impl Fn(UnixMs) -> UnixMs,
@@ -257,7 +257,7 @@ pub(super) fn set_clock(
 }
 
 /// Waits until a node's status contains the text.
-pub(super) fn wait_for_text(cluster: &Cluster, node: u64, wanted: &str) {
+pub(crate) fn wait_for_text(cluster: &Cluster, node: u64, wanted: &str) {
     until_ok(wanted, || {
         let (_, text) = cluster.operator(&["status", "--node", &node.to_string()]);
         text.contains(wanted).then_some(()).ok_or(text)
@@ -265,7 +265,7 @@ pub(super) fn wait_for_text(cluster: &Cluster, node: u64, wanted: &str) {
 }
 
 /// Advances the simulated clock by a minute at a time, until the primary's status meets the condition.
-pub(super) fn pass_minutes_until(cluster: &Cluster, primary: u64, holds: impl Fn(&str) -> bool) {
+pub(crate) fn pass_minutes_until(cluster: &Cluster, primary: u64, holds: impl Fn(&str) -> bool) {
     until_ok("minutes have passed", || {
         set_clock(cluster, primary, |now| now.plus(60_000))?;
         std::thread::sleep(std::time::Duration::from_secs(1));
@@ -275,7 +275,7 @@ pub(super) fn pass_minutes_until(cluster: &Cluster, primary: u64, holds: impl Fn
 }
 
 /// Whether a node's `/serving` probe responds with 200.
-pub(super) fn is_serving(cluster: &Cluster, node: u64) -> bool {
+pub(crate) fn is_serving(cluster: &Cluster, node: u64) -> bool {
     let config = server::Config::read(&cluster.path(&format!("nodes/{node}/node.toml"))).unwrap();
     let mut stream = TcpStream::connect(config.listen.health.unwrap().to_string()).unwrap();
     stream.write_all(b"GET /serving HTTP/1.0\r\n\r\n").unwrap();
@@ -285,11 +285,11 @@ pub(super) fn is_serving(cluster: &Cluster, node: u64) -> bool {
 }
 
 /// Starts nodes whose disks can hang.
-pub(super) fn spawn(cluster: &mut Cluster, nodes: &[u64]) {
+pub(crate) fn spawn(cluster: &mut Cluster, nodes: &[u64]) {
     cluster.spawn_in(nodes, &[("TIDEMARK_PLANTED_FAULT", Path::new("HungDisk"))]);
 }
 
-pub(super) const SWITCH_TO_WEST: [&str; 8] = [
+pub(crate) const SWITCH_TO_WEST: [&str; 8] = [
     "centre",
     "switchover",
     "--to",

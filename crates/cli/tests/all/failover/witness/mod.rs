@@ -1,7 +1,7 @@
 //! Tests the witness with real processes: one node in each centre, and the witness.
 
 mod former_nodes;
-mod harness;
+pub(crate) mod harness;
 mod matrix;
 mod membership;
 mod overrides;

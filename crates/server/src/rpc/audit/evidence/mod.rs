@@ -58,9 +58,10 @@ struct RowRange {
 }
 
 /// Whether a range that is limited to one kind copies this row. A promotion's later rows show its
-/// loss, the reinstatement and the return of protection.
+/// loss, the reinstatement the return of protection, and any clock repair before that.
 fn is_selected(row: &Row, only: Kind) -> bool {
-    let is_recovery = only == Kind::NodesChanged && row.kind == Kind::ProtectionRecovered;
+    let is_recovery = only == Kind::NodesChanged
+        && [Kind::ProtectionRecovered, Kind::ClockRepaired].contains(&row.kind);
     (is_recovery || [only, Kind::LossFound].contains(&row.kind)) && row.verdict == Verdict::Done
 }
 

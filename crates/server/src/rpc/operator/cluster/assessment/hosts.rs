@@ -214,7 +214,7 @@ fn expired_certificates(node: &NodeView, now: UnixMs, findings: &mut Findings) {
         add(
             Impact::Service,
             observed,
-            "replace the node's certificate file",
+            "replace the node's certificate file, and send the node SIGHUP",
         );
     }
     for (name, at) in certificates::expired_anchors(all, now) {
@@ -222,7 +222,7 @@ fn expired_certificates(node: &NodeView, now: UnixMs, findings: &mut Findings) {
         add(
             Impact::Attention,
             observed,
-            "add a valid trust anchor to that file",
+            "add a valid trust anchor to that file, and send the node SIGHUP",
         );
     }
 }
