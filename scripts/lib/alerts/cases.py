@@ -142,11 +142,13 @@ def old_certificate(site: Site, prometheus: Prometheus) -> None:
 
 @case("DiskLow", "DiskAlmostFull")
 def small_disk(site: Site, prometheus: Prometheus) -> None:
+    site.resize_disk("1500M")
+    until("the warning", lambda: has_finding(site, "DISK_LOW"))
     site.resize_disk("500M")
     prometheus.fires("DiskLow", "DiskAlmostFull")
     until("the finding", lambda: has_finding(site, "DISK_FULL"))
     site.resize_disk("4G")
-    until("the finding's end", lambda: not has_finding(site, "DISK_FULL"))
+    until("the findings' end", lambda: not (has_finding(site, "DISK_FULL") or has_finding(site, "DISK_LOW")))
     prometheus.clears("DiskLow", "DiskAlmostFull")
 
 

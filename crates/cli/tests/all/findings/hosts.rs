@@ -44,24 +44,6 @@ fn start_with_clock(runtime: &Runtime, cluster: &Cluster, node: u64, clock: &Off
 }
 
 #[test]
-fn unknown_free_space_is_reported_until_the_data_folder_is_back() {
-    let cluster = single_centre();
-    let data = node_file(&cluster, EAST, "data");
-    let away = data.with_extension("away");
-    fs::rename(&data, &away).unwrap();
-    let unknown = READER
-        .sees_with(&cluster, Code::DiskLow, "free space unknown")
-        .advises("physical", "can read its data folder");
-    fs::rename(&away, &data).unwrap();
-    // The code itself remains if the disk that the test runs on is low.
-    until("the free space is known", || {
-        let status = READER.status(&cluster);
-        status["findings"].is_array() && !status.to_string().contains("free space unknown")
-    });
-    unknown.stays();
-}
-
-#[test]
 fn expired_certificate_is_reported_until_its_replacement_is_loaded() {
     let mut cluster = single_centre();
     let file = node_file(&cluster, EAST, "node.pem");

@@ -132,9 +132,11 @@ impl Failover {
             self.fetch_initial_state(&reference, terms).await?
         };
         drop(old);
-        self.local
-            .replace_main(reference.clone(), genesis, || self.standing())
-            .await?;
+        Box::pin(
+            self.local
+                .replace_main(reference.clone(), genesis, || self.standing()),
+        )
+        .await?;
         *self.cached_tail() = None;
         tracing::info!(
             epoch = reference.epoch,

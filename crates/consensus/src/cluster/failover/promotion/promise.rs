@@ -171,9 +171,7 @@ impl Failover {
             let base = main.inner.shared.base().clone();
             drop(main);
             tracing::warn!(seal = %id, "freeze released; restarting the main line");
-            self.local
-                .replace_main(reference, base, || self.standing())
-                .await?;
+            Box::pin(self.local.replace_main(reference, base, || self.standing())).await?;
         }
         // Update the copy in memory last, so that a failed restart of the line can be retried.
         self.standing.send_replace(standing);
