@@ -150,6 +150,17 @@ pub(crate) fn is_drill_passed(row: &Row) -> bool {
     between(detail, ": ", ",") == Some("PASS")
 }
 
+/// Whether a `ProtectionDegraded` record is the result of an override of the witness.
+pub(crate) fn is_override(row: &Row) -> bool {
+    row.detail.as_deref() == Some("operators overrode the witness")
+}
+
+/// Whether a `SessionAbandoned` record resumed the primary without a fence.
+pub(crate) fn accepts_split_brain(row: &Row) -> bool {
+    let detail = row.detail.as_deref().unwrap_or_default();
+    detail.split(": ").nth(1) == Some("split brain accepted")
+}
+
 /// The centre that a `SwitchStarted` record moves the primary role to.
 pub(crate) fn switchover_target(row: &Row) -> Option<&str> {
     between(row.detail.as_deref()?, "to ", ":")

@@ -269,6 +269,10 @@ impl HistoryBuilder {
             Kind::SessionOpened | Kind::SessionAdopted => self.start_drill(row),
             Kind::RolledOver => self.end_drill(row, "", EventLoss::Discarded),
             Kind::ShadowCancelled => self.end_drill(row, "; cancelled", EventLoss::Nothing),
+            Kind::SessionAbandoned if detail::accepts_split_brain(row) => {
+                let how = "; abandoned, accepting a split brain";
+                self.end_drill(row, how, EventLoss::Unknown);
+            }
             Kind::SessionAbandoned => self.end_drill(row, "; abandoned", EventLoss::Unknown),
             Kind::SessionMissed => self.end_drill(row, "; missed", EventLoss::Nothing),
             Kind::DrillRecorded => self.add_drill_result(row),
@@ -391,6 +395,14 @@ impl HistoryBuilder {
         // A witness's second grant within one period is recorded too.
         if self.has_policy_changed || self.ongoing(EventKind::Degraded).is_none() {
             self.start_degraded(row, "writes did not wait for the secondary");
+        }
+        // The primary had stopped until then, and no record shows since when.
+        if let Some(period) = self.ongoing(EventKind::Degraded)
+            && detail::is_override(row)
+        {
+            "the primary had stopped, and operators overrode the witness"
+                .clone_into(&mut period.summary);
+            period.outage = EventOutage::Unknown;
         }
     }
 

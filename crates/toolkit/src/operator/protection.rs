@@ -20,6 +20,13 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 static LOWERED: Mutex<Vec<String>> = Mutex::new(Vec::new());
 /// Set when replication has recovered after this process's last change.
 static RECOVERED: AtomicBool = AtomicBool::new(false);
+/// Set when this process has only given an approval, and more are needed.
+static AWAITS_APPROVAL: AtomicBool = AtomicBool::new(false);
+
+/// Records that the operation waits for another operator.
+pub fn note_awaits_approval() {
+    AWAITS_APPROVAL.store(true, Ordering::Relaxed);
+}
 
 /// Records the safeguards that a response names.
 pub(super) fn note_lowered(metadata: &MetadataMap) {
@@ -62,7 +69,9 @@ pub async fn wait_for_recovery(node: &Operator) {
 /// The last line of a command that succeeded while replication was degraded.
 #[must_use]
 pub fn degraded_result() -> &'static str {
-    if RECOVERED.load(Ordering::Relaxed) {
+    if AWAITS_APPROVAL.load(Ordering::Relaxed) {
+        "your approval is recorded. Exit code 6 only reports that the data is not protected"
+    } else if RECOVERED.load(Ordering::Relaxed) {
         "succeeded, and the data is protected again. Exit code 6 only reports that it was not when \
          the command began"
     } else {

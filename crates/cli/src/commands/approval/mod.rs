@@ -71,7 +71,7 @@ async fn list(connection: &Connection, output: Output) -> Result<(), Failure> {
     }
     if !listing.silent.is_empty() {
         output.note(&format!(
-            "no list from node {}; a promotion that was signed there is missing",
+            "no list from node {}; a promotion that was signed there would not be shown",
             listed(listing.silent.iter())
         ));
     }

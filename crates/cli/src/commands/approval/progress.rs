@@ -13,6 +13,7 @@ pub(crate) fn progress(act: &Act, (have, need): (u32, u32), known: &[String]) ->
     if have >= need {
         return format!("done, {count}");
     }
+    crate::operator::protection::note_awaits_approval();
     let needs = Requirements::for_act(act);
     let check_first = needs.check_first.as_ref();
     let check_first = check_first.map(|fact| format!(" checks that {fact}, and"));

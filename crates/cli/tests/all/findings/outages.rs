@@ -10,7 +10,7 @@ use super::reader::{READER, Reader};
 use crate::cluster::{Cluster, until, until_ok};
 use crate::failover::witness::harness::{
     DRILL, EAST, WEST, Witness, advance, as_bob, create, initialise, is_serving,
-    pass_minutes_until, set_timetable, start, succeed, until_done, wait_until_ready,
+    pass_minutes_until, set_timetable, start, succeed, until_done, wait_for_firm, wait_until_ready,
 };
 
 pub(super) const AT_EAST: Reader = Reader::at(EAST);
@@ -128,6 +128,12 @@ fn automatic_promotion_is_reported_until_the_old_primary_has_rejoined_by_itself(
     pass_minutes_until(&cluster, WEST, |text| !text.contains("degraded since"));
     back.goes(&cluster);
     away.goes(&cluster);
+    // The takeover has displaced a drill that is years away.
+    until_ok("nothing is left to do", || {
+        let status = READER.status(&cluster);
+        let is_done = status["verdict"] == "OK" && status.to_string().contains("will be skipped");
+        is_done.then_some(()).ok_or_else(|| status.to_string())
+    });
 }
 
 #[test]
@@ -151,11 +157,12 @@ fn primary_without_its_witness_and_secondary_resumes_after_the_printed_override(
 
     let overridden = AT_EAST
         .sees(&cluster, Code::WitnessOverridden)
-        .advises("physical", "start west and the witness");
+        .advises("physical", "start the witness first");
     let _witness = Witness::start(&cluster.path("witness"));
     cluster.spawn(&[WEST]);
     unusable.goes(&cluster);
     overridden.goes(&cluster);
+    cluster.expect(&["history"], 0, &["the primary had stopped"]);
 }
 
 #[test]
@@ -231,6 +238,7 @@ fn due_drill_is_approved_opened_and_abandoned_by_the_printed_commands() {
         .run_command(&cluster)
         .goes(&cluster);
     wait_until_serving(&cluster, EAST);
+    cluster.expect(&["history"], 0, &["abandoned, accepting a split brain"]);
 
     let paused = READER
         .sees(&cluster, Code::CodesPaused)
@@ -283,6 +291,32 @@ fn drill_that_closes_early_stops_the_service_until_the_printed_rollover() {
     down.run_command(&cluster).goes(&cluster);
     pending.goes(&cluster);
     wait_until_serving(&cluster, EAST);
+}
+
+#[test]
+fn service_that_an_operator_closed_is_reopened_by_the_printed_command() {
+    let cluster = start_without_witness();
+    succeed(&cluster, &["session", "close", "open", "--confirm", "open"]);
+    READER
+        .sees_with(&cluster, Code::TimetableProblem, "reopen the service")
+        .checks_first("the cause of the closing has ended")
+        .run_command(&cluster)
+        .goes(&cluster);
+    wait_until_serving(&cluster, EAST);
+}
+
+#[test]
+fn node_that_lost_its_data_is_replaced_by_the_printed_command() {
+    let mut cluster = start_without_witness();
+    succeed(&cluster, &create("C00081"));
+    cluster.kill(&[WEST]);
+    std::fs::remove_dir_all(cluster.path("nodes/2/data")).unwrap();
+    cluster.spawn(&[WEST]);
+    READER
+        .sees_with(&cluster, Code::NodeLeftBehind, "has lost its data")
+        .run_command(&cluster)
+        .goes(&cluster);
+    wait_for_firm(&cluster, WEST, "C00081");
 }
 
 #[test]

@@ -120,7 +120,7 @@ pub(crate) async fn resolve_id(
     let mut pace = tokio::time::interval(RETRY_EVERY);
     loop {
         pace.tick().await;
-        let mut reply = request_join(&peers, slot).await;
+        let mut reply = from_members(&collect_replies(&peers, slot, true).await);
         let named = reply.iter().filter_map(|reply| reply.node).max();
         if let Some(node) = named.filter(|node| former.contains(node)) {
             // A promotion may have dropped the log entry that gave this node its new id.
@@ -168,7 +168,7 @@ fn most_recent(responses: Vec<JoinReply>) -> Option<JoinReply> {
 
 /// Asks the peers for the promotion order of the latest main line that has begun.
 pub(crate) async fn latest_order(peers: &Peers) -> Option<PromotionOrder> {
-    let mut replies = collect_replies(peers, peers.me().slot()).await;
+    let mut replies = collect_replies(peers, peers.me().slot(), false).await;
     replies.retain(|(sender, _)| peers.is_trusted(*sender));
     most_recent(replies.into_iter().map(|(_, reply)| reply).collect())?.order
 }
@@ -182,7 +182,7 @@ pub fn needs_id(data: &Path) -> bool {
 
 /// Wipes a data folder that is an older copy, if operators have replaced its node. Otherwise fails.
 async fn wipe_if_replaced(data: &Path, found: RolledBack, peers: &Peers) -> Result<(), Error> {
-    let responses = request_join(peers, found.node.slot()).await;
+    let responses = from_members(&collect_replies(peers, found.node.slot(), false).await);
     if !responses
         .iter()
         .any(|response| response.node > Some(found.node))
@@ -220,18 +220,15 @@ async fn store_reply(data: &Path, reply: &JoinReply) -> Result<(), Error> {
     .await
 }
 
-/// Sends a join request to every peer, and returns the members' responses.
-async fn request_join(peers: &Peers, slot: NodeId) -> Vec<JoinReply> {
-    from_members(&collect_replies(peers, slot).await)
-}
-
-async fn collect_replies(peers: &Peers, slot: NodeId) -> Vec<(NodeId, JoinReply)> {
+/// Sends a join request to every peer. `is_empty` is whether this node has no data.
+async fn collect_replies(peers: &Peers, slot: NodeId, is_empty: bool) -> Vec<(NodeId, JoinReply)> {
     let requests = peers.others().into_iter().map(|peer| async move {
         let mut client = peers.client(peer.node)?;
         let request = peer::JoinRequest {
             cluster: peers.cluster().0.to_vec().into(),
             place: slot.0,
             fenced: None,
+            is_empty,
         };
         let response = tokio::time::timeout(JOIN_TIMEOUT, client.join(request)).await;
         let response = match response.ok()? {

@@ -38,6 +38,7 @@ pub const STATUS_AGE_MAX: Duration = Duration::from_secs(5);
 pub struct PeerStatuses {
     latest: Arc<RwLock<BTreeMap<NodeId, (Instant, GetNodeStatusResponse)>>>,
     refusals: Arc<RwLock<BTreeMap<NodeId, String>>>,
+    lost_disks: Arc<RwLock<BTreeMap<NodeId, Instant>>>,
     round_trips: Arc<RwLock<BTreeMap<NodeId, VecDeque<Duration>>>>,
     count: Arc<watch::Sender<u64>>,
 }
@@ -76,6 +77,19 @@ impl PeerStatuses {
     #[must_use]
     pub fn refusal(&self, node: NodeId) -> Option<String> {
         read_lock(&self.refusals).get(&node).cloned()
+    }
+
+    /// Whether the node has lately asked to join with an empty disk, although it once had a log.
+    #[must_use]
+    pub fn has_lost_disk(&self, node: NodeId) -> bool {
+        let asked = read_lock(&self.lost_disks).get(&node).copied();
+        asked.is_some_and(|at| at.elapsed() <= STATUS_AGE_MAX)
+    }
+
+    pub(crate) fn record_lost_disk(&self, node: NodeId) {
+        let mut all = write_lock(&self.lost_disks);
+        all.retain(|_, at| at.elapsed() <= STATUS_AGE_MAX);
+        all.insert(node, Instant::now());
     }
 
     fn record_refusal(&self, node: NodeId, refused: &Status) {

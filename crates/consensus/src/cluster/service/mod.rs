@@ -448,7 +448,12 @@ impl PeerService for Service {
         if let Some(fenced) = request.fenced {
             added::note_introduction(&self.node, slot, fenced);
         }
-        Ok(Response::new(self.node.membership().join_response(slot)?))
+        let response = self.node.membership().join_response(slot)?;
+        if request.is_empty && response.had_log {
+            let statuses = self.node.monitor().statuses();
+            statuses.record_lost_disk(NodeId(response.node));
+        }
+        Ok(Response::new(response))
     }
 
     async fn get_tail(

@@ -402,6 +402,7 @@ impl Peers {
         // `Join` changes nothing, so it is safe as a probe. TLS proves which node responds, and a
         // successful call proves that the port serves the peer service.
         let call = client.join(JoinRequest {
+            is_empty: false,
             cluster: self.cluster().0.to_vec().into(),
             place: self.me().slot().0,
             fenced: None,

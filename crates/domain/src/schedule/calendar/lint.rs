@@ -39,6 +39,9 @@ pub struct Finding {
     /// The day of the timetable entry that it questions. Such an entry may be deliberate.
     #[serde(skip)]
     day: Option<Day>,
+    /// When the first session opens that a change of the centres has affected.
+    #[serde(skip)]
+    pub first_opens: Option<UnixMs>,
 }
 
 impl Finding {
@@ -48,7 +51,13 @@ impl Finding {
             code: code.to_owned(),
             what,
             day: None,
+            first_opens: None,
         }
+    }
+
+    fn affecting<'a>(mut self, sessions: impl Iterator<Item = &'a &'a Session>) -> Self {
+        self.first_opens = sessions.map(|one| one.opens).min();
+        self
     }
 
     /// Whether it only questions a timetable entry that is more than a week away.
@@ -382,7 +391,7 @@ pub fn lint_for_cluster(state: &State, calendar: &Calendar, now: UnixMs) -> Vec<
             "{ids}: will be skipped, because its centre has become the primary; in the timetable, \
              replace centre with role = \"secondary\""
         );
-        Finding::new(Severity::Warning, "SESSION_DISPLACED", what)
+        Finding::new(Severity::Warning, "SESSION_DISPLACED", what).affecting(displaced.iter())
     }));
     findings.extend(
         upcoming
@@ -397,14 +406,20 @@ pub fn lint_for_cluster(state: &State, calendar: &Calendar, now: UnixMs) -> Vec<
         if centre.nodes.is_empty() {
             let rules = calendar.weekly.iter();
             let rules = rules.filter(|rule| rule.centre.as_ref() == Some(&centre.name));
-            let all = here.map(|one| &one.id).chain(rules.map(|rule| &rule.id));
-            findings
-                .extend(join_ids(all).map(|all| centre_without_nodes(centres, &centre.name, &all)));
+            let listed = here.clone().map(|one| &one.id);
+            let all = join_ids(listed.chain(rules.clone().map(|rule| &rule.id)));
+            // A weekly rule always has a session soon.
+            let dated = here.filter(|_| rules.clone().next().is_none());
+            findings.extend(
+                all.map(|all| centre_without_nodes(centres, &centre.name, &all).affecting(dated)),
+            );
         } else if roles_swapped {
             // Business sessions moved to the new primary automatically, so report only the others.
             let tests = here.filter(|one| one.purpose != Purpose::Business);
-            let tests = join_ids(tests.map(|one| &one.id));
-            findings.extend(tests.map(|tests| role_has_moved(centres, &centre.name, &tests)));
+            let ids = join_ids(tests.clone().map(|one| &one.id));
+            findings.extend(
+                ids.map(|ids| role_has_moved(centres, &centre.name, &ids).affecting(tests)),
+            );
         }
     }
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));

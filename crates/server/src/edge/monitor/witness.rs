@@ -10,7 +10,7 @@ use crate::edge::Edge;
 /// A reason why the secondary would not promote itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Obstacle {
-    #[error("there is no valid standing order")]
+    #[error("there is no valid standing order, for example because a signer was retired")]
     NoStandingOrder,
     #[error("{0}")]
     Blocked(Blocker),
@@ -21,8 +21,8 @@ pub(crate) enum Obstacle {
     #[error("the witness has not recorded that the secondary is in sync")]
     NotInSync,
     #[error(
-        "too few of the secondary's nodes support it, for example because they restarted without \
-         the primary"
+        "too few of the secondary's nodes support it, for example because they cannot reach \
+         the primary, or restarted without it"
     )]
     Unsupported,
 }

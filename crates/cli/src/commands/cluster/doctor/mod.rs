@@ -290,7 +290,7 @@ fn exit_status(checks: &[Check]) -> Result<(), Failure> {
         }
     };
     Err(Failure::new(exit, summary(checks))
-        .next("follow the next step of each failed check, then run tidemark doctor again"))
+        .next("follow the next step of each error and warning, then run tidemark doctor again"))
 }
 
 #[cfg(test)]

@@ -17,15 +17,23 @@ const PROTECTION: &str = "Is the data protected?  ";
 const NEXT: &str = "What must I do?         ";
 
 /// The assessment when no node responds. The fault may be on the operator's side.
-pub(super) fn without_node(failure: &Failure) -> Assessment {
+pub(super) fn without_node(failure: &Failure, only: Option<u64>) -> Assessment {
+    let (who, step) = match only {
+        Some(node) => (
+            format!("node {node} does not respond"),
+            "run tidemark status without --node",
+        ),
+        None => (
+            "no node responds".to_owned(),
+            "check this machine's network, and start the nodes' machines. If the data of both \
+             centres is destroyed, follow docs/runbooks/restore.md",
+        ),
+    };
     let unknown = HealthAnswer {
         state: AnswerState::Unknown.into(),
-        text: "Cannot know: no node responds to this machine.".to_owned(),
+        text: format!("Cannot know: {who} to this machine."),
     };
-    let text = crate::operator::tls::next_step(&failure.what).unwrap_or(
-        "check this machine's network, and start the nodes' machines. If the data of both centres \
-         is destroyed, follow docs/runbooks/restore.md",
-    );
+    let text = crate::operator::tls::next_step(&failure.what).unwrap_or(step);
     Assessment {
         login: Some(unknown.clone()),
         protection: Some(unknown),
@@ -78,9 +86,17 @@ pub(super) fn text(assessment: &Assessment, profile: Option<&Path>) -> String {
     if !faults.is_empty() && !advice.is_empty() {
         lines.push(String::new());
     }
-    // A note about a healthy cluster asks for nothing now, so its step is left out.
-    lines.extend(advice.iter().map(|it| wrapped(&label(it), &it.observed)));
+    lines.extend(advice.iter().map(|it| note(it)));
     lines.join("\n")
+}
+
+/// A note about a healthy cluster asks for nothing now, so it has at most a harmless command.
+fn note(finding: &HealthFinding) -> String {
+    let step = finding.next.as_ref();
+    let step = step.filter(|step| step.kind() == StepKind::Command && step.check_first.is_empty());
+    let command = step.map(|step| format!(": {}", step.command_line()));
+    let text = format!("{}{}", finding.observed, command.unwrap_or_default());
+    wrapped(&label(finding), &text)
 }
 
 fn label(finding: &HealthFinding) -> String {
@@ -242,7 +258,7 @@ mod tests {
 
     #[test]
     fn without_a_node_the_answers_are_unknown_and_there_is_a_step() {
-        let assessment = without_node(&Failure::pre_check("no node answers"));
+        let assessment = without_node(&Failure::pre_check("no node answers"), None);
         let shown = text(&assessment, None);
         assert_eq!(shown.matches("Cannot know").count(), 2, "{shown}");
         assert!(shown.contains("start the nodes' machines"), "{shown}");

@@ -41,7 +41,10 @@ pub async fn run(flags: &Status, output: Output) -> Result<(), Failure> {
     let nodes = profile_nodes(&flags.connection)?;
     let report = StatusReport::fetch(nodes).await.inspect_err(|failure| {
         if failure.exit == Exit::PreCheck {
-            output.progress(&answers::text(&answers::without_node(failure), None));
+            output.progress(&answers::text(
+                &answers::without_node(failure, flags.connection.node),
+                None,
+            ));
         }
     })?;
     output.data(&report.document(), || report.text(flags))?;

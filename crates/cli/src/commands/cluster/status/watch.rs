@@ -49,7 +49,7 @@ fn show(
     if output.json() {
         let document = match (missed, seen) {
             (None, Some(look)) => look.document(),
-            (missed, _) => unanswered(missed),
+            (missed, _) => unanswered(missed, flags.connection.node),
         };
         return output.event(&document, String::new);
     }
@@ -58,7 +58,8 @@ fn show(
         None => before.unwrap_or_default(),
         Some(failure) => {
             let before = before.map(|text| format!("\n\nlast known status:\n{text}"));
-            let unknown = answers::text(&answers::without_node(failure), None);
+            let unknown =
+                answers::text(&answers::without_node(failure, flags.connection.node), None);
             format!(
                 "{unknown}\n\nERROR  {failure}{}",
                 before.unwrap_or_default()
@@ -68,9 +69,9 @@ fn show(
     Ok(())
 }
 
-fn unanswered(missed: Option<&Failure>) -> serde_json::Value {
+fn unanswered(missed: Option<&Failure>, only: Option<u64>) -> serde_json::Value {
     serde_json::json!({
-        "answers": missed.map(|failure| answers::document(&answers::without_node(failure))),
+        "answers": missed.map(|failure| answers::document(&answers::without_node(failure, only))),
         "verdict": "ERROR",
         "summary": missed.map(|failure| failure.what.as_str()),
     })

@@ -71,6 +71,7 @@ pub(crate) async fn introduce(node: &Node) {
             continue;
         };
         let request = peer::JoinRequest {
+            is_empty: false,
             cluster: node.cluster().0.to_vec().into(),
             place: node.id().slot().0,
             fenced: Some(own),

@@ -198,6 +198,8 @@ pub(super) fn protection(survey: &Survey<'_>) -> HealthAnswer {
         unreachable_since(survey, secondary)
     } else if let Some(at) = since {
         format!("{secondary} has been behind since {at}")
+    } else if survey.is_overridden() {
+        "the witness has not learnt of the operators' override".to_owned()
     } else if !survey.hears_primary && may_serve_unseen(survey, primary) {
         let text = format!(
             "This node cannot know: {primary} may have taken writes that {secondary} lacks."
@@ -220,9 +222,12 @@ pub(super) fn protection(survey: &Survey<'_>) -> HealthAnswer {
     answer(AnswerState::No, format!("No: {why}."))
 }
 
-/// Predicts each single loss. There is no prediction while the roles are changing or unknown.
+/// Predicts each single loss. There is none during an outage, or while the roles are changing or
+/// unknown.
 pub(super) fn predictions(survey: &Survey<'_>) -> Vec<LossPrediction> {
-    if cannot_know(survey).is_some() || survey.centres.switch.is_some() || !survey.has_leader() {
+    let is_unsettled =
+        survey.centres.switch.is_some() || matches!(survey.service, Service::Down(..));
+    if cannot_know(survey).is_some() || is_unsettled || !survey.has_leader() {
         return Vec::new();
     }
     let secondary_state = match survey.secondary() {

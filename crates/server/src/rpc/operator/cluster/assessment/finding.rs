@@ -99,7 +99,7 @@ pub(super) struct Finding {
 impl Finding {
     pub(super) fn new(code: Code, impact: Impact, observed: impl Into<String>) -> Self {
         let effect = match impact {
-            Impact::Note | Impact::Unspecified => "people are not affected",
+            Impact::Note | Impact::Unspecified => "this alone does not affect people",
             Impact::Attention => "people are not affected yet",
             Impact::Redundancy => "a spare node is missing",
             Impact::Service => "logins or changes can fail",

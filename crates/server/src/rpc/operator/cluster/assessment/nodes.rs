@@ -9,7 +9,9 @@ use proto::health::{self, Code, LAG_MAX};
 use proto::operator::v1::FindingImpact as Impact;
 
 use super::finding::{Finding, Findings, Step};
-use super::outage::{recover_primary, release, start_nodes};
+use super::outage::{
+    lost_disk, or_replace, recover_primary, release, start_nodes, start_secondary,
+};
 use super::survey::Survey;
 use crate::edge::monitor::progress::Lag;
 use crate::edge::monitor::service::Service;
@@ -184,7 +186,9 @@ fn unreachable(survey: &Survey<'_>, centre: &CentreName) -> Option<Finding> {
     let has_branch =
         current_branch_plan(survey.state).is_some_and(|plan| plan.session.centre == *centre);
     let start = start_nodes(survey, centre);
-    let finding = if survey.reaches(centre) {
+    let finding = if let Some(lost) = lost_disk(survey, &ids) {
+        lost
+    } else if survey.reaches(centre) {
         Finding::new(Code::NodeUnreachable, Impact::Redundancy, observed)
             .step(Step::physical(start))
     } else if is_primary && survey.hears_primary {
@@ -211,16 +215,9 @@ fn unreachable(survey: &Survey<'_>, centre: &CentreName) -> Option<Finding> {
     } else {
         Finding::new(Code::CentreUnreachable, Impact::Redundancy, observed)
             .effect("the secondary is lost, so the data is not protected")
-            .step(Step::physical(start))
+            .step(Step::physical(start_secondary(survey, centre)))
     };
     Some(finding.about(&ids).since(survey.last_contact(centre)))
-}
-
-/// Makes `step` end in wiping the node.
-fn or_replace(step: Step, id: NodeId, operators: u32) -> Step {
-    step.or_run(&format!("node replace {id} --confirm {id}"))
-        .reason(format!("node {id} does not replicate"))
-        .by_operators(operators)
 }
 
 /// Explains why a machine cannot join this epoch's main line without an operator. This happens if

@@ -138,8 +138,48 @@ pub(super) fn start_nodes(survey: &Survey<'_>, centre: &CentreName) -> String {
         // A node exits when it cannot write.
         format!("free disk space at node {ids} of {centre}, and start each node again")
     } else {
-        format!("start node {ids} of {centre}, or repair the network in between")
+        format!(
+            "start node {ids} of {centre}, or restart it if it runs; if that does not help, check \
+             its disk space, its log and the network"
+        )
     }
+}
+
+/// After an override, a secondary that reaches only the witness could still be promoted.
+pub(super) fn start_secondary(survey: &Survey<'_>, secondary: &CentreName) -> String {
+    let start = start_nodes(survey, secondary);
+    if !survey.is_overridden() {
+        return start;
+    }
+    let primary = survey.primary();
+    format!(
+        "start the witness first, and keep {secondary} off until it or the witness can reach \
+         {primary}; then {start}"
+    )
+}
+
+/// Makes `step` end in wiping the node.
+pub(super) fn or_replace(step: Step, id: NodeId, operators: u32) -> Step {
+    step.or_run(&format!("node replace {id} --confirm {id}"))
+        .reason(format!("node {id} does not replicate"))
+        .by_operators(operators)
+}
+
+/// Reports the first of these unreachable nodes that waits with an empty disk. Its votes were lost
+/// with the disk, so it needs a new id, and that takes a leader.
+pub(super) fn lost_disk(survey: &Survey<'_>, ids: &[NodeId]) -> Option<Finding> {
+    let statuses = survey.edge.node().monitor().statuses();
+    let id = *ids.iter().find(|id| statuses.has_lost_disk(**id))?;
+    let observed = format!("node {id} runs, but has lost its data, so it cannot rejoin");
+    let step = Step::command("replace the node, which then copies the data", "");
+    let can_replace = survey.has_leader() && !matches!(survey.service, Service::Down(..));
+    can_replace.then(|| {
+        Finding::new(Code::NodeLeftBehind, Impact::Redundancy, observed).step(or_replace(
+            step,
+            id,
+            survey.operators(),
+        ))
+    })
 }
 
 /// The step for a primary that has no reachable quorum.

@@ -11,7 +11,7 @@ use proto::health::Code;
 use proto::operator::v1::FindingImpact as Impact;
 
 use super::finding::{Finding, Findings, Step};
-use super::outage::release;
+use super::outage::{release, start_secondary};
 use super::survey::Survey;
 use crate::edge::monitor::views::{NodeView, listed};
 use crate::edge::monitor::witness::{Obstacle, WitnessView, awaits_reinstatement};
@@ -54,7 +54,7 @@ fn replication(survey: &Survey<'_>, findings: &mut Findings) {
                 "wait for {secondary} to catch up; if it does not, repair the network from {primary} to it"
             )
         } else {
-            format!("this ends by itself once {secondary} is back")
+            format!("wait: replication resumes by itself once {secondary} is back")
         };
         let finding = Finding::new(Code::ReplicationDegraded, Impact::Attention, observed);
         findings.add(
@@ -125,10 +125,13 @@ fn old_primary(survey: &Survey<'_>) -> Option<Finding> {
     let (old, stage) = returning(survey)?;
     let (news, step) = match stage {
         OldPrimary::Away => {
-            let mut step = format!("start the nodes of {old}, or rebuild it if they are destroyed");
+            let mut step = format!(
+                "start the nodes of {old}, and check their disk space and logs if they do not stay \
+                 up; if they are destroyed, follow docs/runbooks/rebuild.md"
+            );
             if reinstatement::authority(state, survey.now).is_ok() {
                 step = format!(
-                    "{step}; they are wiped and reinstated a minute after they return, unless you \
+                    "{step}. They are wiped and reinstated a minute after they return, unless you \
                      first run tidemark centre reinstate --centre {old} --pause --reason \
                      \"keep the disks\""
                 );
@@ -202,11 +205,17 @@ fn check_witness(survey: &Survey<'_>, view: &WitnessView<'_>, findings: &mut Fin
     if witnessing.is_overridden {
         let observed =
             "operators overrode the witness, which may still grant a promotion that loses writes";
-        let step = format!(
-            "start {secondary} and the witness, and do not promote {secondary} until both are back"
-        );
+        let step = if survey.reaches(secondary) && unusable_witness(view.nodes).is_empty() {
+            Step::wait(format!(
+                "wait until {secondary} has caught up, and do not promote it"
+            ))
+        } else if survey.reaches(secondary) {
+            Step::physical(format!("start the witness, and do not promote {secondary}"))
+        } else {
+            Step::physical(start_secondary(survey, secondary))
+        };
         let finding = Finding::new(Code::WitnessOverridden, Impact::Attention, observed);
-        findings.add(finding.effect(UNPROTECTED).step(Step::physical(step)));
+        findings.add(finding.effect(UNPROTECTED).step(step));
     }
     findings
         .all

@@ -17,6 +17,7 @@ use crate::health::rules;
 /// session. If the secondary stays unreachable, the status warns of a possible branch for this long
 /// after the session's end.
 const UNRECORDED_BRANCH_MS: u64 = 24 * 3_600_000;
+const WEEK_MS: u64 = 7 * 24 * 3_600_000;
 
 pub(super) fn check(survey: &Survey<'_>, counts: Option<&RolloverStatus>, findings: &mut Findings) {
     let (edge, state, now) = (survey.edge, survey.state, survey.now);
@@ -48,27 +49,45 @@ pub(super) fn check(survey: &Survey<'_>, counts: Option<&RolloverStatus>, findin
             observed,
         ));
     }
-    for problem in calendar::lint_for_cluster(state, state.calendar(), now) {
-        // The calendar cannot know whether the secondary has opened a session without the primary.
-        if problem.code == "SESSION_NOT_OPENED" || problem.is_distant(state.calendar(), now) {
-            continue;
-        }
-        let impact = match problem.severity {
-            Severity::Warning => Impact::Attention,
-            Severity::Error => Impact::Service,
-        };
-        let finding = Finding::new(
-            Code::TimetableProblem,
-            impact,
-            format!("calendar: {}", problem.what),
-        );
-        let step = Step::physical("correct the timetable");
-        findings.add(
-            finding
-                .effect("a session may not open as planned")
-                .step(step),
-        );
-    }
+    // The calendar cannot know whether the secondary has opened a session without the primary.
+    let problems = calendar::lint_for_cluster(state, state.calendar(), now).into_iter();
+    let problems = problems
+        .filter(|one| one.code != "SESSION_NOT_OPENED" && !one.is_distant(state.calendar(), now));
+    findings
+        .all
+        .extend(problems.map(|one| timetable(survey, &one)));
+}
+
+fn timetable(survey: &Survey<'_>, problem: &calendar::Finding) -> Finding {
+    let impact = match problem.severity {
+        Severity::Warning => Impact::Attention,
+        Severity::Error => Impact::Service,
+    };
+    let step = match (problem.code.as_str(), survey.secondary()) {
+        ("CENTRE_WITHOUT_NODES", Some(from)) => Step::command(
+            format!("move the sessions of {from}, unless it returns in time"),
+            &format!("calendar move --from {from} --to {}", survey.primary()),
+        )
+        .reason(format!("{from} has no nodes")),
+        ("CLOSED_BY_OPERATOR", _) => Step::command("reopen the service", "calendar set --reopen")
+            .reason("resume the service")
+            .check_first("the cause of the closing has ended"),
+        ("SECONDARY_MISSING", Some(centre)) => Step::wait(format!("wait until {centre} is back")),
+        (_, _) => Step::physical(
+            "correct the timetable file as the finding says, and load it with tidemark calendar set",
+        ),
+    };
+    let observed = format!("calendar: {}", problem.what);
+    // A drill that is months away must not keep anybody up after a takeover.
+    let can_wait = (problem.first_opens).is_some_and(|at| at.since(survey.now) > WEEK_MS);
+    let finding = if can_wait {
+        Finding::new(Code::TimetableProblem, Impact::Note, observed).precheck(impact)
+    } else {
+        Finding::new(Code::TimetableProblem, impact, observed)
+    };
+    finding
+        .effect("a session may not open as planned")
+        .step(step)
 }
 
 fn rollover(
@@ -138,7 +157,9 @@ fn paused_codes(survey: &Survey<'_>) -> Option<Finding> {
     Some(
         finding
             .effect("people with an app must wait for its next code")
-            .step(Step::wait("this ends by itself")),
+            .step(Step::wait(format!(
+                "wait until {until}, when the pause of codes ends by itself"
+            ))),
     )
 }
 

@@ -108,6 +108,11 @@ impl<'a> Survey<'a> {
         self.hears_primary || self.edge.router().has_leader(&self.edge.node().main())
     }
 
+    /// Whether operators overrode the witness, and it or the secondary does not know yet.
+    pub(super) fn is_overridden(&self) -> bool {
+        self.state.witness().is_some_and(|one| one.is_overridden)
+    }
+
     pub(in crate::rpc) fn would_grant(&self) -> bool {
         self.witness.as_ref().is_some_and(WitnessView::would_grant)
     }
