@@ -76,7 +76,7 @@ impl Missing {
                 "a script backed up the backup's cluster, and none has backed up this one".into()
             }
             Self::ArchiveJob => {
-                "a script archived the audit records of the backup's cluster, and none may here"
+                "a script could archive the audit records of the backup's cluster, and none may here"
                     .into()
             }
         }

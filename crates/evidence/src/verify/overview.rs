@@ -103,7 +103,7 @@ fn logins(a: &Assessment) -> String {
         .filter(|cells| cells.iter().any(|cell| cell.passed > 0))
         .count();
     let when = match a.facts.subject {
-        BundleSubject::RoleChange { .. } => "in the first minute afterwards",
+        BundleSubject::RoleChange { .. } => "in the recorded time afterwards (at most a minute)",
         BundleSubject::Session(_) | BundleSubject::Period => "during the drill",
     };
     let is_probed = a

@@ -182,6 +182,9 @@ catalogue! {
     /// No drill has passed within the policy's interval.
     DrillOverdue = "DRILL_OVERDUE", "drills",
         "docs/runbooks/alerts.md#no-drill-has-passed";
+    /// A restore or a promotion placed a legal hold, so no audit record is archived.
+    ArchivingHeld = "ARCHIVING_HELD", "retention",
+        "docs/operate/audit-events.md#legal-holds";
     /// The policy asks for asynchronous replication.
     ReplicationAsync = "REPLICATION_ASYNC", "protection",
         "docs/runbooks/protection.md#change-the-mode";

@@ -8,6 +8,7 @@ use credential::approval;
 use credential::pki::key::PrivateKey;
 use custody::pkcs11::TokenKey;
 use domain::access::approval::Act;
+use domain::auth::migration::{self, Switch};
 use domain::schedule::session::Fencing;
 use domain::topology::witness::{self, WitnessMode};
 use domain::{ClusterId, Digest, UnixMs};
@@ -179,6 +180,11 @@ fn display_argument(act: &Act, name: &str, value: String) -> String {
         (Act::Recovery(terms), "deleted") => local_time::format(terms.deleted_at),
         (Act::Grant(terms), "from") => local_time::format(terms.from),
         (Act::Grant(terms), "until") => local_time::format(terms.until),
+        (Act::Migration(migration::Change::Switch { switch, .. }), "switch") => match *switch {
+            Switch::OffFrom(at) => format!("off from {}", local_time::format(at)),
+            Switch::OnFrom(at) => format!("on from {}", local_time::format(at)),
+            Switch::On | Switch::Off => value,
+        },
         // This does not claim that nothing is dropped: the removed node's log was not read.
         (Act::Nodes(change), "dropped") if change.tail.is_none() => {
             "not assessed (only a reinstatement lists lost writes)".to_owned()

@@ -25,8 +25,8 @@ pub(super) struct Requirements {
     optional: &'static [&'static str],
     /// Whether the items to waive must be named.
     needs_items: bool,
-    /// The placeholder of the file that must be given.
-    file: Option<&'static str>,
+    /// The placeholders of the files to give. The first is required.
+    files: &'static [&'static str],
     /// The most files that may be given.
     files_max: usize,
     /// The value of `--confirm`.
@@ -51,11 +51,11 @@ impl Requirements {
                 needs.confirmation = Some(act.participant.to_string());
             }
             Act::DeleteCaller(caller) => needs.confirmation = Some(caller.to_string()),
-            Act::ChangeRequest(_, _, Some(_)) => needs.take_files("CARD-VERIFIER", 1),
-            Act::Register(_) => needs.take_files("CERTIFICATE", 1),
-            Act::Import(terms) if terms.participants == 0 => needs.take_files("ROWS", 2),
-            Act::Import(_) => needs.take_files("ACCOUNTS", 2),
-            Act::Recovery(_) => needs.take_files("BACKUP", usize::MAX),
+            Act::ChangeRequest(_, _, Some(_)) => needs.take_files(&["CARD-VERIFIER"], 1),
+            Act::Register(_) => needs.take_files(&["CERTIFICATE"], 1),
+            Act::Import(terms) if terms.participants == 0 => needs.take_files(&["ROWS"], 2),
+            Act::Import(_) => needs.take_files(&["ACCOUNTS", "PARTICIPANTS"], 2),
+            Act::Recovery(_) => needs.take_files(&["BACKUP"], usize::MAX),
             Act::Promotion(terms) => {
                 needs.optional = &[NO_LOSS, "--name-dead="];
                 if terms.accepted_loss != Loss::None {
@@ -107,8 +107,8 @@ impl Requirements {
         needs
     }
 
-    fn take_files(&mut self, first: &'static str, files_max: usize) {
-        (self.file, self.files_max) = (Some(first), files_max);
+    fn take_files(&mut self, files: &'static [&'static str], files_max: usize) {
+        (self.files, self.files_max) = (files, files_max);
     }
 
     fn check(&mut self, fact: &str) {
@@ -140,7 +140,7 @@ impl Requirements {
             words.push("--waive=ITEM".to_owned());
         }
         if !has("--file") {
-            words.extend(self.file.iter().map(|name| format!("--file={name}")));
+            words.extend(self.files.iter().map(|name| format!("--file={name}")));
         }
         let confirmation = self.confirmation.iter();
         words.extend(confirmation.map(|target| format!("--confirm {target}")));
@@ -161,7 +161,7 @@ impl Requirements {
         if self.needs_items && flags.waive.is_empty() && !flags.waive_all {
             missing.push("--waive or --waive-all".to_owned());
         }
-        let files = self.file.iter().skip(flags.file.len());
+        let files = self.files.iter().take(1).skip(flags.file.len());
         missing.extend(files.map(|name| format!("--file={name}")));
         let is_unconfirmed = flags.confirm.confirm.is_none() && !can_ask && !flags.change.dry_run;
         if let Some(target) = self.confirmation.as_ref().filter(|_| is_unconfirmed) {

@@ -65,7 +65,11 @@ async fn list(connection: &Connection, output: Output) -> Result<(), Failure> {
             Err(failure) => output.note(&format!("warning: {failure}")),
         }
     }
-    entries.sort_by_key(|entry| wire::unix_ms(entry.listed.expire_time.as_ref()));
+    // A grant can be signed only after its script's registration.
+    entries.sort_by_key(|entry| {
+        let expiry = wire::unix_ms(entry.listed.expire_time.as_ref());
+        (!matches!(entry.act, Act::Register(_)), expiry)
+    });
     if listing.omitted > 0 {
         output.note(&format!("{} more are not listed", listing.omitted));
     }

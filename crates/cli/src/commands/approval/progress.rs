@@ -22,7 +22,7 @@ pub(crate) fn progress(act: &Act, (have, need): (u32, u32), known: &[String]) ->
     let verb = if is_promotion { "promoted" } else { "changed" };
     format!(
         "{count}; nothing is {verb} yet\nnext: within 25 minutes, another operator (--as NAME){} \
-         runs:\n  {}",
+         repeats this command, or runs:\n  {}",
         check_first.unwrap_or_default(),
         needs.command(&act.id(), known)
     )

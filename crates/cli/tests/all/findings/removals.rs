@@ -18,6 +18,7 @@ const FIRM_SIZE: usize = 4_000;
 fn printed_commands_complete_a_restored_cluster_and_keep_removed_access_removed_i13() {
     let (mut old, old_witness) = start("automatic", |_| ());
     old.import();
+    approve_twice(&old, "audit retention --days 400");
     let backup = back_up(&old);
     change(&old, "account suspend C00001U1");
     let trail = export(&old, "old.audit");
@@ -55,6 +56,11 @@ fn printed_commands_complete_a_restored_cluster_and_keep_removed_access_removed_
     READER
         .sees(&cluster, Code::RemovalGap)
         .checks_first("no more records exist")
+        .run_command(&cluster)
+        .goes(&cluster);
+    READER
+        .sees(&cluster, Code::ArchivingHeld)
+        .checks_first("neither placed a hold")
         .run_command(&cluster)
         .goes(&cluster);
 }

@@ -25,11 +25,11 @@ pub(super) fn checks(current: &GetStatusResponse, all: &[&GetStatusResponse]) ->
     checks.extend(passed.map(|check| Check::ok(&check.check, check.observed)));
     if current.assessment.is_none() {
         let found = format!(
-            "node {} runs an earlier release, which does not check disks, backups or fence hooks",
+            "node {} runs an earlier release, so disks, backups, fence hooks and more were not checked",
             current.node_id
         );
         let next = "until the upgrade, also run that release's own doctor";
-        checks.push(Check::problem(Level::Ok, "versions", found, next));
+        checks.push(Check::problem(Level::Warning, "versions", found, next));
     }
     checks
 }

@@ -7,7 +7,7 @@ use domain::UnixMs;
 use proto::admin::v1::{
     ActReviewState, ChangeRequestState, ListActReviewsRequest, ListChangeRequestsRequest,
 };
-use proto::audit::v1::{GetCheckpointRequest, GetRetentionRequest};
+use proto::audit::v1::GetCheckpointRequest;
 use proto::operator::v1::{
     GetCalendarRequest, GetCalendarResponse, GetStatusResponse, KeyStage, LintCalendarRequest,
     ListApplicationsRequest, ListKeysRequest,
@@ -50,7 +50,6 @@ pub(super) async fn of(
     // Under earlier rules, operators could not follow the advice.
     if status.rules_version >= domain::apply::rules::V6 {
         checks.extend(or_not_run("clients", clients(node).await));
-        checks.extend(or_not_run("retention", retention(node).await));
     }
     if status.rules_version >= domain::apply::rules::V7 {
         checks.extend(or_not_run("waivers", super::waivers::check(node).await));
@@ -87,24 +86,6 @@ async fn clients(node: &Operator) -> Result<Vec<Check>, Failure> {
     let next =
         "tidemark application update ID --real-days; on such a day, tidemark application admit";
     Ok(vec![Check::problem(Level::Warning, "clients", found, next)])
-}
-
-/// Reports a legal hold that stops archiving although no operator placed it.
-async fn retention(node: &Operator) -> Result<Vec<Check>, Failure> {
-    let request = node.request(GetRetentionRequest {}, None);
-    let current = read_response(node.retention().get_retention(request).await)?;
-    if !current.automatic_hold || current.settings.unwrap_or_default().days.is_none() {
-        return Ok(Vec::new());
-    }
-    let found = "a restore or promotion placed a legal hold, so no audit record is archived";
-    let next = "unless the lost writes placed a hold or lengthened the period, two operators run \
-                tidemark audit retention --lift-hold";
-    Ok(vec![Check::problem(
-        Level::Warning,
-        "retention",
-        found,
-        next,
-    )])
 }
 
 async fn keys(node: &Operator) -> Result<Vec<Check>, Failure> {

@@ -119,9 +119,11 @@ fn a_second_runner_is_refused_and_an_abandoned_drill_is_recorded_without_its_sec
     let secrets = cluster.path(S2).join("canary-secrets.json");
     assert!(secrets.exists());
     cluster.kill(&[2]);
+    let approve = ["session", "approve", S2, "--act", "resume"];
+    cluster.expect_two_approvals(&approve, LOSS, "2 of 2");
     let abandon = ["session", "abandon", S2, "--confirm", S2];
     let flags = ["--accept-split-brain", "--reason", "west is down"];
-    cluster.expect_two_approvals(&with(&abandon, &flags), LOSS, "is abandoned");
+    cluster.expect(&with(&abandon, &flags), LOSS, &[]);
 
     let reason = format!("{S2} was abandoned: west is down");
     let first = run.end();

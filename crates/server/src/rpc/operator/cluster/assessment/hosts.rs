@@ -137,6 +137,7 @@ fn disks(views: &[NodeView], findings: &mut Findings) {
         least = least.min(free);
         let observed = format!("node {id}: {} of {} free", size(free), size(total));
         if is_disk_full(node) {
+            let observed = format!("{observed}, but it needs 512 MiB and 2 %");
             let finding = Finding::new(Code::DiskFull, Impact::Redundancy, observed);
             add(finding.effect("a node stops when its disk is full"));
         } else if rules::disk(free, total) == Verdict::Warning {

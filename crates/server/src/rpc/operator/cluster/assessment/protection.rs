@@ -129,13 +129,17 @@ fn old_primary(survey: &Survey<'_>) -> Option<Finding> {
                 "start the nodes of {old}, and check their disk space and logs if they do not stay \
                  up; if they are destroyed, follow docs/runbooks/rebuild.md"
             );
-            if reinstatement::authority(state, survey.now).is_ok() {
-                step = format!(
+            step = match reinstatement::authority(state, survey.now) {
+                Ok(_) => format!(
                     "{step}. They are wiped and reinstated a minute after they return, unless you \
                      first run tidemark centre reinstate --centre {old} --pause --reason \
                      \"keep the disks\""
-                );
-            }
+                ),
+                Err(why) if witness::is_unattended(state) => {
+                    format!("{step}. They are not reinstated automatically, because {why}")
+                }
+                Err(_) => step,
+            };
             ("has not returned".to_owned(), Step::physical(step))
         }
         OldPrimary::Rejoining(0) => {

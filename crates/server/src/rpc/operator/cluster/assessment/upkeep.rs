@@ -2,6 +2,7 @@
 //! and whatever awaits a second person.
 
 use domain::access::approval::Act;
+use domain::audit::retention::Retention;
 use domain::auth::revocation::ListSet;
 use domain::directory::account::By;
 use domain::topology::shape::{self, Missing};
@@ -29,6 +30,7 @@ pub(super) fn check(survey: &Survey<'_>, findings: &mut Findings) {
         findings.add(after_restore(survey, missing));
     }
     backups(survey, findings);
+    findings.all.extend(held_archiving(survey));
     drills(survey, findings);
     revocation_lists(survey, findings);
     mail(survey, findings);
@@ -152,6 +154,24 @@ fn backups(survey: &Survey<'_>, findings: &mut Findings) {
     } else {
         findings.otherwise(Code::BackupOverdue, observed);
     }
+}
+
+/// Reports a legal hold that no operator placed. A restore is not complete while it stands.
+fn held_archiving(survey: &Survey<'_>) -> Option<Finding> {
+    let retention = Retention::from_state(survey.state);
+    retention.settings.days?;
+    let hold = retention.holds().find(|hold| hold.by.is_none())?;
+    let observed = "a restore or promotion placed a legal hold, so no audit record is archived";
+    let finding = match shape::restored_backup_time(survey.state) {
+        Some(_) => Finding::new(Code::ArchivingHeld, Impact::Attention, observed),
+        None => Finding::upkeep(Code::ArchivingHeld, Impact::Attention, observed),
+    };
+    let command = format!("audit retention --lift-hold --matter {}", hold.sequence);
+    let step = Step::command("lift the hold", &command)
+        .reason("the lost writes need no hold")
+        .by_operators(survey.operators())
+        .check_first("the lost writes neither placed a hold nor lengthened the retention period");
+    Some(finding.step(step))
 }
 
 /// There is no check unless the policy sets an interval.
