@@ -209,7 +209,7 @@ fn words(act: &Act, flags: &Sign, circumstances: Circumstances<'_>) -> Option<Wo
         Act::Policy(_, replaced) => Words::new("policy set")
             .each("--etag", replaced)
             .files(file, "--file", flags),
-        Act::Import(_) if circumstances.has_roles => {
+        Act::Import(terms) if circumstances.has_roles && terms.participants == 0 => {
             Words::new("account import-roles").files(file, "--file", flags)
         }
         Act::Import(_) => Words::new("account import").files(file, "--participants", flags),
