@@ -1,4 +1,4 @@
-//! `drill list`: the recorded drills with their verdicts, and the scheduled drills that never ran.
+//! `drill list`: every drill that has ended or was missed, with its verdict.
 
 use serde_json::json;
 
@@ -22,7 +22,7 @@ pub(super) async fn run(connection: &Connection, output: Output) -> Result<(), F
         let untested = Verdict::NotTested.word();
         let verdict = match drill.missed {
             true => "MISSED",
-            // The runner records a drill without any login like this.
+            // This marks a drill without any login, or without a runner.
             false if !result.passed && result.detail.starts_with(untested) => untested,
             false => Verdict::of(result.passed).word(),
         };

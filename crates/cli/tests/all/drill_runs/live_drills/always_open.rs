@@ -83,7 +83,8 @@ fn an_early_runner_waits_opens_at_once_and_sends_a_hold_to_answer_holds() {
     assert_eq!(code, PRE_CHECK, "{output}");
     let advice = format!("an operator runs tidemark session answer-holds {S2}");
     assert!(output.contains(&advice), "{output}");
-    assert!(!cluster.expect(&["drill", "list"], DONE, &[]).contains(S2));
+    let unrecorded = [S2, "not tested", "without a runner's result"];
+    cluster.expect(&["drill", "list"], DONE, &unrecorded);
 
     let row = output.lines().find(|row| row.contains("C00001U1")).unwrap();
     let item = row.split_whitespace().next().unwrap();

@@ -7,8 +7,9 @@ use std::str::FromStr;
 use domain::access::script;
 use domain::drill::{self, DrillKind, DrillRecord, DrillResult};
 use domain::schedule::calendar::Session;
-use domain::schedule::session::Command;
+use domain::schedule::session::{Command, Ending, Phase, Plan};
 use domain::{Rejection, SessionId, State, UnixMs};
+use evidence::Verdict;
 use proto::operator::v1 as operator;
 
 use super::{advice, find_session, read_session, session_message};
@@ -118,7 +119,7 @@ pub(super) async fn record(
     Ok(operator::RecordDrillResponse {})
 }
 
-/// A drill's position in the list, which also serves as the page token. A missed drill without a
+/// A drill's position in the list, which also serves as the page token. A drill without a
 /// stored record is placed among the records by its time.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct ListPosition {
@@ -219,31 +220,91 @@ fn missed_without_record<'a>(
     missed
 }
 
-/// The list's entries for the latest missed drills that have no record.
+/// The list's entries for the latest drills that have no record.
 fn unrecorded(edge: &Edge, state: &State) -> Vec<(ListPosition, operator::Drill)> {
-    let missed = missed_without_record(edge, state, edge.now(state));
-    let latest = missed.into_iter().rev();
-    let entry = |(session, at): (&Session, UnixMs)| {
+    let missed = missed_without_record(edge, state, edge.now(state)).into_iter();
+    let mut drills: Vec<(UnixMs, operator::Drill)> = missed
+        .map(|(session, at)| {
+            let detail = drill::NEVER_OPENED.to_owned();
+            let drill = operator::Drill {
+                missed: true,
+                ..without_bundle(DrillKind::Planned, &session.id, at, detail)
+            };
+            (at, drill)
+        })
+        .collect();
+    // A drill from before the oldest record may have had one that was evicted.
+    let last_number = drill::records(state).last().map_or(0, |last| last.number);
+    let oldest = drill::records(state).next().map(|first| first.at);
+    let known_from = oldest.filter(|_| last_number > drill::RECORDS_MAX as u64);
+    let ended = state
+        .plans()
+        .filter_map(|plan| ended_without_record(state, plan));
+    drills.extend(ended.filter(|(at, _)| Some(*at) >= known_from));
+    drills.sort_by_key(|(at, _)| *at);
+    let entry = |(at, drill): (UnixMs, operator::Drill)| {
         let before = drill::records(state).take_while(|record| record.at <= at);
         let position = ListPosition {
             record: before.last().map_or(0, |record| record.number),
             unrecorded_at: at.0,
         };
-        let drill = operator::Drill {
-            result: Some(operator::DrillResult {
-                kind: DrillKind::Planned.name().to_owned(),
-                session: session.id.to_string(),
-                passed: false,
-                bundle_digest: String::new(),
-                detail: drill::NEVER_OPENED.to_owned(),
-            }),
-            end_time: Some(convert::time(at)),
-            actor: String::new(),
-            missed: true,
-        };
         (position, drill)
     };
-    latest.take(UNRECORDED_MAX).map(entry).collect()
+    let latest = drills.into_iter().rev().take(UNRECORDED_MAX);
+    latest.map(entry).collect()
+}
+
+/// Describes a drill whose branch has ended, if no runner has recorded its result. Operators ran it
+/// by hand, or its runner died or was refused.
+fn ended_without_record(state: &State, plan: &Plan) -> Option<(UnixMs, operator::Drill)> {
+    let sealed = plan.sealed.as_ref()?;
+    if plan.boundary.is_none() || drill::has_record(state, &plan.session) {
+        return None;
+    }
+    let kind = if plan.shadow.is_some() {
+        DrillKind::Shadow
+    } else if plan.unplanned.is_some() {
+        DrillKind::PrimaryOff
+    } else {
+        DrillKind::Planned
+    };
+    let reason = sealed.gap_accepted.as_deref().unwrap_or("no reason given");
+    let mut detail = if plan.phase == Phase::RolledOver {
+        // `drill list` of every release takes its verdict from this start.
+        let untested = Verdict::NotTested.word();
+        format!("{untested}: rolled over without a runner's result")
+    } else if sealed.ending == Some(Ending::Cancelled) {
+        format!("cancelled: {reason}")
+    } else {
+        format!("abandoned: {reason}")
+    };
+    let approvers: Vec<String> = plan.approved_by.keys().map(ToString::to_string).collect();
+    if !approvers.is_empty() {
+        detail = format!("{detail}; opening approved by {}", approvers.join(", "));
+    }
+    let drill = without_bundle(kind, &plan.session.id, sealed.at, detail);
+    Some((sealed.at, drill))
+}
+
+/// A drill without evidence, which therefore has not passed.
+fn without_bundle(
+    kind: DrillKind,
+    session: &SessionId,
+    at: UnixMs,
+    detail: String,
+) -> operator::Drill {
+    operator::Drill {
+        result: Some(operator::DrillResult {
+            kind: kind.name().to_owned(),
+            session: session.to_string(),
+            passed: false,
+            bundle_digest: String::new(),
+            detail,
+        }),
+        end_time: Some(convert::time(at)),
+        actor: String::new(),
+        missed: false,
+    }
 }
 
 fn message(record: &DrillRecord) -> operator::Drill {
