@@ -24,6 +24,8 @@ SILENCED = (
     r"status: .* awaits? review",
     # Some drills take business hours on purpose.
     r"(doctor timetable|status: calendar): .*is within business hours",
+    # Granting a drill is planned work, which `PausingDrill` does on the day.
+    r"status: .* no grant or approval lets anybody open it",
 )
 
 # Returns False if there is nothing to do yet.

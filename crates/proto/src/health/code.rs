@@ -146,6 +146,9 @@ catalogue! {
     /// The timetable has a problem in the near future.
     TimetableProblem = "TIMETABLE_PROBLEM", "status",
         "docs/operate/timetable.md";
+    /// A session at the secondary is due within a day, and nobody may open it.
+    DrillUnapproved = "DRILL_UNAPPROVED", "status",
+        "docs/operate/findings.md#unapproved-drills";
     /// The go-live date has come without approval.
     GoLiveUnapproved = "GO_LIVE_UNAPPROVED", "status",
         "docs/rules/accounts.md#go-live";

@@ -1,5 +1,6 @@
 //! Causes each finding on real processes, takes the step that `status` prints, and sees it go.
 
+mod drills;
 mod hosts;
 mod nodes;
 mod outages;

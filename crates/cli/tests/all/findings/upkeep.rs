@@ -14,9 +14,7 @@ use crate::exit::DONE;
 use crate::failover::loss::harness::{approve_twice, back_up, change, run, save};
 use crate::failover::loss::recovered::{GRANT, run_job, with_script};
 use crate::failover::protection::set_replication_mode;
-use crate::failover::witness::harness::{
-    EAST, WEST, initialise, schedule_drill, set_clock, set_timetable,
-};
+use crate::failover::witness::harness::{EAST, WEST, initialise, set_clock, set_timetable};
 
 const MINUTE_MS: u64 = 60_000;
 const HOUR_MS: u64 = 60 * MINUTE_MS;
@@ -172,12 +170,13 @@ fn overdue_drill_ends_with_a_shadow_drill_which_is_reported_while_it_runs() {
 fn doubtful_timetable_and_async_replication_are_reported_until_they_are_corrected() {
     let cluster = Cluster::start_nodes(&[EAST, WEST], || initialise(&[]));
     cluster.wait_until_protected();
-    schedule_drill(&cluster);
+    let only_today = "zone = 'Europe/London'\n[[day]]\ndate = 2023-06-10\n[[day.session]]\n\
+        id = 'B'\nrole = 'primary'\npurpose = 'business'\nopens = '17:00'\ncloses = '23:00'\n";
+    set_timetable(&cluster, only_today);
     let problem = READER
-        .sees_with(&cluster, Code::TimetableProblem, "no source reference")
+        .sees_with(&cluster, Code::TimetableProblem, "no weekly rule")
         .advises("physical", "correct the timetable");
-    let timetable = fs::read_to_string(cluster.path("drill.toml")).unwrap();
-    set_timetable(&cluster, &format!("{timetable}source = 'Notice 1'\n"));
+    set_timetable(&cluster, "zone = 'Europe/London'\nalways_open = true\n");
     problem.goes(&cluster);
 
     set_replication_mode(&cluster, "async");

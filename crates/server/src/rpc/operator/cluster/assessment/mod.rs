@@ -19,6 +19,7 @@ mod answers;
 mod finding;
 mod hosts;
 mod nodes;
+mod openings;
 mod outage;
 mod protection;
 mod removals;
@@ -60,6 +61,7 @@ pub(super) fn judge(survey: &Survey<'_>, rollover: Option<&RolloverStatus>) -> J
     if state.primary().is_some() {
         protection::check(survey, &mut findings);
         sessions::check(survey, rollover, &mut findings);
+        openings::check(survey, &mut findings);
         removals::check(survey, &mut findings);
         upkeep::check(survey, &mut findings);
         // This comes last, because an outage takes its step from the finding that causes it.

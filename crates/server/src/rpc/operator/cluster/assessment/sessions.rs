@@ -18,6 +18,9 @@ use crate::health::rules;
 /// after the session's end.
 const UNRECORDED_BRANCH_MS: u64 = 24 * 3_600_000;
 const WEEK_MS: u64 = 7 * 24 * 3_600_000;
+/// The calendar cannot know whether the secondary has opened a session without the primary, and a
+/// session's `source` is optional.
+const IGNORED_LINTS: [&str; 2] = ["SESSION_NOT_OPENED", "NO_SOURCE"];
 
 pub(super) fn check(survey: &Survey<'_>, counts: Option<&RolloverStatus>, findings: &mut Findings) {
     let (edge, state, now) = (survey.edge, survey.state, survey.now);
@@ -49,10 +52,10 @@ pub(super) fn check(survey: &Survey<'_>, counts: Option<&RolloverStatus>, findin
             observed,
         ));
     }
-    // The calendar cannot know whether the secondary has opened a session without the primary.
     let problems = calendar::lint_for_cluster(state, state.calendar(), now).into_iter();
-    let problems = problems
-        .filter(|one| one.code != "SESSION_NOT_OPENED" && !one.is_distant(state.calendar(), now));
+    let problems = problems.filter(|one| {
+        !IGNORED_LINTS.contains(&one.code.as_str()) && !one.is_distant(state.calendar(), now)
+    });
     findings
         .all
         .extend(problems.map(|one| timetable(survey, &one)));

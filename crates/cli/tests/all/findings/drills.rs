@@ -1,0 +1,77 @@
+//! The finding about a scheduled drill that nobody may open.
+
+use proto::health::Code;
+
+use super::outages::{start_without_witness, wait_until_serving};
+use super::reader::READER;
+use crate::drill_runs::scripts::register_script;
+use crate::exit::DONE;
+use crate::failover::witness::harness::{
+    DRILL, EAST, WEST, advance, schedule_drill, set_timetable, until_done,
+};
+
+/// The clock starts at 17:55 on the day before.
+const TOMORROW: &str = "zone = 'Europe/London'\nalways_open = true\n[[day]]\ndate = 2023-06-11\n\
+    [[day.session]]\nid = 'D'\ncentre = 'west'\npurpose = 'drill'\n\
+    opens = '19:00'\ncloses = '20:00'\n";
+
+#[test]
+fn drill_without_a_grant_is_a_warning_from_a_day_ahead_until_the_printed_grant() {
+    let cluster = start_without_witness();
+    register_script(&cluster);
+    // The drill is 25 hours away. Its `source` is optional, so that is no finding either.
+    set_timetable(&cluster, TOMORROW);
+    let findings = READER.status(&cluster)["findings"].to_string();
+    for code in [Code::DrillUnapproved, Code::TimetableProblem] {
+        assert!(!findings.contains(code.as_str()), "{findings}");
+    }
+
+    advance(&cluster, EAST, "19:01");
+    let forgotten = READER
+        .sees(&cluster, Code::DrillUnapproved)
+        .advises("command", "grant it to script/saturday")
+        .checks_first("runs the drills");
+    assert_eq!(READER.status(&cluster)["verdict"], "WARNING");
+    forgotten.run_command(&cluster).goes(&cluster);
+
+    // The grant covers the session only as it was planned.
+    set_timetable(&cluster, &TOMORROW.replace("20:00", "20:30"));
+    READER
+        .sees(&cluster, Code::DrillUnapproved)
+        .run_command(&cluster)
+        .goes(&cluster);
+}
+
+#[test]
+fn drill_by_hand_is_a_note_until_it_can_be_approved_and_is_listed_afterwards() {
+    let cluster = start_without_witness();
+    schedule_drill(&cluster);
+    READER
+        .sees(&cluster, Code::DrillUnapproved)
+        .advises("wait", "wait until 18:40")
+        .stays();
+    let reasons = READER.status(&cluster)["reasons"].to_string();
+    assert!(!reasons.contains("lets anybody open it"), "{reasons}");
+
+    advance(&cluster, EAST, "18:45");
+    let due = READER
+        .sees_with(&cluster, Code::DrillUnapproved, "or remove it")
+        .advises("command", "approve its opening");
+    assert_eq!(READER.status(&cluster)["verdict"], "WARNING");
+    due.run_command(&cluster).goes(&cluster);
+
+    advance(&cluster, EAST, "19:00");
+    let run = |step: &str| {
+        until_done(
+            &cluster,
+            EAST,
+            &["session", step, DRILL, "--confirm", DRILL],
+        )
+    };
+    run("open");
+    wait_until_serving(&cluster, WEST);
+    run("close");
+    run("rollover");
+    let words = ["planned", "not tested", "approved by alice, bob"];
+    cluster.expect(&["drill", "list"], DONE, &words);
+}
