@@ -17,7 +17,7 @@ pub use toolkit::{args, exit, import, logging, operator, poll, profile, render, 
 
 use exit::{Exit, Failure};
 use parser::Tidemark;
-use render::{Output, stdout};
+use render::{Output, document, stdout};
 
 /// Runs the parsed command and reports its result.
 #[consensus::boxed(?Send)]
@@ -28,7 +28,9 @@ pub async fn run(flags: Tidemark) -> Exit {
         result = flags.command.run(output) => result,
         () = stdout::closed(), if is_watch => Ok(()),
     };
-    let exit = report(result, output);
+    let failed = report(result, output);
+    document::finish(failed.as_ref());
+    let exit = failed.map_or(Exit::Done, |failure| failure.exit);
     let Some(failure) = stdout::failure() else {
         return exit;
     };
@@ -41,25 +43,29 @@ pub async fn run(flags: Tidemark) -> Exit {
     }
 }
 
-fn report(result: Result<(), Failure>, output: Output) -> Exit {
+/// Prints the result to stderr. Returns the cause of any exit code but 0.
+fn report(result: Result<(), Failure>, output: Output) -> Option<Failure> {
     // A command that fails may have made some of its changes.
     if let Some(warning) = operator::protection::take_warning() {
         output.note(&warning);
     }
     match result {
         Ok(()) if operator::was_degraded() => {
-            output.note(operator::protection::degraded_result());
-            Exit::Loss
+            let text = operator::protection::degraded_result();
+            output.note(text);
+            let what = text.lines().next().unwrap_or(text);
+            let failure = Failure::new(Exit::Loss, what).with_reason("DONE_UNPROTECTED");
+            Some(failure.next("tidemark status"))
         }
         Ok(()) => {
             if operator::was_unconfirmed() {
                 output.note(operator::UNCONFIRMED_WARNING);
             }
-            Exit::Done
+            None
         }
         Err(failure) => {
             output.failure(&failure);
-            failure.exit
+            Some(failure)
         }
     }
 }

@@ -5,8 +5,8 @@ use std::process::ExitCode;
 
 use tidemark::exit::{Exit, Failure};
 use tidemark::logging;
-use tidemark::parser::{Command, Tidemark};
-use tidemark::render::{Format, Output, stdout};
+use tidemark::parser::{self, Command, Tidemark};
+use tidemark::render::{Format, Output, document, stdout};
 
 /// A change makes hundreds of allocations on several threads. With the system allocator, they take
 /// a fifth of its time.
@@ -22,6 +22,7 @@ fn main() -> ExitCode {
             .unwrap_or_else(|error| report(&Failure::internal(format!("cannot start: {error}")))),
         Err(usage) if usage.use_stderr() => {
             let _stderr_failed = usage.print();
+            document::finish(Some(&parser::usage::failure(&usage)));
             Exit::Usage
         }
         // `--help` and `--version`.
@@ -52,5 +53,6 @@ fn run(flags: Tidemark) -> io::Result<Exit> {
 
 fn report(failure: &Failure) -> Exit {
     Output::new(Format::Table).failure(failure);
+    document::finish(Some(failure));
     failure.exit
 }

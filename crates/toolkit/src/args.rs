@@ -110,6 +110,7 @@ pub fn accept_if_done(
     match done {
         Err(failure) if failure.exit == Exit::Already && ok_if_done => {
             output.note(&failure.what);
+            crate::render::document::already_done();
             Ok(())
         }
         other => other,

@@ -4,6 +4,7 @@ use std::fmt;
 use std::process::ExitCode;
 
 use evidence::Severity;
+use serde_json::{Map, Value};
 
 /// The next step when replicas disagree.
 pub const ESCALATE: &str = "change nothing, preserve the data directories, and escalate; \
@@ -41,6 +42,23 @@ impl Exit {
     pub fn code(self) -> u8 {
         self as u8
     }
+
+    /// The reason that scripts get for a failure without a more specific one.
+    #[must_use]
+    pub fn reason(self) -> &'static str {
+        match self {
+            Self::Done => "DONE",
+            Self::Internal => "INTERNAL",
+            Self::Usage => "USAGE",
+            Self::PreCheck => "PRECONDITION_FAILED",
+            Self::Refused => "REFUSED",
+            Self::Unknown => "OUTCOME_UNKNOWN",
+            Self::Loss => "LOSS",
+            Self::Mismatch => "MISMATCH",
+            Self::Already => "ALREADY_SO",
+            Self::PinRejected => "PIN_REJECTED",
+        }
+    }
 }
 
 impl From<Severity> for Exit {
@@ -68,8 +86,10 @@ pub struct Failure {
     pub what: String,
     /// The next step, if one is known.
     pub next: Option<String>,
-    /// The stable reason of a node's refusal, for scripts.
+    /// The stable reason for scripts: a node's, or one that the command found itself.
     pub reason: Option<String>,
+    /// Data for scripts, such as the items that wait. Boxed to keep every `Result` small.
+    pub details: Option<Box<Map<String, Value>>>,
 }
 
 impl Failure {
@@ -81,6 +101,7 @@ impl Failure {
             what: what.into(),
             next: None,
             reason: None,
+            details: None,
         }
     }
 
@@ -119,6 +140,21 @@ impl Failure {
     #[must_use]
     pub fn next(mut self, next: impl Into<String>) -> Self {
         self.next = Some(next.into());
+        self
+    }
+
+    /// Sets the stable reason. List a new one in `docs/operate/process.md`.
+    #[must_use]
+    pub fn with_reason(mut self, reason: &str) -> Self {
+        self.reason = Some(reason.to_owned());
+        self
+    }
+
+    /// Adds a key to the details.
+    #[must_use]
+    pub fn with_detail(mut self, key: &str, value: Value) -> Self {
+        let details = self.details.get_or_insert_default();
+        details.insert(key.to_owned(), value);
         self
     }
 }

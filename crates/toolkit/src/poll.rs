@@ -13,6 +13,7 @@ pub fn timed_out(what: &str, last: Option<Failure>) -> Failure {
         Exit::PreCheck,
         format!("timed out waiting for {what}{cause}"),
     )
+    .with_reason("TIMED_OUT")
     .next("check tidemark status, then run this command again")
 }
 

@@ -134,26 +134,28 @@ impl Profile {
     /// # Errors
     /// If it cannot be read, has unknown fields, or names no node.
     pub fn read(path: &Path) -> Result<Self, Failure> {
-        let text = read_text(path).map_err(|error| {
-            file_failure("read", path, &error).next(
+        let text =
+            read_text(path).map_err(|error| {
+                file_failure("read", path, &error).with_reason("NO_PROFILE").next(
                 "check --profile or TIDEMARK_PROFILE; `tidemark init` writes DIR/profile.toml",
             )
-        })?;
+            })?;
+        let invalid = |what: String| Failure::pre_check(what).with_reason("BAD_PROFILE");
         let file: File = input::file::parse_toml(&text).map_err(|error| {
-            Failure::pre_check(format!(
+            invalid(format!(
                 "{} is not a valid profile: {error}",
                 path.display()
             ))
         })?;
         let cluster = file.cluster.parse().map_err(|_| {
-            Failure::pre_check(format!(
+            invalid(format!(
                 "{}: `cluster` is not a UUID: \"{}\"",
                 path.display(),
                 file.cluster
             ))
         })?;
         if file.node.is_empty() {
-            return Err(Failure::pre_check(format!(
+            return Err(invalid(format!(
                 "{} lists no node: add a [[node]] with its addresses",
                 path.display()
             )));

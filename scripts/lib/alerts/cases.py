@@ -252,7 +252,7 @@ def corrected_clocks(site: Site, prometheus: Prometheus) -> None:
     write(site)
     site.restart_at(right)
     prometheus.fires("LineClockAhead")
-    until("the repair", lambda: site.cli("clock repair --ok-if-done --output=json"))
+    until("the repair", lambda: "already_done" not in site.cli("clock repair --ok-if-done --output=json"))
     prometheus.clears("LineClockAhead")
 
 

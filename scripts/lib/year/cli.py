@@ -26,9 +26,16 @@ class Result:
 
     def json(self) -> Any:
         try:
-            return json.loads(self.stdout)
+            document = json.loads(self.stdout)
         except ValueError:
             raise BenchError(f"no JSON, and exit code {self.code}: {self.stderr[-800:]}") from None
+        if not self.has_data():
+            raise BenchError(f"only an error, and exit code {self.code}: {self.stderr[-800:]}")
+        return document
+
+    def has_data(self) -> bool:
+        """Whether the command printed more than its failure. Earlier releases then print nothing."""
+        return bool(self.stdout) and list(json.loads(self.stdout)) != ["error"]
 
 
 def as_script(name: str) -> str:

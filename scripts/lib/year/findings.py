@@ -43,7 +43,7 @@ def alerts(world: World) -> list[str]:
 def alerts_and_status(world: World) -> list[str]:
     found = alerts(world)
     status = world.cli.run("status --timeout=5s", ANY)
-    if not status.stdout:
+    if not status.has_data():
         return [*found, f"status failed: {status.stderr}"]
     if status.json()["verdict"] != "OK":
         found += [f"status: {reason}" for reason in status.json()["reasons"]]
@@ -52,7 +52,7 @@ def alerts_and_status(world: World) -> list[str]:
 
 def doctor(world: World) -> list[str]:
     result = world.cli.run("doctor --timeout=5s", ANY)
-    if not result.stdout:
+    if not result.has_data():
         return [f"doctor failed: {result.stderr}"]
     return [
         f"doctor {check['check']}: {check['found']}; next: {check['next']}"

@@ -13,10 +13,11 @@ use crate::commands::directory::{account, login, method, participant, request, r
 use crate::commands::sessions::{calendar, drill, session};
 use crate::commands::setup::{certificate, demo, init, manual, protos, serve};
 use crate::exit::Failure;
-use crate::render::{Format, Output};
+use crate::render::{Format, Output, document};
 
 pub mod help;
 mod streams;
+pub mod usage;
 
 /// Identity service for two data centres: login with a password and one-time code, or a smartcard.
 #[derive(Debug, Parser)]
@@ -37,9 +38,21 @@ impl Tidemark {
     /// Wrong usage, or the text of `--help` or `--version`.
     pub fn from_process() -> Result<Self, clap::Error> {
         let mut command = Self::command();
+        let parsed = Self::parse_with(&mut command);
+        match &parsed {
+            Ok(flags) if flags.output == Format::Json && !flags.command.is_stream() => {
+                document::hold();
+            }
+            Err(error) if error.use_stderr() => usage::assign_stdout(&command),
+            Ok(_) | Err(_) => {}
+        }
+        parsed
+    }
+
+    fn parse_with(command: &mut clap::Command) -> Result<Self, clap::Error> {
         let matches = command.try_get_matches_from_mut(std::env::args_os())?;
-        streams::assign(&command, &matches)?;
-        Self::from_arg_matches(&matches).map_err(|error| error.format(&mut command))
+        streams::assign(command, &matches)?;
+        Self::from_arg_matches(&matches).map_err(|error| error.format(command))
     }
 }
 
@@ -265,6 +278,14 @@ impl Command {
                 | Self::Token(token::args::Token::List(_))
         ) || matches!(self, Self::Account(account::args::Account::Remind(flags)) if flags.change.dry_run)
             || matches!(self, Self::Calendar(calendar::args::Calendar::Show(flags)) if !flags.timetable)
+    }
+
+    /// Whether stdout cannot wait for the command's end, or is not JSON. A demo that keeps running
+    /// prints its document first.
+    fn is_stream(&self) -> bool {
+        self.is_watch()
+            || matches!(self, Self::Completions(_))
+            || matches!(self, Self::Demo(flags) if flags.keep || flags.serve)
     }
 
     /// Whether the command only prints, until it is stopped.

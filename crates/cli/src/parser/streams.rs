@@ -120,6 +120,11 @@ fn is_path(arg: &Arg) -> bool {
     arg.get_value_parser().type_id() == ValueParser::path_buf().type_id()
 }
 
+/// Whether the command has an argument for which `-` means stdout.
+pub(super) fn has_output(command: &str) -> bool {
+    OUTPUTS.iter().any(|entry| entry.0 == command)
+}
+
 /// Gives stdin to at most one argument, and stdout to the argument that names it.
 pub(super) fn assign(command: &Command, matches: &ArgMatches) -> Result<(), clap::Error> {
     if let Some((name, matches)) = matches.subcommand()

@@ -201,7 +201,9 @@ impl Operator {
              node rejects your certificate, its log gives the reason after \"a TLS handshake \
              failed\"",
         );
-        Err(Failure::new(Exit::PreCheck, what).next(next))
+        Err(Failure::new(Exit::PreCheck, what)
+            .with_reason("UNREACHABLE")
+            .next(next))
     }
 
     fn check_id(&self, status: &GetStatusResponse) -> Result<(), Failure> {

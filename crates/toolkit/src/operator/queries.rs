@@ -59,6 +59,7 @@ pub async fn entry(node: &Operator, session: &str) -> Result<SessionEntry, Failu
     });
     found.ok_or_else(|| {
         Failure::pre_check(format!("the calendar has no session {session}"))
+            .with_reason("NO_SUCH_SESSION")
             .next("tidemark session list")
     })
 }

@@ -99,7 +99,13 @@ impl LongList {
     /// # Errors
     /// If the document cannot be encoded, or the temporary file cannot be read.
     pub fn print(self, key: &str, document: Value) -> Result<(), Failure> {
-        self.write_to(key, document, stdout::write)
+        // The last chunk waits, because a failure may still add a key to the document.
+        let mut last = String::new();
+        self.write_to(key, document, |chunk| {
+            stdout::write(&std::mem::replace(&mut last, chunk.to_owned()));
+        })?;
+        super::document::write(last);
+        Ok(())
     }
 
     fn write_to(

@@ -12,6 +12,7 @@ use serde::Serialize;
 use crate::exit::Failure;
 use crate::logging;
 
+pub mod document;
 pub mod local_time;
 mod long_list;
 pub mod output_file;
@@ -106,7 +107,7 @@ impl Output {
             Format::Table | Format::Csv => readable(&text()),
             Format::Json => json(serde_json::to_string_pretty(document))?,
         };
-        print_line(&text);
+        document::write(terminated(&text));
         Ok(())
     }
 

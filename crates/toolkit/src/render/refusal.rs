@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use serde_json::json;
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
@@ -98,22 +99,49 @@ pub fn failure(status: &Status, kind: RequestKind) -> Failure {
         .flat_map(|details| details.field_violations);
     let states = status.get_details_precondition_failure();
     let states = states.into_iter().flat_map(|details| details.violations);
-    let violations = fields
+    let violations: Vec<(String, String)> = fields
         .map(|violation| (violation.field, violation.description))
-        .chain(states.map(|violation| (violation.subject, violation.description)));
-    let what = with_violations(what, violations);
+        .chain(states.map(|violation| (violation.subject, violation.description)))
+        .collect();
+    let what = with_violations(what, violations.iter().cloned());
     let next = match reason.as_deref() {
         Some("BAD_VALUES") if what.contains("a reason has") => {
             Some("correct the values above; give the reason with --reason TEXT".to_owned())
         }
         Some(_) | None => next,
     };
-    Failure {
+    let mut failure = Failure {
         exit,
         what,
         next,
         reason,
+        details: None,
+    };
+    if let (Exit::Unknown, RequestKind::Change(id)) = (exit, kind) {
+        failure = failure.with_detail("request_id", json!(id.to_string()));
     }
+    with_node_details(failure, status, &violations)
+}
+
+/// Copies the node's error details, so that a script need not parse the message.
+fn with_node_details(
+    mut failure: Failure,
+    status: &Status,
+    violations: &[(String, String)],
+) -> Failure {
+    let info = status.get_details_error_info();
+    let mut metadata = info.map(|info| info.metadata).unwrap_or_default();
+    metadata.remove("next");
+    if !metadata.is_empty() {
+        failure = failure.with_detail("metadata", json!(metadata));
+    }
+    if !violations.is_empty() {
+        let rows = violations.iter().map(
+            |(subject, description)| json!({ "subject": subject, "description": description }),
+        );
+        failure = failure.with_detail("violations", rows.collect());
+    }
+    failure
 }
 
 /// Converts the error of a read, such as a broken stream, to a failure.

@@ -1,5 +1,6 @@
 //! Behaviour that all commands share, and the manual's commands.
 
+pub(crate) mod documents;
 pub(crate) mod dry_runs;
 pub(crate) mod getting_started;
 pub(crate) mod long_lists;

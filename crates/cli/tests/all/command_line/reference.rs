@@ -29,6 +29,8 @@ The examples assume that `TIDEMARK_PROFILE` is set.
 | 8 | The state is already as requested. Nothing was changed. |
 | 9 | A PKCS#11 token rejected its PIN. Nothing was changed. Correct the PIN before you retry. |
 
+With `--output json`, a command that fails still prints [one document](process.md#json-output), with a stable reason.
+
 ## Files and values
 
 `-` means stdin or stdout for the arguments whose description mentions it. Every other path argument refuses it. Only one argument can read stdin; use `<(COMMAND)` for a second. When a file goes to stdout, the command's report goes to stderr, also as JSON. Binary data is never written to a terminal.
@@ -48,7 +50,7 @@ Each command lists which of these sets it takes.
 ";
 
 /// Every command without subcommands, with its full name.
-fn leaves(path: &str, command: &Command) -> Vec<(String, Command)> {
+pub(super) fn leaves(path: &str, command: &Command) -> Vec<(String, Command)> {
     let path = format!("{path} {}", command.get_name());
     if !command.has_subcommands() {
         return vec![(path, command.clone())];
@@ -58,7 +60,7 @@ fn leaves(path: &str, command: &Command) -> Vec<(String, Command)> {
 }
 
 /// The lines of a command's help that are example commands.
-fn examples(command: &Command) -> Vec<String> {
+pub(super) fn examples(command: &Command) -> Vec<String> {
     let text = command.get_after_help().unwrap_or_default().to_string();
     let text = text.replace("\\\n", " ");
     let lines = text.lines().map(str::trim);
@@ -67,7 +69,7 @@ fn examples(command: &Command) -> Vec<String> {
 }
 
 /// Splits an example as a shell would, up to a redirection, pipe or comment.
-fn shell_words(line: &str) -> Vec<String> {
+pub(super) fn shell_words(line: &str) -> Vec<String> {
     let parts = line.split(['"', '\'']).enumerate();
     let words = parts.flat_map(|(index, part)| match index % 2 {
         0 => part.split_whitespace().collect(),

@@ -114,7 +114,7 @@ fn after_a_promotion_every_command_reports_the_new_primary() {
 
     cluster.spawn(&[1]);
     until("the old primary responds", || {
-        !cluster.status(1, &["--output", "json"]).stdout.is_empty()
+        status_json(&cluster, 1)["verdict"].is_string()
     });
     let east = with(&promote("east"), &["--ok-if-done"]);
     let words = ["west was promoted", "centre reinstate --centre east"];

@@ -126,7 +126,8 @@ impl Finding {
         self.has_gone = true;
         until_ok(&format!("{} has gone", self.code), || {
             let status = self.reader.status(cluster);
-            let has_gone = !status.is_null() && with_code(&status, self.code).next().is_none();
+            let has_responded = status["verdict"].is_string();
+            let has_gone = has_responded && with_code(&status, self.code).next().is_none();
             (has_gone.then_some(())).ok_or_else(|| status["findings"].to_string())
         });
     }

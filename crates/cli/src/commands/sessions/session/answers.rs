@@ -1,10 +1,12 @@
 //! Validates the `--repeat` and `--waive` decisions for must-repeat items.
 
 use proto::operator::v1::{Answer, MustRepeat, MustRepeatAnswer};
+use serde_json::{Value, json};
 
 use super::reason_required;
 use crate::exit::Failure;
 use crate::render::refusal::DECIDE_ITEMS;
+use crate::render::sessions::change;
 
 /// The flags that decide must-repeat items.
 #[derive(Debug, Clone, Copy)]
@@ -44,10 +46,15 @@ pub(super) fn answers(
         })
         .collect();
     if !unanswered.is_empty() {
+        let waiting = pending
+            .iter()
+            .filter(|item| unanswered.contains(&item.item.as_str()));
         return Err(Failure::pre_check(format!(
             "undecided items: {}; nothing was changed",
             unanswered.join(", ")
         ))
+        .with_reason("MUST_REPEAT_UNANSWERED")
+        .with_detail("items", waiting.map(item_document).collect())
         .next(DECIDE_ITEMS));
     }
     let why = flags.reason.unwrap_or_default();
@@ -57,6 +64,14 @@ pub(super) fn answers(
         .map(|item| one(item, Answer::Repeat, ""))
         .chain(flags.waive.iter().map(|item| one(item, Answer::Waive, why)))
         .collect())
+}
+
+fn item_document(item: &MustRepeat) -> Value {
+    let row = item.change.as_ref().map(change).unwrap_or_default();
+    json!({
+        "item": item.item, "kind": row.kind, "account": row.account, "at": row.at, "by": row.by,
+        "reason": item.reason,
+    })
 }
 
 pub(super) fn one(item: &str, answer: Answer, reason: &str) -> MustRepeatAnswer {
@@ -109,6 +124,10 @@ mod tests {
         let refused = answers(&flags(&["--repeat", "7"]), &preview()).unwrap_err();
         assert_eq!(refused.exit, Exit::PreCheck);
         assert!(refused.what.contains("undecided items: 9"));
+        assert_eq!(refused.reason.as_deref(), Some("MUST_REPEAT_UNANSWERED"));
+        let details = json!(refused.details);
+        assert_eq!(details.pointer("/items/0/item"), Some(&json!("9")));
+        assert_eq!(details.pointer("/items/1"), None);
     }
 
     #[test]

@@ -1,10 +1,11 @@
 //! Flags of `session`.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
 
-use crate::args::{Change, Confirm, Connection};
+use crate::args::{Change, Confirm, Connection, duration};
 use crate::render::local_time::LocalTime;
 
 /// Session commands.
@@ -43,8 +44,9 @@ pub enum Session {
     /// List past, open and upcoming sessions.
     #[command(after_help = "Example:\n  tidemark session list --all")]
     List(List),
-    /// Show a session's state, approvals and plan digest.
-    #[command(after_help = "Example:\n  tidemark session show S2-2023-06-10")]
+    /// Show a session's state, approvals and plan digest, or wait for a stage.
+    #[command(after_help = "Examples:\n  tidemark session show S2-2023-06-10\n  \
+        tidemark session show S2-2023-06-10 --wait-for serving --within 2m")]
     Show(Show),
 }
 
@@ -221,8 +223,42 @@ pub struct Report {
 pub struct Show {
     /// The session id, as shown by `session list`.
     pub session: String,
+    /// First wait until the session reaches this stage. Exits with 4 once it no longer can.
+    #[arg(long, value_enum, value_name = "STAGE")]
+    pub wait_for: Option<AwaitedStage>,
+    /// The time limit of --wait-for, after which the command exits with 3.
+    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = duration, requires = "wait_for")]
+    pub within: Duration,
     #[command(flatten)]
     pub connection: Connection,
+}
+
+/// A stage that `session show` can wait for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum AwaitedStage {
+    /// The session is open, although its hours may not have begun.
+    Open,
+    /// People can log in.
+    Serving,
+    /// The session is closed, or already rolled over.
+    Closed,
+    /// The rollover is done.
+    #[value(alias = "rolled over")]
+    RolledOver,
+    /// The session was abandoned, missed or cancelled.
+    Abandoned,
+}
+
+impl AwaitedStage {
+    pub(super) fn word(self) -> &'static str {
+        match self {
+            Self::Open => "open",
+            Self::Serving => "serving",
+            Self::Closed => "closed",
+            Self::RolledOver => "rolled over",
+            Self::Abandoned => "abandoned",
+        }
+    }
 }
 
 /// Flags of `session list`.

@@ -31,6 +31,7 @@ mod rollover;
 mod show;
 pub(crate) mod trail;
 mod unplanned;
+mod wait;
 
 /// How many upcoming sessions a list shows.
 const NEXT_SHOWN: usize = 5;

@@ -5,7 +5,7 @@ use proto::operator::v1::SessionEntry;
 use serde_json::json;
 
 use super::args::Show;
-use super::{entry, holder};
+use super::{entry, wait};
 use crate::exit::Failure;
 use crate::operator::Operator;
 use crate::render::Output;
@@ -14,17 +14,27 @@ use crate::render::unplanned;
 use crate::render::wire;
 
 pub(super) async fn run(flags: &Show, output: Output) -> Result<(), Failure> {
+    let (latest, result) = match flags.wait_for {
+        Some(awaited) => Box::pin(wait::until(flags, awaited)).await,
+        None => (Some(Box::pin(read(flags)).await?), Ok(())),
+    };
+    if let Some(found) = latest {
+        output.data(&document(&found), || text(&found))?;
+    }
+    result
+}
+
+pub(super) async fn read(flags: &Show) -> Result<SessionEntry, Failure> {
     let any = Operator::connect(&flags.connection).await?;
     let mut found = entry(&any, &flags.session).await?;
     let centre = found.session.as_ref().map(|session| &session.centre);
     if let (None, Some(centre)) = (flags.connection.node, centre)
-        && let Ok(there) = holder(&flags.connection, centre).await
+        && let Ok(there) = Operator::connect_at(&flags.connection, centre).await
         && let Ok(known) = entry(&there, &flags.session).await
     {
         found = known;
     }
-    let document = document(&found);
-    output.data(&document, || text(&found))
+    Ok(found)
 }
 
 fn document(entry: &SessionEntry) -> serde_json::Value {

@@ -110,7 +110,8 @@ pub(crate) fn start_with(
 pub(crate) fn status(cluster: &Cluster, node: u64) -> Option<Value> {
     let output = cluster.status(node, &["--output", "json"]);
     let document: Value = serde_json::from_slice(&output.stdout).ok()?;
-    Some(document["witness"].clone())
+    let has_responded = document["verdict"].is_string();
+    has_responded.then(|| document["witness"].clone())
 }
 
 /// Waits until a node's `witness` object meets the condition, and returns it.

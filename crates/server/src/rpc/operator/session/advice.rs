@@ -179,6 +179,30 @@ pub(super) fn for_abandoned(edge: &Edge, id: &SessionId, refusal: Refusal) -> Re
     refusal.explained(Some(message), next)
 }
 
+/// Explains why a session was not closed. The state machine knows only the sessions that were
+/// opened, so it rejects a planned one like a wrong id.
+pub(super) async fn for_closing(edge: &Edge, id: &SessionId, refusal: Refusal) -> Refusal {
+    let is_planned = {
+        let state = edge.node().main().state();
+        state.plan(id).is_none() && find_session(&state, id).is_some()
+    };
+    if !is_planned || !refusal.is(&Rejection::NoSuchSession) {
+        return Box::pin(for_ending(edge, id, refusal)).await;
+    }
+    let why = format!("{id} is planned, but has not been opened");
+    let message = format!("{why}; nothing was changed");
+    let refusal = Box::pin(for_ending(edge, id, Refusal::NotOpened { why })).await;
+    // A session that is due has more urgent advice.
+    if matches!(refusal, Refusal::Explained { .. }) {
+        return refusal;
+    }
+    let next = format!(
+        "open it with tidemark session open {id}, or remove it from the timetable with tidemark \
+         calendar set"
+    );
+    refusal.explained(Some(message), next)
+}
+
 /// Explains why a session was not closed, rolled over or abandoned. If the primary is waiting for
 /// a secondary that has no quorum, names the command that resumes it.
 pub(super) async fn for_ending(edge: &Edge, id: &SessionId, refusal: Refusal) -> Refusal {
@@ -233,6 +257,7 @@ fn needs_secondary(refusal: &Refusal, is_over: bool) -> bool {
         None => matches!(
             refusal,
             Refusal::NoEvidence { .. }
+                | Refusal::NotOpened { .. }
                 | Refusal::NotRefused { .. }
                 | Refusal::CentreChanging { .. }
                 | Refusal::Line(consensus::replication::line::Error::NoLeader)

@@ -204,7 +204,7 @@ async fn close(
     let session = read_session(&call.body.session)?;
     match Box::pin(close_on_line(edge, &call, key, &session)).await {
         Ok(response) => Ok(response),
-        Err(refusal) => Err(advice::for_ending(edge, &session, refusal).await),
+        Err(refusal) => Err(advice::for_closing(edge, &session, refusal).await),
     }
 }
 

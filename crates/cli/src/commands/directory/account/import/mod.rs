@@ -436,6 +436,7 @@ impl Importer<'_> {
                 self.id
             )),
             reason: failure.reason,
+            details: failure.details,
         }
     }
 }
@@ -449,6 +450,7 @@ fn approvals_ended(failure: &Failure, done: usize) -> Option<Failure> {
             "both operators import the files with --skip-imported, and no --request-id".to_owned(),
         ),
         reason: failure.reason.clone(),
+        details: failure.details.clone(),
     })
 }
 
