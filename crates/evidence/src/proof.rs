@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 /// The consequence of a failed claim, from the least to the most serious.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
-    /// Data was lost, or a target was missed.
+    /// Data was lost, a target was missed, or the institution's own check failed.
     Loss,
     /// The run did not finish.
     Incomplete,

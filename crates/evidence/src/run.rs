@@ -31,6 +31,93 @@ pub struct RunRecord {
     pub writes: Vec<ProbeWrite>,
     /// Unusual events, such as a restart of the runner.
     pub notes: Vec<String>,
+    /// The institution's own check at each stage; empty if the drill had none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub checks: Vec<RunCheck>,
+}
+
+/// The point of a drill at which the institution's own check runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum CheckStage {
+    /// Before the opening, or the first switchover.
+    Before,
+    /// While the secondary serves.
+    During,
+    /// After the rollover, or the switchover back.
+    After,
+}
+
+impl CheckStage {
+    /// All stages, in order.
+    pub const ALL: [Self; 3] = [Self::Before, Self::During, Self::After];
+
+    /// Its name for the program, and in the claim's id.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Before => "before",
+            Self::During => "during",
+            Self::After => "after",
+        }
+    }
+
+    /// Its check's title for people.
+    #[must_use]
+    pub fn title(self) -> String {
+        format!("The institution's check {} the drill", self.name())
+    }
+}
+
+/// One stage's run of the program that `drill start --check` names.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RunCheck {
+    /// The stage.
+    pub stage: CheckStage,
+    /// The program's file name.
+    pub name: String,
+    /// The SHA-256 hash of that file, in hexadecimal; empty if no run was recorded.
+    pub sha256: String,
+    /// When it began; absent if it was never started.
+    pub at: Option<UnixMs>,
+    /// How long it ran.
+    pub took_ms: u64,
+    /// Not tested if the runner missed it, or if it skipped itself.
+    pub result: Verdict,
+    /// How it ended, for people.
+    pub detail: String,
+    /// The end of its stdout and stderr. This is untrusted text.
+    pub output: String,
+}
+
+impl RunCheck {
+    /// The record of a stage that the runner has not reached, or has missed.
+    #[must_use]
+    pub fn not_started(stage: CheckStage, name: String) -> Self {
+        Self {
+            stage,
+            name,
+            sha256: String::new(),
+            at: None,
+            took_ms: 0,
+            result: Verdict::NotTested,
+            detail: "the runner did not start it at this stage".to_owned(),
+            output: String::new(),
+        }
+    }
+
+    /// A failed check is also recorded as a step. Verifiers up to release 0.4.0 skip `checks`, and
+    /// would otherwise pass the drill.
+    #[must_use]
+    pub fn failed_step(&self) -> Option<RunStep> {
+        (self.result == Verdict::Fail).then(|| RunStep {
+            title: self.stage.title(),
+            at: self.at.unwrap_or_default(),
+            took_ms: self.took_ms,
+            result: self.result,
+            detail: self.detail.clone(),
+        })
+    }
 }
 
 /// Recovery objectives. An absent one is reported as not set, and cannot be missed.

@@ -99,7 +99,7 @@ pub enum Command {
     /// Print the cluster's whole configuration, one sorted line per setting, for diff.
     #[command(after_help = "Example:\n  tidemark config > production.txt")]
     Config(crate::args::Connection),
-    /// Run a drill from a file, or verify its report.
+    /// Rehearse a failover on a cluster in service, and verify the signed evidence.
     #[command(subcommand)]
     Drill(drill::args::Drill),
     /// Open, close, roll over or abandon an online session.

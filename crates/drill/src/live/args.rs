@@ -32,6 +32,16 @@ pub struct Start {
     /// Also write the result to this file, as JUnit XML.
     #[arg(long, value_name = "FILE")]
     pub junit: Option<PathBuf>,
+    /// Run your own test before, during and after the drill. If it fails, so does the drill. It
+    /// gets the stage, the session and the addresses in the variables `TIDEMARK_DRILL_*`.
+    #[arg(long, value_name = "PROGRAM")]
+    pub check: Option<PathBuf>,
+    /// How long each run of `--check` may take. It is stopped earlier if its stage ends.
+    #[arg(long, value_name = "TIME", default_value = "2m", value_parser = duration, requires = "check")]
+    pub check_timeout: Duration,
+    /// Print every claim and measurement, also if the drill passed.
+    #[arg(long)]
+    pub verbose: bool,
     /// Fail instead of running without a canary and a prober.
     #[arg(long)]
     pub require_canary: bool,

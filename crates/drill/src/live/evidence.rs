@@ -15,6 +15,7 @@ use super::proofs::boundary_failed;
 use super::runner::Runner;
 use super::session::window;
 use crate::report::{Subject, publish};
+use evidence::run::RunCheck;
 use evidence::{Assessment, Verdict};
 use toolkit::exit::{Exit, Failure, file_failure};
 use toolkit::operator::queries::{entries, fetch_evidence};
@@ -44,6 +45,8 @@ pub(super) async fn write(
     record.samples = measured.samples;
     record.writes = measured.writes;
     record.notes.extend(measured.notes);
+    let failed_checks = record.checks.iter().filter_map(RunCheck::failed_step);
+    record.steps.extend(failed_checks);
     let subject = match runner.kind() {
         DrillKind::Planned | DrillKind::PrimaryOff | DrillKind::Shadow => {
             Subject::Session(runner.session.clone())

@@ -3,12 +3,13 @@
 //! The files `home`, `there` and `back` record the progress. They are those of the first release's
 //! script, so that a drill which it began can be resumed.
 
+use evidence::run::CheckStage;
 use proto::operator::v1::{CheckSwitchoverRequest, CheckSwitchoverResponse, Verdict};
 
 use super::operation::Operation;
 use super::probing::Probing;
-use super::proofs;
 use super::runner::Runner;
+use super::{checks, proofs};
 use toolkit::exit::{Exit, Failure};
 use toolkit::operator::{Operator, read_response};
 use toolkit::poll::timed_out;
@@ -37,6 +38,8 @@ pub(super) async fn run(
         if found.primary != to {
             require_ready(runner, &found, to)?;
             probing.set_up(runner).await?;
+            checks::start(runner, CheckStage::Before, &home);
+            checks::wait(runner).await;
             Box::pin(switch(runner, to)).await?;
         }
         runner.folder.write("there", b"")?;
@@ -45,7 +48,7 @@ pub(super) async fn run(
         if until_ready(runner, &home).await?.primary == to {
             until_healthy(runner, &format!("{to} is the primary; not switching back")).await?;
             probing.await_login(runner, to).await?;
-            tokio::time::sleep(runner.flags.stay).await;
+            Box::pin(stay(runner, to)).await;
             let found = check(runner, &home).await?;
             if found.primary == to {
                 require_ready(runner, &found, &home)?;
@@ -58,7 +61,24 @@ pub(super) async fn run(
     until_healthy(runner, &format!("{home} is the primary again")).await?;
     runner.report(&format!("{home} is the primary again"));
     probing.await_login(runner, &home).await?;
-    Box::pin(proofs::main_line(runner)).await
+    Box::pin(proofs::main_line(runner)).await?;
+    checks::start(runner, CheckStage::After, &home);
+    checks::wait(runner).await;
+    Ok(())
+}
+
+/// Stays at `centre` for `--stay`. Without that flag, the stay lasts as long as the check.
+async fn stay(runner: &mut Runner<'_>, centre: &str) {
+    let time = runner.flags.stay;
+    let over = tokio::time::sleep(time);
+    checks::start(runner, CheckStage::During, centre);
+    if time.is_zero() {
+        checks::wait(runner).await;
+    } else {
+        let _still_running = tokio::time::timeout(time, checks::wait(runner)).await;
+        checks::stop(runner, "the switchover back was due").await;
+    }
+    over.await;
 }
 
 /// Whether both switchovers are done.

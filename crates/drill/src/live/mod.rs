@@ -4,6 +4,7 @@
 //! journal, and continues from there.
 
 mod args;
+mod checks;
 mod doctor;
 mod evidence;
 mod failover;
@@ -40,6 +41,7 @@ pub async fn run(flags: &Start, output: Output) -> Result<(), Failure> {
     let (result, evidence) = match Box::pin(prepare(flags, output)).await {
         Ok(mut runner) => {
             let result = Box::pin(drive(&mut runner)).await;
+            checks::abandon(&mut runner).await;
             let has_evidence = runner.journal.outcome.is_some();
             (result, has_evidence.then(|| evidence::folder(&runner)))
         }
@@ -115,6 +117,7 @@ async fn drive(runner: &mut Runner<'_>) -> Result<(), Failure> {
         }
         None => Box::pin(session::run(runner, &mut probing)).await?,
     };
+    checks::abandon(runner).await;
     let mut assessment = None;
     if !runner.can_attest {
         runner.report("no proofs and no bundle: the cluster's upgrade is not complete");
@@ -132,7 +135,10 @@ async fn drive(runner: &mut Runner<'_>) -> Result<(), Failure> {
         None => Box::pin(write_session_report(runner)).await,
     };
     let verdict = match (assessment, outcome) {
-        (Some(assessment), _) => report::finish(&assessment, runner.output),
+        (Some(assessment), _) if flags.verbose => report::finish(&assessment, runner.output),
+        (Some(assessment), _) => {
+            report::finish_briefly(&assessment, &evidence::folder(runner), runner.output)
+        }
         (None, Some(outcome)) => evidence::repeat_result(runner, &outcome),
         (None, None) => Ok(()),
     };

@@ -8,14 +8,15 @@ use std::time::Duration;
 
 use domain::UnixMs;
 use domain::drill::DrillKind;
+use evidence::run::CheckStage;
 use proto::operator::v1::{DeferResumeRequest, Session};
 
-use super::doctor;
 use super::grants::{self, WAIT_MS_MAX};
 use super::operation::{Operation, change};
 use super::probing::Probing;
 use super::runner::Runner;
 use super::session::{poll, window};
+use super::{checks, doctor};
 use toolkit::args::Connection;
 use toolkit::exit::{Exit, Failure};
 use toolkit::operator::{Operator, write_response};
@@ -131,23 +132,40 @@ async fn prepare(
     doctor::check(runner).await?;
     wait_until(runner, schedule.prepare_at).await?;
     probing.set_up(runner).await?;
+    // A session that could open ahead of its time leaves the check the time until then.
+    let due = runner.journal.service_due.unwrap_or_default();
+    let due = due.max(schedule.open_at);
+    if runner.now() < due {
+        let primary = runner.primary.clone();
+        checks::start(runner, CheckStage::Before, &primary);
+    }
     if runner.now() < schedule.open_at {
         let time = local_time::format(schedule.open_at);
         runner.report(&format!("prepared; waiting until {time}"));
     }
+    while checks::poll(runner).await && runner.now() < due {
+        sleep_towards(runner, due).await?;
+    }
+    checks::stop(runner, "the opening was due").await;
     wait_until(runner, schedule.open_at).await
 }
 
 /// Waits for a time on the cluster's clock.
 async fn wait_until(runner: &mut Runner<'_>, time: UnixMs) -> Result<(), Failure> {
     while runner.now() < time {
-        let left = Duration::from_millis(time.since(runner.now()));
-        tokio::time::sleep(left.min(runner.flags.poll)).await;
-        // Near the end, a slow node must not delay the opening.
-        let left = Duration::from_millis(time.since(runner.now()));
-        if let Ok(status) = tokio::time::timeout(left, runner.status()).await {
-            status?;
-        }
+        sleep_towards(runner, time).await?;
+    }
+    Ok(())
+}
+
+/// Sleeps for one `--poll` and reads the cluster's clock, but returns by `time`.
+async fn sleep_towards(runner: &mut Runner<'_>, time: UnixMs) -> Result<(), Failure> {
+    let left = Duration::from_millis(time.since(runner.now()));
+    tokio::time::sleep(left.min(runner.flags.poll)).await;
+    // Near the end, a slow node must not delay the opening.
+    let left = Duration::from_millis(time.since(runner.now()));
+    if let Ok(status) = tokio::time::timeout(left, runner.status()).await {
+        status?;
     }
     Ok(())
 }

@@ -5,9 +5,10 @@ use std::time::{Duration, Instant};
 use domain::UnixMs;
 use domain::apply::rules;
 use domain::drill::DrillKind;
-use proto::operator::v1::GetStatusResponse;
+use proto::operator::v1::{CentreRole, GetStatusResponse};
 
 use super::args::Start;
+use super::checks::Checks;
 use super::journal::{Folder, Journal};
 use crate::millis;
 use evidence::run::{RunStep, Targets};
@@ -30,6 +31,10 @@ pub(super) struct Runner<'a> {
     pub(super) session: String,
     /// False until every node is upgraded. The drill then runs without proofs or a bundle.
     pub(super) can_attest: bool,
+    /// The institution's own test, if `--check` names one.
+    pub(super) checks: Option<Checks>,
+    /// The primary centre at the last status.
+    pub(super) primary: String,
     /// The cluster's time at the last status.
     clock: (UnixMs, Instant),
 }
@@ -49,6 +54,7 @@ impl<'a> Runner<'a> {
         session: String,
         output: Output,
     ) -> Result<Self, Failure> {
+        let checks = Checks::from_flags(flags)?;
         let node = Operator::connect(&flags.connection).await?;
         let status = node.status().await?;
         let now = wire::unix_ms(status.clock_time.as_ref());
@@ -90,8 +96,20 @@ impl<'a> Runner<'a> {
             journal,
             session,
             can_attest,
+            checks,
+            primary: primary_centre(&status).unwrap_or_default(),
             clock: (now, Instant::now()),
         };
+        if let Some(checks) = &runner.checks
+            && runner.journal.record.checks.is_empty()
+        {
+            // Without evidence there is no verdict, so a failed check would go unnoticed.
+            if !can_attest {
+                let what = "--check needs a cluster whose upgrade is complete; nothing was changed";
+                return Err(Failure::pre_check(what).next("see tidemark status"));
+            }
+            runner.journal.record.checks = checks.not_started();
+        }
         if can_attest {
             let policy = queries::drills(&node).await?;
             // A flag can only tighten what two operators approved, or what an earlier run set.
@@ -227,9 +245,18 @@ impl<'a> Runner<'a> {
             return Ok(None);
         };
         self.clock = (wire::unix_ms(status.clock_time.as_ref()), Instant::now());
+        if let Some(primary) = primary_centre(&status) {
+            self.primary = primary;
+        }
         if status.digests_differ {
             return Err(Failure::mismatch("replicas have diverged").next(ESCALATE));
         }
         Ok(Some(status))
     }
+}
+
+fn primary_centre(status: &GetStatusResponse) -> Option<String> {
+    let mut centres = status.centres.iter();
+    let primary = centres.find(|centre| centre.role() == CentreRole::Primary)?;
+    Some(primary.centre.clone())
 }

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use domain::UnixMs;
 use domain::drill::DrillKind;
+use evidence::run::CheckStage;
 use proto::operator::v1::{
     Answer, BoundaryFinding, ListHoldsRequest, MustRepeat, PlanStage, PreviewRolloverRequest,
     Session,
@@ -12,7 +13,7 @@ use proto::operator::v1::{
 use super::operation::Operation;
 use super::probing::{self, Probing};
 use super::runner::Runner;
-use super::{opening, proofs};
+use super::{checks, opening, proofs};
 use crate::millis;
 use toolkit::args::Connection;
 use toolkit::exit::{Exit, Failure};
@@ -95,6 +96,7 @@ async fn run_phases(
     Box::pin(proofs::main_line(runner)).await?;
     // A person may take hours over the holds, and that time is no part of the measurement.
     probing.stop(runner).await?;
+    Box::pin(checks::run_at_primary(runner, CheckStage::After)).await;
     require_no_holds(runner).await
 }
 
@@ -105,6 +107,7 @@ pub(super) async fn close_and_roll_over(
     centre: &str,
 ) -> Result<(), Failure> {
     let closed = Box::pin(until_closed(runner, probing, centre)).await?;
+    checks::stop(runner, "the session closed").await;
     probing.keep_branch_token()?;
     proofs::discards(runner, centre).await?;
     if closed.stage() != PlanStage::RolledOver {
@@ -189,6 +192,7 @@ async fn until_closed(
     let (id, settle) = (runner.session.clone(), runner.flags.settle);
     let (mut reported, mut stuck_since) = (None, None);
     loop {
+        checks::poll(runner).await;
         runner.status().await?;
         let session = poll(runner, centre).await?;
         let stage = session.as_ref().map(Session::stage);
@@ -224,8 +228,8 @@ async fn until_closed(
     }
 }
 
-/// Runs the canary's check on the branch, then the early close if it is due. Returns whether it
-/// closed the session.
+/// Starts the institution's check and runs the canary's, then the early close if it is due. Returns
+/// whether it closed the session.
 async fn serve(
     runner: &mut Runner<'_>,
     probing: &mut Probing,
@@ -234,11 +238,18 @@ async fn serve(
     const CLOSE: &str = "Close the session";
     let now = runner.now();
     let since = *runner.journal.serving_since.get_or_insert(now);
-    let is_probed = Box::pin(probing.exercise_branch(runner)).await?;
     let at_once = (runner.kind() == DrillKind::Shadow).then_some(Duration::ZERO);
     let close_after = runner.flags.close_after.or(at_once);
     let is_due = close_after.is_some_and(|time| now >= since.plus(millis(time)));
-    if !is_probed || !is_due || runner.has_done(CLOSE) {
+    // A shadow drill without `--close-after` has no closing time: it lasts as long as its tests.
+    let is_timed = runner.flags.close_after.is_some();
+    let is_closing = is_timed && is_due && is_adopted(session);
+    if !is_closing {
+        checks::start(runner, CheckStage::During, &session.centre);
+    }
+    let is_probed = Box::pin(probing.exercise_branch(runner)).await?;
+    let awaits_check = !is_timed && checks::poll(runner).await;
+    if !is_probed || !is_due || awaits_check || runner.has_done(CLOSE) {
         return Ok(false);
     }
     // A script's close is counted against its grant, on the main line.
@@ -246,6 +257,7 @@ async fn serve(
         runner.note("the early close waits for the primary: switch it on".to_owned());
         return Ok(false);
     }
+    checks::stop(runner, "the close was due").await;
     probing.keep_branch_token()?;
     let (step, centre) = (runner.begin(CLOSE), session.centre.as_str());
     Operation::Close { centre }.perform(runner).await?;

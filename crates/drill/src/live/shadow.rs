@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use domain::UnixMs;
 use domain::schedule::session::shadow::{DURATION_MS, ID_PREFIX};
+use evidence::run::CheckStage;
 use proto::operator::v1::PlanStage;
 
 use super::args::Start;
@@ -15,7 +16,7 @@ use super::journal::Folder;
 use super::operation::Operation;
 use super::probing::{self, Probing};
 use super::runner::Runner;
-use super::{doctor, proofs, session};
+use super::{checks, doctor, proofs, session};
 use crate::canary::DrillPortal;
 use crate::millis;
 use toolkit::exit::{Exit, Failure};
@@ -112,10 +113,12 @@ async fn centre_if_opened(runner: &Runner<'_>) -> Result<Option<String>, Failure
 /// The branch closes by itself after this time, should the runner die.
 fn duration_ms(flags: &Start) -> u64 {
     let wanted = flags.close_after.unwrap_or_default();
+    let steps = flags.settle.saturating_mul(STEPS_WHILE_OPEN);
+    let check = flags.check.as_ref().map(|_| flags.check_timeout);
     // People's ID tokens last until this time and cannot be revoked, so the proofs get no reserve.
     let duration = match flags.with_participants {
         true => wanted,
-        false => wanted.max(flags.settle.saturating_mul(STEPS_WHILE_OPEN)),
+        false => wanted.max(steps.saturating_add(check.unwrap_or_default())),
     };
     millis(duration).clamp(*DURATION_MS.start(), *DURATION_MS.end())
 }
@@ -131,6 +134,7 @@ async fn open(runner: &mut Runner<'_>, probing: &mut Probing) -> Result<String, 
     open.validate(runner).await?;
     doctor::check(runner).await?;
     probing.set_up(runner).await?;
+    Box::pin(checks::run_at_primary(runner, CheckStage::Before)).await;
     probing.before_shadow(runner).await?;
     let step = runner.begin(OPEN);
     open.perform(runner).await?;
@@ -169,7 +173,9 @@ async fn prove(
     Box::pin(session::close_and_roll_over(runner, probing, centre)).await?;
     probing.after_shadow(runner).await?;
     Box::pin(proofs::main_line(runner)).await?;
-    proofs::branch_files(runner).await
+    proofs::branch_files(runner).await?;
+    Box::pin(checks::run_at_primary(runner, CheckStage::After)).await;
+    Ok(())
 }
 
 /// Waits until the branch serves. Returns false if it has closed instead.

@@ -6,8 +6,8 @@ mod verify;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use evidence::Assessment;
 use evidence::summary::{Report, SCHEMA};
+use evidence::{Assessment, TimestampStatus, Verdict};
 use input::file::InputFile;
 use toolkit::exit::{Failure, file_failure};
 use toolkit::render::sessions::logouts_text;
@@ -30,6 +30,38 @@ pub fn finish(assessment: &Assessment, output: Output) -> Result<(), Failure> {
     let failed: Vec<&str> = assessment.failed().map(|claim| claim.id.as_str()).collect();
     let what = format!("these claims do not hold: {}", failed.join("; "));
     Err(Failure::new(severity.into(), what))
+}
+
+/// Like [`finish`], but prints only the summary of a drill that passed. `folder` has the reports.
+///
+/// # Errors
+/// As [`finish`].
+pub fn finish_briefly(
+    assessment: &Assessment,
+    folder: &Path,
+    output: Output,
+) -> Result<(), Failure> {
+    if assessment.result != Verdict::Pass {
+        return finish(assessment, output);
+    }
+    // A missing timestamp fails nothing, and the five sentences do not mention it.
+    let mut timestamps = assessment.timestamp.iter();
+    if timestamps.any(|it| it.status != TimestampStatus::Unverified)
+        && let Some((label, value)) = assessment.provenance().last()
+    {
+        output.note(&format!("{}: {value}", label.to_lowercase()));
+    }
+    output.data(assessment, || {
+        let (summary, report) = (assessment.summary.join("\n"), folder.join("report.html"));
+        let headline = headline(assessment);
+        format!("{headline}\n\n{summary}\n\nreport: {}", report.display())
+    })
+}
+
+fn headline(assessment: &Assessment) -> String {
+    let verdict = assessment.verdict().1.to_lowercase();
+    let (result, title) = (assessment.result.word(), &assessment.title);
+    format!("{result}  {title}: {verdict}")
 }
 
 fn text(assessment: &Assessment) -> String {
@@ -61,12 +93,10 @@ fn text(assessment: &Assessment) -> String {
         assessment.cluster, assessment.cluster_title
     );
     format!(
-        "{}  {}: {}\ncluster: {cluster}\n\n{summary}\n{failures}\n{}{logouts}\n\n\
+        "{}\ncluster: {cluster}\n\n{summary}\n{failures}\n{}{logouts}\n\n\
          RTO: {rto}\nRPO: {rpo}\n{effects}\
          signature: valid, key {}\n{provenance}submitted by {}, signed {}",
-        assessment.result.word(),
-        assessment.title,
-        assessment.verdict().1.to_lowercase(),
+        headline(assessment),
         table.text(),
         assessment.key,
         assessment.submitted_by,

@@ -4,7 +4,7 @@ use domain::audit::{Facts, Kind, Row};
 use domain::auth::authenticator::AuthenticatorId;
 use domain::auth::factor::ChannelKind;
 
-use super::fixture::{Drill, row};
+use super::fixture::{Drill, row, sample};
 use super::outage::{pausing_drill, service};
 use crate::view;
 
@@ -23,11 +23,49 @@ fn five_sentences_give_the_drill_its_effect_and_the_actions() {
     let mut drill = Drill::with_accounts(3);
     let [_, logins, .., actions] = drill.assess().summary;
     assert!(logins.starts_with("Of 3 users"), "{logins}");
-    assert_eq!(actions, "Nothing needs action.");
+    assert_eq!(
+        actions,
+        "Action is needed: review the access that was removed during the drill, in 1 removal \
+         (U0000000), with 1 waived and so not in force."
+    );
     drill.sealed().replies.clear();
     assert!(drill.assess().summary[4].contains("repeat or waive"));
     drill.branch.pop();
     assert!(drill.assess().summary[3].starts_with("A check failed"));
+}
+
+#[test]
+fn first_page_names_thefts_discarded_access_and_a_missing_target() {
+    let with_branch = |rows: Vec<Row>| {
+        let branch = [vec![row(71, Kind::BranchStarted, None)], rows].concat();
+        let mut drill = Drill::from_rows("S2", pausing_drill().main, 2, branch);
+        drill.run.samples = vec![sample(80, true), sample(81, true)];
+        drill
+    };
+    let mut quiet = with_branch(vec![row(80, Kind::PasswordChanged, Some(1))]);
+    assert_eq!(quiet.assess().summary[4], "Nothing needs action.");
+    quiet.run.targets.rpo_ms = None;
+    let assessment = quiet.assess();
+    assert_eq!(
+        assessment.summary[4],
+        "Action is needed: set the missing target for the data loss (RPO)."
+    );
+    assert_eq!(assessment.verdict(), ("pass", "Passed"));
+
+    let theft = Row {
+        kind: Kind::AccountReportedStolen,
+        ..row(80, Kind::AccountSuspended, Some(1))
+    };
+    let mut branch = vec![theft, row(81, Kind::AccountCreated, Some(2))];
+    branch.extend((3..8).map(|account| row(82, Kind::RoleGranted, Some(account))));
+    let [.., actions] = with_branch(branch).assess().summary;
+    for part in [
+        "1 reported theft (U0000001)",
+        "1 new account (U0000002)",
+        "5 access grants (U0000003, U0000004, U0000005, and 2 more)",
+    ] {
+        assert!(actions.contains(part), "{actions}");
+    }
 }
 
 #[test]

@@ -2,6 +2,7 @@
 //!
 //! Every report format is rendered from an [`Assessment`], so it shows only what the bundle holds.
 
+mod checks;
 pub(crate) mod claims;
 pub(crate) mod contents;
 mod extracts;
@@ -40,7 +41,7 @@ use self::witness::WitnessedPromotion;
 use crate::export::json;
 use crate::proof::{Severity, Verdict};
 use crate::rows::ClientLogouts;
-use crate::run::RunRecord;
+use crate::run::{RunCheck, RunRecord};
 use crate::{counted, detail, statements};
 
 /// The node-signed proofs without which a drill cannot pass.
@@ -113,6 +114,9 @@ pub struct Assessment {
     /// For a promotion: the return of the second centre, if the bundle shows it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub protection: Option<RestoredProtection>,
+    /// The institution's own checks, as the runner reports them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub checks: Vec<RunCheck>,
     /// The plan and the lists.
     #[serde(flatten)]
     pub contents: Contents,
@@ -215,6 +219,7 @@ impl Assessment {
             }
         }
         claims.extend(repeats::effect(&facts));
+        claims.extend(run.checks.iter().map(checks::claim));
 
         // The runner's start time alone could be backdated, to excuse missing signatures.
         let began = run.started.max(began.unwrap_or_default());
@@ -257,12 +262,13 @@ impl Assessment {
             loss_list,
             witness,
             protection,
+            checks: run.checks.clone(),
             contents,
             timeline: Timeline::new(&facts, &audit, &run),
             facts,
             run,
         };
-        assessment.summary = overview::sentences(&assessment);
+        assessment.summary = overview::sentences(&assessment, &audit.discarded);
         Ok(assessment)
     }
 
@@ -324,6 +330,7 @@ impl Assessment {
             _ => {}
         }
         let is_unchecked = self.not_tested().any(|claim| claim.id == repeats::EFFECT);
+        let lacks_check = self.checks.iter().any(|it| it.result == Verdict::NotTested);
         let has_failed = |id: &str| self.failed().any(|claim| claim.id == id);
         match (is_drill, self.loss_list) {
             _ if has_failed(repeats::EFFECT) => ("fail", "Failed; a repeat had no effect"),
@@ -333,6 +340,9 @@ impl Assessment {
             _ if severity.is_none() && is_unchecked => ("warn", "Completed; repeats not checked"),
             (true, _) if severity.is_none() && !is_logged_out => {
                 ("warn", "Passed, with unconfirmed logouts")
+            }
+            (true, _) if severity.is_none() && lacks_check => {
+                ("warn", "Passed, with a check not tested")
             }
             (true, _) if severity.is_none() => ("pass", "Passed"),
             (true, _) if severity == Some(Severity::Incomplete) => {
@@ -429,7 +439,10 @@ fn add_run_claims(
     let observed = run.proofs.iter();
     claims.extend(observed.map(|proof| Claim::from_proof(proof, Basis::Runner)));
 
-    let failed = run.steps.iter().find(|step| step.result == Verdict::Fail);
+    // A failed check has a claim of its own, and does not leave the drill incomplete.
+    let of_checks = Vec::from_iter(run.checks.iter().filter_map(RunCheck::failed_step));
+    let mut own = run.steps.iter().filter(|step| !of_checks.contains(step));
+    let failed = own.find(|step| step.result == Verdict::Fail);
     let detail = failed.map_or_else(
         || counted(run.steps.len(), "step"),
         |step| format!("{}: {}", step.title, step.detail),

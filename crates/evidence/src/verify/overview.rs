@@ -1,31 +1,48 @@
 //! The five sentences that open a report, for a reader who reads nothing else.
 
-use domain::schedule::session::{Ending, Plan};
+use std::collections::BTreeSet;
+
+use domain::audit::{Kind, Row};
+use domain::primitives::id::CANARY;
+use domain::schedule::session::{AccessTarget, Ending, Plan};
 
 use super::claims::{Claim, LOGINS, LossList};
 use super::contents::{LocalTime, one_line};
 use super::recovery::duration;
-use super::{Assessment, repeats};
+use super::{Assessment, checks, repeats};
 use crate::bundle::BundleSubject;
 use crate::counted;
 use crate::proof::{Severity, Verdict};
 
+/// The most accounts that a sentence names for one kind of change.
+const NAMED_MAX: usize = 3;
+/// The changes, apart from new accounts, that give somebody access.
+const GRANTS: [Kind; 5] = [
+    Kind::RoleGranted,
+    Kind::CardRegistered,
+    Kind::AccountResumed,
+    Kind::AccountUnlocked,
+    Kind::ParticipantResumed,
+];
+
 /// Summarises the event, the logins, the outage, the fate of the data, and the open actions.
-pub(super) fn sentences(a: &Assessment) -> [String; 5] {
-    [event(a), logins(a), outage(a), data(a), conclusion(a)]
+/// `discarded` has the branch's changes.
+pub(super) fn sentences(a: &Assessment, discarded: &[Row]) -> [String; 5] {
+    let conclusion = conclusion(a, discarded);
+    [event(a), logins(a), outage(a), data(a), conclusion]
 }
 
 /// The recovery from a promotion, if the bundle shows it, and the open actions.
-fn conclusion(a: &Assessment) -> String {
+fn conclusion(a: &Assessment, discarded: &[Row]) -> String {
     let Some(protection) = &a.protection else {
-        return actions(a);
+        return actions(a, discarded);
     };
     format!(
         "After the failover, the service ran without the protection of a second data centre for \
          {}; both were in service again at {}. {}",
         protection.duration_text(),
         protection.restored_at,
-        actions(a)
+        actions(a, discarded)
     )
 }
 
@@ -207,9 +224,79 @@ fn remedy(a: &Assessment, claim: &Claim) -> String {
     .to_owned()
 }
 
-fn actions(a: &Assessment) -> String {
-    let mut actions = Vec::new();
-    for action in a.failed().map(|claim| remedy(a, claim)) {
+/// Counts the selected changes and names their first targets, as in `2 new accounts (U1, U2)`.
+/// Canaries are left out.
+fn named_changes(rows: &[Row], noun: &str, is_selected: fn(&Row) -> bool) -> Option<String> {
+    let (mut count, mut targets) = (0_usize, BTreeSet::<String>::new());
+    for row in rows.iter().filter(|row| is_selected(row)) {
+        let target = AccessTarget::of(row).map(|of| of.to_string());
+        if target.as_ref().is_none_or(|name| !name.starts_with(CANARY)) {
+            count += 1;
+            targets.extend(target);
+        }
+    }
+    let mut names = Vec::from_iter(targets.iter().take(NAMED_MAX).cloned());
+    let more = targets.len() - names.len();
+    names.extend((more > 0).then(|| format!("and {more} more")));
+    match (count, names.as_slice()) {
+        (0, _) => None,
+        (_, []) => Some(counted(count, noun)),
+        (_, names) => Some(format!("{} ({})", counted(count, noun), names.join(", "))),
+    }
+}
+
+/// Access that was removed on the branch. It is real news even when every item has its answer.
+fn removals(a: &Assessment, discarded: &[Row]) -> Option<String> {
+    let removals = named_changes(discarded, "removal", |row| row.repeat.is_some())?;
+    let is_theft = |row: &Row| row.kind == Kind::AccountReportedStolen;
+    let mut text = format!("review the access that was removed during the drill, in {removals}");
+    if let Some(thefts) = named_changes(discarded, "reported theft", is_theft) {
+        text += &format!(", including {thefts}");
+    }
+    let items = a.contents.must_repeat.iter();
+    let waived = items.filter(|item| item.answer == "waived").count();
+    if waived > 0 {
+        text += &format!(", with {waived} waived and so not in force");
+    }
+    Some(text)
+}
+
+/// Access that people were given on the branch, and no longer have.
+fn discarded_access(discarded: &[Row]) -> Option<String> {
+    let is_created = |row: &Row| row.kind == Kind::AccountCreated;
+    let is_imported = |row: &Row| row.kind == Kind::AccountsImported;
+    let parts = [
+        named_changes(discarded, "new account", is_created),
+        named_changes(discarded, "account import", is_imported),
+        named_changes(discarded, "access grant", |row| GRANTS.contains(&row.kind)),
+    ];
+    let parts = Vec::from_iter(parts.into_iter().flatten()).join(" and ");
+    (!parts.is_empty()).then(|| format!("repeat the discarded {parts}, if still needed"))
+}
+
+/// Without a target no outage or loss can fail, so a pass says nothing about either.
+fn missing_targets(a: &Assessment) -> Option<String> {
+    let is_drill = !matches!(a.facts.subject, BundleSubject::RoleChange { .. });
+    let objectives = [
+        (&a.rto, "the outage (RTO)"),
+        (&a.rpo, "the data loss (RPO)"),
+    ];
+    let mut missing: Vec<&str> = Vec::new();
+    for (objective, name) in objectives {
+        let matters = is_drill || objective.measured_ms.is_some_and(|ms| ms > 0);
+        missing.extend((matters && objective.target_ms.is_none()).then_some(name));
+    }
+    let names = missing.join(" and for ");
+    (!names.is_empty()).then(|| format!("set the missing target for {names}"))
+}
+
+fn actions(a: &Assessment, discarded: &[Row]) -> String {
+    let failed = checks::named(&a.checks, Verdict::Fail);
+    let failed = failed.map(|named| format!("find out why the check failed ({named})"));
+    let mut actions = Vec::from_iter(failed);
+    let is_check = |claim: &Claim| claim.id.starts_with(checks::ID_PREFIX);
+    let claims = a.failed().filter(|claim| !is_check(claim));
+    for action in claims.map(|claim| remedy(a, claim)) {
         if !actions.contains(&action) {
             actions.push(action);
         }
@@ -275,6 +362,11 @@ fn actions(a: &Assessment) -> String {
             .into_iter()
             .filter_map(|(applies, text)| applies.then_some(text)),
     );
+    let untested = checks::named(&a.checks, Verdict::NotTested);
+    actions.extend(untested.map(|named| format!("make up for the untested check ({named})")));
+    actions.extend(removals(a, discarded));
+    actions.extend(discarded_access(discarded));
+    actions.extend(missing_targets(a));
     match actions.is_empty() {
         true => "Nothing needs action.".to_owned(),
         false => format!("Action is needed: {}.", actions.join("; ")),

@@ -15,7 +15,7 @@ use self::chart::Chart;
 use crate::counted;
 use crate::proof::Verdict;
 use crate::rows::{Change, ClientLogouts};
-use crate::run::Probe;
+use crate::run::{Probe, RunCheck};
 use crate::verify::Assessment;
 use crate::verify::claims::{Basis, Claim, LossList};
 use crate::verify::contents::{LocalTime, ParticipantRow, Participation};
@@ -129,6 +129,23 @@ impl HtmlReport<'_> {
                 )
             })
             .collect()
+    }
+
+    /// When a check began and how long it ran; a dash if it has no recorded run.
+    fn check_time(&self, check: &RunCheck) -> String {
+        match check.at.filter(|_| !check.sha256.is_empty()) {
+            Some(at) => {
+                let began = self.clock_time(at, "%H:%M:%S");
+                format!("{began}, for {}", duration(check.took_ms))
+            }
+            None => "–".to_owned(),
+        }
+    }
+
+    /// Each of the institution's checks, with its time.
+    fn checks(&self) -> Vec<(&RunCheck, String)> {
+        let checks = self.a.checks.iter();
+        checks.map(|it| (it, self.check_time(it))).collect()
     }
 
     fn latencies(&self) -> Vec<LatencyRow> {

@@ -14,10 +14,12 @@ pub enum Drill {
     /// Run a drill on a cluster in service, prove the result and write the evidence.
     ///
     /// Run it as a script with a grant. If it stops or is killed, run it again to resume. It never
-    /// decides a must-repeat item. It exits with 7 if a proof fails, and with 6 if a target is missed.
+    /// decides a must-repeat item. It exits with 7 if a proof fails, and with 6 if a target is missed
+    /// or your own check fails.
     #[command(
         after_help = "Examples:\n  tidemark drill start --kind shadow --via https://drill.example.com\n  \
         tidemark drill start S2-2023-06-10 --junit drill.xml\n  \
+        tidemark drill start S2-2023-06-10 --check ./drill_check.py\n  \
         tidemark drill start S2-2023-06-10 --kind primary-off --wait-for-off 15m\n  \
         tidemark drill start --kind failover-and-return --to west --dir june"
     )]

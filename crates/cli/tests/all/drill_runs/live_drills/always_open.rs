@@ -13,11 +13,11 @@ use crate::drill_runs::scripts::{S2, grant_operations, register_script};
 use crate::exit::{DONE, LOSS, PRE_CHECK, REFUSED};
 use crate::grpc_clients::GrpcClients;
 
-const OPENS: &str = "2023-06-10 22:00";
-const CLOSES: &str = "2023-06-10 22:30";
+pub(super) const OPENS: &str = "2023-06-10 22:00";
+pub(super) const CLOSES: &str = "2023-06-10 22:30";
 
 /// Starts one node per centre, grants these operations, and moves to just before the drill.
-fn cluster_with(operations: &[&str]) -> (Cluster, GrpcClients) {
+pub(super) fn cluster_with(operations: &[&str]) -> (Cluster, GrpcClients) {
     let folder = tempfile::tempdir().unwrap();
     let timetable = folder.path().join("timetable.toml");
     let text = format!(
@@ -37,7 +37,7 @@ fn cluster_with(operations: &[&str]) -> (Cluster, GrpcClients) {
 }
 
 /// Sets the clock to some seconds before `time`.
-fn set_clock(grpc: &GrpcClients, time: &str, seconds: u64) {
+pub(super) fn set_clock(grpc: &GrpcClients, time: &str, seconds: u64) {
     let time = local(time).minus(seconds * 1_000);
     grpc.runtime.block_on(grpc.cluster.until(time));
 }

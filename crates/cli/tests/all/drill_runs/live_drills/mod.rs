@@ -1,6 +1,7 @@
 //! Tests `drill start` against processes of the built binary.
 
 mod always_open;
+mod checks;
 mod proofs;
 mod real_clock;
 pub(crate) mod shadow;

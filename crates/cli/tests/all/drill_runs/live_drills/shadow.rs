@@ -22,7 +22,7 @@ pub(super) const INCOMPLETE: i32 = 1;
 const SHADOW: [&str; 2] = ["--kind", "shadow"];
 
 /// Starts a cluster whose script may use canaries. `fault` is injected into both nodes.
-fn cluster_with(fault: &str) -> (Cluster, GrpcClients) {
+pub(super) fn cluster_with(fault: &str) -> (Cluster, GrpcClients) {
     let timetable = repository("deploy/demo/timetable.toml");
     let initialise = || Cluster::initialise_with(&timetable, &["--nodes", "1"]);
     let mut cluster = Cluster::start_nodes(&[1, 2], initialise);

@@ -1,0 +1,90 @@
+//! Runs drills with `--check`, on one node per centre.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt as _;
+
+use serde_json::Value;
+
+use super::always_open::{self, CLOSES, OPENS, set_clock};
+use super::shadow::{begin, cluster_with, grant};
+use super::{claims, report, start};
+use crate::cluster::{Cluster, RunningCommand};
+use crate::drill_runs::scripts::S2;
+use crate::exit::{DONE, LOSS, PRE_CHECK};
+
+/// Writes the program `own-test` into the runner's current folder.
+fn write_program(cluster: &Cluster, body: &str) {
+    let path = cluster.path("own-test");
+    fs::write(&path, format!("#!/bin/sh\n{body}\n")).unwrap();
+    fs::set_permissions(&path, Permissions::from_mode(0o755)).unwrap();
+}
+
+fn field<'r>(report: &'r Value, key: &str) -> Vec<&'r str> {
+    let checks = report["checks"].as_array().unwrap().iter();
+    checks.map(|check| check[key].as_str().unwrap()).collect()
+}
+
+#[test]
+fn a_check_runs_at_each_stage_and_its_failure_fails_the_drill() {
+    let (cluster, _grpc) = cluster_with("");
+    grant(&cluster);
+    let flags = ["shadow-own", "--check", "own-test"];
+    let (code, output) = begin(&cluster, &flags).end();
+    assert_eq!(code, PRE_CHECK, "{output}");
+
+    write_program(
+        &cluster,
+        "echo \"$TIDEMARK_DRILL_SESSION $TIDEMARK_DRILL_CENTRE$TIDEMARK_PROFILE\"\n\
+         test -f \"$TIDEMARK_DRILL_CA\" && test -n \"$TIDEMARK_DRILL_FRONT\" &&\n\
+         test \"$TIDEMARK_DRILL_STAGE\" != during",
+    );
+    let (code, output) = begin(&cluster, &flags).end();
+    assert_eq!(code, LOSS, "{output}");
+    let report = report(&cluster.path("shadow-own"));
+    assert_eq!(claims(&report, "FAIL"), ["check-during"], "{output}");
+    assert_eq!(field(&report, "result"), ["PASS", "FAIL", "PASS"]);
+    let expected = ["east", "west", "east"].map(|centre| format!("shadow-own {centre}\n"));
+    assert_eq!(field(&report, "output"), expected);
+    cluster.expect(&["drill", "list"], DONE, &["FAIL", "check-during"]);
+}
+
+#[test]
+fn a_resumed_run_does_not_claim_a_check_that_was_interrupted() {
+    let (cluster, _grpc) = cluster_with("");
+    grant(&cluster);
+    write_program(&cluster, "[ $TIDEMARK_DRILL_STAGE != during ] || sleep 600");
+    let flags = ["shadow-own", "--check", "own-test"];
+    let mut killed = begin(&cluster, &flags);
+    killed.until("during the drill has started");
+    drop(killed);
+    let (code, output) = begin(&cluster, &flags).end();
+    assert_eq!(code, DONE, "{output}");
+    let report = report(&cluster.path("shadow-own"));
+    assert_eq!(field(&report, "result"), ["PASS", "NOT_TESTED", "PASS"]);
+    // A passed drill prints its summary, and no table of claims.
+    assert!(output.contains("own-test during the drill"), "{output}");
+    assert!(output.contains("evidence/report.html"), "{output}");
+    assert!(!output.contains("BASIS"), "{output}");
+}
+
+#[test]
+fn a_hung_check_delays_neither_the_opening_nor_the_rollover() {
+    let (cluster, grpc) = always_open::cluster_with(&["open", "rollover", "canary"]);
+    write_program(&cluster, "[ $TIDEMARK_DRILL_STAGE = after ] || sleep 600");
+    let flags = ["--check", "own-test", "--check-timeout", "1h"];
+    let mut run = RunningCommand::start(start(&cluster, &flags));
+    run.until("prepared; waiting");
+    set_clock(&grpc, OPENS, 2);
+    run.until("PASS  Log in on the branch");
+    set_clock(&grpc, CLOSES, 6);
+    let (code, output) = run.end();
+    assert_eq!(code, LOSS, "{output}");
+    let report = report(&cluster.path(S2));
+    assert!(claims(&report, "PASS").contains(&"rollover"), "{output}");
+    let expected = [
+        "stopped, because the opening was due",
+        "stopped, because the session closed",
+        "exit status: 0",
+    ];
+    assert_eq!(field(&report, "detail"), expected);
+}
