@@ -52,7 +52,7 @@ pub fn open(
     let (plain, wrap, wrapping) = if wrapped::is_wrapped(text) {
         let file = WrappedFile::parse(text)?;
         let source = source.ok_or_else(|| Error::NeedsSource(names(&file.wraps)))?;
-        let (name, key) = unwrap_any(&file.wraps, source, preferred)?;
+        let (name, key) = unwrap_any(&file, source, preferred)?;
         (file.decrypt(&key)?, Some(name), Some((key, file.wraps)))
     } else {
         (Zeroizing::new(text.to_owned()), None, None)
@@ -71,16 +71,21 @@ fn names(wraps: &[Wrap]) -> String {
 }
 
 fn unwrap_any(
-    all: &[Wrap],
+    file: &WrappedFile,
     source: &KeySource,
     preferred: Option<&str>,
 ) -> Result<(String, RawKey), Error> {
+    let all = &file.wraps;
     let mut wraps: Vec<&Wrap> = all.iter().filter(|it| it.kind == source.kind()).collect();
     wraps.sort_by_key(|wrap| Some(wrap.name.as_str()) != preferred);
-    let mut failures = Vec::new();
+    let (mut failures, mut unfit) = (Vec::new(), None);
     for wrap in wraps {
         match source.unwrap_key(wrap) {
-            Ok(key) => return Ok((wrap.name.clone(), key)),
+            // A hook that does not authenticate returns a wrong key for another hook's wrap.
+            Ok(key) => match file.decrypt(&key) {
+                Ok(_) => return Ok((wrap.name.clone(), key)),
+                Err(error) => unfit = unfit.or(Some(error)),
+            },
             Err(Error::WrongKey) => {}
             // A hook may call another service for another name.
             Err(error) if wrap.kind == WrapKind::Hook => {
@@ -89,6 +94,9 @@ fn unwrap_any(
             // Another wrap would fail likewise, and a second wrong PIN could lock the token.
             Err(error) => return Err(error),
         }
+    }
+    if let Some(error) = unfit {
+        return Err(error.into());
     }
     if failures.is_empty() {
         let names = names(all);

@@ -15,6 +15,7 @@ use std::io::Write as _;
 use std::path::Path;
 
 use domain::access::approval::Act;
+use domain::schedule::session;
 use domain::sso::exception::ClientException;
 use serde_json::{Value, json};
 use server::convert::approval::describe;
@@ -35,7 +36,7 @@ use crate::profile::Profile;
 use crate::render::{Output, Table, one_line, wire};
 
 /// The longest reason that every operation accepts, in bytes.
-const REASON_BYTES_MAX: usize = domain::schedule::session::REASON_BYTES_MAX;
+const REASON_BYTES_MAX: usize = session::REASON_BYTES_MAX;
 
 /// Lists or signs.
 ///
@@ -213,6 +214,10 @@ fn completed(flags: &Sign, entry: &Entry) -> Result<Sign, Failure> {
     }
     if flags.change.reason.is_none() {
         let mut reason = format!("approval {}", entry.listed.id);
+        // Its first approval has no reason, and reports quote this one.
+        if let Act::Session(session::Act::Abandon(_) | session::Act::Resume(_), _) = &entry.act {
+            reason = format!("its centre is lost; {reason}");
+        }
         if !entry.listed.reason.is_empty() {
             reason.push_str(&format!(", asked for: {}", one_line(&entry.listed.reason)));
         }

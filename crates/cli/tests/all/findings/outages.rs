@@ -239,7 +239,11 @@ fn due_drill_is_approved_opened_and_abandoned_by_the_printed_commands() {
         .goes(&cluster);
     wait_until_serving(&cluster, EAST);
     cluster.expect(&["history"], 0, &["abandoned, accepting a split brain"]);
-    cluster.expect(&["drill", "list"], 0, &["FAIL", "abandoned: west is lost"]);
+    cluster.expect(
+        &["drill", "list"],
+        0,
+        &["FAIL", "abandoned: its centre is lost"],
+    );
 
     let paused = READER
         .sees(&cluster, Code::CodesPaused)

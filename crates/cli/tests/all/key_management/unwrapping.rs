@@ -188,3 +188,23 @@ fn check_only_warns_of_a_failing_hook_and_a_reload_does_not_call_it() {
     .unwrap();
     serve(&["--check"], DONE, "recovery.key (mode 644)");
 }
+
+#[test]
+fn hook_that_returns_a_wrong_key_for_another_wrap_still_opens_its_own() {
+    let folder = tempfile::tempdir().unwrap();
+    let swap = r"sed -E 's/^(.{16})(.{16})/\2\1/'";
+    for (name, filter) in [("east", "cat"), ("west", swap)] {
+        let path = folder.path().join(name);
+        fs::write(&path, format!("#!/bin/sh\n{filter}\n")).unwrap();
+        fs::set_permissions(path, fs::Permissions::from_mode(0o755)).unwrap();
+    }
+    let source = |name: &str| format!("hook:{}", folder.path().join(name).display());
+    let wraps = ["east", "west"].map(|name| format!("--wrap={name}={}", source(name)));
+    let timetable = repository("deploy/demo/timetable.toml");
+    let cluster = Cluster::initialise_with(&timetable, &["--nodes=1", &wraps[0], &wraps[1]]);
+
+    let text = fs::read_to_string(node_file(&cluster, 2, "keys.toml")).unwrap();
+    let east = source("east").parse().unwrap();
+    let opened = custody::open(&text, Some(&east), Some("west")).unwrap();
+    assert_eq!(opened.wrap.as_deref(), Some("east"));
+}

@@ -88,7 +88,9 @@ fn every_proof_holds_without_a_fault_and_doctor_counts_the_drill() {
     }
     let again = start(&cluster, &[S2, "--output", "json"]).output().unwrap();
     assert_eq!(again.status.code(), Some(ALREADY));
-    let printed: Value = serde_json::from_slice(&again.stdout).unwrap();
+    let mut printed: Value = serde_json::from_slice(&again.stdout).unwrap();
+    let error = printed.as_object_mut().unwrap().remove("error").unwrap();
+    assert_eq!(error["reason"], "ALREADY_SO");
     assert_eq!(printed, report);
 
     let policy = cluster.path("policy.toml");

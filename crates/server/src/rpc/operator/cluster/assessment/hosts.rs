@@ -172,16 +172,18 @@ fn disks(views: &[NodeView], findings: &mut Findings) {
 fn keys(node: &NodeView, findings: &mut Findings) {
     let (id, centre) = (node.id, &node.centre);
     let mut add = |code, impact, observed: String, step: &str| {
-        let finding = Finding::new(code, impact, observed);
+        let finding = Finding::new(code, impact, observed).effect("that node may not restart");
         findings.add(finding.step(Step::physical(step)).about(&[id]));
     };
     if let Some(problem) = &node.facts.key_problem {
-        let step = "copy keys.toml from another node; this node cannot restart until then";
+        let step = format!(
+            "copy keys.toml from another node to node {id}, whose node.toml has the path under `keys`"
+        );
         add(
             Code::KeyFileInvalid,
             Impact::Redundancy,
             format!("node {id}: {problem}"),
-            step,
+            &step,
         );
     }
     let Some(wrapping) = &node.facts.key_wrapping else {

@@ -139,8 +139,8 @@ pub(super) fn start_nodes(survey: &Survey<'_>, centre: &CentreName) -> String {
         format!("free disk space at node {ids} of {centre}, and start each node again")
     } else {
         format!(
-            "start node {ids} of {centre}, or restart it if it runs; if that does not help, check \
-             its disk space, its log and the network"
+            "start node {ids} of {centre}, or restart it if it has run for a minute; if that does \
+             not help, check its disk space, its log and the network"
         )
     }
 }
@@ -148,7 +148,8 @@ pub(super) fn start_nodes(survey: &Survey<'_>, centre: &CentreName) -> String {
 /// After an override, a secondary that reaches only the witness could still be promoted.
 pub(super) fn start_secondary(survey: &Survey<'_>, secondary: &CentreName) -> String {
     let start = start_nodes(survey, secondary);
-    if !survey.is_overridden() {
+    let lacks_witness = |node: &NodeView| node.is_reachable() && node.lacks_witness();
+    if !survey.is_overridden() || !survey.views.iter().any(lacks_witness) {
         return start;
     }
     let primary = survey.primary();

@@ -53,6 +53,8 @@ fn replication(survey: &Survey<'_>, findings: &mut Findings) {
             format!(
                 "wait for {secondary} to catch up; if it does not, repair the network from {primary} to it"
             )
+        } else if survey.members(secondary).is_empty() {
+            format!("wait: replication resumes by itself once {secondary} is reinstated")
         } else {
             format!("wait: replication resumes by itself once {secondary} is back")
         };
@@ -261,6 +263,11 @@ pub(super) fn unusable_witness(views: &[NodeView]) -> Vec<Finding> {
             return finding
                 .step(Step::physical(step))
                 .runbook(Code::WitnessMisplaced.runbook());
+        }
+        if problem.contains(&witness::Refusal::NotMember.to_string()) {
+            let step = "wait a minute while the witness learns of new nodes; if it lasts, follow \
+                        the runbook";
+            return finding.step(Step::wait(step));
         }
         finding.step(Step::physical(
             "start the witness on its own data folder, or repair the network to it",
