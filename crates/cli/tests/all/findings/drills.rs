@@ -70,7 +70,11 @@ fn drill_by_hand_is_a_note_until_it_can_be_approved_and_is_listed_afterwards() {
     };
     run("open");
     wait_until_serving(&cluster, WEST);
-    run("close");
+    until_done(
+        &cluster,
+        WEST,
+        &["session", "close", DRILL, "--confirm", DRILL],
+    );
     run("rollover");
     let words = ["planned", "not tested", "approved by alice, bob"];
     cluster.expect(&["drill", "list"], DONE, &words);

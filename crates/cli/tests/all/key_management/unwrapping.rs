@@ -192,8 +192,9 @@ fn check_only_warns_of_a_failing_hook_and_a_reload_does_not_call_it() {
 #[test]
 fn hook_that_returns_a_wrong_key_for_another_wrap_still_opens_its_own() {
     let folder = tempfile::tempdir().unwrap();
-    let swap = r"sed -E 's/^(.{16})(.{16})/\2\1/'";
-    for (name, filter) in [("east", "cat"), ("west", swap)] {
+    for (name, count) in [("east", 8), ("west", 16)] {
+        // Each hook swaps two parts of the text, which leaves it valid base64.
+        let filter = format!(r"sed -E 's/^(.{{{count}}})(.{{{count}}})/\2\1/'");
         let path = folder.path().join(name);
         fs::write(&path, format!("#!/bin/sh\n{filter}\n")).unwrap();
         fs::set_permissions(path, fs::Permissions::from_mode(0o755)).unwrap();
