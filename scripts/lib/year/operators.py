@@ -82,6 +82,10 @@ def take_backup(world: World, _: re.Match[str]) -> None:
     routines.backup(world, by_hand=True)
 
 
+def start_backup_job(world: World, _: re.Match[str]) -> None:
+    routines.backup(world)
+
+
 def roll_over(world: World, found: re.Match[str]) -> None:
     world.cli.change(f"session rollover {found[1]} --hold-rest --confirm={found[1]}")
 
@@ -127,6 +131,7 @@ ROUTINE: Runbook = [
     (r"doctor grants: standing grant", renew_grants),
     (r"doctor holidays:", load_holidays),
     (r"doctor reviews: \d", review_removals),
+    (r"start the backup job again", start_backup_job),
     (r"doctor backup:", take_backup),
     (r"doctor rollover: (\S+): \d+ changes must be repeated", roll_over),
     (r"answer-holds", repeat_removals),
