@@ -7,11 +7,30 @@ use domain::audit::Kind;
 use super::*;
 use crate::accounts::access_history::assert_report_matches;
 
+/// Returns a required state that no report has shown.
+fn missing(seen: &BTreeSet<String>) -> Option<&'static str> {
+    [
+        "A suspended",
+        "participant-suspended",
+        "A on-hold",
+        "passkey on-hold",
+        "dealer on-hold",
+        "switched-off",
+        "password-reset",
+    ]
+    .into_iter()
+    .find(|word| !seen.iter().any(|line| line.contains(word)))
+}
+
 #[test]
 fn access_report_equals_the_past_state_across_drills_promotions_and_restores() {
     let (seed, start) = (setting("TIDEMARK_SEED", 0), Scene::new(V7));
     let mut seen = BTreeSet::new();
-    for number in 0..setting("TIDEMARK_REPORTS", 300) {
+    let reports = setting("TIDEMARK_REPORTS", 300);
+    for number in 0..reports * EXTENSION {
+        if number >= reports && missing(&seen).is_none() {
+            break;
+        }
         let mut scene = start.clone();
         let mut past = vec![scene.world.state.clone()];
         for step in step::history(seed, number) {
@@ -43,17 +62,7 @@ fn access_report_equals_the_past_state_across_drills_promotions_and_restores() {
             }
         }
     }
-    for word in [
-        "A suspended",
-        "participant-suspended",
-        "A on-hold",
-        "passkey on-hold",
-        "dealer on-hold",
-        "switched-off",
-        "password-reset",
-    ] {
-        assert!(seen.iter().any(|line| line.contains(word)), "no {word}");
-    }
+    assert_eq!(missing(&seen), None);
 }
 
 #[test]

@@ -195,6 +195,10 @@ fn setting(name: &str, default: u64) -> u64 {
     value
 }
 
+/// A sample can miss a rare event by chance. The run then goes on, to at most this many times its
+/// length, so that it fails only if the generator has lost the event.
+const EXTENSION: u64 = 10;
+
 /// The events that a run must have, apart from each kind of `Change`.
 fn required_events() -> impl Iterator<Item = String> {
     let groups = [
@@ -222,22 +226,28 @@ fn removed_access_never_comes_back_i13() {
     let seed = setting("TIDEMARK_SEED", 0);
     let histories = setting("TIDEMARK_HISTORIES", 10_000);
     let (start, mut coverage) = (Scene::new(V7), Coverage::new());
+    let events: Vec<String> = required_events()
+        .chain(step::CHANGES.iter().map(|(_, one)| variant(one)))
+        .collect();
+    let rare = |coverage: &Coverage| -> Vec<&String> {
+        let count = |event: &String| coverage.get(event).copied().unwrap_or(0);
+        let is_rare = |event: &&String| count(event) < histories / 1_000;
+        events.iter().filter(is_rare).collect()
+    };
     let mut failures = Vec::new();
-    for number in 0..histories {
+    for number in 0..histories * EXTENSION {
+        if failures.len() == 20 || (number >= histories && rare(&coverage).is_empty()) {
+            break;
+        }
         let history = step::history(seed, number);
         if start.violation(&history, &mut coverage).is_some() {
             let (history, violation) = start.shrink(history);
             failures.push(format!("history {number}: {history:?}\n  {violation}"));
         }
-        if failures.len() == 20 {
-            break;
-        }
     }
     println!("{coverage:?}");
     assert!(failures.is_empty(), "seed {seed}:\n{}", failures.join("\n"));
-    let events = required_events().chain(step::CHANGES.iter().map(|(_, one)| variant(one)));
-    let is_rare = |event: &String| coverage.get(event).copied().unwrap_or(0) < histories / 1_000;
-    let rare: Vec<_> = events.filter(is_rare).collect();
+    let rare = rare(&coverage);
     assert!(rare.is_empty(), "too rare: {rare:?}");
 }
 
