@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::lease::Leases;
 use crate::{Grant, Operation, Position, Record, Request, Tenure};
 
 /// The witness refuses automatic claims until the primary's leader has been silent for this long.
@@ -29,6 +30,8 @@ pub struct Witness<C> {
     /// this one, because the switchover may still be cancelled.
     #[serde(default = "Option::default", skip_serializing_if = "Option::is_none")]
     before_claim: Option<Tenure<C>>,
+    #[serde(default, skip_serializing_if = "Leases::has_nothing_to_store")]
+    leases: Leases,
     /// The last request of the primary's leader. A restart counts as one.
     #[serde(skip)]
     leader_heard_ms: u64,
@@ -72,6 +75,12 @@ pub enum Refusal {
     /// The other centre has reserved the session.
     #[error("the witness has granted this session to the other centre")]
     Reserved,
+    /// The primary has ended the branch's lease.
+    #[error("the primary has ended this branch's lease")]
+    LeaseEnded,
+    /// The branch has renewed its lease lately.
+    #[error("the witness still hears from the branch")]
+    BranchAlive,
 }
 
 impl<C> Default for Witness<C> {
@@ -87,6 +96,7 @@ impl<C> Default for Witness<C> {
             protected: None,
             sessions: Vec::new(),
             before_claim: None,
+            leases: Leases::default(),
             leader_heard_ms: 0,
         }
     }
@@ -120,15 +130,25 @@ impl<C: Clone + Eq> Witness<C> {
         let known = self.record()?.tenure.as_ref();
         let is_current = known == Some(&request.tenure);
         let is_later = known.is_none_or(|known| known.is_before(&request.tenure));
+        let is_primary = *centre == request.tenure.primary;
         let (is_for_primary, next) = match request.operation {
             Operation::Read => return Ok(()),
             Operation::Reserve(session) => return self.reserve(session, centre),
+            Operation::Renew(_) if is_primary => return Err(Refusal::WrongCentre),
+            Operation::Renew(branch) => return self.leases.renew(branch, uptime_ms),
+            Operation::EndLease(_) if !is_primary => return Err(Refusal::WrongCentre),
+            Operation::EndLease(_) if !is_current => return Err(Refusal::OtherTenure),
+            // The branch serves until the takeover drops it.
+            Operation::EndLease(_) if self.record.grant == Some(Grant::Promote) => {
+                return Err(Refusal::Granted(Grant::Promote));
+            }
+            Operation::EndLease(branch) => return self.leases.end(branch, uptime_ms),
             Operation::Heartbeat | Operation::Clear => (true, None),
             Operation::Degrade => (true, Some(Grant::Degrade)),
             Operation::Claim { .. } => (false, Some(Grant::Promote)),
             Operation::Release => (false, None),
         };
-        if is_for_primary != (*centre == request.tenure.primary) {
+        if is_for_primary != is_primary {
             return Err(Refusal::WrongCentre);
         }
         if is_for_primary && (is_current || is_later) {
@@ -218,7 +238,9 @@ impl<C: Clone + Eq> Witness<C> {
                 | Operation::Release
                 | Operation::Read
                 | Operation::Heartbeat
-                | Operation::Reserve(_),
+                | Operation::Reserve(_)
+                | Operation::Renew(_)
+                | Operation::EndLease(_),
                 _,
             ) => Err(Refusal::NotGranted),
         }
@@ -228,6 +250,11 @@ impl<C: Clone + Eq> Witness<C> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Opening;
+
+    const fn opening(index: u64) -> Opening {
+        Opening { epoch: 1, index }
+    }
 
     const MANUAL: Operation = Operation::Claim { automatic: false };
     const AUTOMATIC: Operation = Operation::Claim { automatic: true };
@@ -280,6 +307,8 @@ mod tests {
             ("west", Operation::Heartbeat),
             ("west", Operation::Degrade),
             ("west", Operation::Clear),
+            ("west", Operation::EndLease(opening(9))),
+            ("east", Operation::Renew(opening(9))),
             ("east", MANUAL),
             ("east", Operation::Release),
         ] {
@@ -348,6 +377,30 @@ mod tests {
             witness.handle_at(&"west", &request(MANUAL), at(3, 40), 0),
             Ok(())
         );
+    }
+
+    #[test]
+    fn lease_ends_only_after_the_branchs_silence_and_then_for_good() {
+        let mut witness = in_sync();
+        let renew = |index| ("west", Operation::Renew(opening(index)));
+        let end = |index| ("east", Operation::EndLease(opening(index)));
+        for ((centre, operation), at, expected) in [
+            (end(9), 3_999, Err(Refusal::BranchAlive)),
+            (renew(9), 10_000, Ok(())),
+            (end(9), 13_999, Err(Refusal::BranchAlive)),
+            (end(9), 14_000, Ok(())),
+            (renew(9), 14_001, Err(Refusal::LeaseEnded)),
+            (renew(12), 20_000, Ok(())),
+            // A late request for an earlier branch changes nothing.
+            (end(5), 20_001, Ok(())),
+            (renew(9), 20_002, Err(Refusal::LeaseEnded)),
+            (renew(12), 20_003, Ok(())),
+            (("west", MANUAL), 30_000, Ok(())),
+            (end(12), 30_001, Err(Refusal::Granted(Grant::Promote))),
+        ] {
+            let result = send(&mut witness, (centre, EAST), operation, at);
+            assert_eq!(result, expected, "{operation:?} at {at}");
+        }
     }
 
     #[test]

@@ -10,12 +10,14 @@
 //! grant unusable for itself.
 
 mod arbiter;
+mod lease;
 mod primary;
 mod secondary;
 
 use serde::{Deserialize, Serialize};
 
 pub use arbiter::{LEADER_SILENCE_MS, Refusal, Witness};
+pub use lease::{BRANCH_LEASE_MS, BRANCH_SILENCE_MS, BRANCH_WAIT_MS, Opening};
 pub use primary::{Entry, Ledger, Replication, Step};
 pub use secondary::{Voter, release_request};
 
@@ -125,6 +127,10 @@ pub enum Operation {
     /// Requests the session with this number for the sender's centre: the primary may then skip it,
     /// or the secondary open it alone. The first request decides for good.
     Reserve(u64),
+    /// The secondary renews the lease of the branch that this entry opened.
+    Renew(Opening),
+    /// The primary ends that branch's renewals for good, if it has gone silent.
+    EndLease(Opening),
 }
 
 /// A request to the witness.
