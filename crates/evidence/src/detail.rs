@@ -129,6 +129,7 @@ pub(crate) fn subject_session(row: &Row) -> Option<&str> {
         | Kind::SessionMissed
         | Kind::ShadowCancelled
         | Kind::ResumeDeferred
+        | Kind::LeaseEnded
         | Kind::PrimaryOffAnnounced
         | Kind::HoldsAnswered => words.next(),
         // The detail of a session's approval is its id alone.

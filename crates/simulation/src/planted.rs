@@ -43,7 +43,7 @@ const fn planted(
     }
 }
 
-pub(crate) static ALL: [PlantedBug; 37] = [
+pub(crate) static ALL: [PlantedBug; 38] = [
     planted(
         "early-acknowledgement",
         Fault::EarlyAcknowledgement,
@@ -159,6 +159,11 @@ pub(crate) static ALL: [PlantedBug; 37] = [
     ),
     planted("skipped-lease-wait", Fault::SkipLeaseWait, &[STALE, ORDER]),
     planted("slow-lease-clock", Fault::SlowLeaseClock, &[STALE]),
+    planted(
+        "branch-without-lease",
+        Fault::BranchWithoutLease,
+        &["I12", "both centres serve", "is wrong in its probe"],
+    ),
     planted(
         "repeat-skips-suspended",
         Fault::RepeatSkipsSuspended,

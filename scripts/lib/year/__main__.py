@@ -46,6 +46,7 @@ def play(world: World, plan: schedule.Schedule, is_week: bool) -> None:
             world.journal.require(archives, Check.AUDIT, "no record was archived in the whole year")
         print_counts("events and checks", world.journal.counts)
         print_counts("seconds of outage", world.outage.seconds)
+        print_counts("seconds in which one-time codes were paused", world.outage.code_pauses)
         print_counts("times that operators had to act", world.journal.interventions)
         if is_week and not world.journal.violations:
             planted.detect_all(world)

@@ -93,11 +93,12 @@ def primary_lost_in_drill(world: World) -> None:
 
 def secondary_lost_in_drill(world: World) -> None:
     drill = PausingDrill(world)
-    # Nobody serves for the rest of the window, which passes in real time.
-    drill.skip_to_end(10)
+    # Outside business hours, nobody serves until the window has passed in real time.
+    drill.skip_to_end(1800 if world.timetable.is_open(drill.today) else 10)
     world.machines.cut_power(*CENTRES[other(drill.primary)])
     drill.await_main_line(drill.primary)
     recover(world)
+    drill.skip_to_end(0)
     drill.runner.finish(*ANY[1:])
 
 

@@ -77,7 +77,7 @@ class FrontEnd:
                 raise
             if error.reason == "CODES_PAUSED":
                 pause = error.retry_seconds or -self.clock.now() % CODE_STEP_SECONDS
-                self.outage.add(pause)
+                self.outage.code_pauses[self.outage.journal.event] += pause
                 self.clock.advance(self.clock.now() + pause)
             return self.log_in(person, attempts - 1)
 

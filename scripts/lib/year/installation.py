@@ -110,6 +110,8 @@ def upgrade(world: World) -> None:
     world.journal.require(world.front.is_active(token), Check.SERVICE, "the upgrade ended a login")
     until("the new rules version", lambda: cli.status()["rules_version"] >= 7)
     world.is_upgraded = True
+    if not cli.run("config").json()["witness.protects_drills"]:
+        cli.approve("witness mode automatic")
     policy = run(cli.binary, "policy", "show", env=machines.environment("operator"))
     policy = re.sub(r"(?m)^self_service_reset = .*\n", "", policy)
     policy = f"self_service_reset = true\ndrill_rpo_ms = 0\n{policy}"

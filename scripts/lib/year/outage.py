@@ -24,6 +24,7 @@ class OutageMeter:
         # Any token that the cluster has issued. Confirming that it has ended needs a quorum too.
         self.token = ""
         self.seconds: dict[str, float] = defaultdict(float)
+        self.code_pauses: dict[str, float] = defaultdict(float)
 
     def add(self, seconds: float) -> None:
         self.seconds[self.journal.event] += seconds

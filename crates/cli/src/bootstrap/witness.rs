@@ -55,6 +55,7 @@ impl NewWitness {
             address: address.to_string(),
             mode: planned.mode,
             unattended: planned.mode == WitnessMode::Automatic,
+            protects_drills: planned.mode == WitnessMode::Automatic,
         };
         Ok(Self {
             settings,

@@ -52,6 +52,7 @@ pub(super) fn session_event(command: &session::Command) -> Option<(&SessionId, &
         C::Miss { session, .. } => (session, "session missed: the primary resumes"),
         C::Skip { session, .. } => (session, "session skipped"),
         C::AnnouncePrimaryOff { session } => (session, "the primary will be off for a session"),
+        C::EndLease { session, .. } => (session, "the branch's lease was ended"),
         C::Resume { session, .. } | C::AbandonLost { session, .. } => {
             (session, "session abandoned without the secondary")
         }

@@ -117,6 +117,13 @@ impl Terms {
         self.deeds.contains(&ScriptOperation::Shadow)
     }
 
+    /// Whether the grant allows its session to be opened, with or without the primary.
+    #[must_use]
+    pub fn opens_sessions(&self) -> bool {
+        self.deeds.contains(&ScriptOperation::Open)
+            || self.deeds.contains(&ScriptOperation::OpenUnplanned)
+    }
+
     fn is_housekeeping(&self) -> bool {
         self.deeds.contains(&ScriptOperation::Backup)
             || self.deeds.contains(&ScriptOperation::Archive)

@@ -115,6 +115,8 @@ pub enum Fault {
     SnapshotBeforeTruncation = 47,
     /// An acknowledgement of an earlier write confirms the leader for a read.
     OldAckConfirmsRead = 48,
+    /// A leased branch serves without its lease.
+    BranchWithoutLease = 49,
 }
 
 /// Turns on a fault by name, for tests that run a node as a separate process. In a release

@@ -309,6 +309,8 @@ pub enum Kind {
     LegalHoldLifted,
     /// A node verified an archive, whose records all nodes may now delete.
     AuditArchived,
+    /// The primary ended the lease of a silent branch, in order to resume.
+    LeaseEnded,
 }
 
 impl fmt::Display for Kind {
@@ -443,6 +445,7 @@ impl Kind {
             | Self::ShadowCancelled
             | Self::SessionMissed
             | Self::ResumeDeferred
+            | Self::LeaseEnded
             | Self::KeyAnnounced
             | Self::KeyProved
             | Self::KeyUsed

@@ -181,6 +181,7 @@ const NOT_CHANGES: &[Kind] = &[
     Kind::ShadowCancelled,
     Kind::SessionMissed,
     Kind::ResumeDeferred,
+    Kind::LeaseEnded,
     Kind::KeyAnnounced,
     Kind::KeyProved,
     Kind::KeyUsed,

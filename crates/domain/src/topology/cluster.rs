@@ -182,7 +182,9 @@ impl Founding {
                 Some(_) => rules.is_some_and(Rules::restores_shape),
                 None => rules.is_some_and(Rules::has_witnesses),
             };
-            if !is_supported {
+            let lacks_rules =
+                witness.settings.protects_drills && !rules.is_some_and(Rules::protects_drills);
+            if !is_supported || lacks_rules {
                 problems.push("add the witness once this cluster is running".to_owned());
             }
         }

@@ -47,8 +47,10 @@ impl Safeguard {
                 Mode::Strict => 2,
             },
             Self::Witness => usize::from(state.witness().is_some()),
-            Self::AutomaticFailover => witness::standing_order(state)
-                .map_or(0, |order| 1 + usize::from(order.settings.unattended)),
+            Self::AutomaticFailover => witness::standing_order(state).map_or(0, |order| {
+                let settings = order.settings;
+                1 + usize::from(settings.unattended) + usize::from(settings.protects_drills)
+            }),
             Self::GrantToDegrade => {
                 usize::from(state.witness().is_none_or(|witness| !witness.is_overridden))
             }
@@ -72,6 +74,9 @@ impl Safeguard {
             }
             Self::Witness => {
                 "there is no witness, so a promotion needs a fence to rule out loss and a split brain"
+            }
+            Self::AutomaticFailover if level > 1 => {
+                "the standing order does not let the primary skip an unapproved drill, or resume early"
             }
             Self::AutomaticFailover if level > 0 => {
                 "the standing order does not cover drills, switchovers or reinstatement"

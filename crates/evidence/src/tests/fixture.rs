@@ -278,6 +278,7 @@ impl Drill {
             sealed: Some(sealed),
             unplanned: None,
             shadow: None,
+            lease: None,
         };
         let run = RunRecord {
             targets: Targets {

@@ -27,6 +27,7 @@ fn standing_order() -> Settings {
         address: "witness.example:7400".to_owned(),
         mode: WitnessMode::Automatic,
         unattended: false,
+        protects_drills: false,
     }
 }
 

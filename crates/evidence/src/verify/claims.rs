@@ -245,7 +245,7 @@ fn abandonment(plan: &Plan) -> &'static str {
     match plan.ending() {
         None => "the session was abandoned",
         Some(Ending::Missed) => "nobody opened the session, so the primary resumed",
-        Some(Ending::Lost) => "the secondary was lost, so the primary resumed after the session",
+        Some(Ending::Lost) => "the secondary was lost, so the primary resumed without it",
         Some(Ending::Cancelled) => "the shadow drill was cancelled",
         Some(Ending::Forced(Fencing::Hook)) => {
             "operators fenced the secondary and resumed the primary"

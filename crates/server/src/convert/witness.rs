@@ -18,6 +18,7 @@ pub fn settings(settings: &Settings) -> operator::WitnessSettings {
         address: settings.address.clone(),
         mode: mode.into(),
         unattended: settings.unattended,
+        protects_drills: settings.protects_drills,
     }
 }
 
@@ -42,6 +43,7 @@ pub fn read_settings(message: &operator::WitnessSettings) -> Result<Settings, Re
         address: message.address.clone(),
         mode,
         unattended: message.unattended,
+        protects_drills: message.protects_drills,
     })
 }
 
@@ -58,6 +60,7 @@ mod tests {
             address: "witness.example.net:7450".to_owned(),
             mode,
             unattended: false,
+            protects_drills: false,
         }
     }
 

@@ -123,6 +123,10 @@ impl LineRouter {
             Target::Serving if call.is_shadow => self.shadow_line(call),
             Target::Serving => {
                 let line = self.serving_line();
+                // The primary may have resumed, so send the client on without a wait.
+                if line.has_lost_lease() {
+                    return Err(Refusal::Line(line::Error::NoLeader));
+                }
                 self.admit(&line.state(), call)?;
                 Ok(line)
             }

@@ -1,7 +1,7 @@
 //! Predicts the result of losing one more part of the cluster.
 //!
 //! The prediction is a pure function of a few facts, so that the failover matrix can compare it with
-//! what happens.
+//! each cell's outcome.
 
 use domain::topology::protection::Mode;
 use proto::operator::v1::{DataAtRisk, LossPrediction, LostPart};
@@ -32,6 +32,17 @@ pub enum WitnessState {
     PromotesSecondary,
 }
 
+/// The session that the secondary serves while the primary is paused.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DrillState {
+    /// There is none.
+    None,
+    /// Its branch may serve until the window ends.
+    Unleased,
+    /// Its branch serves under a lease from the witness or the primary.
+    Leased,
+}
+
 /// The facts that decide the result of a loss, while the primary works.
 #[derive(Debug, Clone, Copy)]
 pub struct LossFacts<'a> {
@@ -45,8 +56,8 @@ pub struct LossFacts<'a> {
     pub mode: Mode,
     /// The witness's state.
     pub witness: WitnessState,
-    /// Whether the secondary serves a session while the primary is paused.
-    pub is_in_drill: bool,
+    /// The running drill.
+    pub drill: DrillState,
     /// Whether the standing order lets the primary resume after a lost session.
     pub ends_lost_drills: bool,
     /// The number of operators who must approve an operation.
@@ -160,10 +171,13 @@ fn alone<'a>(facts: &LossFacts<'a>) -> Outcome<'a> {
 
 fn lose_secondary<'a>(facts: &LossFacts<'a>) -> Outcome<'a> {
     let (outcome, primary, count) = (alone(facts), facts.primary, facts.operators);
-    if !facts.is_in_drill || outcome.serving.is_empty() || outcome.operators > 0 {
+    if facts.drill == DrillState::None || outcome.serving.is_empty() || outcome.operators > 0 {
         return outcome;
     }
-    let (operators, text) = if facts.ends_lost_drills {
+    let ends_lease = facts.drill == DrillState::Leased && facts.witness != WitnessState::Unusable;
+    let (operators, text) = if facts.ends_lost_drills && ends_lease {
+        (0, format!("{primary} resumes by itself within 15 s"))
+    } else if facts.ends_lost_drills {
         (
             0,
             format!("nobody serves until the session ends; then {primary} resumes"),
@@ -184,18 +198,22 @@ fn lose_secondary<'a>(facts: &LossFacts<'a>) -> Outcome<'a> {
 }
 
 fn lose_witness<'a>(facts: &LossFacts<'a>) -> Outcome<'a> {
-    let serving = if facts.is_in_drill {
-        facts.secondary
-    } else {
+    let serving = if facts.drill == DrillState::None {
         facts.primary
+    } else {
+        facts.secondary
     };
     let text = format!("{serving} continues; a further loss would need operators");
     Outcome::unattended(serving, text)
 }
 
 fn lose_link<'a>(facts: &LossFacts<'a>) -> Outcome<'a> {
-    if !facts.is_in_drill {
+    if facts.drill == DrillState::None {
         return alone(facts);
+    }
+    if facts.drill == DrillState::Leased && facts.witness == WitnessState::Unusable {
+        let text = "nobody serves until the link or the witness is back".to_owned();
+        return Outcome::unattended("", text);
     }
     let text = format!("{} continues its session", facts.secondary);
     Outcome::unattended(facts.secondary, text)
@@ -216,7 +234,7 @@ mod tests {
             secondary_state: SecondaryState::InSync,
             mode: Mode::Sync,
             witness: WitnessState::PromotesSecondary,
-            is_in_drill: false,
+            drill: DrillState::None,
             ends_lost_drills: true,
             operators: 2,
         };
@@ -285,16 +303,29 @@ mod tests {
     #[test]
     fn drill_survives_the_link_but_not_its_own_centre() {
         assert_eq!(
-            result(LostPart::Link, |it| it.is_in_drill = true),
+            result(LostPart::Link, |it| it.drill = DrillState::Unleased),
             at("west", NONE, 0)
         );
         assert_eq!(
-            result(LostPart::Secondary, |it| it.is_in_drill = true),
+            result(LostPart::Secondary, |it| it.drill = DrillState::Unleased),
             at("east", RECENT, 0)
         );
         let attended = result(LostPart::Secondary, |it| {
-            (it.is_in_drill, it.ends_lost_drills) = (true, false)
+            (it.drill, it.ends_lost_drills) = (DrillState::Unleased, false)
         });
         assert_eq!(attended, at("east", RECENT, 2));
+    }
+
+    #[test]
+    fn leased_drill_needs_the_link_or_the_witness() {
+        let lose_link = |change| result(LostPart::Link, change);
+        assert_eq!(
+            lose_link(|it| it.drill = DrillState::Leased),
+            at("west", NONE, 0)
+        );
+        assert_eq!(
+            lose_link(|it| (it.drill, it.witness) = (DrillState::Leased, WitnessState::Unusable)),
+            at("", NONE, 0)
+        );
     }
 }

@@ -59,6 +59,9 @@ pub enum NotServingReason {
     /// This node's centre is a witnessed primary that has lost the secondary, and may not degrade.
     #[error("the primary has lost the secondary, and may not continue alone; run tidemark status")]
     Halted,
+    /// The node runs a leased branch, and gets no renewal.
+    #[error("the branch has no lease here, so the primary may have resumed; run tidemark status")]
+    NoLease,
     /// The named centre serves logins instead.
     #[error("{0} serves")]
     Elsewhere(CentreName),
@@ -126,6 +129,7 @@ pub fn open_session(edge: &Edge) -> Result<SessionId, NotServingReason> {
     let state = line.state();
     match state.open_session(edge.now(&state)) {
         Ok(plan) => match router.check_serves_here(&state) {
+            Ok(()) if !line.holds_lease() => Err(NotServingReason::Changing),
             Ok(()) => Ok(plan.session.id.clone()),
             Err(Rejection::CentreNotServing { serving }) => {
                 Err(NotServingReason::Elsewhere(serving))
@@ -191,6 +195,9 @@ fn check_node(edge: &Edge, line: &Line) -> Result<(), NotServingReason> {
             None if node.failover().standing().releasable().is_some() => NotServingReason::Frozen,
             None => NotServingReason::NoLeader,
         });
+    }
+    if line.has_lost_lease() {
+        return Err(NotServingReason::NoLease);
     }
     let lines = std::iter::once(node.main()).chain(edge.router().pausing_branch());
     if let Some(ms) = lines.filter_map(|one| node.line_clock_ahead_ms(&one)).max() {

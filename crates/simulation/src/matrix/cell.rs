@@ -34,9 +34,13 @@ pub(crate) enum Situation {
     JustPromoted,
     /// A deposed leader has lost power while a snapshot replaced its uncommitted entries.
     SnapshotInstalled,
+    /// A drill that nobody has approved is seconds away, so the fault races the skip.
+    Unapproved,
+    /// A leased drill has just been opened, and its branch may not run yet.
+    Opening,
 }
 
-const SITUATIONS: [Situation; 16] = [
+const SITUATIONS: [Situation; 18] = [
     Situation::Normal,
     Situation::Closed,
     Situation::Degraded,
@@ -53,6 +57,8 @@ const SITUATIONS: [Situation; 16] = [
     Situation::Upgrade,
     Situation::JustPromoted,
     Situation::SnapshotInstalled,
+    Situation::Unapproved,
+    Situation::Opening,
 ];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -151,6 +157,9 @@ impl Cell {
         if cell.situation == Situation::Closed {
             cell.closes_at = Some(17);
         }
+        if matches!(cell.situation, Situation::Unapproved | Situation::Opening) {
+            cell.closes_at = cell.closes_at.map(|_| 20);
+        }
         cell.has_leavers &= cell.situation != Situation::Upgrade;
         Some(cell)
     }
@@ -183,7 +192,14 @@ impl Cell {
 
     /// The fault's moment, if the timetable has a drill.
     pub(crate) fn drill(self) -> Option<Moment> {
-        let (Situation::Planned(moment) | Situation::Announced(moment)) = self.situation else {
+        let situation = if self.situation == Situation::Unapproved {
+            Situation::Planned(Moment::Before)
+        } else if self.situation == Situation::Opening {
+            Situation::Planned(Moment::During)
+        } else {
+            self.situation
+        };
+        let (Situation::Planned(moment) | Situation::Announced(moment)) = situation else {
             return None;
         };
         Some(moment)
@@ -209,6 +225,12 @@ impl Cell {
             || is_silent(to)
             || [(from, SiteFault::CannotCall), (to, SiteFault::Unreachable)]
                 .contains(&(self.site, self.fault))
+    }
+
+    /// Whether a leased branch can go on serving, and renew its lease.
+    pub(crate) fn keeps_lease(self) -> bool {
+        let reaches = |site| !self.separates(Site::Secondary, site);
+        !self.stops(Site::Secondary) && (reaches(Site::Primary) || reaches(Site::Witness))
     }
 
     /// Whether time may be skipped during the fault. Nodes tell wrong clocks by their jump, and a skip

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use consensus::simulated::{dice, files};
 use domain::auth::totp::STEP_MS;
+use domain::schedule::session::resume::OPENING_GRACE_MS;
 
 use crate::chaos::{self, one_of};
 use crate::checks::{self, SERVES_WITHIN_MS};
@@ -58,7 +59,7 @@ impl<'a> CellRun<'a> {
     pub(crate) fn play(mut self) -> Result<(), String> {
         self.shared.operators().witness.is_in_episode = true;
         self.enter()?;
-        if self.cell.strands_branch() {
+        if self.cell.strands_branch() && self.cell.situation != Situation::Opening {
             let [_, closes] = DRILL_HOURS.map(local_hour);
             self.shared.skip_until(closes.minus(STEP_MS));
         }
@@ -180,7 +181,11 @@ impl<'a> CellRun<'a> {
         if survivor != Some(Site::Secondary) && cell.situation != Situation::Switchover {
             self.shared.operators().witness.expectation = Expectation::NoPromotion;
         }
-        if let Some(moment) = cell.drill() {
+        if cell.situation == Situation::Unapproved {
+            self.pass_unapproved()?;
+        } else if cell.situation == Situation::Opening {
+            self.pass_opening()?;
+        } else if let Some(moment) = cell.drill() {
             self.pass_drill(moment, began_ms)?;
         } else if cell.situation == Situation::Closed {
             self.expect(None, began_ms)?;
@@ -215,7 +220,42 @@ impl<'a> CellRun<'a> {
         Ok(())
     }
 
-    /// A switchover that meets a fault may end at either centre.
+    /// Without the witness, the primary cannot skip the drill, and waits for it as usual.
+    fn pass_unapproved(&mut self) -> Result<(), String> {
+        let (cell, [opens, closes]) = (self.cell, DRILL_HOURS.map(local_hour));
+        self.run.pass(opens.since(self.shared.time()))?;
+        if cell.site == Site::Witness {
+            self.run.pass(OPENING_GRACE_MS)?;
+        } else if !cell.loses_a_centre() {
+            let main = self.shared.latest().ok_or("no node runs")?;
+            let mut skipped = main.plans().filter(|plan| plan.was_never_opened());
+            if !skipped.any(|plan| plan.opened_at < opens) {
+                return Err("I14: the primary stops for an unapproved drill".to_owned());
+            }
+        }
+        self.expect(self.survivor(), self.shared.now_ms())?;
+        if cell.can_skip() {
+            self.shared.skip_until(closes.plus(STEP_MS));
+        }
+        Ok(())
+    }
+
+    /// A secondary that replicates, but never gets a lease, has the usual time to open.
+    fn pass_opening(&mut self) -> Result<(), String> {
+        let cell = self.cell;
+        if !cell.keeps_lease() && !cell.loses_a_centre() {
+            self.run.pass(OPENING_GRACE_MS)?;
+        }
+        self.pass_switchover()?;
+        if cell.can_skip() {
+            let [_, closes] = DRILL_HOURS.map(local_hour);
+            self.shared.skip_until(closes.plus(STEP_MS));
+            self.expect(self.survivor(), self.shared.now_ms())?;
+        }
+        Ok(())
+    }
+
+    /// A switchover or an opening that meets a fault may end at either centre.
     fn pass_switchover(&mut self) -> Result<(), String> {
         self.run.pass(SLOW_TAKEOVER_MS)?;
         let serving = statements::serving(&self.shared);
@@ -236,6 +276,7 @@ impl<'a> CellRun<'a> {
         let is_planned = cell.situation == Situation::Planned(moment);
         let business =
             survivor.filter(|_| cell.closes_at.is_none_or(|hour| local_hour(hour) > closes));
+        let is_leased = is_planned && business.is_some();
         match moment {
             Moment::Before => {
                 self.expect(survivor, began_ms)?;
@@ -253,6 +294,10 @@ impl<'a> CellRun<'a> {
                     })?;
                 self.expect(business, began_ms)?;
             }
+            Moment::During if is_leased && !cell.keeps_lease() => {
+                self.expect(business, began_ms)?
+            }
+            Moment::After if is_leased => self.expect(business, began_ms)?,
             Moment::During => self.expect(
                 (!cell.stops(Site::Secondary)).then_some(Site::Secondary),
                 began_ms,

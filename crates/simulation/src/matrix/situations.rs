@@ -40,6 +40,12 @@ impl CellRun<'_> {
             Situation::NodeChange => self.begin(WitnessTask::ReplaceNode, 2_000),
             Situation::JustPromoted => self.promote(),
             Situation::SnapshotInstalled => self.cut_power_at_snapshot(),
+            Situation::Unapproved => {
+                let [opens, _] = DRILL_HOURS.map(local_hour);
+                self.shared.skip_until(opens.minus(12_000));
+                self.run.pass(2_000 + dice::below(7_000))
+            }
+            Situation::Opening => self.begin_drill(),
         }
     }
 
@@ -93,6 +99,16 @@ impl CellRun<'_> {
         })?;
         self.run
             .pass(one_of(&[0, dice::below(30), dice::below(700)]).unwrap_or(0))
+    }
+
+    /// Returns just after the boundary. The steps until the branch serves are too short to hit by chance.
+    fn begin_drill(&mut self) -> Result<(), String> {
+        use DrillStep::{Approve, AwaitStop, Open, SkipTo};
+        let [opens, _] = DRILL_HOURS.map(local_hour);
+        self.shared.skip_until(opens.minus(120_000));
+        self.operate(&[Approve, SkipTo(opens), AwaitStop, Open])?;
+        self.run
+            .pass(one_of(&[0, dice::below(100), dice::below(1_500)]).unwrap_or(0))
     }
 
     fn open_drill(&mut self, moment: Moment) -> Result<(), String> {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use proto::operator::v1::{GetStatusRequest, GetStatusResponse, LostPart, Verdict};
 use server::edge::Edge;
-use server::health::prediction::{self, LossFacts, SecondaryState, WitnessState};
+use server::health::prediction::{self, DrillState, LossFacts, SecondaryState, WitnessState};
 use server::health::probes;
 
 use super::{Cell, Site, Situation};
@@ -82,7 +82,7 @@ pub(super) fn check_prediction(cell: Cell, survivor: Option<Site>) -> Result<(),
         secondary_state,
         mode: cell.protection,
         witness,
-        is_in_drill: false,
+        drill: DrillState::None,
         ends_lost_drills: true,
         operators: 2,
     });

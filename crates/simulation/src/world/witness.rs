@@ -28,6 +28,7 @@ pub(crate) fn settings(disks_lost: u8, mode: WitnessMode, rules: u32) -> Option<
         address: format!("{}:{}", host(WITNESS), port(disks_lost)),
         mode,
         unattended: mode == WitnessMode::Automatic && rules >= domain::apply::rules::V6,
+        protects_drills: mode == WitnessMode::Automatic && rules >= domain::apply::rules::V7,
     })
 }
 

@@ -311,6 +311,7 @@ mod tests {
                 address: "witness.example.net:7450".to_owned(),
                 mode,
                 unattended: false,
+                protects_drills: false,
             };
             consequence(&settings.act())
         };

@@ -206,6 +206,7 @@ fn every_operation() -> Vec<Act> {
             address: "witness.example.net:7450".to_owned(),
             mode: WitnessMode::Automatic,
             unattended: true,
+            protects_drills: false,
         })),
         Act::Witness(witness::Change::Remove(None)),
         Act::Witness(witness::Change::Remove(Some(Fencing::Hook))),

@@ -107,6 +107,7 @@ impl Listing {
             self.set("witness.address", settings.address);
             self.set("witness.mode", settings.mode.name());
             self.set("witness.unattended", settings.unattended);
+            self.set("witness.protects_drills", settings.protects_drills);
             self.set(
                 "witness.standing_order",
                 !witness.standing_order_signers.is_empty(),

@@ -156,6 +156,7 @@ fn require_dialable(address: &HostPort) -> Result<(), Failure> {
         address: address.to_string(),
         mode: WitnessMode::Manual,
         unattended: false,
+        protects_drills: false,
     };
     let problem = settings.problem(true, Mode::Sync);
     problem.map_or(Ok(()), |problem| Err(Failure::usage(problem)))

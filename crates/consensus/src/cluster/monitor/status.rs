@@ -138,6 +138,8 @@ fn line_status(node: &Node, line: &Line) -> peer::LineStatus {
         running: line.running().is_ok(),
         clock_ahead_ms: node.line_clock_ahead_ms(line),
         acknowledged: rollback::acknowledged(line),
+        lease_age_ms: (line.lease_age()).map(|age| age.as_millis().try_into().unwrap_or(u64::MAX)),
+        has_lost_lease: line.has_lost_lease(),
     }
 }
 

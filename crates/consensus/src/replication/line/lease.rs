@@ -86,6 +86,11 @@ impl LeaderContact {
         lock(&self.last).map(|at| at.elapsed())
     }
 
+    /// The time since the line started.
+    pub(super) fn uptime(&self) -> Duration {
+        self.started.elapsed()
+    }
+
     /// The time since the last contact, or since the line started.
     pub(crate) fn silence(&self) -> Duration {
         lock(&self.last).unwrap_or(self.started).elapsed()

@@ -3,6 +3,7 @@
 //! This file starts and stops the member. See `propose` for writes, `read` for reads and `group`
 //! for membership.
 
+mod branch_lease;
 mod degrade;
 pub(crate) mod forward;
 pub mod group;
@@ -39,7 +40,7 @@ use crate::replication::transport::network::Network;
 use crate::replication::transport::peers::Peers;
 use crate::replication::transport::piggyback::LastForwards;
 use crate::replication::transport::wire;
-use crate::runtime::clock::{Clock, LastGoodReading};
+use crate::runtime::clock::{Clock, LastGoodReading, Stamp};
 use crate::runtime::tasks::TaskSet;
 use crate::storage::raft::TypeConfig;
 use crate::storage::store::Log;
@@ -183,6 +184,8 @@ pub(crate) struct Inner {
     /// On the leader of a witnessed line: the change of replication status that is due.
     pub(crate) due: watch::Sender<Option<domain::topology::protection::Command>>,
     pub(crate) contact: LeaderContact,
+    /// On a leased branch: when this node requested its last renewal.
+    lease: watch::Sender<Option<Stamp>>,
     /// Whether this leader acts as if it had no quorum, so that the secondary takes over.
     pub(crate) steps_aside: AtomicBool,
     pacing: Pacing,
@@ -269,6 +272,7 @@ impl Line {
                 persisted: persisted.clone(),
                 due: watch::Sender::default(),
                 contact: LeaderContact::new(),
+                lease: watch::Sender::default(),
                 steps_aside: AtomicBool::new(false),
                 pacing,
                 clock_is_ok: AtomicBool::new(start.clock_is_ok),

@@ -52,6 +52,12 @@ impl Line {
             .await
             .map_err(|_| Error::NoLeader)?
             .map_err(|_| Error::Stopped)?;
+        // Without a lease, a branch must still be able to close and to give its evidence.
+        let needs_lease = !matches!(proposal.actor, Actor::Node(_))
+            && !matches!(proposal.command, Command::Session(_));
+        if needs_lease && !self.await_lease(deadline).await {
+            return Err(Error::NoLeader);
+        }
         let mut unclear = false;
         while Instant::now() < deadline {
             match self.attempt(&proposal, deadline).await {
@@ -68,6 +74,9 @@ impl Line {
                         if self.inner.reference.line == LineId::Main {
                             return Err(Error::OutcomeUnknown);
                         }
+                    }
+                    if needs_lease && !self.await_lease(deadline).await {
+                        return Err(Error::OutcomeUnknown);
                     }
                     return Ok(outcome);
                 }

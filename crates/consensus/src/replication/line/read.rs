@@ -110,6 +110,8 @@ impl Line {
             while at.index < needed {
                 at = self.read_index().await?;
             }
+        } else if !self.await_lease(Instant::now() + ROUND_MAX).await {
+            return Err(Error::NoLeader);
         }
         Ok(state)
     }
@@ -124,7 +126,7 @@ impl Line {
             let is_new = lease::now(self).since(recent.started) <= age_max;
             is_new.then(|| Arc::clone(&recent.state))
         });
-        if let Some(state) = recent {
+        if let Some(state) = recent.filter(|_| self.holds_lease()) {
             return Ok(state);
         }
         let started = lease::now(self);

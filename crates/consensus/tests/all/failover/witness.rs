@@ -104,6 +104,7 @@ async fn witnessed(degrade_after_ms: u64) -> (Cluster, Site) {
             address: site.address.clone(),
             mode: WitnessMode::Automatic,
             unattended: true,
+            protects_drills: false,
         },
         by: BTreeMap::new(),
     }));

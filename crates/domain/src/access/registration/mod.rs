@@ -336,6 +336,7 @@ fn is_grantable(command: &AnyCommand) -> bool {
             | session::Command::Miss { .. }
             | session::Command::Skip { .. }
             | session::Command::AbandonLost { .. }
+            | session::Command::EndLease { .. }
             | session::Command::Resume { .. }
             | session::Command::AnswerHolds { .. } => false,
         },

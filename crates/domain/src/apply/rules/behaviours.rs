@@ -219,6 +219,8 @@ behaviours! {
         keeps_reopened_sessions,
         /// A restored cluster can start with a witness, and awaits the old one's witness and jobs.
         restores_shape,
+        /// A standing order can let the primary skip an unapproved drill, and lease a drill's branch.
+        protects_drills,
     }
 }
 

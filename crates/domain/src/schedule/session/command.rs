@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Act, Evidence, Fencing, Reply, unplanned};
 use crate::apply::descriptor::{Descriptor, Removes::Nothing, declare};
-use crate::apply::rules::{V1, V5, V6, needed_if};
+use crate::apply::rules::{V1, V5, V6, V7, needed_if};
 use crate::audit;
 use crate::primitives::digest::Digest;
 use crate::primitives::id::{NodeId, SessionId};
@@ -150,13 +150,20 @@ pub enum Command {
         /// The witness that has reserved the session for the primary.
         granted_by: Option<WitnessKey>,
     },
-    /// Abandons a session after its window, because the secondary is lost. Sent by the leader.
+    /// Abandons a session after its window or its lease, because the secondary is lost. Sent by the leader.
     AbandonLost {
         /// The session's id.
         session: SessionId,
         /// Whether a majority of the secondary reports a wrong clock.
         #[serde(default)]
         has_wrong_clocks: bool,
+    },
+    /// Stops the primary's renewals of a silent branch's lease. Sent by the leader.
+    EndLease {
+        /// The session's id.
+        session: SessionId,
+        /// The witness that has stopped its own.
+        granted_by: WitnessKey,
     },
 }
 
@@ -222,6 +229,9 @@ impl Command {
             Self::AbandonLost { .. } => {
                 declare("AbandonLost", audit::Kind::SessionAbandoned, V6, Nothing).plain()
             }
+            Self::EndLease { .. } => {
+                declare("EndLease", audit::Kind::LeaseEnded, V7, Nothing).plain()
+            }
             Self::Miss { .. } => {
                 declare("MissSession", audit::Kind::SessionMissed, V5, Nothing).plain()
             }
@@ -250,6 +260,7 @@ impl Command {
             | Self::AnnouncePrimaryOff { session }
             | Self::Skip { session, .. }
             | Self::AbandonLost { session, .. }
+            | Self::EndLease { session, .. }
             | Self::Resume { session, .. }
             | Self::DeferResume { session }
             | Self::AnswerHolds { session, .. } => session,

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 mod agreed;
 mod command;
 mod item;
+pub mod lease;
 mod listed;
 mod older_holds;
 mod plan;
@@ -106,6 +107,9 @@ pub struct Plan {
     /// Set if the session is a shadow drill, whose branch runs without pausing the main line.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shadow: Option<shadow::Shadow>,
+    /// Set if the branch serves only under a lease.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lease: Option<lease::Lease>,
 }
 
 impl Record for Plan {
@@ -130,6 +134,7 @@ impl Plan {
             sealed: None,
             unplanned: None,
             shadow: None,
+            lease: None,
         }
     }
 
@@ -265,7 +270,7 @@ pub enum Ending {
     /// The session was a shadow drill (a branch that does not pause the main line), and was
     /// cancelled.
     Cancelled,
-    /// The secondary was lost, and the primary resumed after the window under the standing order.
+    /// The secondary was lost, and the primary resumed under the standing order.
     Lost,
 }
 

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use super::agreed::{approve, approved, authorise, operator, operator_or_node};
 use super::rollover::{abandon, answer_holds, refuse_unrecorded_codes, roll_over};
 use super::unplanned::{self, BoundaryOutcome};
-use super::{Act, Boundary, Command, Fencing, PLANS_MAX, Phase, Plan, resume, shadow, unattended};
+use super::{Act, Boundary, Command, Fencing, PLANS_MAX, Phase, Plan};
+use super::{lease, resume, shadow, unattended};
 use crate::access::approval;
 use crate::access::script::{self, ScriptOperation};
 use crate::apply::envelope::Actor;
@@ -85,6 +86,10 @@ pub(crate) fn apply(
             session,
             has_wrong_clocks,
         } => unattended::abandon_lost(state, context, session, *has_wrong_clocks),
+        Command::EndLease {
+            session,
+            granted_by,
+        } => lease::end(state, context, session, *granted_by),
         Command::Resume {
             session,
             fencing,
@@ -155,6 +160,7 @@ fn with_approvals(state: &State, command: &Command, event: Event) -> Event {
         | Command::AnnouncePrimaryOff { .. }
         | Command::Skip { .. }
         | Command::AbandonLost { .. }
+        | Command::EndLease { .. }
         | Command::AnswerHolds { .. } => event,
     }
 }
@@ -179,6 +185,7 @@ fn script_operation(command: &Command) -> Option<ScriptOperation> {
         | Command::AnnouncePrimaryOff { .. }
         | Command::Skip { .. }
         | Command::AbandonLost { .. }
+        | Command::EndLease { .. }
         | Command::Resume { .. }
         | Command::AnswerHolds { .. } => None,
     }
@@ -227,6 +234,7 @@ fn detail(command: &Command) -> String {
         | Command::AnnouncePrimaryOff { .. }
         | Command::Skip { .. }
         | Command::AbandonLost { .. }
+        | Command::EndLease { .. }
         | Command::AnswerHolds { .. } => session.to_string(),
     }
 }
@@ -362,9 +370,11 @@ fn open(state: &mut State, context: &Context<'_>, id: &SessionId) -> TransitionR
         }
     };
     state.approvals.remove(&act);
+    let lease = lease::for_opening(state, &session);
     evict_finished_plans(state);
     state.plans.set(Plan {
         approved_by,
+        lease,
         boundary: Some(Boundary {
             at: context.at,
             epoch: state.header.epoch,

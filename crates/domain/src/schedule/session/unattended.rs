@@ -1,10 +1,11 @@
 //! Keeps the primary serving, without an operator, when a drill meets a lost centre (I14).
 
-use super::agreed::authorise;
+use super::agreed::{approved_at, authorise};
 use super::plan::{TransitionResult, plan_answer};
 use super::reschedule::continue_as;
-use super::resume::{end_unopened, never_opened};
-use super::{BranchRecord, Ending, Phase, Plan, rollover};
+use super::resume::{OPENING_GRACE_MS, end_unopened, never_opened};
+use super::{AccessTarget, Act, BranchRecord, Ending, Phase, Plan, lease, rollover};
+use crate::access::registration::CallerId;
 use crate::access::script::{self, ScriptOperation};
 use crate::apply::Context;
 use crate::apply::envelope::Actor;
@@ -13,6 +14,7 @@ use crate::drill;
 use crate::primitives::digest::Digest;
 use crate::primitives::id::SessionId;
 use crate::primitives::time::UnixMs;
+use crate::removal::{Removal, hold};
 use crate::schedule::calendar::{self, Purpose, Session};
 use crate::state::State;
 use crate::topology::witness::{self, Operation, WitnessKey};
@@ -20,7 +22,8 @@ use crate::topology::witness::{self, Operation, WitnessKey};
 /// How long before its opening a session is skipped. It is also the time after which a silent
 /// secondary counts as lost.
 const SKIP_LEAD_MS: u64 = 60_000;
-/// The lead if the secondary has only just gone silent, and business would stop.
+/// The lead if business would stop, and the session may yet get its secondary or its approval. It
+/// allows for a call to the witness and one retry.
 const LAST_MOMENT_MS: u64 = 5_000;
 /// A session that nobody opened matters to a promotion for this long.
 const RECENT_MS: u64 = 24 * 3_600_000;
@@ -37,13 +40,15 @@ pub enum SkipCause {
     SecondaryLost,
     /// The session's window has passed.
     Passed,
+    /// No grant or approval lets anybody open the session.
+    Unapproved,
 }
 
 impl SkipCause {
     /// Whether the secondary could open the session alone, so that the witness must decide.
     #[must_use]
     pub fn needs_grant(self) -> bool {
-        matches!(self, Self::SecondaryLost | Self::Passed)
+        matches!(self, Self::SecondaryLost | Self::Passed | Self::Unapproved)
     }
 
     fn text(self) -> &'static str {
@@ -52,6 +57,7 @@ impl SkipCause {
             Self::NoNodes => "skipped: its centre had no nodes",
             Self::SecondaryLost => "skipped: the secondary was not responding",
             Self::Passed => "missed: nobody opened it",
+            Self::Unapproved => "skipped: nobody had granted or approved it",
         }
     }
 }
@@ -124,6 +130,38 @@ pub fn may_skip(state: &State, session: &Session) -> bool {
         && known.is_none_or(|since| Some(since.plus(state.policy.clock_skew_ms)) < earliest())
 }
 
+/// Whether a grant or approvals will let somebody open the session in time, as things stand.
+#[must_use]
+pub fn is_approved(state: &State, session: &Session) -> bool {
+    // Outside business hours, the primary does not give up a session that opens late.
+    let deadline = match calendar::interrupts_business(state, session, session.opens) {
+        true => session.opens.plus(OPENING_GRACE_MS),
+        false => session.closes,
+    };
+    let is_usable = |grant: &script::Grant| {
+        let terms = &grant.terms;
+        terms.session == session.id
+            && terms.opens_sessions()
+            && terms.from < deadline
+            && session.opens < terms.until
+            && grant.used < terms.runs
+            && grant.withdrawn.is_none()
+            && (state.registered(&CallerId::Script(terms.script.clone()))).is_some()
+            && script::is_planned_as(state, terms)
+            && !hold::blocks(state, &AccessTarget::Grant(terms.id()), &Removal::Grant)
+    };
+    let act = Act::Open(session.id.clone());
+    state.grants().any(is_usable) || approved_at(state, session.opens, &act, session).is_ok()
+}
+
+/// Whether the primary serves through the session, if nobody has approved it by the last moment.
+#[must_use]
+pub fn skips_unapproved(state: &State, session: &Session) -> bool {
+    witness::protects_drills(state)
+        && may_skip(state, session)
+        && calendar::interrupts_business(state, session, session.opens)
+}
+
 fn skip_cause(state: &State, session: &Session, now: UnixMs) -> Option<SkipCause> {
     let is_near = session.opens <= now.plus(SKIP_LEAD_MS) && now < session.closes.plus(RECENT_MS);
     if !is_near || state.plan(&session.id).is_some() {
@@ -149,9 +187,19 @@ fn skip_cause(state: &State, session: &Session, now: UnixMs) -> Option<SkipCause
             .any(|(one, _)| one.id == session.id)
             .then_some(SkipCause::Passed);
     }
-    let is_lost = now.since(state.header.protection.degraded_since?) >= SKIP_LEAD_MS;
-    let is_urgent = session.opens <= now.plus(LAST_MOMENT_MS)
-        && calendar::interrupts_business(state, session, now.max(session.opens));
+    let is_last_moment = session.opens <= now.plus(LAST_MOMENT_MS);
+    let Some(degraded_since) = state.header.protection.degraded_since else {
+        // Once the primary has stopped, everybody is logged out, and operators get the usual grace.
+        let is_unapproved = is_last_moment
+            && now < session.opens
+            && state.header.current.is_some()
+            && skips_unapproved(state, session)
+            && !is_approved(state, session);
+        return is_unapproved.then_some(SkipCause::Unapproved);
+    };
+    let is_lost = now.since(degraded_since) >= SKIP_LEAD_MS;
+    let is_urgent =
+        is_last_moment && calendar::interrupts_business(state, session, now.max(session.opens));
     (is_lost || is_urgent).then_some(SkipCause::SecondaryLost)
 }
 
@@ -213,7 +261,8 @@ pub fn lost_branch(state: &State, now: UnixMs, has_wrong_clocks: bool) -> Option
     is_lost.then_some(plan)
 }
 
-/// Abandons the session of `lost_branch`. Its removals are a gap until the evidence arrives (I13).
+/// Abandons the session of `lost_branch`, or one whose lease the leader has ended and outlasted. Its
+/// removals are a gap until the evidence arrives (I13).
 pub(super) fn abandon_lost(
     state: &mut State,
     context: &Context<'_>,
@@ -223,8 +272,9 @@ pub(super) fn abandon_lost(
     if !matches!(context.actor, Actor::Node(_)) {
         return Err(Rejection::NotAllowed);
     }
-    let plan =
-        lost_branch(state, context.now, has_wrong_clocks).filter(|plan| plan.session.id == *id);
+    let ended = lease::leased(state).and_then(|(plan, lease)| lease.is_ended.then_some(plan));
+    let plan = ended.or_else(|| lost_branch(state, context.now, has_wrong_clocks));
+    let plan = plan.filter(|plan| plan.session.id == *id);
     let mut plan = plan.ok_or(Rejection::ChangedSince)?.clone();
     plan.closed_at = plan.closed_at.or(Some(context.now));
     let record =

@@ -64,6 +64,12 @@ impl Change {
                     .unattended
                     .then(|| ("nodes may also", powers.to_owned())),
             );
+            let powers = "skip an unapproved drill; end a drill early if its centre is silent";
+            arguments.extend(
+                settings
+                    .protects_drills
+                    .then(|| ("the primary may also", powers.to_owned())),
+            );
             return arguments;
         }
         let (name, value) = match self.fencing() {
@@ -85,6 +91,8 @@ impl Settings {
             Some("a witness needs the policy's protection to be sync or strict".to_owned())
         } else if self.unattended && self.mode != WitnessMode::Automatic {
             Some("only automatic mode can be unattended".to_owned())
+        } else if self.protects_drills && !self.unattended {
+            Some("only an unattended order can protect drills".to_owned())
         } else if !can_be_dialled(&self.address) {
             let address = &self.address;
             Some(format!(
@@ -204,6 +212,9 @@ fn appoint(state: &mut State, context: &Context<'_>, settings: &Settings, mut by
     if settings.mode != WitnessMode::Automatic {
         by.clear();
     }
+    if !settings.protects_drills {
+        session::lease::release(state);
+    }
     let settings = settings.clone();
     let order_pending_at = if settings.unattended {
         context.at.index
@@ -230,6 +241,7 @@ fn appoint(state: &mut State, context: &Context<'_>, settings: &Settings, mut by
 /// Until the secondary has this entry, it could still claim the old witness. It cannot if
 /// replication is degraded, because that witness then keeps its grant to degrade.
 fn dismiss(state: &mut State, context: &Context<'_>) {
+    session::lease::release(state);
     let protection = &mut state.header.protection;
     if state.header.witness.take().is_some() && protection.degraded_since.is_none() {
         protection.witnessed_until = context.at.index;

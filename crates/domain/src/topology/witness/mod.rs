@@ -12,8 +12,8 @@ use std::fmt;
 use std::sync::Arc;
 
 pub use ::witness::{
-    Error as RecordError, Grant, LEADER_SILENCE_MS, Operation, Position, Refusal, Replication,
-    release_request,
+    BRANCH_LEASE_MS, BRANCH_SILENCE_MS, BRANCH_WAIT_MS, Error as RecordError, Grant,
+    LEADER_SILENCE_MS, Opening, Operation, Position, Refusal, Replication, release_request,
 };
 use serde::{Deserialize, Serialize};
 
@@ -23,7 +23,7 @@ pub use self::roster::{KeyReader, NodeCertificate, Roster};
 use crate::access::approval::{self, Act, ApprovalMap};
 use crate::apply::descriptor::{Descriptor, Removes::Nothing, declare};
 use crate::apply::outcome::Rejection;
-use crate::apply::rules::{V5, V6, needed_if};
+use crate::apply::rules::{Rules, V5, V6, V7, needed_if};
 use crate::apply::{Context, Effect};
 use crate::audit::Kind;
 use crate::line::LogId;
@@ -109,9 +109,30 @@ pub struct Settings {
     /// switchover, and reinstate an old primary. Orders of release 0.3.0 do not.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unattended: bool,
+    /// Whether it also lets the primary skip a drill that nobody has approved, and end the lease of a
+    /// silent branch. Orders of release 0.4.0 do not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub protects_drills: bool,
 }
 
 impl Settings {
+    /// Returns these settings with every power that their mode and the rules allow.
+    #[must_use]
+    pub fn with_all_powers(self, rules: Rules) -> Self {
+        let is_automatic = self.mode == WitnessMode::Automatic;
+        Self {
+            unattended: is_automatic && rules.runs_unattended(),
+            protects_drills: is_automatic && rules.protects_drills(),
+            ..self
+        }
+    }
+
+    /// Returns the first rules version that knows these settings.
+    fn rules_needed(&self) -> u32 {
+        let powers = needed_if(self.unattended, V6).max(needed_if(self.protects_drills, V7));
+        powers.max(V5)
+    }
+
     /// Returns the operation that operators sign. In automatic mode, it is the standing order.
     #[must_use]
     pub fn act(&self) -> Act {
@@ -300,6 +321,12 @@ pub fn unattended_order(state: &State) -> Option<Appointment> {
         .then(|| standing_order(state))?
 }
 
+/// Whether that order has `Settings::protects_drills`.
+#[must_use]
+pub fn protects_drills(state: &State) -> bool {
+    unattended_order(state).is_some_and(|order| order.settings.protects_drills)
+}
+
 /// Returns the main line's tenure, or `None` before bootstrap.
 #[must_use]
 pub fn tenure(state: &State) -> Option<Tenure> {
@@ -405,14 +432,11 @@ impl Command {
     pub(crate) fn descriptor(&self) -> Descriptor<'_> {
         match self {
             Self::Change { change, .. } => {
-                let is_new = matches!(change, Change::Set(settings) if settings.unattended);
-                declare(
-                    "ChangeWitness",
-                    Kind::ActApproved,
-                    needed_if(is_new, V6).max(V5),
-                    Nothing,
-                )
-                .plain()
+                let rules = match change {
+                    Change::Set(settings) => settings.rules_needed(),
+                    Change::Remove(_) | Change::Override(_) => V5,
+                };
+                declare("ChangeWitness", Kind::ActApproved, rules, Nothing).plain()
             }
             Self::OrderKnown(_) => {
                 declare("ConfirmOrder", Kind::ProtectionConfirmed, V6, Nothing).plain()

@@ -3,6 +3,7 @@
 pub(crate) mod backup;
 pub(crate) mod centre;
 pub(crate) mod disaster;
+mod leased_drills;
 pub(crate) mod node_move;
 pub(crate) mod promotion_logins;
 mod restored_access;

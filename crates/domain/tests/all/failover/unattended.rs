@@ -20,7 +20,7 @@ use domain::topology::witness::{
 };
 use domain::{Command, LogId, NodeId, Rejection};
 
-fn of_witness(command: witness::Command) -> Command {
+pub(super) fn of_witness(command: witness::Command) -> Command {
     Command::Witness(Box::new(command))
 }
 
@@ -40,14 +40,14 @@ fn ordered(world: World) -> World {
     world
 }
 
-fn skip(witness: Option<u8>) -> Command {
+pub(super) fn skip(witness: Option<u8>) -> Command {
     Command::Session(Step::Skip {
         session: session("S2"),
         granted_by: witness.map(|key| WitnessKey([key; 32])),
     })
 }
 
-fn announce(world: &mut World) {
+pub(super) fn announce(world: &mut World) {
     world.done(
         &operator("ann"),
         Command::Session(Step::AnnouncePrimaryOff {
@@ -65,7 +65,7 @@ fn set_calendar(world: &mut World, calendar: Calendar) {
     world.done(&operator("ann"), Command::SetCalendar(Box::new(calendar)));
 }
 
-fn due(world: &World) -> String {
+pub(super) fn due(world: &World) -> String {
     due_session(&world.state, world.now).unwrap().id.to_string()
 }
 

@@ -27,6 +27,7 @@ pub(super) fn settings(key: u8, mode: WitnessMode) -> Settings {
         address: "witness.example:7443".to_owned(),
         mode,
         unattended: false,
+        protects_drills: false,
     }
 }
 

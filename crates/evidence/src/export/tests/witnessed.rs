@@ -27,6 +27,7 @@ fn settings(seed: u8, mode: WitnessMode) -> Settings {
         address: "witness.example:7400".to_owned(),
         mode,
         unattended: false,
+        protects_drills: false,
     }
 }
 

@@ -35,6 +35,8 @@ pub(crate) enum Service {
 pub(crate) enum OutageCause {
     /// The session's line has no reachable leader with a quorum and a correct clock.
     NoLeader,
+    /// The session's branch has a leader, but none of its nodes has a lease.
+    NoLease,
     /// The session is scheduled at the secondary, and nobody has opened it.
     Unopened,
     /// The named session at the secondary has ended, but the main line stays paused until its
@@ -243,7 +245,10 @@ fn branch_outage(
     let is_its_branch =
         |line: &LineRef| matches!(&line.line, LineId::Branch { session, .. } if *session == due.id);
     if is_led(views, is_its_branch) {
-        return None;
+        let reachable = views.iter().filter(|node| node.is_reachable());
+        let mut lines = reachable.flat_map(|node| &node.lines);
+        let is_leased = lines.any(|line| is_its_branch(&line.reference) && !line.has_lost_lease);
+        return (!is_leased).then_some((OutageCause::NoLease, UnixMs(0)));
     }
     Some(match main.plan(&due.id) {
         Some(plan) => (OutageCause::NoLeader, plan.opened_at.max(due.opens)),

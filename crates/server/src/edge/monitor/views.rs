@@ -38,6 +38,8 @@ pub(crate) struct LineView {
     pub(crate) voters: Vec<NodeId>,
     /// How far the line's clock is ahead of the node's, if that affects logins.
     pub(crate) clock_ahead_ms: Option<u64>,
+    /// Whether the node refuses calls on this branch for lack of a lease.
+    pub(crate) has_lost_lease: bool,
     /// Whether the line is the branch of a shadow drill. Such a drill runs beside production, so
     /// its faults do not affect the service.
     pub(crate) is_shadow: bool,
@@ -326,6 +328,7 @@ fn own_line(node: &consensus::Node, line: &Line) -> LineView {
         last_index: line.last_log_index().unwrap_or(0),
         voters: line.group().membership().voters.into_iter().collect(),
         clock_ahead_ms: node.line_clock_ahead_ms(line),
+        has_lost_lease: line.has_lost_lease(),
         is_shadow: false,
     }
 }
@@ -355,6 +358,7 @@ fn peer_line(line: peer::LineStatus) -> Option<LineView> {
         last_index: line.last_log_index,
         voters: line.voters.into_iter().map(NodeId).collect(),
         clock_ahead_ms: line.clock_ahead_ms,
+        has_lost_lease: line.has_lost_lease,
         is_shadow: false,
     })
 }
@@ -437,6 +441,7 @@ impl NodeView {
             last_index: applied,
             voters: (1..=3).map(NodeId).collect(),
             clock_ahead_ms: None,
+            has_lost_lease: false,
             is_shadow: false,
         };
         Self {

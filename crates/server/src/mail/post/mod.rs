@@ -155,6 +155,9 @@ impl NoticeSender {
             if line.reference().line == LineId::Main && line.read_index().await.is_err() {
                 continue;
             }
+            if !line.holds_lease() {
+                continue;
+            }
             let mut progress = self.lines.remove(&key).unwrap_or_default();
             progress.retain_waiting(state.outbox());
             self.start_due(line, &state, &mut progress, capacity);

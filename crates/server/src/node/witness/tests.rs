@@ -95,6 +95,7 @@ impl Caller {
                 address: witness.address().to_string(),
                 mode: WitnessMode::Manual,
                 unattended: false,
+                protects_drills: false,
             },
         }
     }

@@ -44,6 +44,7 @@ pub async fn run(flags: Witness, output: Output) -> Result<(), Failure> {
                 address: flags.address.to_string(),
                 mode: flags.mode.into(),
                 unattended: false,
+                protects_drills: false,
             });
             (intent, flags.connection, flags.change)
         }
@@ -139,8 +140,8 @@ async fn submit(
     let current = current.transpose().map_err(|_| malformed("witness"))?;
     let mut change = intent.into_change(current)?;
     if let Change::Set(settings) = &mut change {
-        settings.unattended =
-            settings.mode == WitnessMode::Automatic && status.rules_version >= rules::V6;
+        let rules = rules::Rules::from_version(status.rules_version);
+        *settings = settings.clone().with_all_powers(rules);
     }
     let (action, settings) = match &change {
         Change::Set(settings) => (WitnessAction::Set, Some(settings)),
@@ -185,6 +186,7 @@ mod tests {
             address: format!("witness-{key}:7450"),
             mode,
             unattended: false,
+            protects_drills: false,
         }
     }
 

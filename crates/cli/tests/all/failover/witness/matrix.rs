@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use domain::topology::protection::Mode;
 use proto::operator::v1::LostPart;
-use server::health::prediction::{self, LossFacts, SecondaryState, WitnessState};
+use server::health::prediction::{self, DrillState, LossFacts, SecondaryState, WitnessState};
 use tests::Recorder;
 use tests::cast::CHAN;
 use tests::record::{AttemptOutcome, ClientAttempt};
@@ -329,6 +329,21 @@ impl Cell {
         }
     }
 
+    /// The primary resumes inside the window, unless the branch can renew its lease.
+    fn expect_leased_drill(&self) {
+        let cluster = &self.cluster;
+        if self.site == Site::Witness || matches!(self.fault, Fault::CutOff | Fault::Unreachable) {
+            std::thread::sleep(Duration::from_secs(10));
+            until("the branch serves on", || is_serving(cluster, WEST));
+            assert!(!is_serving(cluster, EAST));
+            advance(cluster, EAST, "20:01");
+        } else {
+            until("the primary resumes", || is_serving(cluster, EAST));
+            let list = ["audit", "list", "--kind", "LeaseEnded", "--node", "1"];
+            cluster.expect(&list, DONE, &[" LeaseEnded  "]);
+        }
+    }
+
     fn expect_service(&self, primary: u64) {
         let cluster = &self.cluster;
         if self.state == State::BeforeDrill && self.site != Site::Witness {
@@ -337,13 +352,9 @@ impl Cell {
             expect_output(cluster, primary, &["drill", "list"], "skipped");
             advance(cluster, primary, "19:01");
             assert!(is_serving(cluster, primary));
+        } else if self.state == State::InDrill && primary == EAST {
+            self.expect_leased_drill();
         } else if self.state == State::Closed || self.state.has_branch() && primary == EAST {
-            if self.state != State::InAnnouncedDrill && is_serving(cluster, primary) {
-                // The leader may roll a closed drill over before the fault stops it.
-                assert_eq!(self.state, State::AfterDrill);
-                let list = ["audit", "list", "--kind", "RolledOver", "--node", "1"];
-                cluster.expect(&list, DONE, &[" RolledOver  "]);
-            }
             advance(cluster, primary, "20:01");
         }
         wait_for_text(cluster, primary, " is open");
@@ -377,7 +388,7 @@ fn assert_predicted(state: State, (site, fault): (Site, Fault), primary: u64) {
         secondary_state: SecondaryState::InSync,
         mode: Mode::Sync,
         witness: WitnessState::PromotesSecondary,
-        is_in_drill: false,
+        drill: DrillState::None,
         ends_lost_drills: true,
         operators: 2,
     });

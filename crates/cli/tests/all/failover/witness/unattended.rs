@@ -9,8 +9,8 @@ use credential::pki::authority::{Authority, Validity};
 
 use super::harness::{
     DRILL, EAST, SWITCH_TO_WEST, WEST, Witness, advance, as_bob, create, is_serving,
-    pass_minutes_until, rotate_key, schedule_drill, start, succeed, until_done, wait_for_epoch,
-    wait_for_firm, wait_for_text, wait_until_ready,
+    pass_minutes_until, rotate_key, schedule_drill, set_clock, start, succeed, until_done,
+    wait_for_epoch, wait_for_firm, wait_for_text, wait_until_ready,
 };
 
 use crate::cluster::{Cluster, tidemark, until, with};
@@ -174,6 +174,46 @@ fn announced_drill_opens_without_the_primary_and_the_witness_r41() {
     until_done(&cluster, WEST, &OPEN_ALONE);
     until("the branch serves", || is_serving(&cluster, WEST));
     wait_for_epoch(&cluster, WEST, 1);
+}
+
+#[test]
+fn drill_that_nobody_approved_is_announced_and_then_skipped_i14() {
+    let (cluster, _witness) = start("automatic", |_| ());
+    schedule_drill(&cluster);
+    wait_for_text(&cluster, EAST, "the primary will skip it");
+    advance(&cluster, EAST, "18:59");
+    set_clock(&cluster, EAST, |now| now.plus(45_000)).unwrap();
+    until("the drill is skipped", || {
+        assert!(is_serving(&cluster, EAST));
+        let (_, listed) = cluster.operator(&["drill", "list"]);
+        listed.contains("skipped: nobody had granted or approved it")
+    });
+    advance(&cluster, EAST, "19:01");
+    assert!(is_serving(&cluster, EAST));
+}
+
+#[test]
+fn leased_branch_stops_without_both_grantors_and_serves_again_with_one_i12() {
+    let (mut cluster, witness) = start("automatic", |_| ());
+    schedule_drill(&cluster);
+    advance(&cluster, EAST, "18:55");
+    let approve = ["session", "approve", DRILL];
+    succeed(&cluster, &approve);
+    succeed(&cluster, &as_bob(&approve));
+    advance(&cluster, EAST, "19:00");
+    let open = ["session", "open", DRILL, "--confirm", DRILL];
+    until_done(&cluster, EAST, &open);
+    until("the branch serves", || is_serving(&cluster, WEST));
+    wait_for_text(&cluster, EAST, "east resumes by itself within 15 s");
+    drop(witness);
+    cluster.kill(&[EAST]);
+    wait_for_text(&cluster, WEST, "has lost its lease");
+    assert!(!is_serving(&cluster, WEST));
+    let (code, text) = cluster.operator(&with(&create("C00081"), &["--node", "2"]));
+    assert!(code != DONE && text.contains("NO_LEADER"), "{text}");
+    cluster.spawn(&[EAST]);
+    until("the branch serves again", || is_serving(&cluster, WEST));
+    until_done(&cluster, WEST, &create("C00081"));
 }
 
 #[test]

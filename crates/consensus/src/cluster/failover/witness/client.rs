@@ -5,10 +5,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use domain::primitives::encoding;
-use domain::schedule::session::unattended;
+use domain::schedule::session::{Plan, unattended};
 use domain::topology::witness::{
-    self, Grant, KeyReader, Operation, Position, Refusal, Request, Roster, Settings, SignedRecord,
-    Tenure, WitnessKey,
+    self, Grant, KeyReader, Opening, Operation, Position, Refusal, Request, Roster, Settings,
+    SignedRecord, Tenure, WitnessKey,
 };
 use domain::{CentreName, ClusterId, SessionId, State};
 use proto::peer::v1 as peer;
@@ -71,7 +71,8 @@ impl WitnessClient {
         })
     }
 
-    /// Checks that a witness responds at its address, has its key, and serves this cluster.
+    /// Checks that a witness responds at its address, has its key, serves this cluster, and knows
+    /// the powers of these settings.
     ///
     /// # Errors
     /// The cause, for an operator.
@@ -79,10 +80,35 @@ impl WitnessClient {
     pub async fn probe(&self, settings: &Settings) -> Result<SignedRecord, String> {
         let tenure = witness::tenure(&self.local.main().state());
         let tenure = tenure.ok_or("the cluster is still initialising")?;
-        let read = self.request(settings, &tenure, Operation::Read);
         let channel = self.local.peers().witness_channel(settings)?;
-        let reply = self.exchange(channel, settings, (&tenure.primary, &read), None, true);
-        Ok(reply.await?.0)
+        let dry_run = async |operation| {
+            let request = self.request(settings, &tenure, operation);
+            let message = (&tenure.primary, &request);
+            (self.exchange(channel.clone(), settings, message, None, true)).await
+        };
+        let (record, _) = dry_run(Operation::Read).await?;
+        if settings.protects_drills {
+            // An older witness cannot decode this request.
+            let reply = dry_run(Operation::EndLease(Opening { epoch: 0, index: 0 })).await;
+            reply.map_err(|_| OLD_RELEASE)?;
+        }
+        Ok(record)
+    }
+
+    /// Renews or ends the lease of the plan's branch, at the witness that the lease names. Returns that
+    /// witness, or the reason why it gave no grant.
+    pub(crate) async fn call_for_lease(
+        &self,
+        main: &State,
+        plan: &Plan,
+        operation: fn(Opening) -> Operation,
+    ) -> Result<WitnessKey, String> {
+        let named = plan.lease.map(|lease| lease.witness);
+        if main.witness().map(|witness| witness.settings().key) != named {
+            return Err("the lease names another witness".to_owned());
+        }
+        let opening = plan.opening_entry().ok_or("the session has no branch")?;
+        self.ask(main, operation(opening)).await
     }
 
     /// Reserves a session for this node's centre, at the witness that `state` names. Returns that
@@ -92,12 +118,16 @@ impl WitnessClient {
         state: &State,
         session: &SessionId,
     ) -> Result<WitnessKey, String> {
+        self.ask(state, unattended::reservation(session)).await
+    }
+
+    async fn ask(&self, state: &State, operation: Operation) -> Result<WitnessKey, String> {
         let settings = state.witness().map(|witness| witness.settings());
         let (settings, tenure) = settings
             .zip(witness::tenure(state))
             .ok_or("there is no witness")?;
         let centre = self.local.centre().ok_or("this node is in no centre")?.name;
-        let request = self.request(settings, &tenure, unattended::reservation(session));
+        let request = self.request(settings, &tenure, operation);
         match self.call(settings, (&centre, &request), false).await? {
             (_, None) => Ok(settings.key),
             (_, Some(refusal)) => Err(refusal.to_string()),
@@ -247,6 +277,8 @@ impl WitnessClient {
     }
 }
 
+/// The error of `WitnessClient::probe` for a witness that lacks a power of the settings.
+pub const OLD_RELEASE: &str = "it runs an older release than the nodes";
 const OTHER_KEY: &str = "the server at this address does not have the witness's key";
 
 /// The witness's key is its only trust anchor, so an invalid certificate means another key.

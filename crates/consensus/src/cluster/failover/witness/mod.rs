@@ -13,7 +13,7 @@ use std::time::Duration;
 use domain::topology::witness::{self, Operation, Position};
 use tokio::time::{Instant, MissedTickBehavior};
 
-pub use self::client::{RecordVerifier, WitnessClient};
+pub use self::client::{OLD_RELEASE, RecordVerifier, WitnessClient};
 use crate::cluster::Node;
 use crate::replication::Line;
 

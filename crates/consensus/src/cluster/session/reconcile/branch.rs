@@ -390,7 +390,8 @@ async fn lead(node: &Node, branch: &Line, plan: &Plan) -> Result<(), Error> {
         };
         return step(node, branch, first).await;
     }
-    let skew_ms = state.policy().clock_skew_ms;
+    // While a leased branch is open, its renewals keep the primary paused.
+    let skew_ms = plan.lease.map_or(state.policy().clock_skew_ms, |_| 0);
     // The branch also closes by the timetable, without the main line (replication.md, Close).
     let is_over = match plan.phase {
         Phase::Closed | Phase::Abandoned | Phase::RolledOver => true,

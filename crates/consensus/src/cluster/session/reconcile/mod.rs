@@ -14,6 +14,7 @@ use crate::cluster::{Node, node};
 mod branch;
 pub(crate) mod evidence;
 mod holds;
+mod lease;
 mod main_line;
 pub(crate) mod notices;
 mod plans;
@@ -44,11 +45,15 @@ enum ReconcileLoop {
     BesideService,
     /// Skips and ends sessions. It may wait for the witness.
     Unattended,
+    /// Renews this node's lease on the branch.
+    RenewLease(lease::Grantor),
+    /// Ends a silent branch's lease, and waits for it to run out.
+    EndLease,
 }
 
 impl ReconcileLoop {
     /// Runs this loop until the node stops, even if a branch fails. While the main line is stopped,
-    /// all loops pause except `Branch`, which must still close its session on time (replication.md,
+    /// all loops pause except the branch's, which must still serve, and close on time (replication.md,
     /// Close).
     async fn follow(self, node: &Node, start: Instant) {
         // All loops share one schedule, so that an idle node wakes once for all of them.
@@ -79,19 +84,22 @@ impl ReconcileLoop {
             Self::Evidence => "evidence",
             Self::Notices => "notices",
             Self::Unattended => "lost sessions",
+            Self::RenewLease(_) => "lease renewal",
+            Self::EndLease => "silent branch",
             Self::BesideService => "shadow drills and late evidence",
         }
     }
 
     fn needs_main(self) -> bool {
         match self {
-            Self::Branch => false,
+            Self::Branch | Self::RenewLease(_) => false,
             Self::MainLine
             | Self::Ended
             | Self::Evidence
             | Self::Notices
             | Self::BesideService
-            | Self::Unattended => true,
+            | Self::Unattended
+            | Self::EndLease => true,
         }
     }
 
@@ -106,6 +114,8 @@ impl ReconcileLoop {
             Self::Evidence => evidence::round(node).await,
             Self::Notices => notices::round(node).await,
             Self::Unattended => Box::pin(unattended::round(node)).await,
+            Self::RenewLease(grantor) => Box::pin(lease::renew(node, grantor)).await,
+            Self::EndLease => Box::pin(lease::end(node)).await,
             Self::BesideService => main_line::round_beside_service(node).await,
         }
     }
@@ -121,6 +131,9 @@ pub(crate) async fn follow(node: Node) {
         ReconcileLoop::Notices,
         ReconcileLoop::BesideService,
         ReconcileLoop::Unattended,
+        ReconcileLoop::RenewLease(lease::Grantor::Witness),
+        ReconcileLoop::RenewLease(lease::Grantor::Primary),
+        ReconcileLoop::EndLease,
     ];
     let start = Instant::now();
     let loops = join_all(loops.map(|task| task.follow(&node, start)));

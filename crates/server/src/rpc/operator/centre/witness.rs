@@ -4,11 +4,12 @@
 //! confirmed then, so it is checked against this node's own state, and again when it is applied.
 
 use consensus::Line;
+use consensus::cluster::failover::witness::OLD_RELEASE;
 use consensus::replication::line;
 use consensus::replication::transport::wire;
 use domain::schedule::session::Fencing;
 use domain::topology::protection::{Mode, quorum};
-use domain::topology::witness::{self, Change, Grant, Record, Tenure};
+use domain::topology::witness::{self, Change, Grant, Record, Settings, Tenure};
 use domain::{Answer, CentreName, LineId, NodeId, Rejection, State};
 use proto::operator::v1 as operator;
 use proto::operator::v1::WitnessAction;
@@ -161,16 +162,32 @@ impl WitnessChange<'_> {
         }
         if !self.is_retry()?
             && let Change::Set(new) = &self.change
-            && current.is_none_or(|old| old.key != new.key || old.address != new.address)
-            && let Err(why) = self.edge.node().witness().probe(new).await
         {
-            let (node, address) = (self.edge.node().id(), &new.address);
-            return Err(check_failed(
-                format!("node {node} cannot use the witness at {address}: {why}"),
-                "start it with tidemark witness serve, and check --address and --key",
-            ));
+            self.check_witness(current, new).await?;
         }
         approvals::approve(self.edge, self.call, self.approval, self.command(false)).await
+    }
+
+    /// Checks that a new witness can be used, and that the current one knows any new powers. That one
+    /// may be down.
+    async fn check_witness(&self, old: Option<&Settings>, new: &Settings) -> Result<(), Refusal> {
+        let kept = old.filter(|old| (old.key, &old.address) == (new.key, &new.address));
+        if kept.is_some_and(|old| old.protects_drills || !new.protects_drills) {
+            return Ok(());
+        }
+        let (why, next) = match self.edge.node().witness().probe(new).await {
+            Err(why) if why == OLD_RELEASE => (why, "upgrade the witness, and repeat the command"),
+            Err(why) if kept.is_none() => (
+                why,
+                "start it with tidemark witness serve, and check --address and --key",
+            ),
+            Ok(_) | Err(_) => return Ok(()),
+        };
+        let (node, address) = (self.edge.node().id(), &new.address);
+        Err(check_failed(
+            format!("node {node} cannot use the witness at {address}: {why}"),
+            next,
+        ))
     }
 
     /// Explains a failed read, if only a forced change can end the outage.

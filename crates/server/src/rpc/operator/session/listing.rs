@@ -52,6 +52,7 @@ mod tests {
             sealed: None,
             unplanned: None,
             shadow: None,
+            lease: None,
         };
         let (missed, next) = (session("tuesday", 30, 40), session("friday", 60, 70));
         let expected = [held.session.clone(), missed.clone(), next.clone()];

@@ -12,7 +12,7 @@ use super::protection::{OldPrimary, returning};
 use super::survey::Survey;
 use crate::edge::monitor::service::{OutageCause, Service};
 use crate::edge::monitor::views::current_branch_plan;
-use crate::health::prediction::{self, LossFacts, SecondaryState, WitnessState};
+use crate::health::prediction::{self, DrillState, LossFacts, SecondaryState, WitnessState};
 
 fn answer(state: AnswerState, text: impl Into<String>) -> HealthAnswer {
     HealthAnswer {
@@ -151,6 +151,14 @@ pub(super) fn login(survey: &Survey<'_>) -> HealthAnswer {
             );
             return answer(AnswerState::Unknown, text);
         }
+        OutageCause::NoLease if !survey.reaches(survey.primary()) => {
+            let text = format!(
+                "Not here. The branch has lost its lease; this node cannot know whether {} has resumed.",
+                survey.primary()
+            );
+            return answer(AnswerState::Unknown, text);
+        }
+        OutageCause::NoLease => format!("the branch at {centre} has lost its lease"),
         OutageCause::NoLeader if !survey.reaches(centre) => unreachable_since(survey, centre),
         OutageCause::NoLeader => format!("{centre} has no working leader"),
         OutageCause::Unopened => {
@@ -255,8 +263,11 @@ pub(super) fn predictions(survey: &Survey<'_>) -> Vec<LossPrediction> {
         secondary_state,
         mode: survey.state.policy().protection,
         witness,
-        is_in_drill: current_branch_plan(survey.state)
-            .is_some_and(|plan| plan.phase != Phase::Closed),
+        drill: match current_branch_plan(survey.state).filter(|plan| plan.phase != Phase::Closed) {
+            None => DrillState::None,
+            Some(plan) if plan.lease.is_some() => DrillState::Leased,
+            Some(_) => DrillState::Unleased,
+        },
         ends_lost_drills: witness::unattended_order(survey.state).is_some(),
         operators: survey.operators(),
     })

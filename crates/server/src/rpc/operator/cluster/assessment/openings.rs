@@ -1,11 +1,9 @@
 //! Checks that somebody may open each of the secondary's sessions of the next 24 hours.
 
 use domain::access::registration::CallerId;
-use domain::access::script::{Grant, ScriptOperation, is_planned_as};
-use domain::removal::{Removal, hold};
+use domain::access::script::Grant;
 use domain::schedule::calendar::{Session, interrupts_business};
-use domain::schedule::session::resume::OPENING_GRACE_MS;
-use domain::schedule::session::{AccessTarget, Act, valid_approvals};
+use domain::schedule::session::unattended;
 use domain::{ScriptId, State};
 use proto::health::Code;
 use proto::operator::v1::FindingImpact as Impact;
@@ -43,9 +41,7 @@ pub(super) fn check(survey: &Survey<'_>, findings: &mut Findings) {
 fn unapproved(survey: &Survey<'_>, session: &Session) -> Option<Finding> {
     let (state, id) = (survey.state, &session.id);
     let interrupts = interrupts_business(state, session, session.opens);
-    let approvals = valid_approvals(state, session.opens, &Act::Open(id.clone()), session);
-    let is_granted = (state.grants()).any(|grant| can_open(state, grant, session, interrupts));
-    if is_granted || approvals.len() >= survey.operators() as usize {
+    if unattended::is_approved(state, session) {
         return None;
     }
     let observed = format!(
@@ -57,8 +53,11 @@ fn unapproved(survey: &Survey<'_>, session: &Session) -> Option<Finding> {
     // A warning that nobody can end would teach operators to ignore warnings. It is never an
     // error, so it stops no drill's pre-check.
     let finding = if interrupts && step.is_some() {
-        Finding::new(Code::DrillUnapproved, Impact::Attention, observed)
-            .effect("the primary may stop for it, and log everybody out")
+        let effect = match unattended::skips_unapproved(state, session) {
+            true => "the primary will skip it just before that time",
+            false => "the primary may stop for it, and log everybody out",
+        };
+        Finding::new(Code::DrillUnapproved, Impact::Attention, observed).effect(effect)
     } else {
         Finding::upkeep(Code::DrillUnapproved, Impact::Note, observed)
     };
@@ -70,32 +69,6 @@ fn unapproved(survey: &Survey<'_>, session: &Session) -> Option<Finding> {
     Some(finding.step(step.by_operators(survey.operators())))
 }
 
-/// Whether the grant will let its script open the session in time, as things stand.
-fn can_open(state: &State, grant: &Grant, session: &Session, interrupts: bool) -> bool {
-    let terms = &grant.terms;
-    // Outside business hours, the primary does not give up a session that opens late.
-    let deadline = if interrupts {
-        session.opens.plus(OPENING_GRACE_MS)
-    } else {
-        session.closes
-    };
-    terms.session == session.id
-        && opens_sessions(grant)
-        && terms.from < deadline
-        && session.opens < terms.until
-        && grant.used < terms.runs
-        && grant.withdrawn.is_none()
-        && (state.registered(&CallerId::Script(terms.script.clone()))).is_some()
-        && is_planned_as(state, terms)
-        && !hold::blocks(state, &AccessTarget::Grant(terms.id()), &Removal::Grant)
-}
-
-fn opens_sessions(grant: &Grant) -> bool {
-    let operations = &grant.terms.deeds;
-    operations.contains(&ScriptOperation::Open)
-        || operations.contains(&ScriptOperation::OpenUnplanned)
-}
-
 /// The script of the latest grant for a session or, failing that, for shadow drills.
 fn known_runner(state: &State) -> Option<&ScriptId> {
     let is_registered = |grant: &&Grant| {
@@ -103,9 +76,9 @@ fn known_runner(state: &State) -> Option<&ScriptId> {
         state.registered(&caller).is_some()
     };
     let for_drills = (state.grants())
-        .filter(|grant| opens_sessions(grant) || grant.terms.is_shadow())
+        .filter(|grant| grant.terms.opens_sessions() || grant.terms.is_shadow())
         .filter(is_registered);
-    let latest = for_drills.max_by_key(|grant| (opens_sessions(grant), grant.granted_at))?;
+    let latest = for_drills.max_by_key(|grant| (grant.terms.opens_sessions(), grant.granted_at))?;
     Some(&latest.terms.script)
 }
 

@@ -2,7 +2,7 @@
 
 use consensus::cluster::monitor::facts::FenceHook;
 use domain::schedule::calendar::{Session, interrupts_business};
-use domain::schedule::session::{Act, resume, valid_approvals};
+use domain::schedule::session::{Act, lease, resume, valid_approvals};
 use domain::topology::protection::Mode;
 use domain::topology::witness::{self, Grant, WitnessMode};
 use domain::{CentreName, NodeId, UnixMs};
@@ -75,6 +75,10 @@ fn outage(
             } else {
                 finding.step(abandon(survey, session)).runbook(ABANDON)
             }
+        }
+        OutageCause::NoLease => {
+            let finding = down(format!("the branch of {id} at {centre} has lost its lease"));
+            finding.step(regain_lease(survey, centre)).runbook(ABANDON)
         }
         OutageCause::Unopened => {
             let (step, runbook) = open(survey, session);
@@ -244,6 +248,23 @@ fn promote(
         .check_first(fact)
 }
 
+/// The step for a branch that reaches neither of its grantors.
+fn regain_lease(survey: &Survey<'_>, centre: &CentreName) -> Step {
+    let primary = survey.primary();
+    if survey.reaches(primary) {
+        return Step::wait(format!(
+            "wait: {primary} resumes by itself within 15 s, unless the lease is renewed"
+        ));
+    }
+    let mut step = recover_primary(survey);
+    step.0.text = format!(
+        "run tidemark status at {primary}, which resumes by itself if it reaches the witness; \
+         otherwise connect {centre} to the witness, or {}",
+        step.0.text
+    );
+    step
+}
+
 /// The step for a session whose centre has no reachable quorum.
 fn abandon(survey: &Survey<'_>, session: &Session) -> Step {
     let (id, centre, policy) = (&session.id, &session.centre, survey.state.policy());
@@ -254,6 +275,13 @@ fn abandon(survey: &Survey<'_>, session: &Session) -> Step {
     let Some(node) = node.filter(|_| can_commit) else {
         return Step::physical(start);
     };
+    let is_leased = lease::leased(survey.state).is_some() && !node.lacks_witness();
+    if is_leased && interrupts_business(survey.state, session, survey.now) {
+        return Step::physical(format!(
+            "{start}; the primary resumes by itself within 15 s, unless {centre} still serves \
+             under the witness's lease"
+        ));
+    }
     let otherwise = match witness::unattended_order(survey.state) {
         Some(_) => "the primary resumes by itself after the session; to resume sooner, abandon it",
         None => "abandon the session",

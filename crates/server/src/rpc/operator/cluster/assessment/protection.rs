@@ -232,6 +232,11 @@ fn check_witness(survey: &Survey<'_>, view: &WitnessView<'_>, findings: &mut Fin
                             switchover, nor reinstatement";
             let finding = Finding::upkeep(Code::AutomaticPromotionOff, Impact::Attention, observed);
             findings.add(finding.step(sign_order(survey.operators())));
+        } else if !settings.protects_drills && state.rules().protects_drills() {
+            let observed = "the standing order does not let the primary skip an unapproved drill, \
+                            or resume early if the secondary is lost in one";
+            let finding = Finding::upkeep(Code::AutomaticPromotionOff, Impact::Note, observed);
+            findings.add(finding.step(sign_order(survey.operators())));
         }
         let signers: Vec<String> = order.by.keys().map(ToString::to_string).collect();
         findings.otherwise(

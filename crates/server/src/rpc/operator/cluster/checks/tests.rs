@@ -109,6 +109,7 @@ fn following(id: u64, index: u64, full: u8) -> NodeView {
         role: LineRole::Learner,
         running: true,
         last_index: index,
+        has_lost_lease: false,
         is_shadow: false,
         voters: Vec::new(),
         clock_ahead_ms: None,
