@@ -1,8 +1,8 @@
 //! The witness never lets both centres serve, or certifies a promotion that loses a write.
 
-use model::handover::HandoverModel;
-use model::protected::{HAS_REPORTED, ProtectedModel};
 use model::skipped::{NEVER_BOTH, SkipFault, SkipModel};
+use model::witness::handover::HandoverModel;
+use model::witness::protected::{HAS_REPORTED, ProtectedModel};
 use model::witness::{NO_LOSS, ONE_PRIMARY, Restore, WitnessFault, WitnessModel};
 use stateright::{Checker, HasDiscoveries, Model};
 

@@ -5,6 +5,9 @@
 //! leader. Time is not modelled: the primary's read lease simply ends at some point, and the clock
 //! assumption is that the secondary waits for that.
 
+pub mod handover;
+pub mod protected;
+
 use std::collections::BTreeSet;
 
 use stateright::{Model, Property};
