@@ -5,7 +5,7 @@
 //! messages. The real code in `domain` decides when a write must wait for the secondary, and
 //! estimates a promotion's data loss.
 //!
-//! The modules `unplanned`, `missed`, `skipped`, `shadow`, `logins` and `witness` are
+//! The modules `unplanned`, `missed`, `skipped`, `leased`, `shadow`, `logins` and `witness` are
 //! separate, smaller models. `node_changes` enumerates membership changes around a promotion.
 //!
 //! Not modelled: time (any timeout may fire at any moment), the main line recording a session that
@@ -18,6 +18,7 @@
 use domain::topology::protection::Mode;
 use stateright::{Model, Property};
 
+pub mod leased;
 mod line;
 pub mod logins;
 pub mod missed;

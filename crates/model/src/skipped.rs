@@ -2,13 +2,16 @@
 //! tries to skip it, and the secondary to open it alone. It runs the production `witness` code.
 //!
 //! The secondary has some prefix of the primary's log. Operators may at any time sign the standing
-//! order, replace the witness, or announce that the drill switches the primary off.
+//! order, replace the witness, approve the drill, or announce that it switches the primary off. An
+//! approval may lapse at the primary while the secondary still counts it.
 
 use stateright::{Model, Property};
 use witness::{Operation, Request, Tenure, Witness};
 
 /// The primary never serves through a session that the secondary has opened.
 pub const NEVER_BOTH: &str = "R18: a session is skipped or opened alone, never both";
+/// The primary never serves through a session that it has opened itself.
+pub const NEVER_OPENED: &str = "R18: a session is skipped or opened as planned, never both";
 
 /// Deliberate bugs, which the checker must find.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -21,11 +24,23 @@ pub enum SkipFault {
     OrderKnownLate,
     /// The primary skips a session that was announced after the witness's grant.
     AnnouncementIgnored,
+    /// The primary skips an unapproved session without the witness, as if nobody could open it.
+    UnapprovedWithoutGrant,
+    /// The skip does not check for an opening, which uses the approvals up.
+    OpeningIgnored,
 }
 
 /// The model, with an optional deliberate bug.
 #[derive(Debug, Clone, Copy)]
 pub struct SkipModel(pub Option<SkipFault>);
+
+/// Whether approvals or a grant let somebody open the drill.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
+enum Approval {
+    #[default]
+    Missing,
+    Valid,
+}
 
 /// The main line's state at one centre.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
@@ -33,6 +48,9 @@ struct MainLine {
     /// The witness that the standing order names, if that order allows skipping.
     witness: Option<usize>,
     is_announced: bool,
+    approval: Approval,
+    /// Whether the planned opening is in the log.
+    is_opened: bool,
     is_skipped: bool,
 }
 
@@ -58,6 +76,10 @@ pub enum SkipAction {
     Appoint(usize),
     /// Operators announce that the primary will be off.
     Announce,
+    /// Operators approve the drill.
+    Approve,
+    /// Their approval expires, or they withdraw it.
+    Lapse,
     /// The secondary receives the log.
     Replicate,
     /// The leader logs that the secondary has the order.
@@ -66,9 +88,13 @@ pub enum SkipAction {
     EndPrevious,
     /// The leader calls the witness.
     Reserve,
-    /// Its entry is applied.
+    /// Its entry is applied, because the secondary is lost.
     Skip,
-    /// The secondary begins to open the session.
+    /// Its entry is applied, because the drill is not approved.
+    SkipUnapproved,
+    /// The primary opens the session.
+    OpenPlanned,
+    /// The secondary begins to open the session alone.
     Open,
 }
 
@@ -94,6 +120,17 @@ impl SkipModel {
         }
         Some(())
     }
+
+    /// Applies the leader's entry.
+    fn skip(self, state: &mut SkipState, needs_grant: bool) -> Option<()> {
+        let primary = state.primary;
+        let witness = primary.witness?;
+        state.primary.is_skipped |= (state.skip_granted_by == Some(witness) || !needs_grant)
+            && state.is_order_known
+            && (!primary.is_announced || self.has(SkipFault::AnnouncementIgnored))
+            && (!primary.is_opened || self.has(SkipFault::OpeningIgnored));
+        Some(())
+    }
 }
 
 impl Model for SkipModel {
@@ -108,6 +145,8 @@ impl Model for SkipModel {
         use SkipAction::{Announce, Appoint, Confirm, EndPrevious, Open, Replicate, Reserve, Skip};
         actions.extend([Appoint(0), Appoint(1), Announce, Replicate, Confirm]);
         actions.extend([EndPrevious, Reserve, Skip, Open]);
+        actions.extend([SkipAction::Approve, SkipAction::Lapse]);
+        actions.extend([SkipAction::SkipUnapproved, SkipAction::OpenPlanned]);
     }
 
     fn next_state(&self, last: &SkipState, action: SkipAction) -> Option<SkipState> {
@@ -117,6 +156,8 @@ impl Model for SkipModel {
                 (state.primary.witness, state.is_order_known) = (Some(witness), false);
             }
             SkipAction::Announce => state.primary.is_announced = true,
+            SkipAction::Approve => state.primary.approval = Approval::Valid,
+            SkipAction::Lapse => state.primary.approval = Approval::Missing,
             SkipAction::Replicate => state.secondary = primary,
             SkipAction::Confirm => {
                 state.is_order_known |= (secondary == primary
@@ -129,13 +170,20 @@ impl Model for SkipModel {
                 self.reserve(&mut state.witnesses[witness], true)?;
                 state.skip_granted_by = Some(witness);
             }
-            SkipAction::Skip => {
-                state.primary.is_skipped |= state.skip_granted_by? == primary.witness?
-                    && state.is_order_known
-                    && (!primary.is_announced || self.has(SkipFault::AnnouncementIgnored));
+            SkipAction::Skip => self.skip(&mut state, true)?,
+            SkipAction::SkipUnapproved => {
+                (primary.approval == Approval::Missing).then_some(())?;
+                self.skip(&mut state, !self.has(SkipFault::UnapprovedWithoutGrant))?;
+            }
+            SkipAction::OpenPlanned => {
+                let is_approved = primary.approval == Approval::Valid;
+                (state.has_previous_ended && is_approved && !primary.is_skipped).then_some(())?;
+                (state.primary.is_opened, state.primary.approval) = (true, Approval::Missing);
             }
             SkipAction::Open => {
-                (state.has_previous_ended && !secondary.is_skipped).then_some(())?;
+                let has_plan = secondary.is_skipped || secondary.is_opened;
+                let is_approved = secondary.approval == Approval::Valid;
+                (state.has_previous_ended && is_approved && !has_plan).then_some(())?;
                 if let Some(witness) = secondary.witness.filter(|_| !secondary.is_announced) {
                     self.reserve(&mut state.witnesses[witness], false)?;
                 }
@@ -150,6 +198,13 @@ impl Model for SkipModel {
             Property::always(NEVER_BOTH, |_, state: &SkipState| {
                 !(state.primary.is_skipped && state.may_open)
             }),
+            Property::always(NEVER_OPENED, |_, state: &SkipState| {
+                !(state.primary.is_skipped && state.primary.is_opened)
+            }),
+            Property::sometimes(
+                "a reserved session opens as planned",
+                |_, state: &SkipState| state.skip_granted_by.is_some() && state.primary.is_opened,
+            ),
             Property::sometimes("the primary skips", |_, state: &SkipState| {
                 state.primary.is_skipped
             }),

@@ -2,6 +2,7 @@
 #![allow(clippy::panic, reason = "a test may fail loudly")]
 
 mod drills;
+mod leased;
 mod node_changes;
 mod promotion;
 mod session;

@@ -1,6 +1,6 @@
 //! The witness never lets both centres serve, or certifies a promotion that loses a write.
 
-use model::skipped::{NEVER_BOTH, SkipFault, SkipModel};
+use model::skipped::{NEVER_BOTH, NEVER_OPENED, SkipFault, SkipModel};
 use model::witness::handover::HandoverModel;
 use model::witness::protected::{HAS_REPORTED, ProtectedModel};
 use model::witness::{NO_LOSS, ONE_PRIMARY, Restore, WitnessFault, WitnessModel};
@@ -95,12 +95,15 @@ fn session_is_skipped_or_opened_alone_and_never_both() {
         SkipFault::OrderNotKnown,
         SkipFault::OrderKnownLate,
         SkipFault::AnnouncementIgnored,
+        SkipFault::UnapprovedWithoutGrant,
     ] {
         assert!(
             check(Some(fault)).discovery(NEVER_BOTH).is_some(),
             "{fault:?}"
         );
     }
+    let checked = check(Some(SkipFault::OpeningIgnored));
+    assert!(checked.discovery(NEVER_OPENED).is_some());
 }
 
 #[test]
