@@ -25,6 +25,7 @@ from pool import Node, Pool, new_request_id
 from tidemark.account.v1 import account_pb2 as account
 from tidemark.auth.v1 import auth_service_pb2 as auth
 
+ALWAYS_OPEN = ("--always-open",)
 OPTION = "ccms-otp-online"
 PASSWORD = "lanterns on the breakwater"
 CARD_PASSWORD = "buoys along the fairway"
@@ -79,11 +80,11 @@ class Cluster:
         self._mail_lock = threading.Lock()
         self._codes: dict[str, str] = {}
 
-    def start(self) -> None:
+    def start(self, calendar: Iterable[str] = ALWAYS_OPEN) -> None:
         # A loopback address per process lets several checkouts run at once.
         host = f"127.79.{os.getpid() // 250 % 250}.{os.getpid() % 250 + 1}"
         port = str(int(os.environ.get("TIDEMARK_PORT", "7510")) + self.port_offset)
-        self.run("init", "--dir=cluster", "--nodes=1", "--always-open", "--host", host, "--port", port)
+        self.run("init", "--dir=cluster", "--nodes=1", *calendar, "--host", host, "--port", port)
         for node, centre in enumerate(("east", "west"), start=1):
             config = f"cluster/nodes/{node}/node.toml"
             self.addresses[centre] = self.spawn(centre, r"front ([\d.:]+)", "serve", "--config", config)
@@ -221,13 +222,13 @@ class Cluster:
 
 
 @contextmanager
-def running_cluster(port_offset: int = 0) -> Iterator[Cluster]:
-    """Starts a cluster. Its folder is kept if the block raises."""
+def running_cluster(port_offset: int = 0, calendar: Iterable[str] = ALWAYS_OPEN) -> Iterator[Cluster]:
+    """Starts a cluster, with `calendar` as flags of `init`. Its folder is kept if the block raises."""
     cluster = Cluster(Path(tempfile.mkdtemp(prefix="tidemark-")), port_offset)
     try:
         # Without a handler, SIGTERM would leave the servers running.
         signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
-        cluster.start()
+        cluster.start(calendar)
         yield cluster
     except BaseException:
         print(f"the logs are in {cluster.folder}", file=sys.stderr)

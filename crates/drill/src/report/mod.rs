@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use evidence::summary::{Report, SCHEMA};
 use evidence::{Assessment, TimestampStatus, Verdict};
 use input::file::InputFile;
+use serde_json::Value;
 use toolkit::exit::{Failure, file_failure};
 use toolkit::render::sessions::logouts_text;
 use toolkit::render::{Output, Table};
@@ -142,7 +143,19 @@ pub fn make_room(folder: &Path) -> Result<Option<PathBuf>, Failure> {
     Ok(Some(kept))
 }
 
-/// Reads a drill file's `report.json`.
+/// Parses a summary. The stdout of a failed `drill run` also has the key `error`, which is the
+/// command's and not the report's.
+fn parse_summary(text: &str) -> serde_json::Result<Report> {
+    if let Ok(Value::Object(mut fields)) = serde_json::from_str::<Value>(text)
+        && fields.remove("error").is_some()
+    {
+        return serde_json::from_value(Value::Object(fields));
+    }
+    // From the text, so that an error names its line.
+    serde_json::from_str(text)
+}
+
+/// Reads a drill file's `report.json`, or the output of `drill run --output json`.
 ///
 /// # Errors
 /// If the file cannot be read or has an unknown schema.
@@ -150,7 +163,7 @@ pub fn read_summary(path: &Path) -> Result<Report, Failure> {
     let text = InputFile::DrillReport
         .read_text(path)
         .map_err(|error| file_failure("read", path, &error))?;
-    let report: Report = serde_json::from_str(&text).map_err(|error| {
+    let report = parse_summary(&text).map_err(|error| {
         let name = path.display();
         // The summary is unsigned, so nothing shows which of the two it is.
         if text.contains("tidemark.drill-report/") && error.to_string().starts_with("unknown ") {
@@ -195,15 +208,33 @@ mod tests {
         assert!(failure.what.starts_with("cannot write to"), "{failure}");
     }
 
-    #[test]
-    fn summary_is_read_back_unless_its_schema_is_unknown() {
-        let empty = serde_json::json!({
+    fn empty_summary() -> Value {
+        serde_json::json!({
             "schema": SCHEMA, "drill": "d", "title": "t", "source": "s", "cluster": "c",
             "result": "PASS", "timetable": [], "approved_by": ["alice"], "boundary": null,
             "steps": [], "measured_ms": {}, "carried": [], "forgotten": [], "must_repeat": [],
             "proofs": [], "matrix": [], "anomalies": [],
-        });
-        let mut report: Report = serde_json::from_value(empty).unwrap();
+        })
+    }
+
+    #[test]
+    fn output_of_a_failed_run_is_read_but_no_other_key_is_ignored() {
+        let expected: Report = serde_json::from_value(empty_summary()).unwrap();
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let mut fields = empty_summary().as_object().unwrap().clone();
+        let mut read_with = |key: &str| {
+            fields.insert(key.to_owned(), serde_json::json!({ "exit_code": 7 }));
+            fs::write(file.path(), serde_json::to_string(&fields).unwrap()).unwrap();
+            read_summary(file.path())
+        };
+        assert_eq!(read_with("error"), Ok(expected));
+        let failure = read_with("later").unwrap_err();
+        assert!(failure.what.contains("is newer"), "{failure}");
+    }
+
+    #[test]
+    fn summary_is_read_back_unless_its_schema_is_unknown() {
+        let mut report: Report = serde_json::from_value(empty_summary()).unwrap();
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("out/report.json");
         write_summary(&report, &folder.path().join("out")).unwrap();

@@ -111,6 +111,14 @@ fn a_script_waits_for_a_sessions_stages_and_tells_failures_apart() {
         document(&words, &output)
     };
 
+    // An array is printed last, so a failure replaces it and never follows it.
+    for noun in ["application", "caller", "drill", "script", "session"] {
+        assert!(expect(&format!("{noun} list"), DONE).is_array(), "{noun}");
+        let words = [noun, "list"];
+        let failed = document(&words, &run(cluster.parent(), "missing.toml", &words));
+        assert_eq!(failed["error"]["reason"], "NO_PROFILE");
+    }
+
     let wrong = expect("session show S9 --wait-for open", PRE_CHECK);
     assert_eq!(wrong["error"]["reason"], "NO_SUCH_SESSION");
     let planned = expect("session close S2 --confirm S2", PRE_CHECK);

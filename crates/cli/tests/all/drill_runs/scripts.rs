@@ -277,7 +277,11 @@ fn a_must_repeat_item_stops_the_script_until_an_operator_decides_it() {
     grant_operations(&cluster, &["open", "rollover"], "2023-06-11 02:00");
     let mut run = RunningCommand::start(script(&cluster, "planned-drill", &[S2]));
     run.until(&format!("{S2} is open"));
+    let wait = format!("session show {S2} --wait-for serving --within 1m --output json");
+    let waiting = cluster.begin(&wait.split(' ').collect::<Vec<_>>());
     set_clock(&cluster, "22:01");
+    let (code, shown) = waiting.end();
+    assert!(code == 0 && shown.contains("\"serving\": true"), "{shown}");
     let suspend = ["account", "suspend", "C00001U1", "--reason", "card stolen"];
     until("the branch suspends", || cluster.operator(&suspend).0 == 0);
     set_clock(&cluster, "23:01");

@@ -46,6 +46,10 @@ fn a_check_runs_at_each_stage_and_its_failure_fails_the_drill() {
     let expected = ["east", "west", "east"].map(|centre| format!("shadow-own {centre}\n"));
     assert_eq!(field(&report, "output"), expected);
     cluster.expect(&["drill", "list"], DONE, &["FAIL", "check-during"]);
+    // Release 0.4.0's verifier skips the checks, and fails the drill because of this step.
+    let bundle = fs::read(cluster.path("shadow-own/evidence/evidence.tmk")).unwrap();
+    let step = "\"title\":\"The institution's check during the drill\"";
+    assert!(String::from_utf8_lossy(&bundle).contains(step));
 }
 
 #[test]
