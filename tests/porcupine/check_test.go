@@ -166,6 +166,28 @@ func TestBranchesAndSwitchovers(t *testing.T) {
 	})
 }
 
+func TestLostBranches(t *testing.T) {
+	open, grant := step(OpenBranch), Operation{Kind: GrantRole, Role: 2}
+	for _, end := range []Operation{step(Abandon), takeover()} {
+		t.Run(string(end.Kind), func(t *testing.T) {
+			expect(t, Holds, histories{
+				"the boundary returns":       {remove(0), open, grant, remove(1), end, read(1)},
+				"a removal is a gap":         {open, remove(0), end, login(), active(0, 1), active(1)},
+				"a suspension is held later": {open, suspend(), end, login(), inactive(), login().with(Rejected)},
+			})
+			expect(t, Violated, histories{
+				"the boundary lacks a write": {remove(0), open, end, read(0, 1)},
+				"a grant survives":           {open, grant, end, read(0, 1, 2)},
+				"a branch's token survives":  {open, login(), end, active(0, 1)},
+				"an earlier token returns":   {login(), open, end, active(0, 1)},
+				"the lost branch writes":     {open, end, remove(0).on("branch")},
+				"a hold without a removal":   {open, remove(1), end, login(), active(1)},
+				"a refused removal is held":  {open, remove(0).with(Refused), end, login(), active(1)},
+			})
+		})
+	}
+}
+
 func TestPromotions(t *testing.T) {
 	first, other, unknownLoss := remove(0).unprotected(), remove(1).unprotected(), step(Promotion)
 	expect(t, Holds, histories{

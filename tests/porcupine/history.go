@@ -29,6 +29,7 @@ const (
 	EndSession Kind = "end-session"
 	OpenBranch Kind = "open-branch"
 	Rollover   Kind = "rollover"
+	Abandon    Kind = "abandon"
 	Switchover Kind = "switchover"
 	Promotion  Kind = "promotion"
 )
@@ -40,7 +41,7 @@ func (kind Kind) isWrite() bool {
 func (kind Kind) isRead() bool { return kind == CheckToken || kind == ReadAccount }
 
 func (kind Kind) isLineChange() bool {
-	return slices.Contains([]Kind{EndSession, OpenBranch, Rollover, Switchover, Promotion}, kind)
+	return slices.Contains([]Kind{EndSession, OpenBranch, Rollover, Abandon, Switchover, Promotion}, kind)
 }
 
 // Outcome is what the client learnt.

@@ -46,7 +46,7 @@ type position struct {
 	removed  removals
 	// The holds from a rollover, which are in force at once.
 	held removals
-	// The holds from a promotion, which begin whenever the old primary is read.
+	// The holds from a promotion or an abandoned branch, which begin whenever its nodes are read.
 	mayBeHeld removals
 	// Whether every response has been explained. Only writes that never took effect come later.
 	isOver bool
@@ -198,12 +198,22 @@ func (s state) changeLine(op Operation) []state {
 		// The branch's changes are discarded, but the access that it removed stays blocked.
 		s.onBranch, s.access, s.boundary = false, s.boundary, access{}
 		s.held, s.removed = s.removed, removals{}
+	case Abandon:
+		s = s.abandon()
 	case Switchover:
 		// The same line continues, so nothing may change.
 	case Promotion:
+		if s.onBranch {
+			s = s.abandon()
+		}
 		return s.promote(op)
 	}
 	return []state{s}
+}
+
+// abandon returns to the boundary without the branch's evidence. Its removals are a gap at first.
+func (s state) abandon() state {
+	return state{position: position{access: s.boundary, epoch: s.epoch, held: s.held, mayBeHeld: s.removed}}
 }
 
 // promote returns one state for each point at which the new line may have left the old one.
@@ -211,6 +221,8 @@ func (s state) promote(op Operation) (after []state) {
 	versions := append(slices.Clip(s.fallbacks), s.access)
 	// Even a promotion without loss can drop a removal that was never acknowledged, and holds it.
 	lost := op.unanswered
+	lost.account = lost.account || s.mayBeHeld.account
+	lost.roles |= s.mayBeHeld.roles
 	for index := len(versions) - 1; index >= 0; index-- {
 		kept := versions[index]
 		if index+1 < len(versions) {

@@ -5,6 +5,7 @@ import json
 import os
 import shutil
 import signal
+import statistics
 import subprocess
 import sys
 import tempfile
@@ -16,15 +17,15 @@ from typing import Any
 
 from year.waiting import FAILURES
 
-from . import replaced_leader, scenarios
+from . import drills, replaced_leader, scenarios
 from .cluster import Cluster
+from .history import History
 
 CHECK_S, CASE_S = 120, 600
 Report = dict[str, Any]
 
 
-def check_seed(cluster: Cluster, seed: int) -> Report:
-    history = scenarios.record(cluster, seed).history
+def check_history(cluster: Cluster, history: History) -> Report:
     cluster.stop()
     command = [os.environ["TIDEMARK_PORCUPINE"], str(cluster.folder / "history.json")]
     checked = subprocess.run(command, capture_output=True, text=True, timeout=CHECK_S, check=False)
@@ -35,6 +36,15 @@ def check_seed(cluster: Cluster, seed: int) -> Report:
     return report | {"outcomes": outcomes}
 
 
+def check_drill(cluster: Cluster, case: str) -> Report:
+    drill = drills.record(cluster, case)
+    report: Report = check_history(cluster, drill.history) | {"case": case, "seconds": drill.seconds}
+    if drill.problems:
+        details = filter(None, (*drill.problems, report.get("detail")))
+        report.update(verdict="violated", detail="\n  ".join(details))
+    return report
+
+
 def check_replaced_leader(cluster: Cluster, line: str) -> Report:
     if replaced_leader.confirms_ended_token(cluster, line):
         return {"verdict": "violated", "detail": "the replaced leader confirmed a token that had ended"}
@@ -42,10 +52,12 @@ def check_replaced_leader(cluster: Cluster, line: str) -> Report:
 
 
 def run_case(case: str, folder: Path) -> Report:
-    """Runs a seed, or the directed test on one kind of line."""
+    """Runs a seed, a case of a drill, or the directed test on one kind of line."""
     cluster = Cluster(folder, Path(os.environ["TIDEMARK_BIN"]))
     try:
-        return check_seed(cluster, int(case)) if case.isdigit() else check_replaced_leader(cluster, case)
+        if case.isdigit():
+            return check_history(cluster, scenarios.record(cluster, int(case)).history)
+        return check_drill(cluster, case) if case in drills.CASES else check_replaced_leader(cluster, case)
     except FAILURES as error:
         return {"verdict": "failed", "detail": str(error)}
     finally:
@@ -53,6 +65,8 @@ def run_case(case: str, folder: Path) -> Report:
 
 
 def title(case: str) -> str:
+    if case in drills.CASES:
+        return f"drill, {case}"
     if not case.isdigit():
         return f"replaced leader, {case}"
     scenario, protection = scenarios.scenario_of(int(case))
@@ -86,6 +100,8 @@ class Batch:
         text = f"{title(case)}: {report['verdict']}, {time.monotonic() - began:.0f} s"
         if report.get("lost_writes"):
             text += f", lost writes: {report['lost_writes']}"
+        for name, seconds in report.get("seconds", {}).items():
+            text += f"; {name} {seconds:.1f} s"
         if report.get("detail"):
             text += f"\n  {report['detail']}"
         is_wanted = self.wants_violation and report["verdict"] == "violated"
@@ -111,10 +127,29 @@ def listed(counts: Counter[str]) -> str:
     return ", ".join(f"{name} {count}" for name, count in counts.most_common())
 
 
+def print_medians(reports: list[Report]) -> bool:
+    """Returns whether service returned in time. Drills in which the branch serves on do not count."""
+    timed = [report for report in reports if drills.SERVED_AFTER in report.get("seconds", {})]
+    groups = {report["case"]: [one for one in timed if one["case"] == report["case"]] for report in timed}
+    is_in_time = True
+    for name, group in (groups | {"all of these": timed} if timed else {}).items():
+        served_after, pause = (
+            statistics.median(report["seconds"][measure] for report in group)
+            for measure in (drills.SERVED_AFTER, drills.TOTP_PAUSE)
+        )
+        text = f"median of {len(group)}, {name}: {drills.SERVED_AFTER} {served_after:.1f} s"
+        if served_after > drills.SERVED_AFTER_S_MAX:
+            text += f", which is over the limit of {drills.SERVED_AFTER_S_MAX} s"
+            is_in_time = False
+        print(f"{text}; {drills.TOTP_PAUSE} {pause:.1f} s")
+    return is_in_time
+
+
 def main() -> int:
     parser = argparse.ArgumentParser("scripts/histories")
     parser.add_argument("cases", nargs="+")
     parser.add_argument("--jobs", type=int, default=2)
+    parser.add_argument("--rounds", type=int, default=1)
     parser.add_argument("--until-violation", action="store_true")
     parser.add_argument("--keep", action="store_true")
     parser.add_argument("--in", dest="folder", type=Path, help=argparse.SUPPRESS)
@@ -125,17 +160,19 @@ def main() -> int:
         print(json.dumps(run_case(flags.cases[0], flags.folder)))
         return 0
 
-    reports = Batch(flags.keep, flags.until_violation).run_all(flags.cases, flags.jobs)
+    cases = list(drills.CASES) if flags.cases == ["drills"] else flags.cases
+    reports = Batch(flags.keep, flags.until_violation).run_all(cases * flags.rounds, flags.jobs)
     outcomes: defaultdict[str, Counter[str]] = defaultdict(Counter)
     for report in reports:
         for kind, counts in report.get("outcomes", {}).items():
             outcomes[kind].update(counts)
     for kind in sorted(outcomes):
         print(f"  {kind}: {listed(outcomes[kind])}")
+    is_in_time = print_medians(reports)
     verdicts = Counter(report["verdict"] for report in reports)
     print(f"verdicts: {listed(verdicts)}; CPU time: {sum(os.times()[:4]):.0f} s")
     is_pass = "violated" in verdicts if flags.until_violation else set(verdicts) == {"holds"}
-    return 0 if is_pass else 1
+    return 0 if is_pass and is_in_time else 1
 
 
 sys.exit(main())

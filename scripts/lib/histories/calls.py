@@ -88,10 +88,14 @@ class Calls:
         begin = auth.BeginLoginRequest(
             **self.header(), user_id=account.id, option=account.application.option, password=PASSWORD
         )
-        # The first call changes nothing that the model has.
-        begun = send(self.auth[node].BeginLogin, begin, seconds, first := {"kind": "begin-login"})
+        # The first call changes nothing that the model has. If it fails, the login never takes effect.
+        first: Operation = {"kind": "begin-login", "call": self.history.now()}
+        if not (begun := send(self.auth[node].BeginLogin, begin, seconds, first)):
+            failed = first | operation | {"outcome": "refused", "return": self.history.now()}
+            self.history.operations.append(failed)
+            return failed
         with self.lock:
-            if not begun or not (step := self.unused_step(account)):
+            if not (step := self.unused_step(account)):
                 return first
             self.used_steps[account.id] = step
         digest = hmac.digest(account.seed, step.to_bytes(8), "sha1")

@@ -34,6 +34,8 @@ class Clients:
         # Only administrators can be resumed by operators alone, so only they are suspended.
         self.administrators = calls.cluster.administrators
         self.users = calls.cluster.users
+        # The accounts that log in and out.
+        self.visitors = self.accounts
         self.removable = {one.id: iter(FIRST_ROLES) for one in self.users}
         self.grantable = {one.id: iter(LATER_ROLES) for one in self.users}
         # Guesses that steer the choice of calls. The check does not use them.
@@ -43,9 +45,15 @@ class Clients:
         self.has_response = threading.Event()
         # On a busy machine, every call can take longer than its timeout.
         self.is_starved = False
+        # Where no call may fail, none must give up early.
+        self.is_patient = False
+
+    def spare(self, account: Account) -> None:
+        """From now on, the clients check this user's tokens, but neither log it in nor out."""
+        self.visitors = [one for one in self.visitors if one is not account]
 
     def timeout(self, dice: random.Random) -> float:
-        return PATIENT_S if self.is_starved else dice.uniform(*TIMEOUT_S)
+        return PATIENT_S if self.is_starved or self.is_patient else dice.uniform(*TIMEOUT_S)
 
     def some_token(self, dice: random.Random, account: Account) -> int:
         latest = len(self.calls.tokens[account.id]) - 1
@@ -74,7 +82,7 @@ class Clients:
 
     def write(self, node: str, dice: random.Random, seconds: float) -> Operation:
         calls, choice = self.calls, dice.random()
-        account = dice.choice(self.accounts)
+        account = dice.choice(self.visitors)
         if account.id not in self.logged_in and calls.unused_step(account) and choice < 0.6:
             # Hashing the password takes time of its own.
             return calls.log_in(node, account, seconds + 0.5)
@@ -83,7 +91,7 @@ class Clients:
         if 0.8 < choice <= 0.92 and account in self.administrators:
             return calls.suspend(node, account, seconds)
         # Unlike the other writes, a logout reaches the log without a read, even if it is rejected.
-        ended = [one for one in self.accounts if len(calls.tokens[one.id]) > (one.id in self.logged_in)]
+        ended = [one for one in self.visitors if len(calls.tokens[one.id]) > (one.id in self.logged_in)]
         if choice < 0.3 and ended:
             return calls.log_out(node, dice.choice(ended), 0, seconds)
         # Now and then a role that is probably gone, to see the rejection.

@@ -47,6 +47,12 @@ class Run:
     def await_protection(self) -> None:
         until("replication to recover", lambda: not self.cluster.is_degraded(NODES))
 
+    def await_standing_order(self) -> None:
+        until(
+            "the takeover to be armed",
+            lambda: not any(self.cluster.metric(node, "automatic_promotion_off") for node in NODES),
+        )
+
     def open_branch(self) -> None:
         for operator in ("alice", "bob"):
             self.insist(f"session approve {DRILL} --as={operator}")
@@ -120,10 +126,7 @@ def switchover(run: Run) -> Nodes:
 def takeover(run: Run) -> Nodes:
     """The old primary keeps running, and its clients keep calling it."""
     cluster, lanes = run.cluster, lanes_between(EAST, (*WEST, "witness"))
-    until(
-        "the takeover to be armed",
-        lambda: not any(cluster.metric(n, "automatic_promotion_off") for n in NODES),
-    )
+    run.await_standing_order()
     with run.history.line_change("promotion") as step:
         step.update(loss=0, keeps_tokens=True)
         run.faults.hold(lanes)
