@@ -25,6 +25,9 @@ use crate::state::State;
 
 /// Maximum number of drill records. The oldest is dropped first.
 pub const RECORDS_MAX: usize = 400;
+/// A script without a grant can add a refusal only while fewer than this many are recorded, so that
+/// it cannot evict the results of real drills.
+pub const UNGRANTED_REFUSALS_MAX: usize = 100;
 /// The detail of a drill that `never_opened` finds.
 pub const NEVER_OPENED: &str = "missed: the main line has no record of its opening";
 
@@ -82,6 +85,20 @@ pub struct DrillResult {
     pub bundle: Digest,
     /// Why the drill failed; empty if it passed.
     pub detail: String,
+}
+
+impl DrillResult {
+    /// Whether the drill was refused before it began, and so has neither a plan nor a bundle. A
+    /// scheduled drill counts as missed instead.
+    #[must_use]
+    pub fn is_refusal(&self) -> bool {
+        let is_unscheduled = match self.kind {
+            DrillKind::Planned | DrillKind::PrimaryOff => false,
+            DrillKind::FailoverAndReturn => self.session.is_none(),
+            DrillKind::Shadow => true,
+        };
+        is_unscheduled && !self.passed && self.bundle == Digest::ZERO
+    }
 }
 
 /// A past drill.
@@ -202,7 +219,7 @@ pub(crate) fn keeping_missed<T>(
 #[must_use]
 pub fn has_record(state: &State, session: &Session) -> bool {
     let mut same = records(state).filter(|one| one.result.session.as_ref() == Some(&session.id));
-    same.any(|one| one.due.is_none_or(|due| due == session.opens))
+    same.any(|one| !one.result.is_refusal() && one.due.is_none_or(|due| due == session.opens))
 }
 
 /// Corrects the record of a drill that turns out to have run without the primary.
@@ -250,6 +267,14 @@ fn validate(
     if result.detail.len() > REASON_BYTES_MAX {
         let problem = format!("the detail has at most {REASON_BYTES_MAX} bytes");
         return Err(Rejection::BadValues(vec![problem]));
+    }
+    if result.is_refusal() && state.rules().records_refused_drills() {
+        let refusals = records(state).filter(|one| one.result.is_refusal()).count();
+        return match authorised_until(state, context, result) {
+            Ok(_) => Ok(context.now),
+            Err(Rejection::NotGranted) if refusals < UNGRANTED_REFUSALS_MAX => Ok(context.now),
+            Err(rejection) => Err(rejection),
+        };
     }
     let latest = authorised_until(state, context, result)?;
     if records(state).any(|known| known.result.bundle == result.bundle) {

@@ -2,10 +2,12 @@
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use domain::UnixMs;
 use domain::drill::DrillKind;
+use domain::primitives::text::is_misleading;
 use domain::schedule::session::REASON_BYTES_MAX;
+use domain::{Digest, UnixMs};
 use proto::operator::v1::{DrillResult, PlanStage, RecordDrillRequest, Session};
 
 use super::journal::Outcome;
@@ -26,6 +28,8 @@ use toolkit::render::wire;
 
 /// Business that waits for a rollover starts within this time of it.
 const RESUME_MS: u64 = 10_000;
+/// The limit for recording a refusal. The cluster may have refused because it cannot write.
+const REFUSAL_LIMIT: Duration = Duration::from_secs(5);
 
 /// The folder of the bundle and its reports. The work folder itself has `session report`'s files.
 pub(super) fn folder(runner: &Runner<'_>) -> PathBuf {
@@ -113,22 +117,52 @@ fn outcome(runner: &Runner<'_>, assessment: &Assessment) -> Outcome {
     let mut steps = runner.journal.record.steps.iter();
     let failed = steps.find(|step| step.result == Verdict::Fail);
     let is_untested = assessment.result == Verdict::NotTested;
-    let mut detail = match (failed, assessment.failed().next()) {
+    let detail = match (failed, assessment.failed().next()) {
         // `drill list` recognises this start.
         (_, None) if is_untested => format!("{}: nobody logged in", Verdict::NotTested.word()),
         (_, None) => String::new(),
         (Some(step), _) => format!("failed: {}: {}", step.title, step.detail),
         (None, Some(claim)) => format!("failed: {}: {}", claim.id, claim.detail),
     };
-    detail = detail.replace(char::is_control, " ");
-    detail.truncate(detail.floor_char_boundary(REASON_BYTES_MAX));
     Outcome {
         bundle_digest: assessment.bundle_digest.clone(),
         passed: assessment.passed(),
         is_untested,
         exit,
-        detail,
+        detail: storable(&detail),
         finished: false,
+    }
+}
+
+/// Makes the text one line of a length that the cluster stores.
+fn storable(detail: &str) -> String {
+    let mut detail = detail.replace(is_misleading, " ");
+    detail.truncate(detail.floor_char_boundary(REASON_BYTES_MAX));
+    detail
+}
+
+/// Records a shadow drill or a switchover that did not begin. It has no session from which
+/// `drill list` could learn of it. An error here only adds a line to the progress output.
+pub(super) async fn record_refusal(runner: &Runner<'_>, failure: &Failure) {
+    let is_refusal = matches!(
+        failure.exit,
+        Exit::PreCheck | Exit::Refused | Exit::Mismatch
+    );
+    // An operation with an unknown outcome may have begun the drill.
+    if !is_refusal || !runner.can_record_refusal || !runner.journal.requests.is_empty() {
+        return;
+    }
+    let result = DrillResult {
+        kind: runner.kind().name().to_owned(),
+        session: runner.session.clone(),
+        passed: false,
+        bundle_digest: Digest::ZERO.to_string(),
+        detail: storable(&format!("refused: {}", failure.what)),
+    };
+    match tokio::time::timeout(REFUSAL_LIMIT, Box::pin(send(runner, result))).await {
+        Ok(Ok(())) => {}
+        Ok(Err(error)) => runner.report(&format!("the refusal is not recorded: {}", error.what)),
+        Err(_elapsed) => runner.report("the cluster did not confirm the record of the refusal"),
     }
 }
 
@@ -170,7 +204,7 @@ pub(super) async fn record(runner: &mut Runner<'_>, outcome: &Outcome) -> Result
     Err(timed_out("the main line to record the result", last))
 }
 
-/// Sends the result. A retry is safe: the cluster records each bundle once, whatever the request id.
+/// Sends the result. With a bundle, a retry is safe: the cluster records each bundle once.
 async fn send(runner: &Runner<'_>, result: DrillResult) -> Result<(), Failure> {
     let node = Operator::connect(&runner.flags.connection).await?;
     let message = RecordDrillRequest {

@@ -6,6 +6,7 @@
 use evidence::run::CheckStage;
 use proto::operator::v1::{CheckSwitchoverRequest, CheckSwitchoverResponse, Verdict};
 
+use super::evidence::record_refusal;
 use super::operation::Operation;
 use super::probing::Probing;
 use super::runner::Runner;
@@ -16,6 +17,20 @@ use toolkit::poll::timed_out;
 
 /// Runs the phases that are left.
 pub(super) async fn run(
+    runner: &mut Runner<'_>,
+    probing: &mut Probing,
+    to: &str,
+) -> Result<(), Failure> {
+    let result = Box::pin(there_and_back(runner, probing, to)).await;
+    let has_begun =
+        runner.has_done(&switch_title(to)) || !matches!(runner.folder.read("there"), Ok(None));
+    if !has_begun && let Err(failure) = &result {
+        Box::pin(record_refusal(runner, failure)).await;
+    }
+    result
+}
+
+async fn there_and_back(
     runner: &mut Runner<'_>,
     probing: &mut Probing,
     to: &str,
@@ -120,8 +135,12 @@ fn require_ready(
     Err(Failure::pre_check(what).next("fix it, then run this command again"))
 }
 
+fn switch_title(to: &str) -> String {
+    format!("Switch over to {to}")
+}
+
 async fn switch(runner: &mut Runner<'_>, to: &str) -> Result<(), Failure> {
-    let step = runner.begin(format!("Switch over to {to}"));
+    let step = runner.begin(switch_title(to));
     let switchover = Operation::Switchover { to };
     switchover.perform(runner).await?;
     runner.end(step, true, &format!("{to} is the primary"))?;

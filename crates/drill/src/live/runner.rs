@@ -31,6 +31,8 @@ pub(super) struct Runner<'a> {
     pub(super) session: String,
     /// False until every node is upgraded. The drill then runs without proofs or a bundle.
     pub(super) can_attest: bool,
+    /// False until every node can record a drill that was refused.
+    pub(super) can_record_refusal: bool,
     /// The institution's own test, if `--check` names one.
     pub(super) checks: Option<Checks>,
     /// The primary centre at the last status.
@@ -96,6 +98,7 @@ impl<'a> Runner<'a> {
             journal,
             session,
             can_attest,
+            can_record_refusal: status.rules_version >= rules::V7,
             checks,
             primary: primary_centre(&status).unwrap_or_default(),
             clock: (now, Instant::now()),

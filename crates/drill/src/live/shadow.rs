@@ -12,6 +12,7 @@ use evidence::run::CheckStage;
 use proto::operator::v1::PlanStage;
 
 use super::args::Start;
+use super::evidence::record_refusal;
 use super::journal::Folder;
 use super::operation::Operation;
 use super::probing::{self, Probing};
@@ -83,6 +84,7 @@ pub(super) async fn run(runner: &mut Runner<'_>, probing: &mut Probing) -> Resul
             Err(failure) => {
                 // Without a branch there is nothing to resume, and a later run sets up again.
                 if failure.exit != Exit::Unknown && !runner.has_done(OPEN) {
+                    Box::pin(record_refusal(runner, &failure)).await;
                     probing::undo_set_up(runner)?;
                 }
                 return Err(failure);

@@ -247,6 +247,8 @@ fn failover_script_switches_over_and_back_and_stops_at_a_failed_check() {
     let runs_used = ["RUNS_USED"];
     let other = ["west", "another"];
     expect(&cluster, "failover-and-return", &other, REFUSED, &runs_used);
+    let listed = cluster.expect(&["drill", "list"], 0, &["refused: switchover to west"]);
+    assert!(!listed.contains("refused: switchover to east"), "{listed}");
     wait_for_primary(&cluster, "east");
 }
 

@@ -191,6 +191,8 @@ behaviours! {
         runs_unattended,
     }
     V7 {
+        /// A runner can record a shadow drill or a switchover that was refused before it began.
+        records_refused_drills,
         /// A refusal that invites a retry leaves no request record, so the retry is executed.
         forgets_retryable_refusals,
         /// An update can keep the fields that its client does not know, and did not sign.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use domain::access::policy::Policy;
 use domain::access::script;
 use domain::drill::checks::{DiscardCheck, InitiationCheck};
-use domain::drill::{DrillKind, DrillResult, RECORDS_MAX, records};
+use domain::drill::{DrillKind, DrillResult, RECORDS_MAX, UNGRANTED_REFUSALS_MAX, records};
 use domain::schedule::session::Phase;
 use domain::{Command, Digest, Rejection, State};
 
@@ -50,6 +50,30 @@ fn drill_script_cannot_record_an_unauthorised_or_unfinished_drill_as_passed() {
         Rejection::AlreadySo
     );
     assert_eq!((records(&world.state).count(), used(&world)), (1, 1));
+}
+
+#[test]
+fn script_without_a_grant_records_a_limited_number_of_refusals_and_no_pass() {
+    let without_bundle = |passed| {
+        Command::Script(script::Command::RecordDrill(DrillResult {
+            kind: DrillKind::Shadow,
+            session: Some(session("shadow-1")),
+            passed,
+            bundle: Digest::ZERO,
+            detail: String::new(),
+        }))
+    };
+    let mut world = scripted();
+    let passed = world.rejected(&script_actor(), without_bundle(true));
+    assert_eq!(passed, Rejection::NotGranted);
+    let other = world.rejected(&front(), without_bundle(false));
+    assert_eq!(other, Rejection::NotAllowed);
+    for _ in 0..UNGRANTED_REFUSALS_MAX {
+        world.done(&script_actor(), without_bundle(false));
+    }
+    let excess = world.rejected(&script_actor(), without_bundle(false));
+    assert_eq!(excess, Rejection::NotGranted);
+    assert_eq!(records(&world.state).count(), UNGRANTED_REFUSALS_MAX);
 }
 
 #[test]

@@ -68,6 +68,8 @@ fn a_shadow_drill_passes_and_logs_nobody_out() {
     let (code, output) = begin(&cluster, &[]).end();
     assert_eq!(code, REFUSED, "{output}");
     assert!(output.contains("NOT_GRANTED"), "{output}");
+    let listed = cluster.expect(&["drill", "list"], DONE, &["shadow-", "FAIL", "refused: "]);
+    assert!(!listed.contains("000000000000"), "{listed}");
     grant(&cluster);
     let (code, output) = begin(&cluster, &["--with-participants"]).end();
     assert_eq!(code, USAGE, "{output}");

@@ -309,12 +309,13 @@ fn without_bundle(
 
 fn message(record: &DrillRecord) -> operator::Drill {
     let result = &record.result;
+    let has_bundle = !record.missed && !result.is_refusal();
     operator::Drill {
         result: Some(operator::DrillResult {
             kind: result.kind.name().to_owned(),
             session: convert::text_or_empty(result.session.as_ref()),
             passed: result.passed,
-            bundle_digest: convert::text_or_empty((!record.missed).then_some(result.bundle)),
+            bundle_digest: convert::text_or_empty(has_bundle.then_some(result.bundle)),
             detail: result.detail.clone(),
         }),
         end_time: Some(convert::time(record.at)),
