@@ -118,6 +118,9 @@ pub(super) async fn close_and_roll_over(
     Box::pin(probing.verify_after_rollover(runner)).await
 }
 
+/// The limit for a second opinion from the primary, which may be switched off.
+const PRIMARY_LIMIT: Duration = Duration::from_secs(1);
+
 /// The session's opening and closing times.
 pub(super) fn window(session: &Session) -> (UnixMs, UnixMs) {
     let opens = wire::unix_ms(session.open_time.as_ref());
@@ -154,6 +157,7 @@ pub(super) async fn read_by_id(
 fn abandoned(session: &Session) -> Failure {
     let (id, why) = (&session.session, session.ending_reason.as_str());
     let what = match session.ending.as_str() {
+        "missed" if why.starts_with("skipped") => format!("{id} was {why}"),
         "missed" => format!("{id} was missed: it did not open in time, so the primary resumed"),
         "cancelled" if why.starts_with("cancelled by") => format!("{id} was {why}"),
         "cancelled" => format!("{id} was cancelled: {why}"),
@@ -166,6 +170,14 @@ fn abandoned(session: &Session) -> Failure {
 /// Like `read`, but returns `None` if the cluster is unreachable.
 pub(super) async fn poll(runner: &Runner<'_>, centre: &str) -> Result<Option<Session>, Failure> {
     match read(runner, Some(centre)).await {
+        // A secondary that is cut off does not learn that the primary has resumed without it.
+        Ok(session) if session.stage() == PlanStage::Open && !session.serving => {
+            let at_primary = read(runner, Some(&runner.primary));
+            match tokio::time::timeout(PRIMARY_LIMIT, Box::pin(at_primary)).await {
+                Ok(Err(failure)) if failure.exit == Exit::Refused => Err(failure),
+                Ok(_) | Err(_) => Ok(Some(session)),
+            }
+        }
         Ok(session) => Ok(Some(session)),
         Err(failure) if failure.exit == Exit::Refused => Err(failure),
         Err(_) => Ok(None),

@@ -244,6 +244,9 @@ fn plan_approvals(facts: &ClusterFacts, plan: &Plan) -> Claim {
 fn abandonment(plan: &Plan) -> &'static str {
     match plan.ending() {
         None => "the session was abandoned",
+        Some(Ending::Missed) if plan.opened_at < plan.session.opens => {
+            "the primary skipped the session"
+        }
         Some(Ending::Missed) => "nobody opened the session, so the primary resumed",
         Some(Ending::Lost) => "the secondary was lost, so the primary resumed without it",
         Some(Ending::Cancelled) => "the shadow drill was cancelled",

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use domain::LineId;
 use domain::apply::planted::{self, Fault};
 use domain::schedule::session::lease::of_branch;
 use domain::topology::witness::BRANCH_LEASE_MS;
@@ -25,13 +26,18 @@ impl Line {
         Some(requested.map_or(Duration::MAX, |at| lease::now(self).since(at)))
     }
 
-    /// Whether this node may respond from the line, as far as a lease goes. A closed branch serves
-    /// nobody, and needs none for its evidence and its last notices.
+    /// Whether this node may respond from the line's current state, as far as a lease goes.
     #[must_use]
     pub fn holds_lease(&self) -> bool {
-        self.inner.reference.line == domain::LineId::Main
+        self.inner.reference.line == LineId::Main || self.lease_covers(self.state().header().ended)
+    }
+
+    /// A closed branch serves nobody, and needs no lease for its evidence and its last notices. That
+    /// excuses only a call that found it closed.
+    pub(super) fn lease_covers(&self, was_closed: bool) -> bool {
+        was_closed
+            || self.inner.reference.line == LineId::Main
             || self.lease_age().is_none_or(|age| age <= LEASE)
-            || self.state().header().ended
             || planted::is(Fault::BranchWithoutLease)
     }
 
@@ -58,13 +64,13 @@ impl Line {
         Ok(())
     }
 
-    /// Waits until `holds_lease`; false if the deadline came first.
-    pub(super) async fn await_lease(&self, deadline: Instant) -> bool {
-        if self.holds_lease() {
+    /// Waits until `lease_covers`; false if the deadline came first.
+    pub(super) async fn await_lease(&self, was_closed: bool, deadline: Instant) -> bool {
+        if self.lease_covers(was_closed) {
             return true;
         }
         let mut renewals = self.inner.lease.subscribe();
-        while !self.holds_lease() {
+        while !self.lease_covers(was_closed) {
             let renewed = tokio::time::timeout_at(deadline, renewals.changed()).await;
             if !matches!(renewed, Ok(Ok(()))) {
                 return false;

@@ -47,6 +47,7 @@ impl Line {
                 result: outcome::Result::Rejected(rejection),
             });
         }
+        let was_closed = state.header().ended;
         drop(state);
         let _permit = tokio::time::timeout_at(deadline, self.inner.proposals.acquire())
             .await
@@ -55,7 +56,7 @@ impl Line {
         // Without a lease, a branch must still be able to close and to give its evidence.
         let needs_lease = !matches!(proposal.actor, Actor::Node(_))
             && !matches!(proposal.command, Command::Session(_));
-        if needs_lease && !self.await_lease(deadline).await {
+        if needs_lease && !self.await_lease(was_closed, deadline).await {
             return Err(Error::NoLeader);
         }
         let mut unclear = false;
@@ -75,7 +76,7 @@ impl Line {
                             return Err(Error::OutcomeUnknown);
                         }
                     }
-                    if needs_lease && !self.await_lease(deadline).await {
+                    if needs_lease && !self.await_lease(was_closed, deadline).await {
                         return Err(Error::OutcomeUnknown);
                     }
                     return Ok(outcome);

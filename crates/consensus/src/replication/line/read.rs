@@ -110,7 +110,9 @@ impl Line {
             while at.index < needed {
                 at = self.read_index().await?;
             }
-        } else if !self.await_lease(Instant::now() + ROUND_MAX).await {
+        }
+        let (was_closed, deadline) = (state.header().ended, Instant::now() + ROUND_MAX);
+        if !self.await_lease(was_closed, deadline).await {
             return Err(Error::NoLeader);
         }
         Ok(state)
@@ -126,7 +128,7 @@ impl Line {
             let is_new = lease::now(self).since(recent.started) <= age_max;
             is_new.then(|| Arc::clone(&recent.state))
         });
-        if let Some(state) = recent.filter(|_| self.holds_lease()) {
+        if let Some(state) = recent.filter(|state| self.lease_covers(state.header().ended)) {
             return Ok(state);
         }
         let started = lease::now(self);

@@ -180,10 +180,11 @@ impl AccessBefore {
             let evidence = plan.sealed.as_ref().and_then(|it| it.evidence.as_ref());
             let has_changes = evidence.is_none_or(|evidence| !evidence.forgotten.is_empty());
             if has_changes || lists_all {
+                let latest = plan.may_have_served_until(after.header.clock);
                 periods.push(DroppedPeriod {
                     history: plan.session.id.clone(),
                     from: plan.opened_at.min(plan.session.opens),
-                    until: Some(evidence.map_or(plan.session.closes, |it| it.closed_at)),
+                    until: Some(evidence.map_or(latest, |it| it.closed_at)),
                     // Without the primary, a branch may start from a copy that is out of date.
                     is_lossless: !has_changes && plan.unplanned.is_none(),
                 });

@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::plan::{TransitionResult, plan_answer};
-use super::{Plan, unattended};
+use super::{Ending, Plan, unattended};
 use crate::apply::Context;
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::Rejection;
@@ -37,6 +37,16 @@ impl Plan {
             epoch: boundary.epoch,
             index: boundary.at.index,
         })
+    }
+
+    /// Returns the latest time at which the branch may have served, for a session that ends `now`.
+    pub(crate) fn may_have_served_until(&self, now: UnixMs) -> UnixMs {
+        let has_run_out =
+            self.ending() == Some(Ending::Lost) && self.lease.is_some_and(|lease| lease.is_ended);
+        match has_run_out {
+            true => self.session.closes.min(now),
+            false => self.session.closes,
+        }
     }
 }
 

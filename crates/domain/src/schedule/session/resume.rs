@@ -179,7 +179,7 @@ pub(super) fn force(
                 return Err(Rejection::OutsideSession { opens, closes });
             }
             approved(state, context, &act, &session)?;
-            rollover::open_gap(state, &session);
+            rollover::open_gap(state, &session, session.closes);
             end_unopened(state, context, session, reason, ending);
             line::raise_totp_floor(state, context.now);
         }

@@ -322,7 +322,10 @@ pub(super) fn end_abandoned(
     plan: Plan,
     record: BranchRecord,
 ) {
-    open_gap(state, &plan.session);
+    let sealed = Some(record.clone());
+    let plan = Plan { sealed, ..plan };
+    let until = plan.may_have_served_until(context.now);
+    open_gap(state, &plan.session, until);
     end_plan(state, context, plan, Phase::Abandoned, record);
     line::raise_totp_floor(state, context.now);
 }
@@ -370,13 +373,13 @@ pub(super) fn abandon(
 }
 
 /// Records that the session's removals are unknown until its branch's evidence arrives.
-pub(super) fn open_gap(state: &mut State, session: &Session) {
+pub(super) fn open_gap(state: &mut State, session: &Session, until: UnixMs) {
     let opened = state
         .plan(&session.id)
         .map_or(session.opens, |plan| plan.opened_at);
     let gap = ledger::Gap {
         from: opened.min(session.opens),
-        until: Some(session.closes),
+        until: Some(until),
     };
     ledger::open_branch(state, &session.id, Some(gap));
 }

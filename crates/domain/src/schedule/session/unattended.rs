@@ -192,7 +192,6 @@ fn skip_cause(state: &State, session: &Session, now: UnixMs) -> Option<SkipCause
         // Once the primary has stopped, everybody is logged out, and operators get the usual grace.
         let is_unapproved = is_last_moment
             && now < session.opens
-            && state.header.current.is_some()
             && skips_unapproved(state, session)
             && !is_approved(state, session);
         return is_unapproved.then_some(SkipCause::Unapproved);

@@ -128,7 +128,7 @@ fn primary_resumes_inside_the_window_once_the_lease_has_ended_i13_i14() {
     assert_eq!(due(&world), AFTER_DRILL);
     assert!(paused_until(&world.state, world.now).is_some());
     let history = domain::removal::ledger::history(&world.state, &session("S2"));
-    assert!(history.unwrap().gap.is_some());
+    assert_eq!(history.unwrap().gap.unwrap().until, Some(world.now));
 }
 
 #[test]

@@ -43,7 +43,7 @@ fn sessions(
         )
         .iter()
         .map(|found| {
-            let branch = session::branch_state(edge, &found.id);
+            let branch = session::shown_branch_state(edge, &found.id);
             plan::session(found, &main, state, branch.as_deref(), now)
         })
         .collect()

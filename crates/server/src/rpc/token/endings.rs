@@ -138,7 +138,7 @@ impl FreshnessCheck {
         Box::pin(async move {
             tokio::time::sleep(after).await;
             let requested_at = Instant::now();
-            line.read_index().await.map(|_| requested_at)
+            line.read_state().await.map(|_| requested_at)
         })
     }
 }

@@ -180,8 +180,9 @@ fn announced_drill_opens_without_the_primary_and_the_witness_r41() {
 fn drill_that_nobody_approved_is_announced_and_then_skipped_i14() {
     let (cluster, _witness) = start("automatic", |_| ());
     schedule_drill(&cluster);
-    wait_for_text(&cluster, EAST, "the primary will skip it");
+    wait_for_text(&cluster, EAST, "no grant or approval");
     advance(&cluster, EAST, "18:59");
+    wait_for_text(&cluster, EAST, "the primary will skip it");
     set_clock(&cluster, EAST, |now| now.plus(45_000)).unwrap();
     until("the drill is skipped", || {
         assert!(is_serving(&cluster, EAST));
@@ -195,6 +196,7 @@ fn drill_that_nobody_approved_is_announced_and_then_skipped_i14() {
 #[test]
 fn leased_branch_stops_without_both_grantors_and_serves_again_with_one_i12() {
     let (mut cluster, witness) = start("automatic", |_| ());
+    succeed(&cluster, &create("C00081"));
     schedule_drill(&cluster);
     advance(&cluster, EAST, "18:55");
     let approve = ["session", "approve", DRILL];
@@ -209,11 +211,12 @@ fn leased_branch_stops_without_both_grantors_and_serves_again_with_one_i12() {
     cluster.kill(&[EAST]);
     wait_for_text(&cluster, WEST, "has lost its lease");
     assert!(!is_serving(&cluster, WEST));
-    let (code, text) = cluster.operator(&with(&create("C00081"), &["--node", "2"]));
+    let suspend = ["participant", "suspend", "C00081", "--reason", "fraud"];
+    let (code, text) = cluster.operator(&with(&suspend, &["--node", "2", "--timeout", "5s"]));
     assert!(code != DONE && text.contains("NO_LEADER"), "{text}");
     cluster.spawn(&[EAST]);
     until("the branch serves again", || is_serving(&cluster, WEST));
-    until_done(&cluster, WEST, &create("C00081"));
+    until_done(&cluster, WEST, &suspend);
 }
 
 #[test]

@@ -26,7 +26,8 @@ pub(super) enum Grantor {
 /// Renews this node's lease if that is due. A node that could not serve does not, because its
 /// renewals would keep the primary paused.
 pub(super) async fn renew(node: &Node, grantor: Grantor) -> Result<(), Error> {
-    let is_due = |branch: &Line| branch.lease_age() >= Some(RENEW_AFTER);
+    let is_due =
+        |branch: &Line| branch.lease_age() >= Some(RENEW_AFTER) && !branch.state().header().ended;
     let Some(branch) = node.branch().filter(is_due) else {
         return Ok(());
     };
@@ -43,8 +44,7 @@ async fn request(node: &Node, branch: &Line, grantor: Grantor) -> Result<(), Err
     let refused = |why: &str| Error::Branch(format!("cannot renew the lease: {why}"));
     let plan = lease::of_branch(&own, &branch.reference().line);
     let plan = plan.ok_or_else(|| refused("the branch has none"))?;
-    // These need no grant. The renewal only shows the primary, in this node's status, that it is alive.
-    if own.header().ended || lease::standing(&main.state(), plan) == Standing::Released {
+    if lease::standing(&main.state(), plan) == Standing::Released {
         return Ok(());
     }
     match grantor {
@@ -106,7 +106,7 @@ pub(super) async fn end(node: &Node) -> Result<(), Error> {
     step(node, &main, command).await
 }
 
-/// Whether no node of the secondary has reported a recent renewal. Safety does not rest on this.
+/// Whether most nodes of the secondary have reported no recent renewal. Safety does not rest on this.
 fn is_silent(node: &Node, main: &State, plan: &Plan, now: UnixMs) -> bool {
     let age = |id| {
         let (ago, report) = node.monitor().statuses().latest(id)?;
@@ -118,8 +118,10 @@ fn is_silent(node: &Node, main: &State, plan: &Plan, now: UnixMs) -> bool {
         let age_ms = line.lease_age_ms.filter(|ms| *ms < u64::MAX)?;
         Some(ago.saturating_add(Duration::from_millis(age_ms)))
     };
-    match main.secondary_nodes().filter_map(age).min() {
-        Some(age) => age >= Duration::from_millis(BRANCH_SILENCE_MS),
+    let mut ages: Vec<Duration> = main.secondary_nodes().filter_map(age).collect();
+    ages.sort_unstable();
+    match ages.get(main.secondary_nodes().count() / 2) {
+        Some(age) => *age >= Duration::from_millis(BRANCH_SILENCE_MS),
         // A large genesis takes a while to store and verify.
         None => {
             main.header().protection.degraded_since.is_some()

@@ -102,7 +102,7 @@ pub(super) fn session_message(edge: &Edge, id: &SessionId) -> Option<operator::S
     let main = edge.node().main();
     let state = main.state();
     let session = find_session(&state, id)?;
-    let branch = branch_state(edge, id);
+    let branch = shown_branch_state(edge, id);
     let now = edge.now(&state);
     let session = plan::session(&session, &main, &state, branch.as_deref(), now);
     Some(unplanned::with_opening(edge, &state, session))
@@ -115,6 +115,12 @@ pub(super) fn branch_state(edge: &Edge, id: &SessionId) -> Option<Arc<State>> {
         LineId::Branch { session, .. } if session == *id => Some(branch.state()),
         LineId::Branch { .. } | LineId::Main => None,
     }
+}
+
+/// As `branch_state`, for a session's message. A branch without its lease must not show as serving.
+pub(super) fn shown_branch_state(edge: &Edge, id: &SessionId) -> Option<Arc<State>> {
+    let has_lease = edge.node().branch()?.holds_lease();
+    branch_state(edge, id).filter(|_| has_lease)
 }
 
 async fn approve(
@@ -347,7 +353,7 @@ async fn list(
             .into_iter()
             .map(|session| {
                 let act = Act::Open(session.id.clone());
-                let branch = branch_state(edge, &session.id);
+                let branch = shown_branch_state(edge, &session.id);
                 let approvers = match state.plan(&session.id) {
                     Some(plan) => Approvers::from_plan(plan),
                     None => Approvers::at(&state, counted_at, &act, &session),

@@ -53,7 +53,9 @@ fn unapproved(survey: &Survey<'_>, session: &Session) -> Option<Finding> {
     // A warning that nobody can end would teach operators to ignore warnings. It is never an
     // error, so it stops no drill's pre-check.
     let finding = if interrupts && step.is_some() {
-        let effect = match unattended::skips_unapproved(state, session) {
+        let mut nodes = survey.views.iter();
+        let lacks_witness = nodes.any(|node| node.is_reachable() && node.lacks_witness());
+        let effect = match unattended::skips_unapproved(state, session) && !lacks_witness {
             true => "the primary will skip it just before that time",
             false => "the primary may stop for it, and log everybody out",
         };

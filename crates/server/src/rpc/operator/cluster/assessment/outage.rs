@@ -253,7 +253,7 @@ fn regain_lease(survey: &Survey<'_>, centre: &CentreName) -> Step {
     let primary = survey.primary();
     if survey.reaches(primary) {
         return Step::wait(format!(
-            "wait: {primary} resumes by itself within 15 s, unless the lease is renewed"
+            "wait: the lease is renewed, or {primary} resumes; if it lasts, run tidemark status at {primary}"
         ));
     }
     let mut step = recover_primary(survey);
@@ -275,8 +275,9 @@ fn abandon(survey: &Survey<'_>, session: &Session) -> Step {
     let Some(node) = node.filter(|_| can_commit) else {
         return Step::physical(start);
     };
-    let is_leased = lease::leased(survey.state).is_some() && !node.lacks_witness();
-    if is_leased && interrupts_business(survey.state, session, survey.now) {
+    let has_ended = lease::leased(survey.state).is_some_and(|(_, lease)| lease.is_ended);
+    let can_end = lease::endable(survey.state, survey.now).is_some() && !node.lacks_witness();
+    if has_ended || can_end {
         return Step::physical(format!(
             "{start}; the primary resumes by itself within 15 s, unless {centre} still serves \
              under the witness's lease"
