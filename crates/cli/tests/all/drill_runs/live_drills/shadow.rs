@@ -63,13 +63,26 @@ fn own_folder(cluster: &Cluster) -> PathBuf {
 }
 
 #[test]
+fn shadow_drill_that_is_refused_before_it_begins_is_listed() {
+    let (cluster, _grpc) = cluster_with("");
+    grant(&cluster);
+    let mut first = begin(&cluster, &["shadow-first", "--close-after", "10m"]);
+    first.until("shadow-first is open");
+    let (code, output) = begin(&cluster, &["shadow-second"]).end();
+    assert_eq!(code, REFUSED, "{output}");
+    let wanted = ["shadow-second", "FAIL", "refused: "];
+    let listed = cluster.expect(&["drill", "list"], DONE, &wanted);
+    assert!(!listed.contains("000000000000"), "{listed}");
+}
+
+#[test]
 fn a_shadow_drill_passes_and_logs_nobody_out() {
     let (cluster, grpc) = cluster_with("");
     let (code, output) = begin(&cluster, &[]).end();
     assert_eq!(code, REFUSED, "{output}");
     assert!(output.contains("NOT_GRANTED"), "{output}");
-    let listed = cluster.expect(&["drill", "list"], DONE, &["shadow-", "FAIL", "refused: "]);
-    assert!(!listed.contains("000000000000"), "{listed}");
+    // A limited script without any grant may record nothing.
+    assert!(output.contains("the refusal is not recorded"), "{output}");
     grant(&cluster);
     let (code, output) = begin(&cluster, &["--with-participants"]).end();
     assert_eq!(code, USAGE, "{output}");
