@@ -946,6 +946,7 @@ status-history-node-change = Node change
 status-history-ongoing = Ongoing
 status-history-unknown = Unknown
 status-history-none = None
+status-history-handovers = handovers only
 status-history-discarded = Branch discarded
 status-history-entries = Log entries
 status-history-records = Audit records

@@ -928,6 +928,7 @@ status-history-node-change = 節點變更
 status-history-ongoing = 仍在進行
 status-history-unknown = 不明
 status-history-none = 沒有
+status-history-handovers = 僅計交接
 status-history-discarded = 分支已捨棄
 status-history-entries = 日誌項目
 status-history-records = 審計記錄

@@ -83,7 +83,7 @@ pub struct DrillResult {
     pub passed: bool,
     /// The hash of the evidence bundle, which holds the drill's signed check results.
     pub bundle: Digest,
-    /// Why the drill failed; empty if it passed.
+    /// Why the drill failed, or what a drill that passed did not test.
     pub detail: String,
 }
 

@@ -16,7 +16,7 @@ use super::probing::{self, Probing};
 use super::proofs::boundary_failed;
 use super::runner::Runner;
 use super::session::window;
-use crate::report::{Subject, publish};
+use crate::report::{CLAIM_FAILED, Subject, publish};
 use evidence::run::RunCheck;
 use evidence::{Assessment, Verdict};
 use toolkit::exit::{Exit, Failure, file_failure};
@@ -117,9 +117,12 @@ fn outcome(runner: &Runner<'_>, assessment: &Assessment) -> Outcome {
     let mut steps = runner.journal.record.steps.iter();
     let failed = steps.find(|step| step.result == Verdict::Fail);
     let is_untested = assessment.result == Verdict::NotTested;
+    let mut checks = runner.journal.record.checks.iter();
+    let lacks_check = checks.any(|check| check.result == Verdict::NotTested);
     let detail = match (failed, assessment.failed().next()) {
         // `drill list` recognises this start.
         (_, None) if is_untested => format!("{}: nobody logged in", Verdict::NotTested.word()),
+        (_, None) if lacks_check => "a check of the institution was not tested".to_owned(),
         (_, None) => String::new(),
         (Some(step), _) => format!("failed: {}: {}", step.title, step.detail),
         (None, Some(claim)) => format!("failed: {}: {}", claim.id, claim.detail),
@@ -230,7 +233,7 @@ pub(super) fn repeat_result(runner: &Runner<'_>, outcome: &Outcome) -> Result<()
     runner.output.data(&document, summary)?;
     match outcome.passed {
         true => Ok(()),
-        false => Err(Failure::new(outcome.exit, outcome.detail.clone())),
+        false => Err(Failure::new(outcome.exit, outcome.detail.clone()).with_reason(CLAIM_FAILED)),
     }
 }
 

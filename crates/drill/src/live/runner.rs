@@ -113,6 +113,13 @@ impl<'a> Runner<'a> {
             }
             runner.journal.record.checks = checks.not_started();
         }
+        let mut records = runner.journal.record.checks.iter();
+        if runner.checks.is_none()
+            && runner.journal.outcome.is_none()
+            && records.any(|check| check.at.is_none())
+        {
+            runner.report("warning: without --check, this drill's remaining checks stay untested");
+        }
         if can_attest {
             let policy = queries::drills(&node).await?;
             // A flag can only tighten what two operators approved, or what an earlier run set.

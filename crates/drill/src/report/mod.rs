@@ -17,6 +17,8 @@ use toolkit::render::{Output, Table};
 pub use publish::{BUNDLE_FILE, Subject, publish};
 pub use verify::{Verify, verify};
 
+/// The reason for scripts when evidence is valid, but has a claim that does not hold.
+pub(crate) const CLAIM_FAILED: &str = "CLAIM_FAILED";
 const EARLIER_RUNS_MAX: u32 = 10_000;
 
 /// Prints a bundle's claims.
@@ -30,7 +32,10 @@ pub fn finish(assessment: &Assessment, output: Output) -> Result<(), Failure> {
     };
     let failed: Vec<&str> = assessment.failed().map(|claim| claim.id.as_str()).collect();
     let what = format!("these claims do not hold: {}", failed.join("; "));
-    Err(Failure::new(severity.into(), what))
+    let [.., actions] = &assessment.summary;
+    Err(Failure::new(severity.into(), what)
+        .next(actions)
+        .with_reason(CLAIM_FAILED))
 }
 
 /// Like [`finish`], but prints only the summary of a drill that passed. `folder` has the reports.

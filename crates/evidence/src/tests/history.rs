@@ -167,7 +167,7 @@ fn outage_of_a_drill_is_bounded_by_its_two_handovers() {
     assert_eq!(drill.summary, "S2 at the secondary; passed");
     assert_eq!(drill.end, EventEnd::At(at(105)));
     assert_eq!(drill.loss, EventLoss::Discarded);
-    assert_eq!(drill.outage, EventOutage::AtMost(4_000 + 10_000));
+    assert_eq!(drill.outage, EventOutage::Handovers(4_000 + 10_000));
     for (resumed, branch) in [(106, &branch[..0]), (90_000, &branch[..])] {
         let drill = history(main(resumed), branch, false).remove(0);
         assert_eq!(drill.outage, EventOutage::Unknown);

@@ -69,6 +69,28 @@ fn first_page_names_thefts_discarded_access_and_a_missing_target() {
 }
 
 #[test]
+fn time_without_a_prober_is_named_and_proves_no_target() {
+    let back_at = |second| {
+        let mut drill = pausing_drill();
+        drill.service = service(&[(73, 99)]);
+        drill.run.samples = [74, 75, second].map(|at| sample(at, true)).into();
+        drill.assess()
+    };
+    let late = back_at(95);
+    assert_eq!(late.impact.as_ref().unwrap().unmeasured_ms, 19_960);
+    let [_, _, outage, _, actions] = &late.summary;
+    assert!(outage.contains("(19.9 s went unmeasured)"), "{outage}");
+    assert!(
+        actions.contains("19.9 s without a test client"),
+        "{actions}"
+    );
+    // The target is 5 s.
+    assert_eq!(late.rto.is_met(), None);
+    assert_eq!(back_at(79).rto.is_met(), Some(true));
+    assert_eq!(back_at(76).impact.unwrap().unmeasured_ms, 0);
+}
+
+#[test]
 fn digests_appear_only_in_the_appendix() {
     let assessment = pausing_drill().assess();
     let html = view::html(&assessment).unwrap();

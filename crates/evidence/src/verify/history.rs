@@ -11,8 +11,8 @@ use domain::topology::promotion::Loss;
 use crate::detail::{self, is_shadow_step, subject_session};
 use crate::periods::Periods;
 
-/// A longer bound on a drill's outage consists mostly of closed hours, and would only mislead.
-const DRILL_BOUND_MS_MAX: u64 = 3_600_000;
+/// Longer handovers consist mostly of closed hours, and would only mislead.
+const HANDOVERS_MS_MAX: u64 = 3_600_000;
 
 /// The type of an event in the history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,6 +53,8 @@ pub enum EventOutage {
     Exactly(u64),
     /// The figure may include idle time, or time in which no session was due.
     AtMost(u64),
+    /// Only a drill's planned handovers. A fault on its branch may leave no record.
+    Handovers(u64),
 }
 
 /// The acknowledged writes that an event lost.
@@ -223,7 +225,7 @@ fn drill_outage(opened: &Row, rollover: &Row, nearby: &NearbyRows) -> Option<Eve
     let pauses = rows.chain(&nearby.branch).filter_map(code_pause);
     let unserved: Periods = pauses.chain(handovers).collect();
     let ms = unserved.total_ms();
-    (ms <= DRILL_BOUND_MS_MAX).then_some(EventOutage::AtMost(ms))
+    (ms <= HANDOVERS_MS_MAX).then_some(EventOutage::Handovers(ms))
 }
 
 /// Builds the history from the main line's records.

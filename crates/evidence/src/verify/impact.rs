@@ -44,6 +44,9 @@ pub struct Impact {
     pub outage_ms: u64,
     /// The periods that make up the total.
     pub outages: Vec<Outage>,
+    /// The further time in which a session was due, and the prober was interrupted. A fault in that
+    /// time may have left no record.
+    pub unmeasured_ms: u64,
     /// False if the outage had not ended when the bundle was signed.
     pub is_over: bool,
     /// The people's tokens that were ended; absent if the records do not have the number.
@@ -83,6 +86,9 @@ impl Impact {
         let pauses = pauses.filter_map(|one| Some((one.since, one.codes_paused_until?)));
         let all = unserved.iter().chain(pauses).chain(failed_logins(samples));
         let outage = all.collect::<Periods>().within(&service.due);
+        let unprobed = crate::run::gaps(samples).into_iter();
+        let unprobed: Periods = unprobed.map(|(from, ms)| (from, from.plus(ms))).collect();
+        let unmeasured = unprobed.within(&service.due).within(&outage.gaps());
 
         let refusals = audit.refusals.iter();
         let refusals = refusals.filter(|at| outage.around(**at).is_some());
@@ -100,6 +106,7 @@ impl Impact {
         Some(Self {
             outage_ms: outage.total_ms(),
             outages: outages.collect(),
+            unmeasured_ms: unmeasured.total_ms(),
             is_over: after.total_ms() == 0,
             tokens_ended: event
                 .has_facts()
@@ -123,6 +130,9 @@ impl Impact {
         }
         for one in self.outages.iter().take(SHOWN_MAX) {
             outage.push_str(&format!("; {} from {}", duration(one.ms), one.at));
+        }
+        if self.unmeasured_ms > 0 {
+            outage.push_str(&format!("; {} not measured", duration(self.unmeasured_ms)));
         }
         let refused = match (self.refused_logins_at_least, self.refused_calls_at_least) {
             (0, 0) => "none recorded".to_owned(),

@@ -209,6 +209,7 @@ impl Assessment {
             policy.filter(|_| is_drill).into_iter().chain(own).min()
         };
         let rto = rto.against(target(facts.drill_rto_ms, run.targets.rto_ms));
+        let rto = rto.allowing_for(impact.as_ref().map_or(0, |impact| impact.unmeasured_ms));
         let rpo = rpo.against(target(facts.drill_rpo_ms, run.targets.rpo_ms));
         claims.extend(rto.claim("rto", "The outage was within its target (RTO)"));
         claims.extend(rpo.claim("rpo", "The data loss was within its target (RPO)"));

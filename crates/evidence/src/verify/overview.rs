@@ -127,12 +127,17 @@ fn logins(a: &Assessment) -> String {
         .claims
         .iter()
         .any(|claim| claim.id == LOGINS && claim.result == Verdict::Pass);
+    let has_outage = a.impact.as_ref().is_some_and(|impact| impact.outage_ms > 0);
     match tried {
         0 if is_probed => format!("Only test accounts logged in {when}."),
         0 => format!("No participant logged in {when}."),
         _ => format!(
-            "Of {} who tried to log in {when}, {passed} succeeded.",
-            counted(tried, "user")
+            "Of {} who tried to log in {when}, {passed} succeeded{}.",
+            counted(tried, "user"),
+            match has_outage {
+                true => "; attempts during the outage may have left no record",
+                false => "",
+            }
         ),
     }
 }
@@ -154,6 +159,9 @@ fn outage(a: &Assessment) -> String {
     };
     if let Some(wait) = a.rto.measured_ms.filter(|ms| *ms > impact.outage_ms) {
         text += &format!(" (a test client waited up to {})", duration(wait));
+    }
+    if impact.unmeasured_ms > 0 {
+        text += &format!(" ({} went unmeasured)", duration(impact.unmeasured_ms));
     }
     text + &match impact.tokens_ended {
         Some(0) => ", and nobody was logged out.".to_owned(),
@@ -311,6 +319,7 @@ fn actions(a: &Assessment, discarded: &[Row]) -> String {
         .impact
         .as_ref()
         .map_or(0, |impact| impact.missed_drills.len());
+    let unmeasured_ms = a.impact.as_ref().map_or(0, |impact| impact.unmeasured_ms);
     let is_gap_open = a
         .facts
         .repeats
@@ -325,6 +334,13 @@ fn actions(a: &Assessment, discarded: &[Row]) -> String {
         (
             a.impact.as_ref().is_some_and(|impact| !impact.is_over),
             "restore the login service".to_owned(),
+        ),
+        (
+            unmeasured_ms > 0,
+            format!(
+                "find out whether people could log in during the {} without a test client",
+                duration(unmeasured_ms)
+            ),
         ),
         (
             a.result == Verdict::NotTested,

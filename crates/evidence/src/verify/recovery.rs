@@ -21,7 +21,7 @@ pub struct Objective {
     pub basis: Basis,
     /// How it was measured, or why it was not.
     pub method: String,
-    /// False if no target could have been missed.
+    /// False if the measurement cannot show a missed target.
     #[serde(skip)]
     is_tested: bool,
     /// The outage by the audit trails, which is shown if nothing confirmed that it had ended.
@@ -221,6 +221,16 @@ impl Objective {
 
     pub(crate) fn against(self, target_ms: Option<u64>) -> Self {
         Self { target_ms, ..self }
+    }
+
+    /// Leaves the target untested if an outage in the unmeasured time could have exceeded it.
+    pub(crate) fn allowing_for(self, unmeasured_ms: u64) -> Self {
+        let known = self.measured_ms.zip(self.target_ms);
+        let room = known.and_then(|(measured, target)| target.checked_sub(measured));
+        match room.is_some_and(|room| room < unmeasured_ms) {
+            true => self.not_tested(),
+            false => self,
+        }
     }
 
     /// Whether the target was met; absent without one, or if it could not have been missed. An

@@ -126,6 +126,9 @@ fn row(t: &StatusTexts, zone: &TimeZone, event: &HistoryEvent) -> HistoryRow {
             (HistoryOutage::Measured | HistoryOutage::AtMost, 0) => t.history_none.to_owned(),
             (HistoryOutage::Measured, outage_ms) => duration(outage_ms),
             (HistoryOutage::AtMost, outage_ms) => format!("≤ {}", duration(outage_ms)),
+            (HistoryOutage::Handovers, outage_ms) => {
+                format!("{} ({})", duration(outage_ms), t.history_handovers)
+            }
         },
         loss: match event.loss() {
             HistoryLoss::Unspecified => format::NONE.to_owned(),

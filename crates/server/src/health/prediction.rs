@@ -133,7 +133,11 @@ fn lose_primary<'a>(facts: &LossFacts<'a>) -> Outcome<'a> {
     }
     let is_in_sync = facts.secondary_state == SecondaryState::InSync;
     if is_in_sync && facts.witness == WitnessState::PromotesSecondary {
-        let text = format!("{secondary} takes over by itself; nothing is lost");
+        let also = match facts.drill {
+            DrillState::None => "",
+            DrillState::Leased | DrillState::Unleased => " and ends the drill",
+        };
+        let text = format!("{secondary} takes over by itself{also}; nothing is lost");
         return Outcome::unattended(secondary, text);
     }
     // Without a witness, a synchronous primary may have degraded just before it was lost.

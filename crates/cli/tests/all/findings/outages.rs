@@ -248,6 +248,8 @@ fn due_drill_is_approved_opened_and_abandoned_by_the_printed_commands() {
     let paused = READER
         .sees(&cluster, Code::CodesPaused)
         .advises("wait", "ends by itself");
+    let (_, status) = cluster.operator(&["status"]);
+    assert!(status.contains("codes are refused for another"), "{status}");
     advance(&cluster, EAST, "23:30");
     paused.goes(&cluster);
 }

@@ -57,7 +57,7 @@ impl SkipCause {
             Self::NoNodes => "skipped: its centre had no nodes",
             Self::SecondaryLost => "skipped: the secondary was not responding",
             Self::Passed => "missed: nobody opened it",
-            Self::Unapproved => "skipped: nobody had granted or approved it",
+            Self::Unapproved => "skipped: it had no valid grant or approval",
         }
     }
 }

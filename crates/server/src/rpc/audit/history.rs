@@ -187,6 +187,7 @@ fn message(event: &HistoryEvent, backup_time: Option<UnixMs>) -> wire::HistoryEv
         EventOutage::Unknown => (HistoryOutage::Unknown, 0),
         EventOutage::Exactly(ms) => (HistoryOutage::Measured, ms),
         EventOutage::AtMost(ms) => (HistoryOutage::AtMost, ms),
+        EventOutage::Handovers(ms) => (HistoryOutage::Handovers, ms),
     };
     let (loss, loss_count) = match event.loss {
         EventLoss::NotApplicable => (HistoryLoss::Unspecified, 0),

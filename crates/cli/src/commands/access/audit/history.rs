@@ -100,6 +100,7 @@ fn document(event: &HistoryEvent) -> Value {
         HistoryOutage::Unknown => (Some("unknown"), None),
         HistoryOutage::Measured => (Some("measured"), Some(event.outage_ms)),
         HistoryOutage::AtMost => (Some("at-most"), Some(event.outage_ms)),
+        HistoryOutage::Handovers => (Some("handovers"), Some(event.outage_ms)),
     };
     let (loss, loss_count) = match event.loss() {
         HistoryLoss::Unspecified => (None, None),
@@ -142,6 +143,7 @@ fn cells(event: &HistoryEvent) -> [String; 6] {
         (HistoryOutage::Unknown, _) => "unknown".to_owned(),
         (HistoryOutage::Measured | HistoryOutage::AtMost, 0) => "none".to_owned(),
         (HistoryOutage::Measured, ms) => duration(ms),
+        (HistoryOutage::Handovers, ms) => format!("{} in handovers", duration(ms)),
         // Round up, so that the printed figure is a bound too.
         (HistoryOutage::AtMost, ms) => {
             format!(

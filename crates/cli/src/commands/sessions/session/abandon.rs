@@ -45,7 +45,10 @@ pub(super) async fn run(flags: &Abandon, output: Output) -> Result<(), Failure> 
     let reason = flags.change.reason.clone();
     let message = AbandonSessionRequest {
         session: flags.session.clone(),
-        reason: reason.unwrap_or_else(|| format!("{} is lost", session.centre)),
+        reason: reason.unwrap_or_else(|| match session.shadow {
+            true => "the drill is cancelled".to_owned(),
+            false => format!("{} is lost", session.centre),
+        }),
         fence: flags.fence,
         accept_split_brain: flags.accept_split_brain,
         ..Default::default()

@@ -46,6 +46,8 @@ fn a_check_runs_at_each_stage_and_its_failure_fails_the_drill() {
     let expected = ["east", "west", "east"].map(|centre| format!("shadow-own {centre}\n"));
     assert_eq!(field(&report, "output"), expected);
     cluster.expect(&["drill", "list"], DONE, &["FAIL", "check-during"]);
+    let (_, again) = begin(&cluster, &["shadow-own", "--output", "json"]).end();
+    assert!(again.contains("\"CLAIM_FAILED\""), "{again}");
     // Release 0.4.0's verifier skips the checks, and fails the drill because of this step.
     let bundle = fs::read(cluster.path("shadow-own/evidence/evidence.tmk")).unwrap();
     let step = "\"title\":\"The institution's check during the drill\"";
@@ -69,6 +71,7 @@ fn a_resumed_run_does_not_claim_a_check_that_was_interrupted() {
     assert!(output.contains("own-test during the drill"), "{output}");
     assert!(output.contains("evidence/report.html"), "{output}");
     assert!(!output.contains("BASIS"), "{output}");
+    cluster.expect(&["drill", "list"], DONE, &["PASS", "was not tested"]);
 }
 
 #[test]

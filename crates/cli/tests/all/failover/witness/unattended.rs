@@ -187,7 +187,7 @@ fn drill_that_nobody_approved_is_announced_and_then_skipped_i14() {
     until("the drill is skipped", || {
         assert!(is_serving(&cluster, EAST));
         let (_, listed) = cluster.operator(&["drill", "list"]);
-        listed.contains("skipped: nobody had granted or approved it")
+        listed.contains("skipped: it had no valid grant or approval")
     });
     advance(&cluster, EAST, "19:01");
     assert!(is_serving(&cluster, EAST));

@@ -13,8 +13,10 @@ use domain::topology::witness::{
 use domain::{CentreName, ClusterId, SessionId, State};
 use proto::peer::v1 as peer;
 use proto::peer::v1::witness_service_client::WitnessServiceClient;
+use tokio::time::Instant;
 use tonic::transport::Channel;
 
+use super::responses::Responses;
 use crate::cluster::{Failover, LocalNode};
 use crate::replication::transport::peers::root_cause;
 use crate::runtime::locks::lock;
@@ -40,6 +42,7 @@ pub struct WitnessClient {
     channel: Mutex<Option<(Settings, Channel)>>,
     /// The result of the last call to this witness.
     contact: Mutex<Option<(WitnessKey, Result<SignedRecord, String>)>>,
+    responses: Mutex<Responses>,
 }
 
 impl WitnessClient {
@@ -57,6 +60,7 @@ impl WitnessClient {
             claimed: AtomicU64::new(0),
             channel: Mutex::default(),
             contact: Mutex::default(),
+            responses: Mutex::default(),
         }
     }
 
@@ -69,6 +73,11 @@ impl WitnessClient {
             Some((known, result)) if *known == key => result.clone(),
             Some(_) | None => Err("it has not responded yet".to_owned()),
         })
+    }
+
+    /// How long the witness has responded to this node without a break.
+    pub(crate) fn in_contact_for(&self) -> Duration {
+        lock(&self.responses).unbroken_for(Instant::now())
     }
 
     /// Checks that a witness responds at its address, has its key, serves this cluster, and knows
@@ -201,6 +210,7 @@ impl WitnessClient {
     }
 
     fn note(&self, settings: &Settings, result: Result<SignedRecord, String>) {
+        lock(&self.responses).note(result.is_ok(), Instant::now());
         let mut contact = lock(&self.contact);
         let before = contact.as_ref().filter(|(key, _)| *key == settings.key);
         let address = &settings.address;

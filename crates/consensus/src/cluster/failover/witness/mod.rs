@@ -3,6 +3,7 @@
 mod client;
 pub(crate) mod primary;
 pub(crate) mod protected;
+mod responses;
 pub mod secondary;
 pub mod service;
 mod unfit;

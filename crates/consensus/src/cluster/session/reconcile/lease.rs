@@ -86,6 +86,10 @@ pub(super) async fn end(node: &Node) -> Result<(), Error> {
     if !is_silent(node, &state, plan, now) || lease::endable(&state, now).is_none() {
         return Ok(());
     }
+    // After a break in its own contact, this node first gives the branch time to renew.
+    if node.witness().in_contact_for() < Duration::from_millis(BRANCH_SILENCE_MS) {
+        return Ok(());
+    }
     let granted = async {
         // The secondary may have missed the opening, or forgotten its commit in a power cut. It could
         // then open the session alone, without a lease.

@@ -65,7 +65,11 @@ fn shadow_not_opened(state: &State, id: &SessionId, refusal: Refusal) -> Refusal
         ),
         Some(Rejection::RolloverPending { session }) if super::is_shadow(state, session) => (
             format!("shadow drill {session} has not finished"),
-            format!("wait for it, or cancel it: tidemark session abandon {session}"),
+            format!(
+                "wait for it; if its runner has stopped, start that again with --dir and the \
+                 drill's folder, or cancel the drill: tidemark session abandon {session} \
+                 --reason 'its runner stopped' --confirm {session}"
+            ),
         ),
         Some(_) | None => return refusal,
     };

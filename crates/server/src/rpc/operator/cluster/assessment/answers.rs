@@ -9,6 +9,7 @@ use proto::operator::v1::{AnswerState, HealthAnswer, LossPrediction};
 
 use super::finding::Finding;
 use super::protection::{OldPrimary, returning};
+use super::sessions::codes_paused_until;
 use super::survey::Survey;
 use crate::edge::monitor::service::{OutageCause, Service};
 use crate::edge::monitor::views::current_branch_plan;
@@ -120,7 +121,12 @@ pub(super) fn login(survey: &Survey<'_>) -> HealthAnswer {
     }
     let (session, cause) = match &survey.service {
         Service::Served(session) => {
-            return answer(AnswerState::Yes, format!("Yes, at {}.", session.centre));
+            let mut text = format!("Yes, at {}.", session.centre);
+            if let Some(until) = codes_paused_until(survey) {
+                let seconds = until.since(survey.now).div_ceil(1_000);
+                text += &format!(" Authenticator codes are refused for another {seconds} s.");
+            }
+            return answer(AnswerState::Yes, text);
         }
         Service::Changing(session) => {
             let text = format!(

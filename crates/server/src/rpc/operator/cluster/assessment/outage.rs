@@ -2,7 +2,7 @@
 
 use consensus::cluster::monitor::facts::FenceHook;
 use domain::schedule::calendar::{Session, interrupts_business};
-use domain::schedule::session::{Act, lease, resume, valid_approvals};
+use domain::schedule::session::{Act, lease, resume, unattended, valid_approvals};
 use domain::topology::protection::Mode;
 use domain::topology::witness::{self, Grant, WitnessMode};
 use domain::{CentreName, NodeId, UnixMs};
@@ -382,7 +382,11 @@ fn open(survey: &Survey<'_>, session: &Session) -> (Step, &'static str) {
         Step::command(format!("open it{otherwise}"), &command)
     } else {
         let command = format!("session approve {id}");
-        Step::command(format!("approve its opening{otherwise}"), &command)
+        let first = match unattended::is_approved(state, session) {
+            true => "start the runner that has its grant; for a drill without a runner's report, ",
+            false => "",
+        };
+        Step::command(format!("{first}approve its opening{otherwise}"), &command)
             .by_operators(survey.operators())
     };
     (step, DRILL)

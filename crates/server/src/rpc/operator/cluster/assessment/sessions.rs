@@ -1,5 +1,6 @@
 //! Checks the sessions and the timetable: rollovers, unplanned openings, drills and paused codes.
 
+use domain::UnixMs;
 use domain::auth::used_steps;
 use domain::schedule::calendar::{self, Session, Severity};
 use domain::schedule::session::unplanned::{BoundaryOutcome, Unplanned};
@@ -148,11 +149,16 @@ fn rollover(
     findings.add(Finding::upkeep(Code::RolloverPending, Impact::Attention, observed).step(step));
 }
 
-fn paused_codes(survey: &Survey<'_>) -> Option<Finding> {
+/// The end of the serving line's pause of codes, if it has one in an open session.
+pub(super) fn codes_paused_until(survey: &Survey<'_>) -> Option<UnixMs> {
     let serving = survey.edge.router().serving_line().state();
     let now = survey.edge.now(&serving);
-    let until = used_steps::paused_until(&serving, now)?;
     serving.open_session(now).ok()?;
+    used_steps::paused_until(&serving, now)
+}
+
+fn paused_codes(survey: &Survey<'_>) -> Option<Finding> {
+    let until = codes_paused_until(survey)?;
     let observed = format!(
         "one-time passwords are refused until {until}, because another line may have accepted them"
     );
