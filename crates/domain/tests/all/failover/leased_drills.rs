@@ -71,7 +71,7 @@ fn unapproved_drill_is_skipped_only_at_the_last_moment_and_logs_nobody_out_i14()
     world.at(SATURDAY_2200.plus(MINUTE));
     assert!(world.is_live(token));
     let record = records(&world.state).next().unwrap();
-    assert!(record.missed && record.result.detail.contains("granted or approved"));
+    assert!(record.missed && record.result.detail.contains("no valid grant"));
 }
 
 #[test]
