@@ -135,14 +135,20 @@ impl<C: Clone + Eq> Witness<C> {
             Operation::Read => return Ok(()),
             Operation::Reserve(session) => return self.reserve(session, centre),
             Operation::Renew(_) if is_primary => return Err(Refusal::WrongCentre),
-            Operation::Renew(branch) => return self.leases.renew(branch, uptime_ms),
+            Operation::Renew(branch) => {
+                let is_renewed = self.leases.renew(branch, uptime_ms);
+                return is_renewed.then_some(()).ok_or(Refusal::LeaseEnded);
+            }
             Operation::EndLease(_) if !is_primary => return Err(Refusal::WrongCentre),
             Operation::EndLease(_) if !is_current => return Err(Refusal::OtherTenure),
             // The branch serves until the takeover drops it.
             Operation::EndLease(_) if self.record.grant == Some(Grant::Promote) => {
                 return Err(Refusal::Granted(Grant::Promote));
             }
-            Operation::EndLease(branch) => return self.leases.end(branch, uptime_ms),
+            Operation::EndLease(branch) => {
+                let has_ended = self.leases.end(branch, uptime_ms);
+                return has_ended.then_some(()).ok_or(Refusal::BranchAlive);
+            }
             Operation::Heartbeat | Operation::Clear => (true, None),
             Operation::Degrade => (true, Some(Grant::Degrade)),
             Operation::Claim { .. } => (false, Some(Grant::Promote)),

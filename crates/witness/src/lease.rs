@@ -7,8 +7,6 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::Refusal;
-
 /// The length of a lease, from the time at which its holder sent the request.
 pub const BRANCH_LEASE_MS: u64 = 3_000;
 /// The primary's wait for the last lease. It allows for a holder whose clocks run at 86%.
@@ -40,20 +38,21 @@ impl Leases {
         self.ended.is_none()
     }
 
-    pub(crate) fn renew(&mut self, branch: Opening, uptime_ms: u64) -> Result<(), Refusal> {
-        if Some(branch) <= self.ended {
-            return Err(Refusal::LeaseEnded);
+    /// Returns false if the branch's lease has ended.
+    pub(crate) fn renew(&mut self, branch: Opening, uptime_ms: u64) -> bool {
+        let is_renewable = Some(branch) > self.ended;
+        if is_renewable {
+            self.renewed_ms = uptime_ms;
         }
-        self.renewed_ms = uptime_ms;
-        Ok(())
+        is_renewable
     }
 
-    pub(crate) fn end(&mut self, branch: Opening, uptime_ms: u64) -> Result<(), Refusal> {
+    /// Returns false if the branch has renewed its lease lately.
+    pub(crate) fn end(&mut self, branch: Opening, uptime_ms: u64) -> bool {
         let is_silent = uptime_ms.saturating_sub(self.renewed_ms) >= BRANCH_SILENCE_MS;
-        if Some(branch) > self.ended && !is_silent {
-            return Err(Refusal::BranchAlive);
+        if is_silent {
+            self.ended = self.ended.max(Some(branch));
         }
-        self.ended = self.ended.max(Some(branch));
-        Ok(())
+        Some(branch) <= self.ended
     }
 }

@@ -124,7 +124,7 @@ impl LineRouter {
             Target::Serving => {
                 let line = self.serving_line();
                 // The primary may have resumed, so send the client on without a wait.
-                if line.has_lost_lease() {
+                if line.lease().is_lost() {
                     return Err(Refusal::Line(line::Error::NoLeader));
                 }
                 self.admit(&line.state(), call)?;

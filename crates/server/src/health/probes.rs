@@ -129,7 +129,7 @@ pub fn open_session(edge: &Edge) -> Result<SessionId, NotServingReason> {
     let state = line.state();
     match state.open_session(edge.now(&state)) {
         Ok(plan) => match router.check_serves_here(&state) {
-            Ok(()) if !line.holds_lease() => Err(NotServingReason::Changing),
+            Ok(()) if !line.lease().is_held() => Err(NotServingReason::Changing),
             Ok(()) => Ok(plan.session.id.clone()),
             Err(Rejection::CentreNotServing { serving }) => {
                 Err(NotServingReason::Elsewhere(serving))
@@ -196,7 +196,7 @@ fn check_node(edge: &Edge, line: &Line) -> Result<(), NotServingReason> {
             None => NotServingReason::NoLeader,
         });
     }
-    if line.has_lost_lease() {
+    if line.lease().is_lost() {
         return Err(NotServingReason::NoLease);
     }
     let lines = std::iter::once(node.main()).chain(edge.router().pausing_branch());

@@ -139,12 +139,13 @@ fn line_status(node: &Node, line: &Line) -> peer::LineStatus {
         clock_ahead_ms: node.line_clock_ahead_ms(line),
         acknowledged: rollback::acknowledged(line),
         lease_age_ms: line
-            .lease_age()
+            .lease()
+            .age()
             .map(|age| match line.state().header().ended {
                 true => 0,
                 false => age.as_millis().try_into().unwrap_or(u64::MAX),
             }),
-        has_lost_lease: line.has_lost_lease(),
+        has_lost_lease: line.lease().is_lost(),
     }
 }
 

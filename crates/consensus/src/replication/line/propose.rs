@@ -56,7 +56,7 @@ impl Line {
         // Without a lease, a branch must still be able to close and to give its evidence.
         let needs_lease = !matches!(proposal.actor, Actor::Node(_))
             && !matches!(proposal.command, Command::Session(_));
-        if needs_lease && !self.await_lease(was_closed, deadline).await {
+        if needs_lease && !self.lease().wait(was_closed, deadline).await {
             return Err(Error::NoLeader);
         }
         let mut unclear = false;
@@ -76,7 +76,7 @@ impl Line {
                             return Err(Error::OutcomeUnknown);
                         }
                     }
-                    if needs_lease && !self.await_lease(was_closed, deadline).await {
+                    if needs_lease && !self.lease().wait(was_closed, deadline).await {
                         return Err(Error::OutcomeUnknown);
                     }
                     return Ok(outcome);

@@ -18,6 +18,7 @@ use proto::peer::v1 as peer;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
+use super::branch_lease::BranchLease;
 use super::{lease, protection};
 use crate::replication::line::{DEFAULT_TIMEOUT, Error, Line};
 use crate::replication::transport::wire;
@@ -60,6 +61,12 @@ pub(crate) struct ReadRound {
 }
 
 impl Line {
+    /// This node's lease on the line.
+    #[must_use]
+    pub fn lease(&self) -> BranchLease<'_> {
+        BranchLease(self)
+    }
+
     /// Waits until `state` includes everything that was committed before this call, and returns the
     /// log id that it waited for.
     ///
@@ -112,7 +119,7 @@ impl Line {
             }
         }
         let (was_closed, deadline) = (state.header().ended, Instant::now() + ROUND_MAX);
-        if !self.await_lease(was_closed, deadline).await {
+        if !self.lease().wait(was_closed, deadline).await {
             return Err(Error::NoLeader);
         }
         Ok(state)
@@ -128,7 +135,7 @@ impl Line {
             let is_new = lease::now(self).since(recent.started) <= age_max;
             is_new.then(|| Arc::clone(&recent.state))
         });
-        if let Some(state) = recent.filter(|state| self.lease_covers(state.header().ended)) {
+        if let Some(state) = recent.filter(|state| self.lease().covers(state.header().ended)) {
             return Ok(state);
         }
         let started = lease::now(self);

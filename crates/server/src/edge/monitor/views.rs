@@ -328,7 +328,7 @@ fn own_line(node: &consensus::Node, line: &Line) -> LineView {
         last_index: line.last_log_index().unwrap_or(0),
         voters: line.group().membership().voters.into_iter().collect(),
         clock_ahead_ms: node.line_clock_ahead_ms(line),
-        has_lost_lease: line.has_lost_lease(),
+        has_lost_lease: line.lease().is_lost(),
         is_shadow: false,
     }
 }

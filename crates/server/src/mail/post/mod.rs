@@ -155,7 +155,7 @@ impl NoticeSender {
             if line.reference().line == LineId::Main && line.read_index().await.is_err() {
                 continue;
             }
-            if !line.holds_lease() {
+            if !line.lease().is_held() {
                 continue;
             }
             let mut progress = self.lines.remove(&key).unwrap_or_default();

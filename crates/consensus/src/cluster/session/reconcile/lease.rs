@@ -27,7 +27,7 @@ pub(super) enum Grantor {
 /// renewals would keep the primary paused.
 pub(super) async fn renew(node: &Node, grantor: Grantor) -> Result<(), Error> {
     let is_due =
-        |branch: &Line| branch.lease_age() >= Some(RENEW_AFTER) && !branch.state().header().ended;
+        |branch: &Line| branch.lease().age() >= Some(RENEW_AFTER) && !branch.state().header().ended;
     let Some(branch) = node.branch().filter(is_due) else {
         return Ok(());
     };
@@ -36,7 +36,7 @@ pub(super) async fn renew(node: &Node, grantor: Grantor) -> Result<(), Error> {
     }
     branch.read_index().await?;
     let request = Box::pin(request(node, &branch, grantor));
-    branch.renew_lease(request).await
+    branch.lease().renew(request).await
 }
 
 async fn request(node: &Node, branch: &Line, grantor: Grantor) -> Result<(), Error> {

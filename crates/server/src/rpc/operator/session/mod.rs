@@ -119,7 +119,7 @@ pub(super) fn branch_state(edge: &Edge, id: &SessionId) -> Option<Arc<State>> {
 
 /// As `branch_state`, for a session's message. A branch without its lease must not show as serving.
 pub(super) fn shown_branch_state(edge: &Edge, id: &SessionId) -> Option<Arc<State>> {
-    let has_lease = edge.node().branch()?.holds_lease();
+    let has_lease = edge.node().branch()?.lease().is_held();
     branch_state(edge, id).filter(|_| has_lease)
 }
 
