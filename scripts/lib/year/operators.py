@@ -131,7 +131,7 @@ ROUTINE: Runbook = [
     (r"doctor grants: standing grant", renew_grants),
     (r"doctor holidays:", load_holidays),
     (r"doctor reviews: \d", review_removals),
-    (r"start the backup job again", start_backup_job),
+    (r"start the backup job again|repair its timer", start_backup_job),
     (r"doctor backup:", take_backup),
     (r"doctor rollover: (\S+): \d+ changes must be repeated", roll_over),
     (r"answer-holds", repeat_removals),
