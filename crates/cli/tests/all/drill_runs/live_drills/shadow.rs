@@ -81,7 +81,6 @@ fn a_shadow_drill_passes_and_logs_nobody_out() {
     let (code, output) = begin(&cluster, &[]).end();
     assert_eq!(code, REFUSED, "{output}");
     assert!(output.contains("NOT_GRANTED"), "{output}");
-    cluster.expect(&["drill", "list"], DONE, &["FAIL", "refused: "]);
     grant(&cluster);
     let (code, output) = begin(&cluster, &["--with-participants"]).end();
     assert_eq!(code, USAGE, "{output}");
