@@ -1,183 +1,175 @@
-//! Generates `docs/login/api.md` from the protos, and checks that the file is current.
+//! Generates the API reference from the protos, and checks that its pages are current.
 //!
-//! `TIDEMARK_WRITE_DOCS=1` rewrites the file.
+//! The index is `docs/login/api.md`, and the other pages are in `docs/api`. `TIDEMARK_WRITE_DOCS=1`
+//! rewrites them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
-use std::path::Path;
+use std::fs;
+use std::path::{Path, PathBuf};
 
-use prost_reflect::{DescriptorPool, FieldDescriptor, FileDescriptor, ServiceDescriptor};
-use server::transport::method_table::{MethodTable, Target};
+use prost_reflect::{DescriptorPool, FileDescriptor, ServiceDescriptor};
 
+use pages::{AUDIENCES, ERRORS, INDEX, href, is_for_operators, page_of};
+use types::CommonFields;
+
+mod observed;
+mod pages;
 mod reasons;
+mod services;
+mod types;
+
+const NOTICE: &str = "<!-- Generated from the protos. Update: TIDEMARK_WRITE_DOCS=1 cargo test --workspace api:: -->\n\n";
 
 const HEAD: &str = "# API reference
 
-This page lists every public RPC, message and [error reason](#error-reasons). A test generates it \
-from [proto/](../../proto); edit the protos, not this file.
+Each service has a page with its methods, their messages and their likely \
+[error reasons](../api/errors.md). The pages are generated from [proto/](../../proto). Tags such \
+as R8 and S34 refer to the numbered [requirements](../rules/REQUIREMENTS.md) and \
+[security rules](../rules/STANDARDS.md).
+";
 
-The **Line** column says which state an RPC uses:
+const OPERATORS: &str = "These are served on the operator listener. A client sends the rules \
+version that it knows in the header `tidemark-rules`, so that its updates \
+[keep later fields](../operate/compatibility.md#updates).";
+
+const TERMS: &str = "
+## Reads and writes
+
+A write that takes a `request_id` can be resent with the same id, and is never applied twice. The \
+resend gets the first response, unless that held a secret, such as a token. It then gets \
+[`ALREADY_DONE`](../api/errors.md#already_done), and the person must start again. The writes that \
+spend a code or return a secret are marked **at most once**. A **signed** write carries an \
+operator's [approval](../api/types/approval.md#approval).
+
+A method's **line** is the state that it uses:
 
 - `serving`: the line that people log in to now. During a session at the secondary, that is the branch.
 - `main`: always the main line.
 - `none`: the node's local state. If that is the main line's policy, calendar, sessions or audit \
 trail and no leader confirms it, the response metadata has `tidemark-protection: unconfirmed`.
 
-A write that takes a `request_id` can safely be repeated with the same id, unless the **Writes** \
-column says `at most once`: it spends a code or returns a secret. A `signed` write carries an \
-operator's approval. Tags such as R8 and S34 \
-refer to the numbered requirements.
+## Common fields
 
-An operator's client sends the rules version that it knows in the header `tidemark-rules`, so that \
-its updates [keep later fields](../operate/compatibility.md#updates).
+Messages list these fields by name only.
+
 ";
-
-/// A field that has the same name, type and comment in this many messages is described only once.
-const COMMON_FROM: usize = 8;
-
-/// The comment above an element of a file, on one line.
-fn comment(file: &FileDescriptor, path: &[i32]) -> String {
-    let info = file.file_descriptor_proto().source_code_info.iter();
-    let mut locations = info.flat_map(|info| &info.location);
-    let found = locations.find(|location| location.path == path);
-    let text = found.map_or("", |location| location.leading_comments());
-    let words: Vec<&str> = text.split_whitespace().collect();
-    words.join(" ").replace('|', "\\|")
-}
 
 fn is_public(name: &str) -> bool {
     let internal = ["tidemark.peer.", "tidemark.options."];
     name.starts_with("tidemark.") && !internal.iter().any(|prefix| name.starts_with(prefix))
 }
 
-/// A field's name, type and comment.
-fn describe(field: &FieldDescriptor) -> String {
-    let kind = field.kind();
-    let name = match (kind.as_message(), kind.as_enum()) {
-        (Some(entry), _) if field.is_map() => {
-            let (key, value) = (entry.map_entry_key_field(), entry.map_entry_value_field());
-            format!("map of {:?} to {:?}", key.kind(), value.kind())
-        }
-        (Some(message), _) => message.name().to_owned(),
-        (_, Some(values)) => values.name().to_owned(),
-        // The `Debug` form of a scalar kind is its name in the proto language.
-        (None, None) => format!("{kind:?}"),
-    };
-    let repeated = if field.is_list() { "repeated " } else { "" };
-    let oneof = field.containing_oneof();
-    let oneof = oneof.filter(|oneof| !oneof.name().starts_with('_'));
-    let oneof = oneof.map_or_else(String::new, |oneof| format!(", oneof `{}`", oneof.name()));
-    let about = comment(&field.parent_file(), field.path());
-    assert!(!about.is_empty(), "{} has no comment", field.full_name());
-    format!("- `{}` ({repeated}{name}{oneof}): {about}\n", field.name())
+/// A section of the index, with the first sentence of each service's comment.
+fn service_table(title: &str, about: &str, services: &[&ServiceDescriptor]) -> String {
+    let mut text = format!("\n## {title}\n\n{about}\n\n| Service | Purpose |\n|---|---|\n");
+    for service in services {
+        let file = service.parent_file();
+        let about = types::comment(&file, service.path());
+        let purpose = about.split(". ").next().unwrap().trim_end_matches('.');
+        let target = href(INDEX, &page_of(&file), "");
+        writeln!(text, "| [{}]({target}) | {purpose} |", service.name()).unwrap();
+    }
+    text
 }
 
-/// The description of each field that many messages share, by field name.
-fn common_fields(files: &[FileDescriptor]) -> BTreeMap<String, String> {
-    let mut counts: BTreeMap<(String, String), usize> = BTreeMap::new();
-    for message in files.iter().flat_map(FileDescriptor::messages) {
-        for field in message.fields() {
-            let key = (field.name().to_owned(), describe(&field));
-            *counts.entry(key).or_default() += 1;
+fn index(files: &[FileDescriptor], common: &CommonFields) -> String {
+    let mut services: Vec<ServiceDescriptor> = Vec::new();
+    let mut shared = BTreeSet::new();
+    for file in files {
+        services.extend(file.services());
+        if file.services().len() == 0 {
+            let target = href(INDEX, &page_of(file), "");
+            shared.insert(format!("[`{}`]({target})", file.package_name()));
         }
     }
-    let mut counts: Vec<_> = counts.into_iter().collect();
-    counts.retain(|(_, count)| *count >= COMMON_FROM);
-    // If a name has two descriptions, the map keeps the last, which is the more frequent.
-    counts.sort_by_key(|(_, count)| *count);
-    counts.into_iter().map(|(field, _)| field).collect()
+    services.sort_by_key(|service| service.name().to_owned());
+    let mut text = HEAD.to_owned();
+    for (title, about, names) in AUDIENCES {
+        let find = |name: &&str| services.iter().find(|it| it.name() == *name).unwrap();
+        let listed: Vec<_> = names.iter().map(find).collect();
+        text.push_str(&service_table(title, about, &listed));
+    }
+    let others: Vec<_> = services.iter().filter(|it| is_for_operators(it)).collect();
+    text.push_str(&service_table("Operators", OPERATORS, &others));
+    let shared = Vec::from_iter(shared).join(", ");
+    writeln!(text, "\n## Shared types\n\n{shared}").unwrap();
+    text.push_str(TERMS);
+    text.extend(common.values().map(String::as_str));
+    text
 }
 
-fn write_service(text: &mut String, service: &ServiceDescriptor, table: &MethodTable) {
-    let file = service.parent_file();
-    let about = comment(&file, service.path());
-    writeln!(text, "\n## {}\n\n{about}\n", service.full_name()).unwrap();
-    text.push_str("| RPC | Line | Writes | Description |\n|---|---|---|---|\n");
-    for method in service.methods() {
-        let (name, about) = (method.name(), comment(&file, method.path()));
-        assert!(!about.is_empty(), "{} has no comment", method.full_name());
-        let path = format!("/{}/{name}", service.full_name());
-        let rpc = table.get(&path).unwrap();
-        let line = match rpc.line {
-            Target::Serving => "serving",
-            Target::Main => "main",
-            Target::None => "none",
-        };
-        let writes = match (rpc.writes, rpc.approval, rpc.at_most_once) {
-            (true, true, _) => "signed",
-            (true, _, true) => "at most once",
-            (true, ..) => "yes",
-            (false, ..) => "",
-        };
-        let stream = match method.is_server_streaming() {
-            true => " (stream)",
-            false => "",
-        };
-        writeln!(text, "| `{name}`{stream} | {line} | {writes} | {about} |").unwrap();
-    }
-}
-
-fn write_types(text: &mut String, file: &FileDescriptor, common: &BTreeMap<String, String>) {
-    for message in file.messages() {
-        let mut head = format!("**{}** {}", message.name(), comment(file, message.path()));
-        let (mut shared, mut own) = (Vec::new(), String::new());
-        for field in message.fields() {
-            let described = describe(&field);
-            match common.get(field.name()) == Some(&described) {
-                true => shared.push(format!("`{}`", field.name())),
-                false => own.push_str(&described),
-            }
-        }
-        if !shared.is_empty() {
-            head = format!("{} Common fields: {}.", head.trim_end(), shared.join(", "));
-        } else if own.is_empty() {
-            head = format!("{} No fields.", head.trim_end());
-        }
-        write!(text, "\n{}\n{own}", head.trim_end()).unwrap();
-    }
-    for values in file.enums() {
-        let about = comment(file, values.path());
-        writeln!(text, "\n**{}** (enum) {about}", values.name()).unwrap();
-        for value in values.values() {
-            let about = comment(file, value.path());
-            if !about.is_empty() {
-                writeln!(text, "- `{}`: {about}", value.name()).unwrap();
-            }
-        }
-    }
-}
-
-fn generate() -> String {
+/// The text of every page, by its path below `docs`.
+fn generate() -> BTreeMap<String, String> {
     let pool = DescriptorPool::decode(proto::FILE_DESCRIPTOR_SET).unwrap();
-    let table = MethodTable::default();
     let files = pool.files().filter(|file| is_public(file.package_name()));
     let mut files: Vec<FileDescriptor> = files.collect();
     files.sort_by_key(|file| file.name().to_owned());
-    let common = common_fields(&files);
-    let mut text = HEAD.to_owned();
-    text.push_str("\n## Common fields\n\nMessages list these fields by name only.\n\n");
-    text.extend(common.values().map(String::as_str));
+    let (common, likely) = (types::common_fields(&files), reasons::likely());
+    let mut pages = BTreeMap::from([
+        (INDEX.to_owned(), index(&files, &common)),
+        (ERRORS.to_owned(), reasons::page()),
+    ]);
     for file in &files {
-        if file.services().len() == 0 {
-            writeln!(text, "\n## {}", file.package_name()).unwrap();
-        }
         for service in file.services() {
-            write_service(&mut text, &service, &table);
+            let earlier = pages.insert(page_of(file), services::page(&service, &common, &likely));
+            assert!(earlier.is_none(), "{} shares its page", service.name());
         }
-        write_types(&mut text, file, &common);
+        if file.services().len() == 0 {
+            let page = pages.entry(page_of(file)).or_insert_with(|| {
+                let (package, index) = (file.package_name(), href(&page_of(file), INDEX, ""));
+                format!("# {package}\n\nThe [services]({index}) share these types.\n")
+            });
+            page.push_str(&types::sections(file, "##", &common));
+        }
     }
-    text + &reasons::section()
+    for (path, page) in &mut pages {
+        // A link to a repeated heading would lead to the first one.
+        let mut seen = BTreeSet::new();
+        for line in page.lines().filter(|line| line.starts_with('#')) {
+            let heading = line.trim_start_matches('#').to_lowercase();
+            assert!(seen.insert(heading), "{path} repeats {line}");
+        }
+        page.insert_str(0, NOTICE);
+    }
+    pages
+}
+
+fn files_below(path: PathBuf) -> Vec<PathBuf> {
+    match fs::read_dir(&path) {
+        Ok(entries) => entries
+            .flat_map(|entry| files_below(entry.unwrap().path()))
+            .collect(),
+        Err(_) => vec![path],
+    }
 }
 
 #[test]
 fn api_reference_matches_the_protos() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/login/api.md");
-    let expected = generate();
+    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
+    let pages = generate();
+    let extra = || {
+        let mut files = files_below(docs.join("api"));
+        files.retain(|file| !pages.keys().any(|path| docs.join(path) == *file));
+        files
+    };
     if std::env::var_os("TIDEMARK_WRITE_DOCS").is_some() {
-        std::fs::write(&path, &expected).unwrap();
+        for (path, page) in &pages {
+            fs::create_dir_all(docs.join(path).parent().unwrap()).unwrap();
+            fs::write(docs.join(path), page).unwrap();
+        }
+        for file in extra() {
+            fs::remove_file(file).unwrap();
+        }
+    }
+    let mut stale = extra();
+    for (path, page) in &pages {
+        if fs::read_to_string(docs.join(path)).unwrap_or_default() != *page {
+            stale.push(docs.join(path));
+        }
     }
     assert!(
-        std::fs::read_to_string(&path).unwrap_or_default() == expected,
-        "docs/login/api.md is out of date: run this test with TIDEMARK_WRITE_DOCS=1"
+        stale.is_empty(),
+        "these pages are out of date; run this test with TIDEMARK_WRITE_DOCS=1: {stale:#?}"
     );
 }
