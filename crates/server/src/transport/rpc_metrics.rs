@@ -62,6 +62,10 @@ impl RpcMetrics {
         let code = head
             .get(Status::GRPC_STATUS)
             .map_or(Code::Ok, |code| Code::from_bytes(code.as_bytes()));
+        #[cfg(debug_assertions)]
+        if code != Code::Ok {
+            super::reason_record::append(&rpc.label, head);
+        }
         let call = Arc::clone(&rpc.label);
         let method = MethodLabel { call: call.clone() };
         self.seconds
