@@ -62,6 +62,17 @@ describe("An API and its clients", needs("spring-api", "git-oauth"), () => {
       }
     });
 
+    test("a silent form_post response reaches the client in a frame, which another site gives no cookies", async () => {
+      const request = { client_id: "desk", redirect_uri: `${desk.origin}/`, response_type: "code", response_mode: "form_post", scope: "openid", prompt: "none" };
+      const url = `${PORTAL}/oauth2/authorize?${new URLSearchParams(request)}&code_challenge_method=S256&code_challenge=${"A".repeat(43)}`;
+      const { page } = await user.tab.newTab();
+      await page.goto(desk.origin);
+      const posted = page.waitForRequest((sent) => sent.url() === request.redirect_uri && sent.method() === "POST");
+      await page.evaluate((src) => document.body.append(Object.assign(document.createElement("iframe"), { src })), url);
+      assert.match((await posted).postData(), /^error=login_required&/);
+      await page.close();
+    });
+
     test("in a drill", async () => {
       await drill.open();
       await oldTokensEndAndNewOnesWork({ isDrill: true });

@@ -58,6 +58,7 @@ test("getting started ends with a passkey login at an application", async (t) =>
   await tab.goto(APPLICATION);
   await tab.click('.menu a[href*="-otp"]');
   await tab.page.click("#passkey-button");
+  await tab.page.click("#confirm");
   await tab.page.waitForURL(`${APPLICATION}/callback?*`);
   await tab.shows("body", "Hello, Ada Chan");
 });

@@ -84,6 +84,8 @@ export async function configureGit(site) {
     try {
       const page = await tab.context.newPage();
       await page.goto(await until("the helper's URL", () => output.match(/(https:\S+authorize\S+)\s/)?.[1]));
+      await page.click("#confirm");
+      await page.waitForURL("http://127.0.0.1:*/**");
       await page.close();
       return await until("the helper's token", () => output.match(/^password=(.+)\n/m)?.[1]);
     } catch (cause) {

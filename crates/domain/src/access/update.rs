@@ -75,7 +75,7 @@ impl ClientRules {
         kept.map(|field| field.name).collect()
     }
 
-    /// Returns the command with the fields that it keeps, unless it replaces no stored record.
+    /// Returns the command with the fields that it keeps, or `None` if it can keep none.
     fn complete(self, state: &State, command: &Command) -> Option<(Command, Vec<&'static str>)> {
         if let Command::SetPolicy { policy, seen } = command {
             let (stored, mut policy) = (state.policy(), policy.clone());
@@ -109,10 +109,23 @@ impl ClientRules {
         };
         // Registering a retired client again revives none of its access.
         let stored = state.sso.application(&settings.id);
-        let stored = stored.filter(|stored| stored.retired.is_none())?;
+        let stored = stored.filter(|stored| stored.retired.is_none());
+        let stored = stored.map(|stored| &stored.settings);
         let (mut update, mut kept) = (update.clone(), Vec::new());
         if let sso::Command::Register { settings, .. } = &mut update {
-            kept = self.keep(APPLICATION, &mut **settings, &stored.settings);
+            if let Some(stored) = stored {
+                kept = self.keep(APPLICATION, &mut **settings, stored);
+            }
+            // A caller that does not know the setting cannot have chosen to do without it.
+            if self.0 < V7
+                && state.rules().confirms_native_logins()
+                && let Some(new) = &mut settings.client
+                && new.lacks_confirmation()
+                && new.confirms_by_default(stored.and_then(|old| old.client.as_ref()))
+            {
+                new.options.confirms_logins = true;
+                kept.push("confirms_logins (default)");
+            }
         }
         Some((Command::Sso(update), kept))
     }
@@ -213,6 +226,7 @@ const APPLICATION: &[Field<Settings>] = &[
     field!(V6, client_options, real_days),
     field!(V6, client_options, idle_timeout_s),
     field!(V6, client_options, is_passive),
+    field!(V7, client_options, confirms_logins),
 ];
 
 const REGISTRATION: &[Field<RegistrationTerms>] = &[field!(V7, Some, limited)];

@@ -246,5 +246,6 @@ fn breaks_application_rule(settings: &Settings, rule: &ApplicationRule) -> Optio
         ApplicationRule::NoAudience(api) => client?.options.audiences.contains(api),
         ApplicationRule::IdleTimeout(most) => client?.options.idle_timeout_s > *most,
         ApplicationRule::NoKeepAlive => !client?.options.is_passive,
+        ApplicationRule::RequireConfirmation => client?.lacks_confirmation(),
     })
 }

@@ -51,6 +51,8 @@ pub enum ApplicationRule {
     IdleTimeout(Option<u32>),
     /// The client's background requests no longer keep a login alive.
     NoKeepAlive,
+    /// People must confirm the native client's logins.
+    RequireConfirmation,
 }
 
 /// Returns the settings in force. An institution's application admits everybody until it is
@@ -142,6 +144,7 @@ impl ApplicationRule {
                 real_days,
                 idle_timeout_s,
                 is_passive,
+                confirms_logins,
             } = options;
             rules.extend(
                 old.options
@@ -153,6 +156,9 @@ impl ApplicationRule {
             rules.extend((!real_days).then_some(Self::NoRealDays));
             rules.push(Self::IdleTimeout(*idle_timeout_s));
             rules.extend(is_passive.then_some(Self::NoKeepAlive));
+            // Only a client that was native had logins that this restricts.
+            rules
+                .extend((*confirms_logins && old.is_native()).then_some(Self::RequireConfirmation));
         }
         rules.retain(|rule| rule.would_change(before));
         rules
@@ -192,6 +198,7 @@ impl ApplicationRule {
                 own.options.idle_timeout_s = own.options.idle_timeout_s.min(*most);
             }),
             Self::NoKeepAlive => client(&|own| own.options.is_passive = true),
+            Self::RequireConfirmation => client(&|own| own.options.confirms_logins = true),
             Self::RequireRole => settings.require_role = true,
             Self::OnlyParticipants(firms) if settings.participants.is_empty() => {
                 settings.participants.clone_from(firms);
@@ -243,6 +250,7 @@ impl fmt::Display for ApplicationRule {
             Self::NoAudience(api) => return write!(f, "use of its tokens at {api}"),
             Self::IdleTimeout(_) => "the longer idle timeout",
             Self::NoKeepAlive => "keeping logins alive in the background",
+            Self::RequireConfirmation => "logins without the person's confirmation",
         })
     }
 }

@@ -102,6 +102,13 @@ impl Application {
         client.filter(|_| self.retired.is_none() && !self.is_held)
     }
 
+    /// Whether a local program could pose as its client unnoticed, now or once a hold has ended.
+    #[must_use]
+    pub fn lacks_confirmation(&self) -> bool {
+        let client = self.settings.client.as_ref();
+        self.retired.is_none() && client.is_some_and(Client::lacks_confirmation)
+    }
+
     /// Returns the replaced secret, until its overlap is over.
     #[must_use]
     pub fn overlap(&self, now: UnixMs) -> Option<OldSecret> {
@@ -134,12 +141,19 @@ impl Settings {
         }
     }
 
-    /// Whether its client has a setting that needs rules version 6.
+    /// Whether its client has a setting that needs rules version 6 or later.
     #[must_use]
     pub fn has_options(&self) -> bool {
         self.client
             .iter()
             .any(|client| !client.options.is_default())
+    }
+
+    /// Whether people confirm its client's logins, which needs rules version 7.
+    #[must_use]
+    pub fn confirms_logins(&self) -> bool {
+        let client = self.client.as_ref();
+        client.is_some_and(|client| client.options.confirms_logins)
     }
 
     /// Returns the arguments that operators sign, without `new_secret`.

@@ -89,6 +89,9 @@ pub struct NewAuthorization {
     pub issuer: String,
     /// The request.
     pub request: Request,
+    /// Whether the client needs the person's confirmation, and has it. It needs rules version 7.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_confirmed: bool,
 }
 
 /// The arguments of `Command::Redeem`.
@@ -249,6 +252,7 @@ fn is_valid_request(state: &State, client: &Client, new: &NewAuthorization) -> b
     };
     is_issuer
         && is_registered_uri(state, &client.redirect_uris, redirect_uri)
+        && (new.is_confirmed || !client.needs_confirmation(redirect_uri))
         && (challenge.is_some() || client.waive_pkce)
         && nonce.as_ref().map_or(0, String::len) <= NONCE_BYTES_MAX
 }

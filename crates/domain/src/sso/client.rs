@@ -1,5 +1,7 @@
 //! An application's OpenID Connect client: its settings and their validation.
 
+use std::net::IpAddr;
+
 use serde::{Deserialize, Serialize};
 
 use super::options::ClientOptions;
@@ -101,6 +103,32 @@ impl Client {
         self.allow_drills || self.options.real_days
     }
 
+    /// Whether any program on a person's device could pose as this client. It needs no credential,
+    /// and can receive the code at one of the redirect URIs (RFC 8252, section 8.6).
+    #[must_use]
+    pub fn is_native(&self) -> bool {
+        self.is_public() && self.redirect_uris.iter().any(|uri| is_local_uri(uri))
+    }
+
+    /// Whether the person must confirm before a code goes to this redirect URI.
+    #[must_use]
+    pub fn needs_confirmation(&self, redirect_uri: &str) -> bool {
+        self.options.confirms_logins && self.is_public() && is_local_uri(redirect_uri)
+    }
+
+    /// Whether it is native, and gets codes without the person's confirmation.
+    #[must_use]
+    pub fn lacks_confirmation(&self) -> bool {
+        self.is_native() && !self.options.confirms_logins
+    }
+
+    /// Whether confirmation is the default for these settings, which replace `old`. A client that
+    /// was native before keeps its choice.
+    #[must_use]
+    pub fn confirms_by_default(&self, old: Option<&Self>) -> bool {
+        self.is_native() && !old.is_some_and(Self::is_native)
+    }
+
     pub(super) fn arguments(&self) -> Vec<(&'static str, String)> {
         let authentication = match &self.authentication {
             Authentication::Secret => "secret".to_owned(),
@@ -185,6 +213,27 @@ pub fn is_registered_uri(state: &State, registered: &[String], uri: &str) -> boo
         .any(|one| one == uri || (loopback.is_some() && split_loopback(one) == loopback))
 }
 
+/// Whether a valid redirect URI leads to the person's own device. Only a remote HTTPS host does not:
+/// plain HTTP is valid only on loopback, and every other scheme is for private use.
+fn is_local_uri(uri: &str) -> bool {
+    let Some(rest) = uri.strip_prefix("https://") else {
+        return true;
+    };
+    let host = split_host(rest).1.to_ascii_lowercase();
+    let host = host.trim_matches(['[', ']', '.']);
+    let is_loopback = |address: IpAddr| address.to_canonical().is_loopback();
+    host == "localhost" || host.ends_with(".localhost") || host.parse().is_ok_and(is_loopback)
+}
+
+/// Returns the authority and the host, from the text after a URL's `//`.
+fn split_host(rest: &str) -> (&str, &str) {
+    let authority = rest.split(['/', '?']).next().unwrap_or_default();
+    match authority.rsplit_once(':') {
+        Some((host, port)) if port.parse::<u16>().is_ok() => (authority, host),
+        Some(_) | None => (authority, authority),
+    }
+}
+
 /// Returns the text before and after the port of an HTTP loopback URI.
 fn split_loopback(uri: &str) -> Option<(&str, &str)> {
     let mut origins = ["http://127.0.0.1", "http://[::1]", "http://localhost"].into_iter();
@@ -222,11 +271,7 @@ fn url_problem(url: &str, rule: UrlRule) -> Option<&'static str> {
         let is_native = rule == UrlRule::SecureOrNative && scheme.contains('.');
         return (!is_native).then_some("must start with https://");
     };
-    let authority = rest.split(['/', '?']).next().unwrap_or_default();
-    let host = match authority.rsplit_once(':') {
-        Some((host, port)) if port.parse::<u16>().is_ok() => host,
-        Some(_) | None => authority,
-    };
+    let (authority, host) = split_host(rest);
     if host.is_empty() || authority.contains('@') {
         return Some("must name a host, without a user name");
     }

@@ -32,7 +32,7 @@ use crate::apply::descriptor::{
     Removes::{self, Nothing},
     declare,
 };
-use crate::apply::rules::{V5, V6};
+use crate::apply::rules::{V5, V6, V7};
 use crate::apply::{Context, Effect};
 use crate::audit::Kind;
 use crate::auth::token::TokenId;
@@ -283,7 +283,9 @@ impl Command {
             } => declare(
                 "RegisterApplication",
                 Kind::ActApproved,
-                if settings.has_options() || overlap_s.is_some() {
+                if settings.confirms_logins() {
+                    V7
+                } else if settings.has_options() || overlap_s.is_some() {
                     V6
                 } else {
                     V5
@@ -310,7 +312,9 @@ impl Command {
                 declare("AddSigningKey", Kind::SigningKeyAdded, V5, Nothing).plain()
             }
             Self::Authorize(new) => {
-                let rules = if new.request.is_silent || new.request.reports_phr {
+                let rules = if new.is_confirmed {
+                    V7
+                } else if new.request.is_silent || new.request.reports_phr {
                     V6
                 } else {
                     V5

@@ -1,4 +1,5 @@
-//! A client's APIs, its effect on a login's idle timeout, and its use on real days at the secondary.
+//! A client's further settings: its APIs, its effect on a login's idle timeout, its use on real days
+//! at the secondary, and whether people confirm its logins.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +13,7 @@ use crate::state::State;
 /// Maximum number of APIs that one client names.
 pub const AUDIENCES_MAX: usize = 32;
 
-/// The client settings that need rules version 6, unless all have their default.
+/// The client settings that need rules version 6 or later, unless all have their default.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClientOptions {
     /// Whether it only introspects other clients' tokens, and so has no redirect URI.
@@ -25,6 +26,10 @@ pub struct ClientOptions {
     pub idle_timeout_s: Option<u32>,
     /// Whether the requests that it makes without the person do not count as activity.
     pub is_passive: bool,
+    /// Whether the person must confirm each request that a local program could have made; see
+    /// `Client::needs_confirmation`. It needs rules version 7.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub confirms_logins: bool,
 }
 
 impl ClientOptions {
@@ -49,6 +54,8 @@ impl ClientOptions {
             self.idle_timeout_s
                 .map(|idle| ("idle timeout", format!("{idle} s"))),
             self.is_passive.then(|| ("keep alive", "no".to_owned())),
+            self.confirms_logins
+                .then(|| ("confirm logins", "true".to_owned())),
         ];
         arguments.into_iter().flatten()
     }

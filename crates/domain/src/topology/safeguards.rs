@@ -8,8 +8,9 @@ use crate::access::approval::{Act, Approval, Signed, TTL_MS_MAX};
 use crate::access::registration::CallerId;
 use crate::access::script::ScriptOperation;
 use crate::apply::outcome;
-use crate::primitives::id::{CentreName, OperatorId};
+use crate::primitives::id::{ApplicationId, CentreName, OperatorId};
 use crate::primitives::time::UnixMs;
+use crate::sso::application::Application;
 use crate::state::State;
 use crate::topology::protection::Mode;
 use crate::topology::shape;
@@ -33,6 +34,8 @@ enum Safeguard {
     TwoOperatorWaivers,
     /// A script's grant, and the name of its job for people.
     Job(ScriptOperation, &'static str),
+    /// No local program can pose as this application's client unnoticed.
+    Confirmation(ApplicationId),
 }
 
 impl Safeguard {
@@ -59,6 +62,10 @@ impl Safeguard {
             Self::EnoughOperators => usize::from(state.operators().count() >= approvals),
             Self::TwoOperatorWaivers => usize::from(policy.two_operator_waivers),
             Self::Job(operation, _) => usize::from(shape::has_job(state, *operation, now)),
+            Self::Confirmation(id) => {
+                let known = state.sso().application(id);
+                usize::from(!known.is_some_and(Application::lacks_confirmation))
+            }
         }
     }
 
@@ -104,6 +111,12 @@ impl Safeguard {
                 "one operator can waive a theft, or the retirement of a key or secret"
             }
             Self::Job(_, job) => return format!("no script has a grant for {job}, so they stop"),
+            Self::Confirmation(id) => {
+                return format!(
+                    "people do not confirm logins to {id}, so any program on their devices can \
+                     pose as it"
+                );
+            }
         };
         text.to_owned()
     }
@@ -122,6 +135,7 @@ impl Safeguards {
     #[must_use]
     pub fn from_state(state: &State, at: UnixMs) -> Self {
         let centres = state.centres().into_iter().flat_map(|both| both.all());
+        let applications = state.sso().applications();
         let levels = [
             Safeguard::AutomaticFailover,
             Safeguard::Replication,
@@ -136,6 +150,7 @@ impl Safeguards {
         ]
         .into_iter()
         .chain(centres.map(|centre| Safeguard::Nodes(centre.name.clone())))
+        .chain(applications.map(|known| Safeguard::Confirmation(known.settings.id.clone())))
         .map(|safeguard| {
             let level = safeguard.level(state, at);
             (safeguard, level)

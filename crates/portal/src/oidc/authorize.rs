@@ -1,4 +1,4 @@
-//! The authorization endpoint: a code for the client, a login, or a refusal.
+//! The authorization endpoint: a code for the client, a login, a confirmation or a refusal.
 //!
 //! No login page redirects here by itself, so a request that keeps failing cannot loop.
 
@@ -8,13 +8,16 @@ use axum::response::IntoResponse;
 use prost_types::Timestamp;
 use proto::oidc::v1::authorize_response::Next;
 use proto::oidc::v1::refusal::Cause;
-use proto::oidc::v1::{AuthorizeRequest, BrowserLogins, FormPost};
+use proto::oidc::v1::{self as wire, AuthorizeRequest, AuthorizeResponse, BrowserLogins, FormPost};
 
-use super::{PARAMETERS_BYTES_MAX, browser_logins, login_cookie};
-use crate::cluster::is_closed;
-use crate::i18n::SsoTexts;
+use super::{PARAMETERS_BYTES_MAX, begin_waiting, browser_logins, login_cookie, too_many_waiting};
+use crate::cluster::{Deadline, is_closed};
+use crate::i18n::{SsoTexts, UserTexts};
 use crate::user::{ClientRequest, Refusal, begin_for_client};
-use crate::web::{Area, Failure, Reply, Visit, Width, allow_any_form_target, format, unix_seconds};
+use crate::web::{
+    Area, Failure, Reply, Visit, Width, allow_any_form_target, allow_framing_by, format,
+    unix_seconds,
+};
 
 /// A login has this long, including a 2FA set-up. Later, a URL from the browser's history counts as
 /// a new request, which an old login does not satisfy if the client demands a new one.
@@ -25,6 +28,17 @@ const START_TIME_SECONDS: i64 = 3600;
 struct FormPostPage<'a> {
     s: &'a SsoTexts,
     form: &'a FormPost,
+}
+
+#[derive(Template)]
+#[template(path = "oidc/confirm.html")]
+struct ConfirmationPage<'a> {
+    v: &'a Visit,
+    t: &'a UserTexts,
+    s: &'a SsoTexts,
+    question: &'a wire::Refusal,
+    user_id: &'a str,
+    resume_url: &'a str,
 }
 
 pub(super) async fn begin(v: Visit) -> Reply {
@@ -39,7 +53,8 @@ pub(super) async fn begin(v: Visit) -> Reply {
     authorize(&v, request, browser_logins(&v)).await
 }
 
-/// Repeats a request after a login. With `switch`, the person wants to log in as somebody else.
+/// Repeats a request after a login, or with the posted confirmation. With `switch`, the person wants
+/// to log in as somebody else.
 pub(super) async fn resume(v: Visit) -> Reply {
     let Some(mut request) = ClientRequest::decrypt(&v, v.query("request")) else {
         let detail =
@@ -57,7 +72,20 @@ pub(super) async fn resume(v: Visit) -> Reply {
     authorize(&v, request, logins).await
 }
 
+/// A person can reload a page, but a client that wants none does not retry. Its request therefore
+/// waits as long as those at the token endpoint.
+async fn send(v: &Visit, message: AuthorizeRequest) -> Result<AuthorizeResponse, Failure> {
+    if !is_silent(&message.parameters) {
+        return v.read(message).await;
+    }
+    let _waiting = begin_waiting().ok_or_else(too_many_waiting)?;
+    let cluster = &v.config().cluster;
+    Ok(cluster.read(message, Deadline::for_write()).await?)
+}
+
 async fn authorize(v: &Visit, mut request: ClientRequest, logins: BrowserLogins) -> Reply {
+    // Only a POST has fields, and the middleware has checked that it came from the portal's page.
+    let confirmation = v.field("confirmation");
     let message = AuthorizeRequest {
         origin: v.config().origin(),
         parameters: request.parameters.clone(),
@@ -65,8 +93,9 @@ async fn authorize(v: &Visit, mut request: ClientRequest, logins: BrowserLogins)
         start_time: request
             .start_time
             .map(|(seconds, nanos)| Timestamp { seconds, nanos }),
+        confirmation: confirmation.to_owned(),
     };
-    let next = match v.read(message).await {
+    let next = match send(v, message).await {
         Ok(response) => response.next,
         // No node has verified the redirect URI, and the client wants no page.
         Err(Failure::Cluster(error)) if is_closed(&error) && is_silent(&request.parameters) => {
@@ -88,6 +117,10 @@ async fn authorize(v: &Visit, mut request: ClientRequest, logins: BrowserLogins)
                 .page(s.back, Width::Narrow, &FormPostPage { s, form: &form })
                 .await?;
             allow_any_form_target(&mut response);
+            // The node has verified this URL. The page only does what a redirect does in any frame.
+            if is_silent(&request.parameters) {
+                allow_framing_by(&mut response, &form.url);
+            }
             Ok(response)
         }
         Next::Login(login) => {
@@ -109,10 +142,15 @@ async fn authorize(v: &Visit, mut request: ClientRequest, logins: BrowserLogins)
             request.area = Area::from_portal(refusal.portal()).or(request.area);
             let url = request.url(v)?;
             // The page names the person, so it belongs to the area of their login.
-            if request.area() != v.area()
-                && matches!(refusal.cause(), Cause::Participant | Cause::NoRole)
-            {
+            let is_personal = matches!(
+                refusal.cause(),
+                Cause::Participant | Cause::NoRole | Cause::Unconfirmed
+            );
+            if (is_personal && request.area() != v.area()) || !confirmation.is_empty() {
                 return Ok(v.redirect(&url));
+            }
+            if refusal.cause() == Cause::Unconfirmed {
+                return show_confirmation(v, &refusal, &url).await;
             }
             let switch_url = format!("{url}&switch=1");
             let page = Refusal {
@@ -127,6 +165,21 @@ async fn authorize(v: &Visit, mut request: ClientRequest, logins: BrowserLogins)
             page.show(v).await
         }
     }
+}
+
+async fn show_confirmation(v: &Visit, question: &wire::Refusal, resume_url: &str) -> Reply {
+    let cookie = v.login_cookie().ok_or(Failure::LoginRequired)?;
+    let page = ConfirmationPage {
+        v,
+        t: UserTexts::get(v.language()),
+        s: SsoTexts::get(v.language()),
+        question,
+        user_id: format::last_segment(&cookie.account),
+        resume_url,
+    };
+    let mut response = v.page(page.s.confirm_title, Width::Narrow, &page).await?;
+    allow_any_form_target(&mut response);
+    Ok(response)
 }
 
 fn is_silent(parameters: &str) -> bool {

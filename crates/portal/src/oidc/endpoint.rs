@@ -14,18 +14,16 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::any;
 use proto::oidc::v1::{CallEndpointRequest, CallEndpointResponse, Endpoint};
 use serde_json::json;
-use tokio::sync::Semaphore;
 use tonic::Code;
 
 use super::batcher::Batcher;
+use super::{begin_waiting, too_many_waiting};
 use crate::cluster::{Deadline, is_closed};
 use crate::web::{Failure, Site, read_form};
 
 pub(super) const JSON: &str = "application/json";
 const FORM: &str = "application/x-www-form-urlencoded";
 const AUTHORIZATION_BYTES_MAX: usize = 4096;
-/// Bounds the requests that wait for the cluster, as during a takeover.
-static WAITING: Semaphore = Semaphore::const_new(4096);
 
 /// Each endpoint with its path and its name in the discovery document.
 pub(super) const ENDPOINTS: [(Endpoint, &str, &str); 4] = [
@@ -108,8 +106,8 @@ async fn serve(
         Ok(message) => message,
         Err(text) => return invalid(StatusCode::BAD_REQUEST, text),
     };
-    let Ok(_waiting) = WAITING.try_acquire() else {
-        return failed(tonic::Status::unavailable("too many requests are waiting").into());
+    let Some(_waiting) = begin_waiting() else {
+        return failed(too_many_waiting());
     };
     // Clients do not retry, so the wait must outlast a takeover.
     let (cluster, deadline) = (&site.config.cluster, Deadline::for_write());

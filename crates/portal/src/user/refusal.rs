@@ -41,7 +41,7 @@ impl Refusal<'_> {
     pub(crate) async fn show(&self, v: &Visit) -> Reply {
         let s = SsoTexts::get(v.language());
         let (status, title, text) = match self.cause {
-            Cause::BadRequest | Cause::Unspecified => {
+            Cause::BadRequest | Cause::Unconfirmed | Cause::Unspecified => {
                 (StatusCode::BAD_REQUEST, s.bad_request_title, s.bad_request)
             }
             Cause::Drill => (StatusCode::FORBIDDEN, s.drill_title, s.drill),

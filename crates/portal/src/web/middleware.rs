@@ -6,10 +6,11 @@ use std::sync::Arc;
 use askama::Template;
 use axum::body::Body;
 use axum::extract::{Request, State};
-use axum::http::header::{CONTENT_SECURITY_POLICY, RETRY_AFTER};
+use axum::http::header::{CONTENT_SECURITY_POLICY, RETRY_AFTER, X_FRAME_OPTIONS};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use url::Url;
 
 use super::cookies::unix_seconds;
 use super::failure::Failure;
@@ -241,12 +242,38 @@ pub(crate) fn allow_any_form_target(response: &mut Response) {
         .insert(CONTENT_SECURITY_POLICY, policy);
 }
 
+/// Like `allow_any_form_target`, and also lets the origin of `url` frame the page. A URL without a
+/// web origin changes nothing.
+pub(crate) fn allow_framing_by(response: &mut Response, url: &str) {
+    let origin = Url::parse(url).map(|url| url.origin().ascii_serialization());
+    // A URL's host may contain characters that have a meaning in a policy.
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b":/.-".contains(&byte);
+    if let Ok(origin) = origin
+        && origin.starts_with("http")
+        && origin.bytes().all(is_plain)
+        && let Ok(policy) = BASE_POLICY
+            .replace(
+                "frame-ancestors 'none'",
+                &format!("frame-ancestors {origin}"),
+            )
+            .try_into()
+    {
+        let headers = response.headers_mut();
+        headers.insert(CONTENT_SECURITY_POLICY, policy);
+    }
+}
+
 /// Adds the security headers.
 pub fn secure_headers(headers: &mut HeaderMap) {
     let policy = HeaderValue::try_from(format!("{BASE_POLICY}; form-action 'self'"));
     let policy = policy.unwrap_or(HeaderValue::from_static("default-src 'none'"));
     // A page may bring its own policy.
-    headers.entry(CONTENT_SECURITY_POLICY).or_insert(policy);
+    let policy = headers.entry(CONTENT_SECURITY_POLICY).or_insert(policy);
+    let policy = policy.to_str().unwrap_or_default();
+    // The older header cannot name an origin.
+    if !policy.contains("frame-ancestors http") {
+        headers.insert(X_FRAME_OPTIONS, HeaderValue::from_static("DENY"));
+    }
     for (name, value) in [
         ("cache-control", "no-store"),
         (OPENER_POLICY, "same-origin"),
@@ -258,7 +285,6 @@ pub fn secure_headers(headers: &mut HeaderMap) {
     }
     for (name, value) in [
         ("x-content-type-options", "nosniff"),
-        ("x-frame-options", "DENY"),
         // `no-referrer` would make browsers send `Origin: null` with the portal's own forms.
         ("referrer-policy", "same-origin"),
     ] {
@@ -269,6 +295,26 @@ pub fn secure_headers(headers: &mut HeaderMap) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_plain_web_origin_may_frame_a_page() {
+        for (url, ancestors) in [
+            ("https://App.example:443/cb?a=b", "https://app.example"),
+            ("http://127.0.0.1:49152/cb", "http://127.0.0.1:49152"),
+            ("com.example.app:/back", "'none'"),
+            ("https://a.example;sandbox/", "'none'"),
+            ("https://*.example/", "'none'"),
+        ] {
+            let mut response = Response::default();
+            allow_any_form_target(&mut response);
+            allow_framing_by(&mut response, url);
+            secure_headers(response.headers_mut());
+            let headers = response.headers();
+            let policy = headers[CONTENT_SECURITY_POLICY].to_str().unwrap();
+            assert_eq!(policy.split_once("frame-ancestors ").unwrap().1, ancestors);
+            assert_eq!(headers.contains_key(X_FRAME_OPTIONS), ancestors == "'none'");
+        }
+    }
 
     #[test]
     fn only_the_pages_of_a_clients_login_keep_their_opener() {

@@ -26,7 +26,8 @@ pub use fields::FieldErrors;
 pub use layout::{Layout, Notice, Tone, Width};
 pub use middleware::secure_headers;
 pub(crate) use middleware::{
-    AUTHORIZE_PATH, END_SESSION_PATH, PeerAddress, allow_any_form_target, handle_page,
+    AUTHORIZE_PATH, END_SESSION_PATH, PeerAddress, allow_any_form_target, allow_framing_by,
+    handle_page,
 };
 pub(crate) use session::{Area, LOGIN_SCOPE, Login, LoginCookie};
 pub(crate) use site::Site;

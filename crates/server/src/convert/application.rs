@@ -51,6 +51,7 @@ pub fn to_message(settings: &Settings) -> ApplicationSettings {
             real_days: client.options.real_days,
             idle_timeout_seconds: client.options.idle_timeout_s.unwrap_or_default(),
             passive: client.options.is_passive,
+            confirm_logins: client.options.confirms_logins,
         }),
     }
 }
@@ -141,6 +142,7 @@ fn read_client(message: &ClientSettings) -> Result<Client, String> {
             real_days: message.real_days,
             idle_timeout_s: Some(message.idle_timeout_seconds).filter(|idle| *idle > 0),
             is_passive: message.passive,
+            confirms_logins: message.confirm_logins,
         },
     })
 }
@@ -176,6 +178,7 @@ mod tests {
                 real_days: true,
                 idle_timeout_seconds: 3_600,
                 passive: true,
+                confirm_logins: true,
                 ..ClientSettings::default()
             }),
         }

@@ -7,6 +7,7 @@
 use consensus::Line;
 use consensus::storage::audit::Selector;
 use domain::access::approval::{self, Act, ApprovalMap, ApprovedAct};
+use domain::access::update::ClientRules;
 use domain::audit::Row;
 use domain::directory::account::By;
 use domain::directory::participant::ParticipantChange;
@@ -47,12 +48,15 @@ struct Entry {
     expires_at: UnixMs,
     /// When the last approval's audit record was written, if it has a reason.
     recorded_at: Option<UnixMs>,
+    /// The operation as an older client signed it, if the node has added a default to it.
+    signed_act: Option<Act>,
 }
 
 impl Entry {
     fn from_approvals(state: &State, about: String, act: Act, by: &ApprovalMap) -> Option<Self> {
         let expiries = by.values().map(|approval| approval.statement.expires_at);
         Some(Self {
+            signed_act: without_default(&act, by),
             about,
             act,
             approvers: by.keys().map(ToString::to_string).collect(),
@@ -74,6 +78,20 @@ impl Entry {
         );
         !stays || self.count() < self.needed
     }
+}
+
+/// Returns a native client's registration without `confirms_logins`, if that is what was signed.
+fn without_default(act: &Act, by: &ApprovalMap) -> Option<Act> {
+    let mut signed = act.clone();
+    let (Act::Application(settings, _) | Act::Client(ClientException::Overlap(settings, _))) =
+        &mut signed
+    else {
+        return None;
+    };
+    settings.client.as_mut()?.options.confirms_logins = false;
+    let digest = signed.digest();
+    let is_signed = by.values().all(|one| one.statement.arguments == digest);
+    is_signed.then_some(signed)
 }
 
 /// Returns the operations that a line's state holds.
@@ -113,6 +131,7 @@ fn stored(state: &State, now: UnixMs) -> Vec<Entry> {
             needed: 2,
             expires_at: request.expires_at,
             recorded_at: None,
+            signed_act: None,
         })
     });
     acts.chain(requests).collect()
@@ -202,6 +221,14 @@ async fn list(
     for (line, state) in &lines {
         let mut entries = Vec::from_iter(in_memory.take());
         entries.extend(stored(state, now));
+        // Release 0.4.0's CLI distrusts a node that lists a field which it does not know.
+        if call.client_rules == ClientRules::UNNAMED {
+            for entry in &mut entries {
+                if let Some(signed) = entry.signed_act.take() {
+                    entry.act = signed;
+                }
+            }
+        }
         entries.retain(|entry| match wanted {
             "" => entry.is_waiting(),
             id => entry.act.id() == id,

@@ -158,6 +158,7 @@ fn new_authorization(line: &Line, shared: &Shared) -> Option<NewAuthorization> {
             is_silent: false,
             reports_phr: false,
         },
+        is_confirmed: false,
     })
 }
 

@@ -91,7 +91,7 @@ pub(crate) async fn authorize(cluster: &Cluster, client: &str, login: &Token, mo
             user_token: login.text.clone(),
             administrator_token: String::new(),
         }),
-        start_time: None,
+        ..AuthorizeRequest::default()
     };
     let call = rpc!(ProviderServiceClient::authorize);
     let response = send(&cluster.front(), &message, call).await.unwrap();

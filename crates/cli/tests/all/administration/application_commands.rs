@@ -33,6 +33,7 @@ fn applications_are_registered_updated_and_retired() {
     register(&cluster);
     update(&cluster);
     other_kinds(&cluster);
+    confirmation(&cluster);
     api_and_real_days(&cluster);
     retire(&cluster);
 }
@@ -224,6 +225,25 @@ fn other_kinds(cluster: &Cluster) {
     );
 }
 
+fn confirmation(cluster: &Cluster) {
+    let confirms = |id: &str| shown(cluster, id)["client"]["confirm_logins"] == true;
+    let fix = "application update mobile --confirm-logins";
+    let is_named = || cluster.operator(&["doctor"]).1.contains(fix);
+    assert!(confirms("mobile") && !confirms("batch") && !is_named());
+
+    let off = command("update", "mobile", &["--confirm-logins=false"]);
+    let warnings = ["lowers protection", "do not confirm logins to mobile"];
+    cluster.expect(&with(&off, &["--dry-run"]), 0, &warnings);
+    cluster.expect_two_approvals(&off, 0, "done, 2 of 2");
+    let relabel = command("update", "mobile", &["--label", "Mobile"]);
+    cluster.expect_two_approvals(&relabel, 0, "without --confirm-logins");
+    assert!(!confirms("mobile") && is_named());
+
+    let on = command("update", "mobile", &["--confirm-logins"]);
+    cluster.expect_two_approvals(&on, 0, "done, 2 of 2");
+    assert!(confirms("mobile") && !is_named());
+}
+
 fn api_and_real_days(cluster: &Cluster) {
     assert_eq!(shown(cluster, "mobile")["client"]["real_days"], true);
     let flags = [
@@ -274,6 +294,7 @@ fn protos_are_written_with_the_error_details() {
     assert!(output.status.success(), "{output:?}");
     for (root, name) in [
         ("proto", "tidemark/auth/v1/auth_service.proto"),
+        ("proto", "service-config.json"),
         ("crates/proto/details", "google/rpc/error_details.proto"),
     ] {
         let [written, source] = [folder.path(), &repository(root)]

@@ -223,6 +223,8 @@ behaviours! {
         restores_shape,
         /// A standing order can let the primary skip an unapproved drill, and lease a drill's branch.
         protects_drills,
+        /// A native client's logins can need the person's confirmation, and a new one's do.
+        confirms_native_logins,
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod admission;
 mod codes;
+pub(crate) mod confirmation;
 mod endings;
 mod histories;
 mod older_clients;
@@ -151,6 +152,7 @@ fn request(world: &mut World, login: TokenId, client: &str) -> NewAuthorization 
             is_silent: false,
             reports_phr: false,
         },
+        is_confirmed: false,
     }
 }
 

@@ -20,6 +20,7 @@ use proto::oidc::v1::authorize_response::Next;
 use proto::oidc::v1::refusal::Cause;
 
 use super::claims::{self, PHISHING_RESISTANT};
+use super::confirmation;
 use super::error::{Failure, ProtocolError};
 use super::parameters::{Parameters, QUERY_BYTES_MAX, encode, with_query};
 use super::provider::{FrontEnd, KnownClient, Provider, browser_token};
@@ -229,8 +230,8 @@ impl<'a> VerifiedRequest<'a> {
         }
         let start_time = body.start_time.as_ref().and_then(convert::read_time);
         let log_in = || self.require_login(&demands, start_time.unwrap_or(now));
-        let login =
-            provider.usable_login(browser_token(body.logins.as_ref(), known.settings.portal));
+        let token = browser_token(body.logins.as_ref(), known.settings.portal);
+        let login = provider.usable_login(token);
         let Some(login) = login.filter(|login| login.portal() == known.settings.portal) else {
             return Ok(log_in());
         };
@@ -277,6 +278,14 @@ impl<'a> VerifiedRequest<'a> {
                 Ok(self.refuse(&demands, Cause::NoRole, detail, reference))
             }
             Ok(()) if demands.accepts(login.factor()) => {
+                // Even a new login is no confirmation: it may have been made for another request.
+                if !known.satisfies(|client| !client.needs_confirmation(self.redirect_uri)) {
+                    let expected =
+                        confirmation::expected(&provider.issuer, &body.parameters, token);
+                    if demands.is_silent || body.confirmation != expected {
+                        return Ok(self.require_confirmation(&demands, expected));
+                    }
+                }
                 match self.issue_code(login, request).await {
                     Err(refusal) if refusal.is(&Rejection::TokenEnded) => Ok(log_in()),
                     issued => Ok(issued?),
@@ -348,6 +357,8 @@ impl<'a> VerifiedRequest<'a> {
             sid,
             issuer: self.provider.issuer.clone(),
             request,
+            // `serve` has checked it. A code for a denied login is refused in any case.
+            is_confirmed: self.known.client.needs_confirmation(self.redirect_uri),
         }));
         (code, command)
     }
@@ -399,6 +410,21 @@ impl<'a> VerifiedRequest<'a> {
         })
     }
 
+    /// It is a refusal, so that a front end that cannot ask the person still explains itself.
+    fn require_confirmation(&self, demands: &LoginDemands, confirmation: String) -> Next {
+        if demands.is_silent {
+            let problem = "the person must confirm each login to this client";
+            return self.error_response(&ProtocolError::new("consent_required", problem));
+        }
+        let detail = "the person did not confirm the login";
+        let mut next = self.refuse(demands, Cause::Unconfirmed, detail, None);
+        if let Next::Refusal(refusal) = &mut next {
+            refusal.detail = confirmation::UNSUPPORTED.to_owned();
+            refusal.confirmation = confirmation;
+        }
+        next
+    }
+
     fn refuse(
         &self,
         demands: &LoginDemands,
@@ -423,6 +449,7 @@ impl<'a> VerifiedRequest<'a> {
             return_form,
             reference: convert::text_or_empty(reference.as_ref()),
             portal: convert::portal(self.known.settings.portal).into(),
+            confirmation: String::new(),
         })
     }
 

@@ -8,6 +8,7 @@ mod applications;
 mod authorize;
 mod claims;
 mod client_authentication;
+mod confirmation;
 mod error;
 mod grant;
 mod logout;

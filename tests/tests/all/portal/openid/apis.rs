@@ -8,7 +8,10 @@ use serde_json::json;
 use super::relying_party::{
     CALLBACK, INTROSPECT, SILENT, TOKEN, VERIFIER, assert_error, body, decode_form,
 };
-use super::{ApplicationSettings, ClientSettings, Provider, RelyingParty, assert_refusal_page};
+use super::{
+    ApplicationSettings, ClientSettings, Provider, RelyingParty, assert_framed_by,
+    assert_refusal_page, confirm,
+};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn provider_serves_apis_and_native_applications() {
@@ -20,6 +23,7 @@ async fn provider_serves_apis_and_native_applications() {
             refresh_token_is_active_only_with_its_hint,
             loopback_code_is_bound_to_the_requested_port,
             form_post_carries_codes_and_errors,
+            only_a_silent_form_post_may_be_framed_by_the_redirects_origin,
             failed_authentication_is_recorded_without_secrets,
             passive_client_does_not_keep_the_login_alive
         ]
@@ -98,9 +102,10 @@ async fn loopback_code_is_bound_to_the_requested_port(p: &Provider) {
         (client.public_client, client.redirect_uris) = (true, vec![registered.to_owned()]);
     });
     let native = native.await;
-    let redirect = native
+    let page = native
         .authorize(&p.browser, &[("redirect_uri", requested)])
         .await;
+    let redirect = confirm(&p.browser, &page).await;
     let (target, query) = redirect.header("location").split_once('?').unwrap();
     assert_eq!(target, requested);
     let found = decode_form(query);
@@ -156,6 +161,24 @@ async fn form_post_carries_codes_and_errors(p: &Provider) {
                 .contains("form-action")
         );
     }
+}
+
+async fn only_a_silent_form_post_may_be_framed_by_the_redirects_origin(p: &Provider) {
+    let (mode, stranger) = (("response_mode", "form_post"), p.site.browser());
+    for (browser, field) in [(&p.browser, "code"), (&stranger, "error")] {
+        let page = p.app.authorize(browser, &[mode, SILENT]).await;
+        page.assert_has(&format!("name=\"{field}\""));
+        assert_framed_by(&page, Some("https://app.invalid"));
+        assert_eq!(page.body.matches("<form").count(), 1);
+        assert_framed_by(&p.app.authorize(browser, &[mode]).await, None);
+    }
+    let unverified = ("redirect_uri", "https://other.invalid/callback");
+    let page = p
+        .app
+        .authorize(&p.browser, &[mode, SILENT, unverified])
+        .await;
+    assert_refusal_page(&page, 400, "is not registered");
+    assert_framed_by(&page, None);
 }
 
 async fn failed_authentication_is_recorded_without_secrets(p: &Provider) {

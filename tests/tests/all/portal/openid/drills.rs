@@ -7,7 +7,7 @@ use tests::cast::WONG;
 use tests::cluster::WEST;
 
 use super::relying_party::{DISCOVERY, RelyingParty, SILENT, Tokens, assert_error, body};
-use super::{Browser, ISSUER, Instance, Provider, assert_refusal_page, log_in};
+use super::{Browser, ISSUER, Instance, Provider, assert_refusal_page, confirm, log_in, native};
 use crate::failover::centres::wait_until_protected;
 use crate::failover::under_load::switch_with_retry;
 
@@ -37,6 +37,7 @@ async fn only_clients_that_opted_in_take_part_in_a_drill_and_its_end_logs_them_o
     let p = Box::pin(Provider::start()).await;
     let (cluster, stock) = (&p.site.cluster, register_stock_client(&p).await);
     assert_not_available(&stock, &p.browser).await;
+    let desktop = native::register(&p).await;
     let at_primary = p.flow(&[]).await;
     assert_eq!(session_flags(&at_primary), [true, false]);
 
@@ -47,6 +48,8 @@ async fn only_clients_that_opted_in_take_part_in_a_drill_and_its_end_logs_them_o
     assert_eq!(on_branch.claims["sub"], at_primary.claims["sub"]);
     p.app.assert_invalid(&at_primary).await;
     p.app.assert_valid(&on_branch).await;
+    let question = desktop.authorize(&browser, &[native::LOOPBACK]).await;
+    native::returned(&confirm(&browser, &question).await, "code");
     assert_not_available(&stock, &browser).await;
 
     Box::pin(cluster.closed()).await;

@@ -23,6 +23,8 @@ mod hours;
 mod jwt;
 mod logout;
 mod mistakes;
+mod native;
+mod outage;
 mod receiver;
 mod relying_party;
 
@@ -213,6 +215,33 @@ async fn log_in(
     Box::pin(portal.follow_clock(cluster)).await;
     let fields = [("step", "login"), ("code", code.as_str())];
     browser.submit(&form, &fields).await
+}
+
+/// Asserts that the portal asks for the person's confirmation, and returns the form's action and body.
+#[track_caller]
+fn confirmation_form(page: &Page) -> (&str, String) {
+    assert_eq!((page.status, page.header("location")), (200, ""));
+    assert!(!page.body.contains("code=") && !page.body.contains("name=\"code\""));
+    let value = page.between("name=\"confirmation\" value=\"", "\"");
+    let action = page.between("<form method=\"post\" action=\"", "\"");
+    (action, page.form(&[("confirmation", value)]))
+}
+
+async fn confirm(browser: &Browser, page: &Page) -> Page {
+    let (action, form) = confirmation_form(page);
+    browser.post(action, &form).await
+}
+
+/// Asserts which origin may frame the page, if any.
+#[track_caller]
+fn assert_framed_by(page: &Page, origin: Option<&str>) {
+    let mut policy = page.header("content-security-policy").split("; ");
+    let ancestors = policy.find_map(|one| one.strip_prefix("frame-ancestors "));
+    let expected = origin.map_or(("'none'", "DENY"), |origin| (origin, ""));
+    assert_eq!(
+        (ancestors.unwrap(), page.header("x-frame-options")),
+        expected
+    );
 }
 
 /// Asserts that the portal shows its own page for a refusal, and does not redirect to the client.

@@ -135,6 +135,7 @@ fn apply_client(client: &mut ClientSettings, flags: &Client) -> Result<(), Failu
         flags.backchannel_logout_uri.clone(),
     );
     set(&mut client.url, flags.url.clone());
+    set(&mut client.confirm_logins, flags.confirm_logins);
     set(&mut client.waive_pkce, flags.waive_pkce);
     set(
         &mut client.algorithm,
@@ -222,6 +223,18 @@ pub(super) fn warnings(old: Option<&Settings>, new: &Settings, ends_secret: bool
         warnings.push(format!(
             "without --backchannel-logout-uri, people may stay logged in to {id} after a logout, \
              a suspension or a drill"
+        ));
+    }
+    if client.lacks_confirmation() {
+        warnings.push(format!(
+            "without --confirm-logins, any program on a person's device can pose as {id}, and get \
+             their tokens unnoticed"
+        ));
+    }
+    if client.options.confirms_logins && !client.is_native() {
+        warnings.push(format!(
+            "--confirm-logins has no effect on {id}: it applies only to a public client's loopback \
+             and private-use redirect URIs"
         ));
     }
     if !client.serves_real_days() {

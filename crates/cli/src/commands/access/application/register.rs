@@ -1,9 +1,11 @@
 //! `application register` and `application update`: one operator's approval of new settings.
 
 use domain::access::approval::Act;
-use domain::apply::rules;
+use domain::apply::rules::{self, Rules};
 use domain::sso::application::Settings;
-use proto::operator::v1::{RegisterApplicationRequest, RegisterApplicationResponse};
+use proto::operator::v1::{
+    ApplicationSettings, RegisterApplicationRequest, RegisterApplicationResponse,
+};
 use serde_json::json;
 use server::convert::application::to_message;
 
@@ -31,10 +33,15 @@ pub(super) async fn run(
     let seen = node.seen().await?;
     let registry = Registry::read(&node).await?;
     let known = registry.registered(id);
-    let is_upgraded = node.status().await?.rules_version >= rules::V6;
-    let settings = new_settings(&registry, flags, update, is_upgraded)?;
+    let version = node.status().await?.rules_version;
+    let is_upgraded = version >= rules::V6;
+    let settings = new_settings(&registry, flags, update, version)?;
     let overlap_s = update.and_then(|update| update.overlap).map(edit::seconds);
     // An older node would ignore these fields, and report a wrong signature.
+    if settings.confirms_logins() && !Rules::from_version(version).confirms_native_logins() {
+        let problem = "--confirm-logins needs every node to run release 0.5.0 or later";
+        return Err(Failure::pre_check(problem).next("finish the upgrade, or omit the flag"));
+    }
     if !is_upgraded && (settings.has_options() || overlap_s.is_some()) {
         let problem = "--api, --audience, --real-days, --idle-timeout, --keep-alive and --overlap \
                        need every node to run release 0.4.0 or later";
@@ -137,7 +144,7 @@ fn new_settings(
     registry: &Registry,
     flags: &Register,
     update: Option<&Update>,
-    is_upgraded: bool,
+    rules_version: u32,
 ) -> Result<Settings, Failure> {
     let id = flags.id.as_str();
     let known = registry.registered(id);
@@ -145,9 +152,22 @@ fn new_settings(
     let existing = known
         .filter(|known| !known.is_retired())
         .and_then(|known| known.settings.client.as_ref());
-    let real_days = existing.map_or(is_upgraded, |client| client.options.real_days);
+    let real_days = existing.map_or(rules_version >= rules::V6, |client| {
+        client.options.real_days
+    });
+    let apply_flags = |base: ApplicationSettings| -> Result<Settings, Failure> {
+        let mut settings = edit::apply(base, flags, &registry.issuers(), real_days)?;
+        if flags.client.confirm_logins.is_none()
+            && Rules::from_version(rules_version).confirms_native_logins()
+            && let Some(client) = &mut settings.client
+        {
+            client.options.confirms_logins = client.confirms_by_default(existing)
+                || existing.is_some_and(|old| old.options.confirms_logins);
+        }
+        Ok(settings)
+    };
     let Some(update) = update else {
-        let settings = edit::apply(edit::defaults(id), flags, &registry.issuers(), real_days)?;
+        let settings = apply_flags(edit::defaults(id))?;
         // Registering replaces every setting, so a forgotten flag would drop a rule.
         if let Some(known) = known.filter(|known| !known.is_retired() && known.settings != settings)
         {
@@ -170,7 +190,7 @@ fn new_settings(
     for setting in &update.clear {
         edit::clear(&mut settings, *setting);
     }
-    edit::apply(settings, flags, &registry.issuers(), real_days)
+    apply_flags(settings)
 }
 
 /// Approving other settings discards the waiting approvals. An operator may correct their own

@@ -4,14 +4,17 @@
 use std::collections::BTreeMap;
 
 use domain::UnixMs;
+use domain::apply::rules::Rules;
+use domain::sso::client::Client;
 use proto::admin::v1::{
     ActReviewState, ChangeRequestState, ListActReviewsRequest, ListChangeRequestsRequest,
 };
 use proto::audit::v1::GetCheckpointRequest;
 use proto::operator::v1::{
-    GetCalendarRequest, GetCalendarResponse, GetStatusResponse, KeyStage, LintCalendarRequest,
-    ListApplicationsRequest, ListKeysRequest,
+    ApplicationSettings, GetCalendarRequest, GetCalendarResponse, GetStatusResponse, KeyStage,
+    LintCalendarRequest, ListApplicationsRequest, ListKeysRequest,
 };
+use server::convert::application::read_settings;
 
 use super::{Check, Level, NodeProbe, grants};
 use crate::args::Connection;
@@ -49,7 +52,8 @@ pub(super) async fn of(
     checks.extend(or_not_run("grants", grants::check(node, now).await));
     // Under earlier rules, operators could not follow the advice.
     if status.rules_version >= domain::apply::rules::V6 {
-        checks.extend(or_not_run("clients", clients(node).await));
+        let rules = Rules::from_version(status.rules_version);
+        checks.extend(or_not_run("clients", clients(node, rules).await));
     }
     if status.rules_version >= domain::apply::rules::V7 {
         checks.extend(or_not_run("waivers", super::waivers::check(node).await));
@@ -59,25 +63,46 @@ pub(super) async fn of(
     checks
 }
 
-/// Names the clients that a real business day at the secondary would lock out.
-async fn clients(node: &Operator) -> Result<Vec<Check>, Failure> {
+async fn clients(node: &Operator, rules: Rules) -> Result<Vec<Check>, Failure> {
     let request = node.request(ListApplicationsRequest {}, None);
     let all = match read_response(node.application().list_applications(request).await) {
         Err(failure) if failure.reason.as_deref() == Some("SCRIPT_MAY_NOT") => Vec::new(),
         response => response?.applications,
     };
     let working = all.into_iter().filter(|one| one.retire_time.is_none());
+    let working: Vec<_> = working.filter_map(|one| one.settings).collect();
+    let mut checks = Vec::from_iter(locked_out_clients(&working));
+    if rules.confirms_native_logins() {
+        checks.extend(working.iter().filter_map(unconfirmed_client));
+    }
+    Ok(checks)
+}
+
+/// Names a native client that gets codes without the person's confirmation.
+fn unconfirmed_client(message: &ApplicationSettings) -> Option<Check> {
+    let settings = read_settings(message).ok()?;
+    settings.client.filter(Client::lacks_confirmation)?;
+    let id = settings.id;
+    let found = format!("any program on a person's device can pose as {id} unnoticed");
+    let next = format!(
+        "two operators run tidemark application update {id} --confirm-logins --reason TEXT"
+    );
+    Some(Check::problem(Level::Warning, "clients", found, next))
+}
+
+/// Names the clients that a real business day at the secondary would lock out.
+fn locked_out_clients(working: &[ApplicationSettings]) -> Option<Check> {
     let locked_out: Vec<_> = working
-        .filter_map(|one| one.settings)
+        .iter()
         .filter(|one| {
             one.client
                 .iter()
                 .any(|client| !client.real_days && !client.allow_drills)
         })
-        .map(|one| one.application)
+        .map(|one| one.application.as_str())
         .collect();
     if locked_out.is_empty() {
-        return Ok(Vec::new());
+        return None;
     }
     let found = format!(
         "nobody can use {} on a real business day at the secondary",
@@ -85,7 +110,7 @@ async fn clients(node: &Operator) -> Result<Vec<Check>, Failure> {
     );
     let next =
         "tidemark application update ID --real-days; on such a day, tidemark application admit";
-    Ok(vec![Check::problem(Level::Warning, "clients", found, next)])
+    Some(Check::problem(Level::Warning, "clients", found, next))
 }
 
 async fn keys(node: &Operator) -> Result<Vec<Check>, Failure> {

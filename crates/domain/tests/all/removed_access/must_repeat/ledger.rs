@@ -184,6 +184,21 @@ fn lost_policy_keeps_only_its_restrictions_until_they_are_waived() {
 }
 
 #[test]
+fn lost_confirmation_of_a_native_client_is_held_until_it_is_waived() {
+    use crate::sso::confirmation::native;
+    let mut world = World::in_session_1();
+    register(&mut world, &native(false));
+    let history = lose(&mut world, |old| register(old, &native(true)));
+    let confirms = |world: &World| {
+        let known = world.state.sso().applications().next().unwrap();
+        known.settings.confirms_logins()
+    };
+    assert!(confirms(&world));
+    waive_all(&mut world, &history);
+    assert!(!confirms(&world));
+}
+
+#[test]
 fn lost_application_settings_keep_only_their_restrictions_until_they_are_waived() {
     let mut world = World::in_session_1();
     let before = settings(WIKI);
