@@ -12,6 +12,8 @@ use std::{env, fs};
 
 use protox::prost_reflect::{DynamicMessage, ReflectMessage as _, Value};
 
+const SERVICE_CONFIG: &str = "service-config.json";
+
 fn main() -> Result<(), Box<dyn Error>> {
     let root = PathBuf::from(env::var("CARGO_MANIFEST_DIR")?).join("../../proto");
     println!("cargo:rerun-if-changed={}", root.display());
@@ -32,7 +34,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         compiler.encode_file_descriptor_set(),
     )?;
     let details = PathBuf::from(env::var("CARGO_MANIFEST_DIR")?).join("details");
-    fs::write(out.join("sources.rs"), embedded(&[&root, &details])?)?;
+    fs::write(out.join("sources.rs"), embedded(&root, &details)?)?;
     let pool = compiler.descriptor_pool();
     let redaction = secrets::Redaction::new(&pool)?;
     fs::write(out.join("redacted.rs"), redaction.code)?;
@@ -48,9 +50,10 @@ fn main() -> Result<(), Box<dyn Error>> {
 }
 
 /// Returns the expression for `SOURCES`.
-fn embedded(roots: &[&Path]) -> Result<String, Box<dyn Error>> {
-    let mut files = Vec::new();
-    for root in roots {
+fn embedded(own: &Path, details: &Path) -> Result<String, Box<dyn Error>> {
+    let config = fs::read_to_string(own.join(SERVICE_CONFIG))?;
+    let mut files = vec![(SERVICE_CONFIG.to_owned(), config)];
+    for root in [own, details] {
         let mut paths = Vec::new();
         collect(root, &mut paths)?;
         for path in paths {

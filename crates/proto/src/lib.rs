@@ -36,5 +36,6 @@ mod redacted {
 /// reflection.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
 
-/// The import path and the text of every `.proto` file, including those of error details.
+/// The import path and the text of every `.proto` file, including those of error details, and of
+/// the gRPC service config.
 pub const SOURCES: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/sources.rs"));

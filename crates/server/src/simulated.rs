@@ -85,6 +85,7 @@ pub fn edge(parts: SimulatedEdgeParts) -> Result<Edge, Error> {
         card_identity: credential::pki::card::CardIdentity::default(),
         card_urls: None,
         stopping: parts.stopping,
+        dev: None,
     }))
 }
 
@@ -101,7 +102,7 @@ where
     C: AsyncRead + AsyncWrite + Connected<ConnectInfo = SimulatedChain> + Unpin + Send + 'static,
 {
     let gate = Gate::new(listener, edge.parts().table.clone(), edge.node().clone());
-    let routes = rpc::routes(edge, listener)?;
+    let routes = rpc::routes(edge, listener);
     let mut server = Server::builder().layer(gate);
     server
         .add_routes(routes)

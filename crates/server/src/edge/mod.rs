@@ -29,7 +29,9 @@ use crate::admission::hashing::HashingPool;
 use crate::config::authenticator::AuthenticatorIssuer;
 use crate::config::reloadable::Reloadable;
 use crate::convert::status::{self, Refusal};
+use crate::transport::dev_hooks::DevHooks;
 use crate::edge::account_index::AccountIndex;
+use crate::edge::monitor::changeover::ChangeoverTracker;
 use crate::edge::monitor::login_report::LoginReporter;
 use crate::edge::monitor::logouts::LogoutStats;
 use crate::edge::monitor::lowered::Comparison;
@@ -102,6 +104,8 @@ pub struct EdgeParts {
     pub settings_toml: String,
     /// Becomes true when the node starts to shut down.
     pub stopping: watch::Receiver<bool>,
+    /// The hooks of `tidemark dev`.
+    pub dev: Option<DevHooks>,
 }
 
 struct Inner {
@@ -111,6 +115,7 @@ struct Inner {
     keys: KeyStatus,
     account_index: AccountIndex,
     progress: ProgressTracker,
+    changeover: ChangeoverTracker,
     revocation_fetches: RevocationFetches,
     logout_stats: LogoutStats,
     uncovered_cards: UncoveredCards,
@@ -155,6 +160,7 @@ impl Edge {
                 loaded_backup: watch::Sender::default(),
                 account_index: AccountIndex::default(),
                 progress: ProgressTracker::default(),
+                changeover: ChangeoverTracker::default(),
                 revocation_fetches: RevocationFetches::default(),
                 logout_stats: LogoutStats::default(),
                 uncovered_cards: UncoveredCards::default(),
@@ -248,6 +254,25 @@ impl Edge {
     /// The tracker of nodes that are behind or stalled.
     pub(crate) fn progress(&self) -> &ProgressTracker {
         &self.inner.progress
+    }
+
+    pub(crate) fn changeover(&self) -> &ChangeoverTracker {
+        &self.inner.changeover
+    }
+
+    /// How far this node's clock is ahead of the one that front ends and OpenID Connect clients
+    /// use. That is zero, except in `tidemark dev`.
+    pub(crate) fn client_clock_lag_ms(&self) -> u64 {
+        let offset = |_| self.node().main().state().header().clock_offset_ms;
+        let offset = self.parts().dev.as_ref().map_or(0, offset);
+        u64::try_from(offset).unwrap_or(0)
+    }
+
+    /// The hooks of `tidemark dev`, once they know the present time.
+    pub(crate) fn dev_hooks(&self) -> Option<&DevHooks> {
+        let hooks = self.parts().dev.as_ref()?;
+        hooks.observe_clock(self.node().base_time(), self.client_clock_lag_ms());
+        Some(hooks)
     }
 
     /// The results of the scheduled downloads of revocation lists.

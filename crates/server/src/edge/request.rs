@@ -24,6 +24,7 @@ use crate::admission::client_address::{self, rate_limit_key};
 use crate::admission::hashing::Lane;
 use crate::convert::status::{Field, Refusal};
 use crate::identity::Caller;
+use crate::transport::dev_hooks::DevHooks;
 use crate::transport::gate::{CallContext, ReadConsistency};
 use crate::transport::grpc_web::ProxiedAddress;
 use crate::transport::method_table::Rpc;
@@ -34,6 +35,8 @@ pub const REASON_HEADER: &str = "tidemark-reason-bin";
 /// Maximum length of a reason, in bytes.
 pub const REASON_BYTES_MAX: usize = domain::schedule::session::REASON_BYTES_MAX;
 
+/// The header that a gRPC library adds when its retry policy repeats a call.
+const PREVIOUS_ATTEMPTS: &str = "grpc-previous-rpc-attempts";
 const BEARER: &str = "Bearer ";
 
 /// A request message with its caller and metadata.
@@ -72,6 +75,10 @@ pub struct CallHead {
     pub(crate) client_rules: ClientRules,
     /// The caller's deadline, from the `grpc-timeout` header.
     pub deadline: Option<Instant>,
+    /// Whether the caller's gRPC library has sent this call before.
+    pub(crate) is_repeated: bool,
+    /// For a front end of `tidemark dev`: the hooks, and the machine's time at the call's arrival.
+    pub(crate) dev: Option<(DevHooks, UnixMs)>,
     /// The person's address as reported by the proxy, for gRPC-Web calls.
     pub proxied_address: Option<IpAddr>,
     /// The person's address, set by `client_address`.
@@ -111,6 +118,8 @@ impl CallHead {
             reason: reason(metadata)?,
             client_rules: client_rules(metadata)?,
             deadline: deadline(metadata),
+            is_repeated: metadata.contains_key(PREVIOUS_ATTEMPTS),
+            dev: None,
             proxied_address: extensions
                 .get::<ProxiedAddress>()
                 .map(|ProxiedAddress(address)| *address),
@@ -217,6 +226,8 @@ impl CallHead {
         let should_be = "a UUIDv7 generated for this request";
         let malformed = || Refusal::malformed(Field::Other("request_id"), should_be);
         let id: RequestId = id.parse().map_err(|_| malformed())?;
+        let dev = self.dev.as_ref();
+        let id = dev.map_or(id, |(hooks, now)| hooks.redate(id, *now));
         let minted = id.minted_at().ok_or_else(malformed)?;
         let mut bytes =
             zeroize::Zeroizing::new(Vec::with_capacity(body.len() + self.rpc.path.len() + 33));

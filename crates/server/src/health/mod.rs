@@ -21,6 +21,9 @@ pub mod prediction;
 pub mod probes;
 pub mod rules;
 
+/// The health name in `proto/service-config.json`. See [`probes::takes_calls`].
+pub const STEERING_NAME: &str = "tidemark.serving";
+
 /// How often a `Watch` call checks the status. It must poll, because a session opens at a set time
 /// without any event.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);

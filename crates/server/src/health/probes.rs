@@ -12,8 +12,10 @@ use proto::health::LAG_MAX;
 
 use crate::config::certificates;
 use crate::edge::Edge;
+use crate::edge::monitor::changeover::TimedService;
 use crate::edge::monitor::halt::{self, Halt};
-use crate::edge::monitor::service::Service;
+use crate::edge::monitor::service::{OutageCause, Service};
+use crate::identity::Listener;
 use crate::transport::plain_http::{self, TEXT};
 
 /// Why people cannot log in at a node.
@@ -143,6 +145,30 @@ pub fn open_session(edge: &Edge) -> Result<SessionId, NotServingReason> {
             Err(NotServingReason::Changing)
         }
         Err(_) => Err(NotServingReason::Closed),
+    }
+}
+
+/// Whether a gRPC channel that knows all nodes should send its calls to this listener: the node
+/// serves logins, or knows that no centre does, and can say when one will.
+///
+/// During a change-over or a takeover this is false everywhere, so the channel holds its calls. A
+/// node that cannot see the serving centre must not take them, because that centre may be working.
+#[must_use]
+pub fn takes_calls(edge: &Edge, listener: Listener) -> bool {
+    if open_session(edge).is_ok() {
+        return true;
+    }
+    let now = TimedService::current(edge);
+    match &now.service {
+        // The landing page needs no leader.
+        Service::Closed(_) => match readiness(edge) {
+            Ok(()) => true,
+            Err(why) => why == NotServingReason::NoLeader && listener == Listener::Front,
+        },
+        Service::Down(_, OutageCause::Unopened | OutageCause::AwaitsRollover(_)) => {
+            !now.is_opening() && readiness(edge).is_ok()
+        }
+        Service::Served(_) | Service::Changing(_) | Service::Down(..) => false,
     }
 }
 

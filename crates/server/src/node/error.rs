@@ -114,9 +114,6 @@ pub enum Error {
     /// The list of breached passwords cannot be used.
     #[error(transparent)]
     Breached(#[from] credential::password::breached::Error),
-    /// gRPC reflection cannot be built from the proto descriptors.
-    #[error("cannot start gRPC reflection: {0}")]
-    Reflection(#[from] tonic_reflection::server::Error),
 }
 
 impl Error {

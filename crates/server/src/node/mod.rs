@@ -26,6 +26,7 @@ use crate::admission::hashing::HashingPool;
 use crate::config::reloadable::Reloadable;
 use crate::config::web::WebOrigins;
 use crate::config::{Config, peer_name};
+use crate::transport::dev_hooks::DevHooks;
 use crate::edge::read_log::ReadLog;
 use crate::edge::{self, Edge, EdgeParts};
 use crate::health::metrics;
@@ -81,6 +82,8 @@ pub struct Environment {
     /// Called if the node has no id yet, and so may wait indefinitely for its peers. The listeners
     /// are already bound.
     pub on_joining: fn(),
+    /// The hooks of `tidemark dev`. They are ignored unless the cluster has a simulated clock.
+    pub dev: Option<DevHooks>,
 }
 
 impl Default for Environment {
@@ -92,6 +95,7 @@ impl Default for Environment {
             mail_pace: post::RetryPace::default(),
             peer_overrides: BTreeMap::new(),
             on_joining: || (),
+            dev: None,
         }
     }
 }
@@ -222,6 +226,7 @@ impl Node {
             card_identity: config.card_identity,
             card_urls: card.as_ref().map(|card| card.urls.clone()),
             stopping: serving.stopping(),
+            dev: environment.dev.filter(|_| founding.simulated_clock),
         });
         let caller_certificates = CallerCertificates::default();
         let certificates = Box::new(CertificateReloader {
@@ -308,7 +313,7 @@ impl Node {
                 Listener::Peer => gate.with_founding(Arc::clone(&founding)),
                 Listener::Front | Listener::Back | Listener::Operator => gate,
             };
-            let routes = rpc::routes(&self.edge, listener)?;
+            let routes = rpc::routes(&self.edge, listener);
             let web = match listener {
                 Listener::Front => web,
                 Listener::Back | Listener::Operator | Listener::Peer => &no_web,

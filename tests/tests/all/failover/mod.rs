@@ -12,4 +12,5 @@ pub(crate) mod promotion;
 pub(crate) mod protection;
 mod retries;
 pub(crate) mod steering;
+mod stock_channel;
 pub(crate) mod under_load;

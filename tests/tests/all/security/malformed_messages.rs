@@ -11,10 +11,6 @@ use tonic::{Code, Request};
 
 /// An unterminated varint, which is invalid for every message type.
 const GARBAGE: [u8; 48] = [0xff; 48];
-/// The path of the gRPC server reflection RPC.
-const REFLECTION: &str = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
-/// A reflection request that lists all services: field 7, with an empty string.
-const LIST_SERVICES: [u8; 2] = [0x3a, 0];
 /// Larger than a listener's message size limit.
 const TOO_LARGE: usize = 2 * server::config::MESSAGE_BYTES_MAX;
 
@@ -82,14 +78,5 @@ async fn rpc_sent_to_the_wrong_listener_is_rejected_as_unknown() {
         .await
         .unwrap_err();
     assert_eq!(refusal::reason(&refused).as_deref(), Some("UNKNOWN_RPC"));
-
-    // Only operators may use reflection (accounts.md, "Who calls").
-    let reflected =
-        async |endpoint: &Endpoint| send(endpoint, REFLECTION, LIST_SERVICES.to_vec()).await;
-    reflected(&cluster.operators(1)[0]).await.unwrap();
-    for endpoint in [&cluster.front()[0], &cluster.back()[0]] {
-        let refused = reflected(endpoint).await.unwrap_err();
-        assert_eq!(refusal::reason(&refused).as_deref(), Some("UNKNOWN_RPC"));
-    }
     cluster.end().await;
 }

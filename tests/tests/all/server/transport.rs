@@ -59,18 +59,34 @@ async fn gzip_is_accepted_up_to_the_message_limit_and_other_encodings_are_reject
     cluster.end().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn grpc_server_reflection_v1alpha_lists_the_services() {
-    let cluster = Cluster::small(Shape::OneNode).await;
-    let mut client = ServerReflectionClient::new(cluster.dial_operator(1, 1));
+async fn reflect(channel: tonic::transport::Channel, request: MessageRequest) -> String {
     let request = ServerReflectionRequest {
         host: String::new(),
-        message_request: Some(MessageRequest::ListServices(String::new())),
+        message_request: Some(request),
     };
+    let mut client = ServerReflectionClient::new(channel);
     let responses = client.server_reflection_info(tokio_stream::once(request));
     let response = responses.await.unwrap().into_inner().message().await;
-    let listed = format!("{response:?}");
-    assert!(listed.contains("tidemark.auth.v1.AuthService"), "{listed}");
+    format!("{:?}", response.unwrap().unwrap().message_response)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reflection_lists_only_the_services_of_its_listener() {
+    let cluster = Cluster::small(Shape::OneNode).await;
+    let listeners = [
+        (cluster.front()[0].channel.clone(), "v1.AuthService"),
+        (cluster.back()[0].channel.clone(), "v1.TokenService"),
+        (cluster.dial_operator(1, 1), "v1.SessionService"),
+    ];
+    for (channel, own) in &listeners {
+        let listed = reflect(channel.clone(), MessageRequest::ListServices(String::new())).await;
+        for (_, service) in &listeners {
+            assert_eq!(listed.contains(service), service == own, "{listed}");
+        }
+        let details = MessageRequest::FileContainingSymbol("google.rpc.ErrorInfo".to_owned());
+        let described = reflect(channel.clone(), details).await;
+        assert!(described.contains("FileDescriptorResponse"), "{described}");
+    }
     cluster.end().await;
 }
 

@@ -126,6 +126,12 @@ async fn grpc_web_is_served_only_to_configured_origins() {
     ))
     .await;
 
+    let reflection = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
+    let head = post(ORIGIN).replace(PATH, reflection);
+    // One frame, with a request to list the services.
+    let refused = send(&cluster, &head, &[0, 0, 0, 0, 2, 0x3a, 0]).await;
+    assert_eq!(refused.unwrap().header("grpc-status"), Some("12"));
+
     let preflight_response = send(&cluster, &preflight(ORIGIN), b"").await.unwrap();
     assert_eq!(preflight_response.status, 204);
     assert_eq!(

@@ -10,8 +10,10 @@ use std::iter::repeat_n;
 use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
-use domain::NodeId;
-use futures::future::join_all;
+use domain::{CentreName, NodeId};
+use futures::StreamExt as _;
+use futures::future::{join_all, ready};
+use futures::stream::FuturesUnordered;
 use proto::peer::v1::{self as peer, GetNodeStatusRequest, GetNodeStatusResponse};
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior};
@@ -194,6 +196,22 @@ pub(crate) async fn poll(
         Some((peer.node, ahead))
     });
     join_all(requests).await.into_iter().flatten().collect()
+}
+
+/// Whether most nodes of the centre respond to a status call. It does not wait for the rest.
+pub(crate) async fn probe(peers: &Peers, centre: &CentreName) -> bool {
+    let nodes = peers.of_centre(centre);
+    let majority = nodes.len() / 2 + 1;
+    let calls = nodes.into_iter().map(|node| async move {
+        let request = GetNodeStatusRequest {
+            cluster: peers.cluster().0.to_vec().into(),
+        };
+        let mut client = peers.client(node)?;
+        let response = tokio::time::timeout(STATUS_TIMEOUT, client.get_node_status(request)).await;
+        response.ok()?.ok().map(drop)
+    });
+    let responses = calls.collect::<FuturesUnordered<_>>().filter_map(ready);
+    responses.take(majority).count().await == majority
 }
 
 /// The voters named in the accepted promotion order. They may be the only nodes left in their

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use domain::schedule::calendar::Session;
 use domain::topology::witness::LEADER_SILENCE_MS;
-use domain::{ClusterId, Digest, LineId, NodeId, UnixMs};
+use domain::{CentreName, ClusterId, Digest, LineId, NodeId, UnixMs};
 use failover_rules::membership;
 use proto::peer::v1 as peer;
 
@@ -56,6 +56,12 @@ impl PeerMonitor {
         let base = self.local.clock.base().as_ref();
         let responders = clock_check::poll(self.local.peers(), base, self.statuses()).await;
         responders.into_keys().collect()
+    }
+
+    /// Calls the centre's nodes now. Returns true as soon as most of them have responded.
+    #[crate::boxed]
+    pub async fn probe_centre(&self, centre: &CentreName) -> bool {
+        clock_check::probe(self.local.peers(), centre).await
     }
 
     /// The latest status report from each peer.

@@ -127,6 +127,11 @@ pub enum Refusal {
         /// The session's id.
         session: SessionId,
     },
+    /// Logins are moving between the centres, or the centre that should serve them is silent.
+    Changeover {
+        /// The centre that should serve, as far as this node knows.
+        centre: Option<CentreName>,
+    },
     /// The call is for a shadow drill (one that runs beside production), but no such drill is
     /// serving now.
     ShadowClosed {

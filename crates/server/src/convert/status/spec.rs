@@ -215,6 +215,12 @@ pub(super) fn from_refusal(refusal: Refusal) -> ErrorSpec {
                  shortly"),
         )
         .with("session", session),
+        Refusal::Changeover { centre } => {
+            let message = "logins are moving between the data centres, or the serving one does not \
+                           respond; nothing was changed. Try again shortly";
+            let spec = ErrorSpec::retry(Code::Unavailable, "CENTRE_CHANGING", RETRY_SOON, message);
+            centre.iter().fold(spec, |spec, at| spec.with("centre", at))
+        }
         Refusal::ShadowClosed { why } => ErrorSpec::precondition(
             "SESSION_CLOSED",
             format!("the drill site is closed: {why}; see `tidemark session list`"),
@@ -393,7 +399,7 @@ fn from_transport_rejection(why: TransportRejection) -> ErrorSpec {
             Code::InvalidArgument,
             "MALFORMED_MESSAGE",
             "the message is not a valid request for this RPC; nothing was changed. Compare the \
-             client's protos with the service's (the operator listener offers reflection)",
+             client's protos with the service's (gRPC reflection describes them)",
         ),
         TransportRejection::TooLarge => ErrorSpec::new(
             Code::InvalidArgument,

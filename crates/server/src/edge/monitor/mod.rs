@@ -1,5 +1,6 @@
 //! This node's view of the cluster: peers' reports, replication lag, and a branch's changes.
 
+pub(crate) mod changeover;
 pub(crate) mod halt;
 pub(crate) mod login_report;
 pub(crate) mod logouts;

@@ -14,6 +14,7 @@ use domain::{LineId, LineRef, NodeId, SessionId};
 use proto::operator::v1 as operator;
 use tokio::time::Instant;
 
+use super::service::Service;
 use super::views::{self, LineView, NodeView};
 use crate::convert;
 use crate::edge::Edge;
@@ -187,9 +188,11 @@ pub(crate) async fn track(edge: Edge) {
         let state = edge.node().main().state();
         let open = views::current_branch_plan(&state).filter(|plan| plan.phase == Phase::Open);
         let open = open.map(|plan| &plan.session.id);
-        edge.progress()
-            .record(&views::nodes(&edge), open, Instant::now());
+        let nodes = views::nodes(&edge);
+        edge.progress().record(&nodes, open, Instant::now());
         drop(state);
+        edge.changeover().observe(Service::assess(&edge, &nodes));
+        edge.dev_hooks();
         let stopped = edge.stopped();
         if tokio::time::timeout(SAMPLE_EVERY, stopped).await.is_ok() {
             return;

@@ -127,6 +127,8 @@ fn relayed<T>(call: &CallHead, body: T) -> RpcCall<T> {
         reason: None,
         client_rules: call.client_rules,
         deadline: call.deadline,
+        is_repeated: false,
+        dev: None,
         proxied_address: None,
         address: call.address.clone(),
         reference: Arc::clone(&call.reference),

@@ -136,6 +136,15 @@ impl Claims {
         self.set(name, time.0 / 1_000);
     }
 
+    /// Dates the claims by the client's clock, which is `lag_ms` behind the cluster's.
+    pub(super) fn redate(&mut self, lag_ms: u64) {
+        for name in ["auth_time", "iat", "exp"] {
+            if let Some(seconds) = self.0.get(name).and_then(Value::as_u64) {
+                self.set(name, seconds.saturating_sub(lag_ms.div_ceil(1_000)));
+            }
+        }
+    }
+
     pub(super) fn into_json(self) -> Value {
         Value::Object(self.0)
     }

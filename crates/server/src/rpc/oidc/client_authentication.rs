@@ -111,8 +111,11 @@ async fn verify<'a>(
             if keys.iter().any(|key| assertion.is_signed_by(&key.0)) =>
         {
             let issuer = (provider.issuer.as_str(), provider.origin);
-            let used = check_claims(assertion.claims(), &known.settings.id, issuer, provider.now);
-            let used = used.map_err(ProtocolError::invalid_client)?;
+            let lag_ms = provider.edge.client_clock_lag_ms();
+            let now = provider.now.minus(lag_ms);
+            let used = check_claims(assertion.claims(), &known.settings.id, issuer, now);
+            let mut used = used.map_err(ProtocolError::invalid_client)?;
+            used.ends_at = used.ends_at.plus(lag_ms);
             if !client::is_assertion_used(&provider.state, &used, provider.now)
                 && (provider.is_closed
                     || provider.present(sso::Command::UseAssertion(used)).await?)

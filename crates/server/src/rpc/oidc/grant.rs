@@ -170,6 +170,7 @@ fn response(
         expiry = expiry.min(active.token.expiry(&provider.state));
     }
     payload.set_time("exp", expiry);
+    payload.redate(provider.edge.client_clock_lag_ms());
     payload.set("at_hash", jose::at_hash(&access_token));
     payload.set_text("nonce", issued.nonce);
     let (keyring, algorithm) = (provider.edge.keyring(), active.client.algorithm);

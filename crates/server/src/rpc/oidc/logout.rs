@@ -114,7 +114,11 @@ pub(super) async fn check(
     let is_elsewhere = own.is_none() && request.hinted(&provider.state).is_some();
     let confirm = match own {
         Some(login) => !request.is_about(&provider.state, login),
-        None if is_elsewhere && request.is_expired(provider.now) => true,
+        None if is_elsewhere
+            && request.is_expired(provider.now.minus(provider.edge.client_clock_lag_ms())) =>
+        {
+            true
+        }
         None => !is_certain && !token_at(portal).is_empty(),
     };
     Ok(wire::CheckLogoutResponse {

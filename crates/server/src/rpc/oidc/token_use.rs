@@ -98,6 +98,7 @@ pub(super) async fn introspect(
     } else {
         report.set("token_type", "refresh_token");
     }
+    report.redate(provider.edge.client_clock_lag_ms());
     Ok(report.into_json().to_string())
 }
 

@@ -103,7 +103,7 @@ fn sign_now(edge: &Edge, own: &State, logout: &Logout) -> Result<(Uri, String), 
     let key = key.ok_or_else(|| DeliveryError::Sign("there is no signing key".to_owned()))?;
     let mut id = [0_u8; 16];
     edge.entropy().fill(&mut id);
-    let issued = now.0 / 1_000;
+    let issued = now.minus(edge.client_clock_lag_ms()).0 / 1_000;
     let claims = serde_json::json!({
         "iss": logout.issuer,
         "sub": logout.subject.to_string(),

@@ -2,11 +2,12 @@
 //! compiled once, and not for each method.
 
 use std::convert::Infallible;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
+use domain::audit::help_desk::Reference;
 use futures::future::BoxFuture;
 use futures::{Stream, StreamExt as _};
 use proto::codec::{Decoded, Encoded};
@@ -16,11 +17,16 @@ use tonic::server::Grpc;
 use tonic::{Request, Response, Status, Streaming};
 use tower::service_fn;
 
+use self::steering::SteeredCall;
 use super::ResponseStream;
 use crate::config::MESSAGE_BYTES_MAX;
 use crate::convert::status::{Field, Refusal, TransportRejection};
 use crate::edge::Edge;
 use crate::edge::request::{CallHead, RpcCall};
+use crate::identity::Caller;
+use crate::transport::dev_hooks::DevHooks;
+
+mod steering;
 
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -116,20 +122,73 @@ fn erase<M: Wire, R: 'static, Out: 'static>(run: Typed<M, R>, encode: fn(R) -> O
     Arc::new(move |edge, mut request| {
         let body = M::from_wire(std::mem::take(request.get_mut()))?;
         let (head, _) = split(edge, request)?;
-        let reference = Arc::clone(&head.reference);
+        let reply = Reply::new(edge, &head);
         let running = run(edge, RpcCall { head, body });
         Ok(Box::pin(async move {
-            match running.await {
-                Ok(response) => Ok(encode(response)),
-                Err(refusal) => Err(edge.status_with(refusal, reference.get().copied())),
+            if let Some(waiting) = reply.wait_for_service() {
+                waiting.await;
             }
+            let refusal = match running.await {
+                Ok(response) => return reply.check_delivery().map(|()| encode(response)),
+                Err(refusal) => refusal,
+            };
+            Err(reply.refuse(refusal).await)
         }))
     })
 }
 
+/// The steps around a handler that do not depend on its messages.
+struct Reply<'a> {
+    edge: &'a Edge,
+    method: &'static Method,
+    reference: Arc<OnceLock<Reference>>,
+    steered: Option<SteeredCall>,
+    dev: Option<DevHooks>,
+}
+
+impl<'a> Reply<'a> {
+    fn new(edge: &'a Edge, call: &CallHead) -> Self {
+        Self {
+            edge,
+            method: call.rpc.method,
+            reference: Arc::clone(&call.reference),
+            steered: SteeredCall::for_call(call),
+            dev: call.dev.as_ref().map(|(hooks, _)| hooks.clone()),
+        }
+    }
+
+    fn wait_for_service(&self) -> Option<BoxFuture<'a, ()>> {
+        let steered = self.steered.filter(|steered| steered.may_wait())?;
+        Some(Box::pin(steered.wait_for_service(self.edge)))
+    }
+
+    /// Loses the response if `tidemark dev` was told to. The caller sees a broken connection:
+    /// `UNAVAILABLE` without a reason.
+    fn check_delivery(&self) -> Result<(), Status> {
+        if self.dev.iter().any(|dev| dev.takes_response(self.method)) {
+            return Err(Status::unavailable("tidemark dev dropped the response"));
+        }
+        Ok(())
+    }
+
+    fn refuse(self, mut refusal: Refusal) -> BoxFuture<'a, Status> {
+        Box::pin(async move {
+            if self.steered.is_some() {
+                refusal = SteeredCall::revise(self.edge, refusal).await;
+            }
+            self.edge
+                .status_with(refusal, self.reference.get().copied())
+        })
+    }
+}
+
 fn split<B>(edge: &Edge, request: Request<B>) -> Result<(CallHead, B), Status> {
     let (metadata, extensions, body) = request.into_parts();
-    let head = CallHead::parse(&metadata, &extensions).map_err(|refusal| edge.status(refusal))?;
+    let head = CallHead::parse(&metadata, &extensions);
+    let mut head = head.map_err(|refusal| edge.status(refusal))?;
+    if let (Caller::FrontEnd(..), Some(hooks)) = (&head.caller, edge.dev_hooks()) {
+        head.dev = Some((hooks.clone(), edge.node().base_time()));
+    }
     Ok((head, body))
 }
 
