@@ -144,7 +144,8 @@ def main() -> None:
     with running_cluster(PORT_OFFSET, calendar) as cluster:
         shutil.copytree(Path(sys.argv[1]) / "python", cluster.folder / "check")
         shutil.copy(Path(__file__).with_name(Path(PROGRAM).name), cluster.folder / PROGRAM)
-        with mock.patch("cluster.time", SimulatedClock(cluster.folder / "cluster", "east")):
+        clock = SimulatedClock(cluster.folder / "cluster", "east")
+        with mock.patch("cluster.time", clock), mock.patch("pool.time", clock):
             (person,) = cluster.add_people(1, account.CHANNEL_AUTHENTICATOR)
         register(cluster, "script", "drill", "--limited")
         for check in (

@@ -5,7 +5,6 @@ The example waits up to 30 seconds for each code. Here, that wait advances the c
 check_drill_example.py copies this file beside the example, into a folder next to `cluster`.
 """
 
-import asyncio
 import os
 import sys
 import time
@@ -16,7 +15,7 @@ from unittest import mock
 
 import drill_check
 import grpc
-from pool import new_request_id
+from channel import new_request_id
 from tidemark.operator.v1 import clock_service_pb2 as clock
 from tidemark.operator.v1.clock_service_pb2_grpc import ClockServiceStub
 
@@ -40,7 +39,7 @@ class SimulatedClock:
         options = [("grpc.ssl_target_name_override", profile["server_name"])]
         self._stub = ClockServiceStub(grpc.secure_channel(address, tls, options))
         self._offset = self._read_offset()
-        mock.patch("pool.time", self).start()
+        mock.patch("channel.time", self).start()
 
     def _read_offset(self) -> float:
         reading = self._stub.GetClock(clock.GetClockRequest(), timeout=CALL_SECONDS)
@@ -63,11 +62,11 @@ class SimulatedClock:
 def main() -> int:
     cluster_clock = SimulatedClock(drill_check.FOLDER.parent / "cluster", os.environ["TIDEMARK_DRILL_CENTRE"])
 
-    async def skip(seconds: float) -> None:
+    def skip(seconds: float) -> None:
         cluster_clock.advance(cluster_clock.time() + seconds)
 
-    with mock.patch.multiple(drill_check, time=cluster_clock, asyncio=SimpleNamespace(sleep=skip)):
-        return asyncio.run(drill_check.main())
+    with mock.patch("drill_check.time", SimpleNamespace(time=cluster_clock.time, sleep=skip)):
+        return drill_check.main()
 
 
 if __name__ == "__main__":

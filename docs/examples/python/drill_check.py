@@ -9,12 +9,13 @@ The settings are in drill_check.toml, beside this file. The output goes into the
 never holds a password, a code or a token.
 """
 
-import asyncio
 import base64
 import hmac
+import json
 import os
 import secrets
 import shlex
+import socket
 import sys
 import time
 import tomllib
@@ -22,7 +23,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import grpc
-from pool import CallError, Node, Pool, new_request_id
+from channel import new_request_id
+from login import FrontEnd, reason
 from tidemark.account.v1 import account_pb2 as account
 from tidemark.auth.v1 import auth_service_pb2 as auth
 from tidemark.line.v1 import line_pb2 as line
@@ -49,10 +51,10 @@ class Settings:
     option: str = "ccms-otp-online"
 
 
-async def unused_code(totp_key: str) -> str:
+def unused_code(totp_key: str) -> str:
     """Waits for the app's next code, because an earlier stage may have used the current one."""
     step = int(time.time()) // STEP_SECONDS + 1
-    await asyncio.sleep(step * STEP_SECONDS - time.time())
+    time.sleep(step * STEP_SECONDS - time.time())
     letters = totp_key.replace(" ", "").upper()
     key = base64.b32decode(letters + "=" * (-len(letters) % 8))
     digest = hmac.digest(key, step.to_bytes(8), "sha1")
@@ -60,30 +62,19 @@ async def unused_code(totp_key: str) -> str:
     return f"{number % 1_000_000:06}"
 
 
-async def log_in(pool: Pool, user: Settings) -> auth.VerifyFactorResponse:
+def log_in(front_end: FrontEnd, user: Settings) -> auth.VerifyFactorResponse:
     """Tries again while codes are paused after a change of centre. The runner limits the time."""
     while True:
-        begin = auth.BeginLoginRequest(
-            request_id=new_request_id(),
-            user_id=user.user_id,
-            option=user.option,
-            password=user.password,
-            client_address=ADDRESS,
-        )
-        pending = await pool.call(lambda stub: stub.BeginLogin, begin)
-        code = await unused_code(user.totp_key)
-        verify = auth.VerifyFactorRequest(
-            request_id=new_request_id(), login_id=pending.login_id, code=code, client_address=ADDRESS
-        )
+        pending = front_end.begin_login(user.user_id, user.option, user.password, ADDRESS)
         try:
-            return await pool.call(lambda stub: stub.VerifyFactor, verify, at_most_once=True)
-        except CallError as error:
-            if error.reason != "CODES_PAUSED":
+            return front_end.verify_factor(pending.login_id, unused_code(user.totp_key), ADDRESS)
+        except grpc.RpcError as error:
+            if reason(error) != "CODES_PAUSED":
                 raise
 
 
-async def play(pool: Pool, user: Settings, stage: str, kind: str) -> int:
-    login = await log_in(pool, user)
+def play(front_end: FrontEnd, user: Settings, stage: str, kind: str) -> int:
+    login = log_in(front_end, user)
     print(f"{user.user_id} logged in with the usual password")
     # A failover-and-return has no branch, and a shadow branch allows people only to log in and out.
     if stage == "during" and kind in ("planned", "primary-off"):
@@ -98,45 +89,61 @@ async def play(pool: Pool, user: Settings, stage: str, kind: str) -> int:
             reason=account.CHANGE_REASON_ROUTINE,
             client_address=ADDRESS,
         )
-        await pool.call(lambda stub: stub.ChangePassword, change, token=login.access_token)
+        front_end.stub.ChangePassword(change, metadata=(("authorization", f"Bearer {login.access_token}"),))
         print("changed the password on the branch")
-    logout = auth.LogoutRequest(request_id=new_request_id(), client_address=ADDRESS)
-    await pool.call(lambda stub: stub.Logout, logout, token=login.access_token)
+    front_end.logout(login.access_token, ADDRESS)
     return 0
 
 
-def connect(user: Settings, is_shadow_branch: bool) -> Pool:
+def target(nodes: list[str]) -> str:
+    """Returns a gRPC target for several nodes. It must list addresses, all of one family."""
+    found: dict[str, list[str]] = {}
+    for node in nodes:
+        host, _, port = node.rpartition(":")
+        for family, *_, address in socket.getaddrinfo(host.strip("[]"), port, type=socket.SOCK_STREAM):
+            scheme, ip = ("ipv4", address[0]) if family == socket.AF_INET else ("ipv6", f"[{address[0]}]")
+            found.setdefault(scheme, []).append(f"{ip}:{port}")
+    scheme = min(found)
+    return f"{scheme}:{','.join(found[scheme])}"
+
+
+def connect(user: Settings, is_shadow_branch: bool) -> grpc.Channel:
     cert, key = (user.shadow_cert, user.shadow_key) if is_shadow_branch else (user.cert, user.key)
     ca = Path(os.environ["TIDEMARK_DRILL_CA"]).read_bytes()
     tls = grpc.ssl_channel_credentials(ca, (FOLDER / key).read_bytes(), (FOLDER / cert).read_bytes())
-    options = [("grpc.ssl_target_name_override", os.environ["TIDEMARK_DRILL_SERVER_NAME"])]
-    centre, addresses = os.environ["TIDEMARK_DRILL_CENTRE"], os.environ["TIDEMARK_DRILL_FRONT"].split()
-    return Pool([Node(centre, grpc.aio.secure_channel(at, tls, options)) for at in addresses])
+    config = json.loads((FOLDER / "proto/service-config.json").read_text())
+    # The check tests one centre. It needs that centre's response, even if another one serves.
+    del config["healthCheckConfig"]
+    options = [
+        ("grpc.ssl_target_name_override", os.environ["TIDEMARK_DRILL_SERVER_NAME"]),
+        ("grpc.service_config", json.dumps(config)),
+    ]
+    return grpc.secure_channel(target(os.environ["TIDEMARK_DRILL_FRONT"].split()), tls, options)
 
 
-async def main() -> int:
+def main() -> int:
     stage, kind = os.environ["TIDEMARK_DRILL_STAGE"], os.environ["TIDEMARK_DRILL_KIND"]
     user = Settings(**tomllib.loads((FOLDER / "drill_check.toml").read_text()))
     is_shadow_branch = (stage, kind) == ("during", "shadow")
     if is_shadow_branch and not user.shadow_cert:
         print("drill_check.toml has no shadow_cert")
         return SKIPPED
-    pool = connect(user, is_shadow_branch)
+    channel = connect(user, is_shadow_branch)
     try:
-        return await play(pool, user, stage, kind)
-    except CallError as error:
-        if error.reason == "SESSION_CLOSED" and stage != "during":
+        return play(FrontEnd(channel), user, stage, kind)
+    except grpc.RpcError as error:
+        if reason(error) == "SESSION_CLOSED" and stage != "during":
             print("no session is open at the primary")
             if stage == "after":
                 names = sorted(name for name in os.environ if name.startswith("TIDEMARK_DRILL_"))
                 settings = " ".join(shlex.quote(f"{name}={os.environ[name]}") for name in names)
                 print(f"once one is, run: env {settings} {shlex.quote(sys.argv[0])}")
             return SKIPPED
-        print(f"error: {error.reason or error.code.name}: {error}")
+        print(f"error: {reason(error) or error.code().name}: {error.details()}")
         return 1
     finally:
-        await pool.close()
+        channel.close()
 
 
 if __name__ == "__main__":
-    sys.exit(asyncio.run(main()))
+    sys.exit(main())

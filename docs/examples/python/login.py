@@ -1,101 +1,64 @@
-"""Logs a person in with a password and a one-time password, then logs them out."""
-
-import argparse
-import asyncio
-import getpass
-import logging
-import sys
-from pathlib import Path
+"""The calls of a front end and a back end. The channel retries them, with the same request id."""
 
 import grpc
-from pool import CallError, Node, Pool, new_request_id
+from channel import new_request_id
+from google.rpc import error_details_pb2, status_pb2
+from tidemark.account.v1 import account_pb2 as account
 from tidemark.auth.v1 import auth_service_pb2 as auth
+from tidemark.auth.v1.auth_service_pb2_grpc import AuthServiceStub
+from tidemark.token.v1 import token_service_pb2 as tokens
+from tidemark.token.v1.token_service_pb2_grpc import TokenServiceStub
 
 
-async def log_in_and_out(pool: Pool, user_id: str, option: str, client_address: str) -> None:
-    # Read the input before making the id: the cluster rejects ids older than ten minutes.
-    password = read_secret("Password:")
-    begin = auth.BeginLoginRequest(
-        request_id=new_request_id(),
-        user_id=user_id,
-        option=option,
-        password=password,
-        client_address=client_address,
-    )
-    # This succeeds for a wrong password too. Only VerifyFactor gives the result.
-    pending = await pool.call(lambda stub: stub.BeginLogin, begin)
+class FrontEnd:
+    """Logs people in and out. `address` is the person's IP address, which the rate limits count by."""
 
-    code = read_secret("One-time password:")
-    verify = auth.VerifyFactorRequest(
-        request_id=new_request_id(),
-        login_id=pending.login_id,
-        code=code,
-        client_address=client_address,
-    )
-    login = await pool.call(lambda stub: stub.VerifyFactor, verify, at_most_once=True)
-    print(f"logged in as {login.account}")
-    for text in (login.function_status, login.notice):
-        if text:
-            print(text)
+    def __init__(self, channel: grpc.Channel):
+        self.stub = AuthServiceStub(channel)
 
-    logout = auth.LogoutRequest(request_id=new_request_id(), client_address=client_address)
-    await pool.call(lambda stub: stub.Logout, logout, token=login.access_token)
-    print("logged out")
-
-
-def read_secret(prompt: str) -> str:
-    """Blocks the event loop, which has nothing else to do in this program."""
-    if sys.stdin.isatty():
-        return getpass.getpass(f"{prompt} ")
-    print(prompt, file=sys.stderr)
-    return input()
-
-
-def parse_node(text: str) -> tuple[str, str]:
-    centre, _, address = text.partition("=")
-    if not centre or not address:
-        raise argparse.ArgumentTypeError("expected CENTRE=HOST:PORT")
-    return centre, address
-
-
-async def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("user_id")
-    parser.add_argument("--node", type=parse_node, action="append", required=True, metavar="CENTRE=HOST:PORT")
-    for flag in ("--ca", "--cert", "--key"):
-        parser.add_argument(flag, type=Path, required=True, metavar="PEM")
-    parser.add_argument("--server-name", default="www.ccass.com")
-    parser.add_argument("--option", default="ccms-otp-online")
-    parser.add_argument("--client-address", default="127.0.0.1")
-    args = parser.parse_args()
-    logging.basicConfig(level=logging.INFO, format="%(message)s")
-
-    try:
-        tls = grpc.ssl_channel_credentials(
-            args.ca.read_bytes(), args.key.read_bytes(), args.cert.read_bytes()
+    def begin_login(self, user_id: str, option: str, password: str, address: str) -> auth.BeginLoginResponse:
+        """Succeeds for a wrong password too. Only `verify_factor` gives the result."""
+        request = auth.BeginLoginRequest(
+            request_id=new_request_id(),
+            user_id=user_id,
+            option=option,
+            password=password,
+            client_address=address,
         )
-    except OSError as error:
-        parser.error(str(error))
-    # All nodes present the same name, whatever their address.
-    options = [("grpc.ssl_target_name_override", args.server_name)]
-    pool = Pool([Node(centre, grpc.aio.secure_channel(at, tls, options)) for centre, at in args.node])
-    try:
-        await log_in_and_out(pool, args.user_id, args.option, args.client_address)
-    except CallError as error:
-        print(f"error: {error}", file=sys.stderr)
-        if error.outcome_unknown:
-            print("The request may have been applied. Start again.", file=sys.stderr)
-        for key in ("reference", "support"):
-            if key in error.metadata:
-                print(f"{key}: {error.metadata[key]}", file=sys.stderr)
-        return 1
-    except EOFError:
-        print("error: the input ended", file=sys.stderr)
-        return 1
-    finally:
-        await pool.close()
-    return 0
+        return self.stub.BeginLogin(request)
+
+    def verify_factor(self, login_id: str, code: str, address: str) -> auth.VerifyFactorResponse:
+        """Returns the token. After ALREADY_DONE or LINE_CHANGED, let the person start again."""
+        request = auth.VerifyFactorRequest(
+            request_id=new_request_id(), login_id=login_id, code=code, client_address=address
+        )
+        return self.stub.VerifyFactor(request)
+
+    def logout(self, token: str, address: str) -> None:
+        request = auth.LogoutRequest(request_id=new_request_id(), client_address=address)
+        self.stub.Logout(request, metadata=(("authorization", f"Bearer {token}"),))
 
 
-if __name__ == "__main__":
-    sys.exit(asyncio.run(main()))
+class BackEnd:
+    """Checks tokens. Its channel goes to the back listener, with a back end's certificate."""
+
+    def __init__(self, channel: grpc.Channel):
+        self.stub = TokenServiceStub(channel)
+
+    def check_token(self, token: str, scope: str) -> tokens.Introspection:
+        """A token that has ended, or lacks the scope, is not an error: it is not `active`."""
+        request = tokens.IntrospectTokenRequest(
+            access_token=token, portal=account.PORTAL_CCMS, scope=scope, activity=True
+        )
+        return self.stub.IntrospectToken(request).introspection
+
+
+def reason(error: grpc.RpcError) -> str:
+    """Returns a reason such as CREDENTIALS_REJECTED, or "" if no node responded."""
+    info = error_details_pb2.ErrorInfo()
+    for trailer in error.trailing_metadata() or ():
+        if trailer.key == "grpc-status-details-bin":
+            for detail in status_pb2.Status.FromString(trailer.value).details:
+                # Unpack ignores a detail of another type.
+                detail.Unpack(info)
+    return info.reason

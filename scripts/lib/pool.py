@@ -1,4 +1,7 @@
-"""Calls tidemark's AuthService with retries, and follows the serving centre."""
+"""Calls tidemark's AuthService with retries, and follows the serving centre.
+
+The scripts' clients use it to see each attempt, also at earlier releases. A front end needs no pool.
+"""
 
 from __future__ import annotations
 

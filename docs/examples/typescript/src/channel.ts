@@ -1,0 +1,30 @@
+// The plumbing: a channel with mutual TLS and tidemark's service config, and request ids.
+
+import { readFileSync } from "node:fs";
+import { credentials, Metadata, type ChannelCredentials, type ClientOptions } from "@grpc/grpc-js";
+
+export { v7 as newRequestId } from "uuid";
+
+type Files = Record<"serviceConfig" | "ca" | "cert" | "key", string>;
+type Service<Client> = new (target: string, tls: ChannelCredentials, options: ClientOptions) => Client;
+
+/**
+ * Returns a client with a channel to a target such as `dns:///login.example.com:7443`. Keep it for all calls.
+ * The target must be the load balancer, because grpc-js has no health checks.
+ * `serverName` is the name in every node's certificate.
+ */
+export function connect<Client>(service: Service<Client>, target: string, serverName: string, files: Files): Client {
+  const tls = credentials.createSsl(readFileSync(files.ca), readFileSync(files.key), readFileSync(files.cert));
+  return new service(target, tls, {
+    "grpc.ssl_target_name_override": serverName,
+    "grpc.service_config": readFileSync(files.serviceConfig, "utf8"),
+    // A centre that loses power closes no connection. Pings notice that within a call's 30 s.
+    "grpc.keepalive_time_ms": 10_000,
+    "grpc.keepalive_timeout_ms": 5_000,
+  });
+}
+
+/** Pass this with every call, because grpc-js ignores `waitForReady` in a service config. */
+export function newMetadata(): Metadata {
+  return new Metadata({ waitForReady: true });
+}
