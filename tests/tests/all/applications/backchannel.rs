@@ -227,7 +227,7 @@ impl App {
                 user_token: login.text.clone(),
                 administrator_token: String::new(),
             }),
-            start_time: None,
+            ..AuthorizeRequest::default()
         };
         let response = send(front, &message, rpc!(ProviderServiceClient::authorize)).await;
         let Some(Next::RedirectUrl(url)) = response.unwrap().next else {
