@@ -13,5 +13,6 @@ pub use load::{Arrivals, LoadPlan, Workload, offer};
 pub use metrics::LoadMetrics;
 pub use passkey::PasskeyLogin;
 pub use population::Population;
+pub(crate) use population::verifier;
 pub use rush::{RushMetrics, rush};
 pub use scenario::{Change, Hashing, Initiation, Introspection, Login, Mixed};

@@ -418,7 +418,8 @@ fn email(user_id: &str) -> String {
     format!("{}@bench.example", user_id.to_lowercase())
 }
 
-fn verifier(password: &str, params: Params) -> Result<String, Failure> {
+/// Hashes a password for an import.
+pub(crate) fn verifier(password: &str, params: Params) -> Result<String, Failure> {
     let broken = |why: String| Failure::internal(format!("cannot hash a password: {why}"));
     let mut memory = Memory::new(params).map_err(|error| broken(error.to_string()))?;
     let password = Password::parse(password).map_err(|error| broken(error.to_string()))?;

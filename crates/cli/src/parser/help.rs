@@ -10,6 +10,7 @@ pub const GROUPS: [(&str, &[&str]); 6] = [
         "Get started",
         &[
             "demo",
+            "dev",
             "init",
             "serve",
             "portal",

@@ -11,7 +11,7 @@ use crate::commands::cluster::{
 };
 use crate::commands::directory::{account, login, method, participant, request, revocation, token};
 use crate::commands::sessions::{calendar, drill, session};
-use crate::commands::setup::{certificate, demo, init, manual, protos, serve};
+use crate::commands::setup::{certificate, demo, dev, init, manual, protos, serve};
 use crate::exit::Failure;
 use crate::render::{Format, Output, document};
 
@@ -77,6 +77,11 @@ pub enum Command {
         after_help = "Examples:\n  tidemark demo --report evidence\n  tidemark demo --disaster"
     )]
     Demo(demo::Demo),
+    /// Run a throwaway service for developing and testing front ends.
+    #[command(
+        after_help = "Examples:\n  tidemark dev\n  tidemark dev --port 0 --output json\n  curl -X POST http://127.0.0.1:8401/drill/begin"
+    )]
+    Dev(dev::Dev),
     /// Log in as a person, or set up their two-factor authentication (2FA).
     #[command(
         after_help = "Examples:\n  tidemark login C00001U1\n  tidemark login C00001A1 --portal \
@@ -158,7 +163,7 @@ pub enum Command {
     /// Write a man page for every command.
     #[command(after_help = "Example:\n  tidemark manual --dir man/man1")]
     Manual(manual::Manual),
-    /// Write the gRPC definitions, including those of error details.
+    /// Write the gRPC definitions, those of error details, and the service config for clients.
     #[command(after_help = "Example:\n  tidemark protos --dir proto")]
     Protos(protos::Protos),
     /// Verify, export, list or watch the audit trail.
@@ -208,6 +213,7 @@ impl Command {
                 Box::pin(crate::commands::setup::portal::run(&flags, output)).await
             }
             Self::Demo(flags) => Box::pin(demo::run(&flags, output)).await,
+            Self::Dev(flags) => Box::pin(dev::run(&flags, output)).await,
             Self::Login(flags) => Box::pin(login::run(&flags, output)).await,
             Self::Status(flags) => status::run(&flags, output).await,
             Self::Doctor(flags) => Box::pin(doctor::run(&flags, output)).await,
@@ -284,7 +290,7 @@ impl Command {
     /// prints its document first.
     fn is_stream(&self) -> bool {
         self.is_watch()
-            || matches!(self, Self::Completions(_))
+            || matches!(self, Self::Completions(_) | Self::Dev(_))
             || matches!(self, Self::Demo(flags) if flags.keep || flags.serve)
     }
 

@@ -2,6 +2,7 @@
 
 pub mod certificate;
 pub mod demo;
+pub mod dev;
 pub mod init;
 pub mod manual;
 pub(crate) mod notify;

@@ -1,6 +1,6 @@
 //! `protos`: writes the gRPC definitions from which front ends generate their clients.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 
@@ -20,12 +20,17 @@ pub struct Protos {
 /// # Errors
 /// If a file cannot be written.
 pub fn run(flags: &Protos, output: Output) -> Result<(), Failure> {
+    write(&flags.dir)?;
+    output.note(&format!("wrote the protos to {}", flags.dir.display()));
+    Ok(())
+}
+
+pub(super) fn write(folder: &Path) -> Result<(), Failure> {
     for (name, text) in proto::SOURCES {
-        let path = flags.dir.join(name);
-        std::fs::create_dir_all(path.parent().unwrap_or(&flags.dir))
+        let path = folder.join(name);
+        std::fs::create_dir_all(path.parent().unwrap_or(folder))
             .and_then(|()| std::fs::write(&path, text))
             .map_err(|error| file_failure("write", &path, &error))?;
     }
-    output.note(&format!("wrote the protos to {}", flags.dir.display()));
     Ok(())
 }

@@ -15,7 +15,7 @@ use crate::operator::Operator;
 use crate::render::Output;
 use crate::render::refusal::malformed;
 
-fn read(change: &NodesChange) -> Result<Change, Failure> {
+pub(in crate::commands) fn read(change: &NodesChange) -> Result<Change, Failure> {
     let centre = domain::CentreName::parse(&change.centre);
     Ok(Change {
         centre: centre.map_err(|error| {

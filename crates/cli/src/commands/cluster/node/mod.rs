@@ -12,7 +12,7 @@ use crate::operator::{Operator, read_response, slot};
 use crate::render::{Output, Table};
 
 pub mod args;
-pub(super) mod change;
+pub(in crate::commands) mod change;
 mod prepare;
 
 /// Lists or changes nodes.

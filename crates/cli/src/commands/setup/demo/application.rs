@@ -1,4 +1,4 @@
-//! The OpenID Connect client that `demo --serve` registers.
+//! The OpenID Connect client that `demo --serve` and `dev` register.
 
 use domain::State;
 use domain::sso::application::Settings;
@@ -18,7 +18,7 @@ const REDIRECT_URIS: [&str; 5] = [
 ];
 
 /// Returns the client's settings. They are validated here, before any node starts.
-pub(super) fn settings(issuer: String, own_uris: &[String]) -> Result<Settings, Failure> {
+pub(crate) fn settings(issuer: String, own_uris: &[String]) -> Result<Settings, Failure> {
     let own = own_uris.iter().cloned();
     let usual = REDIRECT_URIS.map(str::to_owned).into_iter();
     let message = ApplicationSettings {

@@ -94,12 +94,12 @@ pub(super) async fn run(
     result
 }
 
-fn origin(address: SocketAddr) -> String {
+pub(crate) fn origin(address: SocketAddr) -> String {
     format!("http://localhost:{}", address.port())
 }
 
 /// Browsers allow WebAuthn without TLS at `localhost`, but at no IP address.
-fn passkeys(portal: SocketAddr) -> PasskeySettings {
+pub(crate) fn passkeys(portal: SocketAddr) -> PasskeySettings {
     // A browser omits the default port from the origin that it reports.
     let origin = origin(portal);
     let origin = origin.strip_suffix(":80").unwrap_or(&origin);
@@ -131,7 +131,8 @@ fn add_card_listeners(plan: &Plan, folder: &Path, portal: SocketAddr) -> Result<
     Ok(())
 }
 
-fn portal(folder: &Path, address: SocketAddr) -> Result<Portal, Failure> {
+/// Configures a portal that browsers reach at this address of the loopback interface.
+pub(crate) fn portal(folder: &Path, address: SocketAddr) -> Result<Portal, Failure> {
     let failed = |error: &dyn std::fmt::Display| {
         Failure::internal(format!("cannot start the portal: {error}"))
     };

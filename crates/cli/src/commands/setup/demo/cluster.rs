@@ -13,10 +13,10 @@ use crate::commands::setup::{init, serve};
 use crate::exit::{Failure, file_failure};
 use drill::scenario::Drill;
 
-pub(super) const PRIMARY: &str = "east";
-pub(super) const SECONDARY: &str = "west";
+pub(crate) const PRIMARY: &str = "east";
+pub(crate) const SECONDARY: &str = "west";
 /// Nodes in each centre.
-const NODES: usize = 3;
+pub(crate) const NODES: usize = 3;
 
 /// Starts the first node, which the others join, then the secondary, then the rest of the primary.
 /// A primary that has a quorum while the secondary is still starting degrades to asynchronous
@@ -49,14 +49,10 @@ pub(super) fn spare_address(plan: &Plan) -> Result<HostPort, Failure> {
 }
 
 pub(super) fn plan(drill: &Drill, file: &Path) -> Result<Plan, Failure> {
-    let name =
-        |text: &str| CentreName::parse(text).map_err(|error| Failure::internal(error.to_string()));
-    let beside = file.parent().unwrap_or_else(|| Path::new(""));
-    let (primary, secondary) = (name(PRIMARY)?, name(SECONDARY)?);
-    let mut nodes = Vec::new();
+    let mut addresses = Vec::new();
     // Keep each port bound until all are chosen, so that no two nodes get the same one.
     let mut held = Vec::new();
-    for index in 0..2 * NODES {
+    for _ in 0..2 * NODES {
         let mut free = || -> Result<HostPort, Failure> {
             let failed = |error: std::io::Error| {
                 file_failure("listen on", &PathBuf::from("127.0.0.1"), &error)
@@ -66,19 +62,39 @@ pub(super) fn plan(drill: &Drill, file: &Path) -> Result<Plan, Failure> {
             held.push(listener);
             Ok(address.into())
         };
+        addresses.push([free()?, free()?, free()?, free()?]);
+    }
+    drop(held);
+    let beside = file.parent().unwrap_or_else(|| Path::new(""));
+    let holidays = beside.join(&drill.data.holidays);
+    let holidays = init::holidays(Some(&holidays), &Default::default())?;
+    Ok(Plan {
+        // The drill sets the timetable itself.
+        calendar: Calendar::new(Timetable::default(), holidays),
+        simulated: Some(drill.begins.0),
+        ..plan_at(addresses)?
+    })
+}
+
+/// Plans a cluster on the real clock, without sessions, from each node's four addresses.
+pub(crate) fn plan_at(addresses: Vec<[HostPort; 4]>) -> Result<Plan, Failure> {
+    let name =
+        |text: &str| CentreName::parse(text).map_err(|error| Failure::internal(error.to_string()));
+    let (primary, secondary) = (name(PRIMARY)?, name(SECONDARY)?);
+    let mut nodes = Vec::new();
+    for (id, listen) in (1..).zip(addresses) {
         nodes.push(PlannedNode {
-            id: NodeId(u64::try_from(index + 1).unwrap_or(u64::MAX)),
-            centre: if index < NODES {
+            id: NodeId(id),
+            centre: if nodes.len() < NODES {
                 primary.clone()
             } else {
                 secondary.clone()
             },
-            listen: [free()?, free()?, free()?, free()?],
+            listen,
             health: None,
             metrics: None,
         });
     }
-    drop(held);
     let parsed = |error: domain::primitives::id::Malformed| Failure::internal(error.to_string());
     Ok(Plan {
         title: "demo".to_owned(),
@@ -97,15 +113,8 @@ pub(super) fn plan(drill: &Drill, file: &Path) -> Result<Plan, Failure> {
         ],
         front_ends: vec!["web-1".parse().map_err(parsed)?],
         back_ends: vec!["ccms-1".parse().map_err(parsed)?],
-        // The drill sets the timetable itself.
-        calendar: Calendar::new(
-            Timetable::default(),
-            init::holidays(
-                Some(&beside.join(&drill.data.holidays)),
-                &Default::default(),
-            )?,
-        ),
+        calendar: Calendar::new(Timetable::default(), Default::default()),
         now: init::now()?,
-        simulated: Some(drill.begins.0),
+        simulated: None,
     })
 }

@@ -4,20 +4,31 @@ use std::fs::{self, File};
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
+use serde::Serialize;
+
 const SHOWN_MAX: usize = 8;
 const MAIL_BYTES_MAX: u64 = 64 * 1024;
 
-/// One mail, as the demo page shows it.
-pub(super) struct Mail {
-    pub(super) to: String,
-    pub(super) kind: String,
+/// One mail, as the demo page and the controls of `dev` show it.
+#[derive(Serialize)]
+pub(crate) struct Mail {
+    #[serde(skip)]
+    pub(crate) path: PathBuf,
+    pub(crate) to: String,
+    pub(crate) subject: String,
+    pub(crate) kind: String,
     /// Empty for a notice.
-    pub(super) code: String,
-    pub(super) body: String,
+    pub(crate) code: String,
+    pub(crate) body: String,
 }
 
 /// Returns the latest mail, newest first.
 pub(super) fn newest(folders: &[PathBuf]) -> Vec<Mail> {
+    newest_first(folders).take(SHOWN_MAX).collect()
+}
+
+/// Lists the folders now, and reads each mail when it is needed.
+pub(crate) fn newest_first(folders: &[PathBuf]) -> impl Iterator<Item = Mail> {
     let entries = folders
         .iter()
         .filter_map(|folder| fs::read_dir(folder).ok());
@@ -28,11 +39,7 @@ pub(super) fn newest(folders: &[PathBuf]) -> Vec<Mail> {
         .collect();
     // File names are UUIDv7, so they sort by time across folders.
     paths.sort_by(|a, b| b.file_name().cmp(&a.file_name()));
-    paths
-        .iter()
-        .filter_map(|path| read(path))
-        .take(SHOWN_MAX)
-        .collect()
+    paths.into_iter().filter_map(|path| read(&path))
 }
 
 fn read(path: &Path) -> Option<Mail> {
@@ -48,7 +55,9 @@ fn read(path: &Path) -> Option<Mail> {
         value.unwrap_or_default().trim().to_owned()
     };
     Some(Mail {
+        path: path.to_owned(),
         to: field(headers, "To:"),
+        subject: field(headers, "Subject:"),
         kind: field(headers, "X-Tidemark-Kind:"),
         code: field(body, "Code:"),
         body: body.trim().to_owned(),

@@ -1,11 +1,12 @@
 //! `demo`: runs six nodes on this machine, and plays a drill or a disaster, or serves the portal.
 
-mod application;
-mod browser;
+pub(super) mod application;
+pub(super) mod browser;
 mod checklist;
-mod cluster;
+pub(super) mod cluster;
 mod disaster;
-mod mailbox;
+pub(super) mod mailbox;
+pub(super) mod operators;
 mod page;
 mod people;
 mod recorder;

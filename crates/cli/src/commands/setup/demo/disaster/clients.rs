@@ -4,21 +4,20 @@ use std::convert::Infallible;
 use std::path::Path;
 use std::time::Duration;
 
-use client::{Endpoint, Pool, rpc};
+use client::{Pool, rpc};
 use credential::pki::software_card::SoftwareCard;
 use drill::scenario::{self, Clock, Connections, Drill, StepError};
 use evidence::Proof;
 use proto::admin::v1::{self as admin, participant_service_client::ParticipantServiceClient};
 use proto::auth::v1::{self as auth, auth_service_client::AuthServiceClient};
-use proto::operator::v1::{self as operator, cluster_service_client::ClusterServiceClient};
 use proto::token::v1::{IntrospectTokenRequest, token_service_client::TokenServiceClient};
 use tokio::time::{Instant, sleep};
 
 use crate::bootstrap::Plan;
 use crate::commands::setup::demo::cluster::{PRIMARY, SECONDARY};
+use crate::commands::setup::demo::operators::{self, check_ready};
 use crate::commands::setup::demo::people::{self, CARDS_FOLDER, SamplePerson};
 use crate::exit::Failure;
-use crate::poll::Poller;
 use crate::profile::Profile;
 
 pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
@@ -203,33 +202,12 @@ async fn is_active(nodes: &Pool, token: &IntrospectTokenRequest) -> Result<bool,
     Ok(check.await?.introspection.is_some_and(|found| found.active))
 }
 
-async fn check_ready(node: &Endpoint) -> Result<(), StepError> {
-    let node = scenario::pool(std::slice::from_ref(node));
-    let get = rpc!(ClusterServiceClient::get_status);
-    let status = node.send(operator::GetStatusRequest {}, get).await?;
-    let witness = status.witness.unwrap_or_default();
-    match witness.grant() == operator::WitnessGrant::None
-        && status.promoted_centre.is_empty()
-        && witness.automatic_blocker.is_empty()
-    {
-        true => Ok(()),
-        false => Err(Failure::internal(status.summary).into()),
-    }
-}
-
-/// Repeats `attempt` until it succeeds or its time is up.
+/// Like [`operators::retry`], with the way to the logs of the demo's child processes.
 pub(super) async fn retry<T, E, F>(awaited: &str, attempt: impl Fn() -> F) -> Result<T, Failure>
 where
     F: Future<Output = Result<T, E>>,
     E: Into<Failure>,
 {
-    let (mut poller, mut cause) = (Poller::new(TIMEOUT, PAUSE), String::new());
-    while poller.tick().await {
-        match Box::pin(attempt()).await {
-            Ok(value) => return Ok(value),
-            Err(error) => cause = Into::<Failure>::into(error).what,
-        }
-    }
-    let problem = format!("timed out waiting for {awaited}: {cause}");
-    Err(Failure::internal(problem).next("to keep the servers' logs, add --data-dir DIR"))
+    let result = operators::retry(awaited, attempt).await;
+    result.map_err(|failure| failure.next("to keep the servers' logs, add --data-dir DIR"))
 }

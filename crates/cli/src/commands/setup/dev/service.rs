@@ -1,0 +1,183 @@
+//! Executes the controls of `dev`, one at a time.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use domain::{State, UnixMs};
+use serde_json::{Value, json};
+use tokio::sync::mpsc;
+
+use super::cluster::DevCluster;
+use super::codes::{self, Inboxes, MailFilter};
+use super::controls::{Control, ControlError};
+use super::events::Events;
+use super::http::QueuedControl;
+use super::ports::Ports;
+use super::samples::Samples;
+use crate::bootstrap::Plan;
+use crate::bootstrap::certificates::{CERTIFICATE_DAYS, utc};
+use crate::commands::setup::demo::operators::Operators;
+use crate::commands::setup::init;
+use crate::exit::Failure;
+use crate::profile::Profile;
+
+/// How long one control may take.
+const CONTROL_TIMEOUT: Duration = Duration::from_secs(120);
+const DAY_MS: u64 = 86_400_000;
+/// How far the clock may be ahead of the machine's. The certificates last twice as long.
+const AHEAD_DAYS_MAX: u16 = CERTIFICATE_DAYS / 2;
+
+/// The running service.
+pub(super) struct DevService {
+    cluster: DevCluster,
+    profile: Profile,
+    operators: Operators,
+    samples: Samples,
+    inboxes: Inboxes,
+}
+
+impl DevService {
+    pub(super) fn new(
+        plan: &Plan,
+        folder: &Path,
+        ports: Ports,
+        samples: Samples,
+    ) -> Result<Self, Failure> {
+        let profile = Profile::read(&folder.join("profile.toml"))?;
+        Ok(Self {
+            cluster: DevCluster::new(plan, folder, ports),
+            operators: Operators::connect(&profile)?,
+            profile,
+            samples,
+            inboxes: Inboxes::default(),
+        })
+    }
+
+    /// Brings a stopped service to its first state.
+    pub(super) async fn start(&mut self) -> Result<(), Failure> {
+        let signing_key = self.samples.prepare_signing_key(&self.profile)?;
+        Box::pin(self.cluster.start_empty()).await?;
+        self.cluster.wait_until_serving().await?;
+        let leader = self.cluster.wait_for_leader().await?;
+        let (operators, profile) = (&self.operators, &self.profile);
+        let install = self
+            .samples
+            .install(operators, profile, leader, signing_key);
+        Box::pin(install).await?;
+        // A node answers some calls from its own state.
+        let index = self.cluster.main_state().header().applied.index;
+        let has_applied = async |cluster: &DevCluster| {
+            let mut nodes = cluster.running();
+            nodes.all(|(_, node)| node.main().state().header().applied.index >= index)
+        };
+        let awaited = "every node has the people";
+        self.cluster.wait_until(awaited, has_applied).await
+    }
+
+    pub(super) async fn stop(&mut self) {
+        self.cluster.stop().await;
+    }
+
+    /// Executes the controls, and between them supervises the nodes.
+    pub(super) async fn run(
+        &mut self,
+        mut queue: mpsc::Receiver<QueuedControl>,
+    ) -> Result<(), Failure> {
+        loop {
+            let queued = tokio::select! {
+                queued = queue.recv() => queued,
+                (node, fault) = self.cluster.fault() => {
+                    Box::pin(self.cluster.recover(node, &fault)).await?;
+                    continue;
+                }
+            };
+            let Some(QueuedControl { control, reply }) = queued else {
+                return Err(Failure::internal("the controls' listener has stopped"));
+            };
+            let result = tokio::time::timeout(CONTROL_TIMEOUT, Box::pin(self.execute(control)));
+            let result = result.await.unwrap_or_else(|_| {
+                let seconds = CONTROL_TIMEOUT.as_secs();
+                let text = format!("the control took over {seconds} s; POST /reset starts again");
+                Err(ControlError::new(StatusCode::GATEWAY_TIMEOUT, text))
+            });
+            let _client_gone = reply.send(result);
+        }
+    }
+
+    async fn execute(&mut self, control: Control) -> Result<Value, ControlError> {
+        match control {
+            Control::State => {}
+            Control::Mail(id) => {
+                let state = self.serving_state().await?;
+                let person = codes::person(&state, &id)?;
+                let mail = self.inboxes.last(&self.profile, person, MailFilter::Any);
+                return Ok(json!(mail.await?));
+            }
+            Control::Code(id) => return Box::pin(self.code(&id)).await,
+            Control::Advance { seconds } => {
+                let to = self.cluster.time().plus(seconds.saturating_mul(1_000));
+                Box::pin(self.advance(to)).await?;
+            }
+            Control::BeginDrill => Box::pin(self.events().begin_drill()).await?,
+            Control::EndDrill => Box::pin(self.events().end_drill()).await?,
+            Control::Switchover => Box::pin(self.events().switch_over()).await?,
+            Control::Lose(centre) => Box::pin(self.events().lose(centre)).await?,
+            Control::Return(centre) => Box::pin(self.events().bring_back(centre)).await?,
+            Control::RestartLeader => Box::pin(self.events().restart_leader()).await?,
+            Control::DropNext(method) => self.cluster.hooks.drop_next_response(method),
+            Control::Reset => {
+                Box::pin(self.stop()).await;
+                self.operators = Operators::connect(&self.profile)?;
+                self.inboxes = Inboxes::default();
+                Box::pin(self.start()).await?;
+            }
+        }
+        let state = self.cluster.main_state();
+        Ok(json!({
+            "time": utc(self.cluster.time()),
+            "primary": state.primary().map(|centre| &centre.name),
+            "serving": self.cluster.serving_centre().await,
+            "drill": state.header().fence.is_some(),
+            "lost": self.cluster.lost(),
+        }))
+    }
+
+    fn events(&mut self) -> Events<'_> {
+        Events::new(&mut self.cluster, &mut self.operators)
+    }
+
+    /// The serving line's state, with every write that has been acknowledged.
+    async fn serving_state(&mut self) -> Result<Arc<State>, Failure> {
+        let (_, line) = self.cluster.wait_for_leader().await?;
+        let state = line.read_state().await;
+        state.map_err(|error| Failure::internal(format!("cannot read the accounts: {error}")))
+    }
+
+    async fn code(&mut self, id: &str) -> Result<Value, ControlError> {
+        let (state, now) = (self.serving_state().await?, self.cluster.time());
+        let person = codes::person(&state, id)?;
+        let Some(app) = codes::next_app_code(&self.profile, &state, person, now)? else {
+            let mail = self
+                .inboxes
+                .last(&self.profile, person, MailFilter::WithCode);
+            return Ok(json!({ "code": mail.await?.code, "advanced_seconds": 0 }));
+        };
+        if app.valid_from > now {
+            self.advance(app.valid_from).await?;
+        }
+        let seconds = app.valid_from.since(now).div_ceil(1_000);
+        Ok(json!({ "code": app.code, "advanced_seconds": seconds }))
+    }
+
+    async fn advance(&mut self, to: UnixMs) -> Result<(), ControlError> {
+        if to > init::now()?.plus(u64::from(AHEAD_DAYS_MAX) * DAY_MS) {
+            return Err(ControlError::invalid(format!(
+                "the clock may be at most {AHEAD_DAYS_MAX} days ahead of the machine's; POST /reset \
+                 sets it back"
+            )));
+        }
+        Ok(Box::pin(self.events().advance(to)).await?)
+    }
+}
