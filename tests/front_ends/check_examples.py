@@ -73,7 +73,7 @@ def check_grpcurl_guide(dev: DevService) -> None:
 
 def main() -> None:
     check_plumbing()
-    with running_dev() as dev:
+    with running_dev(Path(sys.argv[1]) / "dev.log") as dev:
         for language in sys.argv[2:]:
             check_program(dev, Path(sys.argv[1]) / language)
         check_grpcurl_guide(dev)

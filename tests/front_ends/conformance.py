@@ -12,7 +12,7 @@ import sys
 import tempfile
 import threading
 import time
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager
@@ -166,11 +166,16 @@ class Run:
     def failed_logins(self, client: Client) -> list[Login]:
         return [login for login in client.logins if self.verdict(login) == "failed"]
 
-    def describe(self, client: Client, login: Login) -> str:
-        period = [period for period in self.periods if period.began <= login.ended][-1]
-        when = f"{'during' if period.overlaps(login) else 'after'} {period.name}"
-        clock = time.strftime("%H:%M:%S", time.gmtime(login.ended))
-        return f"{clock} {when}, {client}: {login.failure}"
+    def describe_failures(self) -> list[str]:
+        """Returns a line for each kind of failure of a client in an event, in order of time."""
+        times = defaultdict(list)
+        for client in self.clients:
+            for login in self.failed_logins(client):
+                period = [period for period in self.periods if period.began <= login.ended][-1]
+                when = "during" if period.overlaps(login) else "after"
+                clock = time.strftime("%H:%M:%S", time.gmtime(login.ended))
+                times[f"{when} {period.name}, {client}: {login.failure}"].append(clock)
+        return sorted(f"{clocks[0]}, {len(clocks)} × {text}" for text, clocks in times.items())
 
     def report(self) -> bool:
         """Prints the table and every failure. Returns whether there was none."""
@@ -188,7 +193,7 @@ class Run:
             print(
                 "  ".join(text.ljust(width) if at < 2 else text.rjust(width) for at, (text, width) in cells)
             )
-        failed = sorted(self.describe(it, login) for it in self.clients for login in self.failed_logins(it))
+        failed = self.describe_failures()
         for problem in failed + self.problems:
             print(f"FAILED: {problem}")
         return not failed and not self.problems
@@ -274,7 +279,8 @@ def main(built: Path, runs: int) -> bool:
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         (folder / "people.csv").write_text(people.csv())
-        dev = stack.enter_context(running_dev(f"--import={folder}/people.csv"))
+        dev = stack.enter_context(running_dev(built / "dev.log", f"--import={folder}/people.csv"))
+        print(f"the service's log is {built / 'dev.log'}")
         haproxy = []
         if not shutil.which("haproxy"):
             print("skipped: the client of HAProxy, which is not installed")

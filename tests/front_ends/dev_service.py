@@ -43,10 +43,13 @@ class DevService:
 
 
 @contextmanager
-def running(*command: str) -> Iterator[subprocess.Popen[str]]:
+def running(log: Path, *command: str) -> Iterator[subprocess.Popen[str]]:
     # Without a handler, SIGTERM would leave the process running.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
-    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
+    with (
+        log.open("w") as stderr,
+        subprocess.Popen(command, stdout=subprocess.PIPE, stderr=stderr, text=True) as process,
+    ):
         try:
             yield process
         finally:
@@ -54,11 +57,11 @@ def running(*command: str) -> Iterator[subprocess.Popen[str]]:
 
 
 @contextmanager
-def running_dev(*flags: str) -> Iterator[DevService]:
-    with running(os.environ["TIDEMARK_BIN"], "dev", "--port=0", "--output=json", *flags) as process:
+def running_dev(log: Path, *flags: str) -> Iterator[DevService]:
+    with running(log, os.environ["TIDEMARK_BIN"], "dev", "--port=0", "--output=json", *flags) as process:
         description = "".join(takewhile(lambda line: line != "}\n", process.stdout or ()))
         if not description:
-            raise RuntimeError("tidemark dev did not start")
+            raise RuntimeError(f"tidemark dev did not start:\n{log.read_text()}")
         yield DevService(json.loads(description + "}"))
 
 
@@ -77,7 +80,9 @@ def running_haproxy(dev: DevService, folder: Path) -> Iterator[list[str]]:
             config = folder / f"haproxy-{caller}.cfg"
             nodes = dev.description[caller]["nodes"]
             config.write_text(haproxy_config(addresses[-1], nodes, dev.description["health"]))
-            stack.enter_context(running("sh", "-c", 'exec haproxy -db -f "$0" >"$0.log" 2>&1', str(config)))
+            stack.enter_context(
+                running(config.with_suffix(".log"), "sh", "-c", 'exec haproxy -db -f "$0" >&2', str(config))
+            )
         yield addresses
 
 
