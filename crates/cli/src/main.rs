@@ -40,7 +40,13 @@ fn run(flags: Tidemark) -> io::Result<Exit> {
         server::admission::hashing::restrict_huge_pages();
     }
     let is_witness = matches!(&flags.command, Command::Witness(flags) if flags.is_serve());
-    let _log = logging::init(is_node || is_witness)?;
+    let _log = logging::init(if is_node || is_witness {
+        logging::NODE_FILTER
+    } else if matches!(flags.command, Command::Dev(_)) {
+        logging::DEV_FILTER
+    } else {
+        logging::DEFAULT_FILTER
+    })?;
     domain::apply::planted::plant_named(|| std::env::var("TIDEMARK_PLANTED_FAULT").ok());
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()

@@ -13,9 +13,11 @@ use tracing_subscriber::EnvFilter;
 
 /// The filter unless `TIDEMARK_LOG` sets one. openraft warns about every brief loss of a peer.
 /// cryptoki logs an error for each mechanism of a token that it does not know.
-const DEFAULT_FILTER: &str = "warn,openraft=error,cryptoki=off";
+pub const DEFAULT_FILTER: &str = "warn,openraft=error,cryptoki=off";
 /// A node also logs elections, session phases, rollovers and failovers.
-const NODE_FILTER: &str = "warn,openraft=error,consensus=info,server::card_listener=info";
+pub const NODE_FILTER: &str = "warn,openraft=error,consensus=info,server::card_listener=info";
+/// `dev` loses nodes on purpose, so their warnings are no news.
+pub const DEV_FILTER: &str = "error,openraft=off,cryptoki=off,portal=warn,tidemark=warn";
 const QUEUED_MESSAGES_MAX: usize = 4_096;
 const MESSAGE_BYTES_MAX: usize = 16 * 1024;
 /// How long an exiting process waits for stderr to take the queued messages.
@@ -34,14 +36,14 @@ impl Drop for LogGuard {
     }
 }
 
-/// Sends `tracing` events and panic messages through the queue. Call it once.
+/// Sends `tracing` events and panic messages through the queue. Call it once, with one of the
+/// filters above.
 ///
 /// # Errors
 /// If the writer thread cannot be started.
-pub fn init(is_node: bool) -> io::Result<LogGuard> {
+pub fn init(default: &str) -> io::Result<LogGuard> {
     let queue = LogQueue::start(io::stderr())?;
     let queue = QUEUE.get_or_init(|| queue);
-    let default = if is_node { NODE_FILTER } else { DEFAULT_FILTER };
     let filter = EnvFilter::try_from_env("TIDEMARK_LOG");
     tracing_subscriber::fmt()
         .with_ansi(io::stderr().is_terminal())

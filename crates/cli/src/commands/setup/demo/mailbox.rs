@@ -57,9 +57,29 @@ fn read(path: &Path) -> Option<Mail> {
     Some(Mail {
         path: path.to_owned(),
         to: field(headers, "To:"),
-        subject: field(headers, "Subject:"),
+        subject: decoded(&field(&headers.replace("\r\n ", " "), "Subject:")),
         kind: field(headers, "X-Tidemark-Kind:"),
         code: field(body, "Code:"),
-        body: body.trim().to_owned(),
+        body: body.trim().replace("\r\n", "\n"),
     })
+}
+
+/// Decodes the words of RFC 2047 that nodes write. The space between two of them does not count.
+fn decoded(header: &str) -> String {
+    let (mut text, mut was_encoded) = (String::new(), false);
+    for word in header.split(' ') {
+        let encoded = word.strip_prefix("=?utf-8?b?");
+        let encoded = encoded.and_then(|rest| rest.strip_suffix("?="));
+        let bytes = encoded.and_then(|word| data_encoding::BASE64.decode(word.as_bytes()).ok());
+        if !(text.is_empty() || (was_encoded && bytes.is_some())) {
+            text.push(' ');
+        }
+        was_encoded = bytes.is_some();
+        text.push_str(
+            &bytes
+                .as_deref()
+                .map_or(word.into(), String::from_utf8_lossy),
+        );
+    }
+    text
 }

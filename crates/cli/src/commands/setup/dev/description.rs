@@ -44,6 +44,7 @@ pub(super) struct Description {
     portal: String,
     front: CallerAddresses,
     back: CallerAddresses,
+    health: Vec<SocketAddr>,
     client_id: String,
     client_secret: String,
     redirect_uris: Vec<String>,
@@ -72,6 +73,7 @@ impl Description {
                 balancer: ports.back,
                 nodes: ports.nodes.iter().map(|node| node.back.address).collect(),
             },
+            health: ports.nodes.iter().map(|node| node.health.address).collect(),
             client_id: samples.application.id.to_string(),
             client_secret: samples.client_secret.clone(),
             redirect_uris: clients.flat_map(|it| it.redirect_uris.clone()).collect(),
@@ -104,6 +106,7 @@ impl Description {
             "service_config": self.path(SERVICE_CONFIG),
             "front_end": caller(&self.front, FRONT_END),
             "back_end": caller(&self.back, BACK_END),
+            "health": self.health.iter().map(at).collect::<Vec<_>>(),
             "openid_connect": {
                 "issuer": self.portal,
                 "client_id": self.client_id,

@@ -18,7 +18,6 @@ mod service;
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
-use std::pin::pin;
 
 use clap::Args;
 use domain::topology::witness::WitnessMode;
@@ -30,8 +29,9 @@ use self::ports::Ports;
 use self::samples::Samples;
 use self::service::DevService;
 use super::demo::{self, browser};
-use super::{protos, serve};
+use super::protos;
 use crate::bootstrap::{Plan, PlannedWitness};
+use crate::commands::interrupt::Interrupts;
 use crate::exit::Failure;
 use crate::logging;
 use crate::render::Output;
@@ -39,7 +39,7 @@ use crate::render::Output;
 /// Flags of `dev`.
 #[derive(Debug, Clone, Args)]
 pub struct Dev {
-    /// The first of the ports, which end at BASE+26; 0 selects free ones.
+    /// The first of the ports, which end at BASE+36; 0 selects free ones.
     #[arg(long, value_name = "BASE", default_value_t = 8400)]
     pub port: u16,
     /// The address to listen on. Beyond loopback the controls need a token, which is printed;
@@ -58,16 +58,13 @@ pub struct Dev {
     pub redirect_uri: Vec<String>,
 }
 
-/// Runs the service until SIGTERM or SIGINT.
+/// Runs the service until it gets a signal to stop.
 ///
 /// # Errors
 /// If a port, the folder or the import file cannot be used, or a node fails.
 pub async fn run(flags: &Dev, output: Output) -> Result<(), Failure> {
-    let mut stopped = pin!(serve::stopped());
-    // The first poll installs the handlers, so that no signal leaves a temporary folder behind.
-    if let std::task::Poll::Ready(signal) = futures::poll!(&mut stopped) {
-        return signal;
-    }
+    // No signal may leave a temporary folder behind.
+    let mut interrupts = Interrupts::catch()?;
     // Everything that can be refused comes before the folder is touched.
     let guard = Guard::new(flags.listen)?;
     let (ports, controls) = Ports::bind(flags.listen, flags.port).await?;
@@ -92,7 +89,7 @@ pub async fn run(flags: &Dev, output: Output) -> Result<(), Failure> {
     };
     let result = tokio::select! {
         biased;
-        signal = stopped => signal,
+        () = interrupts.recv() => Ok(()),
         result = Box::pin(serve) => result,
     };
     folder.withdraw();

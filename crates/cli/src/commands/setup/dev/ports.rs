@@ -31,6 +31,7 @@ const FRONT_BALANCER: u16 = 2;
 const BACK_BALANCER: u16 = 3;
 const FIRST_FRONT: u16 = 11;
 const FIRST_BACK: u16 = 21;
+const FIRST_HEALTH: u16 = 31;
 
 /// The present address of a listener, or none while it is lost.
 #[derive(Clone, Default)]
@@ -86,7 +87,7 @@ pub(super) struct NodePorts {
     pub(super) back: Relay,
     operator: Relay,
     peer: Relay,
-    pub(super) health: Target,
+    pub(super) health: Relay,
 }
 
 impl NodePorts {
@@ -101,7 +102,7 @@ impl NodePorts {
         self.back.target.set(node.map(|at| at.back));
         self.operator.target.set(node.map(|at| at.operator));
         self.peer.target.set(node.map(|at| at.peer));
-        self.health.set(node.and_then(|at| at.health));
+        self.health.target.set(node.and_then(|at| at.health));
     }
 }
 
@@ -144,12 +145,13 @@ impl Ports {
                 back: relay(public(FIRST_BACK + index)?, Target::default(), &mut tasks).await?,
                 operator: relay(PRIVATE, Target::default(), &mut tasks).await?,
                 peer: relay(PRIVATE, Target::default(), &mut tasks).await?,
-                health: Target::default(),
+                health: relay(public(FIRST_HEALTH + index)?, Target::default(), &mut tasks).await?,
             });
         }
         let witness = relay(PRIVATE, Target::default(), &mut tasks).await?;
 
-        let balancer = Arc::new(Balancer::new(nodes.iter().map(|node| node.health.clone())));
+        let probes = nodes.iter().map(|node| node.health.target.clone());
+        let balancer = Arc::new(Balancer::new(probes));
         tasks.spawn(Arc::clone(&balancer).keep_checking());
         let fronts: Arc<[Target]> = nodes.iter().map(|it| it.front.target.clone()).collect();
         let backs: Arc<[Target]> = nodes.iter().map(|it| it.back.target.clone()).collect();

@@ -270,9 +270,12 @@ fn read_import(
     application: &Settings,
     output: Output,
 ) -> Result<Vec<AccountRow>, Failure> {
-    // Another system's export names no participant.
+    // Another system's export names no participant. Keycloak's passkeys work only at its own host.
+    let is_keycloak = path.extension().is_some_and(|ending| ending == "json");
+    let no_passkeys = import::parse_mapping("passkeys=").ok();
     let options = AccountOptions {
         participant: Some(FIRM.to_owned()),
+        columns: no_passkeys.into_iter().filter(|_| is_keycloak).collect(),
         ..AccountOptions::default()
     };
     let files = ImportFiles::read(Source::new(path), None)
