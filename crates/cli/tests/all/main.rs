@@ -12,6 +12,7 @@ mod audit;
 mod cluster;
 mod command_line;
 mod compat;
+mod dev;
 mod drill_runs;
 mod exit;
 mod failover;

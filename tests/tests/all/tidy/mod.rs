@@ -108,6 +108,7 @@ const LAYERS: [(&str, &[&str]); 21] = [
             "toolkit",
             "drill",
             "input",
+            "listen",
             "texts",
         ],
     ),

@@ -1,0 +1,100 @@
+//! People log in at once, with request ids that are dated by the machine's clock.
+
+use std::fs;
+
+use credential::otp::totp::{self, Parameters};
+use credential::secret::Seed;
+use proto::auth::v1::auth_service_client::AuthServiceClient;
+use serde_json::{Value, json};
+
+use super::harness::{Dev, http, port, text};
+
+fn seconds(state: &Value) -> i64 {
+    let time: jiff::Timestamp = text(&state["time"]).parse().unwrap();
+    time.as_second()
+}
+
+#[test]
+fn everybody_logs_in_at_once_and_again_after_the_clock_has_moved() {
+    let folder = tempfile::tempdir().unwrap();
+    let dev = Dev::start(folder.path(), &[]);
+    assert_eq!(dev.expect("GET /", 200), dev.document);
+    let alice = dev.person("ALICE");
+
+    // The printed seed gives the same code as the control.
+    let seed = Seed::parse(text(&alice["totp_secret"])).unwrap();
+    let before = seconds(&dev.expect("GET /state", 200));
+    let first = dev.post("/people/alice/code");
+    let after = seconds(&dev.expect("GET /state", 200));
+    let codes = [before, after].map(|time| {
+        let step = u64::try_from(time / 30).unwrap();
+        let code = totp::code(&seed, Parameters::default(), step).unwrap();
+        json!({ "code": code.text(), "advanced_seconds": 0 })
+    });
+    assert!(codes.contains(&first), "{first}");
+
+    for person in dev.document["people"].as_array().unwrap() {
+        dev.log_in(person);
+    }
+    let mail = dev.expect("GET /people/IVAN/mail", 200);
+    assert_eq!(mail["to"], "ivan@dev.example");
+    assert!(text(&mail["subject"]).contains("密碼"), "{mail}");
+    dev.expect("POST /people/NOBODY/code", 404);
+
+    // Each login spends a code, so the clock must move.
+    let tokens = [(); 3].map(|()| dev.log_in(&alice));
+    assert!(dev.is_active(&tokens[2]));
+    assert!(seconds(&dev.expect("GET /state", 200)) > before + 60);
+
+    let later = dev.post("/clock/advance?seconds=86400");
+    assert!(seconds(&later) >= before + 86_400, "{later}");
+    assert!(!dev.is_active(&tokens[2]));
+    assert!(dev.is_active(&dev.log_in(&alice)));
+    let refused = dev.expect("POST /clock/advance?seconds=99999999", 400);
+    assert!(text(&refused["error"]).contains("365 days"), "{refused}");
+    assert!(seconds(&dev.expect("GET /state", 200)) < before + 2 * 86_400);
+
+    let discovery = "GET /.well-known/openid-configuration";
+    let (_, body) = http(port(&dev.document["portal"]), discovery, &[], "");
+    let provider: Value = serde_json::from_str(&body).unwrap();
+    assert_eq!(provider["issuer"], dev.document["openid_connect"]["issuer"]);
+
+    let files = text(&dev.document["profile"]).to_owned();
+    dev.terminate();
+    assert!(!fs::exists(files).unwrap());
+}
+
+#[test]
+fn a_dropped_token_is_committed_and_never_issued_again() {
+    let folder = tempfile::tempdir().unwrap();
+    let dev = Dev::start(folder.path(), &[]);
+    dev.post("/responses/drop-next?method=VerifyFactor");
+    let message = dev.begin_login(&dev.person("BOB"));
+    let channel = dev.pool("front_end").endpoints()[0].channel.clone();
+    let send = || {
+        let mut front = AuthServiceClient::new(channel.clone());
+        let verified = front.verify_factor(client::request(message.clone()));
+        client::Error::from(dev.runtime.block_on(verified).unwrap_err())
+    };
+    let lost = send();
+    assert_eq!(lost.code(), tonic::Code::Unavailable);
+    assert_eq!(lost.reason(), None);
+    assert_eq!(send().reason(), Some("ALREADY_DONE"));
+    assert!(dev.is_active(&dev.log_in(&dev.person("BOB"))));
+}
+
+#[test]
+fn an_imported_person_logs_in_with_their_own_password_and_seed() {
+    let folder = tempfile::tempdir().unwrap();
+    // The password is "imported secret".
+    let file = "participant,id,class,name,login_name,password_hash,totp_secret\n\
+        ACME,ZOE,user,Zoe Zhang,zoe@acme.example,{SSHA}zLu+Sb/dOahiNvn4dYqxp35jssJzYWx0c2FsdA==,GEZDGNBVGY3TQOJQGEZDGNBVGY3TQOJQ\n";
+    fs::write(folder.path().join("people.csv"), file).unwrap();
+    let dev = Dev::start(folder.path(), &["--import", "people.csv"]);
+    let mut zoe = dev.person("ZOE");
+    assert_eq!(zoe["password"], Value::Null);
+    zoe["password"] = json!("imported secret");
+    assert!(dev.is_active(&dev.log_in(&zoe)));
+    zoe["user_id"] = json!("zoe@acme.example");
+    assert!(dev.is_active(&dev.log_in(&zoe)));
+}
