@@ -166,7 +166,7 @@ pub fn takes_calls(edge: &Edge, listener: Listener) -> bool {
             Err(why) => why == NotServingReason::NoLeader && listener == Listener::Front,
         },
         Service::Down(_, OutageCause::Unopened | OutageCause::AwaitsRollover(_)) => {
-            !now.is_opening() && readiness(edge).is_ok()
+            !now.is_opening(edge) && readiness(edge).is_ok()
         }
         Service::Served(_) | Service::Changing(_) | Service::Down(..) => false,
     }

@@ -8,6 +8,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use domain::CentreName;
+use domain::schedule::calendar;
 use tokio::time::Instant;
 
 use super::service::{OutageCause, Service};
@@ -15,8 +16,8 @@ use crate::edge::Edge;
 
 /// The time that health checks get to follow a change of the serving centre.
 const SETTLING: Duration = Duration::from_secs(3);
-/// The time that a rollover may take before people are told that no session is open.
-const ROLLOVER: Duration = Duration::from_secs(15);
+/// How long a drill's opening or rollover may interrupt business before calls get `SESSION_CLOSED`.
+const INTERRUPTION: Duration = Duration::from_secs(15);
 /// How long a probe of another centre counts. A balancer needs longer than this to notice that the
 /// centre is lost, so no call that it diverts gets a stale result.
 const PROBE_LIFE: Duration = Duration::from_millis(200);
@@ -77,11 +78,16 @@ impl TimedService {
     }
 
     /// Whether a session is about to be served, or has only just begun.
-    pub(crate) fn is_opening(&self) -> bool {
+    pub(crate) fn is_opening(&self, edge: &Edge) -> bool {
+        let is_brief = self.unchanged_for < INTERRUPTION;
         match &self.service {
             Service::Changing(_) => true,
             Service::Served(_) => !self.has_settled(),
-            Service::Down(_, OutageCause::AwaitsRollover(_)) => self.unchanged_for < ROLLOVER,
+            Service::Down(_, OutageCause::AwaitsRollover(_)) => is_brief,
+            Service::Down(session, OutageCause::Unopened) => {
+                let main = edge.node().main().state();
+                is_brief && calendar::interrupts_business(&main, session, edge.now(&main))
+            }
             Service::Down(..) | Service::Closed(_) => false,
         }
     }

@@ -88,9 +88,10 @@ impl SteeredCall {
                 let centre = Some(serving.clone());
                 return Refusal::Changeover { centre };
             }
-        } else if let Some(Rejection::SessionClosed { .. } | Rejection::BranchOpen { .. }) =
-            refusal.rejection()
-            && TimedService::current(edge).is_opening()
+        } else if let Some(
+            Rejection::SessionClosed { .. } | Rejection::LineEnded | Rejection::BranchOpen { .. },
+        ) = refusal.rejection()
+            && TimedService::current(edge).is_opening(edge)
         {
             return Refusal::Changeover { centre: None };
         }
