@@ -182,7 +182,8 @@ class Run:
         rows: list[tuple[str, ...]] = [("language", "route", *COLUMNS, "slowest call")]
         for client in self.clients:
             counts = Counter(map(self.verdict, client.logins))
-            slowest = max((login.slowest_call for login in client.logins), default=0)
+            # The first call also waits for the driver to start.
+            slowest = max((login.slowest_call for login in client.logins[1:]), default=0)
             rows.append(
                 (client.language, client.route, *(str(counts[it]) for it in COLUMNS), f"{slowest:.1f} s")
             )
@@ -295,8 +296,10 @@ def main(built: Path, runs: int) -> bool:
                     print(f"run {number} of {runs}", flush=True)
                     run.play(EVENTS)
                     run.drop_responses()
-            finally:
-                has_passed = run.report()
+            except RuntimeError as error:
+                run.problems.append(f"the run stopped: {error}")
+                return run.report()
+            has_passed = run.report()
         return controls_fail(launcher, folder) and has_passed
 
 
