@@ -88,8 +88,13 @@ impl Cluster {
                     Ok(response) => !response.into_inner().introspection.unwrap().active,
                     Err(status) => {
                         let reason = reason_of(&status).unwrap_or_default();
-                        ["CENTRE_NOT_SERVING", "SESSION_CLOSED", "BRANCH_OPEN"]
-                            .contains(&reason.as_str())
+                        [
+                            "CENTRE_NOT_SERVING",
+                            "CENTRE_CHANGING",
+                            "SESSION_CLOSED",
+                            "BRANCH_OPEN",
+                        ]
+                        .contains(&reason.as_str())
                     }
                 };
                 is_invalid.then_some(())

@@ -20,7 +20,7 @@ use domain::apply::request::Key;
 use domain::audit::help_desk::{Observation, Reference};
 use domain::directory::account::Email;
 use domain::topology::cluster;
-use domain::{Actor, Answer, Command, Digest, Envelope, LogId, Outcome, State, UnixMs};
+use domain::{Actor, Answer, Command, Digest, Envelope, LogId, Outcome, Rejection, State, UnixMs};
 use texts::{ApiTexts, Languages};
 use tokio::sync::{Mutex, watch};
 use tonic::Status;
@@ -29,7 +29,6 @@ use crate::admission::hashing::HashingPool;
 use crate::config::authenticator::AuthenticatorIssuer;
 use crate::config::reloadable::Reloadable;
 use crate::convert::status::{self, Refusal};
-use crate::transport::dev_hooks::DevHooks;
 use crate::edge::account_index::AccountIndex;
 use crate::edge::monitor::changeover::ChangeoverTracker;
 use crate::edge::monitor::login_report::LoginReporter;
@@ -43,6 +42,7 @@ use crate::edge::read_log::ReadLog;
 use crate::edge::request::{CallHead, RpcCall};
 use crate::failover::PendingPromotion;
 use crate::mail::{Letter, MailContext, Outbox};
+use crate::transport::dev_hooks::DevHooks;
 use crate::transport::method_table::MethodTable;
 
 pub(crate) mod account_index;
@@ -371,7 +371,18 @@ impl Edge {
         client_address: &str,
     ) -> Result<(Key, Option<IpAddr>), Refusal> {
         let key = call.key(request_id, self.keyring())?;
-        Ok((key, self.admit_token_holder(call, client_address)?))
+        let address = self.admit_token_holder(call, client_address)?;
+        // A new line ends every token. `TOKEN_EXPIRED` would tell a retry that nothing was applied.
+        if call.token.is_some() && !call.is_shadow {
+            let state = self.router().serving_line().state();
+            let now = self.now(&state);
+            if key.id.minted_at() < Some(state.header().line_since)
+                && call.live_token(&state, now).is_err()
+            {
+                return Err(Refusal::rejected(Rejection::LineChanged, now));
+            }
+        }
+        Ok((key, address))
     }
 
     /// Returns the client's address. If the call has no valid token, also counts it against the

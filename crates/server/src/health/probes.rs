@@ -1,8 +1,9 @@
-//! The health listener's three probes.
+//! The health listener's four probes.
 //!
 //! - `/livez`: the process responds. A restart would not fix any fault that `/readyz` reports.
 //! - `/readyz`: the node is healthy, whether or not its centre serves or a session is open.
 //! - `/serving`: people can log in at this node now (R19).
+//! - `/landing`: the node can say when people can log in, even if it has no leader.
 
 use consensus::Line;
 use consensus::runtime::clock::ClockVerdict;
@@ -15,6 +16,7 @@ use crate::edge::Edge;
 use crate::edge::monitor::changeover::TimedService;
 use crate::edge::monitor::halt::{self, Halt};
 use crate::edge::monitor::service::{OutageCause, Service};
+use crate::edge::monitor::views;
 use crate::identity::Listener;
 use crate::transport::plain_http::{self, TEXT};
 
@@ -82,11 +84,16 @@ pub enum NotServingReason {
 /// The routes of the health listener.
 pub fn page(edge: &Edge) -> axum::Router {
     let edge = edge.clone();
-    plain_http::router(&["/serving", "/readyz", "/livez"], TEXT, move |path| {
+    let paths = &["/serving", "/landing", "/readyz", "/livez"];
+    plain_http::router(paths, TEXT, move |path| {
         let result = match path {
             "/serving" => match open_session(&edge) {
                 Ok(session) => Ok(format!("serving: session {session} is open\n")),
                 Err(why) => Err(format!("not serving: {}\n", for_cluster(&edge, why))),
+            },
+            "/landing" => match landing(&edge) {
+                Ok(()) => Ok("the landing page is available\n".to_owned()),
+                Err(why) => Err(format!("no landing page: {why}\n")),
             },
             "/readyz" => match readiness(&edge) {
                 Ok(()) => Ok("ready\n".to_owned()),
@@ -160,15 +167,43 @@ pub fn takes_calls(edge: &Edge, listener: Listener) -> bool {
     }
     let now = TimedService::current(edge);
     match &now.service {
-        // The landing page needs no leader.
-        Service::Closed(_) => match readiness(edge) {
-            Ok(()) => true,
-            Err(why) => why == NotServingReason::NoLeader && listener == Listener::Front,
-        },
+        Service::Closed(_) if listener == Listener::Front => landing(edge).is_ok(),
+        Service::Closed(_) => readiness(edge).is_ok(),
+        // A secondary that is cut off may have opened its session without the primary.
+        Service::Down(due, OutageCause::Unopened) if !is_reachable(edge, &due.centre) => false,
         Service::Down(_, OutageCause::Unopened | OutageCause::AwaitsRollover(_)) => {
             !now.is_opening(edge) && readiness(edge).is_ok()
         }
         Service::Served(_) | Service::Changing(_) | Service::Down(..) => false,
+    }
+}
+
+/// Whether most of the centre's nodes have reported lately.
+fn is_reachable(edge: &Edge, centre: &CentreName) -> bool {
+    let mut nodes = views::nodes(edge);
+    nodes.retain(|node| node.centre == *centre);
+    nodes.iter().filter(|node| node.is_reachable()).count() > nodes.len() / 2
+}
+
+/// Checks that the node can show the landing page. That needs no leader, but a right clock and the
+/// timetable of the present main line.
+fn landing(edge: &Edge) -> Result<(), NotServingReason> {
+    if let Some(promoted) = edge.router().superseded() {
+        return Err(NotServingReason::Superseded(promoted));
+    }
+    if edge.node().main().state().primary().is_none() {
+        return Err(NotServingReason::NotJoined);
+    }
+    match readiness(edge) {
+        Err(
+            NotServingReason::NoLeader
+            | NotServingReason::NoLease
+            | NotServingReason::Halted
+            | NotServingReason::Frozen
+            | NotServingReason::Stalled(_)
+            | NotServingReason::CatchingUp(_),
+        ) => Ok(()),
+        other => other,
     }
 }
 

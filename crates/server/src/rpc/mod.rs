@@ -152,10 +152,16 @@ mod tests {
     fn method_config<'a>(config: &'a Value, method: &MethodDescriptor) -> Option<&'a Value> {
         let service = method.parent_service().full_name();
         let exact = json!({"service": service, "method": method.name()});
-        [exact, json!({"service": service})].iter().find_map(|name| {
-            let mut entries = config["methodConfig"].as_array()?.iter();
-            entries.find(|entry| entry["name"].as_array().is_some_and(|all| all.contains(name)))
-        })
+        [exact, json!({"service": service})]
+            .iter()
+            .find_map(|name| {
+                let mut entries = config["methodConfig"].as_array()?.iter();
+                entries.find(|entry| {
+                    entry["name"]
+                        .as_array()
+                        .is_some_and(|all| all.contains(name))
+                })
+            })
     }
 
     #[test]

@@ -78,15 +78,15 @@ fn assert_one_succeeded(
     let passed = responses.iter().filter(|response| response.is_ok()).count();
     assert_eq!(passed, 1);
     for (response, endpoint) in responses.iter().zip(endpoints.iter().cycle()) {
-        let expected = match endpoint.centre.as_str() {
-            EAST => "CREDENTIALS_REJECTED",
-            _ => "CENTRE_NOT_SERVING",
+        let expected: &[&str] = match endpoint.centre.as_str() {
+            EAST => &["CREDENTIALS_REJECTED"],
+            _ => &["CENTRE_NOT_SERVING", "CENTRE_CHANGING"],
         };
         match response {
             Ok(_) => assert_eq!(endpoint.centre.as_str(), EAST, "node {}", endpoint.node),
             Err(status) => {
-                let reason = refusal::reason(status);
-                assert_eq!(reason.as_deref(), Some(expected), "{status:?}");
+                let reason = refusal::reason(status).unwrap_or_default();
+                assert!(expected.contains(&reason.as_str()), "{status:?}");
             }
         }
     }

@@ -186,8 +186,11 @@ async fn token_revocation_stream_resumes_on_another_node_without_missing_events(
     let mut old_stream = watch(&east[2], &two.position).await.unwrap();
     cluster.session_2().await;
     while next(&mut old_stream).await.is_ok() {}
-    let attempt = watch(&east[2], &two.position).await;
-    assert_eq!(refused(attempt.map(|_| ())), "CENTRE_NOT_SERVING");
+    tests::cluster::until("east names the serving centre", async || {
+        let attempt = watch(&east[2], &two.position).await;
+        (refused(attempt.map(|_| ())) == "CENTRE_NOT_SERVING").then_some(())
+    })
+    .await;
     let west = back_endpoints(&cluster);
     let mut third = watch(&west[0], &two.position).await.unwrap();
     let all = next_event(&mut third).await;

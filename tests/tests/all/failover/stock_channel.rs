@@ -12,6 +12,8 @@ use tests::Cluster;
 use tests::cast::{CARD, CHAN};
 use tests::cluster::{EAST, WEST, refused, until};
 use tidemark::render::refusal;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
 use tokio::time::Instant;
 use tonic::{Code, Status};
 use tonic_health::pb::HealthCheckRequest;
@@ -69,6 +71,15 @@ async fn attempt(at: &Endpoint, message: &BeginLoginRequest, repeated: bool) -> 
     }
     let mut node = AuthServiceClient::new(at.channel.clone());
     node.begin_login(call).await.map(drop)
+}
+
+async fn promote_west(cluster: &Cluster) {
+    let found = assess(cluster, 4).await.unwrap();
+    let mut terms = accepting(&found, Loss::Unknown, 0);
+    terms.accept_split_brain = true;
+    for operator in [1, 2] {
+        promote(cluster, operator, 4, &terms).await.unwrap();
+    }
 }
 
 async fn wait_for_redirect(cluster: &Cluster, standby: &Endpoint) {
@@ -138,13 +149,50 @@ async fn survivor_invites_a_retry_at_once_and_holds_it_until_the_takeover() {
     assert_eq!(refused(held), "CENTRE_CHANGING");
     assert!(began.elapsed() >= Duration::from_secs(5));
 
-    let found = assess(&cluster, 4).await.unwrap();
-    let mut terms = accepting(&found, Loss::Unknown, 0);
-    terms.accept_split_brain = true;
-    for operator in [1, 2] {
-        promote(&cluster, operator, 4, &terms).await.unwrap();
-    }
+    promote_west(&cluster).await;
     wait_until_chosen(&west, &[4, 5, 6]).await;
     attempt(&west[0], &login(&cluster), true).await.unwrap();
+    cluster.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn between_sessions_a_survivor_takes_calls_and_a_replaced_primary_does_not() {
+    let mut cluster = Box::pin(Cluster::start()).await;
+    wait_until_protected(&cluster).await;
+    let fronts = fronts(&cluster);
+    cluster.stop_together(&[1, 2, 3]).await;
+    // Only the landing page works without a leader.
+    wait_until_chosen(cluster.back(), &[]).await;
+    assert_eq!(chosen(&fronts).await, [4, 5, 6]);
+
+    promote_west(&cluster).await;
+    cluster.start_node(1).await.unwrap();
+    until("node 1 learns of the promotion", async || {
+        let standing = cluster.node(1).lines().failover().standing();
+        standing.accepted.map(drop)
+    })
+    .await;
+    for (node, status) in [(1, "503"), (4, "200")] {
+        let health = cluster.node(node).addresses().health.unwrap();
+        let mut stream = TcpStream::connect(health).await.unwrap();
+        let request = b"GET /landing HTTP/1.0\r\n\r\n";
+        stream.write_all(request).await.unwrap();
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await.unwrap();
+        assert_eq!(response.split(' ').nth(1), Some(status), "{response}");
+    }
+    assert_eq!(chosen(&fronts).await, [4, 5, 6]);
+    cluster.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn primary_takes_no_calls_for_a_session_that_an_unseen_secondary_may_have_opened() {
+    let mut cluster = Box::pin(Cluster::start()).await;
+    wait_until_protected(&cluster).await;
+    cluster.at("2023-06-10 22:00").await;
+    let east = cluster.front_at(EAST);
+    wait_until_chosen(&east, &[1, 2, 3]).await;
+    cluster.stop_together(&[4, 5, 6]).await;
+    wait_until_chosen(&east, &[]).await;
     cluster.end().await;
 }

@@ -390,8 +390,9 @@ async fn paused_main_line_rejects_account_changes_token_checks_and_logins_i2() {
         );
     }
     advance(&cluster, at(22, 1)).await;
-    let elsewhere = "CENTRE_NOT_SERVING";
-    assert_eq!(error_reasons(&cluster, EAST).await, [elsewhere; 3]);
+    // Only the operator is sent to a centre that does not serve yet.
+    let at_east = ["CENTRE_NOT_SERVING", "CENTRE_CHANGING", "CENTRE_CHANGING"];
+    assert_eq!(error_reasons(&cluster, EAST).await, at_east);
     assert_eq!(error_reasons(&cluster, WEST).await, ["CENTRE_CHANGING"; 3]);
     let again = introspect_error(&cluster, WEST).await;
     assert_eq!(again.code(), Code::Unavailable, "clients repeat it");

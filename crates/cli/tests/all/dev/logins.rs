@@ -2,12 +2,15 @@
 
 use std::fs;
 
+use client::{Pool, rpc};
 use credential::otp::totp::{self, Parameters};
 use credential::secret::Seed;
+use proto::account::v1::ChangeReason;
 use proto::auth::v1::auth_service_client::AuthServiceClient;
+use proto::auth::v1::{ChangePasswordRequest, ListLandingOptionsRequest};
 use serde_json::{Value, json};
 
-use super::harness::{Dev, http, port, text};
+use super::harness::{Dev, http, port, request_id, text};
 
 fn seconds(state: &Value) -> i64 {
     let time: jiff::Timestamp = text(&state["time"]).parse().unwrap();
@@ -81,6 +84,64 @@ fn a_dropped_token_is_committed_and_never_issued_again() {
     assert_eq!(lost.reason(), None);
     assert_eq!(send().reason(), Some("ALREADY_DONE"));
     assert!(dev.is_active(&dev.log_in(&dev.person("BOB"))));
+}
+
+#[test]
+fn a_change_with_a_lost_response_is_applied_once_and_never_leaves_its_drill() {
+    let folder = tempfile::tempdir().unwrap();
+    let dev = Dev::start(folder.path(), &[]);
+    let mut person = dev.person("CAROL");
+    let send = |pool: &Pool, message: &ChangePasswordRequest| {
+        let call = rpc!(AuthServiceClient::change_password);
+        dev.runtime.block_on(pool.send(message.clone(), call))
+    };
+    let lose_change = |person: &Value, new_password: &str| {
+        let pool = dev.pool("front_end").with_token(&dev.log_in(person));
+        let message = ChangePasswordRequest {
+            request_id: request_id(),
+            current_password: text(&person["password"]).to_owned(),
+            new_password: new_password.to_owned(),
+            reason: ChangeReason::Routine.into(),
+            ..ChangePasswordRequest::default()
+        };
+        dev.post("/responses/drop-next?method=ChangePassword");
+        let lost = send(&pool.at_most_once(), &message).unwrap_err();
+        assert_eq!(lost.reason(), None, "{lost}");
+        (pool, message)
+    };
+
+    let (pool, message) = lose_change(&person, "a kettle on the mainland");
+    // Executed again, it would fail, because the current password has changed.
+    send(&pool, &message).unwrap();
+    dev.post("/drill/begin");
+    assert!(send(&pool, &message).unwrap_err().is("LINE_CHANGED"));
+    person["password"] = json!(message.new_password);
+
+    let (pool, message) = lose_change(&person, "a teapot on the island");
+    dev.post("/drill/end");
+    assert!(send(&pool, &message).unwrap_err().is("LINE_CHANGED"));
+    assert!(dev.is_active(&dev.log_in(&person)));
+}
+
+#[test]
+fn events_are_refused_while_an_operator_has_closed_the_session() {
+    let folder = tempfile::tempdir().unwrap();
+    let dev = Dev::start(folder.path(), &[]);
+    let front = dev.pool("front_end");
+    let landing = || {
+        let call = rpc!(AuthServiceClient::list_landing_options);
+        let listed = front.send(ListLandingOptionsRequest::default(), call);
+        dev.runtime.block_on(listed).unwrap().session
+    };
+    let (session, profile) = (landing().unwrap().session, text(&dev.document["profile"]));
+    let closed = crate::cluster::tidemark(&["session", "close", &session, "--profile", profile]);
+    assert!(closed.status.success(), "{closed:?}");
+    crate::cluster::until("no centre serves", || {
+        dev.expect("GET /state", 200)["serving"].is_null()
+    });
+    let refused = dev.expect("POST /clock/advance?seconds=5", 409);
+    assert!(text(&refused["error"]).contains("/reset"), "{refused}");
+    assert!(!landing().is_some_and(|session| session.open));
 }
 
 #[test]

@@ -19,7 +19,12 @@ use toolkit::exit::Failure;
 /// How soon every node must reject a revoked token (S32).
 const REVOCATION_LIMIT: Duration = Duration::from_secs(1);
 /// The error reasons of a node that does not serve, and so accepts no token.
-const NOT_SERVING: [&str; 3] = ["CENTRE_NOT_SERVING", "SESSION_CLOSED", "BRANCH_OPEN"];
+const NOT_SERVING: [&str; 4] = [
+    "CENTRE_NOT_SERVING",
+    "CENTRE_CHANGING",
+    "SESSION_CLOSED",
+    "BRANCH_OPEN",
+];
 
 pub(in crate::scenario) async fn introspect(
     context: &DrillContext,

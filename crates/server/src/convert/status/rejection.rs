@@ -33,8 +33,8 @@ fn error_spec(rejection: Rejection, clock: UnixMs) -> ErrorSpec {
         R::LineChanged => ErrorSpec::new(
             Code::Aborted,
             "LINE_CHANGED",
-            "the service changed over while the request was in progress; nothing was changed. \
-             Start again",
+            "the service changed over while the request was in progress. This attempt changed \
+             nothing, but an earlier one may have. Start again",
         ),
         R::LineEnded => {
             ErrorSpec::precondition("SESSION_CLOSED", "the session has closed").about("session")

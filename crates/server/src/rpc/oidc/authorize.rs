@@ -413,7 +413,7 @@ impl<'a> VerifiedRequest<'a> {
     /// It is a refusal, so that a front end that cannot ask the person still explains itself.
     fn require_confirmation(&self, demands: &LoginDemands, confirmation: String) -> Next {
         if demands.is_silent {
-            let problem = "the person must confirm each login to this client";
+            let problem = "the person must confirm each login to this client (confirm-logins)";
             return self.error_response(&ProtocolError::new("consent_required", problem));
         }
         let detail = "the person did not confirm the login";

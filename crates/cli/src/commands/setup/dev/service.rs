@@ -21,10 +21,13 @@ use crate::bootstrap::certificates::{CERTIFICATE_DAYS, utc};
 use crate::commands::setup::demo::operators::Operators;
 use crate::commands::setup::init;
 use crate::exit::Failure;
+use crate::poll::Poller;
 use crate::profile::Profile;
 
 /// How long one control may take.
 const CONTROL_TIMEOUT: Duration = Duration::from_secs(120);
+/// The longest gap between two sessions of the always-open timetable.
+const SESSION_CHANGE: Duration = Duration::from_secs(5);
 const DAY_MS: u64 = 86_400_000;
 /// How far the clock may be ahead of the machine's. The certificates last twice as long.
 const AHEAD_DAYS_MAX: u16 = CERTIFICATE_DAYS / 2;
@@ -107,6 +110,12 @@ impl DevService {
     }
 
     async fn execute(&mut self, control: Control) -> Result<Value, ControlError> {
+        if matches!(
+            control,
+            Control::BeginDrill | Control::Switchover | Control::Lose(_) | Control::RestartLeader
+        ) {
+            self.require_session().await?;
+        }
         match control {
             Control::State => {}
             Control::Mail(id) => {
@@ -178,6 +187,19 @@ impl DevService {
                  sets it back"
             )));
         }
+        self.require_session().await?;
         Ok(Box::pin(self.events().advance(to)).await?)
+    }
+
+    /// An event ends when people can log in again, so it cannot begin while they cannot.
+    async fn require_session(&self) -> Result<(), ControlError> {
+        let mut poller = Poller::new(SESSION_CHANGE, Duration::from_millis(100));
+        while poller.tick().await {
+            if self.cluster.serving_centre().await.is_some() {
+                return Ok(());
+            }
+        }
+        let text = "no session is open, as after tidemark session close; POST /reset opens one";
+        Err(ControlError::conflict(text))
     }
 }
