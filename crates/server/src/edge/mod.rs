@@ -426,7 +426,8 @@ impl Edge {
         let unknown = || Refusal::OutcomeUnknown {
             request_id: request.map(|key| key.id.to_string()).unwrap_or_default(),
         };
-        let outcome = line.propose(proposal).await.map_err(|error| match error {
+        let proposed = line.propose_patiently(proposal, call.spare_time());
+        let outcome = proposed.await.map_err(|error| match error {
             line::Error::OutcomeUnknown => unknown(),
             line::Error::NoLeader
             | line::Error::SecondaryUnreachable

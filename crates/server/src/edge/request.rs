@@ -37,6 +37,7 @@ pub const REASON_BYTES_MAX: usize = domain::schedule::session::REASON_BYTES_MAX;
 
 /// The header that a gRPC library adds when its retry policy repeats a call.
 const PREVIOUS_ATTEMPTS: &str = "grpc-previous-rpc-attempts";
+const SPARE_TIME: Duration = Duration::from_secs(10);
 const BEARER: &str = "Bearer ";
 
 /// A request message with its caller and metadata.
@@ -128,6 +129,17 @@ impl CallHead {
             read_consistency,
             lowered,
         })
+    }
+
+    /// How much longer than usual the node may try to learn a write's outcome. A stock channel does
+    /// not retry `OUTCOME_UNKNOWN`, and has a long deadline. A pool gives each attempt a short one.
+    pub(crate) fn spare_time(&self) -> Duration {
+        let is_patient = |deadline: Instant| deadline > Instant::now() + 2 * SPARE_TIME;
+        if matches!(self.caller, Caller::FrontEnd(..)) && self.deadline.is_some_and(is_patient) {
+            SPARE_TIME
+        } else {
+            Duration::ZERO
+        }
     }
 
     /// Returns the hash of the person's token.

@@ -33,7 +33,21 @@ impl Line {
     /// not.
     #[crate::boxed]
     pub async fn propose(&self, proposal: Proposal) -> Result<Outcome, Error> {
-        let deadline = Instant::now() + DEFAULT_TIMEOUT;
+        self.propose_patiently(proposal, Duration::ZERO).await
+    }
+
+    /// As `propose`, but goes on for `extra` longer to learn an outcome that is unknown.
+    ///
+    /// # Errors
+    /// As `propose`.
+    #[crate::boxed]
+    pub async fn propose_patiently(
+        &self,
+        proposal: Proposal,
+        extra: Duration,
+    ) -> Result<Outcome, Error> {
+        let mut deadline = Instant::now() + DEFAULT_TIMEOUT;
+        let extended = deadline + extra;
         if !self.clock_was_ok() {
             return Err(Error::ClockOff);
         }
@@ -66,6 +80,7 @@ impl Line {
                     return Err(Error::OutcomeUnknown);
                 }
                 Attempt::Done(log_id, outcome) => {
+                    deadline = extended;
                     if !self.inner.shared.has_applied(log_id.index)
                         && !self.wait_applied(log_id.index, deadline).await
                     {
@@ -82,7 +97,9 @@ impl Line {
                     return Ok(outcome);
                 }
                 Attempt::Retry => {}
-                Attempt::Unclear if proposal.request.is_some() => unclear = true,
+                Attempt::Unclear if proposal.request.is_some() => {
+                    (unclear, deadline) = (true, extended)
+                }
                 Attempt::Unclear => return Err(Error::OutcomeUnknown),
                 Attempt::Refused(_) if unclear => return Err(Error::OutcomeUnknown),
                 Attempt::Refused(error) => return Err(error),

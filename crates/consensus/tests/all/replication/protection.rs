@@ -176,17 +176,38 @@ async fn duplicate_write_is_not_rejected_until_the_original_write_is_protected()
     .await;
 }
 
+fn new_key(cluster: &Cluster) -> request::Key {
+    let now = cluster.node(1).time().0;
+    let (high, low) = (now >> 16, now & 0xffff);
+    let text = format!("{high:08x}-{low:04x}-7abc-8123-456789abcdef");
+    request::Key {
+        id: text.parse::<RequestId>().unwrap(),
+        body: Digest([1; 32]),
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn patient_write_learns_its_outcome_after_the_usual_timeout() {
+    let mut cluster = six(Mode::Strict).await;
+    cut_off(&mut cluster).await;
+    let proposal = Proposal {
+        request: Some(new_key(&cluster)),
+        ..mark_proposal(1)
+    };
+    let main = cluster.main(1);
+    let write = main.propose_patiently(proposal, Duration::from_secs(60));
+    let (outcome, ()) = tokio::join!(write, async {
+        tokio::time::sleep(Duration::from_secs(6)).await;
+        bring_back(&mut cluster).await;
+    });
+    assert!(matches!(outcome.unwrap().result, ApplyResult::Done(_)));
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn retried_request_gets_its_cached_response_only_after_the_original_write_is_protected() {
     let mut cluster = six(Mode::Strict).await;
     cut_off(&mut cluster).await;
-    let now = cluster.node(1).time().0;
-    let (high, low) = (now >> 16, now & 0xffff);
-    let text = format!("{high:08x}-{low:04x}-7abc-8123-456789abcdef");
-    let key = request::Key {
-        id: text.parse::<RequestId>().unwrap(),
-        body: Digest([1; 32]),
-    };
+    let key = new_key(&cluster);
     let call = async |cluster: &Cluster, node: u64| {
         let proposal = Proposal {
             request: Some(key),

@@ -74,7 +74,7 @@ impl Balancer {
     }
 
     /// Connects the client to one of `targets`, which has a listener of each node.
-    pub(super) async fn carry(self: Arc<Self>, client: TcpStream, targets: Arc<[Target]>) {
+    pub(super) async fn carry(self: Arc<Self>, mut client: TcpStream, targets: Arc<[Target]>) {
         let mut changes = self.ranks.subscribe();
         let ranks = changes.borrow_and_update().clone();
         let best = ranks.iter().max().copied();
@@ -85,8 +85,7 @@ impl Balancer {
             })
             .min_by_key(|(_, (_, counter))| Arc::strong_count(counter));
         let Some((index, (target, counter))) = chosen else {
-            let _already_closed = client.set_zero_linger();
-            return;
+            return close(client).await;
         };
         let _counted = Arc::clone(counter);
         let outranked = async {
@@ -95,8 +94,19 @@ impl Balancer {
             };
             drop(changes.wait_for(is_outranked).await);
         };
-        target.carry(client, outranked).await;
+        target.carry(&mut client, outranked).await;
+        close(client).await;
     }
+}
+
+/// Closes with FIN, as HAProxy does. After a reset during its TLS handshake, grpc-js never
+/// reconnects, and a socket that is dropped with unread bytes sends a reset.
+async fn close(mut client: TcpStream) {
+    let drained = async {
+        client.shutdown().await?;
+        tokio::io::copy(&mut client, &mut tokio::io::sink()).await
+    };
+    let _already_closed = tokio::time::timeout(CHECK_TIMEOUT, drained).await;
 }
 
 async fn probe(health: &Target) -> Health {

@@ -119,12 +119,18 @@ impl<'a> Events<'a> {
             }
         };
         retry("the switchover's checks", check).await?;
-        let message = SwitchoverRequest {
-            request_id: self.operators.clock.request_id(),
-            centre: to.to_owned(),
-            reason: REASON.to_owned(),
+        let switch = async || {
+            let message = SwitchoverRequest {
+                request_id: self.operators.clock.request_id(),
+                centre: to.to_owned(),
+                reason: REASON.to_owned(),
+            };
+            settled(|| nodes.send(message.clone(), rpc!(CentreServiceClient::switchover))).await
         };
-        settled(|| nodes.send(message.clone(), rpc!(CentreServiceClient::switchover))).await?;
+        // A busy machine can miss the time for catching up, which cancels the switchover.
+        if switch().await.is_err() && !is_primary(&self.cluster.main_state(), to) {
+            switch().await?;
+        }
         let has_moved = async |cluster: &DevCluster| is_primary(&cluster.main_state(), to);
         self.cluster.wait_until("the role moves", has_moved).await?;
         Ok(self.cluster.wait_until_serving().await?)

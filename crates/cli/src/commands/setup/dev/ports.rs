@@ -47,8 +47,12 @@ impl Target {
         *self.0.borrow()
     }
 
-    /// Copies bytes both ways. Resets the connection if the listener is lost, or `cut` completes.
-    pub(super) async fn carry(&self, mut client: TcpStream, cut: impl Future<Output = ()>) {
+    /// Copies bytes both ways. Returns false if the listener is lost or `cut` completes first.
+    pub(super) async fn carry(
+        &self,
+        client: &mut TcpStream,
+        cut: impl Future<Output = ()>,
+    ) -> bool {
         let mut changes = self.0.subscribe();
         let address = *changes.borrow_and_update();
         let copy = async {
@@ -57,17 +61,14 @@ impl Target {
                 .set_nodelay(true)
                 .and(server.set_nodelay(true))
                 .ok()?;
-            let copied = tokio::io::copy_bidirectional(&mut client, &mut server);
+            let copied = tokio::io::copy_bidirectional(client, &mut server);
             copied.await.ok()
         };
-        let has_finished = tokio::select! {
+        tokio::select! {
             biased;
             _ = changes.changed() => false,
             () = cut => false,
             copied = copy => copied.is_some(),
-        };
-        if !has_finished {
-            let _already_closed = client.set_zero_linger();
         }
     }
 }
@@ -199,9 +200,13 @@ pub(super) async fn bind(wanted: SocketAddr) -> Result<(TcpListener, SocketAddr)
 async fn relay(at: SocketAddr, target: Target, tasks: &mut JoinSet<()>) -> Result<Relay, Failure> {
     let (socket, address) = bind(at).await?;
     let shared = target.clone();
-    tasks.spawn(accept(socket, move |client| {
+    tasks.spawn(accept(socket, move |mut client| {
         let target = shared.clone();
-        async move { target.carry(client, pending()).await }
+        async move {
+            if !target.carry(&mut client, pending()).await {
+                let _already_closed = client.set_zero_linger();
+            }
+        }
     }));
     Ok(Relay { address, target })
 }
