@@ -134,7 +134,8 @@ fn events_are_refused_while_an_operator_has_closed_the_session() {
         dev.runtime.block_on(listed).unwrap().session
     };
     let (session, profile) = (landing().unwrap().session, text(&dev.document["profile"]));
-    let closed = crate::cluster::tidemark(&["session", "close", &session, "--profile", profile]);
+    let close = ["session", "close", &session, "--confirm", &session];
+    let closed = crate::cluster::tidemark(&[&close[..], &["--profile", profile]].concat());
     assert!(closed.status.success(), "{closed:?}");
     crate::cluster::until("no centre serves", || {
         dev.expect("GET /state", 200)["serving"].is_null()
