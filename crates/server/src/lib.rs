@@ -23,4 +23,3 @@ pub mod transport;
 
 pub use config::{Config, peer_name};
 pub use node::{Error, Node};
-pub use transport::dev_hooks as dev;

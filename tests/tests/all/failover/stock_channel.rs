@@ -1,5 +1,5 @@
-//! What a gRPC channel with `proto/service-config.json` relies on: the health name, refusals that
-//! it retries, and a wait in its repeated attempts. `scripts/examples conformance` runs real ones.
+//! Tests the nodes' support for `proto/service-config.json`: the health name, retryable refusals,
+//! and the wait in a repeated attempt. `scripts/examples conformance` runs real gRPC channels.
 
 use std::time::Duration;
 

@@ -192,6 +192,7 @@ pub(crate) async fn track(edge: Edge) {
         edge.progress().record(&nodes, open, Instant::now());
         drop(state);
         edge.changeover().observe(Service::assess(&edge, &nodes));
+        // The hooks must see the clock move, even while no front end calls.
         edge.dev_hooks();
         let stopped = edge.stopped();
         if tokio::time::timeout(SAMPLE_EVERY, stopped).await.is_ok() {

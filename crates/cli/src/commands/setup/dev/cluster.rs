@@ -8,9 +8,9 @@ use consensus::Line;
 use domain::{CentreName, NodeId, State, UnixMs};
 use futures::future::{join_all, select_all};
 use server::Config;
-use server::dev::DevHooks;
 use server::node::witness::{WitnessConfig, WitnessProcess};
 use server::node::{Environment, Fault, Node};
+use server::transport::dev_hooks::DevHooks;
 use tokio::task::JoinSet;
 
 use super::balancer::Health;

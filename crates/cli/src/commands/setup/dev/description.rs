@@ -1,4 +1,4 @@
-//! What `dev` prints when it is ready, and returns for `GET /`.
+//! The description that `dev` prints when it is ready, and returns for `GET /`.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
