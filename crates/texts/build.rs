@@ -1,5 +1,5 @@
-//! Generates a table for each group of the English catalogue, so that code and templates that name
-//! a missing text do not compile.
+//! Joins the files of each built-in catalogue, and generates a table for each group of the English
+//! one, so that code and templates that name a missing text do not compile.
 //!
 //! `user-log-in` becomes the field `UserTexts::log_in`. A text with variables becomes a method, which
 //! takes them in alphabetical order.
@@ -15,7 +15,6 @@ use std::{env, fs};
 use fluent_syntax::ast::Entry;
 use heck::ToUpperCamelCase as _;
 
-const ENGLISH: &str = "catalogues/en.ftl";
 /// These groups are looked up by the names in audit records, so they get no table.
 const BY_NAME: [&str; 5] = ["did", "do", "cause", "why", "fix"];
 
@@ -26,11 +25,28 @@ struct TableCode {
     methods: String,
 }
 
+/// Joins the `.ftl` files of a language's folder into `TAG.ftl` in the output folder.
+fn join(tag: &str) -> Result<String, Box<dyn Error>> {
+    let folder = format!("catalogues/{tag}");
+    println!("cargo:rerun-if-changed={folder}");
+    let mut files = BTreeMap::new();
+    for entry in fs::read_dir(folder)? {
+        let path = entry?.path();
+        if path.extension().is_some_and(|extension| extension == "ftl") {
+            files.insert(path.clone(), fs::read_to_string(path)?);
+        }
+    }
+    let source = Vec::from_iter(files.into_values()).join("\n");
+    let joined = PathBuf::from(env::var("OUT_DIR")?).join(format!("{tag}.ftl"));
+    fs::write(joined, &source)?;
+    Ok(source)
+}
+
 fn main() -> Result<(), Box<dyn Error>> {
-    println!("cargo:rerun-if-changed={ENGLISH}");
-    let source = fs::read_to_string(ENGLISH)?;
+    join("zh-Hant")?;
+    let source = join("en")?;
     let resource = fluent_syntax::parser::parse(source.as_str())
-        .map_err(|(_, errors)| format!("{ENGLISH}: {errors:?}"))?;
+        .map_err(|(_, errors)| format!("catalogues/en: {errors:?}"))?;
     let mut tables = BTreeMap::<&str, TableCode>::new();
     for entry in &resource.body {
         let Entry::Message(message) = entry else {

@@ -8,7 +8,7 @@ pub use crate::catalogue::{CHINESE, ENGLISH};
 
 #[allow(
     missing_docs,
-    reason = "generated from catalogues/en.ftl, where the texts are"
+    reason = "generated from catalogues/en, where the texts are"
 )]
 mod tables {
     use std::sync::OnceLock;

@@ -10,8 +10,11 @@ use crate::language::Language;
 const FILES_MAX: usize = 32;
 
 pub(crate) const SOURCES: [(&str, &str); 2] = [
-    (ENGLISH, include_str!("../catalogues/en.ftl")),
-    (CHINESE, include_str!("../catalogues/zh-Hant.ftl")),
+    (ENGLISH, include_str!(concat!(env!("OUT_DIR"), "/en.ftl"))),
+    (
+        CHINESE,
+        include_str!(concat!(env!("OUT_DIR"), "/zh-Hant.ftl")),
+    ),
 ];
 
 static BUILT_IN: LazyLock<[Arc<Catalogue>; 2]> =

@@ -49,7 +49,10 @@ fn every_text_of_the_catalogue_is_used() {
         + &read("crates/domain/src/apply/outcome.rs")
         + &read("crates/domain/src/audit/help_desk/cause.rs");
     let variants: BTreeSet<&str> = variants.split(|c| !is_name(c)).collect();
-    let catalogue = read("crates/texts/catalogues/en.ftl");
+    let catalogue: String = fs::read_dir(root().join("crates/texts/catalogues/en"))
+        .unwrap()
+        .map(|entry| fs::read_to_string(entry.unwrap().path()).unwrap())
+        .collect();
     let ids: Vec<_> = catalogue
         .lines()
         .filter_map(|line| line.split_once(" =")?.0.split_once('-'))

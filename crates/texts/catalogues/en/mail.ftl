@@ -1,0 +1,162 @@
+## Mails with a code, and the parts of every mail. A mail may hold no link.
+
+mail-login-purpose = Your one-time password.
+mail-login-advice = Enter it on the login page.
+mail-confirmation-purpose = Your confirmation code.
+mail-confirmation-advice = It is not a login code.
+mail-activation-purpose = Your activation code.
+mail-needs-card = You also need your smartcard or its password.
+mail-needs-second-code = You also need a second code, which your administrator or support reads out to you.
+mail-needs-password = You also need your current password for OTP login. If you must use a passkey, you also need a second code from your administrator or support.
+mail-needs-otp = The last step needs a one-time password or a passkey.
+mail-reset-purpose = Your code to reset a forgotten password.
+mail-reset-advice = You also need your authenticator app or your smartcard.
+# Tools read the English line that starts with "Code: ", so keep it.
+mail-code =
+    { $purpose }
+    Code: { $code }
+    It can be used once, until { $until }.
+    { $advice }
+    Never share it with anyone.
+    If you did not request it, contact { $support } immediately.
+    Reference: { $reference }
+mail-time = { $clock } on { $day } { $month } { $year } ({ $zone })
+mail-month =
+    { $number ->
+        [1] January
+        [2] February
+        [3] March
+        [4] April
+        [5] May
+        [6] June
+        [7] July
+        [8] August
+        [9] September
+        [10] October
+        [11] November
+       *[12] December
+    }
+mail-zone = { $place } time
+mail-zone-hong-kong = Hong Kong time
+mail-drill-warning = DRILL: changes made in this session are discarded afterwards.
+mail-removal-warning = DRILL: other changes made in this session are discarded afterwards, but this removal is repeated, and so stays (except in a shadow drill).
+mail-drill = DRILL
+mail-login-subject = One-time password
+mail-confirmation-subject = Confirmation code
+mail-activation-subject = Activation code
+mail-reset-subject = Password reset code
+
+## Mails about events on an account.
+
+notice-body =
+    Account { $account }, { $time }
+    { $event }
+    { $contact }
+    Reference: { $reference }
+notice-questions = If you have any questions, contact { $support }.
+notice-unexpected = If you did not expect this, contact { $support } immediately.
+notice-subject-failed-logins = Failed logins
+notice-subject-held = Some of your access is on hold
+notice-subject-discarded = A change was not carried forward
+notice-subject-stolen = Your account was reported stolen
+notice-subject-requests = Requests are waiting for you
+notice-subject-reminder = Set up two-factor authentication
+notice-subject-welcome = Welcome: set up your account
+notice-subject-added = An authenticator was added
+notice-subject-removed = An authenticator was removed
+notice-subject-recovery = A recovery code was used
+notice-subject-own-reset = A forgotten password was reset
+notice-subject-changed = Your account was changed
+notice-role-granted = Your account was given the role { $role }.
+notice-role-removed = The role { $role } was removed from your account.
+notice-authenticator-added =
+    An authenticator was added to your account: { $name }.
+    If it was not you, someone else can log in as you. Ask your administrator or support to report your account as stolen.
+notice-authenticator-removed =
+    An authenticator was removed from your account: { $name }. If it was your last, use a recovery code on the login page, or ask your administrator for a reset.
+    If neither you nor your administrator removed it, ask your administrator or support to report your account as stolen.
+notice-authenticator-renamed =
+    One of your authenticators was renamed: { $name }.
+    If it was not you, ask your administrator or support to report your account as stolen.
+notice-recovery-code-used =
+    A recovery code was used, with your password, to start replacing a lost authenticator. Codes left: { $left }. You can create new ones under "My account".
+    If it was not you, someone has your password and your recovery codes. Ask your administrator or support to report your account as stolen.
+notice-colleague-recovered =
+    Your firm's account { $person } used a recovery code to start replacing a lost authenticator.
+    Check with the person, by telephone or face to face. If it was not them, choose "This account was stolen" on their page, or ask support to do so.
+notice-own-password-reset = Your forgotten password was reset with your passkey, app or smartcard. All your logins have ended.
+notice-colleague-reset-password =
+    Your firm's account { $person } reset its own forgotten password.
+    If it was not that person, choose "This account was stolen" on their page, or ask support to do so.
+notice-initiated = Two-factor authentication was set up for your account. If a code confirmed the set-up, it cannot be used to log in: use a new code.
+notice-welcome =
+    An account was created for you. The account name above is your user ID.
+    To start, open the login page and choose "Set up two-factor authentication". You will get an activation code by e-mail, which says what else you need.
+notice-password-changed-otp =
+    The password of your account was changed.
+    If the old one was compromised, check your authenticators and create new recovery codes under "My account". If you did not change it, ask your administrator or support to report your account as stolen.
+notice-password-changed-smartcard = The password of your smartcard login was changed.
+notice-channel-replaced = A new authenticator was set up for your account, in place of an earlier one. "My account" lists those that work now.
+notice-email-changed = A new e-mail address was registered for your account.
+notice-password-reset = Your password was reset and no longer works. Request an activation code on the login page to set a new one. You will also need a one-time password or a passkey, and either your smartcard or, if you have none, a second code from your administrator or support.
+notice-channel-reset = Your authenticators were reset: your one-time passwords, passkeys and recovery codes no longer work. Request an activation code on the login page to set up a new authenticator. You will also need your current password. If you must use a passkey, you also need a second code from your administrator or support.
+notice-otp-revoked = Your password, your recovery codes and all your authenticators, including passkeys, were revoked. Request an activation code on the login page to set them up again.
+notice-reported-stolen =
+    Your account was reported stolen, and is suspended. Its logins, passwords, authenticators, recovery codes and smartcard no longer work.
+    To get it back, speak to your administrator or support. They check your e-mail address, resume the account and read out a second code. You then set up two-factor authentication again on the login page.
+notice-suspended = Your account was suspended.
+notice-resumed = Your account was reactivated. You can log in again.
+notice-deleted = Your account was deleted.
+notice-credentials-imported =
+    Your account was moved here from another login service, with your password or authenticators. The staff who moved it could have seen them, so change your password and replace your authenticator app soon.
+    Log in as before. If you had no second factor, set up two-factor authentication on the login page first. A suspension still applies.
+notice-recovered =
+    Your deleted account was recovered from a backup. Log in as before, and create new recovery codes if you had any: the old ones no longer work.
+    If you cannot log in, speak to your administrator or support. A password or authenticator that you changed recently must be set up again, and a suspension still applies.
+notice-card-registered = A smartcard was registered for your account.
+notice-card-revoked = The smartcard of your account was revoked.
+notice-unlocked-otp = Your password was unlocked. You can use it again.
+notice-unlocked-smartcard = Your smartcard password was unlocked. You can use it again.
+notice-methods-changed = A login method was enabled or disabled for your account.
+notice-recovery-codes-created =
+    New recovery codes were created for your account. Any earlier ones no longer work.
+    If it was not you, ask your administrator or support to report your account as stolen.
+notice-requests-waiting = Another administrator of your firm has made requests that need your approval. Log in as an administrator, and open "Requests".
+notice-suspicious-attempts = There were several failed attempts to log in to your account.
+notice-locked = Your password or your one-time passwords were locked after too many failed logins. Ask your administrator to unlock the password or reset your authenticators. Wrong one-time passwords do not lock a passkey.
+notice-password-confirmed = A look-up by { $reader } showed that a failed or unfinished login to your account had the right password. Your password itself was not shown. If that login was not yours, change your password now.
+notice-reminder = You have not set up two-factor authentication yet. Request an activation code on the login page to start.
+notice-channel-authenticator = an authenticator app
+notice-channel-email = codes by e-mail
+notice-channel-passkey = a passkey
+notice-change-initiated = password and one-time password set up
+notice-change-password-changed = password changed
+notice-change-channel-replaced = authenticator replaced
+notice-change-authenticator-added = authenticator added
+notice-change-authenticator-renamed = authenticator renamed
+notice-change-authenticator-removed = authenticator removed
+notice-change-otp-revoked = password and authenticators revoked
+notice-change-password-reset = password reset
+notice-change-channel-reset = authenticators reset
+notice-change-account-suspended = account suspended
+notice-change-account-reported-stolen = account reported stolen
+notice-change-account-resumed = account resumed
+notice-change-account-unlocked = account unlocked
+notice-change-account-renamed = name changed
+notice-change-role-granted = role granted
+notice-change-role-removed = role removed
+notice-change-account-deleted = account deleted
+notice-change-email-set = e-mail address changed
+notice-change-card-registered = smartcard registered
+notice-change-card-revoked = smartcard revoked
+notice-now-held = Access that was removed in a session at the secondary data centre is on hold until the operators have reviewed it. If you can still log in, "My account" shows what is held. If you cannot log in, ask your administrator.
+notice-now-suspended = Your account is suspended, so you cannot log in.
+notice-now-firm-suspended = Your firm is suspended, so you cannot log in.
+notice-now-repeated = Some access that was removed in that session stays removed. A separate notice describes it.
+notice-now-set-up-again = Your account is as it was before that session. Set up two-factor authentication again on the login page.
+notice-now-old-password = Use your earlier password. All other settings are also as they were before that session.
+notice-now-unchanged = Your account is as it was before that session.
+notice-change-other = account changed
+notice-discarded = Your change at { $time } in session { $session } was not carried forward: { $change }.
+notice-discarded-addition = That authenticator no longer works. Add it again if you need it.
+notice-discarded-removal = If you had that authenticator before the session, it works again. If it is lost, remove it again under "My account", or ask your administrator to revoke it.

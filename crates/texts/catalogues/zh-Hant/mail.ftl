@@ -1,0 +1,147 @@
+## Mails with a code, and the parts of every mail. A mail may hold no link.
+
+mail-login-purpose = 你的一次性密碼如下。
+mail-login-advice = 請在登入頁面輸入。
+mail-confirmation-purpose = 你的確認碼如下。
+mail-confirmation-advice = 此碼不能用作登入。
+mail-activation-purpose = 你的啟動碼如下。
+mail-needs-card = 你亦需要聰明卡或其密碼。
+mail-needs-second-code = 你亦需要由管理員或支援人員口頭告知的第二組啟動碼。
+mail-needs-password = 你亦需要現時以一次性密碼登入所用的密碼。如你須使用通行密鑰，另需由管理員或支援人員提供的第二組啟動碼。
+mail-needs-otp = 最後一步須使用一次性密碼或通行密鑰。
+mail-reset-purpose = 你用以重設密碼的代碼如下。
+mail-reset-advice = 你亦需要驗證器應用程式或聰明卡。
+mail-code =
+    { $purpose }
+    代碼：{ $code }
+    只可使用一次，有效至 { $until }。
+    { $advice }
+    切勿向任何人透露。
+    如你並無提出要求，請立即聯絡：{ $support }。
+    參考編號：{ $reference }
+mail-time = { $year }年{ $month }月{ $day }日 { $clock }（{ $zone }）
+mail-month = { $number }
+mail-zone = { $place } 時間
+mail-zone-hong-kong = 香港時間
+mail-drill-warning = 演習：在本節作出的變更不會保留。
+mail-removal-warning = 演習：在本節作出的其他變更不會保留，但此項移除會於其後再次執行，因此會保留（影子演習除外）。
+mail-drill = 演習
+mail-login-subject = 一次性密碼
+mail-confirmation-subject = 確認碼
+mail-activation-subject = 啟動碼
+mail-reset-subject = 重設密碼代碼
+
+## Mails about events on an account.
+
+notice-body =
+    帳戶 { $account }，{ $time }
+    { $event }
+    { $contact }
+    參考編號：{ $reference }
+notice-questions = 如有查詢，請聯絡：{ $support }。
+notice-unexpected = 如你不知悉此事，請立即聯絡：{ $support }。
+notice-subject-failed-logins = 登入失敗通知
+notice-subject-held = 帳戶待覆核通知
+notice-subject-discarded = 變更不獲保留通知
+notice-subject-stolen = 帳戶被盜用通知
+notice-subject-requests = 有申請待你審批
+notice-subject-reminder = 請設定雙重身份驗證
+notice-subject-welcome = 歡迎：請設定你的帳戶
+notice-subject-added = 新增驗證器通知
+notice-subject-removed = 移除驗證器通知
+notice-subject-recovery = 使用復原碼通知
+notice-subject-own-reset = 已重設忘記的密碼
+notice-subject-changed = 帳戶變更通知
+notice-role-granted = 你的帳戶已獲授予角色 { $role }。
+notice-role-removed = 你的帳戶已被移除角色 { $role }。
+notice-authenticator-added =
+    你的帳戶已新增驗證器：{ $name }。
+    如非你本人所為，他人可能以你的身份登入。請要求管理員或支援人員報告帳戶被盜用。
+notice-authenticator-removed =
+    你的帳戶已移除驗證器：{ $name }。如這是你最後一個驗證器，請於登入頁面使用復原碼，或請管理員重設。
+    如非你本人或管理員所為，請要求管理員或支援人員報告帳戶被盜用。
+notice-authenticator-renamed =
+    你的一個驗證器已重新命名：{ $name }。
+    如非你本人所為，請要求管理員或支援人員報告帳戶被盜用。
+notice-recovery-code-used =
+    你的密碼及一個復原碼已被用於更換遺失的驗證器。剩餘復原碼：{ $left } 個。你可於「我的帳戶」建立新的復原碼。
+    如非你本人所為，即表示他人已取得你的密碼及復原碼，請要求管理員或支援人員報告帳戶被盜用。
+notice-colleague-recovered =
+    貴公司的帳戶 { $person } 已使用復原碼，以更換遺失的驗證器。
+    請致電或當面向該人員核實。如非其本人所為，請在該用戶的頁面選擇「此帳戶被盜用」，或請支援人員代為處理。
+notice-own-password-reset = 你忘記的密碼已透過你的通行密鑰、應用程式或聰明卡重設，所有登入均已結束。
+notice-colleague-reset-password =
+    貴公司的帳戶 { $person } 已自行重設忘記的密碼。
+    如非其本人所為，請在該用戶的頁面選擇「此帳戶被盜用」，或請支援人員代為處理。
+notice-initiated = 你的帳戶已設定雙重身份驗證。如你以驗證碼確認設定，該驗證碼不能用作登入，請使用新的驗證碼。
+notice-welcome =
+    我們已為你開立帳戶，上述帳戶名稱即你的用戶識別碼。
+    請開啟登入頁面並選擇「設定雙重身份驗證」。你會收到載有啟動碼的電郵，當中會說明所需的其他證明。
+notice-password-changed-otp =
+    你的帳戶密碼已更改。
+    如原有密碼已外洩，請於「我的帳戶」檢查你的驗證器並建立新的復原碼。如非你本人更改，請要求管理員或支援人員報告帳戶被盜用。
+notice-password-changed-smartcard = 你的聰明卡登入密碼已更改。
+notice-channel-replaced = 你的帳戶已設定新的驗證器，以取代原有的驗證器。現時有效的驗證器載於「我的帳戶」。
+notice-email-changed = 你的帳戶已登記新的電郵地址。
+notice-password-reset = 你的帳戶密碼已被重設，原有密碼已失效。請於登入頁面索取啟動碼，以設定新密碼。你亦需要一次性密碼或通行密鑰，以及聰明卡；如沒有聰明卡，則需要由管理員或支援人員提供的第二組啟動碼。
+notice-channel-reset = 你的驗證器已被重設，原有的一次性密碼、通行密鑰及復原碼均已失效。請於登入頁面索取啟動碼，以重新設定。你亦需要現有密碼。如你須使用通行密鑰，另需由管理員或支援人員提供的第二組啟動碼。
+notice-otp-revoked = 你的帳戶密碼、復原碼及所有驗證器（包括通行密鑰）已被撤銷。請於登入頁面索取啟動碼，以重新設定。
+notice-reported-stolen =
+    你的帳戶已被報告遭盜用，現已暫停使用。所有登入、密碼、驗證器、復原碼及聰明卡均已失效。
+    如要取回帳戶，請聯絡管理員或支援人員。他們會核對你的電郵地址、恢復帳戶，並以口頭方式告知第二組啟動碼。其後請於登入頁面重新設定雙重身份驗證。
+notice-suspended = 你的帳戶已被暫停使用。
+notice-resumed = 你的帳戶已恢復使用。
+notice-deleted = 你的帳戶已被刪除。
+notice-credentials-imported =
+    你的帳戶已連同密碼或驗證器從另一登入服務遷移至此。負責遷移的人員有可能看過這些資料，請盡快更改密碼及更換驗證器應用程式。
+    請照常登入。如你以往只用密碼，請先在登入頁設定雙重身份驗證。暫停的帳戶仍然暫停。
+notice-recovered =
+    你已被刪除的帳戶已從備份復原。請照常登入；舊的復原碼已失效，如曾建立，請重新建立。
+    如未能登入，請聯絡你的管理員或支援人員。最近更改過的密碼或驗證器須重新設定，暫停的帳戶仍然暫停。
+notice-card-registered = 你的帳戶已登記聰明卡。
+notice-card-revoked = 你的帳戶聰明卡已被撤銷。
+notice-unlocked-otp = 你的帳戶密碼已解鎖，可再次使用。
+notice-unlocked-smartcard = 你的聰明卡登入密碼已解鎖，可再次使用。
+notice-methods-changed = 你的帳戶登入方式已啟用或停用。
+notice-recovery-codes-created =
+    你的帳戶已建立新的復原碼，原有的復原碼已失效。
+    如非你本人所為，請要求管理員或支援人員報告帳戶被盜用。
+notice-requests-waiting = 貴公司另一位管理員提交了須由你審批的申請。請以管理員身份登入，然後開啟「申請」。
+notice-suspicious-attempts = 有人多次嘗試登入你的帳戶但未能成功。
+notice-locked = 由於登入失敗次數過多，你的密碼或一次性密碼已被鎖定。請聯絡管理員解鎖密碼或重設驗證器。輸入錯誤的一次性密碼不會鎖定通行密鑰。
+notice-password-confirmed = { $reader } 的查詢顯示，你的帳戶有一次失敗或未完成的登入使用了正確的密碼。查詢不會顯示密碼本身。如該次登入並非由你進行，請立即更改密碼。
+notice-reminder = 你的帳戶尚未設定雙重身份驗證，請於登入頁面索取啟動碼。
+notice-channel-authenticator = 驗證器應用程式
+notice-channel-email = 電郵驗證碼
+notice-channel-passkey = 通行密鑰
+notice-change-initiated = 設定密碼及一次性密碼
+notice-change-password-changed = 更改密碼
+notice-change-channel-replaced = 更換驗證器
+notice-change-authenticator-added = 新增驗證器
+notice-change-authenticator-renamed = 重新命名驗證器
+notice-change-authenticator-removed = 移除驗證器
+notice-change-otp-revoked = 撤銷密碼及驗證器
+notice-change-password-reset = 重設密碼
+notice-change-channel-reset = 重設驗證器
+notice-change-account-suspended = 暫停帳戶
+notice-change-account-reported-stolen = 報告帳戶被盜用
+notice-change-account-resumed = 恢復帳戶
+notice-change-account-unlocked = 解鎖帳戶
+notice-change-account-renamed = 更改名稱
+notice-change-role-granted = 授予角色
+notice-change-role-removed = 移除角色
+notice-change-account-deleted = 刪除帳戶
+notice-change-email-set = 更改電郵地址
+notice-change-card-registered = 登記聰明卡
+notice-change-card-revoked = 撤銷聰明卡
+notice-now-held = 於後備數據中心時段內被取消的權限須待操作員覆核，期間暫停使用。如你仍能登入，可於「我的帳戶」查看詳情；如不能登入，請向管理員查詢。
+notice-now-suspended = 你的帳戶已被暫停使用，不能登入。
+notice-now-firm-suspended = 你所屬的機構已被暫停，你不能登入。
+notice-now-repeated = 於該節被取消的部分權限仍然無效，詳情請參閱另一份通知。
+notice-now-set-up-again = 你的帳戶與該節之前相同。請於登入頁面重新設定雙重身份驗證。
+notice-now-old-password = 請使用你原有的密碼；其他設定亦與該節之前相同。
+notice-now-unchanged = 你的帳戶與該節之前相同。
+notice-change-other = 更改帳戶
+notice-discarded = 你於 { $session } 節 { $time } 作出的變更不獲保留：{ $change }。
+notice-discarded-addition = 該驗證器已失效，如有需要請重新新增。
+notice-discarded-removal = 如該驗證器在該節之前已存在，現已再次生效。如已遺失，請於「我的帳戶」再次移除，或請管理員將其撤銷。
