@@ -225,6 +225,16 @@ behaviours! {
         protects_drills,
         /// A native client's logins can need the person's confirmation, and a new one's do.
         confirms_native_logins,
+        /// Each refusal in a set-up or a recovery records its own cause.
+        diagnoses_set_ups,
+        /// A person who waits for a code that cannot be sent gets a notice of what to do instead.
+        mails_next_steps,
+        /// A suspended account keeps the reason for its suspension.
+        keeps_suspension_reasons,
+        /// One step-up can cover the spoken codes of several accounts.
+        issues_codes_in_batches,
+        /// An import can carry a second login name, a leaving date, and apps with other parameters.
+        imports_more_details,
     }
 }
 
