@@ -55,11 +55,19 @@ enum ParsedHash {
 }
 
 impl Verifier {
-    /// Parses a hash that was decrypted or is being imported.
+    /// Parses a hash that is being imported.
     ///
     /// # Errors
     /// [`HashError`] if its form is not supported, or it exceeds the limits in [`crate::password::foreign`].
     pub fn parse(text: &str) -> Result<Self, HashError> {
+        let verifier = Self::from_text(text)?;
+        if let ParsedHash::Foreign(hash) = &verifier.hash {
+            hash.check_pbkdf2_cost()?;
+        }
+        Ok(verifier)
+    }
+
+    fn from_text(text: &str) -> Result<Self, HashError> {
         let hash = match NativeHash::parse(text) {
             Some(parts) => ParsedHash::Native(parts),
             None => ParsedHash::Foreign(ForeignHash::parse(text)?),
@@ -70,12 +78,18 @@ impl Verifier {
         })
     }
 
-    /// Parses the output of [`Verifier::as_bytes`], after decryption.
+    /// Parses the output of [`Verifier::as_bytes`], after decryption. Earlier releases imported
+    /// longer PBKDF2 hashes than the limit allows. They verify by their first block.
     ///
     /// # Errors
-    /// As [`Verifier::parse`].
+    /// Otherwise as [`Verifier::parse`].
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, HashError> {
-        Self::parse(std::str::from_utf8(bytes).map_err(|_| HashError::UnknownScheme)?)
+        let text = std::str::from_utf8(bytes).map_err(|_| HashError::UnknownScheme)?;
+        let mut verifier = Self::from_text(text)?;
+        if let ParsedHash::Foreign(hash) = &mut verifier.hash {
+            hash.shorten();
+        }
+        Ok(verifier)
     }
 
     /// Creates a hash that matches no password. Logins with unknown user ids are checked against
@@ -111,6 +125,15 @@ impl Verifier {
         match &self.hash {
             ParsedHash::Native(parts) => parts.params.work_kib(),
             ParsedHash::Foreign(hash) => hash.argon2_work_kib(),
+        }
+    }
+
+    /// For PBKDF2, the cost of checking one password: the iterations times the blocks of the output.
+    #[must_use]
+    pub fn pbkdf2_cost(&self) -> Option<u64> {
+        match &self.hash {
+            ParsedHash::Native(_) => None,
+            ParsedHash::Foreign(hash) => hash.pbkdf2_cost(),
         }
     }
 

@@ -8,6 +8,7 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::directory::account::login_name::Identifier;
 use crate::primitives::time::UnixMs;
 
 /// The number of failures at which throttling starts.
@@ -80,9 +81,33 @@ pub struct Attempts {
     /// It needs rules version 6.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by_name: Option<Box<Attempts>>,
+    /// The waits of the second login name. It needs rules version 7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub by_second_name: Option<Box<Attempts>>,
 }
 
 impl Attempts {
+    /// Iterates over the counters of the login names.
+    pub fn named(&self) -> impl Iterator<Item = &Self> {
+        let names = self.by_name.iter().chain(&self.by_second_name);
+        names.map(|named| &**named)
+    }
+
+    fn named_mut(&mut self) -> impl Iterator<Item = &mut Self> {
+        let names = self.by_name.iter_mut().chain(&mut self.by_second_name);
+        names.map(|named| &mut **named)
+    }
+
+    /// Returns the counters that decide the identifier's waits, if it has been tried.
+    #[must_use]
+    pub fn for_identifier(&self, identifier: Identifier) -> Option<&Self> {
+        match identifier {
+            Identifier::UserId => Some(self),
+            Identifier::FirstName => self.by_name.as_deref(),
+            Identifier::SecondName => self.by_second_name.as_deref(),
+        }
+    }
+
     fn known(&self, address: Option<IpAddr>, now: UnixMs) -> Option<&KnownAddress> {
         self.known
             .get(&address?)
@@ -110,14 +135,14 @@ impl Attempts {
         let none = FailureCounter::default();
         self.consecutive == 0
             && self.strangers == none
-            && self.by_name.as_deref().is_none_or(Self::is_clear)
+            && self.named().all(Self::is_clear)
             && self.known.values().all(|known| known.count == none)
     }
 
     /// Clears all failure counters. Addresses with a recent successful login keep their separate
     /// counters.
     pub fn unlock(&mut self, now: UnixMs) {
-        if let Some(named) = &mut self.by_name {
+        for named in self.named_mut() {
             named.unlock(now);
         }
         self.unlocked_at = Some(now);
@@ -133,16 +158,13 @@ impl Attempts {
         let known = self.known.values().map(|known| &known.count);
         let mut counts = known.chain([&self.strangers]);
         counts.any(|count| count.failed_at > now)
-            || self
-                .by_name
-                .as_ref()
-                .is_some_and(|named| named.failed_after(now))
+            || self.named().any(|named| named.failed_after(now))
     }
 
     /// Corrects for a clock that was ahead: moves each failure dated after `now` back by `ms`,
     /// together with the end of its wait.
     pub(crate) fn set_back(&mut self, now: UnixMs, ms: u64) {
-        if let Some(named) = &mut self.by_name {
+        for named in self.named_mut() {
             named.set_back(now, ms);
         }
         let known = self.known.values_mut().map(|known| &mut known.count);
@@ -156,17 +178,18 @@ impl Attempts {
 
     pub(crate) fn forget_addresses(&mut self) {
         self.known.clear();
-        if let Some(named) = &mut self.by_name {
+        for named in self.named_mut() {
             named.forget_addresses();
         }
     }
 
-    /// Records an attempt in the waits of the id or of the name, and in the lock that they share.
-    pub(crate) fn record(&mut self, is_by_name: bool, attempt: impl FnOnce(&mut Self)) {
-        if !is_by_name {
-            return attempt(self);
-        }
-        let named = self.by_name.get_or_insert_default();
+    /// Records an attempt in the waits of the identifier, and in the lock that all of them share.
+    pub(crate) fn record(&mut self, identifier: Identifier, attempt: impl FnOnce(&mut Self)) {
+        let named = match identifier {
+            Identifier::UserId => return attempt(self),
+            Identifier::FirstName => self.by_name.get_or_insert_default(),
+            Identifier::SecondName => self.by_second_name.get_or_insert_default(),
+        };
         named.consecutive = self.consecutive;
         attempt(named);
         self.consecutive = std::mem::take(&mut named.consecutive);

@@ -12,6 +12,7 @@ use crate::audit::{Event, Kind, RepeatReason};
 use crate::auth::authenticator::passkey;
 use crate::auth::factor::Sealed;
 use crate::auth::migration::ParticipantTerms;
+use crate::directory::account::transfer::name_digests;
 use crate::directory::account::{Account, By, Status};
 use crate::directory::notice;
 use crate::directory::participant::Participant;
@@ -150,7 +151,7 @@ impl Batch {
 /// An id from a history that a promotion dropped can belong to somebody else now.
 pub(super) fn is_same_person(one: &Account, other: &Account) -> bool {
     (one.subject, &one.participant, one.class) == (other.subject, &other.participant, other.class)
-        && one.name_digest() == other.name_digest()
+        && name_digests(one).eq(name_digests(other))
 }
 
 /// Returns the account's roles that no longer exist, and its credentials that somebody else has now.

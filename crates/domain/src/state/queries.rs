@@ -9,7 +9,7 @@ use crate::auth::authenticator::passkey;
 use crate::auth::factor::Channel;
 use crate::auth::used_steps;
 use crate::directory::account::review::Review;
-use crate::directory::account::{Account, By, Class, Status};
+use crate::directory::account::{Account, By, Class, Status, transfer};
 use crate::directory::change_request;
 use crate::directory::notice::REMINDERS_ROOM;
 use crate::directory::participant::Participant;
@@ -342,10 +342,10 @@ impl State {
         let Some(stored) = self.accounts.get(&id) else {
             return;
         };
-        // An account's name and subject id never change.
+        // An account's names and subject id never change.
         if former.is_none() {
-            self.by_name
-                .extend(stored.name_digest().map(|name| (name, id.clone())));
+            let names = transfer::name_digests(stored);
+            self.by_name.extend(names.map(|name| (name, id.clone())));
             self.subjects.add(stored);
         }
         // Write the indexes only if they change, which is rare, to keep entries fast.
@@ -371,7 +371,7 @@ impl State {
             passkeys(stored),
         );
         if had != has {
-            let count = |one| crate::directory::account::transfer::passkeys(one).count();
+            let count = |one| transfer::passkeys(one).count();
             self.imported_passkeys = (self.imported_passkeys + count(stored))
                 .saturating_sub(former.as_deref().map_or(0, count));
             for key in &had {

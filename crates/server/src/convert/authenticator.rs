@@ -194,6 +194,8 @@ pub(crate) mod tests {
         account.transfer = Some(Box::new(TransferRecord {
             name: None,
             name_digest: None,
+            second_name: None,
+            second_digest: None,
             credentials_at: Some(UnixMs(1_000)),
             lacks_factor: true,
         }));

@@ -2,14 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use credential::otp::app::App;
 use credential::password::Verifier;
-use credential::secret::Seed;
 use credential::{typed, webauthn};
 use domain::auth::authenticator::passkey::Passkey;
 use domain::directory::account::Class;
 use domain::directory::account::import::{Row, Terms, part_digest, verifiers_digest};
 use domain::directory::account::login_name::LoginName;
 use domain::directory::account::transfer::TransferDetails;
+use domain::schedule::calendar::Day;
 use domain::sso::role::Role;
 use domain::sso::subject::SubjectId;
 use domain::{AccountId, CardNumber, Digest, ParticipantId};
@@ -118,11 +119,18 @@ pub fn has_transfer(row: &AccountRow) -> bool {
     !matches!(ParsedTransfer::read(row), Ok(None))
 }
 
+/// Whether the row has a second login name, a leaving date or an app's parameters, which need rules
+/// version 7.
+#[must_use]
+pub fn needs_rules_v7(row: &AccountRow) -> bool {
+    matches!(ParsedTransfer::read(row), Ok(Some(one)) if one.details.needs_rules_v7())
+}
+
 /// The data that a row brings from another system, before its secrets are encrypted.
 pub(crate) struct ParsedTransfer {
     pub(crate) details: TransferDetails,
     pub(crate) verifier: Option<Verifier>,
-    pub(crate) seeds: Vec<Seed>,
+    pub(crate) apps: Vec<App>,
 }
 
 impl ParsedTransfer {
@@ -131,37 +139,45 @@ impl ParsedTransfer {
         fn given(text: &str) -> Option<&str> {
             (!text.is_empty()).then_some(text)
         }
-        let name = given(&row.login_name).map(|text| LoginName::parse(&typed::identifier(text)));
+        let name = |column, text| {
+            let name = given(text).map(|text| LoginName::parse(&typed::identifier(text)));
+            name.transpose()
+                .map_err(|error| (column, error.to_string()))
+        };
+        let leaves_on = given(&row.leaving_date).map(str::parse::<Day>).transpose();
+        let leaves_on = leaves_on.map_err(|_| {
+            (
+                "leaving_date",
+                "must be a date such as 2027-06-30".to_owned(),
+            )
+        })?;
         let subject = given(&row.sub)
             .map(|text| SubjectId::parse(text).ok_or("must be a UUID in lower case"));
         let verifier = given(&row.password_hash).map(Verifier::parse).transpose();
         let verifier = verifier.map_err(|error| ("password_hash", error.to_string()))?;
-        let seeds: Result<Vec<_>, _> = row
-            .totp_secret
-            .split_terminator(';')
-            .map(Seed::parse)
-            .collect();
-        let seeds =
-            seeds.map_err(|_| ("totp_secret", "must be 16 to 64 bytes in base32".to_owned()))?;
+        let apps = row.totp_secret.split_terminator(';').map(App::parse);
+        let apps: Result<Vec<_>, _> = apps.collect();
+        let apps = apps.map_err(|error| ("totp_secret", error.to_string()))?;
         let passkeys: Option<Vec<_>> = row.passkeys.iter().map(read_passkey).collect();
         let details = TransferDetails {
             is_suspended: row.suspended,
-            name: name
-                .transpose()
-                .map_err(|error| ("login_name", error.to_string()))?,
+            name: name("login_name", &row.login_name)?,
+            second_name: name("second_login_name", &row.second_login_name)?,
+            leaves_on,
             subject: subject
                 .transpose()
                 .map_err(|error| ("sub", error.to_owned()))?,
             is_email_confirmed: row.email_verified,
             has_password: verifier.is_some(),
-            apps: seeds.len(),
+            apps: apps.len(),
+            has_app_parameters: !apps.iter().all(App::is_standard),
             passkeys: passkeys
                 .ok_or_else(|| ("passkeys", "a key or an id is not usable".to_owned()))?,
         };
         Ok((details != TransferDetails::default()).then_some(Self {
             details,
             verifier,
-            seeds,
+            apps,
         }))
     }
 }

@@ -6,10 +6,11 @@
 use std::net::IpAddr;
 
 use credential::keys::associated::AssociatedData;
+use credential::otp::app::App;
 use credential::otp::code::Code;
 use credential::otp::qr;
 use credential::otp::recovery::RecoveryCode;
-use credential::otp::totp::{self, LOOKBACK_STEPS, Parameters};
+use credential::otp::totp::LOOKBACK_STEPS;
 use credential::password::breached::PasswordSha1;
 use credential::password::rules::{self, Person, Strength};
 use credential::password::{Verdict as Typed, Verifier};
@@ -19,7 +20,8 @@ use domain::apply::rules::Rules;
 use domain::auth::authenticator::{AUTHENTICATORS_MAX, recovery};
 use domain::auth::factor::{Channel, ChannelKind, CodeProof, Method, NewChannel, Sealed, Verdict};
 use domain::auth::login::Subject;
-use domain::directory::account::{Account, login_name};
+use domain::directory::account::Account;
+use domain::directory::account::login_name::{self, Identifier};
 use domain::primitives::id::{AccountId, ProcedureId};
 use domain::{Digest, LineId, Rejection, State, UnixMs};
 use proto::auth::v1 as auth;
@@ -65,13 +67,13 @@ impl ClaimedUser {
         let digest = unknown_user_digest(edge, state, &user_id);
         let account = login_name::find(state, typed).cloned();
         Ok(Self {
-            subject: match &account {
-                Some(account) if account.id.as_str() != user_id => {
-                    Subject::Named(account.id.clone())
+            subject: account.as_ref().map_or(Subject::Unknown(digest), |one| {
+                match Identifier::from_text(one, typed) {
+                    Identifier::UserId => Subject::Known(one.id.clone()),
+                    Identifier::FirstName => Subject::Named(one.id.clone()),
+                    Identifier::SecondName => Subject::SecondNamed(one.id.clone()),
                 }
-                Some(account) => Subject::Known(account.id.clone()),
-                None => Subject::Unknown(digest),
-            },
+            }),
             user_id,
             account,
         })
@@ -338,28 +340,23 @@ pub fn code_proof(
         };
         return Ok(CodeProof::Mailed { matched });
     };
-    let seed = decrypt_seed(edge, account, seed)?;
-    Ok(CodeProof::Step(matched_step(edge, &seed, &typed, now)?))
+    let app = decrypt_app(edge, account, seed)?;
+    Ok(CodeProof::Step(matched_step(edge, &app, &typed, now)?))
 }
 
-fn decrypt_seed(edge: &Edge, account: &AccountId, seed: &Sealed) -> Result<Seed, Refusal> {
+fn decrypt_app(edge: &Edge, account: &AccountId, seed: &Sealed) -> Result<App, Refusal> {
     let decrypted = edge
         .keyring()
         .decrypt(seed, &AssociatedData::seed(account))?;
-    Seed::from_bytes(decrypted).map_err(Refusal::internal)
+    App::from_bytes(&decrypted).map_err(Refusal::internal)
 }
 
-fn matched_step(
-    edge: &Edge,
-    seed: &Seed,
-    typed: &Code,
-    now: UnixMs,
-) -> Result<Option<u64>, Refusal> {
+fn matched_step(edge: &Edge, app: &App, typed: &Code, now: UnixMs) -> Result<Option<u64>, Refusal> {
     // A TOTP code is also accepted shortly before its time step begins (S8).
     let latest = now.plus(edge.node().main().state().policy().totp_early_ms);
     let lookback =
         LOOKBACK_STEPS + domain::auth::totp::step(latest) - domain::auth::totp::step(now);
-    totp::matched_step(seed, Parameters::default(), typed, latest, lookback)
+    app.matched_step(typed, latest, lookback)
         .map_err(Refusal::internal)
 }
 
@@ -374,7 +371,8 @@ fn matches_encrypted_code(
     Ok(Code::parse(text).is_ok_and(|sent| sent.matches(typed)))
 }
 
-/// Verifies a typed code against each of the account's apps, and the code that was `mailed`.
+/// Verifies a typed code against each of the account's apps, and the code that was `mailed`. Its
+/// length decides nothing, because eight digits may come from a mail or from an imported app.
 ///
 /// # Errors
 /// As [`code_proof`].
@@ -397,8 +395,8 @@ pub fn own_code_proof(
                 continue;
             };
             apps += 1;
-            let seed = decrypt_seed(edge, &account.id, seed)?;
-            if let Some(step) = matched_step(edge, &seed, &typed, now)? {
+            let app = decrypt_app(edge, &account.id, seed)?;
+            if let Some(step) = matched_step(edge, &app, &typed, now)? {
                 // `AppStep` needs rules version 5, and so do spares.
                 proof = match otp.inventory.spares.is_empty() {
                     true => CodeProof::Step(Some(step)),
@@ -412,7 +410,7 @@ pub fn own_code_proof(
     }
     // Check as many keys for every user id, however many apps it has.
     for _ in apps..AUTHENTICATORS_MAX {
-        let decoy = Seed::random(edge.entropy());
+        let decoy = App::from(Seed::random(edge.entropy()));
         std::hint::black_box(matched_step(edge, &decoy, &typed, now)?);
     }
     if let Some((encrypted, associated)) = mailed
@@ -442,14 +440,14 @@ pub(crate) fn expired_step(
         .max_by_key(|(label, _)| label.last_used.unwrap_or(label.created_at));
     let seed = match (account, app) {
         (Some(account), Some((_, Channel::Authenticator { seed, .. }))) => {
-            Some(decrypt_seed(edge, &account.id, seed)?)
+            Some(decrypt_app(edge, &account.id, seed)?)
         }
         _ => None,
     };
-    let decoy = Seed::random(edge.entropy());
+    let decoy = App::from(Seed::random(edge.entropy()));
     let latest = now.minus((LOOKBACK_STEPS + 1) * domain::auth::totp::STEP_MS);
     let key = seed.as_ref().unwrap_or(&decoy);
-    let step = totp::matched_step(key, Parameters::default(), &typed, latest, EXPIRED_STEPS);
+    let step = key.matched_step(&typed, latest, EXPIRED_STEPS);
     Ok(step.map_err(Refusal::internal)?.filter(|_| seed.is_some()))
 }
 

@@ -72,14 +72,14 @@ fn imported_ids(account: &Account) -> Vec<Vec<u8>> {
 }
 
 /// Lists the imported keys for a login that has proved nothing yet. They appear only under the
-/// login name, if there is one: the same ids under the user id would link the two.
+/// first login name, or else the user id: the same ids under two identifiers would link them.
 pub(crate) fn disguised_ids(edge: &Edge, state: &State, typed: &str) -> Vec<Vec<u8>> {
     if !transfer::has_passkeys(state) {
         return Vec::new();
     }
     let owner = login_name::find(state, typed).filter(|one| {
-        one.login_name()
-            .is_none_or(|name| name.to_uppercase() == typed)
+        let name = one.login_name().unwrap_or(one.id.as_str());
+        name.to_uppercase() == typed
     });
     let seed = edge
         .keyring()

@@ -7,7 +7,7 @@
 use std::num::NonZeroU32;
 
 use argon2::{Algorithm, Argon2, Version};
-use data_encoding::HEXLOWER;
+use data_encoding::{BASE64_NOPAD, HEXLOWER};
 use ring::{digest, pbkdf2};
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
@@ -22,7 +22,7 @@ mod tests;
 
 /// The maximum bcrypt cost.
 pub const BCRYPT_COST_MAX: u32 = 14;
-/// The maximum number of PBKDF2 iterations.
+/// The maximum number of PBKDF2 iterations, summed over the blocks of the output.
 pub const PBKDF2_ITERATIONS_MAX: u32 = 2_000_000;
 /// The maximum Argon2 memory, in KiB.
 pub const ARGON2_MEMORY_KIB_MAX: u32 = 256 * 1024;
@@ -63,7 +63,7 @@ pub enum HashError {
     },
 }
 
-/// A parsed hash within the cost limits.
+/// A parsed hash whose parameters are within the cost limits.
 pub(crate) struct ForeignHash {
     scheme: Scheme,
     salt: Vec<u8>,
@@ -78,11 +78,64 @@ enum Scheme {
         /// `bcrypt_sha256`.
         prehashed: bool,
     },
-    Pbkdf2(pbkdf2::Algorithm, NonZeroU32),
+    Pbkdf2(Pbkdf2Function, NonZeroU32),
     SaltedDigest(&'static digest::Algorithm),
 }
 
+/// One of the hash functions that PBKDF2 is used with.
+#[derive(Clone, Copy)]
+struct Pbkdf2Function {
+    name: &'static str,
+    algorithm: pbkdf2::Algorithm,
+    /// The length of one block of output. Each block takes all the iterations again.
+    block_bytes: usize,
+}
+
+/// Rewrites a PBKDF2 hash that exceeds the cost limit only by the length of its output. Returns `None`
+/// for any other text.
+///
+/// The result keeps the first block, and verifies the same password. It is no weaker, because a
+/// guesser needs only that block too.
+#[must_use]
+pub fn shorten_pbkdf2(text: &str) -> Option<Zeroizing<String>> {
+    let mut parsed = ForeignHash::parse(text).ok()?;
+    let Scheme::Pbkdf2(function, iterations) = parsed.scheme else {
+        return None;
+    };
+    parsed.shorten().then(|| {
+        let salt = BASE64_NOPAD.encode(&parsed.salt);
+        let hash = Zeroizing::new(BASE64_NOPAD.encode(&parsed.hash));
+        let name = function.name;
+        Zeroizing::new(format!("$pbkdf2-{name}$i={iterations}${salt}${}", *hash))
+    })
+}
+
 impl ForeignHash {
+    /// For PBKDF2, the iterations of one check, summed over the blocks of the output.
+    pub(crate) fn pbkdf2_cost(&self) -> Option<u64> {
+        let Scheme::Pbkdf2(function, iterations) = self.scheme else {
+            return None;
+        };
+        let blocks = self.hash.len().div_ceil(function.block_bytes);
+        Some(u64::from(iterations.get()).saturating_mul(u64::try_from(blocks).ok()?))
+    }
+
+    /// Checks the limit that `parse` leaves out, because stored hashes may exceed it.
+    pub(crate) fn check_pbkdf2_cost(&self) -> Result<(), HashError> {
+        let parameter = "the number of PBKDF2 iterations times blocks of output";
+        let cost = self.pbkdf2_cost().unwrap_or_default();
+        parse::at_most(parameter, cost, PBKDF2_ITERATIONS_MAX).map(drop)
+    }
+
+    /// Cuts a PBKDF2 hash above the cost limit to its first block. Returns whether it did.
+    pub(crate) fn shorten(&mut self) -> bool {
+        let is_too_costly = self.check_pbkdf2_cost().is_err();
+        if is_too_costly && let Scheme::Pbkdf2(function, _) = self.scheme {
+            self.hash.truncate(function.block_bytes);
+        }
+        is_too_costly
+    }
+
     /// The cost of one check: Argon2's memory in KiB times its passes. Other schemes count as zero,
     /// because their speed relative to Argon2 depends on the processor.
     pub(crate) fn argon2_work_kib(&self) -> u64 {
@@ -120,7 +173,7 @@ impl ForeignHash {
                 copy_prefix(&mut salt, &self.salt);
                 copy_prefix(&mut derived, &bcrypt::bcrypt(*cost, salt, &key));
             }
-            Scheme::Pbkdf2(algorithm, iterations) => {
+            Scheme::Pbkdf2(Pbkdf2Function { algorithm, .. }, iterations) => {
                 pbkdf2::derive(*algorithm, *iterations, &self.salt, password, &mut derived);
             }
             Scheme::SaltedDigest(algorithm) => {

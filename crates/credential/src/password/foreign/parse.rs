@@ -10,7 +10,7 @@ use zeroize::Zeroizing;
 
 use super::{
     ARGON2_LANES_MAX, ARGON2_MEMORY_KIB_MAX, ARGON2_PASSES_MAX, ARGON2_WORK_KIB_MAX,
-    BCRYPT_COST_MAX, ForeignHash, HashError, PBKDF2_ITERATIONS_MAX, Scheme,
+    BCRYPT_COST_MAX, ForeignHash, HashError, PBKDF2_ITERATIONS_MAX, Pbkdf2Function, Scheme,
 };
 use crate::password::phc::{HASH_BYTES_MAX, HASH_BYTES_MIN, TEXT_BYTES_MAX};
 
@@ -131,7 +131,7 @@ fn bcrypt(text: &str, prehashed: bool) -> Parsed {
 /// Parses PHC's `i=29000,l=32$salt$hash` or passlib's `29000$salt$hash`. `id` names the digest.
 fn pbkdf2_with_base64_salt(id: &str, text: &str) -> Parsed {
     let algorithm = match id {
-        "pbkdf2" => pbkdf2::PBKDF2_HMAC_SHA1,
+        "pbkdf2" => pbkdf2_algorithm(Some("sha1"))?,
         other => pbkdf2_algorithm(other.strip_prefix("pbkdf2-"))?,
     };
     let [params, salt, hash] = split(text, '$').ok_or(BAD_PBKDF2)?;
@@ -164,17 +164,22 @@ fn pbkdf2_with_text_salt(name: &str, text: &str) -> Parsed {
     pbkdf2(algorithm, iterations, salt.into(), hash)
 }
 
-fn pbkdf2_algorithm(function: Option<&str>) -> Result<pbkdf2::Algorithm, HashError> {
-    match function {
-        Some("sha1") => Ok(pbkdf2::PBKDF2_HMAC_SHA1),
-        Some("sha256") => Ok(pbkdf2::PBKDF2_HMAC_SHA256),
-        Some("sha384") => Ok(pbkdf2::PBKDF2_HMAC_SHA384),
-        Some("sha512") => Ok(pbkdf2::PBKDF2_HMAC_SHA512),
-        _ => Err(HashError::UnknownScheme),
-    }
+fn pbkdf2_algorithm(function: Option<&str>) -> Result<Pbkdf2Function, HashError> {
+    let (name, algorithm, block_bytes) = match function {
+        Some("sha1") => ("sha1", pbkdf2::PBKDF2_HMAC_SHA1, 20),
+        Some("sha256") => ("sha256", pbkdf2::PBKDF2_HMAC_SHA256, 32),
+        Some("sha384") => ("sha384", pbkdf2::PBKDF2_HMAC_SHA384, 48),
+        Some("sha512") => ("sha512", pbkdf2::PBKDF2_HMAC_SHA512, 64),
+        _ => return Err(HashError::UnknownScheme),
+    };
+    Ok(Pbkdf2Function {
+        name,
+        algorithm,
+        block_bytes,
+    })
 }
 
-fn pbkdf2(algorithm: pbkdf2::Algorithm, iterations: &str, salt: Vec<u8>, hash: Vec<u8>) -> Parsed {
+fn pbkdf2(algorithm: Pbkdf2Function, iterations: &str, salt: Vec<u8>, hash: Vec<u8>) -> Parsed {
     let iterations = at_most(
         "the number of PBKDF2 iterations",
         number(iterations).ok_or(BAD_PBKDF2)?,
@@ -215,7 +220,7 @@ fn number(text: &str) -> Option<u64> {
     text.parse().ok().filter(|_| is_plain)
 }
 
-fn at_most(parameter: &'static str, found: u64, limit: u32) -> Result<u32, HashError> {
+pub(super) fn at_most(parameter: &'static str, found: u64, limit: u32) -> Result<u32, HashError> {
     let value = u32::try_from(found).ok().filter(|value| *value <= limit);
     value.ok_or(HashError::TooCostly {
         parameter,

@@ -319,7 +319,7 @@ pub(super) fn import_part(
     for row in accounts {
         let mut account = row.clone().into_account(context.now, by.clone());
         if let Some((transfer, operator)) = row.transfer.as_ref().zip(by.first()) {
-            transfer.apply_to(&mut account, context.now, operator);
+            transfer.apply_to(state, &mut account, context.now, operator);
         }
         if account.otp.is_some() {
             state

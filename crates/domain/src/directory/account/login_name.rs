@@ -43,6 +43,42 @@ impl LoginName {
     }
 }
 
+/// The identifier by which a person named their account. Each has its own waits (S23).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Identifier {
+    /// The user id.
+    UserId,
+    /// The login name.
+    FirstName,
+    /// The second login name.
+    SecondName,
+}
+
+impl Identifier {
+    /// Classifies a text for which `find` returned the account. A deleted account's names count too.
+    #[must_use]
+    pub fn from_text(account: &Account, text: &str) -> Self {
+        let second = account.transfer.as_ref().and_then(|one| one.second_digest);
+        if account.id.as_str() == text.to_uppercase() {
+            Self::UserId
+        } else if second == Some(digest(text)) {
+            Self::SecondName
+        } else {
+            Self::FirstName
+        }
+    }
+
+    /// Returns this identifier of the account, if it has one.
+    #[must_use]
+    pub fn text(self, account: &Account) -> Option<&str> {
+        match self {
+            Self::UserId => Some(account.id.as_str()),
+            Self::FirstName => account.login_name(),
+            Self::SecondName => account.second_login_name(),
+        }
+    }
+}
+
 /// Identifies a name or a user id in their shared namespace. It uses no key, because a deleted
 /// account's name could not be hashed again after a rotation.
 #[must_use]

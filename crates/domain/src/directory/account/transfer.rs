@@ -1,13 +1,13 @@
 //! The identity and the credentials that an imported account brings from another system.
 //!
-//! All of it needs rules version 6.
+//! It needs rules version 6, or 7 where a field states that.
 
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
 use super::login_name::{self, LoginName};
-use super::{Account, By, Status};
+use super::{Account, By, Status, leaving};
 use crate::auth::authenticator::allow_list::AllowList;
 use crate::auth::authenticator::passkey::{self, Passkey};
 use crate::auth::authenticator::{
@@ -17,6 +17,7 @@ use crate::auth::factor::{Channel, Otp, Reset, Sealed};
 use crate::primitives::digest::Digest;
 use crate::primitives::id::AccountId;
 use crate::primitives::time::UnixMs;
+use crate::schedule::calendar::Day;
 use crate::sso::subject::{self, SubjectId};
 use crate::state::State;
 
@@ -37,9 +38,25 @@ pub struct TransferDetails {
     pub apps: usize,
     /// The passkeys.
     pub passkeys: Vec<Passkey>,
+    /// The second login name. It needs rules version 7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub second_name: Option<LoginName>,
+    /// The last day with access. It needs rules version 7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leaves_on: Option<Day>,
+    /// Whether an app uses another hash than SHA-1, or eight digits. The parameters are encrypted
+    /// with its secret, and operators approve them with it. It needs rules version 7.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_app_parameters: bool,
 }
 
 impl TransferDetails {
+    /// Whether any of the details needs rules version 7.
+    #[must_use]
+    pub fn needs_rules_v7(&self) -> bool {
+        self.second_name.is_some() || self.leaves_on.is_some() || self.has_app_parameters
+    }
+
     /// Whether there is a password or an authenticator.
     #[must_use]
     pub fn has_credentials(&self) -> bool {
@@ -73,6 +90,12 @@ impl TransferDetails {
                 vec![key.verifies_user.into()],
             ]);
         }
+        // A row without either keeps its earlier digest. Two values cannot pass for a passkey's six.
+        if self.second_name.is_some() || self.leaves_on.is_some() {
+            let name = self.second_name.as_ref().map_or("", LoginName::as_str);
+            let day = self.leaves_on.map(|day| day.to_string());
+            values.extend([name.into(), day.unwrap_or_default().into()]);
+        }
         let values: Vec<&[u8]> = values.iter().map(Vec::as_slice).collect();
         Digest::of("tidemark import transfer", &values)
     }
@@ -100,6 +123,18 @@ pub struct TransferRecord {
     pub credentials_at: Option<UnixMs>,
     /// Whether only one factor was imported, and the person has not set up the other.
     pub lacks_factor: bool,
+    /// The second login name, until the account is deleted. It needs rules version 7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub second_name: Option<LoginName>,
+    /// The second name's digest, which reserves it for ever.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub second_digest: Option<Digest>,
+}
+
+/// Iterates over the digests of the account's login names, even if it is deleted.
+pub(crate) fn name_digests(account: &Account) -> impl Iterator<Item = Digest> {
+    let records = account.transfer.iter();
+    records.flat_map(|one| one.name_digest.into_iter().chain(one.second_digest))
 }
 
 impl Transfer {
@@ -108,10 +143,11 @@ impl Transfer {
     }
 
     /// Completes a new account. A missing factor counts as reset, so the other proves the person.
-    pub(super) fn apply_to(&self, account: &mut Account, now: UnixMs, by: &By) {
+    pub(super) fn apply_to(&self, state: &mut State, account: &mut Account, now: UnixMs, by: &By) {
         let details = &self.details;
         account.subject = details.subject;
-        if details.is_suspended {
+        leaving::set(state, account, details.leaves_on, by);
+        if details.is_suspended || leaving::has_left(state, account) {
             account.status = Status::Suspended {
                 at: now,
                 by: by.clone(),
@@ -139,12 +175,12 @@ impl Transfer {
             email.confirmed = details.is_email_confirmed;
             email.unproved = !is_complete;
         }
+        let digest = |name: &LoginName| login_name::digest(name.as_str());
         account.transfer = Some(Box::new(TransferRecord {
             name: details.name.clone(),
-            name_digest: details
-                .name
-                .as_ref()
-                .map(|name| login_name::digest(name.as_str())),
+            name_digest: details.name.as_ref().map(digest),
+            second_name: details.second_name.clone(),
+            second_digest: details.second_name.as_ref().map(digest),
             credentials_at: account.otp.is_some().then_some(now),
             lacks_factor: account.otp.is_some() && !is_complete,
         }));
@@ -201,6 +237,14 @@ pub struct TransferCheck {
 }
 
 impl TransferCheck {
+    /// Reserves a login name. Returns false if it is, or ever was, a name or a user id.
+    fn reserve(&mut self, state: &State, name: &LoginName) -> bool {
+        let key = login_name::digest(name.as_str());
+        login_name::find(state, name.as_str()).is_none()
+            && !self.ids.contains(&key)
+            && self.names.insert(key)
+    }
+
     /// Returns the next row's conflicts, each with its column. Call it for rows without details too.
     pub fn conflicts(
         &mut self,
@@ -226,12 +270,22 @@ impl TransferCheck {
         let Some(details) = details else {
             return found;
         };
-        if let Some(name) = &details.name {
-            let key = login_name::digest(name.as_str());
-            let is_known = login_name::find(state, name.as_str()).is_some();
-            if key != own && (is_known || self.ids.contains(&key) || !self.names.insert(key)) {
-                add("login_name", "the login name is or was in use");
-            }
+        if let Some(name) = &details.name
+            && login_name::digest(name.as_str()) != own
+            && !self.reserve(state, name)
+        {
+            add("login_name", "the login name is or was in use");
+        }
+        if let Some(name) = &details.second_name
+            && !self.reserve(state, name)
+        {
+            let text = "the second login name is or was in use";
+            add("second_login_name", text);
+        }
+        if let Some(day) = details.leaves_on
+            && leaving::end_of(state, day).is_none()
+        {
+            add("leaving_date", "the leaving date is out of range");
         }
         if details
             .subject

@@ -388,6 +388,11 @@ async fn import(
         let upgraded = state.rules().require(Rules::imports_credentials);
         upgraded.map_err(|why| Refusal::rejected(why, edge.now(&state)))?;
     }
+    let mut details = rows.accounts.iter().filter_map(ParsedAccount::details);
+    if details.any(TransferDetails::needs_rules_v7) {
+        let upgraded = state.rules().require(Rules::imports_more_details);
+        upgraded.map_err(|why| Refusal::rejected(why, edge.now(&state)))?;
+    }
     if body.dry_run {
         rows.compare(&state);
         let new = |id: &ParticipantId| state.participant(id).is_none();
@@ -476,6 +481,7 @@ async fn import_roles(
             .record(&call, &state, "dry run", grants.len())?;
         return Ok(admin::ImportRolesResponse {
             granted_count,
+            user_ids: Vec::new(),
             problems: parsed.problems,
         });
     }
@@ -494,6 +500,7 @@ async fn import_roles(
     };
     Ok(admin::ImportRolesResponse {
         granted_count: accounts,
+        user_ids: Vec::new(),
         problems: Vec::new(),
     })
 }
@@ -548,9 +555,9 @@ fn encrypt_transfer(
         .has_credentials()
         .then(|| factor::encrypt(edge, hash, &AssociatedData::verifier(id, Method::Otp)));
     let seeds = parsed
-        .seeds
+        .apps
         .iter()
-        .map(|seed| factor::encrypt(edge, seed.as_bytes(), &AssociatedData::seed(id)));
+        .map(|app| factor::encrypt(edge, &app.to_bytes(), &AssociatedData::seed(id)));
     Ok(Transfer {
         verifier: verifier.transpose()?,
         seeds: seeds.collect::<Result<_, _>>()?,

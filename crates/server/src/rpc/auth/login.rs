@@ -508,9 +508,7 @@ fn prove(
         (Method::Smartcard, Some(proof), _) => {
             let account = login.subject.account();
             let holder = account.and_then(|id| state.account(id));
-            let name = holder
-                .filter(|_| login.subject.is_named())
-                .and_then(|one| one.login_name());
+            let name = holder.and_then(|one| login.subject.identifier().text(one));
             let challenge = Challenge {
                 line: line.reference(),
                 portal: login.option.portal(),

@@ -265,7 +265,9 @@ fn witness_subject(command: &witness::Command) -> Option<String> {
 /// The account's id. For an unknown user id, the log holds only a digest.
 fn named(subject: &Subject) -> Option<String> {
     match subject {
-        Subject::Known(account) | Subject::Named(account) => Some(account.to_string()),
+        Subject::Known(account) | Subject::Named(account) | Subject::SecondNamed(account) => {
+            Some(account.to_string())
+        }
         Subject::Unknown(_) => None,
     }
 }

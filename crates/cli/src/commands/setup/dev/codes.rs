@@ -5,8 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use credential::keys::associated::AssociatedData;
-use credential::otp::totp::{self, Parameters};
-use credential::secret::Seed;
+use credential::otp::app::App;
 use domain::auth::factor::Channel;
 use domain::auth::{totp as steps, used_steps};
 use domain::directory::account::{Account, login_name};
@@ -62,12 +61,8 @@ pub(super) fn next_app_code(
         Failure::internal(format!("cannot compute the code: {error}"))
     };
     let seed = samples::keyring(profile)?.decrypt(seed, &AssociatedData::seed(&account.id));
-    let seed = Seed::from_bytes(seed.map_err(|error| failed(&error))?);
-    let code = totp::code(
-        &seed.map_err(|error| failed(&error))?,
-        Parameters::default(),
-        step,
-    );
+    let app = App::from_bytes(&seed.map_err(|error| failed(&error))?);
+    let code = app.map_err(|error| failed(&error))?.code(step);
     Ok(Some(AppCode {
         code: code.map_err(|error| failed(&error))?.text().to_owned(),
         valid_from: UnixMs(step.saturating_mul(steps::STEP_MS)),
