@@ -259,6 +259,19 @@ impl State {
         self.active_admins(firm, excluded).next().is_some()
     }
 
+    /// Iterates over the active participants that have accounts, but no active administrator. Canaries
+    /// and help-desk staff do not count, because only operators manage them.
+    pub fn firms_without_admin(&self) -> impl Iterator<Item = &ParticipantId> {
+        let needs_admin = |firm: &ParticipantId| {
+            let mut accounts = self.accounts_of(firm, &AccountId::first());
+            accounts.any(|one| crate::audit::help_desk::role_of(self, one).is_none())
+        };
+        let firms = self.participants.iter().filter(|firm| firm.active());
+        firms
+            .map(|firm| &firm.id)
+            .filter(move |id| !id.is_canary() && !self.has_admin(id, &[]) && needs_admin(id))
+    }
+
     /// Returns the participant's active delegated administrators, except those in `excluded`.
     pub(crate) fn active_admins<'a>(
         &'a self,

@@ -197,6 +197,9 @@ catalogue! {
     /// Removals of access await review by a second person.
     ReviewPending = "REVIEW_PENDING", "status",
         "docs/operate/operations.md#removing-access";
+    /// A participant has accounts, but no active administrator.
+    AdministratorMissing = "ADMINISTRATOR_MISSING", "status",
+        "docs/operate/findings.md#a-firm-without-an-administrator";
     /// A shadow drill runs beside production.
     ShadowDrillRunning = "SHADOW_DRILL_RUNNING", "status",
         "docs/runbooks/shadow-drill.md";

@@ -108,6 +108,7 @@ pub(crate) mod tests {
             inventory: Inventory {
                 spares: vec![passkey],
                 recovery: Some(recovery::RecoveryCodes {
+                    spent: std::collections::BTreeSet::new(),
                     hashes: [Digest::ZERO].into(),
                     created_at: UnixMs(2_000),
                     generation: 0,
@@ -131,6 +132,7 @@ pub(crate) mod tests {
             leaving: None,
             last_counters: None,
             lost: Default::default(),
+            suspensions: Vec::new(),
             transfer: None,
             methods: Default::default(),
             subject: None,

@@ -1,12 +1,50 @@
 //! Validation of request fields that several services share.
 
-use domain::UnixMs;
-use domain::directory::account::TITLE_BYTES_MAX;
+use domain::directory::account::login_name::LoginName;
+use domain::directory::account::{Class, TITLE_BYTES_MAX};
+use domain::{ParticipantId, State, UnixMs};
 use prost_types::{FieldMask, Timestamp};
 
-use crate::convert;
 use crate::convert::status::{Field, Refusal};
+use crate::convert::{self, AccountName};
 use crate::edge::request::check_display_text;
+use crate::rpc::scope::AdminScope;
+
+/// Parses a field that names an existing account, by its user id or a login name. Returns `None` if
+/// the text can be neither.
+pub(crate) fn read_user(text: &str) -> Option<LoginName> {
+    LoginName::parse(&credential::typed::identifier(text)).ok()
+}
+
+/// The resource name of an existing account, which may end in a login name in place of the user id.
+pub(crate) struct AccountPath {
+    participant: ParticipantId,
+    class: Class,
+    user: LoginName,
+}
+
+impl AccountPath {
+    /// # Errors
+    /// `MALFORMED_NAME`.
+    pub(crate) fn parse(text: &str) -> Result<Self, Refusal> {
+        let (participant, class, user) = convert::split_account_name(text, read_user)?;
+        Ok(Self {
+            participant,
+            class,
+            user,
+        })
+    }
+
+    /// Returns the resource name with the user id. Returns `None` for a login name that is unknown,
+    /// or that belongs to another firm than the caller's.
+    pub(crate) fn resolve(self, state: &State, scope: &AdminScope) -> Option<AccountName> {
+        Some(AccountName {
+            id: self.user.resolve(state, scope.firm())?,
+            participant: self.participant,
+            class: self.class,
+        })
+    }
+}
 
 /// Rejects an update mask that names a field outside `known`. An empty mask selects only `title`,
 /// whatever is added later: an older client would reset the fields that it does not know.

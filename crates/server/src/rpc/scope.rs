@@ -40,6 +40,14 @@ impl AdminScope {
         }
     }
 
+    /// Returns the participant to which the scope is limited, if any.
+    pub(crate) fn firm(&self) -> Option<&ParticipantId> {
+        match self {
+            Self::All => None,
+            Self::UsersOf(own) => Some(own),
+        }
+    }
+
     /// Whether the account is in this scope.
     pub(crate) fn contains(&self, account: &Account) -> bool {
         self.covers(&account.participant, account.class)

@@ -2,14 +2,21 @@
 
 use client::rpc;
 use credential::keys::key_file::Purpose;
-use proto::admin::v1::AccountRow;
-use proto::audit::v1::ExplainLoginRequest;
+use credential::otp::app::App;
+use prost_reflect::prost::Message as _;
+use prost_reflect::{DescriptorPool, DynamicMessage, MethodDescriptor, Value};
+use proto::admin::v1::account_service_client::AccountServiceClient;
+use proto::admin::v1::change_act::Act;
+use proto::admin::v1::{AccountRow, SearchAccountsRequest};
 use proto::audit::v1::audit_service_client::AuditServiceClient;
+use proto::audit::v1::{AuditFilter, ExplainLoginRequest, ListAuditEventsRequest};
 use proto::auth::v1::begin_initiation_request::Proof;
-use tests::Cluster;
-use tests::calls::send;
-use tests::cast::{APP, CARD, OTP, Person, YIP};
+use tests::administration::Admin;
+use tests::calls::{reason_of, send, send_as};
+use tests::cast::{APP, CARD, CHEUNG, MAK, OTP, Person, YIP};
+use tests::cluster::{refused, settled};
 use tests::import::verifier;
+use tests::{By, Cluster, Token};
 
 const SECRET: &str = "MFRGGZDFMZTWQ2LKNNWG23TPOBYXE43U";
 /// Their `id` is the text that they type.
@@ -24,6 +31,14 @@ const PAT: Person = Person {
     email: Some("pat@firm.example"),
     ..YIP
 };
+/// Logs in with a second login name, and an app with SHA-256 and eight digits.
+const KIM: Person = Person {
+    id: "kim@firm.example",
+    email: Some("kim@firm.example"),
+    ..YIP
+};
+/// The user id and both login names of `KIM`.
+const KIMS_NAMES: [&str; 3] = ["N3", "kim+1", KIM.id];
 
 fn row(id: &str, person: &Person, password_hash: &str, totp_secret: &str) -> AccountRow {
     AccountRow {
@@ -39,6 +54,140 @@ fn row(id: &str, person: &Person, password_hash: &str, totp_secret: &str) -> Acc
     }
 }
 
+fn resource(user: &str) -> String {
+    format!("participants/{}/users/{user}", KIM.participant)
+}
+
+async fn assert_kims_code_works_whole_and_once(cluster: &Cluster) {
+    let step = domain::auth::totp::step(cluster.now().await) + 1;
+    cluster.until(domain::UnixMs(step * 30_000)).await;
+    let app = App::parse(&format!("sha256:8:{SECRET}")).unwrap();
+    let code = app.code(step).unwrap().text().to_owned();
+    let log_in =
+        |code: &str| cluster.log_in(&KIM, KIM.otp_option(), OTP, By::Code(code.to_owned()));
+    assert_eq!(refused(log_in(&code[2..]).await), "CREDENTIALS_REJECTED");
+    let token = settled(|| log_in(&code)).await.unwrap();
+    assert_eq!(token.response.account, resource("N3"));
+    assert_eq!(refused(log_in(&code).await), "CREDENTIALS_REJECTED");
+}
+
+/// Validates a call about this user as an operator, and returns the error reason, if any.
+async fn outcome(cluster: &Cluster, method: &MethodDescriptor, user: &str) -> Option<String> {
+    let mut message = DynamicMessage::new(method.input());
+    for (field, value) in [
+        ("name", Value::String(resource(user))),
+        ("request_id", Value::String(cluster.id())),
+        ("reason", Value::String("test".to_owned())),
+        ("method", Value::EnumNumber(1)),
+        ("validate_only", Value::Bool(true)),
+    ] {
+        if method.input().get_field_by_name(field).is_some() {
+            message.set_field_by_name(field, value);
+        }
+    }
+    let path = format!("/{}/{}", method.parent_service().full_name(), method.name());
+    let endpoints = Admin::Operator(1).endpoints(cluster);
+    let sent = tests::raw::send(&endpoints[0], &path, message.encode_to_vec()).await;
+    sent.err().map(|status| reason_of(&status).unwrap())
+}
+
+/// Tries every method of the two services that act on an account by its resource name.
+async fn assert_resource_names_take_login_names(cluster: &Cluster) {
+    let pool = DescriptorPool::decode(proto::FILE_DESCRIPTOR_SET).unwrap();
+    let services = pool
+        .services()
+        .filter(|one| ["AccountService", "EmergencyService"].contains(&one.name()));
+    let mut methods: Vec<_> = services
+        .flat_map(|one| one.methods().collect::<Vec<_>>())
+        .collect();
+    methods.retain(|one| one.input().get_field_by_name("name").is_some());
+    let mut looked_up = 0;
+    for method in &methods {
+        let known = outcome(cluster, method, "N3").await;
+        for name in &KIMS_NAMES[1..] {
+            assert_eq!(
+                outcome(cluster, method, name).await,
+                known,
+                "{}",
+                method.name()
+            );
+        }
+        let unknown = outcome(cluster, method, "N9").await;
+        assert_eq!(
+            outcome(cluster, method, "no@firm.example").await,
+            unknown,
+            "{}",
+            method.name()
+        );
+        looked_up += usize::from(known != unknown);
+    }
+    assert!(looked_up >= 7, "{looked_up}");
+}
+
+/// Counts the accounts that an administrator's search finds, and the audit events about the user.
+async fn found_by(cluster: &Cluster, admin: &Token, user: &str) -> (usize, usize) {
+    let front = cluster.front();
+    let search = SearchAccountsRequest {
+        parent: format!("participants/{}", admin.person.participant),
+        query: user.to_owned(),
+        ..Default::default()
+    };
+    let found = send_as(
+        &front,
+        &admin.text,
+        &search,
+        rpc!(AccountServiceClient::search_accounts),
+    );
+    let accounts = found.await.unwrap().accounts.len();
+    let list = ListAuditEventsRequest {
+        line: "main".to_owned(),
+        filter: Some(AuditFilter {
+            account: user.to_owned(),
+            kinds: vec!["LoginBegun".to_owned()],
+            ..Default::default()
+        }),
+        ..Default::default()
+    };
+    let listed = send_as(
+        &front,
+        &admin.text,
+        &list,
+        rpc!(AuditServiceClient::list_audit_events),
+    );
+    (accounts, listed.await.unwrap().events.len())
+}
+
+async fn assert_only_the_own_firm_knows_the_names(cluster: &Cluster) {
+    let (own, other) = (
+        cluster.with_card(&MAK).await,
+        cluster.with_card(&CHEUNG).await,
+    );
+    for name in KIMS_NAMES {
+        let (accounts, events) = found_by(cluster, &own, name).await;
+        assert!(accounts == 1 && events > 0, "{name}: {accounts}, {events}");
+        assert_eq!(found_by(cluster, &other, name).await, (0, 0), "{name}");
+    }
+    assert_eq!(found_by(cluster, &own, "no@firm.example").await, (0, 0));
+    let set_email = || Act::SetEmail("new@firm.example".to_owned());
+    for name in [KIM.id, "no@firm.example", "N9"] {
+        let name = format!("participants/{}/users/{name}", CHEUNG.participant);
+        let made = cluster.make(Admin::Token(&other), &name, set_email()).await;
+        assert_eq!(refused(made), "OTHER_PARTICIPANT");
+    }
+    let in_batch = cluster.request_roles(&other, &[(&KIM, "ccms/clerk")]).await;
+    assert_eq!(refused(in_batch), "OTHER_PARTICIPANT");
+
+    cluster.upload_leaver(&own, &KIM).await;
+    let by = Admin::Token(&own);
+    cluster
+        .make(by, &resource("kim+1"), set_email())
+        .await
+        .unwrap();
+    let made = cluster.change_requests(by, KIM.participant).await.unwrap();
+    let about: Vec<_> = made.into_iter().map(|one| one.account).collect();
+    assert_eq!(about, [resource("N3"), resource("N3")]);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn login_name_works_everywhere_and_no_secret_reaches_the_disk() {
     let cluster = Box::pin(Cluster::pair()).await;
@@ -49,11 +198,15 @@ async fn login_name_works_everywhere_and_no_secret_reaches_the_disk() {
         card_verifier: verifier(CARD, cluster.params()),
         ..row("N1", &ANN, &hash, SECRET)
     };
-    cluster
-        .imports(Vec::new(), vec![with_card, row("N2", &PAT, &hash, "")])
-        .await;
+    let with_two_names = AccountRow {
+        login_name: KIMS_NAMES[1].to_owned(),
+        second_login_name: KIM.id.to_owned(),
+        ..row("N3", &KIM, &hash, &format!("sha256:8:{SECRET}"))
+    };
+    let rows = vec![with_card, row("N2", &PAT, &hash, ""), with_two_names];
+    cluster.imports(Vec::new(), rows).await;
     let cards = tests::cast::Authenticators::with_cards_for(
-        &[&ANN],
+        &[&ANN, &MAK, &CHEUNG],
         cluster.profile(),
         cluster.now().await,
     );
@@ -95,6 +248,9 @@ async fn login_name_works_everywhere_and_no_secret_reaches_the_disk() {
     cluster.wait_for_re_encryption().await;
     cluster.retire_key(1).await.unwrap();
     cluster.with_app(&ANN).await;
+    Box::pin(assert_kims_code_works_whole_and_once(&cluster)).await;
+    Box::pin(assert_resource_names_take_login_names(&cluster)).await;
+    Box::pin(assert_only_the_own_firm_knows_the_names(&cluster)).await;
     for path in tests::search::files(cluster.folder()) {
         let bytes = std::fs::read(&path).unwrap_or_default();
         let text = String::from_utf8_lossy(&bytes);
@@ -119,5 +275,9 @@ fn approval_covers_every_secret() {
     let [one, other] =
         [OTP, CARD].map(|password| verifier(password, credential::password::phc::Params::STANDARD));
     assert_ne!(terms(&one, SECRET), terms(&other, SECRET));
+    assert_ne!(
+        terms(&one, SECRET),
+        terms(&one, &format!("sha1:8:{SECRET}"))
+    );
     assert_ne!(terms(&one, SECRET), terms(&one, &SECRET.replace('M', "N")));
 }

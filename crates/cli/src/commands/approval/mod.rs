@@ -179,9 +179,20 @@ async fn sign(flags: &Sign, output: Output) -> Result<(), Failure> {
     let file = policy.as_ref().map(|file| file.path());
     let file = file.or(flags.file.first().map(|path| path.as_path()));
     let file = file.unwrap_or(Path::new(""));
+    let has_roles = if let Act::Import(terms) = act {
+        Box::pin(account::holds_roles(
+            file,
+            terms,
+            &flags.connection,
+            &flags.change,
+        ))
+        .await?
+    } else {
+        false
+    };
     let circumstances = Circumstances {
         file,
-        has_roles: matches!(act, Act::Import(terms) if account::holds_roles(file, terms)),
+        has_roles,
         has_witness: status.witness.is_some_and(|one| one.settings.is_some()),
     };
     let command = original::command(act, &flags, circumstances)?;

@@ -124,6 +124,28 @@ fn approval_and_review_are_reported_until_a_second_operator_gives_them() {
 }
 
 #[test]
+fn firm_without_an_administrator_is_a_note_until_it_has_one() {
+    let cluster = single_centre();
+    let firms = save(&cluster, "firms.csv", "participant,name\nF1,New firm\n");
+    let people = "participant,id,class,name,email\nF1,F1U1,user,Ann,ann@firm.example\n";
+    let people = save(&cluster, "people.csv", people);
+    cluster.import_with(&["account", "import", &people, "--participants", &firms]);
+    let create = "account create participants/F1/delegatedAdmins/";
+    let missing = READER.sees_with(&cluster, Code::AdministratorMissing, create);
+    let status = READER.status(&cluster);
+    assert!(!status["reasons"].to_string().contains("F1"), "{status}");
+    cluster.expect(&["status"], DONE, &["no active administrator in F1"]);
+
+    let made = change(
+        &cluster,
+        &format!("{create}F1A1 --title Ada --email ada@firm.example"),
+    );
+    let request = made["request"].as_str().unwrap();
+    run(&cluster, &format!("request approve {request} --as bob"));
+    missing.goes(&cluster);
+}
+
+#[test]
 fn late_mail_is_reported_until_it_is_delivered() {
     let cluster = single_centre();
     cluster.import();

@@ -1,6 +1,6 @@
 //! Tests the verification of imported password hashes, using hashes made by the original libraries.
 
-use super::HashError;
+use super::{HashError, shorten_pbkdf2};
 use crate::password::phc::Params;
 use crate::password::{Memory, Verdict, Verifier, verify};
 use crate::secret::Password;
@@ -69,6 +69,52 @@ fn imported_hash_is_accepted_at_the_cost_limit_and_rejected_just_above_it() {
         let error = Verifier::parse(&above).err().unwrap();
         assert!(matches!(error, HashError::TooCostly { .. }), "{above}");
     }
+}
+
+/// A hash of `password` with SHA-1 and 64 bytes, which are four blocks. It is right for 500,001
+/// iterations.
+fn long_sha1(iterations: u32) -> String {
+    let hash =
+        "73ipgWN00lox9sxhbBOnCPVZGnqk4PEMgulV91L8O9JVGvK/728msifym8I1tqK8APITdErf51tK8sQ3dKmMWA";
+    format!("$pbkdf2$i={iterations}$c2FsdA${hash}")
+}
+
+#[test]
+fn pbkdf2_cost_and_its_limit_count_the_blocks_of_output() {
+    let cost = |hash: &str| Verifier::parse(hash).map(|one| one.pbkdf2_cost());
+    assert_eq!(cost(&long_sha1(500_000)), Ok(Some(2_000_000)));
+    let sha512 = long_sha1(500_001).replace("pbkdf2", "pbkdf2-sha512");
+    assert_eq!(cost(&sha512), Ok(Some(500_001)));
+    let above = cost(&long_sha1(500_001));
+    assert!(matches!(
+        above,
+        Err(HashError::TooCostly {
+            found: 2_000_004,
+            ..
+        })
+    ));
+    assert!(shorten_pbkdf2(&long_sha1(500_000)).is_none());
+    assert!(shorten_pbkdf2(&long_sha1(2_000_001)).is_none());
+}
+
+#[test]
+fn pbkdf2_hash_above_the_limit_verifies_by_its_first_block() {
+    let hash = long_sha1(500_001);
+    let short = shorten_pbkdf2(&hash).unwrap();
+    assert_eq!(
+        *short,
+        "$pbkdf2-sha1$i=500001$c2FsdA$73ipgWN00lox9sxhbBOnCPVZGno"
+    );
+    assert_eq!(
+        Verifier::parse(&short).unwrap().pbkdf2_cost(),
+        Some(500_001)
+    );
+
+    let stored = Verifier::from_bytes(hash.as_bytes()).unwrap();
+    assert_eq!(stored.pbkdf2_cost(), Some(500_001));
+    let password = Password::parse_existing("password").unwrap();
+    let verdict = verify(&password, &stored, &mut Memory::default());
+    assert_eq!(verdict, Ok(Verdict::Right));
 }
 
 #[test]

@@ -321,11 +321,13 @@ pub(super) fn import_part(
         if let Some((transfer, operator)) = row.transfer.as_ref().zip(by.first()) {
             transfer.apply_to(state, &mut account, context.now, operator);
         }
+        super::suspension::record_import(state, &mut account);
         if account.otp.is_some() {
             state
                 .outbox
                 .note(&account, notice::Kind::CredentialsImported);
         }
+        notice::next_step::after_import(state, &account);
         // A firm may import the same person again, with the same credentials.
         let is_other = |firm: Option<&_>| firm.is_some_and(|firm| *firm != account.participant);
         crate::removal::ledger::release_name(state, &account.id, is_other);

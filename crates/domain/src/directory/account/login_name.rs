@@ -1,17 +1,18 @@
-//! Login names, which people may type in place of their user id.
+//! Login names, which work in place of a user id, and their resolution.
 
 use serde::{Deserialize, Serialize};
 
 use super::Account;
 use crate::primitives::digest::Digest;
-use crate::primitives::id::AccountId;
+use crate::primitives::id::{AccountId, ParticipantId};
 use crate::primitives::text::is_misleading;
 use crate::state::State;
 
 /// Maximum length of a login name, in bytes.
 pub const BYTES_MAX: usize = 128;
 
-/// A name such as `ann.lee@firm.example`. It keeps its case, which comparisons ignore.
+/// A name such as `ann.lee@firm.example`. It keeps its case, which comparisons ignore. Every
+/// user id is a valid name too, so this type also holds text that may be either.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LoginName(String);
 
@@ -40,6 +41,26 @@ impl LoginName {
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
+    }
+
+    /// Returns the user id that this name or id stands for, which need not exist. Returns `None` for
+    /// an unknown name that cannot be an id. With `firm`, the names of other firms are unknown.
+    #[must_use]
+    pub fn resolve(&self, state: &State, firm: Option<&ParticipantId>) -> Option<AccountId> {
+        let is_visible = |one: &&Account| firm.is_none_or(|firm| one.participant == *firm);
+        let owner = find(state, &self.0).filter(is_visible);
+        owner.map_or_else(
+            || AccountId::parse(&self.0).ok(),
+            |one| Some(one.id.clone()),
+        )
+    }
+}
+
+impl std::str::FromStr for LoginName {
+    type Err = MalformedName;
+
+    fn from_str(text: &str) -> Result<Self, MalformedName> {
+        Self::parse(text)
     }
 }
 

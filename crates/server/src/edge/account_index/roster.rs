@@ -71,7 +71,7 @@ struct Entry {
     summary: AccountSummary,
     last_login: Option<UnixMs>,
     roles: Box<[Role]>,
-    /// The search keys of the name, the address and the id, separated by line breaks.
+    /// The search keys of the name, the address, the id and the login names, separated by line breaks.
     text: String,
     title: Range<usize>,
     email: Range<usize>,
@@ -82,7 +82,15 @@ impl Entry {
     fn new(state: &State, account: &Account) -> Self {
         let title = search_key(&account.title);
         let email = search_key(account.email.as_ref().map_or("", |email| &email.address));
-        let text = format!("{title}\n{email}\n{}", search_key(account.id.as_str()));
+        let mut text = format!("{title}\n{email}\n{}", search_key(account.id.as_str()));
+        for name in account
+            .login_name()
+            .into_iter()
+            .chain(account.second_login_name())
+        {
+            text.push('\n');
+            text.push_str(&search_key(name));
+        }
         Self {
             id: account.id.clone(),
             summary: AccountSummary::new(state, account),

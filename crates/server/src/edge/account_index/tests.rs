@@ -32,6 +32,7 @@ fn state(variant: u64) -> State {
             leaving: None,
             last_counters: None,
             lost: Default::default(),
+            suspensions: Vec::new(),
             transfer: None,
             methods: Default::default(),
             subject: None,

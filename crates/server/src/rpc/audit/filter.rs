@@ -15,7 +15,7 @@ use super::{Source, not_allowed};
 use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
 use crate::edge::request::CallHead;
-use crate::rpc::fields::read_optional_time;
+use crate::rpc::fields::{read_optional_time, read_user};
 use crate::rpc::scope::AdminScope;
 
 const KINDS_MAX: usize = 64;
@@ -31,6 +31,8 @@ pub(super) struct Filter {
     session: Option<SessionId>,
     by: Option<AccountId>,
     unsuccessful: bool,
+    /// Whether the request has an unknown login name. Like an unknown id, it matches no event.
+    has_unknown_name: bool,
     /// For a delegated administrator, the only participant whose events may be read.
     own: Option<ParticipantId>,
 }
@@ -60,10 +62,18 @@ impl Filter {
         }
         let participant = requested.participant.strip_prefix("participants/");
         let participant = participant.unwrap_or(&requested.participant);
+        let mut has_unknown_name = false;
+        let mut read_account = |text: &str, field: &'static str| match read_user(text) {
+            Some(user) => {
+                let id = user.resolve(state, own.as_ref());
+                has_unknown_name |= id.is_none();
+                Ok(id)
+            }
+            // The text is empty, a canary's id, or malformed.
+            None => optional(text, field, |id| AccountId::from_stored(&identifier(id))),
+        };
         Ok(Self {
-            account: optional(&requested.account, "filter.account", |id| {
-                AccountId::from_stored(&identifier(id))
-            })?,
+            account: read_account(&requested.account, "filter.account")?,
             participant: optional(participant, "filter.participant", |id| {
                 ParticipantId::from_stored(&identifier(id))
             })?,
@@ -75,10 +85,9 @@ impl Filter {
             from: read_optional_time(requested.from_time.as_ref(), "filter.from_time")?,
             until: read_optional_time(requested.until_time.as_ref(), "filter.until_time")?,
             session: optional(&requested.session, "filter.session", SessionId::parse)?,
-            by: optional(&requested.by, "filter.by", |id| {
-                AccountId::from_stored(&identifier(id))
-            })?,
+            by: read_account(&requested.by, "filter.by")?,
             unsuccessful: requested.unsuccessful,
+            has_unknown_name,
             own,
         })
     }
@@ -99,7 +108,8 @@ impl Filter {
         fn accepts<T: PartialEq>(wanted: Option<&T>, found: Option<&T>) -> bool {
             wanted.is_none() || wanted == found
         }
-        accepts(self.account.as_ref(), row.account.as_ref())
+        !self.has_unknown_name
+            && accepts(self.account.as_ref(), row.account.as_ref())
             && accepts(self.participant.as_ref(), row.participant.as_ref())
             && (self.session.as_ref()).is_none_or(|id| evidence::concerns_session(row, id))
             && self.by.as_ref().is_none_or(|by| by.as_str() == row.by)
@@ -116,7 +126,8 @@ impl Filter {
             account: self.account.clone(),
             participant: self.own.clone().or_else(|| self.participant.clone()),
             from: self.from,
-            until: self.until,
+            // An empty period lets the index skip every row.
+            until: self.has_unknown_name.then_some(UnixMs(0)).or(self.until),
             ..Selector::default()
         }
     }
@@ -139,6 +150,7 @@ impl std::fmt::Display for Filter {
         terms.extend(self.session.as_ref().map(|id| format!("session={id}")));
         terms.extend(self.by.as_ref().map(|id| format!("by={id}")));
         terms.extend(self.unsuccessful.then(|| "unsuccessful".to_owned()));
+        terms.extend(self.has_unknown_name.then(|| "unknown-name".to_owned()));
         f.write_str(&terms.join(" "))
     }
 }

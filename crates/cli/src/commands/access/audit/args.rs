@@ -162,7 +162,7 @@ pub struct Access {
 /// Selects events.
 #[derive(Debug, Clone, Args)]
 pub struct Filter {
-    /// Only events about this user id.
+    /// Only events about this user id or login name.
     #[arg(long, value_name = "ID", value_parser = crate::value::user)]
     pub account: Option<String>,
     /// Only events about this participant's accounts.

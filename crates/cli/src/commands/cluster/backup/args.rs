@@ -76,7 +76,7 @@ pub struct Diff {
     /// Only this participant and its accounts.
     #[arg(long, value_name = "ID", value_parser = crate::value::participant, conflicts_with = "account")]
     pub participant: Option<String>,
-    /// Only this account.
+    /// Only this account, by its user id or a login name.
     #[arg(long, value_name = "ID", value_parser = crate::value::user)]
     pub account: Option<String>,
     #[command(flatten)]

@@ -3,8 +3,10 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use credential::typed::identifier;
 use domain::UnixMs;
 use domain::access::approval::Act;
+use domain::directory::account::login_name::LoginName;
 use domain::recovery::difference::Difference;
 use domain::recovery::{Scope, Terms};
 use domain::topology::backup::Backup;
@@ -81,6 +83,10 @@ impl Comparison {
             let Some(part) = next.map_err(read_failure)? else {
                 return Ok(found);
             };
+            // The node has resolved a login name. An older node returns no id, and takes no name.
+            if !part.user_id.is_empty() {
+                found.selection.account = part.user_id;
+            }
             (found.deleted_at, found.gap) = (wire::unix_ms(part.delete_time.as_ref()), part.gap);
             let lines = part.differences.into_iter();
             found.lines.extend(lines.map(|one| Difference {
@@ -90,6 +96,15 @@ impl Comparison {
                 details: one.details,
             }));
         }
+    }
+
+    /// Returns the participant or account to recover, by its id.
+    fn scope(&self) -> Result<Scope, Failure> {
+        let scope = match self.selection.account.as_str() {
+            "" => self.selection.participant.parse().map(Scope::Participant),
+            id => id.parse().map(Scope::Account),
+        };
+        scope.map_err(|error| Failure::usage(error.to_string()))
     }
 
     fn table(&self) -> Table {
@@ -147,31 +162,30 @@ async fn load_trail(
     Ok(loaded.trail)
 }
 
-fn scope(flags: &Diff) -> Result<Option<Scope>, Failure> {
-    let firm = flags
-        .participant
-        .as_ref()
-        .map(|id| id.parse().map(Scope::Participant));
-    let scope = firm.or_else(|| {
-        flags
-            .account
-            .as_ref()
-            .map(|id| id.parse().map(Scope::Account))
-    });
-    scope
-        .transpose()
-        .map_err(|error| Failure::usage(error.to_string()))
+/// Validates the flags before the long upload, and describes the selection as it was typed.
+fn describe_selection(flags: &Diff) -> Result<Option<String>, Failure> {
+    if let Some(id) = &flags.participant {
+        let id = id.parse().map(Scope::Participant);
+        let scope = id.map_err(|error| Failure::usage(error.to_string()))?;
+        return Ok(Some(scope.to_string()));
+    }
+    let describe = |text: &str| {
+        let user = LoginName::parse(&identifier(text));
+        let user = user.map_err(|error| Failure::usage(format!("--account: {error}")))?;
+        Ok(format!("account {}", user.as_str()))
+    };
+    flags.account.as_deref().map(describe).transpose()
 }
 
 pub(super) async fn diff(flags: &Diff, output: Output) -> Result<(), Failure> {
-    scope(flags)?;
+    describe_selection(flags)?;
     let found = Comparison::fetch(flags, None, output).await?;
     output.note(&format!("changes since the backup: {}", found.lines.len()));
     output.list(&found.lines, || found.table())
 }
 
 pub(super) async fn recover(flags: &Recover, output: Output) -> Result<(), Failure> {
-    let scope = scope(&flags.source)?.ok_or_else(|| {
+    let typed = describe_selection(&flags.source)?.ok_or_else(|| {
         Failure::usage("nothing to recover was named").next("add --participant ID or --account ID")
     })?;
     let reason = flags.change.required_reason()?;
@@ -180,11 +194,12 @@ pub(super) async fn recover(flags: &Recover, output: Output) -> Result<(), Failu
     let mut found = found.map_err(|failure| match failure.exit == Exit::Already {
         true => Failure::new(
             Exit::Already,
-            format!("{scope} is not deleted, and a recovery undoes only a deletion"),
+            format!("{typed} is not deleted, and a recovery undoes only a deletion"),
         )
         .next("list other changes with tidemark backup diff FILE"),
         false => failure,
     })?;
+    let scope = found.scope()?;
     // The node plans again, and then writes the accounts.
     let writing = Duration::from_millis(5 * found.lines.len() as u64);
     found.node = found.node.with_extra_time(2 * began.elapsed() + writing);

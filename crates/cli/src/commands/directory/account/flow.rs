@@ -61,12 +61,14 @@ impl<'a> AccountFlow<'a> {
         self.account.name.clone()
     }
 
-    /// Requires the user id as confirmation, except in a dry run.
+    /// Requires the user id as confirmation, except in a dry run. The flag also takes a login name.
     pub(super) fn confirm(&self, confirm: &Confirm, question: &str) -> Result<(), Failure> {
-        match self.change.dry_run {
-            true => Ok(()),
-            false => confirmed(confirm, &self.account.user_id, question, self.output),
+        let names = [&self.account.login_name, &self.account.second_login_name];
+        let is_given = |name: &String| !name.is_empty() && confirm.confirm.as_ref() == Some(name);
+        if self.change.dry_run || names.into_iter().any(is_given) {
+            return Ok(());
         }
+        confirmed(confirm, &self.account.user_id, question, self.output)
     }
 
     pub(super) async fn send<M: Rpc>(&self, message: M) -> Result<M::Response, Failure> {

@@ -136,7 +136,7 @@ pub enum AccountCommand {
 /// Flags of `account show` and `account authenticators`.
 #[derive(Debug, Clone, Args)]
 pub struct Show {
-    /// The user id, or the resource name.
+    /// The user id, a login name, or the resource name.
     pub account: String,
     #[command(flatten)]
     pub connection: Connection,
@@ -228,7 +228,7 @@ pub enum Method {
 /// A change to one account.
 #[derive(Debug, Clone, Args)]
 pub struct AccountChange {
-    /// The user id, or the resource name.
+    /// The user id, a login name, or the resource name.
     pub account: String,
     #[command(flatten)]
     pub connection: Connection,

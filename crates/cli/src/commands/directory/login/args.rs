@@ -7,8 +7,8 @@ use clap::{Args, ValueEnum};
 /// Flags of `login`. There is none for a secret: other users of the machine can read flags.
 #[derive(Debug, Clone, Args)]
 pub struct Login {
-    /// The person's user id. Passwords and codes are read from a hidden prompt, or one per line
-    /// from stdin.
+    /// The person's user id or login name. Passwords and codes are read from a hidden prompt, or
+    /// one per line from stdin.
     #[arg(value_parser = crate::value::user)]
     pub user: String,
     /// Log in to the institution's first application for users (or `ccms`), or for delegated

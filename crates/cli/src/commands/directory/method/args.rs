@@ -52,7 +52,7 @@ pub struct Whose {
     /// For this participant's accounts.
     #[arg(long, value_name = "ID", value_parser = crate::value::participant)]
     pub participant: Option<String>,
-    /// For one account: its user id, or its resource name.
+    /// For one account: its user id, a login name, or its resource name.
     #[arg(long, value_name = "NAME")]
     pub account: Option<String>,
 }

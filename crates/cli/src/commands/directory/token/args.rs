@@ -25,7 +25,7 @@ pub enum Token {
 /// Flags of `token list`.
 #[derive(Debug, Clone, Args)]
 pub struct List {
-    /// The account's user id, or its resource name.
+    /// The account's user id, a login name, or its resource name.
     pub account: String,
     #[command(flatten)]
     pub connection: Connection,
@@ -44,7 +44,7 @@ pub struct Introspect {
 /// Flags of `token end`.
 #[derive(Debug, Clone, Args)]
 pub struct End {
-    /// The account's user id, or its resource name.
+    /// The account's user id, a login name, or its resource name.
     pub account: String,
     /// The digest of the token to end.
     #[arg(long, value_name = "HEX", required_unless_present = "all")]

@@ -100,6 +100,49 @@ fn a_deleted_firm_logs_in_again_after_a_key_rotation_and_other_removals_stay_i13
     );
 }
 
+#[test]
+fn operators_name_an_account_by_its_login_name_even_after_its_deletion() {
+    const NAME: &str = "ada@firm.example";
+    let cluster = two_nodes();
+    let firms = save(&cluster, "firms.csv", "participant,name\nF1,New firm\n");
+    let people = format!(
+        "participant,id,class,name,login_name\nF1,F1A1,da,Ada,{NAME}\nF1,F1U1,user,Ann,ann.lee\n"
+    );
+    let people = save(&cluster, "people.csv", people);
+    cluster.import_with(&["account", "import", &people, "--participants", &firms]);
+
+    // One operator's file has the name, and the other's the id. Both sign the same rows.
+    approve_twice(&cluster, "application register ccms --role dealer");
+    let roles = |user: &str| {
+        save(
+            &cluster,
+            "roles.csv",
+            format!("user_id,role\n{user},ccms/dealer\n"),
+        )
+    };
+    change(
+        &cluster,
+        &format!("account import-roles {}", roles("Ann.Lee")),
+    );
+    let second = format!("account import-roles {} --as bob", roles("F1U1"));
+    assert_eq!(change(&cluster, &second)["roles"], 1);
+
+    cluster.wait_until_protected();
+    let backup = back_up(&cluster).display().to_string();
+    let made = change(&cluster, &format!("account delete {NAME} --confirm {NAME}"));
+    let request = made["request"].as_str().unwrap();
+    run(&cluster, &format!("request approve {request} --as bob"));
+    assert_prints(&cluster, &format!("audit list --account {NAME}"), "F1A1");
+    let changed = run(&cluster, &format!("backup diff {backup} --account {NAME}"));
+    assert_eq!(changed[0]["id"], "F1A1");
+    change(
+        &cluster,
+        &format!("backup recover {backup} --account {NAME}"),
+    );
+    let second = format!("backup recover {backup} --account F1A1 --as bob");
+    assert_eq!(change(&cluster, &second)["accounts"], 1);
+}
+
 /// Registers `script/backup`, without a grant.
 pub(crate) fn with_script() -> Cluster {
     let cluster = two_nodes();

@@ -2,14 +2,18 @@
 
 use super::from_backup::{newcomer, person, recover_from};
 use super::*;
+use domain::apply::rules::{V6, V7};
 use domain::auth::login::Subject;
-use domain::directory::account::login_name::{self, LoginName};
+use domain::directory::account::import::{Row as ImportRow, part_digest};
+use domain::directory::account::login_name::{self, Identifier, LoginName};
 use domain::directory::account::transfer::{Transfer, TransferDetails};
 use domain::directory::account::{Imported, Stage};
 use domain::recovery::Scope;
+use domain::schedule::calendar::Day;
 use domain::sso::subject::SubjectId;
 
 const NAME: &str = "ann.lee";
+const SECOND: &str = "ann@firm.example";
 const SUB: SubjectId = SubjectId([9; 16]);
 
 fn row(who: &str, details: TransferDetails) -> Imported {
@@ -32,6 +36,20 @@ fn named(name: &str) -> TransferDetails {
     }
 }
 
+fn second_named(name: &str) -> TransferDetails {
+    TransferDetails {
+        second_name: LoginName::parse(name).ok(),
+        ..Default::default()
+    }
+}
+
+fn leaving_in_june(day: i8) -> TransferDetails {
+    TransferDetails {
+        leaves_on: Day::new(2023, 6, day),
+        ..Default::default()
+    }
+}
+
 fn with_password() -> TransferDetails {
     TransferDetails {
         has_password: true,
@@ -39,7 +57,7 @@ fn with_password() -> TransferDetails {
     }
 }
 
-/// `AN1` has a name, a subject id, a password, an app and a passkey.
+/// `AN1` has two names, a subject id, a password, an app and a passkey.
 fn moved_in() -> World {
     let mut world = ready();
     let passkeys = vec![new_passkey(&mut world)];
@@ -48,6 +66,7 @@ fn moved_in() -> World {
         has_password: true,
         apps: 1,
         passkeys,
+        second_name: LoginName::parse(SECOND).ok(),
         ..named(NAME)
     };
     assert!(is_done(&world.import(&[], &[row("AN1", details)]).result));
@@ -110,10 +129,13 @@ fn name_and_sub_stay_reserved_after_deletion_and_return_from_a_backup() {
     tick(&mut world);
     world.apply_change("AN1", Change::Delete);
     assert_eq!(person(&world, "AN1").login_name(), None);
+    assert_eq!(person(&world, "AN1").second_login_name(), None);
     let mut loaded = world.clone();
     loaded.state = domain::State::from_rows(world.state.rows()).unwrap();
     for mut world in [world.clone(), loaded] {
-        for name in ["ANN.lee", "au1"] {
+        for name in ["ANN.lee", "Ann@Firm.example", "au1"] {
+            let second = row("AN2", second_named(name));
+            assert_conflict(&mut world, &[second], "second login name is or was");
             assert_conflict(
                 &mut world,
                 &[row("AN2", named(name))],
@@ -151,6 +173,7 @@ fn name_and_sub_stay_reserved_after_deletion_and_return_from_a_backup() {
     }
     recover_from(&mut world, &backup, Scope::Account(id("AN1")));
     let found = login_name::find(&world.state, NAME).unwrap();
+    assert_eq!(found.second_login_name(), Some(SECOND));
     assert_eq!(
         (found.login_name(), found.subject, found.active()),
         (Some(NAME), Some(SUB), true)
@@ -162,6 +185,7 @@ fn name_and_id_share_the_lock_but_each_waits_like_an_unknown_id_s23() {
     let mut world = moved_in();
     let subjects = [
         Subject::Named(id("AN1")),
+        Subject::SecondNamed(id("AN1")),
         Subject::Known(id("AN1")),
         Subject::Unknown(Digest([3; 32])),
     ];
@@ -184,9 +208,139 @@ fn name_and_id_share_the_lock_but_each_waits_like_an_unknown_id_s23() {
         }
         assert!(wait(&world, subject).is_some());
     }
-    assert_eq!(person(&world, "AN1").attempts[&Method::Otp].consecutive, 20);
+    assert_eq!(person(&world, "AN1").attempts[&Method::Otp].consecutive, 30);
     world.apply_change("AN1", Change::Unlock(Method::Otp));
     assert_eq!(wait(&world, &subjects[0]), None);
+    assert_eq!(wait(&world, &subjects[1]), None);
+}
+
+#[test]
+fn either_name_resolves_to_the_id_but_not_for_another_firm() {
+    let mut world = moved_in();
+    world.apply_change("AN1", Change::SetEmail("other@firm.example".to_owned()));
+    let resolve = |text: &str, firm: Option<&str>| {
+        let firm = firm.map(|firm| domain::ParticipantId::parse(firm).unwrap());
+        let name = LoginName::parse(text).unwrap();
+        name.resolve(&world.state, firm.as_ref())
+    };
+    for (text, identifier) in [
+        ("an1", Identifier::UserId),
+        ("Ann.Lee", Identifier::FirstName),
+        ("ANN@firm.example", Identifier::SecondName),
+    ] {
+        assert_eq!(resolve(text, None), Some(id("AN1")));
+        assert_eq!(resolve(text, Some("A")), Some(id("AN1")));
+        let account = person(&world, "AN1");
+        assert_eq!(Identifier::from_text(&account, text), identifier);
+    }
+    assert_eq!(resolve("other@firm.example", None), None);
+    assert_eq!(resolve(SECOND, Some("B")), None);
+    assert_eq!(resolve(NAME, Some("B")), Some(id(NAME)));
+}
+
+#[test]
+fn second_name_differs_from_every_name_and_id_of_its_own_entry() {
+    let mut world = ready();
+    let twice = TransferDetails {
+        name: LoginName::parse(SECOND).ok(),
+        ..second_named(SECOND)
+    };
+    for rows in [
+        vec![row("AN1", twice)],
+        vec![row("AN1", second_named("an1"))],
+        vec![row("AN1", second_named(SECOND)), row("AN2", named(SECOND))],
+        vec![row("AN1", second_named("an2")), newcomer("AN2", "A", None)],
+    ] {
+        assert_conflict(&mut world, &rows, "login name");
+    }
+}
+
+#[test]
+fn past_leaving_date_arrives_suspended_and_a_later_one_becomes_due() {
+    let mut world = ready();
+    let rows = [
+        row("AN1", leaving_in_june(9)),
+        row("AN2", leaving_in_june(10)),
+    ];
+    assert!(is_done(&world.import(&[], &rows).result));
+    assert!(!person(&world, "AN1").active());
+    assert!(person(&world, "AN2").active());
+    let due = |at| {
+        let accounts = account::leaving::due(&world.state, at);
+        accounts.map(|one| one.id.clone()).collect::<Vec<_>>()
+    };
+    assert!(due(world.now).is_empty());
+    assert_eq!(due(world.now.plus(24 * HOUR)), [id("AN2")]);
+
+    let endless = TransferDetails {
+        leaves_on: Day::new(9999, 12, 31),
+        ..Default::default()
+    };
+    assert_conflict(&mut world, &[row("AN3", endless)], "out of range");
+}
+
+#[test]
+fn second_name_leaving_date_and_app_parameters_need_rules_version_7() {
+    let other_app = TransferDetails {
+        apps: 1,
+        has_app_parameters: true,
+        ..Default::default()
+    };
+    let mut world = World::in_session_1_under(V6);
+    for details in [second_named(SECOND), leaving_in_june(30), other_app] {
+        let refusal = Rejection::UpgradeIncomplete { needed: V7 };
+        let result = world.import(&[], &[row("AN1", details)]).result;
+        assert_eq!(result, ApplyResult::Rejected(refusal));
+    }
+    assert!(is_done(
+        &world.import(&[], &[row("AN1", named(NAME))]).result
+    ));
+}
+
+#[test]
+fn approval_covers_the_second_name_and_the_leaving_date() {
+    let all = [
+        TransferDetails::default(),
+        named(SECOND),
+        second_named(SECOND),
+        second_named(NAME),
+        leaving_in_june(29),
+        leaving_in_june(30),
+    ];
+    let digests = all.map(|details| {
+        let imported = row("AN1", details);
+        part_digest([], [ImportRow::from_imported(&imported)], &Digest::ZERO)
+    });
+    assert_eq!(std::collections::BTreeSet::from(digests).len(), 6);
+}
+
+#[test]
+fn firm_lacks_an_administrator_only_if_it_has_accounts_to_manage() {
+    let mut world = ready();
+    let lacking = |world: &World| -> Vec<String> {
+        let firms = world.state.firms_without_admin();
+        firms.map(ToString::to_string).collect()
+    };
+    let firms = ["EMPTY", "NEW"].map(|firm| {
+        domain::directory::participant::Participant::new(firm.parse().unwrap(), firm.to_owned())
+    });
+    world.import(&firms, &[newcomer("N1", "NEW", None)]);
+    assert_eq!(lacking(&world), ["NEW"]);
+    let admin = |who, is_suspended| Imported {
+        participant: "NEW".parse().unwrap(),
+        class: Class::DelegatedAdmin,
+        ..row(
+            who,
+            TransferDetails {
+                is_suspended,
+                ..Default::default()
+            },
+        )
+    };
+    assert!(is_done(&world.import(&[], &[admin("N2", true)]).result));
+    assert_eq!(lacking(&world), ["NEW"]);
+    world.import(&[], &[admin("N3", false)]);
+    assert!(lacking(&world).is_empty());
 }
 
 #[test]

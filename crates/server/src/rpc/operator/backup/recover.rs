@@ -11,7 +11,7 @@ use domain::apply::outcome;
 use domain::audit::Row;
 use domain::recovery::{Batch, RecoveryPlan, Scope, TrailReplay, difference};
 use domain::topology::cluster;
-use domain::{Command, OperatorId, Rejection, State};
+use domain::{Command, OperatorId, ParticipantId, Rejection, State, UnixMs};
 use evidence::export::joined::RowSink;
 use futures::{StreamExt as _, stream};
 use proto::operator::v1 as wire;
@@ -28,6 +28,7 @@ use crate::edge::{Edge, WriteMode};
 use crate::identity::Caller;
 use crate::rpc::ResponseStream;
 use crate::rpc::dispatch::next_chunk;
+use crate::rpc::fields::read_user;
 use crate::rpc::trail_upload::{self, FileChunk, KeptUploads, OlderRecords, missing_archive};
 
 const LINES_PER_MESSAGE: usize = 256;
@@ -62,6 +63,38 @@ pub(super) fn operator(call: &CallHead) -> Result<OperatorId, Refusal> {
     Ok(id.clone())
 }
 
+/// Finds the selected participant or account in the first of the states that has it.
+fn read_scope(
+    selection: &wire::BackupSelection,
+    states: [&State; 2],
+    now: UnixMs,
+) -> Result<Option<Scope>, Refusal> {
+    let malformed = |should_be: &str| Refusal::malformed(Field::Other("selection"), should_be);
+    let (found, wanted) = match (selection.participant.as_str(), selection.account.as_str()) {
+        ("", "") => return Ok(None),
+        (id, "") => {
+            let id = ParticipantId::parse(id).map_err(|error| malformed(&error.to_string()))?;
+            let is_known = states.iter().any(|state| state.participant(&id).is_some());
+            let wanted = format!("participant {id}");
+            (is_known.then_some(Scope::Participant(id)), wanted)
+        }
+        ("", text) => {
+            let user = read_user(text).ok_or_else(|| malformed("a user id or a login name"))?;
+            let find = |state: &State| {
+                let id = user.resolve(state, None)?;
+                state.account(&id).is_some().then_some(Scope::Account(id))
+            };
+            let wanted = format!("account {}", user.as_str());
+            (states.into_iter().find_map(find), wanted)
+        }
+        _ => return Err(malformed("one participant or one account")),
+    };
+    found.map(Some).ok_or_else(|| {
+        let problem = format!("neither the backup nor the cluster has {wanted}");
+        Refusal::rejected(Rejection::BadValues(vec![problem]), now)
+    })
+}
+
 /// A loaded backup beside the current state.
 struct Comparison {
     loaded: Arc<VerifiedBackup>,
@@ -80,19 +113,7 @@ impl Comparison {
         let operator = operator(call)?;
         let malformed = |should_be: &str| Refusal::malformed(Field::Other("selection"), should_be);
         let selection = selection.ok_or_else(|| malformed("set"))?;
-        let scope = match (selection.participant.as_str(), selection.account.as_str()) {
-            ("", "") => None,
-            (id, "") => Some(id.parse().map(Scope::Participant)),
-            ("", id) => Some(id.parse().map(Scope::Account)),
-            _ => return Err(malformed("one participant or one account")),
-        };
-        let scope = scope
-            .transpose()
-            .map_err(|error| malformed(&error.to_string()))?;
         let trail = LOADED_TRAILS.get(selection.trail)?;
-        if trail.as_ref().is_some_and(|trail| trail.scope != scope) {
-            return Err(malformed("the selection that the trail was loaded for"));
-        }
         // A long upload of archives may outlast the loaded backup.
         let loaded = trail.as_ref().map(|trail| Arc::clone(&trail.backup));
         let loaded = loaded.or_else(|| edge.loaded_backup().borrow().clone());
@@ -100,17 +121,9 @@ impl Comparison {
         let loaded = loaded
             .ok_or_else(|| malformed("the backup that this node loaded last; load it again"))?;
         let (_, live) = edge.router().read_latest(call).await?;
-        let is_known = [&live, &loaded.state].iter().any(|state| match &scope {
-            Some(Scope::Participant(id)) => state.participant(id).is_some(),
-            Some(Scope::Account(id)) => state.account(id).is_some(),
-            None => true,
-        });
-        if let Some(scope) = scope.as_ref().filter(|_| !is_known) {
-            let problem = format!("neither the backup nor the cluster has {scope}");
-            return Err(Refusal::rejected(
-                Rejection::BadValues(vec![problem]),
-                edge.now(&live),
-            ));
+        let scope = read_scope(selection, [&loaded.state, &live], edge.now(&live))?;
+        if trail.as_ref().is_some_and(|trail| trail.scope != scope) {
+            return Err(malformed("the selection that the trail was loaded for"));
         }
         Ok(Self {
             loaded,
@@ -212,6 +225,9 @@ pub(super) async fn diff(
         convert::text_or_empty(both.scope.as_ref())
     );
     let (live, mut common) = (Arc::clone(&both.live), wire::DiffBackupResponse::default());
+    if let Some(Scope::Account(id)) = &both.scope {
+        common.user_id = id.to_string();
+    }
     let lines = if call.body.recovery {
         let plan = both.plan(edge).await?;
         common.delete_time = Some(convert::time(plan.terms.deleted_at));

@@ -14,6 +14,7 @@ use crate::convert::status::{Field, Refusal};
 use crate::edge::approvals::{self, approval_request};
 use crate::edge::request::{CallHead, RpcCall, check_display_text};
 use crate::edge::{Edge, WriteMode};
+use crate::rpc::fields::read_user;
 
 pub(super) async fn list(
     edge: &Edge,
@@ -22,8 +23,11 @@ pub(super) async fn list(
     let body = &call.body;
     let from = read_page_start(&body.page_token)?;
     let size = convert::page_size(body.page_size, BATCH_MAX, BATCH_MAX)?;
-    let selection = body.selection.as_ref().map(read_selection).transpose()?;
     let (_, state) = edge.router().read_latest(&call).await?;
+    let selection = body.selection.as_ref();
+    let selection = selection
+        .map(|one| read_selection(&state, one))
+        .transpose()?;
     let histories = ledger::histories(&state)
         .filter(|one| body.session.is_empty() || one.id.as_str() == body.session);
     let mut response = operator::ListHoldsResponse {
@@ -82,7 +86,7 @@ fn item_message(state: &State, item: &Item) -> operator::HeldItem {
     }
 }
 
-fn read_selection(given: &operator::ItemSelection) -> Result<Selection, Refusal> {
+fn read_selection(state: &State, given: &operator::ItemSelection) -> Result<Selection, Refusal> {
     if !given.matching {
         let numbers: Result<_, _> = given.items.iter().map(|item| item.parse()).collect();
         let malformed = |_| Refusal::malformed(Field::Other("item"), "an item from the list");
@@ -95,8 +99,10 @@ fn read_selection(given: &operator::ItemSelection) -> Result<Selection, Refusal>
             .map(|at| convert::read_time(&at).ok_or_else(malformed))
             .transpose()
     };
+    let account = read_user(&given.actor).and_then(|user| user.resolve(state, None));
+    let actor = account.map_or_else(|| given.actor.clone(), |id| id.to_string());
     Ok(Selection::Matching {
-        actor: (!given.actor.is_empty()).then(|| given.actor.clone()),
+        actor: (!actor.is_empty()).then_some(actor),
         from: time(given.from_time)?,
         until: time(given.until_time)?,
     })
@@ -109,9 +115,10 @@ pub(super) async fn waive(
     let body = &call.body;
     let approval_request = approval_request(edge, &call)?;
     check_display_text("reason", &body.reason)?;
+    let state = edge.node().main().state();
     let waiver = Box::new(Waiver {
         history: read_session(&body.session)?,
-        selection: read_selection(&body.selection.clone().unwrap_or_default())?,
+        selection: read_selection(&state, &body.selection.clone().unwrap_or_default())?,
         count: body.item_count,
         list: convert::read_digest(&body.list_digest, "list_digest")?,
         gap: body

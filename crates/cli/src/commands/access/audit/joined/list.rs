@@ -6,6 +6,8 @@ use credential::typed::identifier;
 use domain::audit::{Kind, Row, Verdict};
 use domain::{AccountId, ParticipantId, SessionId, UnixMs};
 use evidence::export::joined::{LinearTrail, MAIN, PartReader as _, RowSink, TrailJoiner};
+use proto::account::v1::AccountStatus;
+use proto::admin::v1::{AccountFilter, ListAccountsRequest};
 use proto::audit::v1::AuditEvent;
 
 use super::{UNSIGNED, live_start, print_warnings};
@@ -29,7 +31,8 @@ struct RowFilter {
 }
 
 impl RowFilter {
-    fn from_flags(flags: &List) -> Result<Self, Failure> {
+    /// `owner` is the account that the cluster knows by the id or login name in `--account`.
+    fn from_flags(flags: &List, owner: Option<&str>) -> Result<Self, Failure> {
         fn parse<T, E: std::fmt::Display>(
             flag: &str,
             text: Option<&str>,
@@ -47,8 +50,11 @@ impl RowFilter {
         let (given, zone) = (&flags.filter, local_time::zone());
         let time = |flag: Option<LocalTime>| flag.and_then(|time| time.in_zone(&zone));
         let (account, firm) = (given.account.as_deref(), given.participant.as_deref());
+        let account = parse("--account", owner.or(account), AccountId::from_stored);
+        let next = "use the user id, or a login name that the cluster of --profile knows: audit \
+                    records hold no names";
         Ok(Self {
-            account: parse("--account", account, AccountId::from_stored)?,
+            account: account.map_err(|failure| failure.next(next))?,
             participant: parse("--participant", firm, ParticipantId::from_stored)?,
             session: parse("--session", given.session.as_deref(), SessionId::parse)?,
             kinds: given.kinds.iter().map(kind).collect::<Result<_, _>>()?,
@@ -64,6 +70,29 @@ impl RowFilter {
             && (self.kinds.is_empty() || self.kinds.contains(&row.kind))
             && self.period.contains(&row.at)
     }
+}
+
+/// Returns the id of the account, even a deleted one, that has this id or login name. Files must stay
+/// readable by id while the accounts are not, so a failed call finds nothing.
+async fn find_owner(node: Option<&Operator>, typed: Option<&str>) -> Option<String> {
+    let (node, typed) = node.zip(typed.filter(|text| !text.trim().is_empty()))?;
+    for status in [AccountStatus::Unspecified, AccountStatus::Deleted] {
+        let message = ListAccountsRequest {
+            parent: "participants/-".to_owned(),
+            filter: Some(AccountFilter {
+                user_id: typed.to_owned(),
+                status: status.into(),
+                ..AccountFilter::default()
+            }),
+            ..ListAccountsRequest::default()
+        };
+        let request = node.request(message, None);
+        let page = node.account().list_accounts(request).await.ok()?;
+        if let Some(account) = page.into_inner().accounts.pop() {
+            return Some(account.user_id);
+        }
+    }
+    None
 }
 
 /// The fields of an event that the command prints.
@@ -172,8 +201,9 @@ pub(crate) async fn run(
         None => TrailFiles::require(&parts.archives, FileKinds::Exports)?,
     };
     print_warnings(&found.warnings, output);
+    let owner = find_owner(node, flags.filter.account.as_deref()).await;
     let matching = MatchingEvents {
-        filter: RowFilter::from_flags(flags)?,
+        filter: RowFilter::from_flags(flags, owner.as_deref())?,
         events: LongList::new(output, &table(&[]))?,
         page: Vec::new(),
         limit: flags.limit,

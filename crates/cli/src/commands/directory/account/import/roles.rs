@@ -1,13 +1,13 @@
 //! `account import-roles`: grants roles to existing accounts, as an import that two operators approve.
 
-use domain::AccountId;
 use domain::directory::account::import::{Terms, roles_digest};
+use domain::directory::account::login_name::LoginName;
 use domain::sso::role::Role;
 use proto::admin::v1::{ImportRolesRequest, ImportRolesResponse, RoleImportRow};
 use uuid::Uuid;
 
 use super::{approve, part_id, pending};
-use crate::args::Change;
+use crate::args::{Change, Connection};
 use crate::commands::directory::account::args::ImportRoles;
 use crate::exit::{Exit, Failure};
 use crate::import::spreadsheet::Source;
@@ -15,7 +15,8 @@ use crate::import::{self, Problem, ROWS_MAX, RoleFile};
 use crate::operator::Operator;
 use crate::render::Output;
 
-type Grant = (u32, AccountId, Role);
+/// A line of the file, a user id or a login name, and a role.
+type Grant = (u32, LoginName, Role);
 
 /// Imports one part, or only validates it if there is no import id.
 async fn send(
@@ -26,7 +27,7 @@ async fn send(
 ) -> Result<ImportRolesResponse, Failure> {
     let rows = part.iter().map(|(line, account, role)| RoleImportRow {
         line: *line,
-        user_id: account.to_string(),
+        user_id: account.as_str().to_owned(),
         role: role.to_string(),
     });
     let message = ImportRolesRequest {
@@ -39,9 +40,35 @@ async fn send(
     node.change(id, change, message).await
 }
 
+/// Validates every part, and joins the responses. Replaces each login name with its user id, because
+/// operators sign ids.
+async fn resolve(
+    node: &Operator,
+    request: (Uuid, &Change),
+    grants: &mut [Grant],
+) -> Result<ImportRolesResponse, Failure> {
+    let mut all = ImportRolesResponse::default();
+    for (index, part) in grants.chunks_mut(ROWS_MAX).enumerate() {
+        let checked = send(node, request, (index, part), None).await?;
+        for ((_, user, _), id) in part.iter_mut().zip(&checked.user_ids) {
+            if let Ok(id) = id.parse() {
+                *user = id;
+            }
+        }
+        all.granted_count += checked.granted_count;
+        all.problems.extend(checked.problems);
+    }
+    Ok(all)
+}
+
 fn terms(grants: &[Grant]) -> Terms {
-    let digest =
-        |part: &[Grant]| roles_digest(part.iter().map(|(_, id, role)| (id.as_str(), role)));
+    let digest = |part: &[Grant]| {
+        // An older node returns no ids, so they may still be as typed.
+        let ids = part.iter().map(|(_, id, _)| id.as_str().to_uppercase());
+        let ids: Vec<String> = ids.collect();
+        let roles = part.iter().map(|(_, _, role)| role);
+        roles_digest(ids.iter().map(String::as_str).zip(roles))
+    };
     Terms {
         participants: 0,
         accounts: u32::try_from(grants.len()).unwrap_or(u32::MAX),
@@ -50,21 +77,36 @@ fn terms(grants: &[Grant]) -> Terms {
 }
 
 /// Whether the file has the roles of this import. An import's terms do not say what its rows are.
-pub(crate) fn holds_roles(path: &std::path::Path, import: &Terms) -> bool {
+pub(crate) async fn holds_roles(
+    path: &std::path::Path,
+    import: &Terms,
+    connection: &Connection,
+    change: &Change,
+) -> Result<bool, Failure> {
     let source = Source {
         path,
         encoding: None,
         sheet: None,
     };
     // A pipe could not be read again.
-    import.participants == 0
-        && path.is_file()
-        && RoleFile::read(source).is_ok_and(|file| terms(&file.grants) == *import)
+    if import.participants != 0 || !path.is_file() {
+        return Ok(false);
+    }
+    let Ok(RoleFile { mut grants, .. }) = RoleFile::read(source) else {
+        return Ok(false);
+    };
+    let as_typed = terms(&grants);
+    if as_typed == *import || as_typed.accounts != import.accounts {
+        return Ok(as_typed == *import);
+    }
+    let node = Operator::connect(connection).await?;
+    resolve(&node, (node.request_id(change), change), &mut grants).await?;
+    Ok(terms(&grants) == *import)
 }
 
 pub(in super::super) async fn run(flags: &ImportRoles, output: Output) -> Result<(), Failure> {
     let RoleFile {
-        grants,
+        mut grants,
         mut problems,
         notes,
     } = RoleFile::read(Source {
@@ -81,16 +123,13 @@ pub(in super::super) async fn run(flags: &ImportRoles, output: Output) -> Result
     }
     let node = Operator::connect(&flags.connection).await?;
     let request = (node.request_id(&flags.change), &flags.change);
-    let mut new = 0_u32;
-    for part in grants.chunks(ROWS_MAX).enumerate() {
-        let checked = send(&node, request, part, None).await?;
-        new += checked.granted_count;
-        problems.extend(checked.problems.into_iter().map(|found| Problem {
-            path: flags.file.clone(),
-            line: found.line,
-            text: found.text,
-        }));
-    }
+    let checked = resolve(&node, request, &mut grants).await?;
+    let new = checked.granted_count;
+    problems.extend(checked.problems.into_iter().map(|found| Problem {
+        path: flags.file.clone(),
+        line: found.line,
+        text: found.text,
+    }));
     if !problems.is_empty() {
         problems.sort();
         return Err(import::refused(&problems));

@@ -1,12 +1,12 @@
 //! Checks the routine work around the cluster: backups, drills, revocation lists, mail, logouts,
-//! and whatever awaits a second person.
+//! firms without administrators, and whatever awaits a second person.
 
 use domain::access::approval::Act;
 use domain::audit::retention::Retention;
 use domain::auth::revocation::ListSet;
 use domain::directory::account::By;
 use domain::topology::shape::{self, Missing};
-use domain::{UnixMs, drill};
+use domain::{ParticipantId, State, UnixMs, drill};
 use evidence::counted;
 use proto::health::Code;
 use proto::operator::v1::{FindingImpact as Impact, Verdict};
@@ -24,6 +24,8 @@ const BACKUP_OLD_MS: u64 = 8 * 24 * HOUR_MS;
 const MAIL_LATE_MINUTES: i64 = 10;
 /// This many queued notices need attention, even if none is late.
 const MAIL_MANY: u64 = 1_000;
+/// A finding names at most this many firms.
+const FIRMS_NAMED_MAX: usize = 5;
 
 pub(super) fn check(survey: &Survey<'_>, findings: &mut Findings) {
     for missing in shape::missing(survey.state) {
@@ -36,6 +38,7 @@ pub(super) fn check(survey: &Survey<'_>, findings: &mut Findings) {
     mail(survey, findings);
     logouts(survey, findings);
     second_person(survey, findings);
+    findings.all.extend(missing_administrators(survey.state));
     let (state, now) = (survey.state, survey.now);
     if let Some(date) = state.migration().unapproved(now, &state.calendar().zone) {
         let observed = format!(
@@ -269,6 +272,23 @@ fn logouts(survey: &Survey<'_>, findings: &mut Findings) {
                 .step(Step::physical(step)),
         );
     }
+}
+
+/// The command is part of the text, because only the operator knows the person to create.
+fn missing_administrators(state: &State) -> Option<Finding> {
+    let mut firms = state.firms_without_admin().map(ParticipantId::as_str);
+    let named: Vec<&str> = firms.by_ref().take(FIRMS_NAMED_MAX).collect();
+    let first = named.first()?;
+    let others = firms.next().map_or("", |_| " and other participants");
+    let observed = format!(
+        "there are accounts but no active administrator in {}{others}: tidemark account create \
+         participants/{first}/delegatedAdmins/ID --title NAME --email ADDRESS --reason TEXT",
+        named.join(", ")
+    );
+    let step = "create or resume an administrator, and have a second operator approve the request";
+    let finding = Finding::upkeep(Code::AdministratorMissing, Impact::Note, observed);
+    let finding = finding.effect("nobody at the firm can manage its users");
+    Some(finding.step(Step::physical(step)))
 }
 
 fn second_person(survey: &Survey<'_>, findings: &mut Findings) {

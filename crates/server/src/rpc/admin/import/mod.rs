@@ -6,7 +6,7 @@ use credential::keys::associated::AssociatedData;
 use credential::password::Verifier;
 use domain::apply::rules::Rules;
 use domain::auth::factor::Method;
-use domain::directory::account::import::{Part, Terms, check_roles};
+use domain::directory::account::import::{Part, Terms};
 use domain::directory::account::roles::new_account_problem;
 use domain::directory::account::transfer::{Transfer, TransferCheck, TransferDetails};
 use domain::directory::account::{Account, Class, IMPORT_ROWS_MAX, Imported, TITLE_BYTES_MAX};
@@ -26,8 +26,10 @@ use crate::edge::request::RpcCall;
 use crate::edge::{self, Edge};
 use crate::rpc::service;
 
+mod roles;
+
 service! {
-    unary: [approve, import, import_roles],
+    unary: [approve, import, roles::import],
 }
 
 /// Stands in for a missing password. Nobody knows a password whose hash is all zeros.
@@ -83,9 +85,26 @@ impl ParsedAccount {
                     && details
                         .subject
                         .is_none_or(|sub| existing.subject == Some(sub))
-                    && !(details.is_suspended && existing.active())
+                    && self.missing_removal(existing).is_none()
                     && (imported_at.is_some() || !details.has_credentials())
             })
+    }
+
+    /// Returns the remedy if the active account has more access than this row.
+    fn missing_removal(&self, existing: &Account) -> Option<&'static str> {
+        let details = self.details().filter(|_| existing.active())?;
+        if details.is_suspended {
+            return Some("run tidemark account suspend");
+        }
+        let day = details.leaves_on?;
+        let stays_longer = existing.leaving.as_ref().is_none_or(|own| own.day > day);
+        stays_longer.then_some("have its firm's administrators set the leaving date")
+    }
+
+    /// Whether the row has a second login name that the existing account lacks, and can never get.
+    fn adds_second_name(&self, existing: &Account) -> bool {
+        let name = self.details().and_then(|one| one.second_name.as_ref());
+        name.is_some_and(|name| Some(name.as_str()) != existing.second_login_name())
     }
 
     fn details(&self) -> Option<&TransferDetails> {
@@ -282,6 +301,11 @@ impl ParsedRows {
             let existing = state.account(&row.id);
             if existing.is_some_and(|existing| row.matches(existing) && !state.is_deleted(existing))
             {
+                if existing.is_some_and(|existing| row.adds_second_name(existing)) {
+                    let text = format!("{} exists already without this name", row.id);
+                    conflicts.push((row.line, "second_login_name", text));
+                    continue;
+                }
                 imported.push(admin::RowProblem {
                     line: row.line,
                     column: "user_id".to_owned(),
@@ -300,10 +324,8 @@ impl ParsedRows {
             }
             if existing.is_some() {
                 let mut text = format!("{} exists already", row.id);
-                if existing.is_some_and(Account::active)
-                    && row.details().is_some_and(|one| one.is_suspended)
-                {
-                    text.push_str(" and is active; run tidemark account suspend");
+                if let Some(remedy) = existing.and_then(|one| row.missing_removal(one)) {
+                    text.push_str(&format!(" and is active; {remedy}"));
                 }
                 conflicts.push((row.line, "user_id", text));
             } else {
@@ -441,66 +463,6 @@ async fn import(
     Ok(admin::ImportAccountsResponse {
         participant_count: participants,
         account_count: accounts,
-        problems: Vec::new(),
-    })
-}
-
-async fn import_roles(
-    edge: &Edge,
-    call: RpcCall<admin::ImportRolesRequest>,
-) -> Result<admin::ImportRolesResponse, Refusal> {
-    let body = &call.body;
-    let key = call.key(&body.request_id, edge.keyring())?;
-    if body.rows.len() > IMPORT_ROWS_MAX {
-        let should_be = format!("a list of at most {IMPORT_ROWS_MAX} items");
-        return Err(Refusal::malformed(Field::Other("rows"), &should_be));
-    }
-    let mut parsed = ParsedRows::default();
-    let (mut lines, mut grants) = (Vec::new(), Vec::new());
-    for row in &body.rows {
-        let role = parsed.role(row.line, "role", &row.role);
-        match (AccountId::parse(&row.user_id), role) {
-            (Ok(id), Some(role)) => {
-                lines.push(row.line);
-                grants.push((id, role));
-            }
-            (Ok(_), None) => {}
-            (Err(error), _) => parsed.add_problem(row.line, "user_id", error),
-        }
-    }
-    let (line, state) = edge.router().read_latest(&call).await?;
-    if body.validate_only {
-        let mut granted_count = 0;
-        for (at, result) in lines.into_iter().zip(check_roles(&state, &grants)) {
-            match result {
-                Ok(is_new) => granted_count += u32::from(is_new),
-                Err(problem) => parsed.add_problem(at, "", problem),
-            }
-        }
-        edge.reads()
-            .record(&call, &state, "dry run", grants.len())?;
-        return Ok(admin::ImportRolesResponse {
-            granted_count,
-            user_ids: Vec::new(),
-            problems: parsed.problems,
-        });
-    }
-    if !parsed.problems.is_empty() {
-        return Err(refusal(parsed.problems));
-    }
-    let command = domain::directory::account::Command::ImportRoles {
-        grants,
-        import: convert::read_digest(&body.import_digest, "import_digest")?,
-        index: body.part,
-    };
-    let command = domain::Command::Account(command);
-    let applied = edge.propose(&call, &line, Some(key), command).await?;
-    let Answer::Imported { accounts, .. } = applied.answer else {
-        return Err(edge::unexpected(&applied.answer));
-    };
-    Ok(admin::ImportRolesResponse {
-        granted_count: accounts,
-        user_ids: Vec::new(),
         problems: Vec::new(),
     })
 }
