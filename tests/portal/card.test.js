@@ -75,7 +75,7 @@ suite("smartcards", MONDAY, ({ deployment, visit }) => {
     await holder.logInWithOtp();
   });
 
-  test("a user confirms a change of OTP method with the card", async () => {
+  test("a user confirms a change of authenticator with the card", async () => {
     await holder.logInWithCard();
     await holder.replaceChannel({ method: "smartcard", channel: "email" });
     await holder.logInWithOtp();

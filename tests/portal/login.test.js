@@ -67,7 +67,7 @@ suite("logging in", MONDAY, ({ deployment, visit }) => {
     assert.deepEqual(await purposes(), ["one-time-code"]);
   });
 
-  test("the first field has the focus, and an error's link leads to its field", async () => {
+  test("the first field has the focus, and then the field with the error", async () => {
     const user = await visit(wong);
     const { tab } = user;
     await user.openLogin("otp");
@@ -75,8 +75,8 @@ suite("logging in", MONDAY, ({ deployment, visit }) => {
     await tab.submit({ user_id: wong.id });
     await tab.shows("#password-error", "Enter your password");
     assert.equal(await tab.page.inputValue("#user_id"), wong.id);
-    await tab.page.click("#notice a");
-    assert.ok(await tab.has("#password:focus"));
+    await tab.page.waitForSelector("#password:focus");
+    assert.equal(await tab.has("#notice"), false);
     assert.equal(await tab.has(".password button"), false);
   });
 

@@ -61,14 +61,25 @@ suite("passkeys", SESSION_ONE, ({ deployment, visit }) => {
   });
 
   test("the passkey logs in with the password, without it, and by autofill", async () => {
+    const mainAction = () => tab.text("main .button:not(.quiet):visible");
+    // The browser remembers the set-up.
     await tab.goto(LOGIN);
+    assert.equal(await mainAction(), "Log in with a passkey");
+    await tab.click("#use-password");
     await tab.submit({ user_id: wong.id, password: "not the password" });
+    assert.equal(await mainAction(), "Log in");
     await tab.click(PASSKEY);
     await tab.shows("#notice", "password or passkey is not correct");
-    await tab.goto(LOGIN);
-    await tab.submit({ user_id: wong.id, password: wong.password });
+    await tab.click("#restart");
+    await tab.submit({ password: wong.password });
     await tab.click(PASSKEY);
     await user.isLoggedIn();
+
+    await tab.goto(LOGIN);
+    await tab.submit({ user_id: wong.id, password: wong.password });
+    assert.equal(await mainAction(), "Use a passkey");
+    await tab.click("#use-code");
+    assert.equal(await mainAction(), "Log in");
 
     await logIn();
     await tab.goto("/account/logins");
@@ -231,7 +242,7 @@ suite("passkeys", SESSION_ONE, ({ deployment, visit }) => {
     await other.tab.click("#passkey-required a");
     await other.tab.submit({ code: await other.enterPassword() });
     assert.equal(other.tab.path, LIST);
-    await other.tab.shows("#needs-half", "second code");
+    await other.tab.shows("#needs-half", "spoken code");
     await logIn();
   });
 

@@ -152,7 +152,7 @@ suite("proxies", MONDAY, ({ deployment, visit }) => {
     test("a return link of 8,000 characters survives Cancel, a wrong code and the login", async () => {
       await user.tab.context.clearCookies();
       await user.tab.goto(APPLICATION + LONG_PATH);
-      const [choose, cancel] = ['.menu a[href*="otp-reports"]', "main form .actions a"];
+      const [choose, cancel] = ['.menu a[href*="otp-reports"]', "#other-method"];
       await user.tab.click(choose);
       await user.tab.click(cancel);
       await user.tab.click(choose);

@@ -29,7 +29,7 @@ suite("routine work", MONDAY, ({ deployment, visit }) => {
     await checker.tab.shows("#notice", "approved and carried out");
   }
 
-  test("a passkey is offered first, and the login page has one entry for a lost phone", async () => {
+  test("a new browser shows the passkey at both steps, and a set-up preselects it", async () => {
     const file = `${deployment.folder}/policy.toml`;
     const { stdout } = await deployment.tidemark(["policy", "show"]);
     writeFileSync(file, `${stdout}\n[passkeys]\nrp_id = "${HOST_NAMES[0]}"\norigins = ["${PORTAL}"]\n`);
@@ -38,11 +38,10 @@ suite("routine work", MONDAY, ({ deployment, visit }) => {
     const { tab } = user;
     await (await Devices.attach(tab)).use("phone");
     await until("the portal to offer passkeys", async () => (await tab.goto(LOGIN), tab.has(PASSKEY)));
-    assert.equal(await firstButton(tab), "passkey-button");
-    assert.equal((await tab.text("main")).match(/lost your phone/gi).length, 1);
+    assert.ok(await tab.page.isVisible(PASSKEY));
     await tab.submit({ user_id: wong.id, password: "not set up yet" });
-    await tab.shows("h1", "Use a passkey or");
-    assert.equal(await firstButton(tab), "passkey-button");
+    await tab.shows("h1", "Enter your code");
+    assert.ok(await tab.page.isVisible(PASSKEY));
     await user.openLogin("smartcard");
     assert.equal(await tab.page.getAttribute("#password", "autocomplete"), "new-password");
 
@@ -93,6 +92,7 @@ suite("routine work", MONDAY, ({ deployment, visit }) => {
     await tab.click("#forgot");
     await tab.click(PASSKEY);
     await choosePassword(user);
+    await tab.click("#use-password");
     await tab.submit({ password: wong.password });
     await tab.click(PASSKEY);
     await user.isLoggedIn();

@@ -9,7 +9,7 @@ use fluent_bundle::concurrent::FluentBundle;
 use fluent_bundle::{FluentArgs, FluentResource};
 use fluent_syntax::ast::Entry;
 use fluent_syntax::parser::{self, ErrorKind};
-use unic_langid::LanguageIdentifier;
+use unic_langid::{CharacterDirection, LanguageIdentifier};
 
 use crate::outline::Outline;
 
@@ -61,6 +61,11 @@ pub fn is_tag(text: &str) -> bool {
         .ok()
         .filter(|tag| tag.language.as_str().len() <= 3);
     parsed.map(|tag| tag.to_string()).as_deref() == Some(text)
+}
+
+pub(crate) fn is_right_to_left(tag: &str) -> bool {
+    tag.parse::<LanguageIdentifier>()
+        .is_ok_and(|tag| tag.character_direction() == CharacterDirection::RTL)
 }
 
 /// Reads a file as UTF-8 with Unix line ends.
@@ -117,8 +122,8 @@ impl Catalogue {
     /// Skips invalid entries. The built-in catalogues have none, which a test checks.
     pub(crate) fn unchecked(tag: &str, source: &str) -> Self {
         let mut bundle = FluentBundle::new_concurrent(vec![tag.parse().unwrap_or_default()]);
-        // Direction marks around a value would be copied with a code.
-        bundle.set_use_isolating(false);
+        // Marks around each value keep a Latin name from reordering a right-to-left sentence.
+        bundle.set_use_isolating(is_right_to_left(tag));
         bundle.add_resource_overriding(
             FluentResource::try_new(source.to_owned()).unwrap_or_else(|(valid, _)| valid),
         );
@@ -287,7 +292,12 @@ impl Catalogue {
         let text = self
             .bundle
             .format_pattern(pattern, Some(&arguments), &mut errors);
-        Some(errors.is_empty().then(|| text.into_owned()).ok_or(()))
+        let text = match values.iter().find(|(name, _)| *name == "code") {
+            // The marks would be copied with a code.
+            Some((_, code)) => text.replace(&format!("\u{2068}{code}\u{2069}"), code),
+            None => text.into_owned(),
+        };
+        Some(errors.is_empty().then_some(text).ok_or(()))
     }
 }
 

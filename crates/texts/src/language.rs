@@ -3,8 +3,8 @@
 use std::fmt;
 use std::sync::Arc;
 
-use crate::catalogue::Catalogue;
 pub use crate::catalogue::{CHINESE, ENGLISH};
+use crate::catalogue::{Catalogue, is_right_to_left};
 
 #[allow(
     missing_docs,
@@ -43,6 +43,16 @@ impl Language {
     #[must_use]
     pub fn tag(self) -> &'static str {
         &self.0.tag
+    }
+
+    /// The value for HTML's `dir` attribute: `ltr` or `rtl`.
+    #[must_use]
+    pub fn direction(self) -> &'static str {
+        if is_right_to_left(self.tag()) {
+            "rtl"
+        } else {
+            "ltr"
+        }
     }
 
     /// The language's name in that language.

@@ -6,6 +6,7 @@ use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 
 use crate::catalogue::{self, CHINESE, Catalogue, CatalogueError, ENGLISH, is_tag};
 use crate::language::Language;
+use crate::matching;
 
 const FILES_MAX: usize = 32;
 
@@ -28,6 +29,8 @@ type Files = BTreeMap<String, String>;
 pub struct Languages {
     english: Language,
     others: Vec<Language>,
+    /// For a browser that asks for none of them. If `only` has left it out, English is.
+    default: Language,
 }
 
 impl Default for Languages {
@@ -61,8 +64,10 @@ impl Languages {
             .iter()
             .map(|one| one.tag.as_str())
             .filter(|tag| !matches!(*tag, ENGLISH | CHINESE));
+        let english = language(ENGLISH);
         Self {
-            english: language(ENGLISH),
+            english,
+            default: english,
             others: [CHINESE].into_iter().chain(tags).map(language).collect(),
         }
     }
@@ -151,36 +156,35 @@ impl Languages {
         };
         Self {
             english: self.english,
+            default: self.default,
             others: tags.iter().filter_map(known).copied().collect(),
         }
     }
 
-    /// Returns the language with this tag, or else another form of it: `zh-HK` finds `zh-Hant`.
+    /// Makes the language with exactly this tag the default. `None` if it has no catalogue.
     #[must_use]
-    pub fn find(&self, tag: &str) -> Option<Language> {
-        let base = |tag: &str| tag.split('-').next().map(str::to_ascii_lowercase);
-        let exact = self
-            .iter()
-            .find(|one| one.tag().eq_ignore_ascii_case(tag.trim()));
-        exact.or_else(|| self.iter().find(|one| base(one.tag()) == base(tag.trim())))
+    pub fn with_default(&self, tag: &str) -> Option<Self> {
+        let default = self.iter().find(|one| one.tag() == tag)?;
+        Some(Self {
+            default,
+            ..self.clone()
+        })
     }
 
-    /// Selects the language with the highest weight in an `Accept-Language` header.
+    /// Returns the language with this tag, or else its closest form: `zh-HK` finds `zh-Hant`.
+    #[must_use]
+    pub fn find(&self, tag: &str) -> Option<Language> {
+        matching::closest(self.iter(), tag)
+    }
+
+    /// Selects the language with the highest weight in an `Accept-Language` header, or else the
+    /// default.
     #[must_use]
     pub fn negotiate(&self, header: &str) -> Language {
-        let mut best = (self.english, 0.0);
-        for item in header.split(',') {
-            let (tag, weight) = item.split_once(';').unwrap_or((item, "q=1"));
-            let weight: f32 = weight
-                .trim()
-                .trim_start_matches("q=")
-                .parse()
-                .unwrap_or(0.0);
-            if let Some(language) = self.find(tag).filter(|_| weight > best.1) {
-                best = (language, weight);
-            }
-        }
-        best.0
+        let mut offered = Vec::from_iter(self.iter());
+        offered.sort_by_key(|one| *one != self.default);
+        let chosen = matching::negotiate(&offered, header);
+        chosen.or(offered.first().copied()).unwrap_or(self.english)
     }
 }
 

@@ -6,6 +6,7 @@
 mod catalogue;
 mod language;
 mod languages;
+mod matching;
 mod outline;
 
 pub use catalogue::{CatalogueError, is_tag};

@@ -132,3 +132,64 @@ fn the_supported_language_with_the_highest_weight_wins() {
         );
     }
 }
+
+fn with_catalogues(tags: &[&str]) -> Languages {
+    let names = Vec::from_iter(tags.iter().map(|tag| format!("{tag}.ftl")));
+    let files = names
+        .iter()
+        .map(|name| (name.as_str(), &b"language-name = x"[..]));
+    load(&Vec::from_iter(files)).unwrap()
+}
+
+#[test]
+fn script_and_region_choose_among_the_forms_of_a_language() {
+    let languages = with_catalogues(&["zh", "pt-PT", "pt-BR", "fr"]);
+    for (header, expected) in [
+        ("zh-HK", "zh-Hant"),
+        ("zh-TW-u-ca-roc", "zh-Hant"),
+        ("zh-CN", "zh"),
+        ("zh-Hans-HK", "zh"),
+        ("pt", "pt-BR"),
+        ("PT-pt", "pt-PT"),
+        ("pt, pt-BR;q=0", "pt-PT"),
+        ("fr-CA;q=0.9, pt;q=7", "fr"),
+        ("en;q=0, zh;q=0, pt;q=0, *", "fr"),
+        ("en-US;q=0, *", "en"),
+        ("und, x-klingon, fr;q=0.1", "fr"),
+    ] {
+        assert_eq!(languages.negotiate(header).tag(), expected, "{header}");
+    }
+    assert_eq!(Languages::default().negotiate("zh-CN, en").tag(), "zh-Hant");
+}
+
+#[test]
+fn default_language_serves_browsers_that_ask_for_none_on_offer() {
+    let languages = Languages::default().with_default("zh-Hant").unwrap();
+    for (header, expected) in [
+        ("", "zh-Hant"),
+        ("de", "zh-Hant"),
+        ("*, en;q=0.5", "zh-Hant"),
+        ("de, en;q=0.1", "en"),
+        ("zh;q=0", "en"),
+    ] {
+        assert_eq!(languages.negotiate(header).tag(), expected, "{header}");
+    }
+    assert_eq!(languages.only(&[]).negotiate("de").tag(), "en");
+    assert!(languages.with_default("fr").is_none());
+}
+
+#[test]
+fn right_to_left_text_isolates_its_values_but_not_a_code() {
+    let arabic = "language-name = x\nmail-code = { $support }: { $code }.";
+    let files = [
+        ("ar.ftl", arabic.as_bytes()),
+        ("he.ftl", b"language-name = x"),
+    ];
+    let languages = load(&files).unwrap();
+    let directions =
+        ["ar-EG", "he", "zh", "en"].map(|tag| languages.find(tag).unwrap().direction());
+    assert_eq!(directions, ["rtl", "rtl", "ltr", "ltr"]);
+    let values = [("support", "IT"), ("code", "123456")];
+    let text = languages.find("ar").unwrap().find("mail-code", &values);
+    assert_eq!(text.unwrap(), "\u{2068}IT\u{2069}: 123456.");
+}

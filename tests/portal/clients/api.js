@@ -49,7 +49,7 @@ export async function startPage(site) {
       const { tab } = visitor;
       await tab.goto(origin);
       await tab.navigate(() => tab.page.evaluate(() => void window.manager.signinRedirect()));
-      await tab.click('.menu a:has-text("Login with OTP")');
+      await tab.click('.menu a:has-text("a code")');
       const code = await visitor.enterPassword();
       await tab.submit({ code });
       // Codes pause after a promotion with an unknown loss.

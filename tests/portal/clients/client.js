@@ -50,7 +50,7 @@ export class Client {
   async logIn(visitor, method = "OTP") {
     const { tab, person } = visitor;
     assert.ok(await this.needsLogin(visitor), await tab.describe());
-    await tab.click(`.menu a:has-text("${method}")`);
+    await tab.click(`.menu a:has-text("${method === "OTP" ? "a code" : method}")`);
     if (method === "OTP") await tab.submit({ code: await visitor.enterPassword() });
     else {
       await tab.submit({ user_id: person.id, password: person.cardPassword });

@@ -149,13 +149,15 @@ profile = "cluster/scripts/status.profile.toml"
 `);
   }
 
-  async startPortal(moreSettings = "") {
+  /** `changes` are replacements in the shipped portal.toml. */
+  async startPortal(moreSettings = "", changes = []) {
     const config = `${this.folder}/portal.toml`;
     const text = adapt("portal/portal.toml", [
       ["127.0.0.1:8400", `${HOST}:${PORTS.portal}`],
       ['"https://login.example.com"', `"${PORTAL}"`],
       ["https://login.example.com:8443", APPLICATION],
       ['"profile.toml"', '"cluster/profile.toml"'],
+      ...changes,
     ]);
     writeFileSync(config, text + moreSettings);
     const args = ["portal", "--config", config, ...(this.isSimulated ? ["--follow-clock", `${this.cluster}/profile.toml`] : [])];

@@ -48,8 +48,11 @@ export class Tab {
     return response;
   }
 
-  click(selector) {
-    return this.navigate(() => this.page.locator(selector).first().click());
+  /** Opens "Having trouble?" first, if the element is behind it. */
+  async click(selector) {
+    const target = this.page.locator(selector).first();
+    if (await target.evaluate((element) => Boolean(element.closest("#trouble:not([open])")))) await this.page.click("#trouble summary");
+    return this.navigate(() => target.click());
   }
 
   /** Fills fields by name. A radio button is chosen by its value. */

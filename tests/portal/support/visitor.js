@@ -8,7 +8,7 @@ export class Visitor {
     Object.assign(this, { person, tab, deployment, base: person.base });
   }
 
-  /** Runs `action`, which asks for a one-time password, and returns that password. */
+  /** Runs `action`, which asks for a code, and returns that code. */
   async codeAfter(action, app = this.person.app) {
     if (!app) return this.deployment.mailbox.codeAfter(this.person.email, action);
     await action();
@@ -113,7 +113,8 @@ export class Visitor {
   async finishSetUp() {
     if (await this.tab.has("#recovery-codes")) await this.saveRecoveryCodes();
     await this.tab.shows("#notice", "Set-up is complete");
-    assert.equal(await this.tab.page.inputValue("#user_id"), this.person.id);
+    // After a passkey's set-up, the page offers that passkey and no form.
+    if (!(await this.tab.has("#use-password"))) assert.equal(await this.tab.page.inputValue("#user_id"), this.person.id);
   }
 
   async saveRecoveryCodes() {
@@ -156,7 +157,7 @@ export class Visitor {
     await this.stepUp(method);
     const code = await this.#enrol(channel, () => this.tab.submit({ channel, why, current_password: this.person.password }));
     await this.tab.submit({ code });
-    await this.tab.shows("#notice", "Your OTP method has been changed");
+    await this.tab.shows("#notice", "Your authenticator has been replaced");
   }
 
   /** As an administrator, opens an action from the menu of a user's page. */
@@ -169,7 +170,7 @@ export class Visitor {
   async issueSecondHalf(user, method) {
     await this.openAction(user, "issue-code");
     await this.stepUp(method);
-    await this.tab.shows("#notice", "Give this code to the user");
+    await this.tab.shows("#notice", "Read this spoken code out");
     return { second_half: await this.tab.text("#issued-code") };
   }
 }

@@ -1,16 +1,18 @@
-//! The name, logo, colours and languages of the portal.
+//! The name, images, colours, font, links and languages of the portal.
 
-use std::fmt;
 use std::path::Path;
 
 use axum::body::Bytes;
 use serde::Deserialize;
+use url::Url;
 
+use super::colour::Colour;
 use super::input::{self, ConfigError};
-use crate::i18n::{Languages, Translated};
+use crate::i18n::{Language, Languages, Translated};
 
-/// WCAG AA needs 4.5:1. The margin covers links on the tinted backgrounds of notices.
-const CONTRAST_MIN: f64 = 5.3;
+const LINKS_MAX: usize = 8;
+const LABEL_CHARS_MAX: usize = 60;
+const URL_BYTES_MAX: usize = 512;
 const DEFAULT_NAME: &str = "tidemark";
 
 /// How the portal presents itself.
@@ -20,11 +22,17 @@ pub struct Brand {
     pub name: Translated,
     /// Shown in the header on white, and as the page icon.
     pub logo: Logo,
-    /// Buttons, links and the navigation bar.
+    /// An image that includes the name. It replaces the logo and the name in the header.
+    pub wordmark: Option<Logo>,
+    /// The font of all text but a drill's notices.
+    pub font: Option<Font>,
+    /// The links in every page's footer.
+    pub links: Vec<FooterLink>,
+    /// Buttons and the navigation bar. Links use it too, darkened if it is too light to read.
     pub colour: Colour,
     /// Decorative rules. Never behind or in text.
     pub accent: Colour,
-    /// The catalogues of texts.
+    /// The catalogues of texts, and the default language.
     pub languages: Languages,
 }
 
@@ -39,6 +47,9 @@ impl Default for Brand {
                 media_type: "image/svg+xml",
                 bytes: Bytes::from_static(include_bytes!("../../assets/logo.svg")),
             },
+            wordmark: None,
+            font: None,
+            links: Vec::new(),
             colour: Colour([0x12, 0x35, 0x5b]),
             accent: Colour([0x14, 0xb8, 0xa6]),
             languages: Languages::default(),
@@ -55,6 +66,16 @@ impl Brand {
         )
     }
 
+    /// Returns the label and the URL of each link.
+    pub(crate) fn footer_links(&self, language: Language) -> Vec<(&str, &str)> {
+        let links = self.links.iter();
+        Vec::from_iter(links.map(|link| (link.label.get(language), link.url.as_str())))
+    }
+
+    pub(crate) fn header_image(&self) -> &Logo {
+        self.wordmark.as_ref().unwrap_or(&self.logo)
+    }
+
     pub(crate) fn has_default_name(&self) -> bool {
         self.name.en == DEFAULT_NAME
     }
@@ -63,14 +84,49 @@ impl Brand {
         if self.name.en.trim().is_empty() {
             return Err(ConfigError::new("brand.name", "en must not be empty"));
         }
-        let (colour, contrast) = (self.colour, self.colour.contrast_with_white());
-        if contrast < CONTRAST_MIN {
-            let why = format!(
-                "{colour} is too light to read: its contrast with white is {contrast:.1}:1, and at least {CONTRAST_MIN}:1 is needed. Use it as brand.accent instead"
-            );
-            return Err(ConfigError::new("brand.colour", why));
+        if self.links.len() > LINKS_MAX {
+            let why = format!("{} links; at most {LINKS_MAX}", self.links.len());
+            return Err(ConfigError::new("brand.links", why));
+        }
+        for (number, link) in (1..).zip(&self.links) {
+            if let Some(why) = link.problem() {
+                let why = format!("link {number}: {why}");
+                return Err(ConfigError::new("brand.links", why));
+            }
         }
         Ok(())
+    }
+}
+
+/// A link in the footer. The timetable's links cannot serve there: they come from the cluster, and
+/// the outage page and the status page must work without it.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct FooterLink {
+    /// Its text.
+    pub label: Translated,
+    /// An `https` URL.
+    pub url: String,
+}
+
+impl FooterLink {
+    fn problem(&self) -> Option<String> {
+        let mut labels = self.label.others.values().chain([&self.label.en]);
+        let is_too_long = labels.any(|text| text.chars().count() > LABEL_CHARS_MAX);
+        if is_too_long || self.label.en.trim().is_empty() {
+            return Some(format!("label must have 1 to {LABEL_CHARS_MAX} characters"));
+        }
+        let is_valid = self.url.starts_with("https://")
+            && self.url.len() <= URL_BYTES_MAX
+            && !self.url.contains(char::is_whitespace)
+            && Url::parse(&self.url)
+                .is_ok_and(|url| url.username().is_empty() && url.password().is_none());
+        (!is_valid).then(|| {
+            format!(
+                "url must be an address such as https://www.example.com/privacy, of at most \
+                 {URL_BYTES_MAX} bytes and without a user name"
+            )
+        })
     }
 }
 
@@ -84,7 +140,7 @@ pub struct Logo {
 }
 
 impl Logo {
-    pub(super) fn load(path: &Path) -> Result<Self, ConfigError> {
+    pub(super) fn load(setting: &'static str, path: &Path) -> Result<Self, ConfigError> {
         let extension = path.extension().unwrap_or_default().to_ascii_lowercase();
         let media_type = match extension.to_str() {
             Some("svg") => "image/svg+xml",
@@ -92,47 +148,45 @@ impl Logo {
             Some("jpg" | "jpeg") => "image/jpeg",
             _ => {
                 let why = "not an .svg, .png or .jpg file";
-                return Err(ConfigError::in_file("brand.logo", path, why));
+                return Err(ConfigError::in_file(setting, path, why));
             }
         };
-        let bytes = input::read("brand.logo", path)?.into();
+        let bytes = input::read(setting, path)?.into();
         Ok(Self { media_type, bytes })
     }
 }
 
-/// An sRGB colour, written `#rrggbb`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
-#[serde(try_from = "String")]
-pub struct Colour(pub [u8; 3]);
-
-impl Colour {
-    /// The contrast ratio as WCAG defines it.
-    fn contrast_with_white(self) -> f64 {
-        let [red, green, blue] = self.0.map(|value| match f64::from(value) / 255.0 {
-            low if low <= 0.040_45 => low / 12.92,
-            high => ((high + 0.055) / 1.055).powf(2.4),
-        });
-        1.05 / (0.2126 * red + 0.7152 * green + 0.0722 * blue + 0.05)
-    }
+/// A font file.
+#[derive(Debug, Clone)]
+pub struct Font {
+    /// Its `Content-Type`.
+    pub media_type: &'static str,
+    /// Its contents.
+    pub bytes: Bytes,
 }
 
-impl TryFrom<String> for Colour {
-    type Error = String;
-
-    fn try_from(text: String) -> Result<Self, Self::Error> {
-        const EXPECTED: &str = "expected a colour such as \"#12355b\"";
-        let Some(digits) = text.strip_prefix('#') else {
-            return Err(format!("{EXPECTED}: it does not start with #"));
+impl Font {
+    pub(super) fn load(path: &Path) -> Result<Self, ConfigError> {
+        let refuse = |why: &str| ConfigError::in_file("brand.font", path, why);
+        let bytes = input::read("brand.font", path)?;
+        let media_type = match bytes.first_chunk() {
+            Some(b"wOF2") => "font/woff2",
+            Some(b"wOFF") => "font/woff",
+            Some(b"\0\x01\0\0" | b"OTTO") => {
+                return Err(refuse("a TrueType or OpenType font; convert it to WOFF2"));
+            }
+            Some(_) | None => return Err(refuse("not a WOFF2 or WOFF font")),
         };
-        let bytes = data_encoding::HEXLOWER_PERMISSIVE.decode(digits.as_bytes());
-        let rgb = bytes.ok().and_then(|bytes| bytes.try_into().ok());
-        rgb.map(Self)
-            .ok_or_else(|| format!("{EXPECTED}: \"{digits}\" is not six hexadecimal digits"))
-    }
-}
-
-impl fmt::Display for Colour {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "#{}", data_encoding::HEXLOWER.encode(&self.0))
+        // Both formats state the file's length at offset 8.
+        let stated = bytes.get(8..).and_then(<[u8]>::first_chunk);
+        if stated.map(|length| u32::from_be_bytes(*length)) != u32::try_from(bytes.len()).ok() {
+            return Err(refuse(
+                "the font is damaged: its header states another length",
+            ));
+        }
+        Ok(Self {
+            media_type,
+            bytes: bytes.into(),
+        })
     }
 }

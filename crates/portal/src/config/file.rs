@@ -11,13 +11,15 @@ use rustls::{RootCertStore, ServerConfig};
 use rustls_pki_types::pem::{self, PemObject as _};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use serde::Deserialize;
+use texts::ENGLISH;
 
 use super::application::{AbsoluteUrl, Application};
-use super::brand::{Brand, Colour, Logo};
+use super::brand::{Brand, Font, FooterLink, Logo};
+use super::colour::Colour;
 use super::input::{self, ConfigError};
 use super::network::Network;
 use super::profile::connect_as_script;
-use crate::i18n::Translated;
+use crate::i18n::{Language, Languages, Translated};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -194,21 +196,53 @@ fn server_config(
 pub(super) struct BrandSection {
     name: Option<Translated>,
     logo: Option<PathBuf>,
-    colour: Option<Colour>,
-    accent: Option<Colour>,
+    wordmark: Option<PathBuf>,
+    font: Option<PathBuf>,
+    colour: Option<String>,
+    accent: Option<String>,
+    language: Option<String>,
+    #[serde(default)]
+    links: Vec<FooterLink>,
 }
 
 impl BrandSection {
     pub(super) fn load(self, folder: &Path, texts: Option<PathBuf>) -> Result<Brand, ConfigError> {
-        let languages = texts::Languages::load(texts.map(|path| folder.join(path)).as_deref());
+        let languages = Languages::load(texts.map(|path| folder.join(path)).as_deref());
+        let languages = languages.map_err(|error| ConfigError::new("texts", error.to_string()))?;
+        let image = |setting, path: Option<PathBuf>| {
+            let loaded = path.map(|path| Logo::load(setting, &folder.join(path)));
+            loaded.transpose()
+        };
+        let parse_colour = |setting, text: Option<String>| {
+            let parsed = text.map(Colour::try_from).transpose();
+            parsed.map_err(|why| ConfigError::new(setting, why))
+        };
         let default = Brand::default();
-        let logo = self.logo.map(|path| Logo::load(&folder.join(path)));
+        let colour = parse_colour("brand.colour", self.colour)?.unwrap_or(default.colour);
+        let (for_links, ratio) = (colour.readable(), colour.contrast(Colour::WHITE));
+        if for_links != colour {
+            tracing::warn!(
+                "brand.colour {colour} has a contrast of {ratio:.1}:1 with white, so links use the darker {for_links}"
+            );
+        }
+        let font = self.font.map(|path| Font::load(&folder.join(path)));
         Ok(Brand {
             name: self.name.unwrap_or(default.name),
-            logo: logo.transpose()?.unwrap_or(default.logo),
-            colour: self.colour.unwrap_or(default.colour),
-            accent: self.accent.unwrap_or(default.accent),
-            languages: languages.map_err(|error| ConfigError::new("texts", error.to_string()))?,
+            logo: image("brand.logo", self.logo)?.unwrap_or(default.logo),
+            wordmark: image("brand.wordmark", self.wordmark)?,
+            font: font.transpose()?,
+            links: self.links,
+            colour,
+            accent: parse_colour("brand.accent", self.accent)?.unwrap_or(default.accent),
+            languages: with_default(&languages, self.language.as_deref().unwrap_or(ENGLISH))?,
         })
     }
+}
+
+fn with_default(languages: &Languages, tag: &str) -> Result<Languages, ConfigError> {
+    languages.with_default(tag).ok_or_else(|| {
+        let known = Vec::from_iter(languages.iter().map(Language::tag)).join(", ");
+        let why = format!("\"{tag}\" has no catalogue; use one of {known}, or add it to `texts`");
+        ConfigError::new("brand.language", why)
+    })
 }

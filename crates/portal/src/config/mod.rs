@@ -2,6 +2,7 @@
 
 mod application;
 mod brand;
+mod colour;
 mod file;
 mod input;
 mod network;
@@ -17,7 +18,8 @@ use url::{Host, Url};
 
 pub use application::Application;
 pub(crate) use application::RESUME_PATH;
-pub use brand::{Brand, Colour, Logo};
+pub use brand::{Brand, Font, FooterLink, Logo};
+pub use colour::Colour;
 pub use file::StatusConfig;
 pub use input::ConfigError;
 pub use network::{Network, TrustedProxies};

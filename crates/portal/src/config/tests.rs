@@ -73,12 +73,66 @@ fn cookies_without_secure_need_plain_http_on_loopback() {
     }
 }
 
+/// Loads a `[brand]` table beside some font files.
+fn brand(settings: &str) -> Result<Brand, ConfigError> {
+    let folder = tempfile::tempdir().unwrap();
+    for (name, bytes) in [
+        ("good.woff2", &b"wOF2\0\x01\0\0\0\0\0\x0c"[..]),
+        ("cut.woff2", b"wOF2\0\x01\0\0\0\0\x10\0"),
+        ("sheet.woff2", b".banner { display: none }"),
+        ("large.woff2", &vec![0; (1 << 20) + 1]),
+    ] {
+        std::fs::write(folder.path().join(name), bytes).unwrap();
+    }
+    let section: file::BrandSection = toml::from_str(settings).unwrap();
+    let brand = section.load(folder.path(), None)?;
+    brand.validate().map(|()| brand)
+}
+
+fn links(count: usize, label: &str, url: &str) -> String {
+    let link = format!("{{ label = {{ en = '{label}' }}, url = '{url}' }},");
+    format!("links = [{}]", link.repeat(count))
+}
+
 #[test]
-fn an_unreadable_brand_colour_is_rejected() {
-    let mut config = config("127.0.0.1:0", "http://localhost");
-    config.brand.colour = Colour::try_from("#FFCC00".to_owned()).unwrap();
-    assert_eq!(faulty_setting(&config), Some("brand.colour"));
-    assert!(Colour::try_from("#fff;}body{".to_owned()).is_err());
+fn a_brand_may_have_a_light_colour_a_font_links_and_a_default_language() {
+    let links = links(8, "Privacy", "https://a.example/privacy");
+    let settings =
+        format!("colour = '#FFCC00'\nfont = 'good.woff2'\nlanguage = 'zh-Hant'\n{links}");
+    let brand = brand(&settings).unwrap();
+    assert_eq!(brand.offered(None).negotiate("de").tag(), "zh-Hant");
+    let assets = crate::web::Assets::new(brand);
+    for part in [
+        "--fill: #ffcc00; --on-fill: #000000",
+        "url(\"data:font/woff2;base64,",
+    ] {
+        assert!(assets.standalone_stylesheet().contains(part), "{part}");
+    }
+}
+
+#[test]
+fn a_bad_brand_setting_is_reported_with_its_key() {
+    let url = "https://a.example";
+    for (settings, expected) in [
+        ("colour = '#fff;}body{'", "brand.colour: expected a colour"),
+        ("accent = 'red'", "brand.accent: expected a colour"),
+        ("wordmark = 'mark.gif'", "brand.wordmark: "),
+        ("font = 'missing.woff2'", "brand.font: cannot read"),
+        ("font = 'cut.woff2'", "the font is damaged"),
+        ("font = 'sheet.woff2'", "not a WOFF2 or WOFF font"),
+        ("font = 'large.woff2'", "larger than 1 MiB"),
+        ("language = 'fr'", "brand.language: \"fr\" has no catalogue"),
+        (&links(9, "A", url), "brand.links: 9 links; at most 8"),
+        (&links(1, " ", url), "brand.links: link 1: label"),
+        (&links(1, "A", "http://a.example"), "link 1: url"),
+        (&links(1, "A", "https://a.example@b.example"), "link 1: url"),
+    ] {
+        let error = brand(settings).unwrap_err().to_string();
+        assert!(
+            error.starts_with("brand.") && error.contains(expected),
+            "{error}"
+        );
+    }
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! The page that people get in place of an application during an outage.
 //!
-//! It holds its stylesheet and logo, so it works on the application's origin. A proxy can also keep
+//! It holds its stylesheet, font and logo, so it works on the application's origin. A proxy can also keep
 //! a copy for when the portal itself is down.
 
 use std::sync::Arc;
@@ -27,6 +27,9 @@ const FIRST_INFO_TIMEOUT: Duration = Duration::from_millis(200);
 struct OutagePage<'a> {
     stylesheet: &'a str,
     logo: String,
+    has_wordmark: bool,
+    links: Vec<(&'a str, &'a str)>,
+    footer_label: &'a str,
     brand: &'a str,
     language: Language,
     title: &'a str,
@@ -67,11 +70,15 @@ pub(super) fn page(
         c: CommonTexts::get(language),
         support: translation(language, support),
     });
-    let stylesheet = site.assets.stylesheet();
-    let logo = BASE64.encode(&brand.logo.bytes);
+    let stylesheet = site.assets.standalone_stylesheet();
+    let image = brand.header_image();
+    let logo = BASE64.encode(&image.bytes);
     let page = OutagePage {
         stylesheet,
-        logo: format!("data:{};base64,{logo}", brand.logo.media_type),
+        logo: format!("data:{};base64,{logo}", image.media_type),
+        has_wordmark: brand.wordmark.is_some(),
+        links: brand.footer_links(language),
+        footer_label: CommonTexts::get(language).footer_navigation,
         brand: match name.is_some() && brand.has_default_name() {
             true => translation(language, name),
             false => brand.name.get(language),
@@ -82,8 +89,8 @@ pub(super) fn page(
     };
     let hash = BASE64.encode(digest(&SHA256, stylesheet.as_bytes()).as_ref());
     let policy = format!(
-        "default-src 'none'; style-src 'sha256-{hash}'; img-src data:; base-uri 'none'; \
-         frame-ancestors 'none'; form-action 'none'"
+        "default-src 'none'; style-src 'sha256-{hash}'; img-src data:; font-src data:; \
+         base-uri 'none'; frame-ancestors 'none'; form-action 'none'"
     );
     let headers = [
         (RETRY_AFTER, "5".to_owned()),

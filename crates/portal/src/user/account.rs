@@ -46,6 +46,7 @@ struct PasswordPage<'a> {
     rules: &'a str,
     p: &'a AuthenticatorTexts,
     existing: Vec<KeepChoice<'a>>,
+    on_branch: bool,
 }
 
 #[derive(Template)]
@@ -135,6 +136,7 @@ pub(super) async fn show_password(v: Visit) -> Reply {
         v: &v,
         t,
         login: &login,
+        on_branch: login.on_branch,
         rules: &rules,
         p: AuthenticatorTexts::get(v.language()),
         existing: existing
@@ -169,6 +171,9 @@ pub(super) async fn change_password(v: Visit) -> Reply {
         let failure = failure.beside(REJECTED, "current_password", t.password_wrong);
         failure.beside("LAST_AUTHENTICATOR", "kept", p.confirm_one)
     })?;
+    if login.on_branch && reason == ChangeReason::LostOrCompromised {
+        return Ok(changed_lost_on_branch(&v, t.password_changed));
+    }
     if existing.is_empty() {
         return Ok(v.done(&format!("{}/account", v.base()), t.password_changed));
     }
@@ -177,6 +182,17 @@ pub(super) async fn change_password(v: Visit) -> Reply {
         false => Notice::new(Tone::Warning, p.not_confirmed),
     };
     Ok(v.redirect_with(&authenticators::list_url(&v), notice))
+}
+
+/// Confirms a change of a compromised credential on a branch. The rollover discards the new one and
+/// holds the old one, which leaves the person with neither.
+pub(super) fn changed_lost_on_branch(v: &Visit, confirmation: &str) -> Response {
+    let warning = UserTexts::get(v.language()).changed_lost_on_branch;
+    let notice = Notice::new(
+        Tone::Warning,
+        &v.language().sentences(&[confirmation, warning]),
+    );
+    v.redirect_with(&format!("{}/account", v.base()), notice)
 }
 
 pub(super) async fn show_logins(v: Visit) -> Reply {

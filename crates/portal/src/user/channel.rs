@@ -1,6 +1,7 @@
-//! Replacing one's OTP channel. The step-up comes first, so no password has to wait in a cookie.
+//! Replacing one's app or mailed codes. The step-up comes first, so no password has to wait in a cookie.
 
 use askama::Template;
+use proto::account::v1::ChangeReason;
 use proto::account::v1::Channel;
 use proto::auth::v1::BeginReplaceChannelRequest;
 
@@ -20,10 +21,11 @@ struct ChannelPage<'a> {
     p: &'a AuthenticatorTexts,
     can: Features,
     verified: bool,
+    on_branch: bool,
 }
 
 async fn show(v: &Visit, verified: bool) -> Reply {
-    v.login().await?;
+    let on_branch = v.login().await?.on_branch;
     let t = UserTexts::get(v.language());
     let page = ChannelPage {
         v,
@@ -32,6 +34,7 @@ async fn show(v: &Visit, verified: bool) -> Reply {
         // A passkey is only ever added, and replaces nothing.
         can: Features::default(),
         verified,
+        on_branch,
     };
     v.page(t.change_channel, Width::Narrow, &page).await
 }
@@ -59,6 +62,7 @@ pub(super) async fn choose(v: &Visit, flow: &Flow, step_up_id: &str) -> Reply {
         current_password: v.required("current_password")?,
         ..Default::default()
     };
+    let replaces_lost = request.reason() == ChangeReason::LostOrCompromised;
     let begun = v.call_as(&login.token, request).await?;
     let pending = PendingEnrolment {
         id: begun.replacement_id,
@@ -68,6 +72,7 @@ pub(super) async fn choose(v: &Visit, flow: &Flow, step_up_id: &str) -> Reply {
         by_mail: chosen_channel(v) == Channel::Email,
         deadline: None,
         password: None,
+        replaces_lost,
         passkey: None,
         existing: Vec::new(),
     };

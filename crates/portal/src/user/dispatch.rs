@@ -84,10 +84,15 @@ pub(super) async fn submit(v: Visit, Path(id): Path<String>) -> Reply {
             };
             Ok(v.failed(&flow.url(), &failure, Some(text)))
         }
+        // Any of three inputs may be wrong, so the error does not belong beside the code.
+        Err(failure) if v.field("step") == "login" && failure.is(REJECTED) => {
+            let page = format::url(&flow.url(), &[("with", v.query("with"))]);
+            let text = UserTexts::get(v.language()).login_rejected;
+            Ok(v.failed(&page, &failure, Some(text)))
+        }
         Err(failure) => {
             let t = UserTexts::get(v.language());
             Err(match v.field("step") {
-                "login" => failure.beside(REJECTED, "code", t.login_rejected),
                 "enrol" | "step-up" => failure.beside(REJECTED, "code", t.code_wrong),
                 "channel" => failure.beside(REJECTED, "current_password", t.password_wrong),
                 _ => failure,

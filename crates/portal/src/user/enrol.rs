@@ -9,8 +9,9 @@ use proto::auth::v1::{
 };
 use qrcode::{Color, QrCode};
 
-use super::account::{new_password, password_rules};
+use super::account::{changed_lost_on_branch, new_password, password_rules};
 use super::authenticators::keep::{KeepChoice, kept_ids, read_ticks};
+use super::authenticators::last_method::LastMethod;
 use super::authenticators::{Features, beside_name, chosen_name, passkey};
 use super::flow::{
     AuthenticatorKey, EnrolmentKind, Flow, FlowStage, NewCodes, PendingEnrolment, SetupGoal,
@@ -180,9 +181,13 @@ async fn confirm_replacement(v: &Visit, flow: &Flow, pending: &PendingEnrolment)
         code: v.required("code")?,
         ..Default::default()
     };
-    v.call_as(&v.login().await?.token, request).await?;
+    let login = v.login().await?;
+    v.call_as(&login.token, request).await?;
     flow.finish(v);
     let text = UserTexts::get(v.language()).channel_changed;
+    if login.on_branch && pending.replaces_lost {
+        return Ok(changed_lost_on_branch(v, text));
+    }
     Ok(v.done(&format!("{}/account", v.base()), text))
 }
 
@@ -229,6 +234,12 @@ async fn confirm_setup(v: &Visit, flow: &Flow, pending: &PendingEnrolment) -> Re
         request.code = v.required("code")?;
     }
     let codes = v.call(request).await?.new_recovery_codes;
+    let method = if passkey::is_submitted(v) {
+        LastMethod::Passkey
+    } else {
+        LastMethod::Code
+    };
+    method.remember(v);
     // A smartcard login of the same person no longer needs the reminder.
     let same_person =
         |cookie: &&LoginCookie| format::last_segment(&cookie.account) == pending.user_id;

@@ -134,6 +134,9 @@ pub(super) struct PendingEnrolment {
     /// In a recovery, or a compromised password's reset, the authenticators that may be kept.
     #[serde(default)]
     pub(super) existing: Vec<ExistingAuthenticator>,
+    /// Whether it replaces an authenticator that the person has reported as lost.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) replaces_lost: bool,
 }
 
 /// An authenticator that is removed unless it is kept. Short keys let ten fit in the cookie.
@@ -249,6 +252,7 @@ pub(crate) enum Operation {
     Approve { request: String, account: String },
     ApproveBatch(crate::batch::Shown),
     IssueCode { account: String },
+    IssueCodes { user_ids: Vec<String> },
 }
 
 #[derive(Template)]
@@ -258,6 +262,8 @@ struct CardPage<'a> {
     purpose: &'a str,
     url: String,
     restart: &'a str,
+    /// Set at a login's second step.
+    setup: Option<String>,
 }
 
 impl Flow {
@@ -352,6 +358,19 @@ impl Flow {
         format::url(&self.restart, &[("next", &self.destination)])
     }
 
+    /// Returns the URL of another entry page for a login, with its option, user id and destination.
+    pub(super) fn sibling_url(&self, page: &str, login: &PendingLogin) -> String {
+        let query = self.restart.split_once('?').unwrap_or_default().1;
+        let mut pairs = url::form_urlencoded::parse(query.as_bytes());
+        let option = pairs.find(|(key, _)| key == "option").unwrap_or_default().1;
+        let parameters = [
+            ("option", &*option),
+            ("user", &login.user_id),
+            ("next", &self.destination),
+        ];
+        format::url(&format!("{}/{page}", self.area.base()), &parameters)
+    }
+
     fn cookie(&self) -> String {
         format!("{COOKIE_PREFIX}{}", self.id)
     }
@@ -360,7 +379,13 @@ impl Flow {
     pub(super) async fn show_card(&self, v: &Visit, card_url: &str, purpose: &str) -> Reply {
         let t = UserTexts::get(v.language());
         card_detour::save(v, &self.id, &self.destination, LIFETIME_SECONDS)?;
+        let setup = if let FlowStage::Login(login) = &self.step {
+            (!v.is_for_drills()).then(|| self.sibling_url("setup", login))
+        } else {
+            None
+        };
         let page = CardPage {
+            setup,
             t,
             purpose,
             url: format!("{card_url}&problems=return&state={}", self.id),

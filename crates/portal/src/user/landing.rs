@@ -2,14 +2,18 @@
 
 use askama::Template;
 use proto::account::v1::Method;
-use proto::auth::v1::ListLandingOptionsRequest;
+use proto::auth::v1::{LandingOption, ListLandingOptionsRequest};
 use proto::token::v1::Denial;
+use texts::{CHINESE, ENGLISH};
 
 use super::authenticators::Features;
 use super::authenticators::passkey::Requirement;
 use super::client_request::ClientRequest;
 use crate::i18n::{AuthenticatorTexts, SsoTexts, UserTexts, translation};
 use crate::web::{Reply, Visit, Width, format};
+
+/// Marks an institution as the circular's. Others may share its options for administrators.
+const CIRCULARS_SCOPE: &str = "overnight-report-download";
 
 struct Link<'a> {
     url: String,
@@ -112,10 +116,10 @@ pub(super) async fn show(v: Visit) -> Reply {
             ],
         ),
         label: match is_for_client && !v.is_dms() {
-            true => method_title(t, option.method(), can).to_owned(),
+            true => method_title(t, option.method()).to_owned(),
             false => format!(
                 "{} – {}",
-                method_title(t, option.method(), can),
+                option_title(&v, option),
                 translation(language, option.label.as_ref())
             ),
         },
@@ -177,12 +181,24 @@ pub(crate) async fn begin_for_client(v: &Visit, client: &ClientRequest) -> Reply
     Ok(v.redirect(&format::url(&page, &[("next", &next)])))
 }
 
-pub(super) fn method_title(t: &UserTexts, method: Method, can: Features) -> &'static str {
+pub(super) fn method_title(t: &UserTexts, method: Method) -> &'static str {
     if method == Method::Smartcard {
         t.with_card
-    } else if can.passkeys {
-        t.with_passkey
     } else {
         t.with_otp
+    }
+}
+
+/// The circular prescribes the labels of its own options, in its two languages (R20 to R24).
+fn option_title(v: &Visit, option: &LandingOption) -> &'static str {
+    let t = UserTexts::get(v.language());
+    let mut scopes = v.institution().into_iter().flat_map(|known| &known.scopes);
+    let is_circulars = scopes.any(|one| one.scope == CIRCULARS_SCOPE)
+        && (option.option.starts_with("ccms-") || option.option.starts_with("dms-"))
+        && matches!(v.language().tag(), ENGLISH | CHINESE);
+    match (is_circulars, option.method()) {
+        (true, Method::Smartcard) => t.circular_card,
+        (true, Method::Otp) => t.circular_otp,
+        (_, method) => method_title(t, method),
     }
 }

@@ -1,7 +1,8 @@
-//! Logging in: user id and password, then a one-time password, a passkey or a smartcard. A passkey
-//! that verifies its user needs no password.
+//! Logging in: user id and password, then a code, a passkey or a smartcard. A passkey that verifies
+//! its user needs no password.
 //!
-//! The pages are the same whether or not the account exists and the password is right.
+//! The pages are the same whether or not the account exists and the password is right. Each has
+//! one main action. The parameter `with` overrides the browser's last method in choosing it.
 
 use askama::Template;
 use axum::response::Response;
@@ -15,6 +16,7 @@ use proto::oidc::v1::ContinueLoginRequest;
 
 use super::REJECTED;
 use super::authenticators::Features;
+use super::authenticators::last_method::LastMethod;
 use super::authenticators::passkey::{self, Requirement};
 use super::client_request::ClientRequest;
 use super::flow::{Flow, FlowStage, PendingLogin, required_card_url};
@@ -43,6 +45,8 @@ struct LoginPage<'a> {
     can: Features,
     requirement: Option<Requirement>,
     challenge_path: &'a str,
+    /// Set if a passkey is the main action, and leads to the form for a password.
+    password_page: Option<String>,
     forgot: String,
     recover: String,
 }
@@ -58,6 +62,11 @@ struct CodePage<'a> {
     p: &'a AuthenticatorTexts,
     requirement: Option<Requirement>,
     passkey: Option<String>,
+    /// Set if a passkey is the main action, and leads to the form for a code.
+    code_page: Option<String>,
+    /// Whether the passkey is behind "Having trouble?", because this browser last used a code.
+    hides_passkey: bool,
+    setup: String,
     recover: String,
 }
 
@@ -73,10 +82,13 @@ pub(super) async fn show(v: Visit) -> Reply {
     };
     let requirement = Requirement::for_login(&v, can, !v.query("needs").is_empty());
     let client = ClientRequest::from_destination(&v).unwrap_or_default();
+    let leads_with_passkey = can.passkeys
+        && v.query("with").is_empty()
+        && (requirement.is_some() || LastMethod::Passkey.is_remembered(&v));
     let page = LoginPage {
         v: &v,
         t,
-        title: method_title(t, option.method(), can),
+        title: method_title(t, option.method()),
         s: SsoTexts::get(v.language()),
         application: &client.label,
         access: translation(v.language(), option.label.as_ref()),
@@ -88,6 +100,7 @@ pub(super) async fn show(v: Visit) -> Reply {
         can,
         requirement: requirement.filter(|_| !by_card),
         challenge_path: passkey::CHALLENGE_PATH,
+        password_page: leads_with_passkey.then(|| password_url(&v, &option)),
         forgot: sibling_url(&v, "forgot", &option),
         recover: sibling_url(&v, "recover", &option),
     };
@@ -102,6 +115,32 @@ pub(super) async fn show(v: Visit) -> Reply {
 fn sibling_url(v: &Visit, page: &str, option: &LandingOption) -> String {
     let url = entry_url(v, page, &option.option, v.query("user"));
     format::url(&url, &[("next", &v.destination())])
+}
+
+/// Returns the URL of the login page with the form for a password.
+fn password_url(v: &Visit, option: &LandingOption) -> String {
+    let parameters = [("needs", v.query("needs")), ("with", "password")];
+    format::url(&sibling_url(v, "login", option), &parameters)
+}
+
+/// Leads to a new login. A token that never arrived is of no use, so there is no result to check.
+fn log_in_again(v: &Visit, login_url: &str, failure: &Failure) -> Response {
+    failure.log();
+    let text = UserTexts::get(v.language()).login_unconfirmed;
+    v.redirect_with(login_url, Notice::new(Tone::Warning, text))
+}
+
+/// Returns the typed user id or login name, and records an error if there is none.
+pub(super) fn typed_name(v: &Visit, form: &mut FormCheck<'_>) -> String {
+    let (name, t) = (v.field("user_id"), UserTexts::get(v.language()));
+    form.ensure(!name.trim().is_empty(), "user_id", t.enter_login_name);
+    name.to_owned()
+}
+
+/// Replaces the rules for a user id, which do not hold for a login name.
+pub(super) fn beside_typed_name(v: &Visit, failure: Failure) -> Failure {
+    let text = UserTexts::get(v.language()).bad_login_name;
+    failure.beside("MALFORMED_USER_ID", "user_id", text)
 }
 
 /// Lets a form that completes a login end at an application.
@@ -122,8 +161,12 @@ async fn log_in_with_passkey(v: &Visit, option: &LandingOption) -> Reply {
     let p = AuthenticatorTexts::get(v.language());
     let response = match v.call(request).await {
         Ok(response) => response,
+        Err(failure) if failure.lost_response() => {
+            return Ok(log_in_again(v, &sibling_url(v, "login", option), &failure));
+        }
         Err(failure) if failure.is("PASSWORD_REQUIRED") => {
-            return Err(Failure::Invalid(p.needs_password));
+            let failure = Failure::Invalid(p.needs_password);
+            return Ok(v.failed(&password_url(v, option), &failure, None));
         }
         Err(failure) if failure.is("APPLICATION_DENIED") => {
             return Ok(v.failed(&v.landing_url(), &failure, None));
@@ -135,7 +178,9 @@ async fn log_in_with_passkey(v: &Visit, option: &LandingOption) -> Reply {
         Err(failure) => return Err(failure),
     };
     let missing = Failure::Internal("LogInWithPasskey returned no login");
-    enter(v, response.login.ok_or(missing)?, &v.destination()).await
+    let verified = response.login.ok_or(missing)?;
+    LastMethod::Passkey.remember(v);
+    enter(v, verified, &v.destination()).await
 }
 
 pub(super) async fn begin(v: Visit) -> Reply {
@@ -146,7 +191,7 @@ pub(super) async fn begin(v: Visit) -> Reply {
         return log_in_with_passkey(&v, &option).await;
     }
     let mut form = FormCheck::new(&v);
-    let (user_id, password) = (form.required("user_id"), form.required("password"));
+    let (user_id, password) = (typed_name(&v, &mut form), form.required("password"));
     form.finish()?;
     let request = BeginLoginRequest {
         user_id: user_id.clone(),
@@ -154,7 +199,12 @@ pub(super) async fn begin(v: Visit) -> Reply {
         password,
         ..Default::default()
     };
-    let mut begun = v.call(request).await?;
+    let mut begun = match v.call(request).await {
+        Err(failure) if failure.lost_response() => {
+            return Ok(log_in_again(&v, &password_url(&v, &option), &failure));
+        }
+        begun => begun.map_err(|failure| beside_typed_name(&v, failure))?,
+    };
     let passkey = passkey::request_options(&v, begun.passkey_challenge.take()).await;
     let normalised = begun
         .card_challenge
@@ -166,6 +216,12 @@ pub(super) async fn begin(v: Visit) -> Reply {
     let card_url = by_card.then(|| required_card_url(&v, begun.card_challenge));
     let user_id = normalised.unwrap_or(user_id);
     let restart = entry_url(&v, "login", &option.option, &user_id);
+    let with = if v.query("with").is_empty() {
+        ""
+    } else {
+        "password"
+    };
+    let restart = format::url(&restart, &[("with", with)]);
     let pending = PendingLogin {
         login_id: begun.login_id,
         expires_ms,
@@ -184,25 +240,36 @@ pub(super) async fn show_factor(v: &Visit, flow: &Flow, pending: &PendingLogin) 
         return flow.show_card(v, url, "").await;
     }
     let t = UserTexts::get(v.language());
-    let (can, restart) = (Features::read(v).await, flow.restart_url());
+    let p = AuthenticatorTexts::get(v.language());
+    let requirement = Requirement::for_login(v, Features::read(v).await, false);
+    let leads_with_passkey = pending.passkey.is_some()
+        && v.query("with").is_empty()
+        && (requirement.is_some() || LastMethod::PasswordAndPasskey.is_remembered(v));
     let page = CodePage {
-        title: if pending.passkey.is_some() {
-            t.passkey_or_code_title
+        title: if leads_with_passkey {
+            p.use_passkey
         } else {
             t.code_title
         },
         v,
         t,
         user_id: &pending.user_id,
-        restart: &restart,
-        p: AuthenticatorTexts::get(v.language()),
-        requirement: Requirement::for_login(v, can, false),
+        restart: &flow.restart_url(),
+        p,
+        hides_passkey: requirement.is_none() && LastMethod::Code.is_remembered(v),
+        requirement,
         passkey: pending.passkey.as_ref().map(ToString::to_string),
-        recover: restart.replacen("/login", "/recover", 1),
+        code_page: leads_with_passkey.then(|| code_url(flow)),
+        setup: flow.sibling_url("setup", pending),
+        recover: flow.sibling_url("recover", pending),
     };
     let mut response = v.page(page.title, Width::Narrow, &page).await?;
     allow_destination(v, &mut response);
     Ok(response)
+}
+
+fn code_url(flow: &Flow) -> String {
+    format::url(&flow.url(), &[("with", "code")])
 }
 
 pub(super) async fn resend(v: &Visit, flow: &Flow, pending: &PendingLogin) -> Reply {
@@ -212,7 +279,7 @@ pub(super) async fn resend(v: &Visit, flow: &Flow, pending: &PendingLogin) -> Re
     };
     v.call(request).await?;
     let notice = Notice::new(Tone::Neutral, UserTexts::get(v.language()).resent);
-    Ok(v.redirect_with(&flow.url(), notice))
+    Ok(v.redirect_with(&code_url(flow), notice))
 }
 
 pub(super) async fn verify(
@@ -221,6 +288,11 @@ pub(super) async fn verify(
     pending: &PendingLogin,
     factor: Factor,
 ) -> Reply {
+    let method = if matches!(factor, Factor::Passkey(_)) {
+        Some(LastMethod::PasswordAndPasskey)
+    } else {
+        matches!(factor, Factor::Code(_)).then_some(LastMethod::Code)
+    };
     let request = VerifyFactorRequest {
         login_id: pending.login_id.clone(),
         factor: Some(factor),
@@ -230,12 +302,16 @@ pub(super) async fn verify(
     let has_expired = || v.config().cluster.request_ids().now_ms() >= pending.expires_ms;
     let verified = match v.call(request).await {
         Ok(verified) => verified,
+        Err(failure) if failure.lost_response() => {
+            flow.finish(v);
+            return Ok(log_in_again(v, &flow.restart_url(), &failure));
+        }
         // The factor was right, but the account may not log in here. Another code would not help.
         Err(failure) if is_final(&failure) => return Ok(flow.abort(v, &failure, None)),
         // The login page offers a passkey, and the way to add one.
         Err(failure) if failure.is("PHISHING_RESISTANT_REQUIRED") => {
             flow.finish(v);
-            let page = format::url(&flow.restart_url(), &[("needs", "passkey")]);
+            let page = format::url(&flow.sibling_url("login", pending), &[("needs", "passkey")]);
             return Ok(v.failed(&page, &failure, None));
         }
         // The landing page has the other methods.
@@ -250,6 +326,9 @@ pub(super) async fn verify(
         Err(failure) => return Err(failure),
     };
     flow.finish(v);
+    if let Some(method) = method {
+        method.remember(v);
+    }
     enter(v, verified, &flow.destination).await
 }
 
@@ -317,7 +396,7 @@ pub(super) fn entry_url(v: &Visit, page: &str, option: &str, user_id: &str) -> S
     format::url(&format!("{}/{page}", v.base()), &parameters)
 }
 
-/// Returns the OTP login page that follows a set-up. `setup_url` is where the set-up began: the
+/// Returns the two-factor login page that follows a set-up. `setup_url` is where the set-up began: the
 /// login keeps its option, user id and destination.
 pub(super) async fn url_after_setup(v: &Visit, setup_url: &str) -> String {
     let query = setup_url.split_once('?').unwrap_or_default().1;

@@ -15,7 +15,7 @@ use super::flow::{
     AcceptedCode, EnrolmentKind, Flow, FlowStage, PendingActivation, PendingEnrolment, ProofKind,
     SetupGoal, card_url,
 };
-use super::login::entry_url;
+use super::login::{beside_typed_name, entry_url, typed_name};
 use crate::i18n::{AuthenticatorTexts, UserTexts};
 use crate::web::{Failure, FormCheck, Reply, Visit, Width, format};
 
@@ -88,13 +88,18 @@ pub(super) async fn show(v: Visit) -> Reply {
 }
 
 pub(super) async fn request_code(v: Visit) -> Reply {
-    let user_id = v.required("user_id")?;
+    let mut form = FormCheck::new(&v);
+    let user_id = typed_name(&v, &mut form);
+    form.finish()?;
     let request = RequestActivationRequest {
         user_id: user_id.clone(),
         portal: v.area().portal().into(),
         ..Default::default()
     };
-    let challenge = v.call(request).await?.card_challenge;
+    let requested = v.call(request).await;
+    let challenge = requested
+        .map_err(|failure| beside_typed_name(&v, failure))?
+        .card_challenge;
     let normalised = challenge
         .as_ref()
         .map(|challenge| challenge.user_id.clone());
@@ -130,8 +135,7 @@ pub(super) async fn show_activation(v: &Visit, flow: &Flow, pending: &PendingAct
         t,
         title: match question {
             Question::Code => t.activation_title,
-            Question::Channel if can.passkeys => t.authenticator_title,
-            Question::Channel => t.channel_title,
+            Question::Channel => t.authenticator_title,
             Question::Proof(_) => t.proof_title,
         },
         user_id: &pending.user_id,
@@ -288,6 +292,7 @@ async fn begin(
         by_mail,
         deadline: begun.expire_time.map(|at| at.seconds),
         password: None,
+        replaces_lost: false,
         passkey,
         existing: begun
             .unconfirmed_authenticators

@@ -1,8 +1,36 @@
-//! Checks a submitted form, so that the person sees all of its errors at once.
+//! Checks a submitted form, so that the person sees all of its errors at once, each beside its field.
 
 use super::failure::Failure;
-use super::fields::{self, FieldErrors};
+use super::fields::{self, FieldError, FieldErrors};
 use super::visit::Visit;
+
+/// The errors of the last submission, as the macros of `forms.html` read them.
+impl Visit {
+    fn field_errors(&self) -> &[FieldError] {
+        self.notice().map_or(&[], |notice| &notice.fields)
+    }
+
+    /// Returns the error to show beside a field; empty if it has none.
+    pub(crate) fn error(&self, name: &str) -> &str {
+        let found = self.field_errors().iter().find(|error| error.field == name);
+        found.map_or("", |error| &error.text)
+    }
+
+    pub(crate) fn has_field_errors(&self) -> bool {
+        !self.field_errors().is_empty()
+    }
+
+    pub(crate) fn has_first_error(&self, name: &str) -> bool {
+        let first = self.field_errors().first();
+        first.is_some_and(|error| error.field == name)
+    }
+
+    /// Returns the cluster's reference if it belongs beside this field, and otherwise nothing.
+    pub(crate) fn error_reference(&self, name: &str) -> &str {
+        let notice = self.notice().filter(|_| self.has_first_error(name));
+        notice.map_or("", |notice| &notice.reference)
+    }
+}
 
 /// Collects the errors of the submitted form. Check the fields in the order of the page.
 pub(crate) struct FormCheck<'a> {

@@ -66,6 +66,13 @@ impl Failure {
             || matches!(self, Self::Cluster(error) if error.code() == tonic::Code::Unimplemented)
     }
 
+    /// Whether the call may have been executed, although its response is lost. A pause of codes is
+    /// left out, because its own advice still holds.
+    pub(crate) fn lost_response(&self) -> bool {
+        matches!(self, Self::Cluster(error) if error.is("ALREADY_DONE")
+            || (error.outcome_unknown() && error.codes_paused_for().is_none()))
+    }
+
     /// Whether a multi-step flow cannot continue.
     pub(crate) fn ends_flow(&self) -> bool {
         matches!(self, Self::Cluster(error) if is_flow_over(error))

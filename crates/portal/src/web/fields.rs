@@ -1,7 +1,7 @@
 //! Errors that belong to one form field.
 //!
-//! The macros of `forms.html` show such an error beside its field, and the layout lists them all at
-//! the top of the page, as links to the fields.
+//! Each appears once. The macros of `forms.html` show it beside its field, and focus the first such
+//! field. The layout shows it at the top only if the page does not have the field.
 
 use serde::{Deserialize, Serialize};
 

@@ -8,7 +8,7 @@ use url::Url;
 
 const LIFETIME_SECONDS: i64 = 3600;
 /// The fields that are refilled after an error, besides the ticks. No
-/// password or one-time password is among them.
+/// password or login code is among them.
 const KEPT_FIELDS: [&str; 12] = [
     "user_id",
     "second_half",

@@ -55,7 +55,7 @@ pub(crate) fn url(path: &str, parameters: &[(&str, &str)]) -> String {
     }
 }
 
-/// Names a login method, by its OTP channel if that is known.
+/// Names a login method, by its authenticator if that is known.
 pub(crate) fn method(texts: &CommonTexts, method: Method, channel: Channel) -> &'static str {
     match (method, channel) {
         (Method::Smartcard, _) => texts.method_card,

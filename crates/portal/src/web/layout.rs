@@ -145,6 +145,8 @@ pub struct Layout<'a> {
     language: Language,
     c: &'static CommonTexts,
     pub(super) brand: &'a str,
+    has_wordmark: bool,
+    links: Vec<(&'a str, &'a str)>,
     asset_version: &'a str,
     title: &'a str,
     body: &'a str,
@@ -170,6 +172,8 @@ impl<'a> Layout<'a> {
             language,
             c: CommonTexts::get(language),
             brand: assets.brand.name.get(language),
+            has_wordmark: assets.brand.wordmark.is_some(),
+            links: assets.brand.footer_links(language),
             asset_version: &assets.version,
             title,
             body,
@@ -181,6 +185,21 @@ impl<'a> Layout<'a> {
             DEFAULT_ZONE => self.c.times_note.to_owned(),
             name => self.c.times_note_other(name),
         })
+    }
+
+    /// The errors of fields that the page does not show beside them.
+    fn unplaced_errors(&self) -> Vec<&str> {
+        let errors = self.notice.iter().flat_map(|notice| &notice.fields);
+        errors
+            .filter(|error| !self.body.contains(&format!("id=\"{}-error\"", error.field)))
+            .map(|error| error.text.as_str())
+            .collect()
+    }
+
+    /// The notice for the top of the page, unless the fields show all of it.
+    fn top_notice(&self) -> Option<&Notice> {
+        self.notice
+            .filter(|notice| notice.fields.is_empty() || !self.unplaced_errors().is_empty())
     }
 
     fn has_error(&self) -> bool {

@@ -26,7 +26,7 @@ use crate::i18n::{CommonTexts, ConsoleTexts};
 use crate::keys::fingerprint;
 
 const BASE_POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self'; \
-                           connect-src 'self'; base-uri 'none'; frame-ancestors 'none'";
+                           font-src 'self'; connect-src 'self'; base-uri 'none'; frame-ancestors 'none'";
 
 const OPENER_POLICY: &str = "cross-origin-opener-policy";
 /// The OpenID Connect pages, to which any site may post a request.

@@ -261,7 +261,7 @@ impl Visit {
         layout.home = &home;
         layout.narrow = width == Width::Narrow;
         layout.support = translation(context.language, support);
-        layout.notice = context.flash.as_ref().map(|flash| &flash.notice);
+        layout.notice = self.notice();
         layout.on_branch = confirmed.unwrap_or_else(|| {
             session.is_some_and(|session| {
                 session.open && session.carry_forward() == CarryForward::DiscardedAtRollover
@@ -449,11 +449,9 @@ impl Visit {
             .unwrap_or(default)
     }
 
-    /// Returns the error to show beside a field; empty if it has none.
-    pub(crate) fn error(&self, name: &str) -> &str {
-        let mut errors = self.0.flash.iter().flat_map(|flash| &flash.notice.fields);
-        let found = errors.find(|error| error.field == name);
-        found.map_or("", |error| &error.text)
+    /// Returns the notice that a redirect has passed to this page.
+    pub(super) fn notice(&self) -> Option<&Notice> {
+        self.0.flash.as_ref().map(|flash| &flash.notice)
     }
 
     pub(crate) fn is_chosen(&self, name: &str, value: &str, default: &str) -> bool {

@@ -32,7 +32,7 @@ pub(super) enum CardProblem {
 <link rel="stylesheet" href="/card.css"></head>
 <body>{% if !name.is_empty() %}<header>{{ name }}
 {% for section in sections %}{% if section.name.as_str() != name %}<span lang="{{ section.t.language.tag() }}">{{ section.name }}</span> {% endif %}{% endfor %}</header>{% endif %}<main>
-{% for section in sections %}<section lang="{{ section.t.language.tag() }}">
+{% for section in sections %}<section lang="{{ section.t.language.tag() }}" dir="{{ section.t.language.direction() }}">
 {% if loop.first %}<h1>{{ title }}</h1>{% else %}<h2>{{ section.t.title }}</h2>{% endif %}<p>{{ section.text }}</p>
 {% if loop.first %}{% if let Some(reason) = reason %}<p>{{ reason }}</p>{% endif %}{% endif %}
 {% if let Some(url) = back %}<p><a href="{{ url }}">{{ section.t.back }}</a></p>{% endif %}

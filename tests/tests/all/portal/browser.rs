@@ -37,12 +37,12 @@ impl Page {
         assert!(self.body.contains(text), "no {text:?} in {self:#?}");
     }
 
-    /// Asserts that the error stands beside the field, and that the summary links to it.
+    /// Asserts that the error stands beside the field, and not in a notice too.
     #[track_caller]
     pub(super) fn assert_error(&self, field: &str, text: &str) {
         let beside = self.between(&format!("id=\"{field}-error\">"), "<input");
-        let summary = self.between(&format!("<a href=\"#{field}\">"), "</a>");
-        assert!(beside.contains(text) && summary.contains(text), "{self:#?}");
+        assert!(beside.contains(text), "{self:#?}");
+        assert!(!self.body.contains("id=\"notice\""), "{self:#?}");
         let input = self.between(&format!("<input id=\"{field}\""), ">");
         let described = format!("{field}-error\"");
         assert!(
@@ -84,6 +84,11 @@ impl Browser {
             .unwrap()
             .clone_from(&self.cookies.lock().unwrap());
         copy
+    }
+
+    pub(super) fn has_cookie(&self, name: &str) -> bool {
+        let name = format!("__Host-tidemark-{name}");
+        self.cookies.lock().unwrap().contains_key(&name)
     }
 
     pub(super) async fn get(&self, url: &str) -> Page {

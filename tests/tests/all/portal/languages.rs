@@ -54,7 +54,7 @@ async fn added_language_appears_in_pages_and_mail_and_a_broken_one_stops_the_sta
     let site = Box::pin(site(cluster, Languages::load(Some(&folder)).unwrap())).await;
     let page = site.browser().get("/?lang=fr-CA").await;
     for text in [
-        "<html lang=\"fr\">",
+        "<html lang=\"fr\" dir=\"ltr\">",
         "au contenu",
         "le guichet",
         "Participant login",

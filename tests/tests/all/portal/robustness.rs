@@ -51,6 +51,8 @@ async fn logins_started_in_two_browser_tabs_do_not_interfere_with_each_other() {
         "/account"
     );
 
+    assert!(browser.has_cookie("method"));
+
     let back = browser.get(&first_tab.url).await;
     assert_eq!(back.url, "/account");
     assert!(!back.body.contains("id=\"notice\""));
@@ -137,9 +139,18 @@ async fn a_wrong_password_and_an_unknown_user_get_the_same_message() {
                 &[("user_id", user_id), ("password", "not the password")],
             )
             .await;
-        form.assert_has("Enter your one-time password");
+        form.assert_has("Enter your code");
+        for page in ["setup", "recover"] {
+            form.assert_has(&format!(
+                "/{page}?option=ccms-otp-online&#38;user={user_id}\""
+            ));
+        }
         let page = site.finish_login(&browser, &form, &WONG).await;
-        page.assert_has("The user ID, password or one-time password is not correct");
+        let errors = page
+            .body
+            .matches("The user ID, password or code is not correct");
+        assert_eq!(errors.count(), 1, "{page:#?}");
+        assert!(!browser.has_cookie("method"));
         assert_eq!(page.url, form.url);
     }
     site.end().await;

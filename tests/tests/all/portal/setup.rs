@@ -152,18 +152,18 @@ async fn after_a_reset_the_page_and_the_mail_ask_for_the_proof_that_the_account_
     reset(&site, &LEE, Act::ResetPassword(Plain {})).await;
     let (form, mailed) = request_code(&site, &browser, "/setup", &LEE).await;
     let mail = mail_with(&site, &mailed);
-    assert!(mail.contains("needs a one-time password"), "{mail}");
+    assert!(mail.contains("needs a code from your"), "{mail}");
     let form = enter_code(&browser, &form, &mailed).await;
     let form = prove(&browser, &form, "card_password", CARD).await;
     let code = site.cluster.mailed(&LEE, "channel-code").await;
     let form = choose_password(&browser, &form, OTP_S2, OTP_S2).await;
-    form.assert_has("8 digits in the e-mail");
+    form.assert_has("the code from the newest e-mail");
     finish(&browser, &form, &code)
         .await
         .assert_has("Set-up is complete");
 
     let (form, mailed) = request_code(&site, &browser, "/setup", &YIP).await;
-    assert!(mail_with(&site, &mailed).contains("You also need a second code"));
+    assert!(mail_with(&site, &mailed).contains("You also need a spoken code"));
     let form = enter_code(&browser, &form, &mailed).await;
     let form = choose_channel(&browser, &form, "app").await;
     let form = prove(&browser, &form, "second_half", "AAAAA-AAAAA").await;
@@ -228,7 +228,11 @@ async fn checking_a_code_reveals_no_account_and_five_wrong_tries_use_the_code_up
     let unknown = browser.get("/setup").await;
     let unknown = browser.submit(&unknown, &[("user_id", "NOBODY")]).await;
     let unknown = enter_code(&browser, &unknown, &mailed).await;
-    let question = |page: &Page| page.between("name=\"step\"", "<a href").to_owned();
+    let question = |page: &Page| {
+        let reference = page.between("Reference: <code>", "<");
+        page.between("name=\"step\"", "<a id=")
+            .replace(reference, "")
+    };
     assert_eq!(question(&unknown), question(&form));
     site.end().await;
 }

@@ -65,7 +65,7 @@ async fn emailed_code_pasted_with_stray_spaces_logs_in_on_the_chinese_pages() {
     browser
         .get("/?lang=zh-Hant")
         .await
-        .assert_has("<html lang=\"zh-Hant\">");
+        .assert_has("<html lang=\"zh-Hant\"");
     let form = site.begin_login(&browser, &LEE, OTP).await;
     assert_eq!(
         form.body.matches("autocomplete=\"one-time-code\"").count(),
@@ -85,13 +85,10 @@ async fn portal_warns_during_a_drill_that_changes_will_be_discarded() {
     let site = Box::pin(Site::pair()).await;
     site.cluster.sets_up_app(&WONG).await;
     let at_primary = site.logged_in(&WONG).await;
-    assert!(
-        !at_primary
-            .get("/account")
-            .await
-            .body
-            .contains("secondary-banner")
-    );
+    let form = at_primary.get("/account/password").await;
+    for warning in ["secondary-banner", "stays revoked"] {
+        assert!(!form.body.contains(warning), "{form:#?}");
+    }
 
     site.cluster.shut_at("2023-06-10 20:01").await;
     let closed = at_primary.get("/account").await;
@@ -106,6 +103,16 @@ async fn portal_warns_during_a_drill_that_changes_will_be_discarded() {
             .await
             .assert_has("will not be carried forward");
     }
+    let form = browser.get("/account/password").await;
+    form.assert_has("the old one stays revoked after this session");
+    let change = [
+        ("current_password", OTP),
+        ("new_password", OTP_S2),
+        ("repeat_password", OTP_S2),
+        ("why", "lost"),
+    ];
+    let account = browser.submit(&form, &change).await;
+    account.assert_has("Your password has been changed. The change lasts only for this session");
     site.end().await;
 }
 
@@ -115,7 +122,7 @@ async fn a_mailed_code_works_until_the_stated_time_and_both_pages_give_one_end_o
     site.cluster.sets_up_mail(&LEE).await;
     let browser = site.browser();
     let form = site.begin_login(&browser, &LEE, OTP).await;
-    form.assert_has("No code? Check your password");
+    form.assert_has("E-mail me a code");
     let code = site.cluster.mailed(&LEE, "login-code").await;
     let mail = mail_with(&site, &code);
     assert!(

@@ -11,6 +11,7 @@ use proto::auth::v1::{ChangePasswordRequest, ListLandingOptionsRequest};
 use serde_json::{Value, json};
 
 use super::harness::{Dev, http, port, request_id, text};
+use crate::portal::http::Browser;
 
 fn seconds(state: &Value) -> i64 {
     let time: jiff::Timestamp = text(&state["time"]).parse().unwrap();
@@ -84,6 +85,26 @@ fn a_dropped_token_is_committed_and_never_issued_again() {
     assert_eq!(lost.reason(), None);
     assert_eq!(send().reason(), Some("ALREADY_DONE"));
     assert!(dev.is_active(&dev.log_in(&dev.person("BOB"))));
+}
+
+#[test]
+fn the_portal_leads_to_a_new_login_after_a_dropped_token() {
+    let folder = tempfile::tempdir().unwrap();
+    let dev = Dev::start(folder.path(), &[]);
+    let bob = dev.person("BOB");
+    let mut browser = Browser::new(port(&dev.document["portal"]));
+    browser.open("/login?option=ccms-otp-online");
+    dev.post("/responses/drop-next?method=VerifyFactor");
+    for (path, shown) in [("/login?", "Please log in again"), ("/account", "Log out")] {
+        browser.submit(&[("user_id", "BOB"), ("password", text(&bob["password"]))]);
+        let code = dev.post("/people/bob/code");
+        browser.submit(&[("step", "login"), ("code", text(&code["code"]))]);
+        assert!(
+            browser.path.starts_with(path) && browser.page.contains(shown),
+            "{}",
+            browser.page
+        );
+    }
 }
 
 #[test]

@@ -98,6 +98,7 @@ pub(in crate::user) async fn carry_out(
                 by_mail,
                 deadline: begun.expire_time.map(|at| at.seconds),
                 password: None,
+                replaces_lost: false,
                 passkey: begun.passkey_creation.map(passkey::creation_options),
                 existing: Vec::new(),
             };

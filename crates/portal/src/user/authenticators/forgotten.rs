@@ -13,7 +13,7 @@ use crate::i18n::{AuthenticatorTexts, UserTexts};
 use crate::user::REJECTED;
 use crate::user::account::{new_password, password_rules};
 use crate::user::flow::{Flow, FlowStage, PendingProof, PendingReset, card_url};
-use crate::user::login::{entry_url, url_after_setup};
+use crate::user::login::{beside_typed_name, entry_url, typed_name, url_after_setup};
 use crate::web::{Failure, FormCheck, Reply, Visit, Width, format};
 
 /// Typed text is cut to this length, so that the flow fits in its cookie.
@@ -79,12 +79,16 @@ pub(in crate::user) async fn start(v: Visit) -> Reply {
             }
         };
     }
+    let mut form = FormCheck::new(&v);
     let request = RequestPasswordResetRequest {
-        user_id: v.required("user_id")?,
+        user_id: typed_name(&v, &mut form),
         portal: v.area().portal().into(),
         ..Default::default()
     };
-    let challenge = v.call(request).await?.card_challenge.unwrap_or_default();
+    form.finish()?;
+    let requested = v.call(request).await;
+    let requested = requested.map_err(|failure| beside_typed_name(&v, failure))?;
+    let challenge = requested.card_challenge.unwrap_or_default();
     let pending = PendingProof {
         user_id: challenge
             .user_id

@@ -4,6 +4,7 @@ pub(super) mod change;
 pub(super) mod forgotten;
 pub(super) mod holds;
 pub(super) mod keep;
+pub(super) mod last_method;
 pub(super) mod passkey;
 pub(super) mod recovery;
 

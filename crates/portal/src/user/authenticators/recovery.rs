@@ -14,7 +14,7 @@ use crate::user::REJECTED;
 use crate::user::flow::{
     EnrolmentKind, ExistingAuthenticator, Flow, FlowStage, NewCodes, PendingEnrolment,
 };
-use crate::user::login::{entry_url, url_after_setup};
+use crate::user::login::{beside_typed_name, entry_url, typed_name, url_after_setup};
 use crate::user::setup::chosen_channel;
 use crate::web::{Failure, FormCheck, Reply, Visit, Width, format};
 
@@ -75,7 +75,7 @@ pub(in crate::user) async fn show(v: Visit) -> Reply {
 pub(in crate::user) async fn begin(v: Visit) -> Reply {
     let (p, channel) = (AuthenticatorTexts::get(v.language()), chosen_channel(&v));
     let mut form = FormCheck::new(&v);
-    let (user_id, password) = (form.required("user_id"), form.required("password"));
+    let (user_id, password) = (typed_name(&v, &mut form), form.required("password"));
     let recovery_code = form.required("recovery_code");
     form.finish()?;
     let request = BeginRecoveryRequest {
@@ -88,6 +88,7 @@ pub(in crate::user) async fn begin(v: Visit) -> Reply {
         ..Default::default()
     };
     let begun = v.call(request).await.map_err(|failure| {
+        let failure = beside_typed_name(&v, failure);
         let failure = failure.beside(REJECTED, "recovery_code", p.recover_rejected);
         failure.beside("PASSKEY_NEEDS_SECOND_HALF", "second_half", p.recover_half)
     })?;
@@ -111,6 +112,7 @@ pub(in crate::user) async fn begin(v: Visit) -> Reply {
         by_mail,
         deadline: initiation.expire_time.map(|at| at.seconds),
         password: None,
+        replaces_lost: false,
         passkey: initiation.passkey_creation.map(passkey::creation_options),
         existing: existing.map(summarise).collect(),
     };
@@ -234,6 +236,7 @@ mod tests {
             by_mail: false,
             deadline: None,
             password: None,
+            replaces_lost: false,
             passkey: Some(passkey::creation_options(creation)),
             existing: vec![summarise(&one); 10],
         };

@@ -305,11 +305,11 @@ async fn login_hint(p: &Provider) {
 }
 
 async fn ui_locales(p: &Provider) {
-    for (locales, language) in [("se", "en"), ("se zh-Hant en", "zh-Hant")] {
+    for (locales, language) in [("se", "en"), ("se zh-HK en", "zh-Hant")] {
         let browser = p.site.browser();
         let page = p.app.authorize(&browser, &[("ui_locales", locales)]).await;
         let form = password_form(&browser, page).await;
-        form.assert_has(&format!("<html lang=\"{language}\">"));
+        form.assert_has(&format!("<html lang=\"{language}\""));
     }
 }
 
