@@ -288,6 +288,7 @@ fn stable_fields(account: &Account) -> impl PartialEq + '_ {
         transfer: _,      // Changes only with an initiation or a deletion.
         last_counters: _, // Set only by a deletion.
         lost: _,          // Only the reason for another change.
+        suspensions: _,   // Only the reasons for the status.
         subject,
         roles,
         methods,

@@ -13,6 +13,7 @@ use crate::audit::help_desk::{self, right};
 use crate::audit::{Facts, Head, Kind, Row, Verdict};
 use crate::auth::factor::{Channel, ChannelKind, Method, Reset};
 use crate::auth::migration::ParticipantTerms;
+use crate::directory::account::suspension::{self, Suspension, SuspensionCause, author};
 use crate::directory::account::{Account, By, Status};
 use crate::primitives::id::{AccountId, CardNumber, OperatorId};
 use crate::primitives::time::UnixMs;
@@ -143,6 +144,9 @@ impl TrailReplay {
             .and_then(|id| self.accounts.get_mut(id))
         {
             change_account(account, row);
+            if let Some(why) = suspension_in(row, &self.operator) {
+                suspension::record(&self.live, account, why);
+            }
             if row.kind == Kind::AccountRecovered {
                 self.deleted.remove(&account.id);
             }
@@ -238,6 +242,22 @@ impl TrailReplay {
         }
     }
 
+    /// Records why a removal from a dropped history suspends its account.
+    fn record_held_suspension(&mut self, item: &MustRepeat, removals: &[Removal]) {
+        let AccessTarget::Account(id) = &item.of else {
+            return;
+        };
+        let Some(account) = self.accounts.get_mut(id) else {
+            return;
+        };
+        let by = By::Operator(self.operator.clone());
+        let suspends = account.active() && removals.contains(&Removal::Suspension);
+        let repeated = || Suspension::new(SuspensionCause::Repeat, self.live.header.clock, &by, "");
+        if let Some(why) = Suspension::from_theft(item, &by).or_else(|| suspends.then(repeated)) {
+            suspension::record(&self.live, account, why);
+        }
+    }
+
     fn change_firm(&mut self, row: &Row) {
         let (status, terms) = &mut self.firm;
         match (
@@ -271,6 +291,7 @@ impl TrailReplay {
         }
         for (item, removals) in std::mem::take(&mut self.held) {
             if waived.get(&(&item.of, item.kind, item.at)) != Some(&true) {
+                self.record_held_suspension(&item, &removals);
                 self.remove(&item, &removals);
             }
         }
@@ -299,11 +320,20 @@ fn known_gap(backup: &State, live: &State) -> Option<String> {
     Some(format!("some records of {} have not been read", open.id))
 }
 
-fn author(text: &str) -> Option<By> {
-    match text.split_once([' ', '/']) {
-        Some(("operator", id)) => id.parse().ok().map(By::Operator),
-        _ => text.parse().ok().map(By::Account),
-    }
+/// Returns the reason that a record gives for a suspension, if it is one.
+fn suspension_in(row: &Row, unnamed: &OperatorId) -> Option<Suspension> {
+    let detail = row.detail.as_deref().unwrap_or_default();
+    let (cause, reason) = match (row.kind, row.facts.as_deref()) {
+        (Kind::AccountReportedStolen, _) => (SuspensionCause::Theft, detail),
+        (Kind::AccountSuspended, Some(Facts::LeavingDate(Some(date)))) => {
+            let cause = SuspensionCause::LeavingDate;
+            return Some(Suspension::new(cause, row.at, &date.by, ""));
+        }
+        (Kind::AccountSuspended, _) => (SuspensionCause::Decision, detail),
+        _ => return None,
+    };
+    let by = author(&row.by).unwrap_or_else(|| By::Operator(unnamed.clone()));
+    Some(Suspension::new(cause, row.at, &by, reason))
 }
 
 /// Applies a record's replacements and grants.
@@ -316,7 +346,7 @@ fn change_account(account: &mut Account, row: &Row) {
         (Kind::ChannelReplaced | Kind::ChannelReset, _) => reset(account, Reset::Channel),
         (Kind::Initiated, _) => account.revoke_otp(),
         (Kind::EmailSet, _) => drop_address(account),
-        (Kind::AccountResumed, _) => account.status = Status::Active,
+        (Kind::AccountResumed, _) => suspension::resume(account),
         (Kind::LeavingDateSet, _) => {
             if let Some(Facts::LeavingDate(date)) = row.facts.as_deref() {
                 account.leaving.clone_from(date);

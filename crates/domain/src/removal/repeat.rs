@@ -9,6 +9,7 @@ use crate::audit::{Event, Facts, Kind, RepeatReason};
 use crate::auth::factor::{Channel, Method};
 use crate::auth::migration::{Migration, ParticipantTerms};
 use crate::directory::account::lost::{self, Resettable};
+use crate::directory::account::suspension::{self, Suspension, SuspensionCause};
 use crate::directory::account::{Account, By, Status};
 use crate::directory::change_request::{self, ChangeRequest, Decision};
 use crate::primitives::id::{AccountId, OperatorId};
@@ -80,6 +81,7 @@ pub(super) fn repeat(
         }
         events.push(event.by(By::Operator(by.clone())));
     }
+    record_suspension(state, &item, &retired, &events);
     let lasting = item
         .blocked(state)
         .filter(|one| !one.is_rule())
@@ -87,6 +89,21 @@ pub(super) fn repeat(
         .collect();
     release.answer(state, item, Reply::Repeated, lasting);
     events
+}
+
+/// Records why the item's account is suspended. A theft counts even if it was suspended already.
+fn record_suspension(state: &mut State, item: &Item, repeat: &Retired, events: &[Event]) {
+    let by = By::Operator(repeat.by.clone());
+    let has_suspended = events.iter().any(|one| one.kind == Kind::AccountSuspended);
+    let repeated = || Suspension::new(SuspensionCause::Repeat, repeat.at, &by, "");
+    let why = Suspension::from_theft(&item.change, &by).or_else(|| has_suspended.then(repeated));
+    let account = bind::account(state, &item.change.of)
+        .filter(|one| !one.deleted() && !item.change.has_namesake(state))
+        .filter(|_| state.rules().keeps_suspension_reasons());
+    if let Some((why, mut account)) = why.zip(account.cloned()) {
+        suspension::record(state, &mut account, why);
+        state.put_account(account);
+    }
 }
 
 /// Returns the removal that one operator makes in place of a change that took two people, or that

@@ -12,6 +12,10 @@ use sha2::{Digest as _, Sha256};
 /// The first row. Excel reads the file as UTF-8 only with a byte order mark.
 pub const HEADER: &str = "\u{feff}type,value,user_id,name,participant,status,blocked,since,\
                           requested_by,approved_by,event,record\r\n";
+/// The first row of the view with one row for each person. It has as many columns as `HEADER`, so
+/// that every release verifies both views.
+pub const PERSON_HEADER: &str = "\u{feff}type,value,user_id,name,participant,status,since,methods,\
+                                 roles,login_name,second_login_name,leaving_date\r\n";
 /// Ends a row that has only a type and a value.
 pub const PADDING: &str = ",,,,,,,,,,\r\n";
 const SIGNATURE: &str = "signature,";

@@ -8,6 +8,7 @@ pub mod authenticator;
 pub mod import;
 pub(crate) mod plan;
 pub mod status;
+pub(crate) mod suspension;
 pub(crate) mod text;
 pub mod witness;
 
@@ -354,11 +355,25 @@ impl AccountName {
     }
 }
 
-/// Reads an account's resource name.
+/// Reads an account's resource name that ends in a user id, as a new account's must.
 ///
 /// # Errors
 /// `MALFORMED_NAME`.
 pub fn read_account_name(text: &str) -> Result<AccountName, Refusal> {
+    let read_id = |id: &str| AccountId::parse(&identifier(id)).ok();
+    let (participant, class, id) = split_account_name(text, read_id)?;
+    Ok(AccountName {
+        participant,
+        class,
+        id,
+    })
+}
+
+/// Splits an account's resource name, and parses its last segment with `read_user`.
+pub(crate) fn split_account_name<T>(
+    text: &str,
+    read_user: impl Fn(&str) -> Option<T>,
+) -> Result<(ParticipantId, Class, T), Refusal> {
     let malformed = || {
         Refusal::malformed(
             Field::Other("name"),
@@ -379,11 +394,8 @@ pub fn read_account_name(text: &str) -> Result<AccountName, Refusal> {
         .into_iter()
         .find(|class| collection_name(*class) == kind)
         .ok_or_else(malformed)?;
-    Ok(AccountName {
-        participant: ParticipantId::parse(&identifier(participant)).map_err(|_| malformed())?,
-        class,
-        id: AccountId::parse(&identifier(id)).map_err(|_| malformed())?,
-    })
+    let participant = ParticipantId::parse(&identifier(participant)).map_err(|_| malformed())?;
+    Ok((participant, class, read_user(id).ok_or_else(malformed)?))
 }
 
 /// Parses `participants/{p}`. Returns `None` for the wildcard `participants/-`.
@@ -450,6 +462,7 @@ pub fn account(state: &State, stored: &Account) -> account::Account {
         recovery_codes: Some(authenticator::recovery_codes(state, stored)),
         leaving_date: text_or_empty(stored.leaving.as_ref().map(|date| date.day)),
         login_name: text_or_empty(stored.login_name()),
+        second_login_name: text_or_empty(stored.second_login_name()),
         credentials_import_time: stored
             .transfer
             .as_ref()

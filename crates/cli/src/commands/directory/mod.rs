@@ -6,6 +6,7 @@ pub mod method;
 pub mod participant;
 pub mod request;
 pub mod revocation;
+mod suspension;
 pub mod token;
 
 use crate::exit::Failure;

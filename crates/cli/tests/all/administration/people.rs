@@ -51,11 +51,13 @@ fn operators_manage_administrators_with_maker_and_checker_s34() {
     cluster.expect(&["request", "list"], 0, &[]);
     let output = cluster.expect(&resume, 0, &["request approve"]);
     let name = request_name(&output);
-    cluster.expect(&show, 0, &["suspended"]);
+    let why = ["suspended by operator/alice", ": has left"];
+    cluster.expect(&show, 0, &why);
+    cluster.expect(&["request", "show", name], 0, &why);
     cluster.expect(
         &["request", "list"],
         0,
-        &["resume", "operator/alice", "is back"],
+        &["resume (suspended by operator/alice", "is back"],
     );
     cluster.expect(
         &["request", "approve", name],

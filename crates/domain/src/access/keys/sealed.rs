@@ -197,6 +197,7 @@ pub(crate) fn account_secrets(
         transfer: _,      // A name and a mark.
         last_counters: _, // Counts.
         lost: _,          // Kinds of credentials.
+        suspensions: _,   // Reasons.
     } = account;
 
     let verifier = |method, password| {

@@ -200,6 +200,7 @@ impl<'a> AccessFields<'a> {
             // A deletion must erase these, so the trail cannot hold them.
             title: _,
             email: _,
+            suspensions: _,
             // These grant nothing. A lock only follows from somebody's failed attempts.
             attempts: _,
             passwords_set: _,

@@ -32,6 +32,8 @@ pub struct AccountAccess<'a> {
     pub status: &'static str,
     /// The account itself, its status, its login methods and its roles.
     pub lines: Vec<AccessLine>,
+    /// The end of its leaving date at that time, with the date's origin.
+    pub leaves: Option<(UnixMs, Option<Arc<Origin>>)>,
 }
 
 /// One thing that an account had.
@@ -138,10 +140,17 @@ impl AccessReport {
             };
             lines.push(line(kind, value, self.blocked(one, [&own, &firm]), origin));
         }
+        let dates = own.iter().filter_map(|(fact, origin)| {
+            let AccessFact::Leaves(at) = *fact else {
+                return None;
+            };
+            Some((at, origin.clone()))
+        });
         Some(AccountAccess {
             account,
             status,
             lines,
+            leaves: dates.min_by_key(|(at, _)| *at),
         })
     }
 

@@ -294,7 +294,11 @@ pub(super) fn open_procedure(
         || match &kind {
             // An administrator who has not set up 2FA can step up with a card.
             Kind::StepUp {
-                act: Act::ApproveChange(_) | Act::ApproveChanges(_) | Act::IssueActivation(_),
+                act:
+                    Act::ApproveChange(_)
+                    | Act::ApproveChanges(_)
+                    | Act::IssueActivation(_)
+                    | Act::IssueActivations(_),
                 ..
             } => person.account.card.is_some(),
             Kind::StepUp {

@@ -18,7 +18,7 @@ use crate::apply::descriptor::{
     Removes::{self, Nothing},
     declare,
 };
-use crate::apply::rules::{V2, V5, V6, for_card, for_code, needed_if};
+use crate::apply::rules::{V2, V5, V6, V7, for_card, for_code, needed_if};
 use crate::audit::{self};
 use crate::auth::authenticator::AuthenticatorId;
 use crate::auth::authenticator::passkey::Assertion;
@@ -62,7 +62,7 @@ pub enum Act {
     ReplaceChannel,
     /// A delegated administrator approves a change request.
     ApproveChange(ChangeRequestId),
-    /// A delegated administrator issues an activation code for an account.
+    /// A delegated administrator issues a spoken code for an account.
     IssueActivation(AccountId),
     /// A delegated administrator approves the set of change requests that has this digest.
     ApproveChanges(Digest),
@@ -71,6 +71,9 @@ pub enum Act {
     ConfirmEmail(UnixMs),
     /// One `Operation` that needs a step-up. It needs rules version 5.
     ManageAuthenticators,
+    /// A delegated administrator issues the spoken codes of the set of accounts that has this
+    /// digest. It needs rules version 7.
+    IssueActivations(Digest),
 }
 
 /// An operation that one call has started and another must complete: a 2FA set-up, a step-up or a
@@ -258,6 +261,7 @@ impl Command {
                     ),
                     V5,
                 );
+                let rules = rules.max(needed_if(matches!(act, Act::IssueActivations(_)), V7));
                 declare("BeginStepUp", audit::Kind::StepUpBegun, rules, Nothing).encrypted(code)
             }
             Self::VerifyStepUp { proof, .. } => {

@@ -4,16 +4,17 @@
 //! administrators, and can remove anyone's access.
 
 use super::lost::{self, Resettable};
-use super::{Account, By, Class, Command, Status, import, leaving, review, roles, stolen};
+use super::suspension::{self, Suspension, SuspensionCause};
+use super::{
+    Account, By, Class, Command, Status, import, leaving, review, roles, spoken_codes, stolen,
+};
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
 use crate::audit::help_desk;
 use crate::audit::{Event, Kind, RepeatReason};
-use crate::auth::authenticator::{self, AuthenticatorId, passkey};
-use crate::auth::change;
-use crate::auth::factor::{Method, Sealed};
-use crate::auth::initiation::Activation;
+use crate::auth::authenticator::{self, AuthenticatorId};
+use crate::auth::factor::Method;
 use crate::auth::migration::Switch;
 use crate::auth::token::{self, TokenId};
 use crate::directory::participant::Participant;
@@ -141,23 +142,9 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
             account,
             token,
             code,
-        } => {
-            let event = Event::new(Kind::ActivationIssued);
-            let target = authorise_target(state, context, account, token.as_ref())
-                .and_then(|found| {
-                    let email = found.0.email.clone();
-                    let restricted = email
-                        .as_ref()
-                        .map_or(&[][..], |email| email.restricted_people(context.now));
-                    check_operator_scope(state, found, restricted)
-                })
-                .and_then(|found| check_may_grant_access(state, context).map(|()| found));
-            match target {
-                Ok((account, by)) => {
-                    issue_activation(state, context, &account, &by, token.as_ref(), code)
-                }
-                Err(rejection) => reject_for_account(rejection, event, account),
-            }
+        } => spoken_codes::issue_one(state, context, token.as_ref(), account, code),
+        Command::IssueActivationCodes { codes, token } => {
+            spoken_codes::issue_many(state, context, token, codes)
         }
         Command::EndTokens {
             account,
@@ -180,7 +167,7 @@ fn reject_for_account(rejection: Rejection, mut event: Event, account: &AccountI
 /// Returns the target account and the authorised actor. An operator may remove anyone's access. A
 /// delegated administrator may manage only its own participant's users (R9, R47). It gets the same
 /// rejection for any other account as for a missing one.
-fn authorise_target(
+pub(super) fn authorise_target(
     state: &State,
     context: &Context<'_>,
     account: &AccountId,
@@ -219,7 +206,7 @@ fn authorise_target(
 
 /// An operator may rename a user or grant a user access only if the user's participant has no
 /// active delegated administrator (R9). Administrators in `excluded` do not count.
-fn check_operator_scope(
+pub(super) fn check_operator_scope(
     state: &State,
     found: (Account, By),
     excluded: &[By],
@@ -237,7 +224,10 @@ fn check_operator_scope(
 
 /// Checks that access may be granted now. An operator on the main line may do so unless the line is
 /// paused. In every other case, a session must be open.
-fn check_may_grant_access(state: &State, context: &Context<'_>) -> Result<(), Rejection> {
+pub(super) fn check_may_grant_access(
+    state: &State,
+    context: &Context<'_>,
+) -> Result<(), Rejection> {
     match context.actor {
         Actor::Operator(_) if state.header.line == LineId::Main => match &state.header.fence {
             Some(session) => Err(Rejection::BranchOpen {
@@ -267,6 +257,8 @@ fn suspend(
     if !account.active() {
         return Effect::rejected(Rejection::AlreadySo, event);
     }
+    let why = Suspension::new(SuspensionCause::Decision, context.now, &by, reason);
+    suspension::record(state, &mut account, why);
     account.status = Status::Suspended {
         at: context.now,
         by,
@@ -480,52 +472,4 @@ fn set_participant(
     state.put_participant(firm);
     let carry = state.header.line.carry();
     Effect::done(Answer::Changed { carry }, event)
-}
-
-fn issue_activation(
-    state: &mut State,
-    context: &Context<'_>,
-    account: &Account,
-    by: &By,
-    token: Option<&TokenId>,
-    code: &Sealed,
-) -> Effect {
-    let event = Event::for_account(Kind::ActivationIssued, account).by(by);
-    // Where a passkey is required, this half also lets a person who has only codes add one.
-    if account.set_up().is_none() && !passkey::is_required(state, account) {
-        return Effect::rejected(Rejection::AlreadyInitiated, event);
-    }
-    let now = context.now;
-    match &account.email {
-        None => return Effect::rejected(Rejection::NoEmail, event),
-        // Half of the activation code is mailed to this address. Whoever chose the address must not
-        // issue the other half, or that person could hold both (accounts.md, "Initiation").
-        Some(email) if email.restricts(by, now) && email.unproved => {
-            return Effect::rejected(Rejection::IssuerChoseEmail, event);
-        }
-        Some(email) if email.restricts(by, now) => {
-            let until = email.codes_from;
-            return Effect::rejected(Rejection::EmailJustChanged { until }, event);
-        }
-        Some(_) => {}
-    }
-    // A delegated administrator (who has a token) needs a step-up. An operator does not.
-    if let Some(token) = token {
-        let act = change::Act::IssueActivation(account.id.clone());
-        if let Err(rejection) = change::use_step_up(state, context, token, &act) {
-            return Effect::rejected(rejection, event);
-        }
-    }
-    let ends_at = now.plus(state.policy.activation_life_ms);
-    let mut activation = state
-        .activation(&account.id, now)
-        .cloned()
-        .unwrap_or_else(|| Activation::new(account.id.clone(), now));
-    activation.issued = Some(code.clone());
-    activation.serial = activation.serial.saturating_add(1);
-    activation.issued_ends = ends_at;
-    activation.tries = 0;
-    state.short_lived.activations.set(activation);
-    let carry = state.header.line.carry();
-    Effect::done(Answer::HalfIssued { ends_at, carry }, event).with_secret()
 }

@@ -9,7 +9,7 @@ use crate::apply::descriptor::{
     Removes::{self, Nothing},
     declare,
 };
-use crate::apply::rules::{V1, V5, V6, for_new_account};
+use crate::apply::rules::{V1, V5, V6, V7, for_new_account};
 use crate::audit::Kind;
 use crate::auth::authenticator::AuthenticatorId;
 use crate::auth::factor::{Method, Sealed};
@@ -142,14 +142,13 @@ pub enum Command {
         /// The participant's expected etag, if the caller sent one.
         seen: Option<Digest>,
     },
-    /// Stores the second half of an activation code. The first half is mailed to the person; the
-    /// administrator passes this one on by voice.
+    /// Stores a spoken code, which the person enters together with the mailed activation code.
     IssueActivationCode {
         /// The target account.
         account: AccountId,
         /// The administrator's token, or `None` for an operator.
         token: Option<TokenId>,
-        /// The second half of the activation code, encrypted.
+        /// The spoken code, encrypted.
         code: Sealed,
     },
     /// Ends the account's tokens (S33).
@@ -170,6 +169,14 @@ pub enum Command {
         act: review::ReviewId,
         /// The administrator's token, or `None` for an operator.
         token: Option<TokenId>,
+    },
+    /// Stores the spoken codes of several accounts, or none if one is refused. It needs rules
+    /// version 7.
+    IssueActivationCodes {
+        /// Each account, with its encrypted code.
+        codes: Vec<(AccountId, Sealed)>,
+        /// The administrator's token.
+        token: TokenId,
     },
 }
 
@@ -193,6 +200,7 @@ impl Command {
             | Self::Import { .. }
             | Self::ImportRoles { .. }
             | Self::SuspendLeavers
+            | Self::IssueActivationCodes { .. }
             | Self::Review { .. } => None,
         }
     }
@@ -259,6 +267,11 @@ impl Command {
             Self::IssueActivationCode { code, .. } => {
                 declare("IssueActivationCode", Kind::ActivationIssued, V1, Nothing)
                     .encrypted([code])
+            }
+            // It ends only tokens or single-use codes, none of which survives dropped history.
+            Self::IssueActivationCodes { codes, .. } => {
+                declare("IssueActivationCodes", Kind::ActivationIssued, V7, Nothing)
+                    .encrypted(codes.iter().map(|(_, code)| code))
             }
             // It ends only tokens or single-use codes, none of which survives dropped history.
             Self::EndTokens { .. } => declare("EndTokens", Kind::TokensEnded, V1, Nothing).plain(),

@@ -6,6 +6,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::suspension::{self, Suspension, SuspensionCause};
 use super::{Account, By, Status};
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
@@ -144,6 +145,8 @@ pub(super) fn suspend_due(state: &mut State, context: &Context<'_>) -> Effect {
             ..self::event(&account)
         };
         events.push(suspended.repeat(RepeatReason::Suspension));
+        let why = Suspension::new(SuspensionCause::LeavingDate, at, &date.by, "");
+        suspension::record(state, &mut account, why);
         account.status = Status::Suspended { at, by: date.by };
         account.taken_at = Some(at);
         state.short_lived.tokens.end_for_account(&account.id);

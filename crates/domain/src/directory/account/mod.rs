@@ -14,7 +14,9 @@ pub mod login_name;
 pub mod lost;
 pub mod review;
 pub mod roles;
+pub mod spoken_codes;
 pub(crate) mod stolen;
+pub mod suspension;
 pub mod transfer;
 
 pub(crate) use administer::apply;
@@ -221,6 +223,10 @@ pub struct Account {
     /// The credentials whose last reset or replacement was a removal. It needs rules version 7.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub lost: BTreeSet<lost::Resettable>,
+    /// The latest theft, then the other reason for the suspension. It needs rules version 7, so use
+    /// `suspension::explain`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub suspensions: Vec<suspension::Suspension>,
 }
 
 impl Record for Account {
@@ -285,8 +291,10 @@ impl Account {
         Some(self.transfer.as_ref()?.name.as_ref()?.as_str())
     }
 
-    pub(crate) fn name_digest(&self) -> Option<Digest> {
-        self.transfer.as_ref()?.name_digest
+    /// Returns the second login name, if the account has one.
+    #[must_use]
+    pub fn second_login_name(&self) -> Option<&str> {
+        Some(self.transfer.as_ref()?.second_name.as_ref()?.as_str())
     }
 
     /// Whether the account may log in.
@@ -396,8 +404,10 @@ impl Account {
         self.roles = BTreeSet::new();
         self.leaving = None;
         self.lost = BTreeSet::new();
+        self.suspensions = Vec::new();
         if let Some(record) = &mut self.transfer {
             record.name = None;
+            record.second_name = None;
         }
         self.revoke_otp();
         self.attempts = BTreeMap::new();
@@ -498,6 +508,7 @@ impl Imported {
             last_counters: None,
             transfer: None,
             lost: BTreeSet::new(),
+            suspensions: Vec::new(),
         };
         if let Some((number, verifier)) = self.card {
             account.card = Some(Box::new(Card {

@@ -1,10 +1,11 @@
 //! Shuts a thief out of an account in one log entry.
 //!
 //! The account keeps its address, which the thief may control. That is safe because no second proof
-//! is left: a set-up needs a new second half from an administrator. The account is also suspended,
+//! is left: a set-up needs a new spoken code from an administrator. The account is also suspended,
 //! so that the way back takes two people, as a reset does (S34).
 
 use super::lost::{self, Resettable};
+use super::suspension::{self, Suspension, SuspensionCause};
 use super::{Account, By, Class, Status, review};
 use crate::apply::outcome::Answer;
 use crate::apply::{Context, Effect};
@@ -26,6 +27,8 @@ pub(super) fn report(
     if account.active() {
         account.status = Status::Suspended { at, by: by.clone() };
     }
+    let theft = Suspension::new(SuspensionCause::Theft, at, &by, reason);
+    suspension::record(state, &mut account, theft);
     account.card = None;
     // Unfinished logins and set-ups end with the passwords. Step-ups and OpenID Connect logins end
     // with the tokens.
@@ -52,7 +55,7 @@ pub(super) fn report(
     review::add_for_review(state, context, &by, effect)
 }
 
-/// Ends the account's activation codes. For an administrator, it also ends the second halves of the
+/// Ends the account's activation codes. For an administrator, it also ends the spoken codes of the
 /// firm's users, because the state does not record who issued them.
 fn end_activations(state: &mut State, account: &Account) {
     state.short_lived.activations.remove(&account.id);

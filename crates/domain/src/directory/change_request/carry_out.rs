@@ -8,7 +8,7 @@ use crate::auth::change::{Reason, compromise};
 use crate::auth::factor::{Card, Method, Reset};
 use crate::auth::migration::Switch;
 use crate::directory::account::lost::{self, Resettable};
-use crate::directory::account::{Account, By, Email, Status, leaving, roles};
+use crate::directory::account::{Account, By, Email, leaving, roles, suspension};
 use crate::directory::notice;
 use crate::primitives::id::CardNumber;
 use crate::primitives::time::UnixMs;
@@ -213,7 +213,7 @@ pub(super) fn carry_out(
         }
         Act::Create(_) => {}
         Act::Resume => {
-            account.status = Status::Active;
+            suspension::resume(&mut account);
             account.leaving.take_if(|date| date.ends_at <= now);
         }
         Act::SetLeavingDate(day) => {

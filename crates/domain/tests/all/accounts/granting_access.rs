@@ -7,6 +7,7 @@ use domain::apply::outcome::Result as ApplyResult;
 use domain::auth::change::Act as Proved;
 use domain::auth::factor::Method;
 use domain::auth::portal::LandingOption;
+use domain::directory::account::spoken_codes::batch_step_up;
 use domain::directory::account::{self, Class, Imported};
 use domain::directory::change_request;
 use domain::directory::change_request::Act;
@@ -103,6 +104,77 @@ fn administrator_needs_a_step_up_to_issue_an_activation_code_s24() {
         ApplyResult::Done(Answer::HalfIssued { .. })
     ));
     assert_eq!(refused(&issue(&mut world)), Rejection::StepUpRequired);
+}
+
+fn issue_codes(token: Digest, accounts: &[&str]) -> Command {
+    let codes = accounts.iter().map(|who| (id(who), sealed(who))).collect();
+    Command::Account(account::Command::IssueActivationCodes { codes, token })
+}
+
+fn step_up_for_codes(world: &mut World, token: Digest, accounts: &[&str]) {
+    let accounts = accounts.iter().map(|who| id(who)).collect();
+    let proved = world.step_up(token, batch_step_up(&accounts));
+    assert!(matches!(proved.result, ApplyResult::Done(_)), "{proved:?}");
+}
+
+#[test]
+fn one_step_up_covers_the_spoken_codes_of_exactly_its_accounts_once() {
+    let (mut world, admin, colleague) = two_admins();
+    step_up_for_codes(&mut world, admin, &["AU1", "AU3"]);
+    for command in [
+        issue_codes(admin, &["AU3"]),
+        issue_codes(admin, &["AU1", "AU2", "AU3"]),
+        issue_codes(colleague, &["AU1", "AU3"]),
+    ] {
+        assert_eq!(world.rejected(&front(), command), Rejection::StepUpRequired);
+    }
+    let single = world.issue(&front(), Some(admin), "AU3");
+    assert_eq!(refused(&single), Rejection::StepUpRequired);
+
+    world.rows.clear();
+    let command = issue_codes(admin, &["AU3", "AU1"]);
+    assert_eq!(command.rules_needed(), 7);
+    world.done(&front(), command.clone());
+    let audited: Vec<_> = world.rows.iter().map(|row| row.account.clone()).collect();
+    assert_eq!(audited, [Some(id("AU3")), Some(id("AU1"))]);
+    let ends_at = world.now.plus(world.state.policy().activation_life_ms);
+    for who in ["AU1", "AU3"] {
+        let stored = world.state.activation(&id(who), world.now).unwrap();
+        assert_eq!(stored.issued, Some(sealed(who)));
+        assert_eq!(stored.issued_ends, ends_at);
+    }
+    assert_eq!(world.rejected(&front(), command), Rejection::StepUpRequired);
+}
+
+#[test]
+fn refused_account_stops_all_spoken_codes_and_leaves_the_step_up_unspent() {
+    let (mut world, admin, checker) = two_admins();
+    step_up_for_codes(&mut world, admin, &["AU3", "AU4"]);
+    let names: Vec<_> = (0..21).map(|number| format!("N{number}")).collect();
+    let too_many: Vec<_> = names.iter().map(String::as_str).collect();
+    for accounts in [&[][..], &["AU3", "AU3"], &too_many] {
+        let why = world.rejected(&front(), issue_codes(admin, accounts));
+        assert!(matches!(why, Rejection::BadValues(_)), "{why:?}");
+    }
+    for (who, why) in [
+        ("AU4", Rejection::NoEmail),
+        ("BU3", Rejection::OtherParticipant),
+        ("AD2", Rejection::OtherParticipant),
+    ] {
+        let command = issue_codes(admin, &["AU3", who]);
+        assert_eq!(world.rejected(&front(), command), why);
+        assert_eq!(world.rows.last().unwrap().account, Some(id(who)));
+    }
+    assert!(world.state.activation(&id("AU3"), world.now).is_none());
+
+    step_up_for_codes(&mut world, admin, &["AU1", "AU3"]);
+    let address = Act::SetEmail("a@example.com".to_owned());
+    let (request, _) = world.make(&front(), Some(admin), "AU4", address);
+    world.step_up(checker, Proved::ApproveChange(request));
+    world.approve_without_step_up(&front(), Some(checker), request);
+    let chosen = world.rejected(&front(), issue_codes(admin, &["AU3", "AU4"]));
+    assert_eq!(chosen, Rejection::IssuerChoseEmail);
+    world.done(&front(), issue_codes(admin, &["AU1", "AU3"]));
 }
 
 #[test]

@@ -6,8 +6,9 @@ use credential::pki::card::Challenge;
 use domain::auth::change::{Act, Command, Kind, Procedure, Reason, StepUpProof};
 use domain::auth::factor::{self as factors, ChannelKind, CodeProof, Method, NewChannel};
 use domain::auth::token::Token;
+use domain::directory::account::spoken_codes::batch_step_up;
 use domain::directory::account::{Account, Class};
-use domain::primitives::id::ProcedureId;
+use domain::primitives::id::{AccountId, ProcedureId};
 use domain::{Rejection, State, UnixMs};
 use proto::auth::v1 as auth;
 use proto::auth::v1::verify_step_up_request::Factor;
@@ -22,8 +23,11 @@ use crate::edge::factor;
 use crate::edge::passkey::{self, PasskeyResponse, Purpose};
 use crate::edge::request::{CallHead, RpcCall};
 use crate::mail::Letter;
+use crate::rpc::admin::account::spoken_codes;
 use crate::rpc::admin::change_request;
 use crate::rpc::carry_forward;
+use crate::rpc::fields::AccountPath;
+use crate::rpc::scope::AdminScope;
 
 /// The token and account of the logged-in caller.
 pub(super) struct Person<'a> {
@@ -86,7 +90,25 @@ pub(super) async fn password(
     })
 }
 
-fn read_act(body: &auth::BeginStepUpRequest) -> Result<Act, Refusal> {
+/// Returns the user id in an account's resource name. Only an administrator can use a login name,
+/// because a card's challenge reveals the id.
+fn read_target(
+    call: &CallHead,
+    state: &State,
+    name: &str,
+    now: UnixMs,
+) -> Result<AccountId, Refusal> {
+    let Ok(scope) = AdminScope::of_caller(call, state, now) else {
+        return Ok(convert::read_account_name(name)?.id);
+    };
+    let name = AccountPath::parse(name)?.resolve(state, &scope);
+    Ok(name.ok_or_else(|| scope.not_found(now))?.id)
+}
+
+fn read_act(
+    body: &auth::BeginStepUpRequest,
+    read_target: impl Fn(&str) -> Result<AccountId, Refusal>,
+) -> Result<Act, Refusal> {
     let resource = body.resource.as_str();
     match body.act() {
         auth::StepUpAct::ReplaceChannel if resource.is_empty() => Ok(Act::ReplaceChannel),
@@ -106,8 +128,12 @@ fn read_act(body: &auth::BeginStepUpRequest) -> Result<Act, Refusal> {
             let ids = change_request::read_names(&body.resources, "resources")?;
             Ok(domain::directory::change_request::batch_step_up(&ids))
         }
-        auth::StepUpAct::IssueActivationCode => {
-            convert::read_account_name(resource).map(|name| Act::IssueActivation(name.id))
+        auth::StepUpAct::IssueActivationCode => read_target(resource).map(Act::IssueActivation),
+        auth::StepUpAct::IssueActivationCodes => {
+            spoken_codes::check_batch(&body.resources, "resources")?;
+            let names = body.resources.iter();
+            let ids = names.map(|name| read_target(name));
+            Ok(batch_step_up(&ids.collect::<Result<_, _>>()?))
         }
         // The caller fills in the time, once it has read the account.
         auth::StepUpAct::ConfirmEmail => Ok(Act::ConfirmEmail(UnixMs(0))),
@@ -132,6 +158,7 @@ fn challenge(
         Act::ApproveChange(request) => format!("step-up:approve-change-request:{request}"),
         Act::ApproveChanges(digest) => format!("step-up:approve-change-requests:{digest}"),
         Act::IssueActivation(account) => format!("step-up:issue-activation-code:{account}"),
+        Act::IssueActivations(digest) => format!("step-up:issue-activation-codes:{digest}"),
     };
     Challenge {
         line: line.reference(),
@@ -175,9 +202,9 @@ pub(super) async fn begin_step_up(
     call: RpcCall<auth::BeginStepUpRequest>,
 ) -> Result<auth::BeginStepUpResponse, Refusal> {
     let (key, _) = edge.begin_write(&call, &call.body.request_id, &call.body.client_address)?;
-    let act = read_act(&call.body)?;
     let (line, state) = edge.router().read_latest(&call).await?;
     let now = edge.now(&state);
+    let act = read_act(&call.body, |name| read_target(&call, &state, name, now))?;
     let person = person(&call, &state, now)?;
     let act = match (act, &person.account.email) {
         (Act::ConfirmEmail(_), Some(email)) => Act::ConfirmEmail(email.since),

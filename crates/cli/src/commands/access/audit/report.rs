@@ -35,6 +35,7 @@ pub(super) async fn run(flags: &Access, output: Output) -> Result<(), Failure> {
         ),
         when: date.or(flags.at.map(|at| When::Time(at.resolve()))),
         archives,
+        by_person: false,
     };
     let (mut file, mut summary) = (OutputFile::create(&flags.file)?, None);
     let request = node.request(message, None);

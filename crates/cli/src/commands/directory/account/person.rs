@@ -258,7 +258,7 @@ async fn issue_code(flags: &AccountChange, output: Output) -> Result<(), Failure
     };
     let answer = flow.send(message).await?;
     if flags.change.dry_run {
-        let what = ("issue half a code for", "issued half a code for");
+        let what = ("issue a spoken code for", "issued a spoken code for");
         return flow.done(what, &answer.notice);
     }
     let document = serde_json::json!({
@@ -266,7 +266,7 @@ async fn issue_code(flags: &AccountChange, output: Output) -> Result<(), Failure
     });
     output.data(&document, || {
         format!(
-            "second half for {}, to pass on by voice: {}\n{}",
+            "spoken code for {}, to pass on by voice: {}\n{}",
             flow.account.name, answer.second_half, answer.notice
         )
     })

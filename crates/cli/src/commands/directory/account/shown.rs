@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::authenticators::{Inventory, kind};
 use crate::commands::directory::account::person_args::{self, List, Show};
-use crate::commands::directory::parent;
+use crate::commands::directory::{parent, suspension};
 use crate::exit::Failure;
 use crate::operator::{Operator, read_response};
 use crate::render::{LongList, Output, Table, or_dash, wire};
@@ -33,6 +33,7 @@ pub(super) struct Row {
     roles: Vec<String>,
     leaving_date: Option<String>,
     login_name: Option<String>,
+    second_login_name: Option<String>,
     credentials_imported: Option<String>,
     etag: String,
     holds: Vec<String>,
@@ -83,6 +84,7 @@ pub(super) fn row(account: &Account) -> Row {
         roles: account.roles.clone(),
         leaving_date: Some(account.leaving_date.clone()).filter(|day| !day.is_empty()),
         login_name: Some(account.login_name.clone()).filter(|name| !name.is_empty()),
+        second_login_name: Some(account.second_login_name.clone()).filter(|name| !name.is_empty()),
         credentials_imported: account
             .credentials_import_time
             .as_ref()
@@ -205,14 +207,27 @@ pub(super) async fn show(flags: &Show, output: Output) -> Result<(), Failure> {
         output
             .note("on hold until an operator decides: tidemark status names the session and item");
     }
+    let mut suspensions = Vec::new();
+    if account.status() == AccountStatus::Suspended {
+        let name = account.name.clone();
+        let request = node.request(GetAccountRequest { name }, None);
+        suspensions = read_response(node.account().get_account(request).await)?.suspensions;
+    }
     let row = row(&account);
-    output.data(&serde_json::json!({ "account": row }), || {
+    let document = serde_json::json!({
+        "account": row, "suspensions": suspension::documents(&suspensions),
+    });
+    output.data(&document, || {
         let mut text = table(std::slice::from_ref(&row)).text();
+        text.push_str(&suspension::lines(&suspensions));
         if !row.roles.is_empty() {
             text.push_str(&format!("\nroles: {}", row.roles.join(" ")));
         }
         if let Some(name) = &row.login_name {
             text.push_str(&format!("\nlogin name: {name}"));
+        }
+        if let Some(name) = &row.second_login_name {
+            text.push_str(&format!("\nsecond login name: {name}"));
         }
         if let Some(at) = &row.credentials_imported {
             text.push_str(&format!("\ncredentials imported: {at}"));

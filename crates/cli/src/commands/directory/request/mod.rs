@@ -17,6 +17,7 @@ use proto::admin::v1::{
 use crate::args::read_input;
 use crate::commands::already;
 use crate::commands::directory::request::args::{Approve, Decide, List, Request, Show};
+use crate::commands::directory::suspension;
 use crate::exit::Failure;
 use crate::operator::{Operator, read_response};
 use crate::render::wire;
@@ -160,6 +161,7 @@ fn document(request: &ChangeRequest) -> serde_json::Value {
         "decider": request.decider, "decided": wire::local(request.decide_time.as_ref()),
         "rejection_reason": request.rejection_reason,
         "card_verifier_digest": request.card_verifier_digest,
+        "suspensions": suspension::documents(&request.suspensions),
     })
 }
 
@@ -168,10 +170,11 @@ fn table(requests: &[ChangeRequest]) -> Table {
         "REQUEST", "ACCOUNT", "WHAT", "STATE", "MADE BY", "EXPIRES", "REASON",
     ]);
     for request in requests {
+        let why = request.suspensions.first().map(suspension::summary);
         table.row([
             wire::last(&request.name).to_owned(),
             request.account.clone(),
-            act(request),
+            act(request) + &why.map(|why| format!(" ({why})")).unwrap_or_default(),
             state(request).to_owned(),
             request.maker.clone(),
             wire::local(request.expire_time.as_ref()),
@@ -224,9 +227,12 @@ async fn get(node: &Operator, request: &str) -> Result<ChangeRequest, Failure> {
 async fn show(flags: &Show, output: Output) -> Result<(), Failure> {
     let node = Operator::serving(&flags.connection).await?;
     let request = get(&node, &flags.request).await?;
-    output.data(&document(&request), || {
-        table(std::slice::from_ref(&request)).text()
-    })
+    output.data(&document(&request), || details(&request))
+}
+
+/// The request's row and, for a resume, why the account is suspended.
+fn details(request: &ChangeRequest) -> String {
+    table(std::slice::from_ref(request)).text() + &suspension::lines(&request.suspensions)
 }
 
 /// Reads the request and shows it on stderr.
@@ -236,7 +242,7 @@ async fn get_and_show(
     output: Output,
 ) -> Result<ChangeRequest, Failure> {
     let request = get(node, &flags.request).await?;
-    output.note(&table(std::slice::from_ref(&request)).text());
+    output.note(&details(&request));
     Ok(request)
 }
 

@@ -4,6 +4,8 @@ use super::*;
 use domain::audit::Kind;
 use domain::auth::change::Reason;
 use domain::auth::migration::{self, Subject, Switch};
+use domain::directory::account::suspension::{self, SuspensionCause as Cause};
+use domain::recovery::Scope;
 
 fn report(who: &str, token: Option<TokenId>) -> Command {
     Command::Account(account::Command::ReportStolen {
@@ -109,6 +111,66 @@ fn report_works_on_a_suspended_account_a_branch_and_the_paused_main_line() {
         let account = line.state.account(&id("AU1")).unwrap();
         assert!(account.otp.is_none() && account.card.is_none() && !account.active());
     }
+}
+
+fn causes(world: &World, who: &str) -> Vec<Cause> {
+    let all = suspension::explain(&world.state, &from_backup::person(world, who));
+    all.iter().map(|one| one.cause).collect()
+}
+
+fn assert_theft_by_ben(world: &World) {
+    let all = suspension::explain(&world.state, &from_backup::person(world, "AU1"));
+    let theft = (all[0].cause, all[0].by.to_string(), all[0].reason.as_str());
+    assert_eq!(theft, (Cause::Theft, "operator ben".to_owned(), "phished"));
+}
+
+#[test]
+fn theft_stays_known_beside_an_earlier_or_a_later_suspension() {
+    // Rules version 6 stores no reason, so the reviews supply it.
+    for version in [6, 7] {
+        let (mut world, ..) = robbed(version);
+        world.suspend(&operator("ann"), None, "AU1");
+        assert_eq!(causes(&world, "AU1"), [Cause::Decision]);
+        tick(&mut world);
+        world.done(&operator("ben"), report("AU1", None));
+        assert_eq!(causes(&world, "AU1"), [Cause::Theft, Cause::Decision]);
+        let stored = from_backup::person(&world, "AU1").suspensions;
+        assert_eq!(stored.is_empty(), version == 6);
+
+        world.apply_change("AU1", Change::Resume);
+        assert_eq!(causes(&world, "AU1"), []);
+        let mut unclaimed = world.clone();
+        tick(&mut unclaimed);
+        unclaimed.suspend(&operator("ann"), None, "AU1");
+        assert_theft_by_ben(&unclaimed);
+
+        assert!(is_done(&world.initiate("AU1", "second", true).result));
+        tick(&mut world);
+        world.suspend(&operator("ann"), None, "AU1");
+        assert_eq!(causes(&world, "AU1"), [Cause::Decision]);
+    }
+}
+
+#[test]
+fn deletion_erases_the_reasons_and_a_recovery_finds_the_theft_in_the_trail() {
+    let (mut world, ..) = robbed(7);
+    let backup = world.state.clone();
+    world.done(&operator("ben"), report("AU1", None));
+    world.apply_change("AU1", Change::Delete);
+    assert_eq!(from_backup::person(&world, "AU1").suspensions, []);
+    from_backup::recover_from(&mut world, &backup, Scope::Account(id("AU1")));
+    assert_eq!(from_backup::person(&world, "AU1").suspensions.len(), 1);
+    assert_theft_by_ben(&world);
+}
+
+#[test]
+fn leaving_date_is_the_reason_before_and_after_the_leader_suspends() {
+    let mut world = World::in_session_1();
+    world.apply_change("AU1", Change::SetLeavingDate("2023-06-01".parse().ok()));
+    assert_eq!(causes(&world, "AU1"), [Cause::LeavingDate]);
+    world.done(&node(), Command::Account(account::Command::SuspendLeavers));
+    let stored = from_backup::person(&world, "AU1").suspensions;
+    assert_eq!(stored[0].cause, Cause::LeavingDate);
 }
 
 #[test]

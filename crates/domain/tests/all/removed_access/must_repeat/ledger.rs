@@ -7,6 +7,7 @@ use crate::failover::centre::{begin, signed_order, terms};
 use crate::sso::{WIKI, register, reloaded, settings};
 use domain::access::registration::{self, CallerId, RegistrationTerms};
 use domain::apply::rules::{V5, V6};
+use domain::directory::account::suspension::{self, SuspensionCause};
 use domain::removal::ledger::{self, Coverage};
 use domain::removal::{self, ItemCollector, Selection, Waiver, legacy};
 use domain::topology::cluster::{self, KeyPin};
@@ -96,6 +97,33 @@ fn repeated_deletion_blocks_the_account_after_a_resume_until_two_operators_waive
     let command = waiver(&main, &session("S2"), Selection::Items(items), false);
     by_both(&mut main, &command);
     assert!(logs_in(&mut main, "AU1"));
+}
+
+#[test]
+fn dropped_theft_is_known_before_and_after_its_repeat_even_if_that_removes_nothing() {
+    use SuspensionCause::{Decision, Repeat, Theft};
+    let mut world = World::in_session_1();
+    // `AU3` has no credential to remove.
+    world.suspend(&operator("ann"), None, "AU3");
+    let history = lose(&mut world, |old| {
+        let report = domain::directory::account::Command::ReportStolen {
+            account: id("AU3"),
+            token: None,
+            reason: "phished".to_owned(),
+        };
+        old.done(&operator("ben"), Command::Account(report));
+        old.suspend(&operator("ben"), None, "AU1");
+    });
+    let shown = suspension::explain(&world.state, world.state.account(&id("AU3")).unwrap());
+    assert_eq!((shown[0].cause, shown.len()), (Theft, 2));
+    assert_eq!(shown[0].by.to_string(), "operator ben");
+    repeat_all(&mut world, &history);
+    let stored = |who: &str| -> Vec<_> {
+        let all = &world.state.account(&id(who)).unwrap().suspensions;
+        all.iter().map(|one| one.cause).collect()
+    };
+    assert_eq!(stored("AU3"), [Theft, Decision]);
+    assert_eq!(stored("AU1"), [Repeat]);
 }
 
 #[test]

@@ -1,7 +1,5 @@
 //! `AccountService`: account administration by delegated administrators and operators.
 
-use credential::keys::associated::{ActivationHalf, AssociatedData};
-use credential::otp::code::Half;
 use domain::audit::help_desk::obstacles;
 use domain::auth::authenticator::passkey;
 use domain::auth::factor::Method;
@@ -14,11 +12,10 @@ use proto::admin::v1 as admin;
 
 use crate::convert;
 use crate::convert::status::{Field, Refusal};
-use crate::edge::factor;
 use crate::edge::request::{CallHead, RpcCall};
 use crate::edge::{self, Edge, WriteMode};
 use crate::rpc::carry_forward;
-use crate::rpc::fields::{read_mask, read_optional_time, read_title};
+use crate::rpc::fields::{AccountPath, read_mask, read_optional_time, read_title, read_user};
 use crate::rpc::paging;
 use crate::rpc::scope::{AdminScope, accounts};
 use crate::rpc::service;
@@ -27,6 +24,7 @@ mod authenticators;
 pub(crate) mod emergency;
 mod roles;
 mod search;
+pub(crate) mod spoken_codes;
 mod stolen;
 mod tokens;
 
@@ -40,7 +38,7 @@ service! {
         update,
         revoke_card,
         authenticators::revoke,
-        issue_activation,
+        spoken_codes::issue,
         disable_method,
         roles::list,
         roles::remove,
@@ -71,10 +69,12 @@ async fn get(
     edge: &Edge,
     call: RpcCall<admin::GetAccountRequest>,
 ) -> Result<admin::GetAccountResponse, Refusal> {
-    let name = convert::read_account_name(&call.body.name)?;
+    let path = AccountPath::parse(&call.body.name)?;
     let (_, state) = edge.router().read_latest(&call).await?;
     let now = edge.now(&state);
     let scope = AdminScope::of_caller(&call, &state, now)?;
+    let name = path.resolve(&state, &scope);
+    let name = name.ok_or_else(|| scope.not_found(now))?;
     let account = state
         .account(&name.id)
         .filter(|account| name.matches(account) && scope.contains(account))
@@ -101,11 +101,12 @@ async fn get(
         unlockable_methods: methods(&has_failures),
         locked_methods: methods(&|method| account.locked(method)),
         channel_locked: account.otp.as_ref().is_some_and(|otp| otp.locked()),
-        email_chosen_by: chosen_by.map(super::change_request::actor_name).collect(),
+        email_chosen_by: chosen_by.map(convert::suspension::actor_name).collect(),
         email_unproved: account.email.as_ref().is_some_and(|it| it.unproved),
         email_on_hold: account.email.as_ref().is_some_and(|it| !it.gets_codes(now)),
         grantable_roles: roles::grantable(&state, account),
         phishing_resistant_required: passkey::is_required(&state, account),
+        suspensions: convert::suspension::suspensions(&state, account),
     })
 }
 
@@ -122,15 +123,8 @@ async fn list(
     let mut filter = call.body.filter.clone().unwrap_or_default();
     // Leave a malformed id in the filter, where it matches no account. Clearing it would match them
     // all.
-    let typed = credential::typed::identifier(&filter.user_id);
-    let known = domain::directory::account::login_name::find(&state, &typed)
-        .filter(|one| {
-            participant
-                .as_ref()
-                .is_none_or(|firm| *firm == one.participant)
-        })
-        .map(|one| one.id.clone());
-    if let Some(id) = known.or_else(|| AccountId::parse(&typed).ok()) {
+    let user = read_user(&filter.user_id);
+    if let Some(id) = user.and_then(|user| user.resolve(&state, participant.as_ref())) {
         filter.user_id = id.to_string();
     }
     let matcher = matcher(&filter)?;
@@ -219,8 +213,10 @@ fn borrow_account<'a>(
     name: &str,
     now: UnixMs,
 ) -> Result<&'a Account, Refusal> {
-    let name = convert::read_account_name(name)?;
+    let path = AccountPath::parse(name)?;
     let scope = AdminScope::of_caller(call, state, now)?;
+    let name = path.resolve(state, &scope);
+    let name = name.ok_or_else(|| scope.not_found(now))?;
     state
         .account(&name.id)
         .filter(|account| name.matches(account) && scope.contains(account))
@@ -353,54 +349,6 @@ fn explain_later_time(
         )),
         "request that the method is turned on, and switch it off again once that is approved",
     )
-}
-
-async fn issue_activation(
-    edge: &Edge,
-    call: RpcCall<admin::IssueActivationCodeRequest>,
-) -> Result<admin::IssueActivationCodeResponse, Refusal> {
-    let body = &call.body;
-    let (key, _) = edge.begin_write(&call, &body.request_id, &body.client_address)?;
-    let find = |state: &State| find_account(&call, state, &body.name, edge.now(state));
-    let (line, account) = edge.router().find(&call, find).await?;
-    let half = Half::random(edge.entropy());
-    let associated = AssociatedData::activation(&account.id, ActivationHalf::Spoken);
-    let command = Command::IssueActivationCode {
-        account: account.id.clone(),
-        token: call.admin_token()?,
-        code: factor::encrypt(edge, half.as_bytes(), &associated)?,
-    };
-    let request = (Some(key), WriteMode::from_flag(body.validate_only));
-    let applied = edge
-        .propose_or_validate(&call, &line, request, domain::Command::Account(command))
-        .await
-        .map_err(|refusal| explain_no_half(&account, refusal))?;
-    let Answer::HalfIssued { carry, ends_at } = applied.answer else {
-        return Err(edge::unexpected(&applied.answer));
-    };
-    // A dry run stores no code, so it returns none.
-    let second_half = (!body.validate_only).then(|| factor::plain(&half.text()));
-    Ok(admin::IssueActivationCodeResponse {
-        second_half: second_half.unwrap_or_default(),
-        expire_time: Some(convert::time(ends_at)),
-        carry_forward: convert::carry(carry).into(),
-        notice: edge.notice_text(carry),
-    })
-}
-
-/// Explains to the administrator why a person who is set up gets no activation code.
-fn explain_no_half(account: &Account, refusal: Refusal) -> Refusal {
-    if !refusal.is(&Rejection::AlreadyInitiated) {
-        return refusal;
-    }
-    let otp = account.otp.as_ref();
-    let message = match otp.is_some_and(|otp| otp.has_authenticator()) {
-        true => "the account is already set up, and needs no activation code",
-        false => "the account's last authenticator was revoked, but its channel was not reset",
-    };
-    let next = "a person with no working authenticator uses a recovery code, or needs a reset: \
-                tidemark account reset-channel";
-    refusal.explained(Some(message.to_owned()), next)
 }
 
 async fn end_tokens(

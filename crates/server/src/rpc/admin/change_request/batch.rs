@@ -24,6 +24,7 @@ use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
 use crate::edge::request::{CallHead, RpcCall};
 use crate::rpc::carry_forward;
+use crate::rpc::fields::read_user;
 use crate::rpc::scope::AdminScope;
 
 fn check_size(count: usize, field: &'static str) -> Result<(), Refusal> {
@@ -81,19 +82,27 @@ fn request_id(edge: &Edge, key: &Key, index: usize) -> ChangeRequestId {
     ChangeRequestId(edge.derive_bytes(&format!("change request id {index}"), key))
 }
 
-fn read_user_id(text: &str) -> Result<AccountId, Refusal> {
-    AccountId::parse(&typed::identifier(text))
-        .map_err(|_| Refusal::malformed(Field::Other("user_id"), "the id of a user"))
+fn malformed_user() -> Refusal {
+    Refusal::malformed(Field::Other("user_id"), "the id of a user")
+}
+
+/// Reads an existing user's id or login name. An unknown name is refused as an unknown id would be.
+fn read_user_id(state: &State, maker: &Token, text: &str) -> Result<AccountId, Refusal> {
+    let user = read_user(text).ok_or_else(malformed_user)?;
+    let unknown = || Refusal::rejected(Rejection::OtherParticipant, state.header().clock);
+    let id = user.resolve(state, Some(&maker.participant));
+    id.ok_or_else(unknown)
 }
 
 fn read_row(
     edge: &Edge,
-    key: &Key,
+    state: &State,
+    (key, maker): (&Key, &Token),
     (index, row): (usize, &admin::EmailRow),
 ) -> Result<NewAddress, Refusal> {
     Ok(NewAddress {
         id: request_id(edge, key, index),
-        account: read_user_id(&row.user_id)?,
+        account: read_user_id(state, maker, &row.user_id)?,
         address: read_email(row.email.trim())?,
     })
 }
@@ -109,7 +118,9 @@ pub(super) async fn create(
     let token = administrator(&call, &state, now)?;
     let reason = check_batch(&call, body.rows.len(), &body.reason)?;
     let rows = body.rows.iter().enumerate();
-    let rows: Vec<_> = rows.map(|row| read_row(edge, &key, row)).collect();
+    let rows: Vec<_> = rows
+        .map(|row| read_row(edge, &state, (&key, token), row))
+        .collect();
     let mut response = admin::CreateEmailRequestsResponse::default();
     let command = if body.validate_only {
         let count = rows.len();
@@ -177,21 +188,22 @@ fn refusals<T>(
     reasons.collect()
 }
 
-/// The user with this id, if the maker's firm has one.
+/// The user with this id or login name, if the maker's firm has one.
 fn subject(state: &State, maker: &Token, user_id: &str) -> Option<Account> {
-    let user = state.account(&read_user_id(user_id).ok()?)?;
+    let user = state.account(&read_user_id(state, maker, user_id).ok()?)?;
     let is_own = user.participant == maker.participant && user.class == Class::User;
     is_own.then(|| convert::account(state, user))
 }
 
 fn read_grant(
     edge: &Edge,
-    key: &Key,
+    state: &State,
+    (key, maker): (&Key, &Token),
     (index, row): (usize, &admin::RoleRow),
 ) -> Result<NewGrant, Refusal> {
     Ok(NewGrant {
         id: request_id(edge, key, index),
-        account: read_user_id(&row.user_id)?,
+        account: read_user_id(state, maker, &row.user_id)?,
         role: convert::read_role(&row.role)?,
     })
 }
@@ -207,7 +219,9 @@ pub(super) async fn create_grants(
     let token = administrator(&call, &state, now)?;
     let reason = check_batch(&call, body.rows.len(), &body.reason)?;
     let rows = body.rows.iter().enumerate();
-    let rows: Vec<_> = rows.map(|row| read_grant(edge, &key, row)).collect();
+    let rows: Vec<_> = rows
+        .map(|row| read_grant(edge, &state, (&key, token), row))
+        .collect();
     let mut response = admin::CreateRoleRequestsResponse::default();
     let command = if body.validate_only {
         let count = rows.len();
@@ -236,10 +250,16 @@ pub(super) async fn create_grants(
 
 fn read_staff_change(
     edge: &Edge,
+    state: &State,
     (key, maker): (&Key, &Token),
     (index, row): (usize, &admin::StaffRow),
 ) -> Result<StaffChange, Refusal> {
-    let (request, id) = (request_id(edge, key, index), read_user_id(&row.user_id)?);
+    let request = request_id(edge, key, index);
+    let id = if matches!(row.change, Some(Change::Joiner(_))) {
+        AccountId::parse(&typed::identifier(&row.user_id)).map_err(|_| malformed_user())?
+    } else {
+        read_user_id(state, maker, &row.user_id)?
+    };
     match &row.change {
         Some(Change::Joiner(new)) if new.card.is_none() => {
             let name = convert::AccountName {
@@ -283,7 +303,7 @@ pub(super) async fn create_staff(
     let reason = check_batch(&call, body.rows.len(), &body.reason)?;
     let rows = body.rows.iter().enumerate();
     let rows: Vec<_> = rows
-        .map(|row| read_staff_change(edge, (&key, token), row))
+        .map(|row| read_staff_change(edge, &state, (&key, token), row))
         .collect();
     let mut response = admin::CreateStaffRequestsResponse::default();
     let command = if body.validate_only {

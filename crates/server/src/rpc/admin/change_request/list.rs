@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use domain::directory::account::By;
-use domain::directory::change_request::{ChangeRequest, approval_refusal};
+use domain::directory::change_request::{Act, ChangeRequest, approval_refusal};
 use domain::primitives::id::ChangeRequestId;
 use domain::{Rejection, State, UnixMs};
 use proto::admin::v1 as admin;
@@ -14,6 +14,7 @@ use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
 use crate::edge::request::{CallHead, RpcCall};
+use crate::rpc::fields::AccountPath;
 use crate::rpc::paging;
 use crate::rpc::scope::AdminScope;
 
@@ -65,7 +66,11 @@ impl<'a> Reader<'a> {
         let subject = subject.filter(|account| self.scope.contains(account));
         let refusal = self.refusal(request).filter(|_| request.open(self.now));
         let reason = |refusal| Refusal::rejected(refusal, self.now).reason();
+        let resumed = subject.filter(|_| request.act == Act::Resume && request.open(self.now));
         admin::ChangeRequest {
+            suspensions: resumed
+                .map(|account| convert::suspension::suspensions(self.state, account))
+                .unwrap_or_default(),
             subject: subject.map(|account| convert::account(self.state, account)),
             approval_refusal: refusal.map(reason).unwrap_or_default(),
             ..to_message(request, self.now)
@@ -101,7 +106,7 @@ impl<'a> Reader<'a> {
             .map_err(|_| Refusal::malformed(Field::Other("state"), "a CHANGE_REQUEST_STATE"))?;
         let account = match body.account.as_str() {
             "" => None,
-            name => Some(convert::read_account_name(name)?.id),
+            name => Some(AccountPath::parse(name)?.resolve(self.state, &self.scope)),
         };
         let batch = match body.batch.as_str() {
             "" => None,
@@ -115,7 +120,8 @@ impl<'a> Reader<'a> {
             };
         selected.retain(|it| {
             self.sees(it)
-                && account.as_ref().is_none_or(|id| it.account == *id)
+                && (account.as_ref())
+                    .is_none_or(|name| name.as_ref().is_some_and(|name| it.account == name.id))
                 && batch.is_none_or(|batch| it.batch() == batch)
                 && (wanted == Wanted::Unspecified || super::state_of(it, self.now) == wanted)
         });

@@ -6,7 +6,7 @@ use credential::password::Verifier;
 use domain::apply::request::Key;
 use domain::auth::change::Reason;
 use domain::auth::factor::{Method, Sealed};
-use domain::directory::account::{By, Imported};
+use domain::directory::account::Imported;
 use domain::directory::change_request::{Act, ChangeRequest, Command, Decision, verifier_digest};
 use domain::primitives::id::{CardNumber, ChangeRequestId};
 use domain::schedule::calendar::Day;
@@ -17,6 +17,7 @@ use proto::admin::v1 as admin;
 use proto::admin::v1::change_act::Act as RequestedAct;
 
 use crate::convert::status::{Field, Refusal};
+use crate::convert::suspension::actor_name;
 use crate::convert::{self, AccountName};
 use crate::edge::Edge;
 use crate::edge::approvals::{self, approval_request};
@@ -24,7 +25,7 @@ use crate::edge::factor;
 use crate::edge::request::{CallHead, RpcCall};
 use crate::identity::Caller;
 use crate::rpc::carry_forward;
-use crate::rpc::fields::read_title;
+use crate::rpc::fields::{AccountPath, read_title};
 use crate::rpc::scope::AdminScope;
 use crate::rpc::service;
 
@@ -81,7 +82,7 @@ async fn create(
 ) -> Result<admin::CreateChangeRequestResponse, Refusal> {
     let body = &call.body;
     let (key, _) = edge.begin_write(&call, &body.request_id, &body.client_address)?;
-    let name = convert::read_account_name(&body.account)?;
+    let path = AccountPath::parse(&body.account)?;
     let etag = convert::read_etag(&body.etag)?;
     let token = call.admin_token()?;
     let reason = call.reason(&body.reason)?;
@@ -96,6 +97,12 @@ async fn create(
     let (line, state) = edge.router().read_latest(&call).await?;
     let now = edge.now(&state);
     let scope = AdminScope::of_caller(&call, &state, now)?;
+    let name = if matches!(requested, RequestedAct::Create(_)) {
+        convert::read_account_name(&body.account)?
+    } else {
+        let name = path.resolve(&state, &scope);
+        name.ok_or_else(|| scope.not_found(now))?
+    };
     // Reject a mismatched or out-of-scope account name before any secret is processed.
     let existing = state.account(&name.id);
     let fits = existing.is_none_or(|account| name.matches(account))
@@ -257,13 +264,6 @@ fn read_card(
         number,
         factor::encrypt(edge, verifier.as_bytes(), &associated)?,
     ))
-}
-
-pub(super) fn actor_name(actor: &By) -> String {
-    match actor {
-        By::Account(id) => format!("account/{id}"),
-        By::Operator(id) => format!("operator/{id}"),
-    }
 }
 
 fn state_of(request: &ChangeRequest, now: UnixMs) -> admin::ChangeRequestState {

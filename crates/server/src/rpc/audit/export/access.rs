@@ -117,7 +117,12 @@ pub(in crate::rpc::audit) async fn export(
     heading.extend(report.gaps.iter().map(|gap| ("gap", gap.clone())));
     let unread = report.unread.iter();
     heading.extend(unread.map(|range| ("note", format!("older origins are unknown: {range}"))));
-    let mut text = access_report::heading(&heading);
+    let by_person = call.body.by_person;
+    let mut text = if by_person {
+        access_report::person_heading(&heading)
+    } else {
+        access_report::heading(&heading)
+    };
 
     let about = format!("{} at={}", call.body.parent, at.0);
     let mut watch = edge.reads().record_watch(&call, &serving, about)?;
@@ -126,7 +131,11 @@ pub(in crate::rpc::audit) async fn export(
         let _permit = permit;
         let (mut signer, mut account_count) = (ReportSigner::default(), 0);
         for account in report.accounts() {
-            access_report::write_account(&mut text, &account, &zone);
+            if by_person {
+                access_report::write_person(&mut text, &account, &zone);
+            } else {
+                access_report::write_account(&mut text, &account, &zone);
+            }
             watch.count(1);
             account_count += 1;
             if text.len() >= CHUNK_BYTES {
