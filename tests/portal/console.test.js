@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
-import { cheung, lau, ng, sit, wong } from "./support/people.js";
+import { cheung, lau, lee, ng, sit, wong } from "./support/people.js";
 import { MONDAY, suite } from "./support/suite.js";
 
 suite("the console", MONDAY, ({ visit }) => {
@@ -46,7 +46,7 @@ suite("the console", MONDAY, ({ visit }) => {
     await user.logInWithOtp();
   });
 
-  test("a reset of the OTP method keeps the password", async () => {
+  test("a reset of the authenticators keeps the password", async () => {
     await reset("reset-channel", { why: "lost" });
     const lost = wong.app;
     await user.setUp({ goal: "channel", channel: "app", proof: { current_password: wong.password } });
@@ -75,7 +75,7 @@ suite("the console", MONDAY, ({ visit }) => {
     assert.equal(await maker.tab.has("main img"), false);
   });
 
-  test("a suspension is reviewed, and its reversal is approved with a one-time password", async () => {
+  test("a suspension is reviewed, and its reversal is approved with a code", async () => {
     await checker.openAction(ng, "suspend");
     await checker.tab.submit({ reason: "on leave" });
     await maker.tab.goto("/dms/reviews");
@@ -85,6 +85,8 @@ suite("the console", MONDAY, ({ visit }) => {
     await checker.openAction(ng, "resume");
     await checker.tab.submit({ reason: "back from leave" });
     await maker.tab.goto(checker.tab.path);
+    await maker.tab.shows(".suspension", `Suspended by ${sit.id}`);
+    await maker.tab.shows(".suspension", "on leave");
     await maker.stepUp("otp", 'button[value="approve"]');
     await maker.tab.goto(`/dms/users/${ng.id}`);
     await maker.tab.shows(".heading .tag", "Active");
@@ -102,13 +104,28 @@ suite("the console", MONDAY, ({ visit }) => {
 
   test("every action in a user's menu has a form", async () => {
     await maker.tab.goto(`/dms/users/${wong.id}`);
-    const links = await maker.tab.page.locator("main .links a").evaluateAll((all) => all.map((link) => link.href));
+    const links = await maker.tab.page.locator(".situation a, .emergency a").evaluateAll((all) => all.map((link) => link.href));
     assert.ok(links.length >= 10, `only ${links.length} actions`);
+    assert.equal(await maker.tab.has('.situation a[href$="/stolen"]'), false);
+    await maker.tab.shows(".emergency", "This account was stolen");
     for (const link of links) {
       await maker.tab.goto(link);
       await maker.tab.shows(".eyebrow", wong.id);
       assert.ok(await maker.tab.has("main form button"), link);
     }
+  });
+
+  test("one step-up by card issues the selected users' spoken codes, and the refused are named first", async () => {
+    const { tab } = checker;
+    await tab.goto("/dms/users");
+    for (const id of [lee.id, "C00001U7"]) await tab.page.getByLabel(`Select ${id}`).check();
+    await tab.click("#check-codes");
+    await tab.shows('#checked-users tr:has-text("C00001U7")', "You chose the e-mail address");
+    await checker.stepUp("smartcard");
+    await tab.shows("#issued-codes", lee.id);
+    assert.match(await tab.text("#issued-codes code"), /^\w{5}-\w{5}$/);
+    await tab.goto(tab.path);
+    await tab.shows("#notice", "shown only once");
   });
 
   test("readiness, its download and the audit show this firm and no other", async () => {

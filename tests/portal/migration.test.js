@@ -35,7 +35,7 @@ suite("a migration", MONDAY, ({ deployment, visit }) => {
     await tab.click('.sections a[href="/dms/readiness"]');
     const [download] = await Promise.all([tab.page.waitForEvent("download"), tab.page.click('a[href="/dms/missing-email.csv"]')]);
     const lines = readFileSync(await download.path(), "utf8").trim().split(/\r?\n/);
-    const filled = lines.map((line) => line.replace(/^("?(C00001M\d+)"?,.*,)("")?$/, "$1$2@new.example"));
+    const filled = lines.map((line) => line.replace(/^("(C00001M\d+)","[^"]*",)""/, "$1$2@new.example"));
     writeFileSync(`${deployment.folder}/addresses.csv`, filled.join("\r\n"));
     await tab.click("#remind");
     await tab.shows("#notice", "1,70");

@@ -194,7 +194,8 @@ suite("stolen accounts", SESSION_ONE, ({ deployment, visit }) => {
     await addPasskey(thief);
     await act(wong, "delete");
     await act(wong, "stolen");
-    await maker.tab.shows("#way-back", "Issue activation code");
+    await maker.tab.shows("#way-back", "Issue a spoken code");
+    await maker.tab.shows(".suspension.bad", `reported stolen by ${maker.person.id}`);
     assert.equal(await maker.tab.has("#pending"), false);
     await thief.isLoggedOut();
     await actWithApproval(wong, "resume");

@@ -13,6 +13,7 @@ use proto::admin::v1::{
 use super::accounts::{account_name, firm_roles, user_url};
 use super::authenticators::{self, AuthenticatorRow};
 use super::offers::Offers;
+use crate::batch::suspension::SuspensionNote;
 use crate::i18n::ConsoleTexts;
 use crate::user::{Operation, begin_step_up, change_reason};
 use crate::web::{Failure, Login, Notice, Reply, Tone, Visit, Width, format};
@@ -42,26 +43,36 @@ pub(super) enum Action {
 
 /// Every action with the last segment of its URL, in the order of the menus.
 pub(super) const ACTIONS: [(&str, Action); 19] = [
-    ("stolen", Action::ReportStolen),
-    ("rename", Action::Rename),
-    ("issue-code", Action::IssueCode),
-    ("end-logins", Action::EndLogins),
-    ("disable-method", Action::DisableMethod),
-    ("remove-role", Action::RemoveRole),
-    ("revoke-authenticator", Action::RevokeAuthenticator),
-    ("revoke-card", Action::RevokeCard),
-    ("suspend", Action::Suspend),
-    ("grant-role", Action::GrantRole),
     ("resume", Action::Resume),
+    ("issue-code", Action::IssueCode),
     ("unlock", Action::Unlock),
-    ("set-email", Action::SetEmail),
     ("reset-password", Action::ResetPassword),
     ("reset-channel", Action::ResetChannel),
     ("reset-both", Action::ResetBoth),
     ("allow-method", Action::AllowMethod),
+    ("rename", Action::Rename),
+    ("set-email", Action::SetEmail),
+    ("grant-role", Action::GrantRole),
+    ("remove-role", Action::RemoveRole),
+    ("revoke-authenticator", Action::RevokeAuthenticator),
+    ("revoke-card", Action::RevokeCard),
+    ("end-logins", Action::EndLogins),
+    ("disable-method", Action::DisableMethod),
     ("leaving-date", Action::SetLeavingDate),
+    ("suspend", Action::Suspend),
     ("delete", Action::Delete),
+    ("stolen", Action::ReportStolen),
 ];
+
+/// The situation in which an administrator looks for an action.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Situation {
+    CannotLogIn,
+    Details,
+    LostDevice,
+    Leaving,
+    Theft,
+}
 
 impl Action {
     fn from_segment(segment: &str) -> Result<Self, Failure> {
@@ -91,6 +102,27 @@ impl Action {
             Self::AllowMethod => (t.allow_method, ""),
             Self::SetLeavingDate => (t.set_leaving_date, t.set_leaving_date_text),
             Self::Delete => (t.delete, t.delete_text),
+        }
+    }
+
+    pub(super) fn situation(self) -> Situation {
+        match self {
+            Self::Resume
+            | Self::IssueCode
+            | Self::Unlock
+            | Self::ResetPassword
+            | Self::ResetChannel
+            | Self::ResetBoth
+            | Self::AllowMethod => Situation::CannotLogIn,
+            Self::Rename | Self::SetEmail | Self::GrantRole | Self::RemoveRole => {
+                Situation::Details
+            }
+            Self::RevokeAuthenticator
+            | Self::RevokeCard
+            | Self::EndLogins
+            | Self::DisableMethod => Situation::LostDevice,
+            Self::SetLeavingDate | Self::Suspend | Self::Delete => Situation::Leaving,
+            Self::ReportStolen => Situation::Theft,
         }
     }
 
@@ -142,6 +174,7 @@ struct ActionPage<'a> {
     roles: Vec<String>,
     authenticators: Vec<AuthenticatorRow<'a>>,
     warnings: Vec<&'a str>,
+    suspensions: Vec<SuspensionNote>,
 }
 
 #[derive(Template)]
@@ -176,7 +209,12 @@ pub(super) async fn show(v: Visit, Path((id, action)): Path<(String, String)>) -
     if action == Action::Resume && !offers.account.leaving_date.is_empty() {
         warnings.push(t.resume_clears_date);
     }
+    let mut suspensions = Vec::new();
+    if action == Action::Resume {
+        suspensions = SuspensionNote::list(&v, offers.suspensions());
+    }
     let page = ActionPage {
+        suspensions,
         v: &v,
         t,
         account: &offers.account,

@@ -102,6 +102,19 @@ impl Csv {
     }
 }
 
+/// The headings of the last columns of each download, which `last_cells` fills.
+pub(super) fn last_headings(t: &ConsoleTexts) -> [&'static str; 3] {
+    [t.login_name, t.second_login_name, t.leaving_date]
+}
+
+pub(super) fn last_cells(account: &Account) -> [&str; 3] {
+    [
+        &account.login_name,
+        &account.second_login_name,
+        &account.leaving_date,
+    ]
+}
+
 pub(super) fn csv_download(file_name: &str, file: Vec<u8>) -> Response {
     let disposition = format!("attachment; filename=\"{file_name}\"");
     let headers = [

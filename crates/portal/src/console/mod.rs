@@ -7,6 +7,7 @@ mod actions;
 mod audit;
 mod authenticators;
 mod batch;
+mod codes;
 mod lists;
 mod offers;
 mod readiness;
@@ -19,6 +20,8 @@ mod users;
 use axum::Router;
 use axum::routing::get;
 
+use crate::batch::codes::{CHECK_PATH, ISSUED_PATH};
+
 pub(crate) fn routes() -> Router {
     Router::new()
         .route("/dms/users", get(user_list::list).post(user_list::grant))
@@ -26,6 +29,8 @@ pub(crate) fn routes() -> Router {
             "/dms/users/new",
             get(actions::show_create).post(actions::create),
         )
+        .route(CHECK_PATH, get(codes::show).post(codes::submit))
+        .route(ISSUED_PATH, get(codes::show_issued))
         .route("/dms/users/{id}", get(users::show))
         .route(
             "/dms/users/{id}/{action}",

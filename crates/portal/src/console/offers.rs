@@ -3,7 +3,7 @@
 //! This only spares administrators a refusal. The cluster decides what is allowed.
 
 use proto::account::v1::{
-    Account, AccountStatus, Channel, HeldAccess, Method, MethodState, Reset, Stage,
+    Account, AccountStatus, Channel, HeldAccess, Method, MethodState, Reset, Stage, Suspension,
 };
 use proto::admin::v1::change_act::Act;
 use proto::admin::v1::{
@@ -38,25 +38,54 @@ pub(super) struct Note {
 
 impl Offers {
     pub(super) async fn read(v: &Visit, login: &Login, id: &str) -> Result<Self, Failure> {
-        let name = account_name(login, id);
-        let mut details = v.call_as(&login.token, GetAccountRequest { name }).await?;
-        let account = details.account.take().ok_or(Failure::NotFound)?;
+        let offers = Self::read_details(v, login, id).await?;
         let request = ListChangeRequestsRequest {
             parent: login.participant(),
-            account: account.name.clone(),
+            account: offers.account.name.clone(),
             state: ChangeRequestState::Open.into(),
             ..Default::default()
         };
         let mut pending = v.call_as(&login.token, request).await?.change_requests;
         // A node of an earlier release ignores the filter.
-        pending.retain(|request| request.account == account.name);
+        pending.retain(|request| request.account == offers.account.name);
+        Ok(Self { pending, ..offers })
+    }
+
+    /// Like `read`, without the open requests.
+    pub(super) async fn read_details(v: &Visit, login: &Login, id: &str) -> Result<Self, Failure> {
+        let name = account_name(login, id);
+        let mut details = v.call_as(&login.token, GetAccountRequest { name }).await?;
+        let account = details.account.take().ok_or(Failure::NotFound)?;
         let own = format!("account/{}", login.user_id());
         Ok(Self {
             chose_email: details.email_chosen_by.contains(&own),
             account,
-            pending,
+            pending: Vec::new(),
             details,
         })
+    }
+
+    pub(super) fn suspensions(&self) -> &[Suspension] {
+        &self.details.suspensions
+    }
+
+    /// Explains why the user gets no spoken code from this administrator.
+    pub(super) fn code_obstacle(&self, t: &ConsoleTexts) -> &'static str {
+        if self.account.status() == AccountStatus::Deleted {
+            t.deleted
+        } else if self.is_held(HeldAccess::MailedCodes) {
+            t.held
+        } else if !self.needs_code() && !self.needs_code_for_passkey() {
+            t.codes_not_needed
+        } else if self.account.email.is_empty() {
+            t.stage_no_email
+        } else if self.chose_email {
+            t.codes_chose_email
+        } else if self.details.email_on_hold {
+            t.codes_email_on_hold
+        } else {
+            t.cannot_issue
+        }
     }
 
     /// The login methods to which the action could apply.
@@ -101,7 +130,7 @@ impl Offers {
             && self.account.reset() != Reset::Channel
     }
 
-    /// Whether a one-time password is not enough for the user to add a passkey.
+    /// Whether a code is not enough for the user to add a passkey.
     pub(super) fn needs_code_for_passkey(&self) -> bool {
         self.details.phishing_resistant_required && self.is_set_up()
     }
@@ -368,6 +397,9 @@ mod tests {
             assert_eq!(offers.has(Action::IssueCode), !email_on_hold);
             let notes = offers.notes(ConsoleTexts::get(Language::english()));
             assert_eq!(notes.len(), usize::from(email_on_hold));
+            let t = ConsoleTexts::get(Language::english());
+            let is_named = offers.code_obstacle(t) == t.codes_email_on_hold;
+            assert_eq!(is_named, email_on_hold);
         }
     }
 }

@@ -6,7 +6,7 @@ use proto::admin::v1::{AccountFilter, GetReadinessReportRequest, SendRemindersRe
 
 use super::accounts::{Tag, stage};
 use super::authenticators::{has_passkey, offers_passkeys};
-use super::lists::{Csv, for_each_user};
+use super::lists::{Csv, for_each_user, last_cells, last_headings};
 use crate::i18n::{ConsoleTexts, ListTexts};
 use crate::web::{Failure, Notice, Reply, Tone, Visit, Width};
 
@@ -140,7 +140,7 @@ pub(super) async fn remind(v: Visit) -> Reply {
 
 pub(super) async fn download(v: Visit) -> Reply {
     let (login, t) = (v.login().await?, ConsoleTexts::get(v.language()));
-    let mut csv = Csv::new(&[
+    let headings = [
         t.user_id,
         t.name,
         t.email,
@@ -148,7 +148,8 @@ pub(super) async fn download(v: Visit) -> Reply {
         t.stage,
         t.last_login,
         t.passkey,
-    ]);
+    ];
+    let mut csv = Csv::new(&[&headings[..], &last_headings(t)].concat());
     for_each_user(&v, &login, AccountFilter::default(), |account| {
         let last_login = account.last_login_time.map(|at| v.time(Some(at)));
         let cells: [&str; 6] = [
@@ -163,23 +164,39 @@ pub(super) async fn download(v: Visit) -> Reply {
                 t.none
             },
         ];
-        csv.push_user(&account.user_id, &cells);
+        csv.push_user(
+            &account.user_id,
+            &[&cells[..], &last_cells(account)].concat(),
+        );
     })
     .await?;
     Ok(csv.download("2fa-readiness.csv"))
 }
 
-/// The users without an address, as a file to fill in and upload. The upload finds its columns by
-/// these headings, so they are not translated.
+/// The upload finds its columns by these headings, so they are not translated.
+pub(super) const MISSING_COLUMNS: [&str; 6] = [
+    "id",
+    "name",
+    "email",
+    "login_name",
+    "second_login_name",
+    "leaving_date",
+];
+
+/// The users without an address, as a file to fill in and upload.
 pub(super) async fn download_missing(v: Visit) -> Reply {
     let login = v.login().await?;
     let filter = AccountFilter {
         stage: Stage::SmartcardOnly.into(),
         ..Default::default()
     };
-    let mut csv = Csv::new(&["id", "name", "email"]);
+    let mut csv = Csv::new(&MISSING_COLUMNS);
     for_each_user(&v, &login, filter, |account| {
-        csv.push_user(&account.user_id, &[&account.title, ""]);
+        let cells = [account.title.as_str(), ""];
+        csv.push_user(
+            &account.user_id,
+            &[&cells[..], &last_cells(account)].concat(),
+        );
     })
     .await?;
     Ok(csv.download("missing-email.csv"))

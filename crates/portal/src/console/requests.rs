@@ -10,6 +10,7 @@ use proto::admin::v1::{
 };
 
 use super::accounts::{Tag, user_url};
+use crate::batch::suspension::SuspensionNote;
 use crate::i18n::ConsoleTexts;
 use crate::user::{Operation, begin_step_up};
 use crate::web::{Failure, Login, Reply, Tone, Visit, Width, format};
@@ -49,6 +50,8 @@ pub(super) struct RequestView<'a> {
     /// Why the open request cannot be approved.
     pub(super) obstacle: Option<&'static str>,
     pub(super) address_shared: bool,
+    /// For an open resume, why the account is suspended.
+    pub(super) suspensions: Vec<SuspensionNote>,
     pub(super) rejection_reason: &'a str,
     batch_size: u32,
     pub(super) grants_role: bool,
@@ -107,6 +110,7 @@ impl<'a> RequestView<'a> {
             new,
             obstacle: obstacle(t, request),
             address_shared: request.address_shared,
+            suspensions: SuspensionNote::list(v, &request.suspensions),
             rejection_reason: &request.rejection_reason,
             batch_size: request.batch_size,
             grants_role: matches!(act, Some(Act::GrantRole(_))),

@@ -13,9 +13,11 @@ use crate::batch::BATCH_MAX;
 use crate::i18n::{ConsoleTexts, ListTexts};
 use crate::web::{Failure, Login, Reply, Visit, Width, format};
 
-const PATH: &str = "/dms/users";
+pub(super) const PATH: &str = "/dms/users";
 /// At up to four bytes each, this fits the cluster's limit.
 const QUERY_CHARS_MAX: usize = 64;
+/// A single word may be as long as a login name.
+const LOGIN_NAME_BYTES_MAX: usize = 128;
 
 #[derive(Template)]
 #[template(path = "console/users.html")]
@@ -125,8 +127,7 @@ pub(super) async fn grant(v: Visit) -> Reply {
         }
         found.accounts.into_iter().map(|one| one.user_id).collect()
     } else {
-        let boxes = (0..lists::PAGE_ROWS).map(|row| v.field(&format!("user-{row}")).to_owned());
-        boxes.filter(|id| !id.is_empty()).collect()
+        selected(&v)
     };
     if users.is_empty() {
         return Err(Failure::Invalid(t.select_somebody));
@@ -136,8 +137,14 @@ pub(super) async fn grant(v: Visit) -> Reply {
         values: vec![id, role.clone()],
         problem: None,
     });
-    let rows = (records.collect(), 0, Vec::new());
+    let rows = (records.collect(), upload::BlankRows::default(), Vec::new());
     upload::preview(&v, &login, Subject::Roles, rows, reason).await
+}
+
+/// The ids of the users whose boxes were ticked.
+pub(super) fn selected(v: &Visit) -> Vec<String> {
+    let boxes = (0..lists::PAGE_ROWS).map(|row| v.field(&format!("user-{row}")).to_owned());
+    boxes.filter(|id| !id.is_empty()).collect()
 }
 
 fn fits_one_batch(users: u32) -> bool {
@@ -171,7 +178,8 @@ pub(super) async fn list(v: Visit) -> Reply {
         ..search(&v, &login)
     };
     let (mut errors, mut found) = (FilterErrors::default(), SearchAccountsResponse::default());
-    if query.chars().count() > QUERY_CHARS_MAX {
+    let may_be_login_name = query.len() <= LOGIN_NAME_BYTES_MAX && !query.contains(' ');
+    if query.chars().count() > QUERY_CHARS_MAX && !may_be_login_name {
         errors.0.push(("q", l.query_too_long));
     } else if unused_days(&v).is_none() {
         errors.0.push(("unused", l.bad_days));

@@ -6,10 +6,11 @@ use proto::account::v1::{Account, AccountStatus, MethodState, Reset};
 use proto::admin::v1::ListAccountTokensRequest;
 
 use super::accounts::{Tag, stage, user_url};
-use super::actions::{ACTIONS, Action};
+use super::actions::{ACTIONS, Action, Situation};
 use super::authenticators::{self, AuthenticatorRow};
 use super::offers::{Note, Offers};
 use super::requests::RequestView;
+use crate::batch::suspension::SuspensionNote;
 use crate::i18n::{CommonTexts, ConsoleTexts};
 use crate::user::HoldNote;
 use crate::web::{Reply, Tone, Visit, Width, format};
@@ -17,6 +18,7 @@ use crate::web::{Reply, Tone, Visit, Width, format};
 pub(super) struct UserRow<'a> {
     pub(super) account: &'a Account,
     pub(super) url: String,
+    pub(super) login_names: Vec<&'a String>,
     pub(super) status: Tag,
     pub(super) stage: &'a str,
     pub(super) last_login: String,
@@ -24,8 +26,10 @@ pub(super) struct UserRow<'a> {
 
 impl<'a> UserRow<'a> {
     pub(super) fn new(v: &Visit, t: &ConsoleTexts, account: &'a Account) -> Self {
+        let names = [&account.login_name, &account.second_login_name];
         Self {
             account,
+            login_names: names.into_iter().filter(|it| !it.is_empty()).collect(),
             url: user_url(&account.user_id),
             status: match account.status() == AccountStatus::Active {
                 true if wait_end(v, account).is_some() => Tag::new(t.must_wait, Tone::Warning),
@@ -62,8 +66,33 @@ struct UserPage<'a> {
     c: &'a CommonTexts,
     /// Time, method, address and browser.
     logins: Vec<(String, &'a str, &'a str, &'a str)>,
-    /// A heading, and each action's URL segment and title.
-    menus: [(&'a str, Vec<(&'a str, &'a str)>); 2],
+    suspensions: Vec<SuspensionNote>,
+    /// Each situation's heading and actions.
+    menus: [(&'a str, Vec<MenuItem>); 4],
+    /// The report of a theft, which stands apart.
+    emergency: Vec<MenuItem>,
+}
+
+struct MenuItem {
+    segment: &'static str,
+    title: &'static str,
+    /// Whether the action works at once, or needs an approval.
+    hint: &'static str,
+}
+
+fn menu(t: &ConsoleTexts, situation: Situation, has: impl Fn(Action) -> bool) -> Vec<MenuItem> {
+    let actions = ACTIONS.into_iter();
+    let offered = actions.filter(|(_, action)| action.situation() == situation && has(*action));
+    let item = |(segment, action): (&'static str, Action)| MenuItem {
+        segment,
+        title: action.texts(t).0,
+        hint: if action.needs_approval() {
+            t.with_approval
+        } else {
+            t.at_once
+        },
+    };
+    offered.map(item).collect()
 }
 
 pub(super) async fn show(v: Visit, Path(id): Path<String>) -> Reply {
@@ -87,16 +116,13 @@ pub(super) async fn show(v: Visit, Path(id): Path<String>) -> Reply {
             format::or_none(&token.browser),
         )
     });
-    let menu = |with_approval: bool| {
-        ACTIONS
-            .into_iter()
-            .filter(|(_, action)| {
-                let is_pointless = *action == Action::EndLogins && tokens.is_empty();
-                action.needs_approval() == with_approval && offers.has(*action) && !is_pointless
-            })
-            .map(|(segment, action)| (segment, action.texts(t).0))
-            .collect()
-    };
+    let has = |action| offers.has(action) && (action != Action::EndLogins || !tokens.is_empty());
+    let menus = [
+        (t.situation_login, Situation::CannotLogIn),
+        (t.situation_details, Situation::Details),
+        (t.situation_device, Situation::LostDevice),
+        (t.situation_leaving, Situation::Leaving),
+    ];
     let wait = wait_end(&v, account)
         .filter(|_| account.status() == AccountStatus::Active)
         .map(|end| Note {
@@ -125,7 +151,9 @@ pub(super) async fn show(v: Visit, Path(id): Path<String>) -> Reply {
         pending: pending.map(|it| RequestView::new(&v, t, it)).collect(),
         c: v.common(),
         logins: logins.collect(),
-        menus: [(t.at_once, menu(false)), (t.with_approval, menu(true))],
+        suspensions: SuspensionNote::list(&v, offers.suspensions()),
+        menus: menus.map(|(heading, situation)| (heading, menu(t, situation, has))),
+        emergency: menu(t, Situation::Theft, has),
     };
     v.page(&account.user_id, Width::Wide, &page).await
 }
@@ -151,8 +179,11 @@ fn facts(v: &Visit, t: &ConsoleTexts, account: &Account) -> Vec<(&'static str, S
             authenticators::recovery_state(v, t, codes),
         ));
     }
-    if !account.login_name.is_empty() {
-        facts.push((t.login_name, account.login_name.clone()));
+    for (term, name) in [
+        (t.login_name, &account.login_name),
+        (t.second_login_name, &account.second_login_name),
+    ] {
+        facts.extend((!name.is_empty()).then(|| (term, name.clone())));
     }
     if account.credentials_import_time.is_some() {
         facts.push((

@@ -3,7 +3,7 @@
 use askama::Template;
 use proto::admin::v1::{
     ApproveChangeRequestRequest, ChangeRequestState, DecideChangeRequestsRequest,
-    IssueActivationCodeRequest,
+    GetChangeRequestRequest, IssueActivationCodeRequest,
 };
 use proto::auth::v1::verify_step_up_request::Factor;
 use proto::auth::v1::{BeginStepUpRequest, StepUpAct, VerifyStepUpRequest};
@@ -13,7 +13,9 @@ use super::flow::{
     AuthenticatorChange, Flow, FlowStage, Operation, PendingChange, PendingStepUp,
     required_card_url,
 };
-use crate::batch::Shown;
+use crate::batch::codes::{self, IssuedCodes};
+use crate::batch::suspension::SuspensionNote;
+use crate::batch::{self, Shown};
 use crate::i18n::{AuthenticatorTexts, ConsoleTexts, SsoTexts, UserTexts};
 use crate::web::{Failure, Login, Notice, Reply, Tone, Visit, Width, format};
 
@@ -23,6 +25,7 @@ struct StepUpPage<'a> {
     v: &'a Visit,
     t: &'a UserTexts,
     purpose: &'a str,
+    suspensions: Vec<SuspensionNote>,
     /// Whether the code is mailed, whatever the person's channel.
     is_mailed: bool,
     accepts_code: bool,
@@ -38,6 +41,10 @@ pub(crate) async fn begin(v: &Visit, login: &Login, operation: Operation, origin
         Operation::ApproveBatch(shown) => {
             resources = shown.names(v, login).await?;
             (StepUpAct::ApproveChangeRequests, "")
+        }
+        Operation::IssueCodes { user_ids } => {
+            resources = codes::account_names(login, user_ids);
+            (StepUpAct::IssueActivationCodes, "")
         }
         Operation::ConfirmEmail => (StepUpAct::ConfirmEmail, ""),
         Operation::Authenticators(_) => (StepUpAct::ManageAuthenticators, ""),
@@ -77,26 +84,58 @@ pub(crate) async fn begin(v: &Visit, login: &Login, operation: Operation, origin
     Flow::start(v, origin, FlowStage::StepUp(pending))
 }
 
+/// Reads why the accounts that the operation would resume are suspended.
+async fn suspensions(
+    v: &Visit,
+    login: &Login,
+    operation: &Operation,
+) -> Result<Vec<SuspensionNote>, Failure> {
+    let requests = match operation {
+        Operation::Approve { request, .. } => {
+            let name = request.clone();
+            let found = v.call_as(&login.token, GetChangeRequestRequest { name });
+            Vec::from_iter(found.await?.change_request)
+        }
+        Operation::ApproveBatch(shown) => batch::read(v, login, &shown.batch).await?,
+        Operation::ConfirmEmail
+        | Operation::Authenticators(_)
+        | Operation::ReplaceChannel
+        | Operation::IssueCode { .. }
+        | Operation::IssueCodes { .. } => Vec::new(),
+    };
+    let notes = requests.iter();
+    Ok(notes
+        .flat_map(|it| SuspensionNote::list(v, &it.suspensions))
+        .collect())
+}
+
 pub(super) async fn show(v: &Visit, flow: &Flow, pending: &PendingStepUp) -> Reply {
-    v.login().await?;
+    let suspensions = suspensions(v, &v.login().await?, &pending.operation).await?;
     let t = UserTexts::get(v.language());
     let s = SsoTexts::get(v.language());
     let about = |text, account| format!("{text} {}", format::last_segment(account));
-    let purpose = match &pending.operation {
+    let mut purpose = match &pending.operation {
         Operation::ConfirmEmail => s.email_code_sent.to_owned(),
         Operation::Authenticators(wanted) => change::purpose(v, wanted).to_owned(),
         Operation::ReplaceChannel => t.step_up_channel.to_owned(),
         Operation::Approve { account, .. } => about(t.step_up_approve, account),
         Operation::ApproveBatch(_) => ConsoleTexts::get(v.language()).step_up_batch.to_owned(),
         Operation::IssueCode { account } => about(t.step_up_issue, account),
+        Operation::IssueCodes { user_ids } => {
+            ConsoleTexts::get(v.language()).step_up_codes(&user_ids.join(v.language().comma()))
+        }
     };
     if let Some(url) = &pending.card_url {
+        for note in &suspensions {
+            purpose = format!("{purpose} · {} {}", note.text, note.reason);
+        }
         return flow.show_card(v, url, &purpose).await;
     }
     let page = StepUpPage {
         v,
         t,
         purpose: &purpose,
+        suspensions,
         is_mailed: matches!(pending.operation, Operation::ConfirmEmail),
         accepts_code: !pending.refuses_code,
         p: AuthenticatorTexts::get(v.language()),
@@ -150,6 +189,14 @@ pub(super) async fn verify(
         Operation::Approve { request, .. } => approve(v, &login, request).await,
         Operation::ApproveBatch(shown) => approve_batch(v, &login, shown).await,
         Operation::IssueCode { account } => issue_code(v, &login, account).await,
+        Operation::IssueCodes { user_ids } => {
+            flow.finish(v);
+            return Ok(match IssuedCodes::issue(v, &login, user_ids).await {
+                Ok(()) => v.redirect(codes::ISSUED_PATH),
+                // That page names a user who has changed since the check.
+                Err(failure) => v.failed(&codes::check_url(user_ids), &failure, None),
+            });
+        }
     };
     flow.finish(v);
     Ok(match outcome {

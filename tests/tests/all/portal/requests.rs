@@ -81,7 +81,13 @@ async fn an_upload_is_previewed_by_row_and_approved_only_as_it_was_shown() {
     preview.assert_has(
         "Ready to submit: 2. Left out because of a problem: 4. Unchanged or without an address: 1.",
     );
-    for problem in ["Enter an address like", "no such user", "Listed twice"] {
+    for problem in [
+        "Enter an address like",
+        "no such user",
+        "Listed twice",
+        LEE.id,
+        "nothing is filled in",
+    ] {
         preview.assert_has(problem);
     }
     assert!(!preview.body.contains("<b>"), "{preview:#?}");

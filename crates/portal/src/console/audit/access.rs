@@ -20,6 +20,8 @@ struct AccessPage<'a> {
     t: &'a ConsoleTexts,
     l: &'a ListTexts,
     errors: FilterErrors,
+    /// Each view's value in the URL, and its label.
+    views: [(&'a str, &'a str); 2],
     /// The link to a report that turned out to be incomplete, and its gaps.
     incomplete: Option<(String, Vec<String>)>,
     rows: Vec<UserRow<'a>>,
@@ -76,6 +78,7 @@ async fn page(
         t,
         l,
         errors,
+        views: [("", l.view_details), ("people", l.view_people)],
         incomplete,
         rows,
         pager,
@@ -87,10 +90,12 @@ async fn page(
 pub(in crate::console) async fn download(v: Visit) -> Reply {
     let (login, l) = (v.login().await?, ListTexts::get(v.language()));
     let date = v.query("date").trim();
+    let by_person = v.query("view") == "people";
     let request = ExportAccessReportRequest {
         parent: login.participant(),
         when: (!date.is_empty()).then(|| When::Date(date.to_owned())),
         archives: 0,
+        by_person,
     };
     let (file, summary) = match v
         .config()
@@ -117,10 +122,19 @@ pub(in crate::console) async fn download(v: Visit) -> Reply {
             ConsoleTexts::get(v.language()).export_too_large,
         ))?,
     };
+    // A node of an earlier release ignores the view.
+    let header = file.split(|byte| *byte == b'\r').next().unwrap_or_default();
+    if by_person && !header.ends_with(b"leaving_date") {
+        return Err(Failure::Invalid(l.after_upgrade));
+    }
     if !summary.gaps.is_empty() && v.query("incomplete") != "yes" {
         let url = format::url(
             "/dms/audit/access.csv",
-            &[("date", date), ("incomplete", "yes")],
+            &[
+                ("date", date),
+                ("view", v.query("view")),
+                ("incomplete", "yes"),
+            ],
         );
         return page(
             &v,
@@ -136,8 +150,9 @@ pub(in crate::console) async fn download(v: Visit) -> Reply {
     } else {
         "-incomplete"
     };
+    let view = if by_person { "-people" } else { "" };
     Ok(lists::csv_download(
-        &format!("access-{day}{mark}.csv"),
+        &format!("access{view}-{day}{mark}.csv"),
         file,
     ))
 }

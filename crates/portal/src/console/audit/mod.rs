@@ -7,16 +7,19 @@ mod sentence;
 pub(super) mod sessions;
 mod topic;
 
+use std::collections::BTreeMap;
+
 use askama::Template;
 use jiff::ToSpan as _;
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
+use proto::admin::v1::AccountFilter;
 use proto::audit::v1::{
     AuditCoverage, AuditEvent, AuditFilter, AuditGapKind, ListAuditEventsRequest, SecondarySession,
 };
 
 use self::topic::Topic;
-use super::lists::{Csv, FilterErrors, PAGE_ROWS};
+use super::lists::{self, Csv, FilterErrors, PAGE_ROWS};
 use crate::i18n::{ConsoleTexts, ListTexts};
 use crate::web::{Failure, Login, Reply, Visit, Width, format};
 use sentence::Description;
@@ -30,6 +33,8 @@ const EXPORT_EVENTS_MAX: usize = 50_000;
 const EXPORT_CALLS_MAX: usize = 200;
 /// The API's largest page.
 const CALL_EVENTS_MAX: usize = 1_000;
+/// A download about more users than this reads the firm's whole list.
+const USER_LOOKUPS_MAX: usize = 20;
 
 #[derive(Template)]
 #[template(path = "console/audit.html")]
@@ -242,7 +247,8 @@ pub(super) async fn download(v: Visit) -> Reply {
     if !events.older.is_empty() {
         return Err(Failure::Invalid(l.too_many_events));
     }
-    let mut csv = Csv::new(&[
+    let users = read_users(&v, &login, &events.found).await?;
+    let headings = [
         t.time,
         t.event,
         t.result,
@@ -252,9 +258,12 @@ pub(super) async fn download(v: Visit) -> Reply {
         t.reason,
         t.address,
         l.event_code,
-    ]);
+    ];
+    let mut csv = Csv::new(&[&headings[..], &lists::last_headings(t)].concat());
     for event in &events.found {
         let text = Description::new(v.language(), event);
+        let user = users.get(event.account.as_str());
+        let [name, second_name, leaving_date] = user.cloned().unwrap_or_default();
         csv.push(&[
             &format::time_as("%Y-%m-%d %H:%M:%S %:z", v.zone(), event.time),
             &text.sentence,
@@ -265,9 +274,42 @@ pub(super) async fn download(v: Visit) -> Reply {
             &event.reason,
             &event.client_address,
             &event.kind,
+            &name,
+            &second_name,
+            &leaving_date,
         ]);
     }
     Ok(csv.download("audit.csv"))
+}
+
+/// Reads the present login names and leaving date of each user whom the events are about.
+async fn read_users<'a>(
+    v: &Visit,
+    login: &Login,
+    events: &'a [AuditEvent],
+) -> Result<BTreeMap<&'a str, [String; 3]>, Failure> {
+    let mut users = BTreeMap::new();
+    for event in events.iter().filter(|event| !event.account.is_empty()) {
+        users.insert(event.account.as_str(), <[String; 3]>::default());
+    }
+    // An empty id selects everybody.
+    let mut ids = vec![""];
+    if users.len() <= USER_LOOKUPS_MAX {
+        ids = users.keys().copied().collect();
+    }
+    for id in ids {
+        let filter = AccountFilter {
+            user_id: id.to_owned(),
+            ..AccountFilter::default()
+        };
+        lists::for_each_user(v, login, filter, |account| {
+            if let Some(cells) = users.get_mut(account.user_id.as_str()) {
+                *cells = lists::last_cells(account).map(str::to_owned);
+            }
+        })
+        .await?;
+    }
+    Ok(users)
 }
 
 /// The start of the day `days_later` after a date.

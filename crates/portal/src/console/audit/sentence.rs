@@ -231,10 +231,7 @@ mod tests {
             ..event("ActivationIssued", "A1", "")
         };
         let text = Description::new(Language::english(), &refused);
-        assert_eq!(
-            text.sentence,
-            "A1 could not issue an activation code for U1."
-        );
+        assert_eq!(text.sentence, "A1 could not issue a spoken code for U1.");
         assert!(
             text.failed && text.note.starts_with("Whoever chose"),
             "{}",

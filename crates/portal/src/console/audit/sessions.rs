@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use askama::Template;
 use axum::extract::Path;
-use proto::account::v1::{AccountClass, Channel};
+use proto::account::v1::{Account, AccountClass, Channel};
 use proto::admin::v1::{AccountFilter, GetReadinessReportRequest};
 use proto::audit::v1::{
     Completion, GetCompletionMatrixRequest, ListSecondarySessionsRequest, SecondarySession,
@@ -216,18 +216,27 @@ pub(in crate::console) async fn download(v: Visit, Path(id): Path<String>) -> Re
     if results.incomplete {
         return Err(Failure::Invalid(l.export_incomplete));
     }
-    let mut csv = Csv::new(&[t.user_id, t.name, t.email, t.result, t.method]);
-    let mut push = |id: &str, name: &str, email: &str, one: &Attendance| {
-        csv.push_user(id, &[name, email, one.result(l).text, &one.methods(&v)]);
+    let headings = [t.user_id, t.name, t.email, t.result, t.method];
+    let mut csv = Csv::new(&[&headings[..], &lists::last_headings(t)].concat());
+    let mut push = |account: &Account, one: &Attendance| {
+        let methods = one.methods(&v);
+        let cells: [&str; 4] = [&account.title, &account.email, one.result(l).text, &methods];
+        let cells = [&cells[..], &lists::last_cells(account)].concat();
+        csv.push_user(&account.user_id, &cells);
     };
     for_each_user(&v, &login, AccountFilter::default(), |account| {
         let one = results.people.remove(&account.user_id).unwrap_or_default();
-        push(&account.user_id, &account.title, &account.email, &one);
+        push(account, &one);
     })
     .await?;
     // Administrators, and users who have been deleted since.
     for (id, one) in &results.people {
-        push(id, one.name(), "", one);
+        let account = Account {
+            user_id: id.clone(),
+            title: one.name().to_owned(),
+            ..Account::default()
+        };
+        push(&account, one);
     }
     Ok(csv.download(&format!("session-{}.csv", results.session.session)))
 }

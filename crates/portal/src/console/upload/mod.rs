@@ -1,13 +1,16 @@
 //! Requests many e-mail addresses, roles, joiners or leavers at once, after a preview.
 
+mod blank;
 mod subject;
 
 use askama::Template;
 use spreadsheet::{Layout, Note, NoteKind, ReadError, ReadErrorKind};
 
+pub(super) use self::blank::BlankRows;
 pub(super) use self::subject::Subject;
 use self::subject::{Row, RowCheck, SubjectTexts, cell};
 use super::accounts::{Tag, firm_roles};
+use super::readiness;
 use super::requests::describe_joiner;
 use crate::batch::BATCH_MAX;
 use crate::i18n::ConsoleTexts;
@@ -34,6 +37,8 @@ struct PreviewPage<'a> {
     summary: String,
     /// The parts of the file that were not read, and the values to check.
     warnings: Vec<String>,
+    /// The sentences that name the rows which the table omits.
+    omitted: Vec<String>,
     /// The rows with a problem come first.
     rows: Vec<PreviewRow>,
     valid_count: usize,
@@ -70,9 +75,29 @@ enum RowOutcome {
     Shared,
     Valid,
     Unchanged,
+    /// The row has only a user id.
+    Blank,
+}
+
+fn shorten(text: &str) -> String {
+    text.chars().take(SHOWN_CHARACTERS_MAX).collect()
 }
 
 impl PreviewRow {
+    fn blank(t: &ConsoleTexts, line: u32, user_id: &str) -> Self {
+        Self {
+            values: Row::new(),
+            line,
+            user_id: user_id.to_owned(),
+            value: format::NONE.to_owned(),
+            account: String::new(),
+            name: String::new(),
+            old: format::NONE.to_owned(),
+            outcome: RowOutcome::Blank,
+            result: Tag::new(t.row_blank, Tone::Neutral),
+        }
+    }
+
     fn new(t: &ConsoleTexts, subject: Subject, record: &FileRow, check: RowCheck) -> Self {
         let problem = |text| (RowOutcome::Problem, Tag::new(text, Tone::Bad));
         let fault = record.problem.as_deref().unwrap_or_default();
@@ -99,7 +124,6 @@ impl PreviewRow {
             "TOO_MANY" => problem(t.row_no_room),
             _ => problem(t.row_no_user),
         };
-        let shorten = |text: &str| -> String { text.chars().take(SHOWN_CHARACTERS_MAX).collect() };
         let (user, values) = (check.user, record.values.clone());
         let (user_id, second) = (shorten(&cell(&values, 0)), shorten(&cell(&values, 1)));
         let (account, name, value) = match subject == Subject::Joiners {
@@ -177,8 +201,8 @@ pub(super) async fn submit(v: Visit) -> Reply {
     Ok(v.done(&url, t.batch_made))
 }
 
-/// The rows that have a value, the number of those that have none, and the notes on the file.
-type UploadedRows = (Vec<FileRow>, usize, Vec<Note>);
+/// The rows that have a value, those that have none, and the notes on the file.
+type UploadedRows = (Vec<FileRow>, BlankRows, Vec<Note>);
 
 fn read_rows(file: Vec<u8>, encoding: &str, subject: Subject) -> Result<UploadedRows, ReadError> {
     match subject {
@@ -194,7 +218,7 @@ fn read_table<const N: usize>(
     encoding: &str,
     layout: &Layout<N>,
 ) -> Result<UploadedRows, ReadError> {
-    let (mut records, mut blank) = (Vec::new(), 0);
+    let (mut records, mut blank) = (Vec::new(), BlankRows::default());
     let encoding = spreadsheet::parse_encoding(encoding).ok();
     let notes = spreadsheet::read_upload(file, encoding, layout, &mut |record| {
         let record = FileRow {
@@ -203,7 +227,7 @@ fn read_table<const N: usize>(
             problem: record.problem,
         };
         if record.problem.is_none() && record.values.iter().skip(1).all(String::is_empty) {
-            blank += 1;
+            blank.push(record.line, shorten(&cell(&record.values, 0)));
         } else if records.len() <= BATCH_MAX {
             records.push(record);
         }
@@ -243,11 +267,17 @@ pub(super) async fn preview(
         .map(|(it, check)| PreviewRow::new(t, subject, it, check))
         .collect();
     leave_out_repeated_users(t, subject, &mut rows);
+    let first = blank.first.iter();
+    rows.extend(first.map(|(line, id)| PreviewRow::blank(t, *line, id)));
     rows.sort_by_key(|row| row.outcome);
     let with = |outcome| rows.iter().filter(move |row| row.outcome == outcome);
     let valid = with(RowOutcome::Shared).chain(with(RowOutcome::Valid));
     let valid: Vec<_> = valid.map(|it| &it.values).collect();
-    let skipped = with(RowOutcome::Unchanged).count() + blank;
+    let skipped = with(RowOutcome::Unchanged).count() + blank.count;
+    let omitted = blank.later_lines().map(|lines| t.note_blank_rows(&lines));
+    let omitted = omitted
+        .into_iter()
+        .chain(notes.iter().filter_map(|note| skipped_rows(t, note)));
     let page = PreviewPage {
         v,
         t,
@@ -259,6 +289,7 @@ pub(super) async fn preview(
             &valid.len().to_string(),
         ),
         warnings: notes.iter().filter_map(|note| warning(t, note)).collect(),
+        omitted: omitted.collect(),
         valid_count: valid.len(),
         shared: with(RowOutcome::Shared).count(),
         valid_json: serde_json::json!(valid).to_string(),
@@ -269,8 +300,7 @@ pub(super) async fn preview(
 
 fn warning(t: &ConsoleTexts, note: &Note) -> Option<String> {
     let text = match note.kind {
-        // The downloaded list of users has this column.
-        NoteKind::UnknownColumns if note.items == ["\"name\""] => return None,
+        NoteKind::UnknownColumns if note.items.iter().all(|one| is_downloaded(one)) => return None,
         NoteKind::Dates if note.column == Some(subject::DATE_COLUMN) => return None,
         NoteKind::EncodingOverridden
         | NoteKind::SheetChosen
@@ -292,8 +322,25 @@ fn warning(t: &ConsoleTexts, note: &Note) -> Option<String> {
         NoteKind::Dates => ConsoleTexts::note_dates,
         NoteKind::LostCharacters => ConsoleTexts::note_characters,
     };
+    Some(text(t, &items(note)))
+}
+
+/// Whether the downloaded list of users has this column, whose name is in quotes.
+fn is_downloaded(column: &str) -> bool {
+    readiness::MISSING_COLUMNS.contains(&column.trim_matches('"'))
+}
+
+/// Names the rows that the reader skipped.
+fn skipped_rows(t: &ConsoleTexts, note: &Note) -> Option<String> {
+    if note.kind == NoteKind::EmptyRows {
+        return Some(t.note_empty_rows(&items(note)));
+    }
+    (note.kind == NoteKind::RepeatedHeaders).then(|| t.note_repeated_headers(&items(note)))
+}
+
+fn items(note: &Note) -> String {
     let more = if note.more > 0 { ", …" } else { "" };
-    Some(text(t, &format!("{}{more}", note.items.join(", "))))
+    format!("{}{more}", note.items.join(", "))
 }
 
 fn explain(t: &ConsoleTexts, texts: &SubjectTexts, error: &ReadError) -> String {
@@ -332,5 +379,31 @@ fn leave_out_repeated_users(t: &ConsoleTexts, subject: Subject, rows: &mut [Prev
             row.outcome = RowOutcome::Problem;
             row.result = Tag::new(t.row_repeated, Tone::Bad);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::i18n::Language;
+
+    #[test]
+    fn filled_in_download_uploads_without_a_warning_and_names_its_unused_rows() {
+        let heading = readiness::MISSING_COLUMNS.join(",");
+        let file = format!(
+            "{heading}\nU1,Ann,ann@firm.example,ann.lee,,\nU2,Bo,,bo,bo@firm.example,2027-06-30\n\
+             ,,,,,\nnine@firm.example,Nine,9@firm.example,,,\n"
+        );
+        let (rows, blank, notes) = read_rows(file.into(), "", Subject::Addresses).unwrap();
+        let values: Vec<_> = rows.iter().map(|row| row.values.join(" ")).collect();
+        assert_eq!(
+            values,
+            ["U1 ann@firm.example", "nine@firm.example 9@firm.example"]
+        );
+        assert_eq!(blank.first, [(3, "U2".to_owned())]);
+        let t = ConsoleTexts::get(Language::english());
+        assert_eq!(notes.iter().find_map(|note| warning(t, note)), None);
+        let skipped = notes.iter().find_map(|note| skipped_rows(t, note));
+        assert_eq!(skipped, Some(t.note_empty_rows("4")));
     }
 }

@@ -110,7 +110,9 @@ async fn user_list_counts_sorts_filters_and_pages_in_both_directions() {
             .await
             .assert_has("Nothing found");
     }
-    let long = admin.get(&format!("/dms/users?q={}", "x".repeat(65))).await;
+    let long = admin
+        .get(&format!("/dms/users?q={}", "x".repeat(129)))
+        .await;
     long.assert_has("Enter at most 64 characters");
 
     // The list follows later changes.
@@ -147,8 +149,9 @@ async fn readiness_links_to_the_people_and_reminds_them_all_in_one_submission() 
         .assert_has("of 274");
     let file = follow(&admin, &page, "\">Download the users without").await;
     let lines: Vec<&str> = file.body.lines().collect();
-    assert_eq!((lines[0], lines.len()), ("\u{feff}id,name,email", 32));
-    assert_eq!(lines[3], r#""M010","'=Ann, ""A""","""#);
+    let heading = "\u{feff}id,name,email,login_name,second_login_name,leaving_date";
+    assert_eq!((lines[0], lines.len()), (heading, 32));
+    assert_eq!(lines[3], r#""M010","'=Ann, ""A""","","","","""#);
 
     page.assert_has("Remind 273 people");
     let sent = admin.submit(&page, &[]).await;

@@ -1,4 +1,9 @@
-//! The requests that one upload created, and which of them a checker approves.
+//! The operations that one step-up covers, as the console and the step-up's pages both need them.
+//!
+//! This file reads the requests that one upload created, and finds those that a checker approves.
+
+pub(crate) mod codes;
+pub(crate) mod suspension;
 
 use proto::admin::v1::{ChangeRequest, ChangeRequestState, ListChangeRequestsRequest};
 use serde::{Deserialize, Serialize};
