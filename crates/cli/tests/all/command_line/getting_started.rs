@@ -56,7 +56,7 @@ impl Person {
             self.seed = Seed::parse(key).ok().or(self.seed.take());
         }
         match line {
-            "Second half, from the administrator:" => Some(self.second_half.clone()),
+            "Spoken code, from the administrator:" => Some(self.second_half.clone()),
             "New password:" | "Password:" => Some(PASSWORD.to_owned()),
             "One-time code:" | "Next one-time code:" => {
                 until("the next code", || now_seconds() / 30 > self.used_step);

@@ -24,7 +24,7 @@ pub(super) async fn run(
     let output = front.output;
     let next = format!(
         "check --proof, and start again. A delegated administrator needs --portal administrators. \
-         Without a smartcard, first get a new second half: tidemark account issue-code {}",
+         Without a smartcard, first get a new spoken code: tidemark account issue-code {}",
         front.flags.user
     );
     let begun = begin(front, portal, &next).await?;
@@ -101,7 +101,7 @@ async fn begin(
         .await?;
     let (question, proof): (_, fn(String) -> request::Proof) = match flags.proof {
         Proof::SecondHalf => (
-            "Second half, from the administrator:",
+            "Spoken code, from the administrator:",
             request::Proof::SecondHalf,
         ),
         Proof::CardPassword => ("Card password:", request::Proof::CardPassword),
