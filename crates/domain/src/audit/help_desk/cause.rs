@@ -23,7 +23,8 @@ pub enum Helper {
 
 macro_rules! causes {
     ($($name:ident => $helper:ident,)*) => {
-        /// The outcome of a login or its mail, or an obstacle. Audit records store the names.
+        /// The outcome of an attempt or its mail, or an obstacle. Audit records store the names.
+        /// Those after `Other` need rules version 7, or are derived during a look-up.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
         #[allow(missing_docs, reason = "the catalogues explain each, as `why-NAME` and `fix-NAME`")]
         pub enum Cause {
@@ -108,6 +109,79 @@ causes! {
     ResetRefused => Administrators,
     ResetTooSoon => Person,
     Other => Person,
+    MailInFolder => Operators,
+    NoMailedCodes => PersonOrAdministrators,
+    Interrupted => Person,
+    ApplicationNotInSession => PersonOrOperators,
+    AlreadySetUp => PersonOrAdministrators,
+    SetUpClosed => Person,
+    SetUpOutdated => Person,
+    ActivationLimit => Person,
+    NoActivationCode => Person,
+    WrongActivationCode => Person,
+    ActivationCodeReplaced => Person,
+    ActivationCodeExpired => Person,
+    ActivationCodeUsed => Person,
+    ActivationCodeEnded => Person,
+    ActivationTriesUsed => Person,
+    NoSpokenCode => Administrators,
+    WrongSpokenCode => PersonOrAdministrators,
+    SpokenCodeExpired => Administrators,
+    SpokenCodeUsed => Administrators,
+    SpokenCodeEnded => Administrators,
+    CodesSwapped => Person,
+    WrongKindOfProof => Person,
+    WrongCurrentPassword => PersonOrAdministrators,
+    WrongSetUpCardPassword => PersonOrOperators,
+    WrongNewAppCode => Person,
+    WrongConfirmingMail => Person,
+    WrongProofCode => PersonOrAdministrators,
+    ProofCodeReused => Person,
+    PasskeyNeedsSpokenCode => Administrators,
+    PasskeyNotInSession => Person,
+    ResetNotOffered => Administrators,
+    ResetNeedsDevice => PersonOrAdministrators,
+    ResetNeedsPasskey => PersonOrAdministrators,
+    ResetAppBlocked => PersonOrAdministrators,
+    WrongRecoveryCode => PersonOrAdministrators,
+    RecoveryCodeUsed => PersonOrAdministrators,
+    NoRecoveryCodes => Administrators,
+    RecoveryCodesVoid => Administrators,
+    WrongRecoveryPassword => PersonOrAdministrators,
+    RecoveryNotOffered => Administrators,
+    WeakPassword => Person,
+    InvalidInput => Person,
+    DiscardedPassword => PersonOrAdministrators,
+    DiscardedNewPassword => PersonOrAdministrators,
+    DiscardedPasswordHeld => Operators,
+    DiscardedCardPassword => PersonOrOperators,
+    DiscardedCardBlocked => Operators,
+    DiscardedCard => Operators,
+    DiscardedApp => PersonOrAdministrators,
+    DiscardedAuthenticator => PersonOrAdministrators,
+    DiscardedNewAuthenticator => Person,
+    DiscardedOnlyAuthenticator => PersonOrAdministrators,
+    DiscardedAuthenticatorHeld => Operators,
+    DiscardedRemoval => Person,
+    RemovalStays => PersonOrAdministrators,
+    DiscardedRecoveryCodes => PersonOrAdministrators,
+    DiscardedSetUp => PersonOrAdministrators,
+    DiscardedCredentials => PersonOrAdministrators,
+    DiscardedReset => Administrators,
+    DiscardedEmail => Administrators,
+    DiscardedUnlock => Administrators,
+    DiscardedResume => Administrators,
+    DiscardedRole => Administrators,
+    DiscardedMethod => Administrators,
+    DiscardedLeavingDate => Administrators,
+    DiscardedAccount => Administrators,
+    ChangesLost => PersonOrAdministrators,
+    NewerPassword => Person,
+    NewerAuthenticator => Person,
+    NewerSetUp => Person,
+    NewerAccount => Person,
+    NewerChange => PersonOrAdministrators,
+    ShadowCopyOutdated => Person,
 }
 
 impl Cause {
@@ -129,6 +203,14 @@ impl Cause {
 
     pub(crate) fn is_lock(self) -> bool {
         matches!(self, Self::PasswordLocked | Self::CodesLocked)
+    }
+
+    /// Whether a mail with a code went out, or is about to.
+    pub(super) fn is_mailed(self) -> bool {
+        matches!(
+            self,
+            Self::MailQueued | Self::MailAccepted | Self::MailInFolder
+        )
     }
 
     /// Whether it implies a right password, although no second factor was proved.

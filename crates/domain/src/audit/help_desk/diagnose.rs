@@ -42,7 +42,7 @@ pub(crate) fn missing_credential(account: &Account, method: Method) -> Option<Ca
     }
 }
 
-pub(super) fn has_locked_codes(account: &Account, method: Method) -> bool {
+pub(crate) fn has_locked_codes(account: &Account, method: Method) -> bool {
     let otp = account.otp.as_ref().filter(|_| method == Method::Otp);
     otp.is_some_and(|otp| otp.has_authenticator() && otp.locked())
 }
@@ -79,8 +79,11 @@ pub(crate) fn mail(state: &State, login: &Login, is_sent: bool, now: UnixMs) -> 
     let otp = account.otp.as_ref()?;
     let is_expected =
         otp.channel == Channel::Email || (login.codes > 1 && otp.has(ChannelKind::Email));
-    if !is_expected || login.option.method() != Method::Otp || first_step(state, login).is_some() {
+    if login.option.method() != Method::Otp || first_step(state, login).is_some() {
         None
+    } else if !is_expected {
+        let was_requested = login.codes > 1 && state.rules().mails_next_steps();
+        was_requested.then_some(Cause::NoMailedCodes)
     } else if !account.email.as_ref()?.gets_codes(now) {
         Some(Cause::EmailJustChanged)
     } else if hold::refusal(state, account, Credential::Address).is_some() {
@@ -156,7 +159,7 @@ pub(crate) fn passkey(state: &State, account: &Account, used: Option<Assertion>)
     clippy::wildcard_enum_match_arm,
     reason = "the other faults of a chain share one remedy"
 )]
-pub(super) fn card(why: CardRejection) -> Cause {
+pub(crate) fn card(why: CardRejection) -> Cause {
     match why {
         CardRejection::NoProof => Cause::CardMissing,
         CardRejection::ChallengeExpired => Cause::Expired,

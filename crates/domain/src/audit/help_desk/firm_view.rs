@@ -3,6 +3,7 @@
 //! An administrator could otherwise try a colleague's password, and read whether it was right. The
 //! help desk gives that verdict instead, because its look-up notifies the owner.
 
+use super::set_up::is_set_up_step;
 use super::{Attempt, Cause};
 use crate::audit::{Kind, Row, Verdict};
 use crate::primitives::digest::Digest;
@@ -25,6 +26,11 @@ pub fn firm_view(row: &Row) -> Option<Row> {
     {
         withhold(attempt);
     }
+    if let Some(attempt) = &mut view.attempt
+        && is_set_up_step(row.kind)
+    {
+        withhold_set_up(attempt, &row.verdict);
+    }
     // A lock fails the first step whatever the password.
     let cause = row.attempt.as_ref().and_then(|attempt| attempt.cause);
     let is_locked = cause.is_some_and(Cause::is_lock);
@@ -40,7 +46,17 @@ fn needs_right_password(row: &Row) -> bool {
     let subject = row.detail.as_deref().and_then(|it| it.split(' ').next());
     row.kind == Kind::PasswordRehashed
         || (row.kind == Kind::CodeMailed && is_in_login)
-        || (is_notice && subject == Some("password-confirmed"))
+        || (is_notice && matches!(subject, Some("password-confirmed" | "login-next-step")))
+}
+
+/// Only the help desk, whose look-ups are counted, learns which proof of a set-up was wrong.
+fn withhold_set_up(attempt: &mut Attempt, verdict: &Verdict) {
+    attempt.mail = None;
+    match verdict {
+        Verdict::Done => attempt.cause = None,
+        Verdict::Failed => attempt.cause = attempt.cause.and(Some(Cause::ProofRejected)),
+        Verdict::Rejected(_) => {}
+    }
 }
 
 fn withhold(attempt: &mut Attempt) {

@@ -1,5 +1,7 @@
 //! Joins an account's audit records into attempts, as a help desk may see them.
 
+use std::cmp::Reverse;
+
 use super::{Attempt, Cause, diagnose, obstacles};
 use crate::audit::{Kind, Row, Verdict};
 use crate::auth::factor::Method;
@@ -22,7 +24,7 @@ pub struct AttemptSummary<'a> {
 }
 
 /// Summarises an account's records, which come newest first. Each refusal is one attempt, and so is
-/// each login that had none.
+/// each login that had none, and each request for an activation code.
 #[must_use]
 pub fn summarise<'a>(
     rows: &'a [Row],
@@ -34,12 +36,29 @@ pub fn summarise<'a>(
             .filter_map(|row| Some((row, row.attempt.as_deref()?)))
     };
     let mut found: Vec<AttemptSummary<'a>> = Vec::new();
+    // The reports on activation codes whose requests are further down.
+    let mut reports: Vec<AttemptSummary<'a>> = Vec::new();
     for (position, (row, facts)) in steps().enumerate() {
         let is_same_login = |other: &Attempt| facts.login.is_some() && other.login == facts.login;
         let is_continued = found.iter().any(|later| is_same_login(later.facts));
         let is_side_step =
             matches!(row.kind, Kind::CodeMailed | Kind::CodeResent) && facts.login.is_some();
         if facts.reference.is_none() && (is_continued || is_side_step) {
+            continue;
+        }
+        if row.kind == Kind::CodeMailed {
+            reports.push(AttemptSummary::new(row, facts, None));
+            continue;
+        }
+        if row.kind == Kind::ActivationRequested && facts.mail.is_some() {
+            let request = AttemptSummary::new(row, facts, None);
+            let cause = reports.pop().map_or(request.cause, |report| report.cause);
+            found.push(AttemptSummary { cause, ..request });
+            continue;
+        }
+        // A shadow drill's branch also refuses every login that the main line has refused.
+        let was_accepted = |(other, its): (&Row, &Attempt)| is_success(other) && is_same_login(its);
+        if facts.cause == Some(Cause::ShadowCopyOutdated) && !steps().any(was_accepted) {
             continue;
         }
         // A code that was requested after a refusal does not explain it.
@@ -60,14 +79,21 @@ pub fn summarise<'a>(
         let mail = related.find_map(|(_, other)| other.mail);
         found.push(AttemptSummary::new(row, facts, mail).unless_guessed_at(account, now));
     }
+    // Before rules version 7, the request for an activation code is not an attempt.
+    found.extend(reports);
+    found.sort_by_key(|one| Reverse(one.row.at));
     found
+}
+
+fn is_success(row: &Row) -> bool {
+    row.kind == Kind::LoginVerified && row.verdict == Verdict::Done
 }
 
 impl<'a> AttemptSummary<'a> {
     fn new(row: &'a Row, facts: &'a Attempt, mut mail: Option<Cause>) -> Self {
         let mut cause = match (facts.cause, row.method) {
             (Some(cause), _) => cause,
-            _ if row.kind == Kind::LoginVerified && row.verdict == Verdict::Done => Cause::LoggedIn,
+            _ if is_success(row) => Cause::LoggedIn,
             (None, Some(Method::Smartcard)) => Cause::CardMissing,
             (None, Some(Method::Otp)) => Cause::NoSecondFactor,
             (None, None) => facts.mail.unwrap_or(Cause::Other),
@@ -81,8 +107,7 @@ impl<'a> AttemptSummary<'a> {
             false => cause.follows_right_password() || mail.is_some(),
         };
         if matches!(cause, Cause::NoSecondFactor | Cause::WrongMailedCode) {
-            let failure =
-                mail.take_if(|fate| !matches!(fate, Cause::MailQueued | Cause::MailAccepted));
+            let failure = mail.take_if(|fate| !fate.is_mailed());
             cause = failure.unwrap_or(cause);
         }
         Self {

@@ -3,11 +3,14 @@
 mod cause;
 mod command;
 pub(crate) mod diagnose;
+pub mod discards;
 mod firm_view;
 pub mod history;
 pub mod obstacles;
 mod reference;
+pub mod refine;
 pub mod right;
+pub(crate) mod set_up;
 
 use serde::{Deserialize, Serialize};
 
@@ -15,6 +18,7 @@ pub use cause::{Cause, Helper};
 pub use command::{LOOK_UPS_PER_HOUR_MAX, LookUp, Observation, Reader, Report};
 pub use firm_view::firm_view;
 pub use reference::Reference;
+pub use set_up::is_set_up_step;
 
 use crate::auth::token::Token;
 use crate::directory::account::{Account, Class};

@@ -8,6 +8,7 @@ use crate::auth::factor::{ChannelKind, Factor, Method};
 use crate::auth::migration;
 use crate::directory::account::{Account, Status};
 use crate::primitives::time::UnixMs;
+use crate::schedule::calendar::Initiation;
 use crate::sso::application::Settings;
 use crate::state::State;
 
@@ -27,7 +28,7 @@ pub struct Obstacle {
 pub fn wait_end(account: &Account, method: Method, now: UnixMs) -> Option<UnixMs> {
     let attempts = account.attempts.get(&method)?;
     std::iter::once(attempts)
-        .chain(attempts.by_name.as_deref())
+        .chain(attempts.named())
         .flat_map(|counters| {
             let addresses = counters.known.keys().copied().map(Some).chain([None]);
             addresses.filter_map(move |address| counters.wait_until(address, now))
@@ -73,6 +74,9 @@ pub fn list(state: &State, account: &Account, now: UnixMs) -> Vec<Obstacle> {
             next.as_ref().map(|(_, opens)| *opens),
         );
     }
+    let denies_set_up = matches!(&session, Ok(open) if open.initiation == Initiation::Deny);
+    let must_wait = denies_set_up && account.set_up().is_some();
+    add(must_wait.then_some(Cause::SetUpClosed), None, None);
     let is_excluded = session.is_ok_and(|open| !migration::is_admitted(state, account, open));
     add(is_excluded.then_some(Cause::NotEnrolled), None, None);
     let card = account.card.as_ref().map(|_| Method::Smartcard);
@@ -101,6 +105,20 @@ pub fn list(state: &State, account: &Account, now: UnixMs) -> Vec<Obstacle> {
         let wait = wait_end(account, method, now).filter(|_| !account.locked(method));
         add(wait.map(|_| Cause::Waiting), wait);
     }
+    found.extend(of_authenticators(state, account, now));
+    found
+}
+
+/// Lists the obstacles that concern only some of the account's authenticators.
+fn of_authenticators(state: &State, account: &Account, now: UnixMs) -> Vec<Obstacle> {
+    let mut found = Vec::new();
+    let mut add = |cause: Option<Cause>, method, until| {
+        found.extend(cause.map(|cause| Obstacle {
+            cause,
+            method,
+            until,
+        }));
+    };
     let otp = account.otp.as_deref();
     let has = |kind| otp.is_some_and(|otp| otp.has(kind));
     let needs_mail = has(ChannelKind::Email) || account.set_up().is_some();

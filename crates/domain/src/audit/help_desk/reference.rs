@@ -20,12 +20,20 @@ const SECONDS: u64 = 10_000_000;
 /// The age up to which a reference is found. The rest of the cycle allows for a repaired clock.
 const AGE_S_MAX: u64 = 100 * 86_400;
 const SUFFIXES: u64 = 100_000;
-/// Lower suffixes index `UNRECORDED`.
+/// Lower suffixes index `UNRECORDED`, so new causes go at its end.
 const RESERVED: u64 = 100;
-const UNRECORDED: [Cause; 3] = [
+const UNRECORDED: [Cause; 11] = [
     Cause::TooManyAttempts,
     Cause::SessionClosed,
     Cause::Unavailable,
+    Cause::Expired,
+    Cause::WeakPassword,
+    Cause::InvalidInput,
+    Cause::RecoveryNotOffered,
+    Cause::ResetNotOffered,
+    Cause::PasskeyNotInSession,
+    Cause::MethodOff,
+    Cause::Other,
 ];
 
 /// A refusal's reference, written `1234-5678-9012`.

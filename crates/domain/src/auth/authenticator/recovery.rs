@@ -14,6 +14,7 @@ use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::rules::Rules;
 use crate::apply::{Context, Effect};
 use crate::audit::Kind;
+use crate::audit::help_desk::{diagnose, set_up};
 use crate::auth::change::{self, PROCEDURES_MAX, Procedure};
 use crate::auth::factor::{Method, NewChannel, Otp, Verdict};
 use crate::auth::initiation::SetUpTarget;
@@ -40,6 +41,10 @@ pub struct RecoveryCodes {
     pub created_at: UnixMs,
     /// `Header::recovery_generation` at that time. The codes are void once it differs.
     pub generation: u64,
+    /// The hashes of the used codes, which only the help desk tells from wrong ones. It needs rules
+    /// version 7.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub spent: BTreeSet<Digest>,
 }
 
 impl RecoveryCodes {
@@ -87,6 +92,7 @@ pub(crate) fn set(
         hashes,
         created_at: now,
         generation: state.header.recovery_generation,
+        spent: BTreeSet::new(),
     });
     Ok(())
 }
@@ -109,7 +115,7 @@ pub struct Recovery {
     pub address: Option<IpAddr>,
     /// The result of checking the password for OTP logins.
     pub verdict: Verdict,
-    /// The hash of the entered code; `None` if the text was no code.
+    /// The hash of the entered code; `None` if the account belongs to the other portal.
     pub code: Option<Digest>,
     /// The authenticator to set up.
     pub channel: NewChannel,
@@ -136,8 +142,10 @@ pub(crate) fn begin(state: &mut State, context: &Context<'_>, request: &Recovery
     let holder = holder.cloned();
     let verdict = holder.as_ref().map_or(Verdict::Wrong, |_| request.verdict);
     let attempt = (subject, Method::Otp, request.address);
+    let cause = set_up::recovery(state, request, &front_end);
     let right = login::check_password(state, now, attempt, verdict);
     let Some(mut account) = holder.filter(|_| right.is_some()) else {
+        let event = set_up::with_cause(state, event, cause);
         return Effect::failed(Answer::CredentialsRejected, event);
     };
     // The person is authenticated. These refusals leave the code unspent.
@@ -146,6 +154,8 @@ pub(crate) fn begin(state: &mut State, context: &Context<'_>, request: &Recovery
         .or_else(|| hold::login_refusal(state, &account, Method::Otp))
         .or_else(|| hold::refusal(state, &account, Credential::RecoveryCodes));
     if let Some(rejection) = refusal {
+        let cause = diagnose::account_refusal(state, &account, &rejection, now);
+        let event = set_up::with_cause(state, event, cause);
         return Effect::rejected(rejection, event);
     }
     if request.channel != NewChannel::Passkey
@@ -160,6 +170,8 @@ pub(crate) fn begin(state: &mut State, context: &Context<'_>, request: &Recovery
     let codes = account.otp.as_mut();
     if let Some(codes) = codes.and_then(|otp| otp.inventory.recovery.as_mut()) {
         codes.hashes.retain(|hash| Some(*hash) != request.code);
+        let spent = request.code.filter(|_| state.rules().diagnoses_set_ups());
+        codes.spent.extend(spent);
     }
     let ends_at = now.plus(state.policy.code_life_ms);
     state.short_lived.procedures.set(Procedure {

@@ -6,13 +6,14 @@ use super::{HOUR_MS, TRIES_MAX};
 use crate::apply::outcome::Answer;
 use crate::apply::{Context, Effect};
 use crate::audit::Kind;
+use crate::audit::help_desk::{Cause, set_up};
 use crate::auth::factor::Sealed;
 use crate::auth::login::{self, Subject};
 use crate::directory::account::Account;
+use crate::directory::notice::next_step;
 use crate::primitives::id::{AccountId, FrontEndId};
 use crate::primitives::table::{Expires, Record};
 use crate::primitives::time::UnixMs;
-use crate::removal::hold::{self, Credential};
 use crate::state::State;
 
 /// An account's unused activation codes, which let its owner set up 2FA.
@@ -109,6 +110,9 @@ impl Activation {
     }
 }
 
+/// Returns why an account that may log in has no use for a mailed code.
+pub(super) type UseCheck = fn(&State, &Account) -> Option<Cause>;
+
 /// Stores an activation code if the account can use one at this front end. The caller gets the
 /// same response either way (R8).
 pub(super) fn request(
@@ -117,44 +121,60 @@ pub(super) fn request(
     front_end: &FrontEndId,
     subject: &Subject,
     (code, nonce): (Option<&Sealed>, [u8; 16]),
-    can_use: fn(&State, &Account) -> bool,
+    check_use: UseCheck,
 ) -> Effect {
-    let event = login::event_about(state, Kind::ActivationRequested, subject);
+    let mut event = login::event_about(state, Kind::ActivationRequested, subject);
     let now = context.now;
     let ends_at = now.plus(state.policy.activation_life_ms);
-    let account = subject
-        .account()
-        .and_then(|id| state.account(id))
-        .filter(|account| login::may_set_up(state, account))
-        .filter(|account| login::serves_class(state, front_end, account.class))
-        .filter(|account| can_use(state, account))
-        .filter(|account| hold::refusal(state, account, Credential::Address).is_none())
-        .filter(|account| {
-            account
-                .email
-                .as_ref()
-                .is_some_and(|email| email.gets_codes(now))
-        });
     let mut send_code = false;
-    if let (Some(account), Some(code)) = (account, code) {
-        let mut activation = state
-            .activation(&account.id, now)
-            .cloned()
-            .unwrap_or_else(|| Activation::new(account.id.clone(), now));
-        if now.since(activation.hour_began) >= HOUR_MS {
-            activation.hour_began = now;
-            activation.mailed_count = 0;
+    if let Some(account) = subject.account().and_then(|id| state.account(id)).cloned() {
+        let obstacle = set_up::blocked(state, &account)
+            .or_else(|| check_use(state, &account))
+            .or_else(|| set_up::address(state, &account, now));
+        // The server passes no code for an account of the other portal.
+        let code = code.filter(|_| login::serves_class(state, front_end, account.class));
+        let stored = match (obstacle, code) {
+            (Some(cause), _) => Err(cause),
+            (None, None) => Err(Cause::WrongPortal),
+            (None, Some(code)) => store(state, &account.id, code, Challenge { nonce, ends_at }),
+        };
+        send_code = stored.is_ok();
+        if state.rules().diagnoses_set_ups() {
+            event.attempt.cause = stored.err();
+            event.attempt.mail = send_code.then_some(Cause::MailQueued);
         }
-        if activation.mailed_count < state.policy.activations_an_hour {
-            activation.mailed = Some(code.clone());
-            activation.serial = activation.serial.saturating_add(1);
-            activation.mailed_ends = ends_at;
-            activation.challenge = Some(Challenge { nonce, ends_at });
-            activation.mailed_count = activation.mailed_count.saturating_add(1);
-            activation.tries = 0;
-            state.short_lived.activations.set(activation);
-            send_code = true;
+        if let Err(cause) = stored {
+            next_step::after_request(state, &account, cause);
         }
     }
     Effect::done(Answer::ActivationNoted { send_code, ends_at }, event)
+}
+
+/// Replaces the account's mailed code, unless it has had its codes for the hour.
+fn store(
+    state: &mut State,
+    account: &AccountId,
+    code: &Sealed,
+    challenge: Challenge,
+) -> Result<(), Cause> {
+    let now = state.header.clock;
+    let mut activation = state
+        .activation(account, now)
+        .cloned()
+        .unwrap_or_else(|| Activation::new(account.clone(), now));
+    if now.since(activation.hour_began) >= HOUR_MS {
+        activation.hour_began = now;
+        activation.mailed_count = 0;
+    }
+    if activation.mailed_count >= state.policy.activations_an_hour {
+        return Err(Cause::ActivationLimit);
+    }
+    activation.mailed = Some(code.clone());
+    activation.serial = activation.serial.saturating_add(1);
+    activation.mailed_ends = challenge.ends_at;
+    activation.challenge = Some(challenge);
+    activation.mailed_count = activation.mailed_count.saturating_add(1);
+    activation.tries = 0;
+    state.short_lived.activations.set(activation);
+    Ok(())
 }

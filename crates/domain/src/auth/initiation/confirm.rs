@@ -3,16 +3,17 @@
 use super::{SetUpTarget, sets_up_missing_factor};
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
+use crate::audit::help_desk::{Cause, set_up};
 use crate::audit::{Event, Kind};
 use crate::auth::authenticator::{
     self, Additions, Authenticator, AuthenticatorId, FactorProof, Inventory, recovery,
 };
 use crate::auth::change::{self, compromise};
 use crate::auth::factor::{Channel, ChannelKind, Method, NewChannel, Otp, Sealed};
-use crate::auth::login;
+use crate::auth::login::{self, Subject};
 use crate::auth::used_steps;
 use crate::directory::account::{Account, SetUp};
-use crate::primitives::id::{FrontEndId, ProcedureId};
+use crate::primitives::id::{AccountId, FrontEndId, ProcedureId};
 use crate::primitives::time::UnixMs;
 use crate::removal::hold::{self, Credential};
 use crate::state::State;
@@ -55,17 +56,13 @@ pub(super) fn confirm(
         .filter(|account| account.passwords_set == *passwords_set)
         .cloned();
     let Some(mut account) = account else {
+        let event = outdated(state, &procedure.account);
         return Effect::rejected(Rejection::ProcedureEnded, event);
     };
     let now = context.now;
-    let kind = match account.set_up() {
-        _ if is_recovery => Kind::ChannelReplaced,
-        _ if !account.is_initiated() => Kind::Initiated,
-        Some(SetUp::Password) => Kind::PasswordChanged,
-        Some(SetUp::Channel) => Kind::ChannelReplaced,
-        Some(SetUp::Both) | None => Kind::Initiated,
-    };
+    let kind = audit_kind(&account, is_recovery);
     let event = Event::for_account(kind, &account).by(&account.id);
+    let cause = set_up::last_proof(&account, setting, input.proof);
     let attempt = match (setting, input.password, account.otp.is_some()) {
         (SetUpTarget::Channel(channel), Some(_), false)
         | (SetUpTarget::Channel(channel) | SetUpTarget::Recovery(channel), None, true) => {
@@ -93,6 +90,7 @@ pub(super) fn confirm(
         Ok(Some(set)) => set,
         Ok(None) => {
             change::count_failure(state, procedure);
+            let event = set_up::with_cause(state, event, cause);
             return Effect::failed(Answer::CredentialsRejected, event);
         }
         Err(rejection) => return Effect::rejected(rejection, event),
@@ -136,6 +134,25 @@ pub(super) fn confirm(
     effect.events.extend(removals);
     effect.holds_secret = !codes.is_empty();
     effect
+}
+
+fn audit_kind(account: &Account, is_recovery: bool) -> Kind {
+    match account.set_up() {
+        _ if is_recovery => Kind::ChannelReplaced,
+        _ if !account.is_initiated() => Kind::Initiated,
+        Some(SetUp::Password) => Kind::PasswordChanged,
+        Some(SetUp::Channel) => Kind::ChannelReplaced,
+        Some(SetUp::Both) | None => Kind::Initiated,
+    }
+}
+
+/// The event of a set-up that a later change to its account has ended.
+fn outdated(state: &State, id: &AccountId) -> Event {
+    let event = set_up::event(state, Kind::Initiated, Some(&Subject::Known(id.clone())));
+    let blocked = state
+        .account(id)
+        .and_then(|one| set_up::blocked(state, one));
+    set_up::with_cause(state, event, blocked.unwrap_or(Cause::SetUpOutdated))
 }
 
 fn with_new_channel(

@@ -12,13 +12,13 @@ use crate::apply::descriptor::{Descriptor, Removes, declare};
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::rules::V6;
 use crate::apply::{Context, Effect};
-use crate::audit::help_desk::Cause;
+use crate::audit::help_desk::{Cause, diagnose, set_up};
 use crate::audit::{Event, Kind};
 use crate::auth::authenticator::passkey::{self, Assertion, UsedChallenge};
 use crate::auth::authenticator::{AuthenticatorId, allow_list, with_facts};
 use crate::auth::card::{self, CardRejection};
 use crate::auth::change::{self, PROCEDURES_MAX, Procedure};
-use crate::auth::factor::{CardProof, ChannelKind, CodeProof, Method, Sealed};
+use crate::auth::factor::{CardProof, ChannelKind, CodeProof, Method, Otp, Sealed};
 use crate::auth::login::{self, Subject};
 use crate::auth::{migration, used_steps};
 use crate::directory::account::{Account, By};
@@ -100,6 +100,18 @@ pub enum DeviceProof {
 }
 
 impl Command {
+    /// The claimed user id, if this step has one.
+    pub(super) fn subject(&self) -> Option<&Subject> {
+        match self {
+            Self::Request { subject, .. }
+            | Self::Begin {
+                proof: ResetProof::Mailed { subject, .. },
+                ..
+            } => Some(subject),
+            Self::Begin { .. } | Self::Confirm { .. } => None,
+        }
+    }
+
     pub(super) fn descriptor(&self) -> Descriptor<'_> {
         match self {
             Self::Request { code, .. } => declare(
@@ -152,10 +164,85 @@ fn has_new_address(state: &State, account: &Account) -> bool {
 }
 
 fn refusal_cause(state: &State, account: &Account) -> Cause {
-    match has_new_address(state, account) {
-        true => Cause::ResetTooSoon,
-        false => Cause::ResetRefused,
+    let is_too_soon = has_new_address(state, account);
+    if !state.rules().diagnoses_set_ups() {
+        return if is_too_soon {
+            Cause::ResetTooSoon
+        } else {
+            Cause::ResetRefused
+        };
     }
+    let is_held = hold::on_account(state, account).next().is_some()
+        || hold::login_refusal(state, account, Method::Otp).is_some();
+    let missing = diagnose::missing_credential(account, Method::Otp);
+    set_up::blocked(state, account)
+        .or(missing.filter(|_| account.set_up().is_some()))
+        .or(is_held.then_some(Cause::OnHold))
+        .or(is_too_soon.then_some(Cause::ResetTooSoon))
+        .or(is_eligible(state, account).then_some(Cause::ResetNeedsDevice))
+        .unwrap_or(Cause::ResetRefused)
+}
+
+/// The cause of a refusal that follows a right proof.
+fn proved_cause(state: &State, account: &Account, why: &Rejection) -> Cause {
+    if *why == Rejection::PasswordResetRefused || !state.rules().diagnoses_set_ups() {
+        refusal_cause(state, account)
+    } else if matches!(
+        why,
+        Rejection::PasswordRequired | Rejection::PhishingResistantRequired
+    ) {
+        Cause::ResetNeedsPasskey
+    } else {
+        diagnose::account_refusal(state, account, why, state.header.clock)
+    }
+}
+
+/// The cause to record if the proof is wrong. Call it before the proof is used or counted.
+fn proof_cause(state: &State, proof: &ResetProof) -> Cause {
+    match proof {
+        ResetProof::Passkey { signed, .. } => signed
+            .as_ref()
+            .and_then(|(id, used)| diagnose::passkey(state, state.account(id)?, Some(*used)))
+            .unwrap_or(Cause::PasskeyUnknown),
+        ResetProof::Mailed {
+            subject,
+            serial,
+            matched,
+            device,
+        } => {
+            let Some(account) = subject.account().and_then(|id| state.account(id)) else {
+                return Cause::UnknownUser;
+            };
+            check_use(state, account)
+                .or_else(|| set_up::address(state, account, state.header.clock))
+                .or_else(|| set_up::mailed_code(state, account, *serial, *matched))
+                .unwrap_or_else(|| device_cause(state, account, device))
+        }
+    }
+}
+
+fn device_cause(state: &State, account: &Account, device: &DeviceProof) -> Cause {
+    match (device, account.otp.as_deref()) {
+        (DeviceProof::RejectedCard(why), _) => diagnose::card(*why),
+        (DeviceProof::Card(shown), _) => {
+            let checked = card::check(state, account, shown.as_ref(), state.header.clock);
+            checked.err().map_or(Cause::WrongPortal, diagnose::card)
+        }
+        (DeviceProof::App(_), Some(otp)) if wrong_codes(otp) >= WRONG_CODES_MAX => {
+            Cause::ResetAppBlocked
+        }
+        (DeviceProof::App(code), Some(otp)) if otp.has(ChannelKind::Authenticator) => {
+            set_up::own_code(account, *code)
+        }
+        (DeviceProof::App(_), _) => Cause::ResetNeedsDevice,
+    }
+}
+
+/// The number of wrong app codes that were entered to reset the current password.
+fn wrong_codes(otp: &Otp) -> u32 {
+    let counted = otp.inventory.reset_failures;
+    let counted = counted.filter(|(version, _)| *version == otp.password.version);
+    counted.map_or(0, |(_, count)| count)
 }
 
 /// Whether nothing about the account itself calls for an administrator.
@@ -179,10 +266,15 @@ fn can_use_mailed_code(state: &State, account: &Account) -> bool {
     is_eligible(state, account) && (has_app || account.card.is_some())
 }
 
-/// Tells the help desk why no code is mailed. The person's response is the same either way.
-fn unmailed_cause(state: &State, subject: &Subject) -> Option<Cause> {
-    let account = state.account(subject.account()?)?;
+/// Returns why no code is mailed to the account. The person's response is the same either way.
+fn check_use(state: &State, account: &Account) -> Option<Cause> {
     (!can_use_mailed_code(state, account)).then(|| refusal_cause(state, account))
+}
+
+/// The only cause that rules version 6 records for a request or a mailed proof.
+fn older_cause(state: &State, subject: &Subject) -> Option<Cause> {
+    let account = state.account(subject.account()?)?;
+    check_use(state, account).filter(|_| !state.rules().diagnoses_set_ups())
 }
 
 pub(super) fn apply(
@@ -205,10 +297,10 @@ pub(super) fn apply(
                 front_end,
                 subject,
                 (code.as_ref(), *nonce),
-                can_use_mailed_code,
+                check_use,
             );
             for event in &mut effect.events {
-                event.attempt.cause = unmailed_cause(state, subject);
+                event.attempt.cause = event.attempt.cause.or(older_cause(state, subject));
             }
             Ok(effect)
         }
@@ -220,7 +312,10 @@ pub(super) fn apply(
             password,
         } => confirm(state, context, (front_end, procedure), password.as_ref()),
     });
-    applied.unwrap_or_else(|why| Effect::rejected(why, Event::new(command.descriptor().kind)))
+    applied.unwrap_or_else(|why| {
+        let event = set_up::event(state, command.descriptor().kind, command.subject());
+        Effect::rejected(why, event)
+    })
 }
 
 /// A person whose proof was right, and is now used up.
@@ -242,6 +337,7 @@ fn begin(
         return Err(Rejection::TooMany);
     }
     let mut event = Event::new(Kind::PasswordResetBegun);
+    let cause = proof_cause(state, proof);
     let person = match proof {
         ResetProof::Passkey {
             challenge,
@@ -264,8 +360,8 @@ fn begin(
             if matches!(device, DeviceProof::App(_)) {
                 used_steps::check_not_paused(state, context.now)?;
             }
-            event = login::event_about(state, event.kind, subject)
-                .cause(unmailed_cause(state, subject));
+            event =
+                login::event_about(state, event.kind, subject).cause(older_cause(state, subject));
             if let DeviceProof::RejectedCard(reason) = device {
                 event = card::with_reason(state, event, Some(*reason));
             }
@@ -277,6 +373,7 @@ fn begin(
     let Some(person) =
         person.filter(|one| login::serves_class(state, front_end, one.account.class))
     else {
+        let event = set_up::with_cause(state, event, cause);
         return Ok(Effect::failed(Answer::CredentialsRejected, event));
     };
     let (account, proved) = (&person.account, person.authenticator);
@@ -292,7 +389,7 @@ fn begin(
     {
         let event = event
             .detail(format!("refused: {}", refusal.code()))
-            .cause(refusal_cause(state, account));
+            .cause(proved_cause(state, account, &refusal));
         return Ok(Effect::failed(Answer::Refused(Box::new(refusal)), event));
     }
     let ends_at = context.now.plus(state.policy.code_life_ms);
@@ -361,11 +458,7 @@ fn use_mailed_code(
 
 fn use_app_code(state: &State, account: &mut Account, code: CodeProof) -> Option<AuthenticatorId> {
     let (otp, now) = (account.otp.as_mut()?, state.header.clock);
-    let counted = otp
-        .inventory
-        .reset_failures
-        .filter(|(version, _)| *version == otp.password.version);
-    let wrong = counted.map_or(0, |(_, count)| count);
+    let wrong = wrong_codes(otp);
     let steps = used_steps::window_of(state, &account.id, now);
     let app = otp
         .check_code(code, steps, false)
@@ -435,6 +528,7 @@ fn confirm(
         .by(&account.id)
         .detail("forgotten password");
     if let Err(rejection) = check_person(state, context, account, proved) {
+        let event = set_up::with_cause(state, event, proved_cause(state, account, &rejection));
         return Ok(Effect::rejected(rejection, event));
     }
     let mut account = account.clone();

@@ -25,9 +25,10 @@ use crate::apply::descriptor::{
     declare,
 };
 use crate::apply::outcome::{Answer, Rejection};
-use crate::apply::rules::{V1, V2, V5, V6, for_card, for_code};
+use crate::apply::rules::{V1, V2, V5, V6, V7, for_card, for_code};
 use crate::apply::{Context, Effect};
-use crate::audit::{Event, Kind};
+use crate::audit::Kind;
+use crate::audit::help_desk::{Cause, diagnose, set_up};
 use crate::auth::authenticator::recovery::{self, Recovery};
 use crate::auth::authenticator::{Additions, AuthenticatorId, FactorProof, passkey};
 use crate::auth::card::{self, CardRejection};
@@ -86,6 +87,9 @@ pub enum SecondProof {
         /// Whether the entered value matches the administrator's half of the code.
         matched: bool,
     },
+    /// The spoken code was entered as the activation code, or the reverse. It counts as a wrong
+    /// spoken code, and needs rules version 7.
+    Swapped,
 }
 
 /// The kind of `SecondProof` that an account accepts.
@@ -172,6 +176,16 @@ pub enum Command {
 }
 
 impl Command {
+    /// The claimed user id, if this step has one.
+    fn subject(&self) -> Option<&Subject> {
+        match self {
+            Self::Request { subject, .. } | Self::Begin { subject, .. } => Some(subject),
+            Self::Recover(request) => Some(&request.subject),
+            Self::Forgotten(step) => step.subject(),
+            Self::Confirm { .. } | Self::ConfirmWith { .. } => None,
+        }
+    }
+
     pub(crate) fn descriptor(&self) -> Descriptor<'_> {
         match self {
             Self::Forgotten(step) => step.descriptor(),
@@ -182,6 +196,7 @@ impl Command {
                 setting, second, ..
             } => {
                 let rules = match (setting, second) {
+                    (_, SecondProof::Swapped) => V7,
                     (SetUpTarget::ForgottenPassword(_), _) => V6,
                     (SetUpTarget::Channel(NewChannel::Passkey) | SetUpTarget::Recovery(_), _)
                     | (_, SecondProof::PasswordAndHalf { .. }) => V5,
@@ -234,7 +249,8 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
     let front_end = match may_initiate(state, context, command) {
         Ok(front_end) => front_end.clone(),
         Err(rejection) => {
-            return Effect::rejected(rejection, Event::new(command.descriptor().kind));
+            let event = set_up::event(state, command.descriptor().kind, command.subject());
+            return Effect::rejected(rejection, event);
         }
     };
     match command {
@@ -248,7 +264,7 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
             &front_end,
             subject,
             (code.as_ref(), *nonce),
-            |_, account| account.set_up().is_some(),
+            |_, account| set_up::needless(account),
         ),
         Command::Forgotten(step) => forgotten::apply(state, context, &front_end, step),
         Command::Begin {
@@ -263,9 +279,12 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
             let opened = Procedure {
                 id: *procedure,
                 account: match subject {
-                    Subject::Known(id) | Subject::Named(id) => id.clone(),
+                    Subject::Known(id) | Subject::Named(id) | Subject::SecondNamed(id) => {
+                        id.clone()
+                    }
                     Subject::Unknown(_) => {
                         let event = login::event_about(state, Kind::InitiationBegun, subject);
+                        let event = set_up::with_cause(state, event, Cause::UnknownUser);
                         return Effect::failed(Answer::CredentialsRejected, event);
                     }
                 },
@@ -361,6 +380,8 @@ fn begin(
     if state.short_lived.procedures.len() >= PROCEDURES_MAX {
         return Effect::rejected(Rejection::TooMany, event);
     }
+    let cause = first_proof_cause(state, &procedure, proofs, now);
+    let unproved = set_up::with_cause(state, event.clone(), cause);
     let account = state
         .account(&procedure.account)
         .filter(|account| login::may_set_up(state, account))
@@ -372,7 +393,7 @@ fn begin(
         .filter(|activation| activation.serial == proofs.serial)
         .cloned();
     let (Some(mut account), Some(mut activation)) = (account, activation) else {
-        return Effect::failed(Answer::CredentialsRejected, event);
+        return Effect::failed(Answer::CredentialsRejected, unproved);
     };
     // Check the mailed code first. Throttling or counting a password failure for someone without
     // that code would reveal that the account exists (S23).
@@ -380,7 +401,7 @@ fn begin(
     if !code_right {
         activation.tries = activation.tries.saturating_add(1);
         state.short_lived.activations.set(activation);
-        return Effect::failed(Answer::CredentialsRejected, event);
+        return Effect::failed(Answer::CredentialsRejected, unproved);
     }
     if let change::Kind::SetUp {
         setting: SetUpTarget::Channel(channel),
@@ -398,10 +419,13 @@ fn begin(
     {
         return Effect::rejected(Rejection::RateLimited { until }, event);
     }
+    // A wrong password may cause a lock, so diagnose before it is counted.
+    let cause = set_up::second_proof(state, &account, &activation, proofs.second);
     let second_right = second_proof::second_right(state, &mut account, &activation, proofs, now);
     if !second_right {
         let reason = proofs.second.card_rejection(state, &account, now);
         let event = card::with_reason(state, event, reason);
+        let event = set_up::with_cause(state, event, reason.map_or(cause, diagnose::card));
         activation.tries = activation.tries.saturating_add(1);
         state.short_lived.activations.set(activation);
         state.put_account(account);
@@ -416,6 +440,27 @@ fn begin(
     Effect::done(Answer::ProcedureOpened { ends_at }, event).with_secret()
 }
 
+/// The cause to record if the set-up fails before its second credential is checked.
+fn first_proof_cause(
+    state: &State,
+    procedure: &Procedure,
+    proofs: &ActivationProofs<'_>,
+    now: UnixMs,
+) -> Cause {
+    let Some(account) = state.account(&procedure.account) else {
+        return Cause::UnknownUser;
+    };
+    let is_served = login::serves_class(state, &procedure.front_end, account.class);
+    let is_swapped = *proofs.second == SecondProof::Swapped && !proofs.code_matched;
+    set_up::blocked(state, account)
+        .or_else(|| set_up::needless(account))
+        .or_else(|| set_up::address(state, account, now))
+        .or_else(|| (!is_served).then_some(Cause::WrongPortal))
+        .or_else(|| is_swapped.then_some(Cause::CodesSwapped))
+        .or_else(|| set_up::mailed_code(state, account, proofs.serial, proofs.code_matched))
+        .unwrap_or(Cause::SetUpOutdated)
+}
+
 impl SecondProof {
     /// Whether a false site could not have collected this credential from the person alone.
     fn resists_phishing(&self) -> bool {
@@ -423,11 +468,14 @@ impl SecondProof {
     }
 
     /// If this credential is a password, returns the login method that it belongs to.
-    fn password_method(&self) -> Option<Method> {
+    pub(crate) fn password_method(&self) -> Option<Method> {
         match self {
             Self::CardPassword(_) => Some(Method::Smartcard),
             Self::CurrentPassword(_) | Self::PasswordAndHalf { .. } => Some(Method::Otp),
-            Self::CardSignature(_) | Self::RejectedCard(_) | Self::IssuedHalf { .. } => None,
+            Self::CardSignature(_)
+            | Self::RejectedCard(_)
+            | Self::IssuedHalf { .. }
+            | Self::Swapped => None,
         }
     }
 
@@ -446,7 +494,8 @@ impl SecondProof {
             Self::CardPassword(_)
             | Self::CurrentPassword(_)
             | Self::IssuedHalf { .. }
-            | Self::PasswordAndHalf { .. } => None,
+            | Self::PasswordAndHalf { .. }
+            | Self::Swapped => None,
         }
     }
 }

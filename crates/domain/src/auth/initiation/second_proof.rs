@@ -44,7 +44,8 @@ pub(super) fn second_right(
         }
         SecondProof::CurrentPassword(_)
         | SecondProof::PasswordAndHalf { .. }
-        | SecondProof::RejectedCard(_) => false,
+        | SecondProof::RejectedCard(_)
+        | SecondProof::Swapped => false,
         SecondProof::CardPassword(verdict) => {
             password_right(account, Method::Smartcard, *verdict, proofs.address, now)
         }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{PasskeyLogin, Subject};
 use crate::apply::descriptor::{Descriptor, Removes::Nothing, declare};
-use crate::apply::rules::{V1, V2, V5, V6, for_card, for_code, needed_if};
+use crate::apply::rules::{V1, V2, V5, V6, V7, for_card, for_code, needed_if};
 use crate::audit::Kind;
 use crate::audit::help_desk::{LookUp, Report};
 use crate::auth::authenticator::passkey::Assertion;
@@ -136,7 +136,10 @@ impl Command {
                 let rules = if login.browser.is_some() { V6 } else { V5 };
                 declare("LogInWithPasskey", Kind::LoginVerified, rules, Nothing).plain()
             }
-            Self::Report(report) => declare("ReportLogin", report.kind(), V6, Nothing).plain(),
+            Self::Report(report) => {
+                let rules = if report.names_folder() { V7 } else { V6 };
+                declare("ReportLogin", report.kind(), rules, Nothing).plain()
+            }
             Self::LookUp(_) => declare("ExplainLogin", Kind::LoginLookedUp, V6, Nothing).plain(),
         }
     }

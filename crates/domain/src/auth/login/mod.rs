@@ -28,7 +28,9 @@ use crate::audit::{Event, Kind};
 use crate::auth::attempts::{Attempts, FORGOTTEN_AFTER_MS};
 use crate::auth::factor::{Channel, ChannelKind, Method, Sealed, Verdict};
 use crate::auth::portal::{LandingOption, Portal};
+use crate::directory::account::login_name::Identifier;
 use crate::directory::account::{Account, Class, leaving};
+use crate::directory::notice::next_step;
 use crate::directory::participant;
 use crate::primitives::digest::Digest;
 use crate::primitives::id::{AccountId, FrontEndId, LoginId};
@@ -65,20 +67,26 @@ pub enum Subject {
     Unknown(Digest),
     /// An account whose login name was typed. Names exist from rules version 6 on.
     Named(AccountId),
+    /// An account whose second login name was typed. Such names exist from rules version 7 on.
+    SecondNamed(AccountId),
 }
 
 impl Subject {
-    /// Whether a login name was typed.
+    /// Returns the kind of identifier that was typed.
     #[must_use]
-    pub fn is_named(&self) -> bool {
-        matches!(self, Self::Named(_))
+    pub fn identifier(&self) -> Identifier {
+        match self {
+            Self::Known(_) | Self::Unknown(_) => Identifier::UserId,
+            Self::Named(_) => Identifier::FirstName,
+            Self::SecondNamed(_) => Identifier::SecondName,
+        }
     }
 
     /// Returns the account's id, if the account exists.
     #[must_use]
     pub fn account(&self) -> Option<&AccountId> {
         match self {
-            Self::Known(id) | Self::Named(id) => Some(id),
+            Self::Known(id) | Self::Named(id) | Self::SecondNamed(id) => Some(id),
             Self::Unknown(_) => None,
         }
     }
@@ -255,10 +263,12 @@ pub(crate) fn front_end<'a>(context: &Context<'a>) -> Result<&'a FrontEndId, Rej
 /// Creates an audit event attributed to the claimed user id.
 pub(crate) fn event_about(state: &State, kind: Kind, subject: &Subject) -> Event {
     match subject {
-        Subject::Known(id) | Subject::Named(id) => match state.account(id) {
-            Some(account) => Event::for_account(kind, account).by(id),
-            None => Event::new(kind).by(id),
-        },
+        Subject::Known(id) | Subject::Named(id) | Subject::SecondNamed(id) => {
+            match state.account(id) {
+                Some(account) => Event::for_account(kind, account).by(id),
+                None => Event::new(kind).by(id),
+            }
+        }
         Subject::Unknown(id) => Event::new(kind).by(apply::unknown_id_label(id)),
     }
 }
@@ -294,10 +304,10 @@ pub fn wait_until(
     now: UnixMs,
 ) -> Option<UnixMs> {
     match subject {
-        Subject::Known(id) => state.account(id)?.wait_until(method, address, now),
-        Subject::Named(id) => {
+        Subject::Known(id) | Subject::Named(id) | Subject::SecondNamed(id) => {
             let attempts = state.account(id)?.attempts.get(&method)?;
-            attempts.by_name.as_ref()?.wait_until(address, now)
+            let counters = attempts.for_identifier(subject.identifier())?;
+            counters.wait_until(address, now)
         }
         Subject::Unknown(id) => [*id, shared_counter_id(id)]
             .into_iter()
@@ -349,6 +359,8 @@ fn begin(
     let send_code = code.is_some() && sends_code(state, &login, context.now);
     if send_code {
         login.code = code.cloned();
+    } else if code.is_some() {
+        next_step::after_password(state, &login, context.now);
     }
     let answer = Answer::LoginOpened {
         ends_at: login.ends_at,
@@ -383,7 +395,7 @@ pub(crate) fn check_password(
     verdict: Verdict,
 ) -> Option<u64> {
     match subject {
-        Subject::Known(id) | Subject::Named(id) => {
+        Subject::Known(id) | Subject::Named(id) | Subject::SecondNamed(id) => {
             let mut account = state.account(id)?.clone();
             let right = account
                 .password(method)
@@ -392,7 +404,7 @@ pub(crate) fn check_password(
             if right.is_none() {
                 account
                     .attempts_mut(method)
-                    .record(subject.is_named(), |counters| counters.fail(address, now));
+                    .record(subject.identifier(), |counters| counters.fail(address, now));
                 state.put_account(account);
             }
             right
@@ -519,6 +531,8 @@ fn resend(state: &mut State, context: &Context<'_>, id: &LoginId, code: Option<&
     if send_code {
         login.code = code.cloned();
         login.code_ends = context.now.plus(state.policy.code_life_ms);
+    } else if code.is_some() {
+        next_step::after_password(state, &login, context.now);
     }
     let answer = Answer::LoginOpened {
         ends_at: login.ends_at,

@@ -95,7 +95,7 @@ pub(super) fn verify(
     state.short_lived.logins.remove(id);
     account
         .attempts_mut(method)
-        .record(login.subject.is_named(), |counters| {
+        .record(login.subject.identifier(), |counters| {
             counters.succeed(login.address, context.now)
         });
     let mailed_at = login.code_ends.minus(state.policy.code_life_ms);

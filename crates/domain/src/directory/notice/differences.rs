@@ -185,7 +185,7 @@ fn max_failures(attempts: &Attempts) -> u32 {
         .known
         .values()
         .map(|known| known.count.failures)
-        .chain(attempts.by_name.as_deref().map(max_failures))
+        .chain(attempts.named().map(max_failures))
         .fold(
             attempts.consecutive.max(attempts.strangers.failures),
             u32::max,

@@ -29,6 +29,7 @@ use crate::state::State;
 
 mod differences;
 pub mod forgotten;
+pub mod next_step;
 mod remind;
 
 pub use remind::{REMINDED_MAX, REMINDERS_ROOM, needs_reminder};
@@ -114,7 +115,8 @@ pub enum Kind {
     },
     /// The account has yet to be set up for 2FA.
     Reminder,
-    /// The account was created by a change request. Needs rules version 5.
+    /// The account was created by a change request, or moved in without credentials. Needs rules
+    /// version 5.
     Welcome,
     /// The account was imported with credentials. Needs rules version 6.
     CredentialsImported,
@@ -138,6 +140,10 @@ pub enum Kind {
     ReportedStolen,
     /// The deleted account was recovered from a backup. Needs rules version 6.
     Recovered,
+    /// A requested activation code was not mailed. Needs rules version 7.
+    NextStep(next_step::NextStep),
+    /// A login had the right password, but no code was mailed. Needs rules version 7.
+    LoginNextStep(next_step::NextStep),
 }
 
 impl Kind {
@@ -181,6 +187,21 @@ impl Kind {
             Self::ColleagueResetPassword(_) => "colleague-reset-password",
             Self::ReportedStolen => "reported-stolen",
             Self::Recovered => "recovered",
+            Self::NextStep(_) => "next-step",
+            Self::LoginNextStep(_) => "login-next-step",
+        }
+    }
+
+    /// The name of the account's rate limit counter for this notice.
+    fn counter_name(&self) -> String {
+        let name = self.name();
+        // Other people's resets must not hide this one from the administrators.
+        if let Self::ColleagueResetPassword(person) = self {
+            format!("{name} {person}")
+        } else if let Self::NextStep(step) | Self::LoginNextStep(step) = self {
+            format!("{name} {}", *step as u8)
+        } else {
+            name.to_owned()
         }
     }
 
@@ -424,11 +445,7 @@ impl Outbox {
 
     /// Whether the rate limit allows this notice. If so, counts it.
     fn check_rate_limit(&mut self, due: &StagedNotice, at: UnixMs, zone: &Zone) -> bool {
-        let mut key = (due.account.clone(), due.kind.name().to_owned());
-        // Other people's resets must not hide this one from the administrators.
-        if let Kind::ColleagueResetPassword(person) = &due.kind {
-            key.1 = format!("{} {person}", key.1);
-        }
+        let key = (due.account.clone(), due.kind.counter_name());
         let mut history = self
             .history
             .get(&key, at)
@@ -492,7 +509,7 @@ pub enum Command {
     TellForgotten(forgotten::NoticeBatch),
     /// The line's leader removes finished notices from the queue.
     Sent {
-        /// Notices that a mail server has accepted.
+        /// Notices that the mail server or the mail folder has accepted.
         sent: Vec<NoticeId>,
         /// Notices abandoned because their addresses refused mail for too long.
         given_up: Vec<NoticeId>,

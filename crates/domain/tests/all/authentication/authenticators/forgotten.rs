@@ -262,9 +262,12 @@ fn suspension_compromise_or_new_address_stops_a_reset_even_after_its_proof() {
         |world| world.apply_change("AU1", Change::ResetPassword),
         |world| world.apply_change("AU1", Change::SetEmail("new@example.com".into())),
     ];
-    let causes = [Cause::ResetRefused; 3]
-        .into_iter()
-        .chain([Cause::ResetTooSoon]);
+    let causes = [
+        Cause::Suspended,
+        Cause::FirmSuspended,
+        Cause::PasswordReset,
+        Cause::ResetTooSoon,
+    ];
     for (obstacle, cause) in obstacles.into_iter().zip(causes) {
         let (mut world, key) = offered(ready());
         let (result, confirm) = begin(by_passkey(&world, signed(&world, key)), &mut world);

@@ -1,10 +1,14 @@
 //! The causes that the audit records, the help desk's view of them, and access to that view.
 
+mod discards;
+mod next_step;
+mod set_up;
+
 use domain::UnixMs;
 use domain::audit::Kind;
 use domain::audit::help_desk::{
     Cause, Helper, LOOK_UPS_PER_HOUR_MAX, LoginTag, LookUp, Observation, Reference, Report,
-    firm_view, history, obstacles,
+    firm_view, history, obstacles, refine,
 };
 use domain::auth::attempts::WAIT_MS_MAX;
 use domain::auth::portal::LandingOption::SmartcardOnlineAndReports as ByCard;
@@ -20,6 +24,15 @@ fn shown(world: &World, who: &str, count: usize) -> (Cause, Option<Cause>, bool)
     let rows: Vec<_> = world.rows.iter().rev().take(count).cloned().collect();
     let latest = history::summarise(&rows, world.state.account(&id(who)), world.now)[0];
     (latest.cause, latest.mail, latest.confirms_password)
+}
+
+/// The cause of the account's latest attempt, as a look-up narrows it.
+fn refined(world: &World, who: &str) -> Cause {
+    let mut rows: Vec<_> = world.rows.iter().rev().cloned().collect();
+    rows.retain(|row| row.account == Some(id(who)));
+    let latest = history::summarise(&rows, world.state.account(&id(who)), world.now)[0];
+    let records = rows.iter().filter(|row| refine::affects_codes(row));
+    refine::cause(&world.state, &latest, &Vec::from_iter(records.cloned()))
 }
 
 fn blocked_by(world: &World, who: &str) -> Vec<Cause> {

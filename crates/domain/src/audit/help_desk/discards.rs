@@ -1,0 +1,333 @@
+//! Explains failures by a person's changes that the serving line does not have.
+//!
+//! Somebody who changed their password in a drill types the new one the next morning. The main line
+//! records a wrong password, because it knows nothing else. The branch's audit records show the
+//! change, and the serving state shows which credentials work now. No discarded credential is read.
+
+use std::cmp::Reverse;
+
+use super::history::AttemptSummary;
+use super::{Cause, obstacles};
+use crate::audit::{Kind, Row};
+use crate::auth::factor::{ChannelKind, Method};
+use crate::directory::account::{Account, leaving};
+use crate::primitives::id::SessionId;
+use crate::primitives::time::UnixMs;
+use crate::removal::hold::{self, Credential};
+use crate::removal::ledger;
+use crate::state::State;
+
+const PASSWORD_FAILURES: [Cause; 3] = [
+    Cause::WrongPassword,
+    Cause::WrongCurrentPassword,
+    Cause::WrongRecoveryPassword,
+];
+const AUTHENTICATOR_FAILURES: [Cause; 8] = [
+    Cause::NoSecondFactor,
+    Cause::NoMailedCodes,
+    Cause::WrongAppCode,
+    Cause::WrongMailedCode,
+    Cause::WrongProofCode,
+    Cause::PasskeyOnly,
+    Cause::PasskeyUnknown,
+    Cause::CodesLocked,
+];
+const MISSING_CREDENTIALS: [Cause; 3] = [
+    Cause::NotSetUp,
+    Cause::PasswordReset,
+    Cause::AuthenticatorsReset,
+];
+const CARD_FAILURES: [Cause; 6] = [
+    Cause::WrongCardPassword,
+    Cause::WrongSetUpCardPassword,
+    Cause::NoCard,
+    Cause::OtherCard,
+    Cause::CardExpired,
+    Cause::CardRevoked,
+];
+const RESETS: [Kind; 3] = [Kind::PasswordReset, Kind::ChannelReset, Kind::OtpRevoked];
+
+/// A change to an account that the serving line does not have.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MissingChange {
+    /// Its audit record.
+    pub row: Row,
+    /// The session, promotion or restore.
+    pub history: SessionId,
+    /// The reason why it is missing.
+    pub cause: ledger::Cause,
+    /// The time from which logins have lacked it.
+    pub since: UnixMs,
+}
+
+/// A missing change that still matters.
+#[derive(Debug, Clone, Copy)]
+pub struct Discard<'a> {
+    /// The change.
+    pub change: &'a MissingChange,
+    /// Its effect on the account as it is now.
+    effect: Cause,
+}
+
+/// Lists the missing changes that still matter, the likeliest cause first. `kept` has the account's
+/// changes on the serving line. Without an account, only its creation matters.
+#[must_use]
+pub fn list<'a>(
+    state: &State,
+    account: Option<&Account>,
+    missing: &'a [MissingChange],
+    kept: &[Row],
+) -> Vec<Discard<'a>> {
+    let found = missing.iter().filter_map(|change| {
+        let effect = match account {
+            None => (change.row.kind == Kind::AccountCreated).then_some(Cause::DiscardedAccount),
+            Some(account) if state.is_deleted(account) => None,
+            Some(_) if is_superseded(change, missing, kept) => None,
+            Some(account) => effect(state, account, &change.row),
+        };
+        effect.map(|effect| Discard { change, effect })
+    });
+    let mut found: Vec<_> = found.collect();
+    // With a new phone, people add its app and then remove the old one. The new one fails.
+    found.sort_by_key(|one| {
+        let row = &one.change.row;
+        let is_removal = row.kind == Kind::AuthenticatorRemoved;
+        (is_removal, Reverse((row.at, row.sequence)))
+    });
+    let mut seen = Vec::new();
+    found.retain(|one| {
+        let key = (one.effect, one.change.row.role());
+        let is_new = !seen.contains(&key);
+        seen.push(key);
+        is_new
+    });
+    found
+}
+
+/// Whether the serving line has a later change to the same part of the account.
+fn is_superseded(change: &MissingChange, missing: &[MissingChange], kept: &[Row]) -> bool {
+    let lost = &change.row;
+    let mut same_history = missing.iter().filter(|one| one.history == change.history);
+    // An operator who repeats a removal does not replace what the person set up in its place.
+    let had_removal = same_history.clone().any(|one| one.row.repeat.is_some());
+    let was_temporary = lost.kind == Kind::AuthenticatorRemoved
+        && same_history.any(|one| {
+            one.row.kind == Kind::AuthenticatorAdded
+                && one.row.authenticator() == lost.authenticator()
+        });
+    let mut later = kept.iter().filter(|row| row.at >= change.since);
+    was_temporary
+        || later.any(|row| replaces(row, lost) && !(had_removal && RESETS.contains(&row.kind)))
+}
+
+#[allow(
+    clippy::wildcard_enum_match_arm,
+    reason = "the other changes are replaced only by their own kind"
+)]
+fn replaces(later: &Row, lost: &Row) -> bool {
+    let is_both = matches!(later.kind, Kind::Initiated | Kind::OtpRevoked);
+    let is_password = later.kind == Kind::PasswordReset
+        || (later.kind == Kind::PasswordChanged && !is_about_card(later));
+    let is_channel = matches!(later.kind, Kind::ChannelReplaced | Kind::ChannelReset);
+    let channel = |row: &Row| row.authenticator().map(|(_, kind)| kind);
+    let is_added = |kind| later.kind == Kind::AuthenticatorAdded && channel(later) == kind;
+    match lost.kind {
+        Kind::PasswordChanged | Kind::CardRegistered if is_about_card(lost) => is_about_card(later),
+        Kind::PasswordChanged | Kind::PasswordReset => is_both || is_password,
+        Kind::ChannelReplaced | Kind::ChannelReset => {
+            is_both || is_channel || is_added(Some(ChannelKind::Authenticator))
+        }
+        Kind::AuthenticatorAdded | Kind::AuthenticatorRemoved => {
+            is_both || is_channel || is_added(channel(lost))
+        }
+        Kind::Initiated | Kind::OtpRevoked => is_both || is_password || is_channel,
+        Kind::AccountUnlocked => is_both || is_password || later.kind == lost.kind,
+        Kind::AccountResumed | Kind::LeavingDateSet => {
+            later.kind == Kind::AccountResumed || later.kind == lost.kind
+        }
+        Kind::RoleGranted => later.role() == lost.role(),
+        _ => later.kind == lost.kind,
+    }
+}
+
+fn is_about_card(row: &Row) -> bool {
+    row.kind == Kind::CardRegistered
+        || (row.kind == Kind::PasswordChanged && row.method == Some(Method::Smartcard))
+}
+
+/// Names the missing change by what works without it. `None` if it makes no difference to a login.
+#[allow(
+    clippy::wildcard_enum_match_arm,
+    reason = "the other changes cannot make a login fail"
+)]
+fn effect(state: &State, account: &Account, row: &Row) -> Option<Cause> {
+    let now = state.header.clock;
+    let mut methods = [Method::Otp, Method::Smartcard].into_iter();
+    match row.kind {
+        Kind::EmailSet => Some(Cause::DiscardedEmail),
+        Kind::CardRegistered => Some(Cause::DiscardedCard),
+        Kind::RecoveryCodesCreated => Some(Cause::DiscardedRecoveryCodes),
+        Kind::AccountUnlocked => methods
+            .any(|one| account.locked(one) || obstacles::wait_end(account, one, now).is_some())
+            .then_some(Cause::DiscardedUnlock),
+        Kind::AccountResumed => (!account.active()).then_some(Cause::DiscardedResume),
+        Kind::LeavingDateSet => {
+            leaving::has_left(state, account).then_some(Cause::DiscardedLeavingDate)
+        }
+        Kind::RoleGranted => (!account.roles.contains(row.role()?)).then_some(Cause::DiscardedRole),
+        Kind::MethodsSet if row.repeat.is_none() => methods
+            .any(|one| account.methods.get(one).off(one, now).is_some())
+            .then_some(Cause::DiscardedMethod),
+        _ => effect_on_credentials(state, account, row),
+    }
+}
+
+/// The earlier credential works again, unless it was reported lost. It is then on hold, or gone.
+#[allow(
+    clippy::wildcard_enum_match_arm,
+    reason = "the other changes are not about credentials"
+)]
+fn effect_on_credentials(state: &State, account: &Account, row: &Row) -> Option<Cause> {
+    let is_held = |credential| hold::refusal(state, account, credential).is_some();
+    let otp = account.otp.as_deref();
+    let all = || otp.into_iter().flat_map(|otp| otp.authenticators());
+    let usable = || all().filter(|(label, _)| !is_held(Credential::Authenticator(label.id)));
+    let is_password_held = is_held(Credential::Password(Method::Otp));
+    let are_all_held = all().next().is_some() && usable().next().is_none();
+    let needs_set_up = account.set_up().is_some();
+    Some(match row.kind {
+        Kind::PasswordChanged if is_about_card(row) => {
+            if account.card.is_none() || is_held(Credential::Password(Method::Smartcard)) {
+                Cause::DiscardedCardBlocked
+            } else {
+                Cause::DiscardedCardPassword
+            }
+        }
+        Kind::PasswordChanged | Kind::PasswordReset | Kind::Initiated | Kind::OtpRevoked
+            if is_password_held =>
+        {
+            Cause::DiscardedPasswordHeld
+        }
+        Kind::ChannelReplaced | Kind::ChannelReset | Kind::AuthenticatorAdded | Kind::Initiated
+            if are_all_held =>
+        {
+            Cause::DiscardedAuthenticatorHeld
+        }
+        Kind::Initiated if needs_set_up => Cause::DiscardedSetUp,
+        Kind::Initiated => Cause::DiscardedCredentials,
+        Kind::PasswordChanged if account.password(Method::Otp).is_none() => {
+            Cause::DiscardedNewPassword
+        }
+        Kind::PasswordChanged => Cause::DiscardedPassword,
+        Kind::ChannelReplaced | Kind::AuthenticatorAdded => {
+            let added = row.authenticator().map(|(_, kind)| kind);
+            let has_app = usable().any(|(_, one)| one.kind() == ChannelKind::Authenticator);
+            match (all().next(), added) {
+                (None, _) if needs_set_up => Cause::DiscardedNewAuthenticator,
+                (None, _) => Cause::DiscardedOnlyAuthenticator,
+                (_, None | Some(ChannelKind::Authenticator)) if has_app => Cause::DiscardedApp,
+                (Some(_), _) => Cause::DiscardedAuthenticator,
+            }
+        }
+        Kind::AuthenticatorRemoved => {
+            let (id, _) = row.authenticator()?;
+            if usable().any(|(label, _)| label.id == id) {
+                Cause::DiscardedRemoval
+            } else {
+                Cause::RemovalStays
+            }
+        }
+        kind if RESETS.contains(&kind) && !needs_set_up => Cause::DiscardedReset,
+        _ => return None,
+    })
+}
+
+impl Discard<'_> {
+    /// The cause to show. A change on the main line is not lost, so it has other remedies.
+    #[must_use]
+    #[allow(
+        clippy::wildcard_enum_match_arm,
+        reason = "the other changes share one remedy"
+    )]
+    pub fn cause(&self) -> Cause {
+        match self.change.row.kind {
+            _ if self.change.cause != ledger::Cause::MainLine => self.effect,
+            Kind::PasswordChanged => Cause::NewerPassword,
+            Kind::ChannelReplaced | Kind::AuthenticatorAdded => Cause::NewerAuthenticator,
+            Kind::Initiated => Cause::NewerSetUp,
+            Kind::AccountCreated => Cause::NewerAccount,
+            _ => Cause::NewerChange,
+        }
+    }
+
+    /// Whether the attempt would probably have succeeded with this change.
+    #[must_use]
+    pub fn explains(&self, attempt: &AttemptSummary<'_>, account: Option<&Account>) -> bool {
+        let (since, at) = (self.change.since, attempt.row.at);
+        // After a login with the earlier password, a wrong one is more likely mistyped.
+        let last_login = account.and_then(|account| account.last_login);
+        let knows_password = self.effect == Cause::DiscardedPassword
+            && last_login.is_some_and(|login| since < login && login < at);
+        since <= at && !knows_password && self.matches(attempt)
+    }
+
+    #[allow(
+        clippy::wildcard_enum_match_arm,
+        reason = "the other effects make no attempt fail"
+    )]
+    fn matches(&self, attempt: &AttemptSummary<'_>) -> bool {
+        let (cause, row) = (attempt.cause, &self.change.row);
+        let is_password = PASSWORD_FAILURES.contains(&cause);
+        let is_authenticator = AUTHENTICATOR_FAILURES.contains(&cause);
+        let lacks_credential = MISSING_CREDENTIALS.contains(&cause);
+        let wants_set_up = cause == Cause::AlreadySetUp;
+        match self.effect {
+            Cause::DiscardedPassword => is_password,
+            Cause::DiscardedPasswordHeld => is_password || wants_set_up,
+            Cause::DiscardedAuthenticatorHeld => is_authenticator || wants_set_up,
+            Cause::DiscardedApp | Cause::DiscardedAuthenticator => is_authenticator,
+            Cause::DiscardedCredentials => is_password || is_authenticator,
+            Cause::DiscardedSetUp
+            | Cause::DiscardedNewPassword
+            | Cause::DiscardedNewAuthenticator => lacks_credential,
+            Cause::DiscardedOnlyAuthenticator => cause == Cause::NoAuthenticator,
+            Cause::RemovalStays => matches!(
+                (row.authenticator().map(|(_, kind)| kind), cause),
+                (_, Cause::NoAuthenticator | Cause::PasskeyOnly)
+                    | (Some(ChannelKind::Authenticator), Cause::WrongAppCode)
+                    | (Some(ChannelKind::Passkey), Cause::PasskeyUnknown)
+                    | (Some(ChannelKind::Email), Cause::NoMailedCodes)
+            ),
+            Cause::DiscardedReset => {
+                let was_password = is_password || cause == Cause::PasswordLocked;
+                let was_channel = is_authenticator || cause == Cause::NoAuthenticator;
+                wants_set_up
+                    || (was_password && row.kind != Kind::ChannelReset)
+                    || (was_channel && row.kind != Kind::PasswordReset)
+            }
+            Cause::DiscardedCard | Cause::DiscardedCardPassword | Cause::DiscardedCardBlocked => {
+                CARD_FAILURES.contains(&cause)
+            }
+            Cause::DiscardedEmail => {
+                let awaits_mail = matches!(cause, Cause::NoSecondFactor | Cause::WrongMailedCode);
+                cause.is_mailed()
+                    || matches!(cause, Cause::NoEmail | Cause::MailRefused)
+                    || (awaits_mail && attempt.mail.is_some())
+            }
+            Cause::DiscardedRecoveryCodes => matches!(
+                cause,
+                Cause::WrongRecoveryCode | Cause::NoRecoveryCodes | Cause::RecoveryCodesVoid
+            ),
+            Cause::DiscardedRole => {
+                let application = row.role().map(|role| &role.application);
+                cause == Cause::NoRole && attempt.facts.application.as_ref() == application
+            }
+            Cause::DiscardedUnlock => cause == Cause::PasswordLocked,
+            Cause::DiscardedResume => matches!(cause, Cause::Suspended | Cause::Left),
+            Cause::DiscardedLeavingDate => cause == Cause::Left,
+            Cause::DiscardedMethod => cause == Cause::MethodOffForAccount,
+            Cause::DiscardedAccount => cause == Cause::UnknownUser,
+            _ => false,
+        }
+    }
+}

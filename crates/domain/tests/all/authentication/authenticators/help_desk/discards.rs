@@ -1,0 +1,138 @@
+//! The morning after a drill: failures that a discarded change explains.
+
+use std::collections::BTreeMap;
+
+use domain::audit::help_desk::discards::{self, MissingChange};
+use domain::auth::change::Reason;
+use domain::removal::ledger;
+
+use super::*;
+
+/// The main line after a drill, and the changes that its rollover discarded.
+struct Morning {
+    world: World,
+    missing: Vec<MissingChange>,
+    /// The number of the main line's records before the rollover.
+    start: usize,
+}
+
+impl Morning {
+    /// `AU1` had an app before the drill. Unless `is_waived`, removals stay on hold.
+    fn after(is_waived: bool, change: impl FnOnce(&mut World)) -> Self {
+        let (mut world, mut branch) = drill();
+        let before = branch.rows.len();
+        tick(&mut branch);
+        change(&mut branch);
+        close_both(&mut world, &mut branch);
+        let (evidence, start) = (branch.evidence(), world.rows.len());
+        let replies = if is_waived {
+            waive(&evidence)
+        } else {
+            BTreeMap::new()
+        };
+        let rolled = world.roll_over(evidence, replies);
+        assert!(is_done(&rolled.result), "{rolled:?}");
+        let since = world.now;
+        world.start("S3", SATURDAY_2300);
+        world.at(world.now.plus(20 * MINUTE));
+        let rows = branch.rows[before..].iter().filter(|row| row.is_change());
+        let missing = rows.map(|row| MissingChange {
+            row: row.clone(),
+            history: session("S2"),
+            cause: ledger::Cause::Branch,
+            since,
+        });
+        let missing = missing.collect();
+        Self {
+            world,
+            missing,
+            start,
+        }
+    }
+
+    /// Fails a login, and returns the discarded change that explains it.
+    fn explain(&mut self, who: &str, password: &str) -> Option<Cause> {
+        let world = &mut self.world;
+        world.begin_login(who, OtpOnline, password);
+        assert_eq!(world.verify_login(NO_CODE).result, WRONG);
+        let rows = [world.rows.last().unwrap().clone()];
+        let account = world.state.account(&id(who));
+        let attempt = history::summarise(&rows, account, world.now)[0];
+        let mut kept = world.rows[self.start..].to_vec();
+        kept.retain(domain::audit::Row::is_change);
+        let all = discards::list(&world.state, account, &self.missing, &kept);
+        let found = all.iter().find(|one| one.explains(&attempt, account));
+        found.map(discards::Discard::cause)
+    }
+}
+
+fn change_password(world: &mut World, reason: Reason) {
+    assert!(issued(&world.login("AU1", OtpOnline, PASSWORD)));
+    let token = *world.tokens.last().unwrap();
+    assert!(is_done(
+        &world.change_password(token, PASSWORD, "new", reason).result
+    ));
+}
+
+#[test]
+fn discarded_password_is_the_cause_until_the_password_changes_again() {
+    let mut morning = Morning::after(true, |branch| change_password(branch, Reason::Routine));
+    assert_eq!(
+        morning.explain("AU1", "new"),
+        Some(Cause::DiscardedPassword)
+    );
+    assert_eq!(morning.explain("AU1", PASSWORD), None);
+    change_password(&mut morning.world, Reason::Routine);
+    assert_eq!(morning.explain("AU1", "wrong"), None);
+}
+
+#[test]
+fn earlier_password_is_not_advised_while_it_is_on_hold() {
+    for (is_waived, cause) in [
+        (false, Cause::DiscardedPasswordHeld),
+        (true, Cause::DiscardedPassword),
+    ] {
+        let compromised = |branch: &mut World| change_password(branch, Reason::LostOrCompromised);
+        let mut morning = Morning::after(is_waived, compromised);
+        assert_eq!(morning.explain("AU1", "new"), Some(cause));
+    }
+}
+
+#[test]
+fn discarded_app_explains_a_wrong_code_but_not_a_wrong_password() {
+    let mut morning = Morning::after(true, |branch| {
+        assert!(issued(&branch.login("AU1", OtpOnline, PASSWORD)));
+        tick(branch);
+        let token = *branch.tokens.last().unwrap();
+        assert!(is_done(
+            &branch
+                .replace_channel(token, PASSWORD, Reason::Routine)
+                .result
+        ));
+    });
+    assert_eq!(morning.explain("AU1", PASSWORD), Some(Cause::DiscardedApp));
+    assert_eq!(morning.explain("AU1", "wrong"), None);
+}
+
+#[test]
+fn discarded_reset_explains_the_password_that_it_should_have_replaced() {
+    let mut morning = Morning::after(true, |branch| {
+        branch.apply_change_for("AU1", Change::ResetPassword, Reason::Routine);
+    });
+    assert_eq!(
+        morning.explain("AU1", "forgotten"),
+        Some(Cause::DiscardedReset)
+    );
+}
+
+#[test]
+fn login_that_spans_the_start_of_a_drill_is_interrupted_not_expired() {
+    let (_, mut branch) = drill();
+    for cause in [Cause::Interrupted, Cause::Expired] {
+        branch.end_login(domain::primitives::id::LoginId([9; 16]), NO_CODE, 1);
+        let rows = [branch.rows.last().unwrap().clone()];
+        let attempt = history::summarise(&rows, None, branch.now)[0];
+        assert_eq!(refine::cause(&branch.state, &attempt, &[]), cause);
+        branch.at(branch.now.plus(20 * MINUTE));
+    }
+}
