@@ -32,6 +32,7 @@ mod code;
 mod failure;
 mod folder;
 mod message;
+mod next_step;
 mod notice;
 pub mod post;
 mod reply;
@@ -253,7 +254,9 @@ impl Letter {
                 )
             }
             Self::Notice(notice) => {
-                notice.text(language, &context.support(language), &context.zone)
+                let sender = &context.sender;
+                let name = language.configured("name", &sender.name, &sender.name_zh_hant);
+                notice.text(language, &context.support(language), &name, &context.zone)
             }
         })
     }
@@ -429,7 +432,12 @@ impl Outbox {
         let (outbox, to) = (self.clone(), to.to_owned());
         tokio::spawn(async move {
             tokio::time::sleep(AFTER_RESPONSE).await;
-            let mut fate = Cause::MailAccepted;
+            let is_folder = matches!(*outbox.transport, Transport::Folder(_));
+            let mut fate = if is_folder {
+                Cause::MailInFolder
+            } else {
+                Cause::MailAccepted
+            };
             if let Err(error) = outbox.send_with_retries(&to, &letter, &context).await {
                 outbox.abandon(&letter, &context, &error);
                 fate = if error.is_refusal() && !error.is_transient() {

@@ -11,14 +11,17 @@ use domain::directory::notice::forgotten::Restriction;
 use domain::directory::notice::{self, Kind};
 use domain::primitives::id::SessionId;
 use domain::schedule::calendar::Zone;
-use domain::{LineRef, UnixMs};
+use domain::{LineRef, State, UnixMs};
 use texts::{Language, NoticeTexts};
+
+use super::next_step::{self, Recipient};
 
 /// A notice about an account, with the Message-ID under which it is mailed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Notice {
     notice: notice::Notice,
     message_id: String,
+    recipient: Recipient,
 }
 
 impl Notice {
@@ -28,6 +31,18 @@ impl Notice {
         Self {
             message_id: message_id(notice, line),
             notice: notice.clone(),
+            recipient: Recipient::default(),
+        }
+    }
+
+    /// Fits the notice's advice to the account as it is now.
+    #[must_use]
+    pub(super) fn addressed(self, state: &State) -> Self {
+        let account = state.account(&self.notice.account);
+        let recipient = account.map(|account| Recipient::from_account(state, account));
+        Self {
+            recipient: recipient.unwrap_or_default(),
+            ..self
         }
     }
 
@@ -58,6 +73,8 @@ impl Notice {
             Kind::RequestsWaiting => t.subject_requests,
             Kind::Reminder => t.subject_reminder,
             Kind::Welcome => t.subject_welcome,
+            Kind::CredentialsImported => t.subject_moved,
+            Kind::NextStep(_) | Kind::LoginNextStep(_) => t.subject_next_step,
             Kind::AuthenticatorAdded(_) => t.subject_added,
             Kind::AuthenticatorRemoved(_) => t.subject_removed,
             Kind::RecoveryCodeUsed(_) | Kind::ColleagueRecovered(_) => t.subject_recovery,
@@ -75,7 +92,6 @@ impl Notice {
             | Kind::Resumed
             | Kind::Deleted
             | Kind::Recovered
-            | Kind::CredentialsImported
             | Kind::CardRegistered
             | Kind::CardRevoked
             | Kind::Unlocked(_)
@@ -85,9 +101,17 @@ impl Notice {
         }
     }
 
-    pub(super) fn text(&self, language: Language, support: &str, zone: &Zone) -> String {
+    pub(super) fn text(
+        &self,
+        language: Language,
+        support: &str,
+        institution: &str,
+        zone: &Zone,
+    ) -> String {
         let t = NoticeTexts::get(language);
-        let event = describe(t, &self.notice.kind, zone);
+        let mut lines = vec![describe(t, &self.notice.kind, zone)];
+        lines.extend(self.recipient.advice(t, &self.notice.kind, institution));
+        let event = lines.join("\n");
         let needs_no_warning = matches!(
             self.notice.kind,
             Kind::NotCarriedForward { .. } | Kind::Reminder | Kind::RequestsWaiting
@@ -175,6 +199,10 @@ fn describe(t: &NoticeTexts, kind: &Kind, zone: &Zone) -> String {
             return not_carried_forward(t, session, changes, *restriction, zone);
         }
         Kind::Reminder => t.reminder,
+        Kind::NextStep(step) => return [t.not_mailed, next_step::text(t, *step)].join("\n"),
+        Kind::LoginNextStep(step) => {
+            return [t.not_mailed_for_login, next_step::text(t, *step)].join("\n");
+        }
     };
     text.to_owned()
 }
@@ -212,6 +240,8 @@ fn not_carried_forward(
         lines.push(t.discarded(describe_change(t, *kind), session.as_str(), &time));
         if *kind == audit::Kind::AuthenticatorAdded {
             lines.push(t.discarded_addition.to_owned());
+        } else if *kind == audit::Kind::ChannelReplaced && restriction.is_none() {
+            lines.push(t.discarded_replacement.to_owned());
         } else if *kind == audit::Kind::AuthenticatorRemoved {
             lines.push(t.discarded_removal.to_owned());
         }

@@ -255,6 +255,8 @@ fn kinds() -> Vec<Kind> {
             restriction: None,
         },
         Kind::Reminder,
+        Kind::NextStep(domain::directory::notice::next_step::NextStep::LogIn),
+        Kind::LoginNextStep(domain::directory::notice::next_step::NextStep::SetUpAuthenticator),
         Kind::RequestsWaiting,
         Kind::AuthenticatorAdded(ChannelKind::Passkey),
         Kind::AuthenticatorRemoved(ChannelKind::Authenticator),
@@ -350,12 +352,13 @@ fn authenticator_notices_name_their_subject_and_the_next_step() {
     for (kind, fact, step, in_chinese) in [
         (added, "a passkey", "as stolen", "通行密鑰"),
         (Kind::RecoveryCodeUsed(9), "left: 9", "as stolen", "9 個"),
-        (Kind::ChannelReset, "password", "second code", "第二組"),
+        (Kind::ChannelReset, "password", "spoken code", "口頭驗證碼"),
         (colleague, "C00001U2", "was stolen", "C00001U2"),
         (discarded, "it works again", "remove it again", "再次生效"),
     ] {
         let notice = main_notice(kind);
-        let [english, chinese] = both().map(|language| notice.text(language, "", &Zone::default()));
+        let [english, chinese] =
+            both().map(|language| notice.text(language, "", "", &Zone::default()));
         assert!(
             english.contains(fact) && english.contains(step),
             "{english}"
@@ -502,7 +505,7 @@ fn added_language_gets_its_own_part_and_cannot_add_a_header_or_overrun_a_line() 
     let bytes = message.format(message::BodyEncoding::EightBit).unwrap();
     let mail = String::from_utf8_lossy(&bytes);
     assert!(
-        mail.contains("Subject: One-time password / Mot Bcc: x\r\n"),
+        mail.contains("Subject: Your code to log in / Mot Bcc: x\r\n"),
         "{mail}"
     );
     assert!(

@@ -1,14 +1,14 @@
 ## Mails with a code, and the parts of every mail. A mail may hold no link.
 
-mail-login-purpose = Your one-time password.
+mail-login-purpose = Your code to log in.
 mail-login-advice = Enter it on the login page.
-mail-confirmation-purpose = Your confirmation code.
-mail-confirmation-advice = It is not a login code.
+mail-confirmation-purpose = Your code to confirm a set-up or a change.
+mail-confirmation-advice = It does not work for a login.
 mail-activation-purpose = Your activation code.
-mail-needs-card = You also need your smartcard or its password.
-mail-needs-second-code = You also need a second code, which your administrator or support reads out to you.
-mail-needs-password = You also need your current password for OTP login. If you must use a passkey, you also need a second code from your administrator or support.
-mail-needs-otp = The last step needs a one-time password or a passkey.
+mail-needs-card = You also need your smartcard or your smartcard password.
+mail-needs-second-code = You also need a spoken code, which your administrator or support reads out to you.
+mail-needs-password = You also need your current password. If you must use a passkey, you also need a spoken code from your administrator or support.
+mail-needs-otp = The last step needs a code from your authenticator, or a passkey.
 mail-reset-purpose = Your code to reset a forgotten password.
 mail-reset-advice = You also need your authenticator app or your smartcard.
 # Tools read the English line that starts with "Code: ", so keep it.
@@ -41,8 +41,8 @@ mail-zone-hong-kong = Hong Kong time
 mail-drill-warning = DRILL: changes made in this session are discarded afterwards.
 mail-removal-warning = DRILL: other changes made in this session are discarded afterwards, but this removal is repeated, and so stays (except in a shadow drill).
 mail-drill = DRILL
-mail-login-subject = One-time password
-mail-confirmation-subject = Confirmation code
+mail-login-subject = Your code to log in
+mail-confirmation-subject = Your code to confirm
 mail-activation-subject = Activation code
 mail-reset-subject = Password reset code
 
@@ -89,27 +89,25 @@ notice-colleague-reset-password =
     Your firm's account { $person } reset its own forgotten password.
     If it was not that person, choose "This account was stolen" on their page, or ask support to do so.
 notice-initiated = Two-factor authentication was set up for your account. If a code confirmed the set-up, it cannot be used to log in: use a new code.
-notice-welcome =
-    An account was created for you. The account name above is your user ID.
-    To start, open the login page and choose "Set up two-factor authentication". You will get an activation code by e-mail, which says what else you need.
+notice-welcome = An account was created for you. The account name above is your user ID.
 notice-password-changed-otp =
     The password of your account was changed.
     If the old one was compromised, check your authenticators and create new recovery codes under "My account". If you did not change it, ask your administrator or support to report your account as stolen.
-notice-password-changed-smartcard = The password of your smartcard login was changed.
+notice-password-changed-smartcard = Your smartcard password was changed.
 notice-channel-replaced = A new authenticator was set up for your account, in place of an earlier one. "My account" lists those that work now.
-notice-email-changed = A new e-mail address was registered for your account.
-notice-password-reset = Your password was reset and no longer works. Request an activation code on the login page to set a new one. You will also need a one-time password or a passkey, and either your smartcard or, if you have none, a second code from your administrator or support.
-notice-channel-reset = Your authenticators were reset: your one-time passwords, passkeys and recovery codes no longer work. Request an activation code on the login page to set up a new authenticator. You will also need your current password. If you must use a passkey, you also need a second code from your administrator or support.
-notice-otp-revoked = Your password, your recovery codes and all your authenticators, including passkeys, were revoked. Request an activation code on the login page to set them up again.
+notice-email-changed = A new e-mail address was registered for your account. If it replaces another, it gets codes only after a waiting period.
+notice-password-reset = Your password was reset and no longer works. To set a new one, choose "Set up two-factor authentication" on the login page. You will also need a code from your authenticator or a passkey, and either your smartcard or, if you have none, a spoken code from your administrator or support.
+notice-channel-reset = Your authenticators were reset: your apps, codes by e-mail, passkeys and recovery codes no longer work. To set up a new one, choose "Set up two-factor authentication" on the login page. You will also need your current password. If you must use a passkey, you also need a spoken code from your administrator or support.
+notice-otp-revoked = Your password, your recovery codes and all your authenticators, including passkeys, were revoked. To set them up again, choose "Set up two-factor authentication" on the login page.
 notice-reported-stolen =
     Your account was reported stolen, and is suspended. Its logins, passwords, authenticators, recovery codes and smartcard no longer work.
-    To get it back, speak to your administrator or support. They check your e-mail address, resume the account and read out a second code. You then set up two-factor authentication again on the login page.
+    To get it back, speak to your administrator or support. They check your e-mail address, resume the account and read out a spoken code. You then set up two-factor authentication again on the login page.
 notice-suspended = Your account was suspended.
 notice-resumed = Your account was reactivated. You can log in again.
 notice-deleted = Your account was deleted.
 notice-credentials-imported =
-    Your account was moved here from another login service, with your password or authenticators. The staff who moved it could have seen them, so change your password and replace your authenticator app soon.
-    Log in as before. If you had no second factor, set up two-factor authentication on the login page first. A suspension still applies.
+    Your account was moved here from another login service, with your password or authenticators. The account name above is your user ID.
+    The staff who moved it could have seen them, so change your password and replace your authenticator app once you can log in.
 notice-recovered =
     Your deleted account was recovered from a backup. Log in as before, and create new recovery codes if you had any: the old ones no longer work.
     If you cannot log in, speak to your administrator or support. A password or authenticator that you changed recently must be set up again, and a suspension still applies.
@@ -123,13 +121,13 @@ notice-recovery-codes-created =
     If it was not you, ask your administrator or support to report your account as stolen.
 notice-requests-waiting = Another administrator of your firm has made requests that need your approval. Log in as an administrator, and open "Requests".
 notice-suspicious-attempts = There were several failed attempts to log in to your account.
-notice-locked = Your password or your one-time passwords were locked after too many failed logins. Ask your administrator to unlock the password or reset your authenticators. Wrong one-time passwords do not lock a passkey.
+notice-locked = Your password or your codes were locked after too many failed logins. Ask your administrator to unlock the password or reset your authenticators. Wrong codes do not lock a passkey.
 notice-password-confirmed = A look-up by { $reader } showed that a failed or unfinished login to your account had the right password. Your password itself was not shown. If that login was not yours, change your password now.
-notice-reminder = You have not set up two-factor authentication yet. Request an activation code on the login page to start.
+notice-reminder = You have not set up two-factor authentication yet. To start, choose "Set up two-factor authentication" on the login page, and request an activation code.
 notice-channel-authenticator = an authenticator app
 notice-channel-email = codes by e-mail
 notice-channel-passkey = a passkey
-notice-change-initiated = password and one-time password set up
+notice-change-initiated = password and authenticator set up
 notice-change-password-changed = password changed
 notice-change-channel-replaced = authenticator replaced
 notice-change-authenticator-added = authenticator added
@@ -160,3 +158,41 @@ notice-change-other = account changed
 notice-discarded = Your change at { $time } in session { $session } was not carried forward: { $change }.
 notice-discarded-addition = That authenticator no longer works. Add it again if you need it.
 notice-discarded-removal = If you had that authenticator before the session, it works again. If it is lost, remove it again under "My account", or ask your administrator to revoke it.
+notice-discarded-replacement = The new authenticator no longer works. Use the one that you had before, such as the earlier entry in your app. If that is gone, use a recovery code or ask your administrator for a reset.
+
+## The next step of a person who has a new account, or who waits for a code that is not mailed.
+
+notice-subject-moved = Your account has moved
+notice-subject-next-step = No code was sent: what to do instead
+notice-login-names = In place of the user ID, you can also type: { $names }
+notice-page = Open the login page of { $name } from your firm's intranet or bookmarks, or ask your administrator for it. Our e-mails never hold a link.
+notice-page-unnamed = The login page appears when you open one of this service's applications, from your firm's intranet or bookmarks. Your administrator can show you. Our e-mails never hold a link.
+notice-page-for-administrators = You are an administrator, so first choose "Login for delegated administrators" on the login page.
+notice-not-mailed = A code was requested for your account, but none was sent.
+notice-not-mailed-for-login = A login to your account had the right password, but no code was sent. If it was not you, change your password now, or have it reset.
+notice-step-as-before = Log in as before, with the same password and the same app or passkey.
+notice-step-suspended = You cannot log in yet, because your account or your firm is suspended. If you need access, ask your administrator.
+notice-step-set-up = To start, choose "Set up two-factor authentication" on the login page. You will get an activation code by e-mail.
+notice-step-moved-without-password = You cannot log in yet, because your password was not moved. First choose "Set up two-factor authentication" on the login page, and have your app or passkey ready. You will get an activation code by e-mail.
+notice-step-moved-without-authenticator = You cannot log in yet, because your account has no authenticator. First choose "Set up two-factor authentication" on the login page. You will get an activation code by e-mail.
+notice-step-needs-card = You also need your smartcard or your smartcard password.
+notice-step-needs-spoken-code = You also need a spoken code. Ask your administrator or support to read one out to you when you are ready.
+notice-step-needs-password = You also need the password that you had before.
+notice-step-not-set-up = Your account has no password yet. Choose "Set up two-factor authentication" on the login page. You will get an activation code by e-mail, which says what else you need.
+notice-step-set-password = Your password was already reset or was not moved here, so "Forgot your password?" does not apply. To set a new one, choose "Set up two-factor authentication" on the login page. You will get an activation code by e-mail, which says what else you need.
+notice-step-set-up-authenticator =
+    Your account has a password, but no authenticator yet. Choose "Set up two-factor authentication" on the login page. You will get an activation code by e-mail, and you also need your password.
+    If you have forgotten it, ask your administrator or support to reset your password and all authenticators.
+notice-step-log-in =
+    Your account is already set up, so it needs no activation code. Log in with your password and your authenticator.
+    If you have a new phone, or have lost your phone or key, log in with your password, open "Having trouble?" and use a recovery code. If you have none, ask your administrator or support to reset your authenticators.
+    If you have forgotten your password, choose "Forgot your password?".
+notice-step-use-device =
+    Your account does not have codes by e-mail. Use the code from your app, or your passkey.
+    If you have a new phone, or have lost your phone or key, log in with your password, open "Having trouble?" and use a recovery code. If you have none, ask your administrator or support to reset your authenticators.
+notice-step-recover = Your last authenticator was removed, or your codes are locked. A passkey that is still registered works. Otherwise, log in with your password, open "Having trouble?" and use a recovery code. If you have none, ask your administrator or support to reset your authenticators.
+notice-step-ask-for-reset = Your password cannot be reset by e-mail. If you have a passkey, try it under "Forgot your password?". Otherwise, ask your administrator or support to reset your password, and then choose "Set up two-factor authentication" on the login page.
+notice-step-wait-for-limit = Your account has had its codes for this hour. The last activation code works until the time in its e-mail. Otherwise, try again in an hour, or use another authenticator.
+notice-step-wait-for-address = This e-mail address was registered recently, and gets codes only after a waiting period, usually a day. Try again then. Your administrator or support can tell you when it ends.
+notice-step-use-other-page = It was requested on the wrong page: users and administrators each have their own login page. Open yours, and request the code there.
+notice-step-ask-for-access = Your account cannot be used at the moment, because it is suspended or on hold, or your firm is. Ask your administrator or support.

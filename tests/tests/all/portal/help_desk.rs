@@ -150,7 +150,7 @@ async fn hotline_finds_each_cause_by_its_reference_and_can_do_nothing_else() {
             "SlowClock",
             "CodeReused",
             "LoggedIn",
-            "MailAccepted"
+            "MailInFolder"
         ]
     );
 
@@ -179,12 +179,12 @@ async fn administrator_sees_mail_and_waits_but_only_of_their_own_firm() {
         (own.count() == count).then_some(())
     };
     until("the mail's record", async || {
-        records("MailAccepted", 2).await
+        records("MailInFolder", 2).await
     })
     .await;
     assert_eq!(
         causes(&look_up(&admin, shown).await, "happened"),
-        ["WrongMailedCode", "MailAccepted"]
+        ["WrongMailedCode", "MailInFolder"]
     );
     admin.get("/dms/audit").await.assert_has(shown);
     cluster.mail_is_down_at(1);
@@ -243,7 +243,7 @@ async fn administrator_sees_mail_and_waits_but_only_of_their_own_firm() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn reference_survives_a_retry_and_a_rollover_and_holds_are_explained() {
+async fn reference_survives_a_retry_and_a_rollover_and_holds_and_discards_are_explained() {
     let cluster = Box::pin(Cluster::pair()).await;
     cluster.serves_at("2023-06-10 18:00").await;
     cluster
@@ -266,6 +266,8 @@ async fn reference_survives_a_retry_and_a_rollover_and_holds_are_explained() {
     };
     let admin = cluster.with_card(&CHEUNG).await;
     cluster.suspend(&admin, &NG).await.unwrap();
+    let token = cluster.with_card(&LEE).await;
+    cluster.change_password(&token, CARD, OTP).await.unwrap();
     let on_branch = fail(&cluster, &NG, CARD, By::Card).await;
     assert_eq!(cause(&admin, &on_main).await.unwrap(), "NotSetUp");
     assert_eq!(cause(&admin, &on_branch).await.unwrap(), "Suspended");
@@ -282,6 +284,11 @@ async fn reference_survives_a_retry_and_a_rollover_and_holds_are_explained() {
         .await,
         "Suspended"
     );
+    let discarded = fail(&cluster, &LEE, OTP, By::Card).await;
+    let mut found = explain(&cluster, &admin, &discarded).await.unwrap();
+    let result = found.attempts.remove(0).result.unwrap();
+    assert_eq!(result.cause, "DiscardedCardPassword");
+    assert!(result.change.unwrap().history.starts_with("S2"));
     let held = fail(&cluster, &NG, CARD, By::Card).await;
     assert_eq!(cause(&admin, &held).await.unwrap(), "OnHold");
     assert_eq!(

@@ -238,7 +238,7 @@ async fn tokens_have_only_their_applications_scopes_and_end_when_it_is_removed()
     let paths = outbox.map(|entry| entry.unwrap().path());
     let paths = paths.filter(|path| path.extension().is_some_and(|ending| ending == "eml"));
     let mails: String = paths.flat_map(fs::read_to_string).collect();
-    assert_has(&mails, "Subject: Thames Clearing: One-time password\r\n");
+    assert_has(&mails, "Subject: Thames Clearing: Your code to log in\r\n");
     assert!(mails.is_ascii() && !mails.contains("+08:00"), "{mails}");
 
     remove_statements(&cluster);

@@ -1,13 +1,15 @@
 //! The page that explains why a person cannot log in.
 
 use askama::Template;
-use proto::account::v1::Method;
-use proto::audit::v1::{ExplainLoginRequest, ExplainLoginResponse, Finding, Helper, LoginAttempt};
+use proto::account::v1::{AccountHold, DropCause, HeldAccess, Method};
+use proto::audit::v1::{
+    ExplainLoginRequest, ExplainLoginResponse, Finding, Helper, LoginAttempt, MissingChange,
+};
 use texts::DeskTexts;
 
 use crate::console::accounts::user_url;
 use crate::console::lists::FilterErrors;
-use crate::i18n::ConsoleTexts;
+use crate::i18n::{ConsoleTexts, HoldTexts, holds};
 use crate::web::{Reply, Visit, Width, format};
 
 #[derive(Template)]
@@ -25,7 +27,11 @@ struct HelpDeskPage<'a> {
     /// Newest first.
     attempts: Vec<AttemptView<'a>>,
     obstacles: Vec<FindingView<'a>>,
+    missing_changes: Vec<FindingView<'a>>,
+    /// The rule of the application that was tried or chosen.
     rules: Vec<FindingView<'a>>,
+    /// After a login, the applications that may have refused the person without a record.
+    restricting: Vec<&'a str>,
 }
 
 struct FindingView<'a> {
@@ -35,6 +41,8 @@ struct FindingView<'a> {
     who: &'static str,
     /// The method, application and end, as far as they apply.
     context: String,
+    /// The missing change or the hold, in sentences.
+    background: String,
 }
 
 impl<'a> FindingView<'a> {
@@ -68,8 +76,65 @@ impl<'a> FindingView<'a> {
             fix,
             who,
             context: language.sentences(&context),
+            background: match (&finding.change, &finding.hold) {
+                (Some(change), _) => origin(v, change),
+                (None, Some(hold)) => held(v, hold),
+                (None, None) => String::new(),
+            },
         }
     }
+
+    /// The technical details. A hold's have ids, which mean nothing to a caller.
+    fn detail(&self) -> &str {
+        self.finding
+            .hold
+            .as_ref()
+            .map_or(&self.finding.detail, |_| "")
+    }
+}
+
+/// Says where and when a missing change was made.
+fn origin(v: &Visit, change: &MissingChange) -> String {
+    let d = DeskTexts::get(v.language());
+    let time = to_the_second(v, change.time.or(change.drop_time));
+    let mut sentences = vec![match (change.cause(), change.time) {
+        (DropCause::Restore, _) => d.change_restore(&time),
+        (DropCause::Promotion, None) => d.change_promotion_unread(&time),
+        (DropCause::Promotion, Some(_)) => d.change_promotion(&time),
+        (DropCause::MainLine, _) => d.change_main_line(&change.history, &time),
+        (DropCause::Rollover | DropCause::Unspecified, None) => {
+            d.change_session_unread(&change.history)
+        }
+        (DropCause::Rollover | DropCause::Unspecified, Some(_)) => {
+            d.change_session(&change.history, &time)
+        }
+    }];
+    sentences.extend((!change.role.is_empty()).then(|| d.change_role(&change.role)));
+    v.language().sentences(&sentences)
+}
+
+/// Names the access that a hold blocks, and the change behind it.
+fn held(v: &Visit, hold: &AccountHold) -> String {
+    let (d, h) = (DeskTexts::get(v.language()), HoldTexts::get(v.language()));
+    let access = match hold.access() {
+        HeldAccess::AllLogins => h.all_logins,
+        HeldAccess::OtpLogins => h.otp_logins,
+        HeldAccess::CardLogins => h.card_logins,
+        HeldAccess::Authenticator => d.held_authenticator,
+        HeldAccess::RecoveryCodes => h.recovery_codes,
+        HeldAccess::MailedCodes => h.mailed_codes,
+        HeldAccess::Role => &h.role(&hold.role),
+        HeldAccess::WaitingRequests | HeldAccess::Unspecified => h.some_access,
+    };
+    let time = to_the_second(v, hold.change_time);
+    let origin = if hold.cause() == DropCause::MainLine {
+        h.main_line(&time)
+    } else {
+        h.dropped(holds::cause(h, hold.cause()), &time)
+    };
+    let why = holds::why(h, &hold.change_kind);
+    v.language()
+        .sentences(&[h.held(access).as_str(), why, &origin])
 }
 
 struct AttemptView<'a> {
@@ -115,7 +180,15 @@ pub(in crate::console) async fn show(v: Visit) -> Reply {
             .collect(),
     });
     let user_id = format::last_segment(&found.account);
-    let is_managed = !found.all_participants && found.account.contains("/users/");
+    // A deleted or discarded account has no name, and no page.
+    let is_managed =
+        !found.all_participants && found.account.contains("/users/") && !found.title.is_empty();
+    let latest = found.attempts.first().and_then(|one| one.result.as_ref());
+    let tried = latest.map_or("", |result| &result.application);
+    let is_shown =
+        |rule: &&Finding| rule.application == tried || rule.application == v.query("application");
+    let has_logged_in = latest.is_some_and(|result| result.cause == "LoggedIn");
+    let restricting = found.application_rules.iter().filter(|_| has_logged_in);
     let page = HelpDeskPage {
         v: &v,
         t: ConsoleTexts::get(v.language()),
@@ -127,7 +200,14 @@ pub(in crate::console) async fn show(v: Visit) -> Reply {
         user_url: is_managed.then(|| user_url(user_id)),
         attempts: attempts.collect(),
         obstacles: found.obstacles.iter().map(view).collect(),
-        rules: found.application_rules.iter().map(view).collect(),
+        missing_changes: found.missing_changes.iter().map(view).collect(),
+        rules: found
+            .application_rules
+            .iter()
+            .filter(is_shown)
+            .map(view)
+            .collect(),
+        restricting: restricting.map(|rule| rule.application.as_str()).collect(),
     };
     v.page(v.common().nav_help, Width::Wide, &page).await
 }

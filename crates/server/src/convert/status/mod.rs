@@ -342,8 +342,18 @@ fn unrecorded_reference(reason: &str, code: tonic::Code, now: UnixMs) -> Referen
         "RATE_LIMITED" => Cause::TooManyAttempts,
         "SESSION_CLOSED" => Cause::SessionClosed,
         "CENTRE_NOT_SERVING" | "HASHING_QUEUE_FULL" => Cause::Unavailable,
+        "PROCEDURE_ENDED" => Cause::Expired,
+        "METHOD_OFF" => Cause::MethodOff,
+        "PASSWORD_BLOCKED" | "PASSWORD_BREACHED" | "PASSWORD_TOO_LONG" | "PASSWORD_TOO_SHORT" => {
+            Cause::WeakPassword
+        }
+        "RECOVERY_CODES_OFF" | "RECOVERY_ON_BRANCH" => Cause::RecoveryNotOffered,
+        "PASSWORD_RESET_REFUSED" => Cause::ResetNotOffered,
+        "PASSKEY_ON_BRANCH" => Cause::PasskeyNotInSession,
         _ if code == tonic::Code::Unavailable => Cause::Unavailable,
-        _ => Cause::Other,
+        _ if code == tonic::Code::InvalidArgument => Cause::InvalidInput,
+        _ if code == tonic::Code::FailedPrecondition => Cause::Other,
+        _ => return Reference::new(now, seed.as_bytes()),
     };
     Reference::unrecorded(now, cause).unwrap_or_else(|| Reference::new(now, seed.as_bytes()))
 }

@@ -179,7 +179,8 @@ impl NoticeSender {
         // otherwise never age.
         let now = self.node.time().max(state.header().clock);
         for notice in progress.take_due(state.outbox(), room) {
-            let letter = Letter::Notice(Notice::for_line(notice, &line.reference()));
+            let letter =
+                Letter::Notice(Notice::for_line(notice, &line.reference()).addressed(state));
             let context = MailContext::for_entry(state, notice.id.entry);
             let (outbox, to) = (self.outbox.clone(), notice.address.clone());
             let send = async move { outbox.send(&to, &letter, &context).await };

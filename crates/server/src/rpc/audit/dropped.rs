@@ -85,7 +85,7 @@ pub(super) async fn list(
 }
 
 /// Returns each history's cause and time, newest first. The ledger lacks branches without removals.
-fn histories(state: &State) -> Vec<(SessionId, (Cause, UnixMs))> {
+pub(super) fn histories(state: &State) -> Vec<(SessionId, (Cause, UnixMs))> {
     // The main line's own changes were not dropped.
     let stored = ledger::histories(state).filter(|one| one.cause != Cause::MainLine);
     let stored = stored.map(|one| (one.id.clone(), (one.cause, one.at)));
@@ -110,7 +110,11 @@ fn occasion(state: &State, id: &SessionId, (cause, at): (Cause, UnixMs)) -> wire
 }
 
 /// Finds the dropped records at this node.
-async fn trail(edge: &Edge, id: &SessionId, cause: Cause) -> Result<Option<Source>, Refusal> {
+pub(super) async fn trail(
+    edge: &Edge,
+    id: &SessionId,
+    cause: Cause,
+) -> Result<Option<Source>, Refusal> {
     let catalog = TrailCatalog::new(edge.node().audit());
     let folder = match cause {
         Cause::Branch => catalog.branch_folder(id).await.map_err(unavailable)?,

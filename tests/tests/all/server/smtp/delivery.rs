@@ -312,7 +312,7 @@ async fn unusual_addresses_from_earlier_releases_are_delivered_if_the_relay_supp
     fixture.relay.fail("EHLO", Fault::Reply(extensions));
     for address in ["陳@firm.example", "\"i da\"@firm.example", "ida@firm"] {
         send(&fixture.outbox(), address).await.unwrap();
-        assert!(fixture.relay.messages_to(address)[0].contains("你的一次性密碼"));
+        assert!(fixture.relay.messages_to(address)[0].contains("你的登入驗證碼"));
     }
     let mail = fixture.relay.events("MAIL");
     assert!(mail[0].ends_with("> BODY=8BITMIME SMTPUTF8"), "{mail:?}");

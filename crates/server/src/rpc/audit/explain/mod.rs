@@ -1,20 +1,28 @@
-//! Handles `ExplainLogin`: a person's login history, and the current obstacles.
+//! Handles `ExplainLogin`: a person's attempts, their discarded changes, and the current obstacles.
 
+mod changes;
 mod records;
 mod response;
 
+use std::collections::BTreeMap;
+
 use credential::typed::identifier;
 use domain::apply::rules::Rules;
-use domain::audit::Row;
-use domain::audit::help_desk::{Cause, LookUp, Reader, Reference, history};
-use domain::auth::login;
+use domain::audit::help_desk::discards::{self, MissingChange};
+use domain::audit::help_desk::history::{self, AttemptSummary};
+use domain::audit::help_desk::{Cause, LookUp, Reader, Reference, is_set_up_step, refine};
+use domain::audit::{Kind, Row};
+use domain::auth::login::{self, Subject};
+use domain::directory::account::Account;
 use domain::directory::account::login_name::{self, LoginName};
 use domain::{AccountId, Command, UnixMs};
 use proto::audit::v1 as wire;
 
+use self::changes::{AGE_MS_MAX, AccountChanges, DroppedTrails};
 use self::records::AttemptSearch;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
+use crate::edge::factor::ClaimedUser;
 use crate::edge::request::RpcCall;
 
 const HISTORY_MS: u64 = 7 * 24 * 3_600_000;
@@ -33,38 +41,19 @@ pub(super) async fn explain(
     let reader = Reader::admit(&state, &call.caller.actor(), live, now)
         .and_then(|reader| state.rules().require(Rules::has_help_desk).map(|()| reader))
         .map_err(|why| Refusal::rejected(why, now))?;
-    let (id, reference) = read_query(&state, &call.body.query)?;
-    let visible = |id: &AccountId| {
-        state
-            .account(id)
-            .filter(|one| reader.sees(&one.participant))
-    };
-    let mut account = id.as_ref().and_then(visible);
-    // A user id may consist of twelve digits too.
-    let mut reference = reference.filter(|_| account.is_none());
+    let query = read_query(&state, &call.body.query)?;
     let mut search = AttemptSearch {
         edge,
         state: &state,
         is_partial: false,
     };
-    let mut rows = Vec::new();
-    if let Some(account) = account {
-        let period = now.minus(HISTORY_MS)..UnixMs(u64::MAX);
-        // Leave out an administrator's refused changes to the account.
-        let is_own = |row: &Row| row.by == account.id.as_str() || row.by == row.actor;
-        rows = search
-            .newest((Some(&account.id), period), RECORDS_MAX, &is_own)
-            .await?;
-    } else if let Some(shown) = reference.filter(|one| one.unrecorded_cause().is_none())
-        && let Some(row) = referenced(&mut search, &reader, shown, now).await?
-    {
-        reference = row.attempt.as_ref().and_then(|facts| facts.reference);
-        account = row.account.as_ref().and_then(visible);
-        rows = whole_login(&mut search, row).await?;
-    }
-    let mut attempts = history::summarise(&rows, account, now);
+    let trails = Box::pin(DroppedTrails::find(&mut search, now)).await;
+    let found = Box::pin(Person::find(&mut search, &trails, &reader, query, now)).await?;
+    let (account, reference) = (found.account, found.reference);
+    let mut attempts = history::summarise(&found.rows, account, now);
     attempts.retain(|one| reference.is_none() || one.facts.reference == reference);
     attempts.truncate(ATTEMPTS_MAX);
+    Box::pin(refine_all(&mut search, account, &mut attempts, now)).await?;
 
     let id = account.map(|account| account.id.clone());
     let about = reference
@@ -87,42 +76,184 @@ pub(super) async fn explain(
     )
     .await?;
 
-    let described = account.map(|account| response::for_account(&state, &reader, account, now));
-    let attempts = attempts.iter().map(|one| response::attempt(&state, one));
+    let discards = discards::list(&state, account, &found.changes.missing, &found.changes.kept);
+    let mut response = match account {
+        Some(account) => response::for_account(&state, &reader, account, now),
+        None => response::for_discarded_account(&state, discards.first()),
+    };
+    response::add_attempts(&mut response, &state, account, &attempts, &discards);
+    let unrecorded = reference.and_then(|one| response::unrecorded(one, now));
+    response.attempts.extend(unrecorded);
+    let lost = account.and_then(|one| Some((trails.unread(&search, one.last_login)?, one.class)));
+    let lost = lost.map(|(trail, class)| response::unread(trail, class));
+    response.missing_changes.extend(lost);
     Ok(wire::ExplainLoginResponse {
-        attempts: attempts
-            .chain(reference.and_then(|one| response::unrecorded(one, now)))
-            .collect(),
         owner_notified: confirms_password && account.is_some_and(|one| one.email.is_some()),
         partial: search.is_partial,
         all_participants: reader.firm.is_none(),
-        ..described.unwrap_or_default()
+        ..response
     })
 }
 
-fn read_query(
-    state: &domain::State,
-    query: &str,
-) -> Result<(Option<AccountId>, Option<Reference>), Refusal> {
+/// Replaces each attempt's cause with the most exact one.
+async fn refine_all(
+    search: &mut AttemptSearch<'_>,
+    account: Option<&Account>,
+    attempts: &mut [AttemptSummary<'_>],
+    now: UnixMs,
+) -> Result<(), Refusal> {
+    let mut records = Vec::new();
+    if let Some(account) = account.filter(|_| attempts.iter().any(refine::needs_records)) {
+        let selected = (Some(&account.id), now.minus(AGE_MS_MAX)..UnixMs(u64::MAX));
+        records = search
+            .newest(selected, RECORDS_MAX, &refine::affects_codes)
+            .await?;
+    }
+    for attempt in attempts {
+        attempt.cause = refine::cause(search.state, attempt, &records);
+    }
+    Ok(())
+}
+
+/// The meanings that a query may have.
+struct Query {
+    /// An existing account's id, or text that could be an id.
+    id: Option<AccountId>,
+    reference: Option<Reference>,
+}
+
+/// The person whom a query names, as far as the reader may see them.
+#[derive(Default)]
+struct Person<'a> {
+    account: Option<&'a Account>,
+    /// Set if only one attempt is wanted.
+    reference: Option<Reference>,
+    /// The records of the attempts, newest first.
+    rows: Vec<Row>,
+    changes: AccountChanges,
+}
+
+impl<'a> Person<'a> {
+    async fn find(
+        search: &mut AttemptSearch<'a>,
+        trails: &DroppedTrails,
+        reader: &Reader,
+        query: Query,
+        now: UnixMs,
+    ) -> Result<Self, Refusal> {
+        let state = search.state;
+        let visible = |id: &AccountId| {
+            state
+                .account(id)
+                .filter(|one| reader.sees(&one.participant))
+        };
+        let mut found = Self::default();
+        // A user id may consist of twelve digits too.
+        if let Some(account) = query.id.as_ref().and_then(visible) {
+            let selected = (Some(&account.id), now.minus(HISTORY_MS)..UnixMs(u64::MAX));
+            // Leave out an administrator's refused changes to the account.
+            let is_own = |row: &Row| {
+                row.attempt.is_some() && (row.by == account.id.as_str() || row.by == row.actor)
+            };
+            found.rows = search.newest(selected, RECORDS_MAX, &is_own).await?;
+            found.account = Some(account);
+        } else if let Some(shown) = query.reference {
+            found.reference = Some(shown);
+            if shown.unrecorded_cause().is_some() {
+                return Ok(found);
+            }
+            let row = Box::pin(referenced(search, &|row| may_see(reader, row), shown, now)).await?;
+            let is_unknown = |row: &Row| row.account.is_none() && row.by != row.actor;
+            // A firm's search takes this path for all that it may not see, which must look alike.
+            if row.as_ref().is_none_or(is_unknown) {
+                let created = Box::pin(trails.creations(search, reader.firm.as_ref())).await;
+                if let Some(found) =
+                    Box::pin(Self::created(search, created, Some(shown), now)).await?
+                {
+                    return Ok(found);
+                }
+            }
+            if let Some(row) = row {
+                found.reference = row.attempt.as_ref().and_then(|facts| facts.reference);
+                found.account = row.account.as_ref().and_then(visible);
+                found.rows = Box::pin(whole_login(search, row)).await?;
+            }
+        } else if let Some(id) = &query.id {
+            let changes = Box::pin(trails.of_account(search, id, reader.firm.as_ref())).await;
+            let created = Box::pin(Self::created(search, changes.missing, None, now)).await?;
+            return Ok(created.unwrap_or_default());
+        }
+        if let Some(account) = found.account {
+            let changes = trails.of_account(search, &account.id, Some(&account.participant));
+            found.changes = Box::pin(changes).await;
+        }
+        Ok(found)
+    }
+
+    /// Finds the attempts of a person whose account is missing, by the keyed hash that their
+    /// records have in place of the id. `changes` has one account's, unless there is a reference.
+    async fn created(
+        search: &mut AttemptSearch<'a>,
+        mut changes: Vec<MissingChange>,
+        reference: Option<Reference>,
+        now: UnixMs,
+    ) -> Result<Option<Self>, Refusal> {
+        changes.retain(|one| one.row.kind == Kind::AccountCreated);
+        let mut by_hash = BTreeMap::new();
+        for change in changes.iter().rev() {
+            let Some(id) = &change.row.account else {
+                continue;
+            };
+            let claimed = ClaimedUser::look_up(search.edge, search.state, id.as_str())?;
+            if let Subject::Unknown(hash) = claimed.subject {
+                by_hash.insert(hash.to_string(), change);
+            }
+        }
+        let creation = |row: &Row| by_hash.get(row.by.rsplit(' ').next()?).copied();
+        let is_wanted = |row: &Row| row.attempt.is_some() && creation(row).is_some();
+        let Some(newest) = changes.first() else {
+            return Ok(None);
+        };
+        let mut found = Self::default();
+        let change = if let Some(shown) = reference {
+            let row = Box::pin(referenced(search, &is_wanted, shown, now)).await?;
+            found.reference = row.as_ref().and_then(|row| row.attempt.as_ref()?.reference);
+            found.rows.extend(row);
+            found.rows.first().and_then(creation)
+        } else {
+            let period = newest.since.max(now.minus(HISTORY_MS))..UnixMs(u64::MAX);
+            found.rows = search
+                .newest((None, period), RECORDS_MAX, &is_wanted)
+                .await?;
+            Some(newest)
+        };
+        found.changes.missing.extend(change.cloned());
+        Ok(change.map(|_| found))
+    }
+}
+
+fn read_query(state: &domain::State, query: &str) -> Result<Query, Refusal> {
     let query = identifier(if query.len() <= QUERY_BYTES_MAX {
         query
     } else {
         ""
     });
-    let id = login_name::find(state, &query).map(|account| account.id.clone());
-    match (id, Reference::parse(&query)) {
-        (None, None) if LoginName::parse(&query).is_err() => Err(Refusal::malformed(
+    let known = login_name::find(state, &query).map(|account| account.id.clone());
+    let reference = Reference::parse(&query);
+    if known.is_none() && reference.is_none() && LoginName::parse(&query).is_err() {
+        return Err(Refusal::malformed(
             Field::Other("query"),
             "a reference of twelve digits, a user id or a login name",
-        )),
-        parsed => Ok(parsed),
+        ));
     }
+    let id = known.or_else(|| AccountId::parse(&query.to_uppercase()).ok());
+    Ok(Query { id, reference })
 }
 
 /// Returns the record with this reference. For a retry, that is the first attempt's.
 async fn referenced(
     search: &mut AttemptSearch<'_>,
-    reader: &Reader,
+    is_visible: &(dyn Fn(&Row) -> bool + Sync),
     mut reference: Reference,
     now: UnixMs,
 ) -> Result<Option<Row>, Refusal> {
@@ -132,7 +263,7 @@ async fn referenced(
             row.attempt
                 .as_ref()
                 .is_some_and(|facts| facts.reference == Some(reference))
-                && (retry_of(row).is_some() || may_see(reader, row))
+                && (retry_of(row).is_some() || is_visible(row))
         };
         let found = search
             .newest((None, reference.second(now)), 1, &is_wanted)
@@ -171,8 +302,9 @@ async fn whole_login(search: &mut AttemptSearch<'_>, row: Row) -> Result<Vec<Row
 /// It does see the refusals that are made before any user id is known.
 fn may_see(reader: &Reader, row: &Row) -> bool {
     let cause = row.attempt.as_ref().and_then(|facts| facts.cause);
-    let names_nobody =
-        row.by == row.actor && matches!(cause, Some(Cause::Expired | Cause::PasskeyUnknown));
+    let is_step =
+        is_set_up_step(row.kind) || matches!(row.kind, Kind::LoginVerified | Kind::CodeResent);
+    let names_nobody = row.by == row.actor && (is_step || cause == Some(Cause::Expired));
     match &row.participant {
         Some(firm) => reader.sees(firm),
         None => reader.firm.is_none() || names_nobody,

@@ -4,7 +4,9 @@ use std::cmp::Reverse;
 use std::ops::Range;
 
 use consensus::storage::audit::Selector;
-use domain::audit::Row;
+use domain::audit::help_desk::Cause;
+use domain::audit::{Kind, Row, Verdict};
+use domain::schedule::session::Plan;
 use domain::{AccountId, LineRef, State, UnixMs};
 use proto::audit::v1::AuditGapKind;
 
@@ -15,7 +17,7 @@ use crate::rpc::audit::{ROWS_PER_READ, Source, branch, coverage};
 /// Maximum number of batches that one search reads from a trail.
 const READS_MAX: usize = 32;
 /// Maximum number of branches that one search reads, newest first.
-const BRANCHES_MAX: usize = 16;
+pub(super) const BRANCHES_MAX: usize = 16;
 
 /// Searches the main line's trail, and those of the branches that ran at the time.
 pub(super) struct AttemptSearch<'a> {
@@ -42,17 +44,21 @@ impl AttemptSearch<'_> {
             ..Selector::default()
         };
         let matches = |row: &Row| {
-            row.attempt.is_some()
-                && period.contains(&row.at)
+            period.contains(&row.at)
                 && (account.is_none() || row.account.as_ref() == account)
                 && is_wanted(row)
         };
-        let main = self.edge.node().main().reference();
-        let mut rows = self.read(main, &selector, count, &matches).await?;
-        for line in self.branches(&period) {
-            match self.read(line, &selector, count, &matches).await {
-                Ok(more) => rows.extend(more),
-                Err(_) => self.is_partial = true,
+        let main = Source::Line(self.edge.node().main().reference());
+        let mut rows = self.read(&main, &selector, count, &matches).await?;
+        for (line, is_shadow) in self.branches(&period) {
+            let more = self
+                .try_read(&Source::Line(line), &selector, count, &matches)
+                .await;
+            if is_shadow {
+                // The branch repeats each step after the main line, so its record is the newer one.
+                rows = [own_refusals(more, &rows), rows].concat();
+            } else {
+                rows.extend(more);
             }
         }
         rows.sort_by_key(|row| Reverse(row.at));
@@ -60,35 +66,49 @@ impl AttemptSearch<'_> {
         Ok(rows)
     }
 
-    /// Shadow drills are left out, because the main line decides and records their logins.
-    fn branches(&self, period: &Range<UnixMs>) -> Vec<LineRef> {
+    /// Returns the branches that served people in the period, and whether each is a shadow drill's.
+    fn branches(&self, period: &Range<UnixMs>) -> Vec<(LineRef, bool)> {
         let mut plans = Vec::from_iter(self.state.plans().filter(|plan| {
-            plan.boundary.is_some()
-                && plan.shadow.is_none()
+            served_people(plan)
                 && plan.session.opens < period.end
                 && period.start <= plan.session.closes
         }));
         plans.sort_by_key(|plan| Reverse(plan.session.opens));
         let plans = plans.into_iter().take(BRANCHES_MAX);
-        let mut lines = Vec::from_iter(
-            plans.filter_map(|plan| branch(self.edge, self.state, &plan.session.id)),
-        );
+        let mut lines = Vec::from_iter(plans.filter_map(|plan| {
+            let line = branch(self.edge, self.state, &plan.session.id)?;
+            Some((line, plan.shadow.is_some()))
+        }));
+        let is_listed = |own: &LineRef| lines.iter().any(|(line, _)| line == own);
         let serving = self
             .state
             .reference()
-            .filter(|own| own.line != domain::LineId::Main && !lines.contains(own));
-        lines.extend(serving);
+            .filter(|own| own.line != domain::LineId::Main && !is_listed(own));
+        lines.extend(serving.map(|line| (line, false)));
         lines
+    }
+
+    /// Like `read`, for a trail that this node may lack.
+    pub(super) async fn try_read(
+        &mut self,
+        source: &Source,
+        selector: &Selector,
+        count: usize,
+        matches: &(dyn Fn(&Row) -> bool + Sync),
+    ) -> Vec<Row> {
+        let rows = Box::pin(self.read(source, selector, count, matches)).await;
+        self.is_partial |= rows.is_err();
+        rows.unwrap_or_default()
     }
 
     async fn read(
         &mut self,
-        line: LineRef,
+        source: &Source,
         selector: &Selector,
         count: usize,
         matches: &(dyn Fn(&Row) -> bool + Sync),
     ) -> Result<Vec<Row>, Refusal> {
-        let (source, mut rows, mut from) = (Source::Line(line), Vec::new(), u64::MAX);
+        let (mut rows, mut from) = (Vec::new(), u64::MAX);
         for _ in 0..READS_MAX {
             let found = source
                 .search(self.edge, from, selector.clone(), ROWS_PER_READ)
@@ -98,7 +118,7 @@ impl AttemptSearch<'_> {
                 return Ok(rows);
             }
             let Some(next) = found.next else {
-                let gaps = coverage::gaps(self.edge, &source, "").await?;
+                let gaps = coverage::gaps(self.edge, source, "").await?;
                 self.is_partial |= gaps.iter().any(|gap| gap.kind() == AuditGapKind::Missing);
                 return Ok(rows);
             };
@@ -107,4 +127,35 @@ impl AttemptSearch<'_> {
         self.is_partial = true;
         Ok(rows)
     }
+}
+
+/// Whether the session had a branch on which people, and not only canaries, could log in.
+pub(super) fn served_people(plan: &Plan) -> bool {
+    let shadow = plan.shadow.as_ref();
+    plan.boundary.is_some() && shadow.is_none_or(|terms| !terms.participants.is_empty())
+}
+
+/// Keeps the refusals on a shadow drill's branch that the main line has not recorded too. The main
+/// line checks the credentials, so the branch refuses them only if its copy of the account differs.
+fn own_refusals(mut rows: Vec<Row>, on_main: &[Row]) -> Vec<Row> {
+    let reference = |row: &Row| row.attempt.as_ref()?.reference;
+    rows.retain(|row| {
+        reference(row).is_some()
+            && on_main
+                .iter()
+                .all(|other| reference(other) != reference(row))
+    });
+    for row in &mut rows {
+        if let Some(facts) = &mut row.attempt
+            && row.kind == Kind::LoginVerified
+            && row.verdict == Verdict::Failed
+            && row
+                .detail
+                .as_deref()
+                .is_none_or(|text| !text.starts_with("refused: "))
+        {
+            facts.cause = Some(Cause::ShadowCopyOutdated);
+        }
+    }
+    rows
 }

@@ -1,5 +1,6 @@
 //! Builds the parts of an `ExplainLoginResponse`.
 
+use domain::audit::help_desk::discards::Discard;
 use domain::audit::help_desk::history::AttemptSummary;
 use domain::audit::help_desk::{Cause, Helper, Reader, Reference, obstacles};
 use domain::directory::account::{Account, Class};
@@ -7,7 +8,9 @@ use domain::{State, UnixMs};
 use proto::account::v1::HeldAccess;
 use proto::audit::v1 as wire;
 
+use super::changes::DroppedTrail;
 use crate::convert;
+use crate::convert::account_hold::drop_cause;
 use crate::rpc::audit::detail;
 
 fn finding(cause: Cause, class: Class) -> wire::Finding {
@@ -26,7 +29,90 @@ fn finding(cause: Cause, class: Class) -> wire::Finding {
     }
 }
 
-pub(super) fn attempt(state: &State, summary: &AttemptSummary<'_>) -> wire::LoginAttempt {
+fn missing_change(discard: &Discard<'_>) -> wire::Finding {
+    let (change, row) = (discard.change, &discard.change.row);
+    wire::Finding {
+        change: Some(wire::MissingChange {
+            cause: drop_cause(change.cause).into(),
+            history: change.history.to_string(),
+            time: Some(convert::time(row.at)),
+            drop_time: Some(convert::time(change.since)),
+            role: convert::text_or_empty(row.role()),
+        }),
+        ..finding(discard.cause(), row.class.unwrap_or(Class::User))
+    }
+}
+
+/// Describes a history that may have dropped changes, although no record shows one.
+pub(super) fn unread(trail: &DroppedTrail, class: Class) -> wire::Finding {
+    wire::Finding {
+        change: Some(wire::MissingChange {
+            cause: drop_cause(trail.cause).into(),
+            history: trail.history.to_string(),
+            drop_time: trail.dropped_at.map(convert::time),
+            ..Default::default()
+        }),
+        ..finding(Cause::ChangesLost, class)
+    }
+}
+
+/// Adds the attempts and the missing changes. A change that explains an attempt becomes its result.
+pub(super) fn add_attempts(
+    response: &mut wire::ExplainLoginResponse,
+    state: &State,
+    account: Option<&Account>,
+    attempts: &[AttemptSummary<'_>],
+    discards: &[Discard<'_>],
+) {
+    let explaining = |summary: &AttemptSummary<'_>| {
+        discards
+            .iter()
+            .position(|one| one.explains(summary, account))
+    };
+    for summary in attempts {
+        let mut described = attempt(state, summary);
+        let discard = explaining(summary).and_then(|position| discards.get(position));
+        if let (Some(result), Some(discard)) = (&mut described.result, discard) {
+            let wire::Finding {
+                cause,
+                helper,
+                change,
+                ..
+            } = missing_change(discard);
+            (result.cause, result.helper, result.change) = (cause, helper, change);
+        }
+        response.attempts.push(described);
+    }
+    let shown = attempts.first().and_then(explaining);
+    let others = discards
+        .iter()
+        .enumerate()
+        .filter(|(position, _)| Some(*position) != shown);
+    response
+        .missing_changes
+        .extend(others.map(|(_, one)| missing_change(one)));
+}
+
+/// Names the account whose creation the serving line lacks, if there is one.
+pub(super) fn for_discarded_account(
+    state: &State,
+    creation: Option<&Discard<'_>>,
+) -> wire::ExplainLoginResponse {
+    let described = creation.and_then(|creation| {
+        let row = &creation.change.row;
+        let firm = row.participant.as_ref()?;
+        Some(wire::ExplainLoginResponse {
+            account: convert::account_name(firm, row.class?, row.account.as_ref()?),
+            participant_title: convert::text_or_empty(
+                state.participant(firm).map(|one| &one.title),
+            ),
+            ..Default::default()
+        })
+    });
+    described.unwrap_or_default()
+}
+
+fn attempt(state: &State, summary: &AttemptSummary<'_>) -> wire::LoginAttempt {
     let AttemptSummary {
         row, facts, cause, ..
     } = *summary;
@@ -75,7 +161,8 @@ pub(super) fn for_account(
     let holds = holds
         .filter(|hold| hold.access() != HeldAccess::WaitingRequests)
         .map(|hold| wire::Finding {
-            detail: hold.description,
+            detail: hold.description.clone(),
+            hold: Some(hold),
             ..finding(Cause::OnHold, account.class)
         });
     let others = obstacles::list(state, account, now)

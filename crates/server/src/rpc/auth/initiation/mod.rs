@@ -204,7 +204,7 @@ pub(super) async fn begin(
                 .await?
         }
         (Some(_) | None, Some(_) | None, Some(_) | None) => {
-            SecondProof::CardPassword(Verdict::Wrong)
+            unchecked_proof(edge, &state, account, &body.activation_code)?
         }
     };
     let procedure = ProcedureId(edge.derive_bytes("procedure id", &key));
@@ -225,6 +225,22 @@ pub(super) async fn begin(
         edge.throttle().refund(&call, address, &account.id);
     }
     Ok(response)
+}
+
+/// The second credential of a set-up that lacks its activation code or its proof. It always fails,
+/// but shows the help desk if the spoken code was entered as the activation code.
+fn unchecked_proof(
+    edge: &Edge,
+    state: &State,
+    account: Option<&Account>,
+    typed: &str,
+) -> Result<SecondProof, Refusal> {
+    let is_spoken = second_half(edge, state, account, typed)?.is_some_and(|half| half.matched);
+    Ok(if is_spoken && state.rules().diagnoses_set_ups() {
+        SecondProof::Swapped
+    } else {
+        SecondProof::CardPassword(Verdict::Wrong)
+    })
 }
 
 /// Describes the set-up that the account needs. Only the holder of the mailed code may learn this.

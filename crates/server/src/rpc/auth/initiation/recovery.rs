@@ -7,7 +7,7 @@ use domain::auth::factor::{ChannelKind, Method};
 use domain::auth::initiation::{Command, SetUpTarget};
 use domain::auth::login::wait_until;
 use domain::directory::account::SetUp;
-use domain::{ProcedureId, Rejection};
+use domain::{Digest, ProcedureId, Rejection};
 use proto::auth::v1 as auth;
 
 use super::{PendingSetUp, second_half};
@@ -53,8 +53,8 @@ pub(in crate::rpc::auth) async fn begin(
         subject: claimed.subject.clone(),
         address,
         verdict,
-        // At the other portal, the code counts as wrong.
-        code: code.filter(|_| account.is_some()),
+        // At the other portal, the code counts as wrong. So does text that is no code.
+        code: account.map(|_| code.unwrap_or(Digest::ZERO)),
         channel: enrolment.channel.clone(),
         second_half: second_half(edge, &state, account, &body.second_half)?,
     }));

@@ -94,6 +94,12 @@ impl CodeHolder<'_> {
                 let issued = self.activation.issued(now);
                 let half = ActivationHalf::Spoken;
                 let matched = half_matches(edge, Some(account), issued, half, typed)?;
+                let mailed = self.activation.mailed(now);
+                let is_mailed =
+                    half_matches(edge, Some(account), mailed, ActivationHalf::Mailed, typed)?;
+                if is_mailed && !matched && state.rules().diagnoses_set_ups() {
+                    return Ok(SecondProof::Swapped);
+                }
                 Ok(SecondProof::IssuedHalf { matched })
             }
             SubmittedProof::Card(signed) => {

@@ -1,0 +1,160 @@
+//! Composes the part of a notice that tells its recipient what to do next.
+//!
+//! The advice for a new account is read from the state when the notice is mailed, so it is true
+//! even if the account has changed while the notice waited.
+
+use domain::State;
+use domain::auth::initiation::RequiredProof;
+use domain::auth::login;
+use domain::directory::account::{Account, Class, SetUp};
+use domain::directory::notice::Kind;
+use domain::directory::notice::next_step::NextStep;
+use texts::NoticeTexts;
+
+/// The facts about an account that decide its owner's next step.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Recipient {
+    pub(super) login_names: Vec<String>,
+    pub(super) is_administrator: bool,
+    /// Whether the account or its firm is suspended, or the account is on hold or has left.
+    pub(super) is_blocked: bool,
+    /// The missing credentials, and the proof that their set-up needs beside the activation code.
+    pub(super) set_up: Option<(SetUp, RequiredProof)>,
+}
+
+impl Recipient {
+    pub(super) fn from_account(state: &State, account: &Account) -> Self {
+        let names = [account.login_name(), account.second_login_name()];
+        let firm = state.firm(&account.participant);
+        Self {
+            login_names: names.into_iter().flatten().map(str::to_owned).collect(),
+            is_administrator: account.class == Class::DelegatedAdmin,
+            is_blocked: !login::may_log_in(state, account) || !firm.is_some_and(|one| one.active()),
+            set_up: account
+                .set_up()
+                .map(|missing| (missing, RequiredProof::for_account(account))),
+        }
+    }
+
+    /// The lines that follow a notice's event. `institution` may be empty.
+    pub(super) fn advice(&self, t: &NoticeTexts, kind: &Kind, institution: &str) -> Vec<String> {
+        let is_new = matches!(kind, Kind::Welcome | Kind::CredentialsImported);
+        let mut lines = Vec::new();
+        if is_new && !self.login_names.is_empty() {
+            lines.push(t.login_names(&self.login_names.join(t.language.comma())));
+        }
+        if is_new && self.is_blocked {
+            lines.push(t.step_suspended.to_owned());
+            return lines;
+        }
+        if is_new {
+            lines.extend(self.first_steps(t).into_iter().map(str::to_owned));
+        }
+        if is_new || matches!(kind, Kind::Reminder) {
+            lines.push(if institution.is_empty() {
+                t.page_unnamed.to_owned()
+            } else {
+                t.page(institution)
+            });
+        }
+        let names_page = is_new || matches!(kind, Kind::Reminder | Kind::NextStep(_));
+        if names_page && self.is_administrator {
+            lines.push(t.page_for_administrators.to_owned());
+        }
+        lines
+    }
+
+    fn first_steps(&self, t: &NoticeTexts) -> Vec<&'static str> {
+        let Some((missing, proof)) = self.set_up else {
+            return vec![t.step_as_before];
+        };
+        let first = match missing {
+            SetUp::Both => t.step_set_up,
+            SetUp::Password => t.step_moved_without_password,
+            SetUp::Channel => t.step_moved_without_authenticator,
+        };
+        let second = match proof {
+            RequiredProof::Card => t.step_needs_card,
+            RequiredProof::IssuedHalf => t.step_needs_spoken_code,
+            RequiredProof::CurrentPassword => t.step_needs_password,
+        };
+        vec![first, second]
+    }
+}
+
+/// The advice that replaces a code.
+pub(super) fn text(t: &NoticeTexts, step: NextStep) -> &'static str {
+    match step {
+        NextStep::SetUp => t.step_not_set_up,
+        NextStep::SetPassword => t.step_set_password,
+        NextStep::SetUpAuthenticator => t.step_set_up_authenticator,
+        NextStep::LogIn => t.step_log_in,
+        NextStep::UseDevice => t.step_use_device,
+        NextStep::Recover => t.step_recover,
+        NextStep::AskForReset => t.step_ask_for_reset,
+        NextStep::WaitForLimit => t.step_wait_for_limit,
+        NextStep::WaitForAddress => t.step_wait_for_address,
+        NextStep::UseOtherPage => t.step_use_other_page,
+        NextStep::AskForAccess => t.step_ask_for_access,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use texts::Language;
+
+    use super::*;
+
+    fn advice(recipient: &Recipient, kind: &Kind) -> String {
+        let t = NoticeTexts::get(Language::english());
+        recipient.advice(t, kind, "Thames Clearing").join("\n")
+    }
+
+    #[test]
+    fn only_a_person_who_can_log_in_is_advised_to_log_in_as_before() {
+        let moved = Recipient {
+            login_names: vec!["ann".to_owned(), "ann@firm.example".to_owned()],
+            ..Recipient::default()
+        };
+        let password_only = Recipient {
+            set_up: Some((SetUp::Channel, RequiredProof::CurrentPassword)),
+            ..moved.clone()
+        };
+        let suspended = Recipient {
+            is_blocked: true,
+            ..moved.clone()
+        };
+        for (recipient, step) in [
+            (moved, "Log in as before"),
+            (password_only, "Set up two-factor authentication"),
+            (suspended, "ask your administrator"),
+        ] {
+            let text = advice(&recipient, &Kind::CredentialsImported);
+            assert!(
+                text.contains(step) && text.contains("ann, ann@firm.example"),
+                "{text}"
+            );
+            assert_eq!(
+                text.contains("Log in as before"),
+                step == "Log in as before"
+            );
+        }
+    }
+
+    #[test]
+    fn welcome_names_the_page_and_the_spoken_code() {
+        let joiner = Recipient {
+            is_administrator: true,
+            set_up: Some((SetUp::Both, RequiredProof::IssuedHalf)),
+            ..Recipient::default()
+        };
+        let text = advice(&joiner, &Kind::Welcome);
+        for part in [
+            "page of Thames Clearing",
+            "spoken code",
+            "delegated administrators",
+        ] {
+            assert!(text.contains(part), "{text}");
+        }
+    }
+}
