@@ -51,6 +51,8 @@ pub struct Mapping {
     pub header: String,
     /// Whether it applies only if the file lacks the column. Otherwise it replaces the column.
     pub is_fallback: bool,
+    /// A column that may be read from the same header. Any other loses the header to this one.
+    pub shares_with: Option<&'static str>,
 }
 
 /// A data row.
@@ -77,12 +79,14 @@ struct HeaderCell {
     key: String,
     /// The position in the layout, if the column is expected.
     position: Option<usize>,
+    /// The position of a second column that is read from this one.
+    shared: Option<usize>,
 }
 
 impl Column {
     /// Whether a date is expected here. In any other column, it is a damaged value.
     fn holds_dates(&self) -> bool {
-        self.name.ends_with("_date")
+        self.name.ends_with("_date") || self.name.ends_with("_date_time")
     }
 
     fn is_named(&self, name_key: &str) -> bool {
@@ -127,6 +131,7 @@ impl Header {
                     .columns
                     .iter()
                     .position(|column| column.is_named(&key)),
+                shared: None,
                 key,
             }
         });
@@ -135,29 +140,32 @@ impl Header {
             width: row.width,
             cells: cells.collect(),
         };
+        let find = |name| layout.columns.iter().position(|column| column.name == name);
         for mapping in &layout.mappings {
-            if let Some(position) = layout
-                .columns
-                .iter()
-                .position(|column| column.name == mapping.column)
-            {
-                header.map(position, mapping);
+            if let Some(position) = find(mapping.column) {
+                header.map(position, mapping, mapping.shares_with.and_then(find));
             }
         }
         header
     }
 
-    fn map(&mut self, position: usize, mapping: &Mapping) {
+    fn map(&mut self, position: usize, mapping: &Mapping, partner: Option<usize>) {
         if mapping.is_fallback && self.named(position).next().is_some() {
             return;
         }
         let wanted = key(&mapping.header);
         for cell in &mut self.cells {
-            let is_free = !mapping.is_fallback || cell.position.is_none();
-            if is_free && !wanted.is_empty() && cell.key == wanted {
-                cell.position = Some(position);
-            } else if cell.position == Some(position) {
-                cell.position = None;
+            cell.shared.take_if(|shared| *shared == position);
+            if cell.position == Some(position) {
+                cell.position = cell.shared.take();
+            }
+            if wanted.is_empty() || cell.key != wanted {
+                continue;
+            }
+            if partner.is_some() && cell.position == partner {
+                cell.shared = Some(position);
+            } else if !mapping.is_fallback || cell.position.is_none() {
+                (cell.position, cell.shared) = (Some(position), None);
             }
         }
     }
@@ -230,7 +238,7 @@ impl Header {
 
     fn named(&self, position: usize) -> impl Iterator<Item = &HeaderCell> {
         let cells = self.cells.iter();
-        cells.filter(move |cell| cell.position == Some(position))
+        cells.filter(move |cell| cell.position == Some(position) || cell.shared == Some(position))
     }
 
     fn cell(&self, index: usize) -> Option<&HeaderCell> {
@@ -385,7 +393,13 @@ impl<'a, const N: usize> TableReader<'a, N> {
                 .find(|(at, _)| *at == index && column.holds_dates());
             let problem = match date.map_or(text, |(_, date)| Ok(date.clone())) {
                 Ok(text) if text.len() <= VALUE_BYTES_MAX => {
+                    let copy = cell.shared.map(|at| (at, text.clone()));
                     *value = Some(text);
+                    if let Some((at, text)) = copy
+                        && let Some(value) = record.values.get_mut(at)
+                    {
+                        *value = Some(text);
+                    }
                     continue;
                 }
                 Ok(_) => format!("{}: longer than {VALUE_BYTES_MAX} bytes", column.name),

@@ -1,55 +1,107 @@
 //! Fuzzes the readers of other systems' exports. None may panic, or accept a name twice.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
+use domain::UnixMs;
+use domain::schedule::calendar::Zone;
 use tidemark::import::spreadsheet::Source;
-use tidemark::import::{AccountOptions, ImportFiles};
+use tidemark::import::{AccountOptions, ImportFiles, RoleSummary};
 
 use crate::Run;
 
+/// The files of one export, each with its name. A single file is read itself, and several as a folder.
+type Sample = &'static [(&'static str, &'static str)];
+
 const REALM: &str = include_str!("../../../crates/toolkit/tests/fixtures/import/keycloak-26.json");
+const DEFINITIONS: &str = r#"{"realm":"firm","loginWithEmailAllowed":true,
+"organizations":[{"enabled":false,"members":[{"username":"bo","membershipType":"MANAGED"}]}],
+"roles":{"realm":[{"name":"staff","composites":{"realm":["staff"],"client":{"books":["orders:read"]}}}],
+"client":{"books":[{"name":"admin"},{"name":"viewer"},{"name":"orders:read"}]}},
+"groups":[{"path":"/a~/b","clientRoles":{"books":["admin"]}},
+{"path":"/a","realmRoles":["staff"],"subGroups":[{"path":"/a/b","clientRoles":{"books":["viewer"]}}]}]}"#;
+const ODD_USERS: &str = r#"{"realm":"firm","users":[
+{"username":"straße","enabled":true,"email":"s@firm.example","groups":["/a/b"]},
+{"username":"strasse","email":"root@localhost","realmRoles":["staff"]},
+{"username":"+85291234567","email":"phone@firm.example","clientConsents":[{}]}]}"#;
+const OLD_USERS: &str = r#"{"realm":"firm","users":[{"username":"bo","enabled":true,"credentials":[
+{"type":"password","algorithm":"pbkdf2","hashIterations":20000,"salt":"AAAAAAAAAAAAAAAAAAAAAA==",
+"hashedSaltedValue":"AAAAAAAAAAAAAAAAAAAAAAAAAAA="},
+{"type":"totp","hashedSaltedValue":"abcdefghijklmnopqrst","algorithm":"HmacSHA256","digits":8,"period":30}]}]}"#;
 const DIRECTORY: &str = "#TYPE ADUser
 displayName,userPrincipalName,id,mail,accountEnabled,userAccountControl,accountExpires,totp_secret
 Ann,a@firm.example,3f2b8c1e-5a47-4d09-9c3e-7b61a0d2e845,a@firm.example,True,512,0,MFRGGZDFMZTWQ2LKNNWG23TPOBYXE43U
 \"Chan, Bo\",b@firm.example,bchan,,False,514,133000000000000000,
 ";
+const CSVDE: &str = "\
+DN,objectClass,name,objectGUID,userAccountControl,sAMAccountName,isDeleted,AccountExpirationDate,employeeLeaveDateTime
+CN=Z,user,X'5a6fc3ab',X'1e8c2b3f475a094d9c3e7b61a0d2e845',512,z.o'neil,,6/30/2027 12:00:00 AM,
+CN=Y,user,Yan,,512,X'79c3a56e',TRUE,1/2/2020,2027-06-30T23:59:59Z
+CN=G,group,Staff,,,staff,,,
+";
+const FOLDER: Sample = &[
+    ("firm-realm.json", DEFINITIONS),
+    ("firm-users-0.json", ODD_USERS),
+    ("firm-users-1.json", OLD_USERS),
+];
 
 pub(crate) fn fuzz_keycloak(run: &mut Run) {
-    fuzz(run, REALM, Some("login.example.com"));
+    let options = AccountOptions {
+        passkey_rp_id: Some("login.example.com".to_owned()),
+        realm_roles: Some("books".to_owned()),
+        ..AccountOptions::default()
+    };
+    fuzz(run, [&[("realm.json", REALM)], FOLDER], options);
 }
 
 pub(crate) fn fuzz_directories(run: &mut Run) {
-    fuzz(run, DIRECTORY, None);
+    let samples: [Sample; 2] = [&[("a.csv", DIRECTORY)], &[("a.csv", CSVDE)]];
+    fuzz(run, samples, AccountOptions::default());
 }
 
-fn fuzz(run: &mut Run, sample: &str, rp_id: Option<&str>) {
-    let file = tempfile::NamedTempFile::new().unwrap();
-    let options = AccountOptions {
-        participant: Some("F1".to_owned()),
-        passkey_rp_id: rp_id.map(str::to_owned),
-        ..AccountOptions::default()
-    };
-    while run.should_continue() {
-        std::fs::write(&file, mutate(run, sample)).unwrap();
-        let read = ImportFiles::read_with(Source::new(file.path()), None, &options);
-        if let Ok(files) = &read {
-            let mut known = BTreeSet::new();
-            for row in &files.rows.accounts {
-                for name in BTreeSet::from([row.user_id.clone(), row.login_name.to_uppercase()]) {
-                    assert!(name.is_empty() || known.insert(name));
-                }
-            }
-            assert!(
-                files
-                    .findings
-                    .iter()
-                    .all(|one| !one.to_string().contains(char::is_control))
-            );
-            // A node parses the rows again to hash them.
-            std::hint::black_box(server::convert::import::part(&[], &files.rows.accounts));
+fn fuzz(run: &mut Run, samples: [Sample; 2], mut options: AccountOptions) {
+    options.participant = Some("F1".to_owned());
+    let folders = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    for (sample, folder) in samples.iter().zip(&folders).cycle() {
+        if !run.should_continue() {
+            return;
         }
-        run.count(read.is_ok_and(|files| files.problems.is_empty()));
+        let mut path = folder.path().to_owned();
+        let changed = run.rng.below(sample.len());
+        for (index, (name, text)) in sample.iter().enumerate() {
+            let bytes = (index == changed).then(|| mutate(run, text));
+            let bytes = bytes.unwrap_or_else(|| text.as_bytes().to_vec());
+            std::fs::write(path.join(name), bytes).unwrap();
+        }
+        if let [(name, _)] = sample {
+            path.push(name);
+        }
+        let read = ImportFiles::read_with(Source::new(&path), None, &options);
+        run.count(read.is_ok_and(|files| check(files, &path)));
     }
+}
+
+/// Returns whether every row is valid.
+fn check(mut files: ImportFiles, path: &Path) -> bool {
+    files.set_leaving_dates(path, &Zone::default(), UnixMs(1_798_977_600_000));
+    let mut known = BTreeSet::new();
+    for row in &files.rows.accounts {
+        let names = BTreeSet::from([row.user_id.clone(), row.login_name.to_uppercase()]);
+        for name in names
+            .into_iter()
+            .chain([row.second_login_name.to_uppercase()])
+        {
+            assert!(name.is_empty() || known.insert(name));
+        }
+    }
+    let findings = files.findings.iter().map(ToString::to_string);
+    let origins = RoleSummary::all(&files).into_iter();
+    for line in findings.chain(origins.map(|one| one.origin.to_owned())) {
+        assert!(!line.contains(char::is_control));
+    }
+    // A node parses the rows again to hash them.
+    std::hint::black_box(server::convert::import::part(&[], &files.rows.accounts));
+    files.problems.is_empty()
 }
 
 /// Half of the inputs change only words, so that they get past the syntax.

@@ -1,98 +1,94 @@
 //! Reads people from a table: tidemark's own, or an export of Active Directory or Entra.
 
+use credential::otp::app::{App, AppError};
 use credential::secret::{Malformed, Seed};
 use credential::typed;
+use data_encoding::HEXLOWER_PERMISSIVE;
 use domain::ParticipantId;
 use domain::sso::subject::SubjectId;
 use proto::account::v1::AccountClass;
 use proto::admin::v1::AccountRow;
+use uuid::Uuid;
 
+use super::keycloak::RoleMapping;
+use super::people::People;
 use super::person::Person;
 use super::spreadsheet::{
     Column, Layout, Mapping, Note, OpenFile, ReadError, ReadErrorKind, Record, Source, read_file,
 };
+use super::status::{self, StatusCells, flag, parse_flag};
 use super::{CLASS, ID, PARTICIPANT, column, parse_id, parse_roles};
 
-const COLUMNS: usize = 22;
-/// The bits of Active Directory's `userAccountControl` that mark a disabled or locked account.
-const ACCOUNT_DISABLED: u32 = 0x2 | 0x10;
-/// Active Directory's values for an account that never expires.
-const NEVER: [&str; 3] = ["", "0", "9223372036854775807"];
+const COLUMNS: usize = 13 + status::COUNT;
+/// The data that only Keycloak's export has.
+const KEYCLOAK_ONLY: [&str; 2] = ["passkeys", "second_login_name"];
 
-const fn flag(name: &'static str, aliases: &'static [&'static str]) -> Column {
-    Column {
-        keywords: &["true", "false"],
-        ..column(name, aliases, false)
+/// The columns that describe the person. The status columns follow them.
+const PERSON: [Column; COLUMNS - status::COUNT] = [
+    PARTICIPANT,
+    ID,
+    CLASS,
+    column("name", &[], true),
+    column("email", &["emailaddress"], false),
+    column("card", &["cardnumber"], false),
+    column("card_password_phc", &["cardpasswordhash"], false),
+    column("roles", &[], false),
+    column("login_name", &[], false),
+    column("sub", &[], false),
+    column("password_hash", &[], false),
+    column("totp_secret", &[], false),
+    flag("email_verified", &[]),
+];
+
+pub(super) fn accounts_layout() -> Layout<COLUMNS> {
+    let mut columns = PERSON.into_iter().chain(status::COLUMNS);
+    Layout {
+        name: "accounts",
+        sheet_flag: "--sheet",
+        columns: std::array::from_fn(|_| columns.next().unwrap_or(ID)),
+        excluded_by: &[],
+        rare: &[
+            "roles",
+            "login_name",
+            "sub",
+            "password_hash",
+            "totp_secret",
+            "email_verified",
+            "status",
+            "enabled",
+            "disabled",
+            "user_account_control",
+            "computed_account_control",
+            "locked_out",
+            "lockout_time",
+            "deleted",
+            "is_deleted",
+            "is_recycled",
+            "deleted_date_time",
+            "distinguished_name",
+            "external_user_state",
+            "invitation_state",
+            "object_class",
+            "object_type",
+            "account_expires",
+            "account_expiration_date",
+            "employee_leave_date_time",
+            "leaving_date",
+        ],
+        mappings: Vec::new(),
     }
 }
 
-pub(super) const ACCOUNTS: Layout<COLUMNS> = Layout {
-    name: "accounts",
-    sheet_flag: "--sheet",
-    columns: [
-        PARTICIPANT,
-        ID,
-        CLASS,
-        column("name", &[], true),
-        column("email", &["emailaddress"], false),
-        column("roles", &[], false),
-        column("login_name", &[], false),
-        column("sub", &[], false),
-        column("password_hash", &[], false),
-        column("totp_secret", &[], false),
-        flag("email_verified", &[]),
-        flag("status", &["accountstatus"]),
-        flag(
-            "enabled",
-            &["accountenabled", "active", "isactive", "isenabled"],
-        ),
-        flag(
-            "disabled",
-            &[
-                "accountdisabled",
-                "blockcredential",
-                "signinblocked",
-                "suspended",
-            ],
-        ),
-        column("user_account_control", &[], false),
-        column("account_expires", &[], false),
-        flag("locked_out", &[]),
-        column("account_expiration_date", &[], false),
-        column("deleted_date_time", &[], false),
-        column("employee_leave_date_time", &[], false),
-        column("card", &["cardnumber"], false),
-        column("card_password_phc", &["cardpasswordhash"], false),
-    ],
-    excluded_by: &[],
-    rare: &[
-        "roles",
-        "login_name",
-        "sub",
-        "password_hash",
-        "totp_secret",
-        "email_verified",
-        "status",
-        "enabled",
-        "disabled",
-        "user_account_control",
-        "account_expires",
-        "locked_out",
-        "account_expiration_date",
-        "deleted_date_time",
-        "employee_leave_date_time",
-    ],
-    mappings: Vec::new(),
-};
-
 /// The headers of Active Directory and Entra. One export can have several for one column.
-const FALLBACKS: [(&str, &str); 6] = [
+const FALLBACKS: [(&str, &str); 8] = [
     ("id", "sAMAccountName"),
     ("name", "displayName"),
     ("email", "mail"),
     ("login_name", "userPrincipalName"),
     ("sub", "objectGUID"),
     ("sub", "objectId"),
+    ("lockout_time", "AccountLockoutTime"),
+    ("distinguished_name", "DN"),
 ];
 
 /// The operator's choices for another system's export.
@@ -106,6 +102,10 @@ pub struct AccountOptions {
     pub passkey_rp_id: Option<String>,
     /// The application that takes the realm's own roles.
     pub realm_roles: Option<String>,
+    /// Keycloak's roles that are renamed or dropped.
+    pub role_mappings: Vec<RoleMapping>,
+    /// The login names and ids of the rows that are left out.
+    pub excluded: Vec<String>,
 }
 
 impl AccountOptions {
@@ -116,7 +116,7 @@ impl AccountOptions {
     }
 
     fn layout(&self) -> Layout<COLUMNS> {
-        let mut layout = ACCOUNTS;
+        let mut layout = accounts_layout();
         for column in &mut layout.columns {
             let has_default = self.participant.is_some() && column.name != "name";
             column.required = self
@@ -130,9 +130,19 @@ impl AccountOptions {
             column,
             header: header.to_owned(),
             is_fallback: true,
+            shares_with: partner(column),
         });
         layout.mappings = self.columns.iter().cloned().chain(fallbacks).collect();
         layout
+    }
+}
+
+/// One header can hold both the login name and the address.
+fn partner(column: &str) -> Option<&'static str> {
+    match column {
+        "login_name" => Some("email"),
+        "email" => Some("login_name"),
+        _ => None,
     }
 }
 
@@ -141,19 +151,20 @@ impl AccountOptions {
 /// # Errors
 /// If there is no such column.
 pub fn parse_mapping(text: &str) -> Result<Mapping, String> {
-    let names: Vec<_> = ACCOUNTS
+    let names: Vec<_> = accounts_layout()
         .columns
         .iter()
         .map(|column| column.name)
-        .chain(["passkeys"])
+        .chain(KEYCLOAK_ONLY)
         .collect();
     let mapping = text.split_once('=').and_then(|(name, header)| {
+        let mut known = names.iter();
+        let column = *known.find(|known| known.eq_ignore_ascii_case(name.trim()))?;
         Some(Mapping {
-            column: names
-                .iter()
-                .find(|known| known.eq_ignore_ascii_case(name.trim()))?,
+            column,
             header: header.trim().to_owned(),
             is_fallback: false,
+            shares_with: partner(column),
         })
     });
     mapping.ok_or_else(|| {
@@ -168,14 +179,17 @@ pub(super) fn read(
     file: OpenFile,
     source: Source<'_>,
     options: &AccountOptions,
-    add: &mut dyn FnMut(Person),
+    people: &mut People<'_>,
 ) -> Result<Vec<Note>, ReadError> {
     if options.passkey_rp_id.is_some()
         || options.realm_roles.is_some()
-        || options.header("passkeys").is_some()
+        || !options.role_mappings.is_empty()
+        || KEYCLOAK_ONLY
+            .iter()
+            .any(|name| options.header(name).is_some())
     {
         return Err(ReadError::new(
-            "this is a table, which has no passkeys or realm roles",
+            "this is a table, which has no passkeys, second login names or roles of Keycloak",
             "remove the flags for Keycloak's export",
         ));
     }
@@ -186,10 +200,20 @@ pub(super) fn read(
         &options.layout(),
         &mut |record| {
             check_card_columns(&record)?;
-            add(read_person(record, options));
+            let person = read_person(record, options);
+            if !people.leave_out(&person) {
+                people.add(person);
+            }
             Ok(())
         },
     );
+    // Dates and numbers of any length are at home in the status columns, which are validated.
+    let is_status = |note: &Note| {
+        status::COLUMNS
+            .iter()
+            .any(|one| note.column == Some(one.name))
+    };
+    let read = read.map(|notes| notes.into_iter().filter(|note| !is_status(note)).collect());
     read.map_err(|mut error| {
         if error.kind == ReadErrorKind::Header {
             "the accounts table needs a header row with participant,id,class,name. For another \
@@ -203,9 +227,10 @@ pub(super) fn read(
 
 /// Reports a missing half of the card's two columns once, and not for every row.
 fn check_card_columns(record: &Record<COLUMNS>) -> Result<(), ReadError> {
-    let (found, missing) = match &record.values {
-        [.., Some(card), None] if !card.is_empty() => ("card", "card_password_phc"),
-        [.., None, Some(hash)] if !hash.is_empty() => ("card_password_phc", "card"),
+    let [_, _, _, _, _, card, hash, ..] = &record.values;
+    let (found, missing) = match (card, hash) {
+        (Some(card), None) if !card.is_empty() => ("card", "card_password_phc"),
+        (None, Some(hash)) if !hash.is_empty() => ("card_password_phc", "card"),
         _ => return Ok(()),
     };
     Err(ReadError::new(
@@ -215,31 +240,68 @@ fn check_card_columns(record: &Record<COLUMNS>) -> Result<(), ReadError> {
     .at(record.line))
 }
 
-fn read_person(record: Record<COLUMNS>, options: &AccountOptions) -> Person {
+/// Decodes `X'…'`, in which `csvde` writes binary values and any text that is not ASCII.
+fn decode_hex(column: &str, cell: &mut String) -> Result<(), String> {
+    let Some(digits) = cell
+        .strip_prefix("X'")
+        .and_then(|rest| rest.strip_suffix('\''))
+    else {
+        return Ok(());
+    };
+    let bytes = HEXLOWER_PERMISSIVE.decode(digits.as_bytes()).ok();
+    let text = bytes.and_then(|bytes| {
+        if column == "sub" {
+            // Windows stores the first three fields of a GUID with the lowest byte first.
+            Some(Uuid::from_bytes_le(bytes.try_into().ok()?).to_string())
+        } else {
+            String::from_utf8(bytes).ok()
+        }
+    });
+    let text = text.ok_or_else(|| format!("{column}: the hexadecimal value cannot be decoded"))?;
+    typed::trim(&text).clone_into(cell);
+    Ok(())
+}
+
+/// Decodes the columns that a directory fills, and returns the first problem.
+fn decode_row(values: &mut [Option<String>; COLUMNS]) -> Option<String> {
+    const DECODED: [&str; 6] = [
+        "id",
+        "name",
+        "email",
+        "login_name",
+        "sub",
+        "distinguished_name",
+    ];
+    let mut problem = None;
+    for (column, cell) in PERSON.iter().chain(&status::COLUMNS).zip(values) {
+        if let Some(cell) = cell
+            && DECODED.contains(&column.name)
+        {
+            problem = problem.or(decode_hex(column.name, cell).err());
+        }
+    }
+    problem
+}
+
+fn read_person(mut record: Record<COLUMNS>, options: &AccountOptions) -> Person {
+    let undecoded = decode_row(&mut record.values);
     let [
         participant,
         mut id,
         class,
         name,
         email,
+        card,
+        card_hash,
         roles,
         login_name,
         mut sub,
         password,
         totp,
         verified,
-        status,
-        enabled,
-        disabled,
-        control,
-        expires,
-        locked,
-        expiration,
-        deleted,
-        leaves,
-        card,
-        card_hash,
+        status @ ..,
     ] = record.values;
+    let status = StatusCells(status);
     // Entra's `id` is the object's UUID, which nobody types.
     if participant.is_none()
         && login_name.is_some()
@@ -251,14 +313,16 @@ fn read_person(record: Record<COLUMNS>, options: &AccountOptions) -> Person {
             .filter(|_| options.header("sub").is_none());
     }
     let mut person = Person {
-        is_unreadable: record.problem.is_some(),
+        is_unreadable: record.problem.is_some() || undecoded.is_some(),
+        other_object: status.other_object().filter(|_| record.problem.is_none()),
+        is_foreign: participant.is_none(),
         has_secrets: password.is_some() || totp.is_some(),
         is_moving: participant.is_none()
-            || [&login_name, &sub, &password, &totp, &enabled]
+            || status.has_enabled()
+            || [&login_name, &sub, &password, &totp]
                 .iter()
                 .any(|value| value.is_some()),
-        problems: Vec::from_iter(record.problem),
-        findings: Vec::new(),
+        problems: Vec::from_iter(record.problem.or(undecoded)),
         row: AccountRow {
             line: record.line,
             participant_id: participant
@@ -275,6 +339,7 @@ fn read_person(record: Record<COLUMNS>, options: &AccountOptions) -> Person {
             card_verifier: card_hash.unwrap_or_default(),
             ..AccountRow::default()
         },
+        ..Person::default()
     };
     if person.is_unreadable {
         return person;
@@ -305,96 +370,31 @@ fn read_person(record: Record<COLUMNS>, options: &AccountOptions) -> Person {
         Some(is_verified) => row.email_verified = is_verified,
         None => problems.push("email_verified: must be true or false".to_owned()),
     }
-    if options.participant.is_some()
-        && [&status, &enabled, &disabled, &control]
-            .iter()
-            .all(|value| value.is_none())
-    {
+    if options.participant.is_some() && !status.has_status() {
         person.drops("the status, which the file lacks, so the account counts as enabled; map it with --column enabled=HEADER");
     }
-    read_status(
-        &mut person,
-        [status, enabled, disabled, control, locked],
-        [expires, expiration, deleted, leaves],
-    );
+    status.apply_to(&mut person);
     read_apps(&mut person, &totp.unwrap_or_default());
     person
-}
-
-fn parse_flag(text: &str) -> Option<bool> {
-    match text.to_ascii_lowercase().as_str() {
-        "true" | "yes" | "y" | "1" => Some(true),
-        "false" | "no" | "n" | "0" => Some(false),
-        _ => None,
-    }
-}
-
-/// Any one column can suspend the account. An empty value is an error: Active Directory writes it
-/// if the exporter may not read the status.
-fn read_status(
-    person: &mut Person,
-    [status, enabled, disabled, control, locked]: [Option<String>; 5],
-    ends: [Option<String>; 4],
-) {
-    let is_off = |text: String| match text.to_ascii_lowercase().as_str() {
-        "active" | "enabled" => Some(false),
-        "suspended" | "disabled" | "inactive" => Some(true),
-        other => parse_flag(other).map(|is_on| !is_on),
-    };
-    let has_bit = |text: String| {
-        text.parse::<u32>()
-            .ok()
-            .map(|bits| bits & ACCOUNT_DISABLED != 0)
-    };
-    for (value, problem) in [
-        (
-            status.map(is_off),
-            "status: must be active or suspended; --column status= ignores the column",
-        ),
-        (enabled.map(is_off), "enabled: must be true or false"),
-        (
-            disabled.as_deref().map(parse_flag),
-            "disabled: must be true or false",
-        ),
-        (
-            locked.as_deref().map(parse_flag),
-            "locked_out: must be true or false",
-        ),
-        (
-            control.map(has_bit),
-            "user_account_control: must be a number",
-        ),
-    ] {
-        match value {
-            Some(Some(is_suspended)) => person.row.suspended |= is_suspended,
-            Some(None) => person.problems.push(problem.to_owned()),
-            None => {}
-        }
-    }
-    // The date's format depends on the exporter's locale, and it may have passed.
-    if ends
-        .iter()
-        .flatten()
-        .any(|date| !NEVER.contains(&date.as_str()))
-    {
-        person.row.suspended = true;
-        person.drops(
-            "the expiry date, so the account is suspended; set a leaving date and resume it",
-        );
-    }
 }
 
 fn read_apps(person: &mut Person, cell: &str) {
     let mut kept = Vec::new();
     for text in cell.split_terminator(';') {
-        match Seed::parse(text) {
-            Ok(seed) => kept.push(seed.text().to_string()),
-            Err(Malformed::TooShort { .. }) => {
-                person.drops("an app: its secret has fewer than 128 bits")
+        let (parameters, seed) = text.rsplit_once(':').unwrap_or(("", text));
+        match (App::parse(text), Seed::parse(seed)) {
+            (Ok(app), Ok(seed)) if app.is_standard() => kept.push(seed.text().to_string()),
+            (Ok(_), Ok(seed)) => {
+                let parameters = parameters.trim().to_ascii_lowercase();
+                kept.push(format!("{parameters}:{}", *seed.text()));
             }
-            Err(_) => person
-                .problems
-                .push("totp_secret: must be 16 to 64 bytes in base32".to_owned()),
+            (Err(AppError::Seed), Err(Malformed::TooShort { .. })) => {
+                person.drops("an app: its secret has fewer than 128 bits");
+            }
+            (app, _) => {
+                let error = app.err().unwrap_or(AppError::Seed);
+                person.problems.push(format!("totp_secret: {error}"));
+            }
         }
     }
     person.row.totp_secret = kept.join(";");

@@ -10,7 +10,7 @@ use super::*;
 const SUB: &str = "3f2b8c1e-5a47-4d09-9c3e-7b61a0d2e845";
 const SECRET: &str = "MFRGGZDFMZTWQ2LKNNWG23TPOBYXE43U";
 
-fn options(columns: &[&str]) -> AccountOptions {
+pub(super) fn options(columns: &[&str]) -> AccountOptions {
     AccountOptions {
         participant: Some("F1".to_owned()),
         columns: columns
@@ -21,7 +21,7 @@ fn options(columns: &[&str]) -> AccountOptions {
     }
 }
 
-fn read_with(text: &str, options: &AccountOptions) -> Result<ImportFiles, Failure> {
+pub(super) fn read_with(text: &str, options: &AccountOptions) -> Result<ImportFiles, Failure> {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, text).unwrap();
     ImportFiles::read_with(Source::new(file.path()), None, options)
@@ -43,7 +43,7 @@ fn read_realm(realm: &Value) -> ImportFiles {
     files
 }
 
-fn assert_findings(files: &ImportFiles, expected: &[&str]) {
+pub(super) fn assert_findings(files: &ImportFiles, expected: &[&str]) {
     let found: Vec<_> = files.findings.iter().map(ToString::to_string).collect();
     for start in expected {
         assert!(
@@ -64,7 +64,7 @@ fn assert_password(row: &AccountRow) {
     );
 }
 
-fn suspended(files: &ImportFiles) -> Vec<bool> {
+pub(super) fn suspended(files: &ImportFiles) -> Vec<bool> {
     files
         .rows
         .accounts
@@ -93,9 +93,9 @@ fn real_export_keeps_name_sub_status_credentials_and_inherited_roles() {
     assert_findings(
         &files,
         &[
-            "enrol again: pat: has no second factor",
+            "set up again: pat: has no authenticator",
             "suspended: lou",
-            "dropped: realm: the service user",
+            "left out: service-account-payments",
             "dropped: realm: the client payments",
             "dropped: realm: the role account/view-profile, held by 4",
         ],
@@ -113,7 +113,7 @@ fn older_hash_works_and_unusable_credentials_are_listed() {
         .into();
     lou[0]["credentialData"] = r#"{"hashIterations":27500,"algorithm":"pbkdf2-sha256"}"#.into();
     lou[1]["credentialData"] =
-        r#"{"subType":"totp","digits":8,"period":30,"algorithm":"HmacSHA1"}"#.into();
+        r#"{"subType":"totp","digits":6,"period":60,"algorithm":"HmacSHA1"}"#.into();
     realm["users"][2]["requiredActions"] = json!(["UPDATE_PASSWORD"]);
     let files = read_realm(&realm);
     assert_password(&files.rows.accounts[1]);
@@ -121,10 +121,10 @@ fn older_hash_works_and_unusable_credentials_are_listed() {
         &files,
         &[
             "costly hash: lou",
-            "dropped: lou: an app: only TOTP",
-            "enrol again: lou: has no second factor",
+            "dropped: lou: an app: only codes",
+            "set up again: lou: has no authenticator",
             "dropped: pat: the password",
-            "enrol again: pat: has no password or",
+            "set up again: pat: has no password or",
         ],
     );
 }
@@ -133,7 +133,8 @@ fn older_hash_works_and_unusable_credentials_are_listed() {
 fn composite_roles_may_form_a_cycle() {
     let mut realm = realm();
     let role = |name, other| json!({"name": name, "composites": {"realm": [other]}});
-    realm["roles"]["realm"] = json!([role("a", "b"), role("b", "a")]);
+    realm["roles"]["realm"] =
+        json!([role("a", "b"), role("b", "a"), {"name": "default-roles-firm"}]);
     realm["users"][0]["realmRoles"] = json!(["a"]);
     assert_eq!(
         read_realm(&realm).rows.accounts[0].roles,
@@ -258,7 +259,7 @@ fn columns_are_mapped_and_names_collide_with_ids() {
     assert_findings(
         &files,
         &[
-            "enrol again: b: has no password;",
+            "set up again: b: has no password;",
             "no notice: b",
             "dropped: b: the status",
         ],
@@ -267,8 +268,8 @@ fn columns_are_mapped_and_names_collide_with_ids() {
     assert_eq!(
         problems,
         [
-            "id: B is there twice",
-            "totp_secret: must be 16 to 64 bytes in base32"
+            "id: B is there twice (B)",
+            "totp_secret: must be 16 to 64 bytes in base32 (C)"
         ]
     );
     let misspelt = read_with(&text, &options(&["enabled=Aktiv"])).unwrap_err();
@@ -280,7 +281,7 @@ fn columns_are_mapped_and_names_collide_with_ids() {
 }
 
 #[test]
-fn any_end_date_suspends_an_enabled_account() {
+fn any_end_date_suspends_an_account_until_the_time_zone_is_known() {
     let text = "id,name,Enabled,accountExpires,AccountExpirationDate,deletedDateTime,employeeLeaveDateTime\n\
                 A,A,True,0,,,\nB,B,True,,1/2/2020,,\nC,C,True,,,2026-01-01,\nD,D,True,,,,2026-01-01\n";
     assert_eq!(
@@ -291,7 +292,7 @@ fn any_end_date_suspends_an_enabled_account() {
 
 #[test]
 fn misplaced_secret_is_not_printed() {
-    for column in ["roles", "class", "email"] {
+    for column in ["roles", "class"] {
         let text = format!("id,name,{column},totp_secret\nA,Ann,{SECRET},\n");
         let problems = read_with(&text, &options(&[])).unwrap().problems;
         assert!(
@@ -299,6 +300,10 @@ fn misplaced_secret_is_not_printed() {
             "{problems:?}"
         );
     }
+    let text = format!("id,name,email,totp_secret\n${SECRET},Ann,{SECRET},\n");
+    let files = read_with(&text, &options(&[])).unwrap();
+    assert_findings(&files, &["renamed: …", "dropped: …: the e-mail address"]);
+    assert!(!format!("{:?}", files.findings).contains(SECRET));
 }
 
 #[test]

@@ -4,26 +4,37 @@
 //! exist already, are left to a node.
 
 mod columns;
+mod expiry;
 mod keycloak;
+mod people;
 mod person;
 pub mod spreadsheet;
+mod status;
+mod summary;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use credential::typed;
+use domain::directory::account::login_name::LoginName;
+use domain::schedule::calendar::Zone;
 use domain::sso::role::Role;
-use domain::{AccountId, ParticipantId};
+use domain::{ParticipantId, UnixMs};
 use proto::admin::v1::{AccountRow, ParticipantRow};
 
 use crate::exit::Failure;
-use crate::import::spreadsheet::{Column, Layout, Note, NoteKind, Source};
+use crate::import::spreadsheet::{Column, Layout, Note, NoteKind, ReadError, Source};
 pub use columns::{AccountOptions, parse_mapping};
-use person::{AccountValidator, Person};
+use expiry::Expiry;
+pub use keycloak::RoleMapping;
+use people::People;
 pub use person::{Finding, FindingKind, derived_id};
+pub use summary::{RoleSummary, first_names};
 
+#[cfg(test)]
+mod directory_tests;
 #[cfg(test)]
 mod export_tests;
 #[cfg(test)]
@@ -110,8 +121,23 @@ pub struct ImportFiles {
     pub problems: Vec<Problem>,
     /// Notes on rows, columns and sheets that were skipped, and warnings of doubtful values.
     pub notes: Vec<String>,
-    /// The people who must enrol again, the dropped data and the costly hashes.
+    /// The people who must set up again, the dropped data and the costly hashes, by kind.
     pub findings: Vec<Finding>,
+    /// The source's names that no row keeps, by line.
+    former_names: BTreeMap<u32, String>,
+    /// The origin of each role that comes from Keycloak.
+    role_origins: BTreeMap<String, String>,
+    /// The expiries by line, until [`Self::set_leaving_dates`] converts them.
+    expiries: BTreeMap<u32, PendingExpiry>,
+}
+
+/// The expiries of a row that stays suspended while the cluster's time zone is unknown.
+#[derive(Debug, Clone)]
+struct PendingExpiry {
+    /// Whether the row is suspended for another reason too.
+    is_suspended: bool,
+    /// Each expiry with its column.
+    expiries: Vec<(&'static str, Expiry)>,
 }
 
 /// Reads both files, if all their rows are valid.
@@ -129,8 +155,8 @@ pub fn read(accounts: &Path, participants: Option<&Path>) -> Result<Rows, Failur
 /// The contents of a file of roles for existing accounts.
 #[derive(Debug, Default)]
 pub struct RoleFile {
-    /// Each valid role, with its line and its account.
-    pub grants: Vec<(u32, AccountId, Role)>,
+    /// Each valid role, with its line and its account's user id or login name.
+    pub grants: Vec<(u32, LoginName, Role)>,
     /// The faults of the other rows, at most [`PROBLEMS_MAX`].
     pub problems: Vec<Problem>,
     /// Notes on the parts that were skipped, and warnings of doubtful values.
@@ -147,7 +173,7 @@ impl RoleFile {
         let notes = source.read(&ROLES, &mut |record| {
             let (line, path) = (record.line, source.path.to_owned());
             let [id, roles] = record.values.map(Option::unwrap_or_default);
-            let id = parse_id::<AccountId>(&id).map_err(|error| format!("user_id: {error}"));
+            let id = parse_id::<LoginName>(&id).map_err(|error| format!("user_id: {error}"));
             let roles = parse_roles(&roles).map_err(|error| format!("role: {error}"));
             match (record.problem, id, roles) {
                 (Some(text), ..) | (_, Err(text), _) | (.., Err(text)) => {
@@ -218,7 +244,8 @@ impl ImportFiles {
             Some(source) => files.read_participants(source)?,
             None => Vec::new(),
         };
-        let mut account_notes = files.read_accounts(accounts, options)?;
+        let account_notes = files.read_accounts(accounts, options);
+        let mut account_notes = account_notes.map_err(|error| accounts.failure(error))?;
         if let Some(source) = participants {
             if source.path == accounts.path {
                 drop_sheet_warning(&mut participant_notes, &account_notes);
@@ -278,33 +305,113 @@ impl ImportFiles {
         &mut self,
         source: Source<'_>,
         options: &AccountOptions,
-    ) -> Result<Vec<Note>, Failure> {
-        let file = source.open()?;
-        let mut validator = AccountValidator::default();
-        let mut add = |person: Person| {
-            let line = person.row.line;
-            match validator.validate(person) {
-                Ok((row, findings)) => {
-                    self.rows.accounts.push(row);
-                    self.findings.extend(findings);
-                }
-                Err(problems) => {
-                    for text in problems {
-                        self.report(source.path, line, text);
-                    }
-                }
+    ) -> Result<Vec<Note>, ReadError> {
+        let file = (!source.path.is_dir()).then(|| source.open()).transpose()?;
+        let mut people = People::new(self, source.path, &options.excluded);
+        let (notes, report) = match file {
+            Some(file) if !keycloak::is_json(file.start()) => {
+                (columns::read(file, source, options, &mut people)?, None)
+            }
+            file => {
+                let report = keycloak::read(source.path, file, options, &mut people)?;
+                (Vec::new(), Some(report))
             }
         };
-        let notes = if keycloak::is_json(file.start()) {
-            let dropped = keycloak::read(file, options, &mut add);
-            self.findings
-                .extend(dropped.map_err(|error| source.failure(error))?);
-            Vec::new()
-        } else {
-            columns::read(file, source, options, &mut add).map_err(|error| source.failure(error))?
-        };
-        self.findings.sort_by_key(|finding| finding.kind);
+        people.finish()?;
+        if let Some(report) = report {
+            self.role_origins = report.role_origins;
+            let dropped = report.dropped.into_iter().map(|text| Finding {
+                kind: FindingKind::Dropped,
+                about: "realm".to_owned(),
+                text,
+            });
+            self.findings.splice(0..0, dropped);
+        }
+        self.add_findings(Vec::new());
         Ok(notes)
+    }
+
+    fn add_findings(&mut self, findings: Vec<Finding>) {
+        self.findings.extend(findings);
+        self.findings.sort_by_key(|finding| finding.kind);
+    }
+
+    /// Returns the name by which the file knows the person. A derived id appears nowhere in it.
+    #[must_use]
+    pub fn name_of<'a>(&'a self, row: &'a AccountRow) -> &'a str {
+        name_of(&self.former_names, row)
+    }
+
+    /// Removes the second login names of these lines, and lists each with its reason.
+    pub fn drop_second_names(&mut self, reasons: &BTreeMap<u32, &str>) {
+        let mut findings = Vec::new();
+        for row in &mut self.rows.accounts {
+            if let Some(reason) = reasons.get(&row.line) {
+                row.second_login_name.clear();
+                findings.push(Finding {
+                    kind: FindingKind::Dropped,
+                    about: name_of(&self.former_names, row).to_owned(),
+                    text: format!("the address as a second login name: {reason}"),
+                });
+            }
+        }
+        self.add_findings(findings);
+    }
+
+    /// Whether [`Self::set_leaving_dates`] has any expiry to convert.
+    #[must_use]
+    pub fn has_expiries(&self) -> bool {
+        !self.expiries.is_empty()
+    }
+
+    /// Converts each expiry to a leaving date in the cluster's time zone. Until then, its row is
+    /// suspended. `now` affects the findings and the problems, but never a valid row.
+    pub fn set_leaving_dates(&mut self, path: &Path, zone: &Zone, now: UnixMs) {
+        let (today, mut findings, mut problems) = (zone.day_of(now), Vec::new(), Vec::new());
+        for row in &mut self.rows.accounts {
+            let Some(pending) = self.expiries.remove(&row.line) else {
+                continue;
+            };
+            let about = name_of(&self.former_names, row).to_owned();
+            let (mut days, earlier_problems) = (Vec::new(), problems.len());
+            for (column, expiry) in pending.expiries {
+                let day = expiry.last_day(zone);
+                let is_ambiguous = matches!(expiry, Expiry::Ambiguous(_));
+                if is_ambiguous && day >= today {
+                    let text = format!(
+                        "{column}: the day and the month could be swapped; write the date as \
+                         2027-06-30, or export accountExpires ({about})"
+                    );
+                    problems.push((row.line, text));
+                }
+                days.push(day.filter(|_| !is_ambiguous));
+            }
+            // An expiry without a certain day is over, and sorts first.
+            let day = days.into_iter().min().flatten();
+            row.suspended = pending.is_suspended || day.is_none();
+            row.leaving_date = day.map(|day| day.to_string()).unwrap_or_default();
+            let (kind, text) = if day.is_some() && day >= today {
+                let text = format!("the last day with access is {}", row.leaving_date);
+                (FindingKind::Leaves, text)
+            } else if pending.is_suspended || problems.len() > earlier_problems {
+                continue;
+            } else {
+                (FindingKind::Suspended, "has expired".to_owned())
+            };
+            findings.push(Finding { kind, about, text });
+        }
+        for (line, text) in problems {
+            self.report(path, line, text);
+        }
+        self.add_findings(findings);
+    }
+}
+
+fn name_of<'a>(former_names: &'a BTreeMap<u32, String>, row: &'a AccountRow) -> &'a str {
+    match former_names.get(&row.line) {
+        Some(name) => name,
+        None if row.login_name.is_empty() => &row.user_id,
+        None => &row.login_name,
     }
 }
 

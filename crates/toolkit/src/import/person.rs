@@ -4,14 +4,18 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use credential::password::Verifier;
+use credential::password::foreign::shorten_pbkdf2;
 use credential::typed;
+use domain::directory::account::TITLE_BYTES_MAX;
 use domain::directory::account::login_name::{self, LoginName};
+use domain::primitives::text::is_misleading;
 use domain::sso::subject::SubjectId;
 use domain::{AccountId, CardNumber, Digest, ParticipantId};
 use proto::admin::v1::AccountRow;
 use serde::Serialize;
 
-use super::{parse_id, parse_unique_id};
+use super::expiry::Expiry;
+use super::{is_scientific_notation, parse_id, parse_unique_id};
 
 /// The kinds of finding, in the order of the report.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -19,8 +23,14 @@ use super::{parse_id, parse_unique_id};
 pub enum FindingKind {
     /// The person must, or may have to, set up a factor.
     Enrol,
+    /// The source's name or id does not fit, so the person logs in with another.
+    Renamed,
     /// The account starts suspended.
     Suspended,
+    /// The account has a leaving date that is not over.
+    Leaves,
+    /// The row is not imported.
+    LeftOut,
     /// Something in the file is not imported.
     Dropped,
     /// The time of a password check reveals the account.
@@ -40,16 +50,26 @@ pub struct Finding {
     pub text: String,
 }
 
+impl FindingKind {
+    /// The words that start a finding's line.
+    #[must_use]
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::Enrol => "set up again",
+            Self::Renamed => "renamed",
+            Self::Suspended => "suspended",
+            Self::Leaves => "leaves",
+            Self::LeftOut => "left out",
+            Self::Dropped => "dropped",
+            Self::CostlyHash => "costly hash",
+            Self::NoNotice => "no notice",
+        }
+    }
+}
+
 impl fmt::Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let kind = match self.kind {
-            FindingKind::Enrol => "enrol again",
-            FindingKind::Dropped => "dropped",
-            FindingKind::Suspended => "suspended",
-            FindingKind::CostlyHash => "costly hash",
-            FindingKind::NoNotice => "no notice",
-        };
-        write!(f, "{kind}: {}: {}", self.about, self.text)
+        write!(f, "{}: {}: {}", self.kind.label(), self.about, self.text)
     }
 }
 
@@ -65,6 +85,14 @@ pub(super) struct Person {
     pub(super) is_moving: bool,
     /// Whether the table has a column of secrets, which a slip may have put into another.
     pub(super) has_secrets: bool,
+    /// Whether another system wrote the row, so that operators cannot be expected to correct it.
+    pub(super) is_foreign: bool,
+    /// Whether a login could not tell the login name from another person's.
+    pub(super) is_name_shared: bool,
+    /// The reason, if the row is not a person.
+    pub(super) other_object: Option<String>,
+    /// The ends of access, each with its column.
+    pub(super) expiries: Vec<(&'static str, Expiry)>,
 }
 
 impl Person {
@@ -72,23 +100,120 @@ impl Person {
         self.findings.push((FindingKind::Dropped, text.into()));
     }
 
+    /// The name by which the source knows the person. Call it before validation changes the row.
+    pub(super) fn name(&self) -> Option<String> {
+        let names = [&self.row.login_name, &self.row.user_id, &self.row.sub];
+        let name = names.into_iter().find(|name| !name.is_empty())?;
+        Some(self.quote(name))
+    }
+
+    /// A name that is not valid may be a secret in the wrong column.
+    fn quote(&self, name: &str) -> String {
+        if self.has_secrets && LoginName::parse(name).is_err() {
+            return without_secrets(&printable(name));
+        }
+        printable(name)
+    }
+
+    /// Replaces a login name or an id that does not fit, and lists the one that works instead.
+    fn fit_names(&mut self) {
+        let given_id = self.quote(&self.row.user_id);
+        let row = &mut self.row;
+        let is_odd_id = !row.user_id.is_empty()
+            && !is_scientific_notation(&row.user_id)
+            && parse_id::<AccountId>(&row.user_id).is_err();
+        let mut reason = is_odd_id.then(|| format!("the id {given_id} does not fit"));
+        if is_odd_id {
+            let id = std::mem::take(&mut row.user_id);
+            if row.login_name.is_empty() {
+                row.login_name = id;
+            }
+        }
+        let is_valid = LoginName::parse(&typed::identifier(&row.login_name)).is_ok();
+        if !row.login_name.is_empty() && (!is_valid || self.is_name_shared) {
+            let name = std::mem::take(&mut row.login_name);
+            if row.user_id.is_empty() {
+                row.user_id = replacement_id(&row.participant_id, &name);
+            }
+            reason = Some(if is_valid {
+                "a login cannot tell the name from another person's".to_owned()
+            } else {
+                "the name is not a valid login name".to_owned()
+            });
+        }
+        let Some(reason) = reason else {
+            return;
+        };
+        let name = typed::identifier(&row.login_name);
+        let text = if name.is_empty() {
+            let id = printable(&row.user_id).to_uppercase();
+            format!("{reason}; logs in with the user ID {id}")
+        } else {
+            let id = derived_id(&name).to_uppercase();
+            format!("{reason}; logs in with {name} or the user ID {id}")
+        };
+        self.findings.push((FindingKind::Renamed, text));
+    }
+
+    /// Drops an address that cannot receive mail, and fits the person's name into one short line.
+    fn fit_details(&mut self, name: &str) {
+        if !self.row.email.is_empty()
+            && let Err(error) = input::email::validate(&self.row.email)
+        {
+            // The value is not shown, because a shifted column may have put a secret there.
+            self.drops(format!(
+                "the e-mail address, which cannot receive mail: {error}"
+            ));
+            self.row.email.clear();
+            self.row.second_login_name.clear();
+            self.row.email_verified = false;
+        }
+        let given = self.row.title.trim();
+        let title = if given.is_empty() { name } else { given };
+        let mut fitted = title.replace(is_misleading, " ").trim().to_owned();
+        while fitted.len() > TITLE_BYTES_MAX {
+            fitted.pop();
+        }
+        if fitted != title {
+            self.drops("a part of the person's name, which was too long or had control characters");
+        }
+        self.row.title = fitted;
+    }
+
     fn check_hashes(&mut self) {
-        let row = &self.row;
+        let row = &mut self.row;
         let hashes = [
-            ("card_password_phc", &row.card_verifier),
-            ("password_hash", &row.password_hash),
+            ("card_password_phc", &mut row.card_verifier),
+            ("password_hash", &mut row.password_hash),
         ];
         for (column, hash) in hashes.into_iter().filter(|(_, hash)| !hash.is_empty()) {
+            if let Some(short) = shorten_pbkdf2(hash) {
+                hash.clone_from(&short);
+            }
             match Verifier::parse(hash) {
                 Ok(verifier) if verifier.is_costly() => {
+                    let cost = verifier.pbkdf2_cost();
+                    let cost = cost.map(|cost| format!(" ({cost} iterations in all blocks)"));
                     let text = format!(
-                        "until the first login, the slow check of {column} reveals that the account exists"
+                        "until the first login, the slow check of {column}{} reveals that the account exists",
+                        cost.unwrap_or_default()
                     );
                     self.findings.push((FindingKind::CostlyHash, text));
                 }
                 Ok(_) => {}
                 Err(error) => self.problems.push(format!("{column}: {error}")),
             }
+        }
+    }
+
+    /// Returns the problems, each with the person's name and without any secret.
+    fn into_problems(self, name: Option<&str>) -> Vec<String> {
+        let name = name.map(|name| format!(" ({name})")).unwrap_or_default();
+        let named = self.problems.into_iter().map(|text| text + &name);
+        if self.has_secrets {
+            named.map(|text| without_secrets(&text)).collect()
+        } else {
+            named.collect()
         }
     }
 
@@ -103,19 +228,20 @@ impl Person {
             ));
         }
         let proof = match row.card_number.is_empty() {
-            true => "an administrator's code (account issue-code)",
+            true => "a spoken code (account issue-code)",
             false => "the card",
         };
         let mut text = match (has_password, has_device) {
             (true, true) => return,
             (true, false) => {
-                "has no second factor; initiates with a mailed code and the password".to_owned()
+                "has no authenticator; sets one up with an activation code and the password"
+                    .to_owned()
             }
             (false, true) => format!(
-                "has no password; sets one with a mailed code, {proof} and the app or passkey"
+                "has no password; sets one with an activation code, {proof} and the app or passkey"
             ),
             (false, false) => format!(
-                "has no password or second factor; initiates with a mailed code and {proof}"
+                "has no password or authenticator; sets up with an activation code and {proof}"
             ),
         };
         if row.email.is_empty() {
@@ -136,19 +262,30 @@ pub(super) struct AccountValidator {
 }
 
 impl AccountValidator {
+    /// Whether an earlier person has the id or login name with this digest.
+    pub(super) fn has_name(&self, digest: &Digest) -> bool {
+        self.names.contains(digest)
+    }
+
     pub(super) fn validate(
         &mut self,
         mut person: Person,
     ) -> Result<(AccountRow, Vec<Finding>), Vec<String>> {
+        let is_named = person.is_foreign || !person.row.login_name.is_empty();
+        let name = person.name().filter(|_| is_named);
         if person.is_unreadable {
-            return Err(person.problems);
+            return Err(person.into_problems(name.as_deref()));
+        }
+        person.row.title = typed::name(&person.row.title);
+        if person.is_foreign {
+            person.fit_names();
+            person.fit_details(name.as_deref().unwrap_or_default());
         }
         if person.row.sub.contains(|c: char| c.is_ascii_uppercase()) {
             person.row.sub.make_ascii_lowercase();
             person.drops("the upper case of the sub; applications get it in lower case");
         }
         let Person { row, problems, .. } = &mut person;
-        row.title = typed::name(&row.title);
         match parse_id::<ParticipantId>(&row.participant_id) {
             Ok(participant) => row.participant_id = participant.to_string(),
             Err(error) => problems.push(format!("participant: {error}")),
@@ -190,27 +327,11 @@ impl AccountValidator {
         if person.is_moving {
             person.check_factors();
         }
-        let Person {
-            row,
-            mut problems,
-            findings,
-            has_secrets,
-            ..
-        } = person;
-        if !problems.is_empty() {
-            for text in problems.iter_mut().filter(|_| !row.login_name.is_empty()) {
-                text.push_str(&format!(" ({})", printable(&row.login_name)));
-            }
-            for text in problems.iter_mut().filter(|_| has_secrets) {
-                *text = without_secrets(text);
-            }
-            return Err(problems);
+        if !person.problems.is_empty() {
+            return Err(person.into_problems(name.as_deref()));
         }
-        let about = if row.login_name.is_empty() {
-            &row.user_id
-        } else {
-            &row.login_name
-        };
+        let Person { row, findings, .. } = person;
+        let about = name.unwrap_or_else(|| row.user_id.clone());
         let findings = findings
             .into_iter()
             .map(|(kind, text)| Finding {
@@ -253,6 +374,17 @@ pub fn derived_id(name: &str) -> String {
     }
 }
 
+/// The user id of a person whose name is not kept. Unlike [`derived_id`], it differs for `straße` and
+/// `strasse`, and for the same name in two firms.
+fn replacement_id(participant: &str, name: &str) -> String {
+    let (firm, name) = (participant.to_uppercase(), name.to_lowercase());
+    let digest = Digest::of(
+        "tidemark replaced name",
+        &[firm.as_bytes(), name.as_bytes()],
+    );
+    format!("U{:.14}", digest.to_string())
+}
+
 /// Leaves out every word that is long enough to be a seed or a hash.
 fn without_secrets(text: &str) -> String {
     const SECRET_CHARS_MIN: usize = 16;
@@ -272,12 +404,6 @@ fn without_secrets(text: &str) -> String {
 pub(super) fn printable(text: &str) -> String {
     let shown = text.chars().take(login_name::BYTES_MAX);
     shown
-        .map(|c| {
-            if domain::primitives::text::is_misleading(c) {
-                '?'
-            } else {
-                c
-            }
-        })
+        .map(|c| if is_misleading(c) { '?' } else { c })
         .collect()
 }

@@ -38,14 +38,13 @@ impl<'a> Source<'a> {
         layout: &Layout<N>,
         visit: &mut dyn FnMut(Record<N>) -> Result<(), ReadError>,
     ) -> Result<Vec<Note>, Failure> {
-        read_file(self.open()?, self.encoding, self.sheet, layout, visit)
+        self.open()
+            .and_then(|file| read_file(file, self.encoding, self.sheet, layout, visit))
             .map_err(|error| self.failure(error))
     }
 
-    pub(super) fn open(&self) -> Result<OpenFile, Failure> {
-        let file = crate::stream::open(self.path).map_err(ReadError::from);
-        file.and_then(OpenFile::new)
-            .map_err(|error| self.failure(error))
+    pub(super) fn open(&self) -> Result<OpenFile, ReadError> {
+        OpenFile::new(crate::stream::open(self.path)?)
     }
 
     pub(super) fn failure(&self, error: ReadError) -> Failure {

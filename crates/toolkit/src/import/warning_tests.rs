@@ -198,7 +198,7 @@ fn workbook_is_read_from_a_pipe() {
         ::spreadsheet::OpenFile::new(file).unwrap(),
         None,
         None,
-        &columns::ACCOUNTS,
+        &columns::accounts_layout(),
         &mut |record| {
             lines.push(record.line);
             Ok(())

@@ -1,12 +1,13 @@
 //! Checks that a long `account import` resumes by request id after the command is killed or the
-//! leader is lost. No row is imported twice or skipped.
+//! leader is lost, with no row imported twice or skipped, and that the cluster settles the names
+//! and expiries of other systems' exports.
 
 use std::fmt::Write as _;
 use std::io::{BufRead as _, BufReader};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
-use crate::cluster::{Cluster, TIDEMARK, until};
+use crate::cluster::{Cluster, TIDEMARK, until, with};
 use crate::exit::{ALREADY, DONE, PRE_CHECK};
 
 /// The number of accounts per file: enough to interrupt the import partway.
@@ -238,4 +239,42 @@ fn long_import_resumes_after_the_command_or_the_leader_is_killed() {
         assert_eq!(code, DONE, "{text}");
     }
     assert_eq!(count(&cluster, "L"), ROWS as u64);
+}
+
+#[test]
+fn exports_bring_leaving_dates_and_only_free_second_names() {
+    let cluster = Cluster::start();
+    let write = |name: &str, text: &str| {
+        std::fs::write(cluster.path(name), text).unwrap();
+        cluster.path(name).to_str().unwrap().to_owned()
+    };
+    let firms = write("firms.csv", "participant,name\nF1,Firm\n");
+    let directory = write(
+        "directory.csv",
+        "id,name,userPrincipalName,Enabled,AccountExpirationDate\n\
+         gone,Gone,desk@firm.example,True,2001-07-01\nstays,Stays,,True,2099-07-01\n",
+    );
+    let import = ["account", "import", &directory, "--participant", "F1"];
+    let done = cluster.import_with(&with(&import, &["--participants", &firms]));
+    let next = "tidemark account create participants/F1/delegatedAdmins/F1A1";
+    assert!(done.contains(next), "{done}");
+    let shown = |name: &str, words: &[&str]| {
+        cluster.expect(&["account", "show", name, "--output", "json"], DONE, words)
+    };
+    shown("gone", &["\"status\": \"suspended\""]);
+    shown("stays", &["\"status\": \"active\"", "2099-06-30"]);
+
+    let realm = write(
+        "realm.json",
+        r#"{"loginWithEmailAllowed":true,"users":[
+            {"username":"ann","enabled":true,"email":"ann@firm.example"},
+            {"username":"bo","enabled":true,"email":"desk@firm.example"}]}"#,
+    );
+    let import = ["account", "import", &realm, "--participant", "F1"];
+    let listed = ["a second login name 1", "dropped: bo: the address as a"];
+    cluster.expect(&with(&import, &["--dry-run"]), DONE, &listed);
+    cluster.import_with(&import);
+    shown("ann@firm.example", &["\"user_id\": \"ANN\""]);
+    shown("desk@firm.example", &["\"user_id\": \"GONE\""]);
+    cluster.expect(&with(&import, &["--skip-imported"]), ALREADY, &[]);
 }

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use credential::otp::app::App;
 use credential::password::Verifier;
+use credential::password::foreign::shorten_pbkdf2;
 use credential::secret::Seed;
 use credential::webauthn;
 use data_encoding::BASE64_NOPAD;
@@ -20,7 +22,7 @@ const DATA_BYTES_MAX: usize = 64 * 1024;
 const DAMAGED: &str = "its data is missing or damaged";
 const PASSWORDLESS: &str = "webauthn-passwordless";
 
-/// Both kinds of data are JSON inside a string.
+/// Both kinds of data are JSON inside a string. Releases before 8 wrote the other fields instead.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(super) struct Credential {
@@ -29,6 +31,12 @@ pub(super) struct Credential {
     temporary: bool,
     secret_data: Option<String>,
     credential_data: Option<String>,
+    hashed_salted_value: Option<String>,
+    salt: Option<String>,
+    hash_iterations: Option<i64>,
+    algorithm: Option<String>,
+    digits: Option<u32>,
+    period: Option<u32>,
 }
 
 #[derive(Deserialize)]
@@ -78,10 +86,47 @@ fn decode(text: &str) -> Result<Vec<u8>, &'static str> {
 }
 
 impl Credential {
+    fn is_old_form(&self) -> bool {
+        self.secret_data.is_none() && self.credential_data.is_none()
+    }
+
+    fn secret(&self) -> Result<SecretData, &'static str> {
+        if !self.is_old_form() {
+            return parse(self.secret_data.as_deref());
+        }
+        Ok(SecretData {
+            value: self.hashed_salted_value.clone().ok_or(DAMAGED)?,
+            salt: self.salt.clone(),
+        })
+    }
+
+    fn hash_data(&self) -> Result<HashData, &'static str> {
+        if !self.is_old_form() {
+            return parse(self.credential_data.as_deref());
+        }
+        Ok(HashData {
+            algorithm: self.algorithm.clone().ok_or(DAMAGED)?,
+            hash_iterations: self.hash_iterations.ok_or(DAMAGED)?,
+            additional_parameters: None,
+        })
+    }
+
+    fn app_data(&self) -> Result<AppData, &'static str> {
+        if !self.is_old_form() {
+            return parse(self.credential_data.as_deref());
+        }
+        Ok(AppData {
+            sub_type: self.kind.clone(),
+            digits: self.digits.ok_or(DAMAGED)?,
+            period: self.period.ok_or(DAMAGED)?,
+            algorithm: self.algorithm.clone().ok_or(DAMAGED)?,
+            secret_encoding: None,
+        })
+    }
+
     /// Returns the hash in PHC form.
     fn password(&self) -> Result<String, String> {
-        let secret: SecretData = parse(self.secret_data.as_deref())?;
-        let data: HashData = parse(self.credential_data.as_deref())?;
+        let (secret, data) = (self.secret()?, self.hash_data()?);
         let (passes, parameters) = (
             data.hash_iterations,
             data.additional_parameters.unwrap_or_default(),
@@ -122,28 +167,31 @@ impl Credential {
             "bcrypt" => secret.value.clone(),
             _ => return Err("its hash algorithm is not supported".to_owned()),
         };
+        let hash = shorten_pbkdf2(&hash).map_or(hash, |short| short.to_string());
         Verifier::parse(&hash).map_err(|error| error.to_string())?;
         Ok(hash)
     }
 
-    fn app(&self) -> Result<Seed, &'static str> {
-        let secret: SecretData = parse(self.secret_data.as_deref())?;
-        let data: AppData = parse(self.credential_data.as_deref())?;
-        if (
-            data.sub_type.as_str(),
-            data.algorithm.as_str(),
-            data.digits,
-            data.period,
-        ) != ("totp", "HmacSHA1", 6, 30)
-        {
-            return Err("only TOTP with SHA-1, six digits and 30 seconds is supported");
+    /// Returns the secret in the form of the column `totp_secret`.
+    fn app(&self) -> Result<String, &'static str> {
+        let (secret, data) = (self.secret()?, self.app_data()?);
+        if data.sub_type != "totp" || data.period != 30 {
+            return Err("only codes that change every 30 seconds are supported");
         }
         let seed = match data.secret_encoding {
             None => Seed::from_bytes(Zeroizing::new(secret.value.into_bytes())),
             Some(name) if name.eq_ignore_ascii_case("base32") => Seed::parse(&secret.value),
             Some(_) => return Err("its secret has an unknown encoding"),
         };
-        seed.map_err(|_| "its secret does not have 16 to 64 bytes")
+        let seed = seed.map_err(|_| "its secret does not have 16 to 64 bytes")?;
+        let algorithm = data.algorithm.to_ascii_lowercase();
+        let algorithm = algorithm.strip_prefix("hmac").unwrap_or(&algorithm);
+        let text = format!("{algorithm}:{}:{}", data.digits, *seed.text());
+        match App::parse(&text) {
+            Ok(app) if app.is_standard() => Ok(seed.text().to_string()),
+            Ok(_) => Ok(text),
+            Err(_) => Err("only SHA-1, SHA-256 and SHA-512 with six or eight digits are supported"),
+        }
     }
 
     fn passkey(&self, user: &User, rp_id: &str) -> Result<ImportedPasskey, &'static str> {
@@ -199,7 +247,11 @@ pub(super) fn read(
         .any(|name| name == "UPDATE_PASSWORD");
     for credential in &user.credentials {
         let is_full = apps.len() + person.row.passkeys.len() >= AUTHENTICATORS_MAX;
-        match credential.kind.as_str() {
+        let kind = match credential.kind.as_str() {
+            "totp" | "hotp" => "otp",
+            other => other,
+        };
+        match kind {
             "password" if options.header("password_hash").is_some() => {}
             "otp" if options.header("totp_secret").is_some() => {}
             "webauthn" | PASSWORDLESS if options.header("passkeys").is_some() => {}
@@ -214,7 +266,7 @@ pub(super) fn read(
                 "an authenticator beyond the first {AUTHENTICATORS_MAX}"
             )),
             "otp" => match credential.app() {
-                Ok(seed) => apps.push(seed.text().to_string()),
+                Ok(secret) => apps.push(secret),
                 Err(why) => person.drops(format!("an app: {why}")),
             },
             "webauthn" | PASSWORDLESS => {

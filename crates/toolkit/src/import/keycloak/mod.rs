@@ -1,39 +1,50 @@
-//! Reads people from the file that `kc.sh export --realm NAME --file FILE` writes.
+//! Reads people from the file or the folder that `kc.sh export` writes.
 //!
-//! A person's position in `users`, from 1, stands for their line.
+//! A person's position among all users, from 1, stands for their line.
 
 mod credentials;
+mod files;
+mod ignored;
+mod mapping;
 mod roles;
+#[cfg(test)]
+mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
+use domain::directory::account::import::PARTS_MAX;
+use domain::directory::account::login_name;
 use domain::sso::subject::SubjectId;
 use proto::account::v1::AccountClass;
 use proto::admin::v1::AccountRow;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
-use serde_json::error::Category;
-use zeroize::Zeroizing;
+use serde_json::Value;
 
 use self::credentials::Credential;
+use self::files::Export;
+use self::ignored::IgnoredData;
+pub use self::mapping::RoleMapping;
 use self::roles::{DeclaredRoles, Group, RoleGraph};
-use super::AccountOptions;
-use super::person::{Finding, FindingKind, Person, printable};
+use super::people::People;
+use super::person::Person;
 use super::spreadsheet::{OpenFile, ReadError};
+use super::{AccountOptions, ROWS_MAX};
 
-/// Deepest nesting. Each level of groups takes two.
-const DEPTH_MAX: usize = 64;
-/// Most objects and lists. A person takes about ten, and each takes more memory than text.
-const CONTAINERS_MAX: usize = 4_000_000;
-const EXPORT_AGAIN: &str = "export one realm with: kc.sh export --realm NAME --file FILE";
+const EXPORT_AGAIN: &str =
+    "export one realm into an empty folder with: kc.sh export --realm NAME --dir FOLDER";
+/// Most users in all files together: all that one import can hold.
+const USERS_MAX: usize = PARTS_MAX * ROWS_MAX;
 /// The data that `--column NAME=` can leave out.
-const OPTIONAL: [&str; 6] = [
+const OPTIONAL: [&str; 7] = [
     "sub",
     "roles",
     "password_hash",
     "totp_secret",
     "passkeys",
     "email_verified",
+    "second_login_name",
 ];
 const BUILT_IN_CLIENTS: [&str; 6] = [
     "account",
@@ -44,20 +55,23 @@ const BUILT_IN_CLIENTS: [&str; 6] = [
     "security-admin-console",
 ];
 
+/// A realm's file, or a file that has only its name and some of its users.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct Realm {
+    realm: String,
     enabled: Option<bool>,
-    password_policy: String,
     users: Vec<User>,
     federated_users: Vec<IgnoredAny>,
     groups: Vec<Group>,
     roles: DeclaredRoles,
     clients: Vec<Client>,
-    components: BTreeMap<String, IgnoredAny>,
     login_with_email_allowed: bool,
+    duplicate_emails_allowed: bool,
     web_authn_policy_rp_id: String,
     web_authn_policy_passwordless_rp_id: String,
+    #[serde(flatten)]
+    other: BTreeMap<String, Value>,
 }
 
 #[derive(Deserialize)]
@@ -78,14 +92,23 @@ struct User {
     email: Option<String>,
     email_verified: bool,
     service_account_client_id: Option<IgnoredAny>,
-    federation_link: Option<IgnoredAny>,
-    federated_identities: Vec<IgnoredAny>,
     attributes: BTreeMap<String, IgnoredAny>,
     required_actions: Vec<String>,
     credentials: Vec<Credential>,
     groups: Vec<String>,
     realm_roles: Vec<String>,
     client_roles: BTreeMap<String, Vec<String>>,
+    /// Usually two to four keys, which are only named in the report.
+    #[serde(flatten)]
+    other: BTreeMap<String, Value>,
+}
+
+/// The findings on a realm as a whole.
+pub(super) struct RealmReport {
+    /// The parts that are not imported.
+    pub(super) dropped: Vec<String>,
+    /// The origin of each role that is granted.
+    pub(super) role_origins: BTreeMap<String, String>,
 }
 
 /// Whether the file starts like JSON. A table's title may start with a bracket too.
@@ -98,166 +121,163 @@ pub(super) fn is_json(start: &[u8]) -> bool {
     )
 }
 
-/// Limits the whole file. The parser limits only the depth, and only of the parts that it keeps.
-fn check_structure(text: &str) -> Result<(), ReadError> {
-    let (mut depth, mut containers, mut is_quoted) = (0_usize, 0, false);
-    let mut bytes = text.bytes();
-    while let Some(byte) = bytes.next() {
-        match (byte, is_quoted) {
-            (b'"', _) => is_quoted = !is_quoted,
-            (b'\\', true) => {
-                bytes.next();
-            }
-            (b'{' | b'[', false) => (depth, containers) = (depth + 1, containers + 1),
-            (b'}' | b']', false) => depth = depth.saturating_sub(1),
-            _ => {}
-        }
-        if depth > DEPTH_MAX {
-            return Err(ReadError::new(
-                format!("nested too deeply: the limit is {DEPTH_MAX} levels"),
-                EXPORT_AGAIN,
-            ));
-        }
-        if containers > CONTAINERS_MAX {
-            return Err(ReadError::new(
-                format!("too large: the limit is {CONTAINERS_MAX} objects and lists"),
-                "split its users into several imports",
-            ));
-        }
-    }
-    Ok(())
-}
-
-fn parse(file: OpenFile) -> Result<Realm, ReadError> {
-    check_structure(&encoding_rs::UTF_8.decode(file.start()).0)?;
-    let bytes = Zeroizing::new(file.into_bytes()?);
-    let (text, _, is_damaged) = encoding_rs::UTF_8.decode(&bytes);
-    if is_damaged {
-        return Err(ReadError::new(
-            "the JSON is neither UTF-8 nor UTF-16",
-            EXPORT_AGAIN,
-        ));
-    }
-    check_structure(&text)?;
-    if text.trim_start().starts_with('[') {
-        return Err(ReadError::new(
-            "this is a list, not one Keycloak realm",
-            EXPORT_AGAIN,
-        ));
-    }
-    // The parser's own message could quote a secret.
-    let realm: Realm = serde_json::from_str(&text).map_err(|error| {
-        let what = match error.classify() {
-            Category::Eof => "the JSON is cut off",
-            Category::Data => {
-                "a value is repeated, missing or not of the type that Keycloak writes"
-            }
-            Category::Syntax | Category::Io => "invalid JSON",
-        };
-        ReadError::new(
-            format!("{what}, at column {}", error.column()),
-            EXPORT_AGAIN,
-        )
-        .at(u32::try_from(error.line()).unwrap_or(u32::MAX))
-    })?;
-    if realm
-        .users
-        .iter()
-        .all(|user| user.service_account_client_id.is_some())
-    {
-        return Err(ReadError::new(
-            "the file has no people; the export in Keycloak's console omits them",
-            EXPORT_AGAIN,
-        ));
-    }
+/// Adds each person to `people`. Without `file`, the path is a folder.
+pub(super) fn read(
+    path: &Path,
+    file: Option<OpenFile>,
+    options: &AccountOptions,
+    people: &mut People<'_>,
+) -> Result<RealmReport, ReadError> {
+    let export = match file {
+        Some(file) => Export::from_file(path, file)?,
+        None => Export::from_folder(path)?,
+    };
+    let realm = &export.realm;
     if realm.enabled == Some(false) {
         return Err(ReadError::new(
             "the realm is disabled, so none of its people may log in",
-            "if they should, set the realm's \"enabled\" to true in the file",
+            "if they should, enable the realm in Keycloak and export it again",
         ));
     }
-    Ok(realm)
+    check_options(options)?;
+    let mut reader = UserReader {
+        realm,
+        options,
+        graph: RoleGraph::new(realm, options)?,
+        ignored: IgnoredData::default(),
+        barred: realm.members_of_disabled_organizations(),
+        line: 0,
+        has_people: false,
+    };
+    let mut federated = realm.federated_users.len();
+    reader.read(&realm.users, people)?;
+    // One file at a time, so that the memory holds only the rows.
+    for path in export.user_files.iter().chain(&export.federated_files) {
+        let part = files::read_part(path, realm)?;
+        federated += part.federated_users.len();
+        reader.read(&part.users, people)?;
+    }
+    reader.finish(federated)
 }
 
-/// Passes each person to `add`, and returns the findings on the realm as a whole.
-pub(super) fn read(
-    file: OpenFile,
-    options: &AccountOptions,
-    add: &mut dyn FnMut(Person),
-) -> Result<Vec<Finding>, ReadError> {
-    let realm = parse(file)?;
-    let Some(participant) = &options.participant else {
+fn check_options(options: &AccountOptions) -> Result<(), ReadError> {
+    if options.participant.is_none() {
         return Err(ReadError::new(
             "Keycloak's export names no firm",
             "add --participant ID",
         ));
-    };
-    if let Some(other) = options
-        .columns
-        .iter()
-        .find(|one| !one.header.is_empty() || !OPTIONAL.contains(&one.column))
-    {
-        let next = format!("--column NAME= can only leave out {}", OPTIONAL.join(", "));
-        return Err(ReadError::new(
+    }
+    let mut columns = options.columns.iter();
+    match columns.find(|one| !one.header.is_empty() || !OPTIONAL.contains(&one.column)) {
+        None => Ok(()),
+        Some(other) => Err(ReadError::new(
             format!("{} cannot be mapped in Keycloak's export", other.column),
-            next,
-        ));
+            format!("--column NAME= can only leave out {}", OPTIONAL.join(", ")),
+        )),
     }
-    let mut graph = RoleGraph::new(&realm, options.realm_roles.as_deref());
-    let mut dropped = realm.dropped();
-    dropped.extend(
-        options
-            .columns
-            .iter()
-            .map(|one| format!("everybody's {}, as requested", one.column)),
-    );
-    for (user, line) in realm.users.iter().zip(1..) {
-        if user.service_account_client_id.is_some() {
-            dropped.push(format!("the service user {}", printable(&user.username)));
-            continue;
+}
+
+struct UserReader<'a> {
+    realm: &'a Realm,
+    options: &'a AccountOptions,
+    graph: RoleGraph<'a>,
+    ignored: IgnoredData,
+    /// The users whom their organization disables.
+    barred: BTreeSet<&'a str>,
+    line: u32,
+    has_people: bool,
+}
+
+impl UserReader<'_> {
+    fn read(&mut self, users: &[User], people: &mut People<'_>) -> Result<(), ReadError> {
+        for user in users {
+            self.line += 1;
+            if self.line as usize > USERS_MAX {
+                return Err(ReadError::new(
+                    format!("too large: the limit is {USERS_MAX} users"),
+                    "import the users files one at a time",
+                ));
+            }
+            let mut person = user.person(self.realm, self.options);
+            person.row.line = self.line;
+            person.row.suspended |= self.barred.contains(user.username.as_str());
+            self.has_people |= person.other_object.is_none();
+            if people.leave_out(&person) {
+                continue;
+            }
+            if self.options.header("sub").is_some() {
+                person.row.sub.clear();
+            } else if SubjectId::parse(&user.id).is_none() {
+                person.row.sub.clear();
+                person.drops(
+                    "the sub, which is no UUID in lower case; applications must link the account again",
+                );
+            }
+            self.ignored.add(user);
+            credentials::read(&mut person, user, self.realm, self.options)?;
+            if self.options.header("roles").is_none() {
+                self.graph.assign(&mut person, user);
+            }
+            people.add(person);
         }
-        let mut person = user.person(&realm, options);
-        person.row.line = line;
-        person.row.participant_id.clone_from(participant);
-        credentials::read(&mut person, user, &realm, options)?;
-        if options.header("roles").is_none() {
-            graph.assign(&mut person, user)?;
-        }
-        add(person);
+        Ok(())
     }
-    dropped.extend(graph.dropped());
-    let finding = |text| Finding {
-        kind: FindingKind::Dropped,
-        about: "realm".to_owned(),
-        text,
-    };
-    Ok(dropped.into_iter().map(finding).collect())
+
+    fn finish(self, federated: usize) -> Result<RealmReport, ReadError> {
+        if !self.has_people {
+            return Err(ReadError::new(
+                "the export has no people; the export in Keycloak's console omits them",
+                EXPORT_AGAIN,
+            ));
+        }
+        self.graph.check()?;
+        let columns = self.options.columns.iter();
+        let mut dropped: Vec<String> = columns
+            .map(|one| format!("everybody's {}, as requested", one.column))
+            .collect();
+        if federated > 0 {
+            dropped.push(format!(
+                "the people of a federated directory: {federated}; import its own export"
+            ));
+        }
+        if let Some(reason) = self.realm.forbids_address_login() {
+            dropped.push(format!("the addresses as second login names: {reason}"));
+        }
+        dropped.extend(self.graph.dropped());
+        dropped.extend(ignored::of_realm(self.realm));
+        dropped.extend(self.ignored.into_lines());
+        Ok(RealmReport {
+            dropped,
+            role_origins: self.graph.origins(),
+        })
+    }
 }
 
 impl Realm {
-    fn dropped(&self) -> Vec<String> {
-        let mut dropped = vec![
-            "its settings, keys, groups, sessions and consents, and the names of devices"
-                .to_owned(),
-        ];
-        if self.password_policy.contains("forceExpiredPasswordChange") {
-            dropped.push("the expiry of passwords, so expired ones work again".to_owned());
+    /// A disabled organization's managed members cannot log in, whatever their own status is.
+    fn members_of_disabled_organizations(&self) -> BTreeSet<&str> {
+        fn items(list: Option<&Value>) -> impl Iterator<Item = &Value> {
+            list.and_then(Value::as_array).into_iter().flatten()
         }
-        let clients = self.clients.iter().map(|client| client.client_id.as_str());
-        let clients = clients.filter(|id| !BUILT_IN_CLIENTS.contains(id));
-        dropped.extend(
-            clients.map(|id| format!("the client {}; use application register", printable(id))),
-        );
-        if !self.federated_users.is_empty()
-            || self
-                .components
-                .contains_key("org.keycloak.storage.UserStorageProvider")
-        {
-            dropped.push(
-                "people who exist only in a federated directory; import its own export".to_owned(),
-            );
+        items(self.other.get("organizations"))
+            .filter(|one| one.get("enabled") == Some(&Value::Bool(false)))
+            .flat_map(|one| items(one.get("members")))
+            .filter(|one| {
+                one.get("membershipType")
+                    .is_some_and(|kind| kind == "MANAGED")
+            })
+            .filter_map(|one| one.get("username")?.as_str())
+            .collect()
+    }
+
+    /// Returns the reason, if people could not log in with their e-mail address.
+    fn forbids_address_login(&self) -> Option<&'static str> {
+        if self.login_with_email_allowed {
+            let reason = "the realm allowed people to share an address";
+            self.duplicate_emails_allowed.then_some(reason)
+        } else {
+            Some("the realm did not allow logins by address")
         }
-        dropped
     }
 }
 
@@ -266,44 +286,27 @@ impl User {
         let names = [&self.first_name, &self.last_name]
             .map(|name| name.as_deref().unwrap_or_default().trim());
         let email = self.email.as_deref().unwrap_or_default().trim();
-        let mut person = Person {
+        let is_second_name = realm.forbids_address_login().is_none()
+            && options.header("second_login_name").is_none()
+            && login_name::digest(email) != login_name::digest(&self.username);
+        let service = self.service_account_client_id.as_ref();
+        Person {
             row: AccountRow {
+                participant_id: options.participant.clone().unwrap_or_default(),
                 account_class: AccountClass::User.into(),
-                title: match names.join(" ").trim() {
-                    "" => self.username.clone(),
-                    name => name.to_owned(),
-                },
+                title: names.join(" ").trim().to_owned(),
                 email: email.to_owned(),
                 email_verified: self.email_verified && options.header("email_verified").is_none(),
                 login_name: self.username.clone(),
+                second_login_name: if is_second_name { email } else { "" }.to_owned(),
+                sub: self.id.clone(),
                 suspended: !self.enabled,
                 ..AccountRow::default()
             },
+            other_object: service.map(|_| "is a client's service account".to_owned()),
             is_moving: true,
+            is_foreign: true,
             ..Person::default()
-        };
-        if SubjectId::parse(&self.id).is_none() {
-            person.drops(
-                "the sub, which is no UUID in lower case; applications must link the account again",
-            );
-        } else if options.header("sub").is_none() {
-            person.row.sub.clone_from(&self.id);
         }
-        if realm.login_with_email_allowed
-            && !email.is_empty()
-            && !email.eq_ignore_ascii_case(&self.username)
-        {
-            person.drops("the e-mail address as a second login name");
-        }
-        if self.federation_link.is_some() || !self.federated_identities.is_empty() {
-            person.drops("the link to a directory or an identity provider");
-        }
-        for name in self.attributes.keys() {
-            person.drops(format!("the attribute {}", printable(name)));
-        }
-        for name in &self.required_actions {
-            person.drops(format!("the required action {}", printable(name)));
-        }
-        person
     }
 }

@@ -43,9 +43,9 @@ pub enum Account {
 /// Flags of `account import`.
 #[derive(Debug, Clone, Args)]
 pub struct Import {
-    /// The accounts, as CSV, .xlsx or Keycloak's export, of at most 512 MiB. Columns:
-    /// participant,id,class,name and optionally email, card, card_password_phc, roles, status,
-    /// login_name, sub, password_hash and totp_secret.
+    /// The accounts, as CSV, .xlsx, or the file or folder of Keycloak's export. A file has at most
+    /// 512 MiB. Columns: participant,id,class,name and optionally email, card, card_password_phc,
+    /// roles, status, leaving_date, login_name, sub, password_hash and totp_secret.
     pub accounts: PathBuf,
     /// The firm of all accounts, for an export of Keycloak, Active Directory or Entra.
     #[arg(long, value_name = "ID", value_parser = crate::value::participant)]
@@ -59,6 +59,13 @@ pub struct Import {
     /// The application that takes Keycloak's realm roles. Without it, they are dropped.
     #[arg(long, value_name = "APPLICATION")]
     pub realm_roles: Option<String>,
+    /// Rename one of Keycloak's roles, as in orders:read=shop/orders.read, or drop it if TO is
+    /// empty. FROM is ROLE, CLIENT/ROLE, realm:ROLE or group:PATH. Can be repeated.
+    #[arg(long, value_name = "FROM=TO")]
+    pub map_role: Vec<crate::import::RoleMapping>,
+    /// Leave out the row with this login name or id. Can be repeated.
+    #[arg(long, value_name = "NAME")]
+    pub exclude: Vec<String>,
     /// The participants, as CSV or .xlsx. Columns: participant,name.
     #[arg(long, value_name = "FILE")]
     pub participants: Option<PathBuf>,
@@ -104,6 +111,9 @@ pub struct Explain {
     /// The reference on the person's error page, or their user id.
     #[arg(required = true, value_name = "REFERENCE_OR_ID")]
     pub query: Vec<String>,
+    /// Also show this application's rule, by its label. Forward authentication records no refusal.
+    #[arg(long, value_name = "LABEL")]
+    pub application: Option<String>,
     #[command(flatten)]
     pub connection: Connection,
 }

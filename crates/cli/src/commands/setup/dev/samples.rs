@@ -13,6 +13,7 @@ use credential::secret::Seed;
 use domain::access::approval::{Act, Signed, TTL_MS_MAX};
 use domain::access::keys::Purpose;
 use domain::access::policy::SupportText;
+use domain::schedule::calendar::Zone;
 use domain::sso::application::Settings;
 use domain::sso::signing_key::SigningKey;
 use domain::{Actor, Command, NodeId, Rejection, sso};
@@ -271,15 +272,17 @@ fn read_import(
     output: Output,
 ) -> Result<Vec<AccountRow>, Failure> {
     // Another system's export names no participant. Keycloak's passkeys work only at its own host.
-    let is_keycloak = path.extension().is_some_and(|ending| ending == "json");
+    let is_keycloak = path.is_dir() || path.extension().is_some_and(|ending| ending == "json");
     let no_passkeys = import::parse_mapping("passkeys=").ok();
     let options = AccountOptions {
         participant: Some(FIRM.to_owned()),
         columns: no_passkeys.into_iter().filter(|_| is_keycloak).collect(),
         ..AccountOptions::default()
     };
-    let files = ImportFiles::read(Source::new(path), None)
+    let mut files = ImportFiles::read(Source::new(path), None)
         .or_else(|_| ImportFiles::read_with(Source::new(path), None, &options))?;
+    let now = u64::try_from(jiff::Timestamp::now().as_millisecond()).unwrap_or_default();
+    files.set_leaving_dates(path, &Zone::default(), domain::UnixMs(now));
     if !files.problems.is_empty() {
         return Err(import::refused(&files.problems));
     }

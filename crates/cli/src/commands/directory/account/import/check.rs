@@ -1,16 +1,17 @@
 //! Validates an import against the cluster's state, before anything is signed.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use domain::apply::rules;
+use domain::schedule::calendar::Zone;
 use futures::{StreamExt as _, stream};
 use proto::admin::v1::{AccountRow, RowProblem};
-use server::convert::import::has_transfer;
+use server::convert::import::{has_transfer, needs_rules_v7};
 
-use super::{IN_FLIGHT, Importer, Part};
+use super::{IN_FLIGHT, Importer, Part, parts};
 use crate::exit::Failure;
-use crate::import::{PROBLEMS_MAX, Problem, ROWS_MAX, Rows, derived_id};
+use crate::import::{ImportFiles, PROBLEMS_MAX, Problem, ROWS_MAX, derived_id};
 
 /// The result of the check.
 #[derive(Default)]
@@ -20,15 +21,41 @@ pub(super) struct Checked {
     pub(super) problems: Vec<Problem>,
     /// The lines that are skipped because their accounts already exist.
     pub(super) imported: BTreeSet<u32>,
+    /// The lines whose second login name is not free, each with the reason to report.
+    taken_names: BTreeMap<u32, &'static str>,
+}
+
+/// Whether the check may change the rows.
+pub(super) fn depends_on_cluster(files: &ImportFiles) -> bool {
+    let mut rows = files.rows.accounts.iter();
+    files.has_expiries() || rows.any(|row| !row.second_login_name.is_empty())
 }
 
 impl Importer<'_> {
+    /// Sets the leaving dates, removes the second login names that are taken, and validates the rows.
+    pub(super) async fn check(&self, files: &mut ImportFiles) -> Result<Checked, Failure> {
+        let status = self.node.status().await?;
+        if files.has_expiries() {
+            let zone = cluster_zone(&status.time_zone)?;
+            files.set_leaving_dates(&self.flags.accounts, &zone, self.node.now());
+        }
+        require_rules(&files.rows.accounts, status.rules_version)?;
+        let mut checked = self.check_parts(files).await?;
+        if !checked.taken_names.is_empty() {
+            files.drop_second_names(&checked.taken_names);
+            self.output.note(&format!(
+                "addresses that are taken, and do not become login names: {}",
+                checked.taken_names.len()
+            ));
+            checked = self.check_parts(files).await?;
+        }
+        checked.problems.append(&mut files.problems);
+        Ok(checked)
+    }
+
     /// Has a node validate every part, and collects the problems.
-    pub(super) async fn check(&self, rows: &Rows, parts: &[Part<'_>]) -> Result<Checked, Failure> {
-        require_rules(
-            &rows.accounts,
-            self.node.status().await?.rules_version >= rules::V6,
-        )?;
+    async fn check_parts(&self, files: &ImportFiles) -> Result<Checked, Failure> {
+        let (rows, parts) = (&files.rows, &parts(&files.rows));
         let mut checked = Checked::default();
         let mut firms = Vec::new();
         for chunk in rows.participants.chunks(ROWS_MAX) {
@@ -58,8 +85,15 @@ impl Importer<'_> {
             for found in account_problems(part, answer.problems, &firms) {
                 if found.imported && self.flags.skip_imported {
                     checked.imported.insert(found.line);
+                } else if found.column == "second_login_name" {
+                    let reason =
+                        "another account has or had that name, or this one exists without it";
+                    checked.taken_names.insert(found.line, reason);
                 } else if checked.problems.len() < PROBLEMS_MAX {
-                    let found = with_login_name(found, part.accounts);
+                    let mut found = with_login_name(found, part.accounts);
+                    if self.flags.participant.is_some() {
+                        add_name(&mut found, part.accounts, files);
+                    }
                     let problem = problem(&self.flags.accounts, &found);
                     checked.problems.push(problem);
                 }
@@ -79,14 +113,37 @@ impl Importer<'_> {
     }
 }
 
-/// An older node would ignore the new fields, pass the check, and then report a wrong signature.
-fn require_rules(rows: &[AccountRow], is_upgraded: bool) -> Result<(), Failure> {
-    if is_upgraded || !rows.iter().any(has_transfer) {
-        return Ok(());
+fn cluster_zone(name: &str) -> Result<Zone, Failure> {
+    if name.is_empty() {
+        return Ok(Zone::default());
     }
-    let problem = "login names, subs, statuses and credentials from another system need every \
-                   node to run release 0.4.0 or later";
+    Zone::named(name).map_err(|_| {
+        Failure::pre_check(format!("this version does not know the time zone {name}"))
+            .next("run the import with the version that the nodes run")
+    })
+}
+
+/// An older node would ignore the new fields, pass the check, and then report a wrong signature.
+fn require_rules(rows: &[AccountRow], version: u32) -> Result<(), Failure> {
+    let problem = if version < rules::V6 && rows.iter().any(has_transfer) {
+        "login names, subs, statuses and credentials from another system need every node to run \
+         release 0.4.0 or later"
+    } else if version < rules::V7 && rows.iter().any(needs_rules_v7) {
+        "second login names, leaving dates, and apps with another hash or eight digits need every \
+         node to run a release after 0.4.0"
+    } else {
+        return Ok(());
+    };
     Err(Failure::pre_check(problem).next("finish the upgrade, then import the file"))
+}
+
+/// Adds the name that `--exclude` takes, unless the problem starts with it.
+fn add_name(found: &mut RowProblem, rows: &[AccountRow], files: &ImportFiles) {
+    let row = rows.iter().find(|row| row.line == found.line);
+    let name = row.map(|row| files.name_of(row));
+    if let Some(name) = name.filter(|name| !found.text.starts_with(name)) {
+        found.text = format!("{} ({name})", found.text);
+    }
 }
 
 /// Removes the problems of a part's participants. Those are repeated in every part that names them,
@@ -212,8 +269,14 @@ mod tests {
             suspended: true,
             ..AccountRow::default()
         }];
-        assert!(require_rules(&moved, false).is_err());
-        assert!(require_rules(&moved, true).is_ok());
-        assert!(require_rules(&[AccountRow::default()], false).is_ok());
+        assert!(require_rules(&moved, rules::V6 - 1).is_err());
+        assert!(require_rules(&moved, rules::V6).is_ok());
+        assert!(require_rules(&[AccountRow::default()], rules::V6 - 1).is_ok());
+        let leaver = [AccountRow {
+            leaving_date: "2027-06-30".to_owned(),
+            ..AccountRow::default()
+        }];
+        assert!(require_rules(&leaver, rules::V6).is_err());
+        assert!(require_rules(&leaver, rules::V7).is_ok());
     }
 }

@@ -17,17 +17,17 @@ use proto::admin::v1::{
 };
 use uuid::Uuid;
 
+mod administrators;
 mod check;
 mod pending;
+mod report;
 pub(super) mod roles;
-
-use check::Checked;
 
 use crate::args::Change;
 use crate::commands::directory::account::args::Import;
 use crate::exit::{Exit, Failure};
 use crate::import::spreadsheet::Source;
-use crate::import::{self, AccountOptions, Finding, ImportFiles, ROWS_MAX, Rows};
+use crate::import::{self, AccountOptions, ImportFiles, Problem, ROWS_MAX, Rows};
 use crate::operator::Operator;
 use crate::render::{Output, progress};
 
@@ -55,11 +55,13 @@ fn read_files(flags: &Import, output: Output) -> Result<ImportFiles, Failure> {
         columns: flags.column.clone(),
         passkey_rp_id: flags.passkey_rp_id.clone(),
         realm_roles: flags.realm_roles.clone(),
+        role_mappings: flags.map_role.clone(),
+        excluded: flags.exclude.clone(),
     };
     let mut files = ImportFiles::read_with(accounts, participants, &options)?;
     if !flags.change.dry_run && !files.findings.is_empty() {
         output.note(&format!(
-            "warnings of lost factors, dropped data or costly hashes: {}; --dry-run lists them",
+            "warnings of suspensions, lost credentials, dropped data or costly hashes: {}; --dry-run lists them",
             files.findings.len()
         ));
     }
@@ -86,17 +88,21 @@ fn fit_into_one_import(rows: &mut Rows, parts_max: usize) -> Result<(), Failure>
     Err(Failure::pre_check(what).next("split the files into several imports"))
 }
 
+/// The failure that lists bad rows.
+fn refused(problems: &[Problem]) -> Failure {
+    import::refused(problems).next(
+        "correct the rows, or leave each out with --exclude NAME; the whole file can be imported \
+         again",
+    )
+}
+
 pub(super) async fn run(flags: &Import, output: Output) -> Result<(), Failure> {
-    let ImportFiles {
-        mut rows,
-        problems,
-        notes,
-        findings,
-    } = read_files(flags, output)?;
+    let mut files = read_files(flags, output)?;
+    let problems = std::mem::take(&mut files.problems);
     // A retry would conflict with its own imported rows. The first run has checked them.
     let checks = flags.change.dry_run || flags.change.request_id.is_none();
     if !checks && !problems.is_empty() {
-        return Err(import::refused(&problems));
+        return Err(refused(&problems));
     }
     // Problems that were found locally are reported even if no node can check the other rows.
     let with_local_problems = |failure: Failure| {
@@ -106,7 +112,7 @@ pub(super) async fn run(flags: &Import, output: Output) -> Result<(), Failure> {
         output.note(&format!(
             "the other rows were not checked against the cluster: {failure}"
         ));
-        import::refused(&problems)
+        refused(&problems)
     };
     let node = Operator::connect(&flags.connection);
     let node = node.await.map_err(with_local_problems)?;
@@ -119,13 +125,20 @@ pub(super) async fn run(flags: &Import, output: Output) -> Result<(), Failure> {
         import: String::new(),
     };
     if checks {
-        let checked = importer.check(&rows, &parts(&rows)).await;
+        let checked = importer.check(&mut files).await;
         let mut checked = checked.map_err(with_local_problems)?;
         checked.problems.extend(problems);
         checked.problems.sort();
-        if flags.change.dry_run || !checked.problems.is_empty() {
-            return importer.report(&checked, &notes, &findings);
+        if flags.change.dry_run {
+            report::print(&files, &checked, output)?;
         }
+        if !checked.problems.is_empty() {
+            return Err(refused(&checked.problems));
+        }
+        if flags.change.dry_run {
+            return Ok(());
+        }
+        let rows = &mut files.rows;
         if !checked.imported.is_empty() {
             rows.accounts
                 .retain(|row| !checked.imported.contains(&row.line));
@@ -134,7 +147,11 @@ pub(super) async fn run(flags: &Import, output: Output) -> Result<(), Failure> {
                 return Err(Failure::new(Exit::Already, "all rows are already imported"));
             }
         }
+    } else if check::depends_on_cluster(&files) {
+        // The retry must send the rows that were approved.
+        importer.check(&mut files).await?;
     }
+    let rows = files.rows;
     let parts = parts(&rows);
     let terms = server::convert::import::terms(
         rows.participants.len(),
@@ -147,7 +164,7 @@ pub(super) async fn run(flags: &Import, output: Output) -> Result<(), Failure> {
     if approved.approval_count < approved.needed_count {
         return importer.report_pending(&terms.act(), &approved);
     }
-    importer.import(&parts).await
+    importer.import(&parts, &rows.accounts).await
 }
 
 /// Prints the statement, signs it and submits the approval.
@@ -182,8 +199,10 @@ fn transfer_bytes(row: &AccountRow) -> usize {
     let keys = row.passkeys.iter().map(|key| {
         key.credential_id.len() + key.public_key.len() + key.rp_id.len() + key.user_handle.len()
     });
-    let roles = row.roles.iter().filter(|_| !row.login_name.is_empty());
+    let has_name = !row.login_name.is_empty() || !row.second_login_name.is_empty();
+    let roles = row.roles.iter().filter(|_| has_name);
     let texts = roles.chain([&row.login_name, &row.password_hash, &row.totp_secret]);
+    let texts = texts.chain([&row.second_login_name, &row.leaving_date]);
     texts.map(String::len).chain(keys).sum()
 }
 
@@ -298,45 +317,8 @@ impl Importer<'_> {
         ));
     }
 
-    /// Reports the check's result, for a dry run or for an import that was refused.
-    fn report(
-        &self,
-        checked: &Checked,
-        notes: &[String],
-        findings: &[Finding],
-    ) -> Result<(), Failure> {
-        if self.flags.change.dry_run {
-            let problems: Vec<String> = checked.problems.iter().map(ToString::to_string).collect();
-            let document = serde_json::json!({
-                "dry_run": true,
-                "participants": checked.participants,
-                "accounts": checked.accounts,
-                "skipped": checked.imported.len(),
-                "problems": problems,
-                "notes": notes,
-                "findings": findings,
-            });
-            self.output.data(&document, || {
-                let verdict = match checked.problems.is_empty() {
-                    true => format!(
-                        "{} participants and {} accounts would be imported",
-                        checked.participants, checked.accounts
-                    ),
-                    false => "the import would be refused".to_owned(),
-                };
-                let lines =
-                    std::iter::once(verdict).chain(findings.iter().map(ToString::to_string));
-                lines.collect::<Vec<_>>().join("\n")
-            })?;
-        }
-        if checked.problems.is_empty() {
-            return Ok(());
-        }
-        Err(import::refused(&checked.problems))
-    }
-
-    async fn import(&self, parts: &[Part<'_>]) -> Result<(), Failure> {
-        let all: usize = parts.iter().map(|part| part.accounts.len()).sum();
+    async fn import(&self, parts: &[Part<'_>], rows: &[AccountRow]) -> Result<(), Failure> {
+        let all = rows.len();
         if parts.len() > 1 {
             // Printed first: after an interruption, the operator needs this id to resume.
             self.output.note(&format!(
@@ -389,6 +371,7 @@ impl Importer<'_> {
         if let Some(failure) = failed {
             return Err(self.cut_off(failure, done));
         }
+        let firms = administrators::missing(self.node, rows, self.output).await;
         let document = serde_json::json!({
             "dry_run": false,
             "done": true,
@@ -397,9 +380,12 @@ impl Importer<'_> {
             "accounts": accounts,
             "entries": parts.len(),
             "problems": [],
+            "firms_without_administrator": firms,
         });
         self.output.data(&document, || {
-            format!("{participants} participants and {accounts} accounts imported")
+            let result = format!("{participants} participants and {accounts} accounts imported");
+            let lines = std::iter::once(result).chain(administrators::advice(&firms));
+            lines.collect::<Vec<_>>().join("\n")
         })
     }
 

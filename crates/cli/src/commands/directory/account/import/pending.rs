@@ -10,6 +10,8 @@ pub(super) fn for_accounts(flags: &Import, act: &Act, count: (u32, u32)) -> Stri
         || !flags.column.is_empty()
         || flags.passkey_rp_id.is_some()
         || flags.realm_roles.is_some()
+        || !flags.map_role.is_empty()
+        || !flags.exclude.is_empty()
         || flags.encoding.is_some()
         || flags.sheet.is_some()
         || flags.participants_sheet.is_some()

@@ -1,0 +1,255 @@
+//! Finds and parses the files of Keycloak's export: one file, or the folder of `export --dir`.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use serde_json::error::Category;
+use zeroize::Zeroizing;
+
+use super::{EXPORT_AGAIN, Realm};
+use crate::import::person::printable;
+use crate::import::spreadsheet::{OpenFile, ReadError, Source};
+use crate::import::summary::first_names;
+
+/// Deepest nesting. Each level of groups takes two.
+const DEPTH_MAX: usize = 64;
+/// Most objects and lists in a file. A person takes about ten, and each takes more memory than text.
+const CONTAINERS_MAX: usize = 4_000_000;
+/// Most values in a file.
+const VALUES_MAX: usize = 8 * CONTAINERS_MAX;
+/// Most entries in a folder. By default, Keycloak writes a file for every 50 users.
+const ENTRIES_MAX: usize = 100_000;
+const REALM_SUFFIX: &str = "-realm.json";
+
+/// The files of one realm.
+pub(super) struct Export {
+    /// The realm's own file.
+    pub(super) realm: Realm,
+    /// The files with its users, in order.
+    pub(super) user_files: Vec<PathBuf>,
+    /// The files with the data of users from a federated directory.
+    pub(super) federated_files: Vec<PathBuf>,
+}
+
+impl Export {
+    /// Reads the one realm in a folder.
+    pub(super) fn from_folder(folder: &Path) -> Result<Self, ReadError> {
+        let mut realms = file_names(folder)?;
+        realms.retain(|name| name.ends_with(REALM_SUFFIX));
+        realms.sort();
+        match realms.as_slice() {
+            [name] => {
+                let path = folder.join(name);
+                Self::from_realm(&path, read_sibling(&path)?)
+            }
+            [] => Err(ReadError::new(
+                format!("the folder has no file NAME{REALM_SUFFIX}"),
+                EXPORT_AGAIN,
+            )),
+            all => Err(ReadError::new(
+                format!(
+                    "the folder has several realms: {}",
+                    first_names(all.iter().map(|name| printable(name)), all.len())
+                ),
+                "give the path of one of these files; its users files are read with it",
+            )),
+        }
+    }
+
+    /// Reads a file with the others that it needs. A users file lacks the definitions of its roles.
+    pub(super) fn from_file(path: &Path, file: OpenFile) -> Result<Self, ReadError> {
+        let given = parse(file)?;
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        let Some(stem) = numbered(&name, "-users-").map(|(stem, _)| stem) else {
+            return Self::from_realm(path, given);
+        };
+        if stem.strip_suffix("-federated") == Some(&given.realm) {
+            return Err(ReadError::new(
+                "this file has only people of a federated directory",
+                "import that directory's own export",
+            ));
+        }
+        let own = format!("{stem}{REALM_SUFFIX}");
+        let path = path.with_file_name(&own);
+        if !path.exists() {
+            return Err(ReadError::new(
+                format!("a users file needs {own} beside it, which defines the roles and groups"),
+                "give the whole folder that kc.sh export --dir wrote",
+            ));
+        }
+        let mut realm = read_sibling(&path)?;
+        check_realm(&given, &realm)?;
+        realm.users = given.users;
+        Ok(Self {
+            realm,
+            user_files: Vec::new(),
+            federated_files: Vec::new(),
+        })
+    }
+
+    fn from_realm(path: &Path, realm: Realm) -> Result<Self, ReadError> {
+        let (mut user_files, mut federated_files) = (Vec::new(), Vec::new());
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        if let Some(stem) = name.strip_suffix(REALM_SUFFIX) {
+            let names = file_names(&path.with_file_name("."))?;
+            let find = |infix| series(&names, stem, infix, path);
+            (user_files, federated_files) = (find("-users-")?, find("-federated-users-")?);
+        }
+        if !user_files.is_empty() && !realm.users.is_empty() {
+            return Err(ReadError::new(
+                "the realm's file has users, so the users files beside it are from another export",
+                EXPORT_AGAIN,
+            ));
+        }
+        Ok(Self {
+            realm,
+            user_files,
+            federated_files,
+        })
+    }
+}
+
+fn file_names(folder: &Path) -> Result<Vec<String>, ReadError> {
+    let mut names = Vec::new();
+    for entry in std::fs::read_dir(folder)? {
+        if names.len() >= ENTRIES_MAX {
+            return Err(ReadError::new(
+                format!("too large: the limit is {ENTRIES_MAX} files in the folder"),
+                "export again into an empty folder, with a larger --users-per-file",
+            ));
+        }
+        names.push(entry?.file_name().to_string_lossy().into_owned());
+    }
+    Ok(names)
+}
+
+/// Splits a name such as `firm-users-3.json` around its infix.
+fn numbered<'a>(name: &'a str, infix: &str) -> Option<(&'a str, usize)> {
+    let (stem, number) = name.strip_suffix(".json")?.rsplit_once(infix)?;
+    let parsed: usize = number.parse().ok()?;
+    (parsed.to_string() == number).then_some((stem, parsed))
+}
+
+/// Returns a realm's numbered files, which must count from 0 without a gap.
+fn series(
+    names: &[String],
+    stem: &str,
+    infix: &str,
+    beside: &Path,
+) -> Result<Vec<PathBuf>, ReadError> {
+    let found = names.iter().filter_map(|name| {
+        let (own, number) = numbered(name, infix)?;
+        (own == stem).then(|| (number, beside.with_file_name(name)))
+    });
+    let found: BTreeMap<usize, PathBuf> = found.collect();
+    match (0..found.len()).find(|number| !found.contains_key(number)) {
+        None => Ok(found.into_values().collect()),
+        Some(missing) => Err(ReadError::new(
+            format!("{}{infix}{missing}.json is missing", printable(stem)),
+            "copy the whole folder that kc.sh export --dir wrote",
+        )),
+    }
+}
+
+fn check_realm(part: &Realm, realm: &Realm) -> Result<(), ReadError> {
+    if part.realm == realm.realm {
+        return Ok(());
+    }
+    let (found, expected) = (printable(&part.realm), printable(&realm.realm));
+    Err(ReadError::new(
+        format!("the users belong to the realm \"{found}\", not to \"{expected}\""),
+        EXPORT_AGAIN,
+    ))
+}
+
+/// Reads one of the realm's numbered files.
+pub(super) fn read_part(path: &Path, realm: &Realm) -> Result<Realm, ReadError> {
+    let part = read_sibling(path)?;
+    check_realm(&part, realm).map_err(|error| in_file(path, error))?;
+    Ok(part)
+}
+
+/// Reads a file that the operator did not name, so it must not be a pipe that blocks for ever.
+fn read_sibling(path: &Path) -> Result<Realm, ReadError> {
+    let file = if path.is_file() {
+        Source::new(path).open()
+    } else {
+        Err(ReadError::new("this is not a regular file", EXPORT_AGAIN))
+    };
+    file.and_then(parse).map_err(|error| in_file(path, error))
+}
+
+fn in_file(path: &Path, mut error: ReadError) -> ReadError {
+    let name = printable(&path.file_name().unwrap_or_default().to_string_lossy());
+    let line = error.line.take().map(|line| format!(":{line}"));
+    error.what = format!("{name}{}: {}", line.unwrap_or_default(), error.what);
+    error
+}
+
+/// Limits the whole file. The parser limits only the depth, and only of the parts that it keeps.
+fn check_structure(text: &str) -> Result<(), ReadError> {
+    let (mut depth, mut containers, mut values, mut is_quoted) = (0_usize, 0, 0, false);
+    let mut bytes = text.bytes();
+    while let Some(byte) = bytes.next() {
+        match (byte, is_quoted) {
+            (b'"', _) => is_quoted = !is_quoted,
+            (b'\\', true) => {
+                bytes.next();
+            }
+            (b'{' | b'[', false) => (depth, containers) = (depth + 1, containers + 1),
+            (b'}' | b']', false) => depth = depth.saturating_sub(1),
+            (b',', false) => values += 1,
+            _ => {}
+        }
+        if depth > DEPTH_MAX {
+            return Err(ReadError::new(
+                format!("nested too deeply: the limit is {DEPTH_MAX} levels"),
+                EXPORT_AGAIN,
+            ));
+        }
+        if containers > CONTAINERS_MAX || values > VALUES_MAX {
+            return Err(ReadError::new(
+                format!(
+                    "too large: the limit is {CONTAINERS_MAX} objects and lists, and \
+                     {VALUES_MAX} values"
+                ),
+                EXPORT_AGAIN,
+            ));
+        }
+    }
+    Ok(())
+}
+
+fn parse(file: OpenFile) -> Result<Realm, ReadError> {
+    check_structure(&encoding_rs::UTF_8.decode(file.start()).0)?;
+    let bytes = Zeroizing::new(file.into_bytes()?);
+    let (text, _, is_damaged) = encoding_rs::UTF_8.decode(&bytes);
+    if is_damaged {
+        return Err(ReadError::new(
+            "the JSON is neither UTF-8 nor UTF-16",
+            EXPORT_AGAIN,
+        ));
+    }
+    check_structure(&text)?;
+    if text.trim_start().starts_with('[') {
+        return Err(ReadError::new(
+            "this is a list, not one Keycloak realm",
+            EXPORT_AGAIN,
+        ));
+    }
+    // The parser's own message could quote a secret.
+    serde_json::from_str(&text).map_err(|error| {
+        let what = match error.classify() {
+            Category::Eof => "the JSON is cut off",
+            Category::Data => {
+                "a value is repeated, missing or not of the type that Keycloak writes"
+            }
+            Category::Syntax | Category::Io => "invalid JSON",
+        };
+        ReadError::new(
+            format!("{what}, at column {}", error.column()),
+            EXPORT_AGAIN,
+        )
+        .at(u32::try_from(error.line()).unwrap_or(u32::MAX))
+    })
+}

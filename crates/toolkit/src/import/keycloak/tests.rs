@@ -1,0 +1,376 @@
+//! Reads realms whose roles, files and names invite a wrong guess.
+
+use serde_json::{Value, json};
+
+use crate::exit::Failure;
+use crate::import::export_tests::{assert_findings, options, read_with, suspended};
+use crate::import::spreadsheet::Source;
+use crate::import::{AccountOptions, ImportFiles, RoleSummary};
+
+fn realm(users: Value) -> Value {
+    let names =
+        |names: &[&str]| -> Vec<_> { names.iter().map(|name| json!({"name": name})).collect() };
+    let mut realm = json!({
+        "realm": "firm",
+        "loginWithEmailAllowed": true,
+        "defaultGroups": ["/a"],
+        "roles": {
+            "realm": [
+                {"name": "admin"},
+                {"name": "Viewer"},
+                {"name": "twice"},
+                {"name": "twice", "composites": {"client": {"books": ["admin"]}}},
+                {"name": "default-roles-firm", "composites": {"client": {"books": ["viewer"]}}},
+            ],
+            "client": {"books": names(&["admin", "approver", "viewer", "orders:read"])},
+        },
+        "groups": [
+            {"path": "/a/b", "clientRoles": {"books": ["approver"]}, "subGroups": [{"path": "/a/b/c"}]},
+            {"path": "/a", "subGroups": [{"path": "/a/b", "clientRoles": {"books": ["viewer"]}}]},
+            {"path": "/a~/b", "clientRoles": {"books": ["admin"]}},
+        ],
+    });
+    realm["users"] = users;
+    realm
+}
+
+fn mapped(mappings: &[&str]) -> AccountOptions {
+    AccountOptions {
+        realm_roles: Some("books".to_owned()),
+        role_mappings: mappings.iter().map(|text| text.parse().unwrap()).collect(),
+        ..options(&[])
+    }
+}
+
+fn read(realm: &Value) -> ImportFiles {
+    let files = read_with(&realm.to_string(), &options(&[])).unwrap();
+    assert_eq!(files.problems, []);
+    files
+}
+
+fn roles_of(mut user: Value, mappings: &[&str]) -> Result<Vec<String>, String> {
+    user["username"] = "ann".into();
+    let files = read_with(&realm(json!([user])).to_string(), &mapped(mappings));
+    let mut files = files.map_err(|failure| failure.what)?;
+    Ok(files.rows.accounts.remove(0).roles)
+}
+
+#[test]
+fn ambiguous_role_is_refused_until_the_printed_flag_resolves_it() {
+    for (user, cause, flag) in [
+        (
+            json!({"realmRoles": ["admin"]}),
+            "pass for the role books/admin",
+            "realm:admin=",
+        ),
+        (
+            json!({"realmRoles": ["Viewer"]}),
+            "pass for the role books/viewer",
+            "realm:Viewer=",
+        ),
+        (
+            json!({"groups": ["/a/b"]}),
+            "/a/b is the path of 2 groups",
+            "group:/a/b=",
+        ),
+        (json!({"groups": ["/z"]}), "lacks the group /z", "group:/z="),
+        (
+            json!({"realmRoles": ["twice"]}),
+            "has 2 definitions",
+            "realm:twice=",
+        ),
+        (
+            json!({"clientRoles": {"books": ["x"]}}),
+            "lacks the role books/x",
+            "client:books/x=",
+        ),
+    ] {
+        let refusal = roles_of(user.clone(), &[]).unwrap_err();
+        for part in [cause, "held by ann", &format!("--map-role {flag}")] {
+            assert!(refusal.contains(part), "{refusal}");
+        }
+        assert_eq!(roles_of(user, &[flag]), Ok(Vec::new()));
+    }
+}
+
+#[test]
+fn roles_follow_the_tree_and_only_assigned_defaults() {
+    for (user, expected) in [
+        (json!({}), &[][..]),
+        (json!({"groups": ["/a/b/c"]}), &["books/approver"]),
+        (json!({"groups": ["/a~/b"]}), &["books/admin"]),
+        (
+            json!({"realmRoles": ["default-roles-firm"]}),
+            &["books/viewer"],
+        ),
+    ] {
+        assert_eq!(roles_of(user, &[]).unwrap(), expected);
+    }
+}
+
+#[test]
+fn mapping_renames_a_role_and_merges_only_if_it_names_both() {
+    let user = || json!({"realmRoles": ["admin"], "clientRoles": {"books": ["orders:read"]}});
+    let renamed = ["realm:admin=books/boss", "orders:read=books/orders.read"];
+    assert_eq!(
+        roles_of(user(), &renamed).unwrap(),
+        ["books/boss", "books/orders.read"]
+    );
+    let merged = ["realm:admin=books/admin", "books/admin=books/admin"];
+    assert_eq!(roles_of(user(), &merged).unwrap(), ["books/admin"]);
+    for (mappings, cause) in [
+        (
+            &["realm:admin=books/admin"][..],
+            "pass for the role books/admin",
+        ),
+        (
+            &["realm:admin=", "orders:read=books/viewer"],
+            "pass for the role books/viewer",
+        ),
+        (&["admin="], "write one of client:books/admin, realm:admin"),
+        (&["typo="], "matches no role"),
+        (&["Viewer=", "realm:Viewer=books/x"], "another flag maps"),
+        (&["group:/a=books/x"], "can only be dropped"),
+    ] {
+        let refusal = roles_of(user(), mappings).unwrap_err();
+        assert!(refusal.contains(cause), "{refusal}");
+    }
+}
+
+#[test]
+fn role_is_listed_with_its_origin_and_holders() {
+    let files = read(&realm(json!([
+        {"username": "ann", "groups": ["/a/b/c"]},
+        {"username": "_bo", "clientRoles": {"books": ["approver", "orders:read"]}},
+    ])));
+    let roles = RoleSummary::all(&files);
+    assert_eq!(roles[0].holders, ["ann", "_bo"]);
+    assert_eq!(
+        roles[0].origin,
+        "the role books/approver, directly, through the group /a/b"
+    );
+    assert_findings(
+        &files,
+        &["dropped: realm: the role books/orders:read, held by 1 (_bo)"],
+    );
+}
+
+fn read_folder(files: &[(&str, &Value)], given: &str) -> Result<ImportFiles, Failure> {
+    let folder = tempfile::tempdir().unwrap();
+    for (name, value) in files {
+        std::fs::write(folder.path().join(name), value.to_string()).unwrap();
+    }
+    ImportFiles::read_with(Source::new(&folder.path().join(given)), None, &options(&[]))
+}
+
+#[test]
+fn folder_is_read_whole_and_a_users_file_only_with_its_realm() {
+    let part = |name| json!({"realm": "firm", "users": [{"username": name, "realmRoles": ["default-roles-firm"]}]});
+    let (own, ann, bo) = (realm(json!([])), part("ann"), part("bo"));
+    let federated = json!({"realm": "firm", "federatedUsers": [{"id": "f:1:x"}]});
+    let master = json!({"realm": "master", "users": [{"username": "root"}]});
+    let own = ("firm-realm.json", &own);
+    let (first, second) = (("firm-users-0.json", &ann), ("firm-users-1.json", &bo));
+    let other = ("master-realm.json", &master);
+    let whole = [
+        own,
+        first,
+        second,
+        ("firm-federated-users-0.json", &federated),
+    ];
+    for (files, given, expected) in [
+        (&whole[..], "", &["ann", "bo"][..]),
+        (
+            &[own, first, second, other],
+            "firm-realm.json",
+            &["ann", "bo"],
+        ),
+        (&whole, "firm-users-1.json", &["bo"]),
+    ] {
+        let files = read_folder(files, given).unwrap();
+        assert_eq!(RoleSummary::all(&files)[0].holders, expected);
+    }
+    assert_findings(
+        &read_folder(&whole, "").unwrap(),
+        &["dropped: realm: the people of a federated directory: 1"],
+    );
+    for (files, given, cause) in [
+        (&[first][..], "firm-users-0.json", "needs firm-realm.json"),
+        (
+            &[("copy.json", &ann)],
+            "copy.json",
+            "lacks the realm role default-roles-firm",
+        ),
+        (&[first], "", "has no file NAME-realm.json"),
+        (&[own, second], "", "firm-users-0.json is missing"),
+        (&[own, first, other], "", "several realms"),
+        (
+            &[own, ("firm-users-0.json", &master)],
+            "",
+            "belong to the realm \"master\"",
+        ),
+        (&whole, "firm-federated-users-0.json", "federated directory"),
+    ] {
+        let refusal = read_folder(files, given).unwrap_err().what;
+        assert!(refusal.contains(cause), "{refusal}");
+    }
+}
+
+#[test]
+fn odd_names_get_ids_that_do_not_depend_on_the_order() {
+    let long = "x".repeat(200);
+    let names = [
+        "straße",
+        "strasse",
+        "+85291234567",
+        "_svc",
+        "ann lee",
+        &long,
+    ];
+    let ids = |names: &mut dyn Iterator<Item = &str>| {
+        let users = names.map(|name| json!({"username": name, "email": "root@localhost"}));
+        let files = read(&json!({"users": users.collect::<Vec<_>>()}));
+        assert_findings(
+            &files,
+            &[
+                "renamed: straße",
+                "renamed: _svc",
+                "dropped: _svc: the e-mail",
+            ],
+        );
+        let rows = files.rows.accounts.iter();
+        assert!(
+            rows.clone()
+                .all(|row| row.email.is_empty() && row.title.len() <= 128)
+        );
+        rows.map(|row| row.user_id.clone()).collect::<Vec<_>>()
+    };
+    let (forward, mut backward) = (
+        ids(&mut names.into_iter()),
+        ids(&mut names.into_iter().rev()),
+    );
+    backward.reverse();
+    assert_eq!(forward, backward);
+    assert_eq!(
+        (forward.len(), forward[1].as_str()),
+        (names.len(), "STRASSE")
+    );
+}
+
+#[test]
+fn excluded_user_causes_no_error_and_an_unknown_name_does() {
+    let text =
+        realm(json!([{"username": "ann"}, {"username": "bo", "groups": ["/a/b"]}])).to_string();
+    let without = |name: &str| AccountOptions {
+        excluded: vec!["Bo".to_owned(), name.to_owned()],
+        ..options(&[])
+    };
+    let files = read_with(&text, &without("bo")).unwrap();
+    assert_eq!(files.rows.accounts.len(), 1);
+    assert_findings(&files, &["left out: bo"]);
+    let refusal = read_with(&text, &without("cy")).unwrap_err().what;
+    assert!(
+        refusal.ends_with("--exclude matches no row: cy"),
+        "{refusal}"
+    );
+}
+
+#[test]
+fn address_is_a_second_name_only_if_the_realm_allowed_it_and_it_is_unique() {
+    let user = |name, address| json!({"username": name, "email": address});
+    let mut realm = realm(json!([
+        user("ann", "ann@firm.example"),
+        user("bo", "desk@firm.example"),
+        user("cy", "DESK@firm.example"),
+        user("di", "ed@firm.example"),
+        user("ed@firm.example", "ed@firm.example"),
+    ]));
+    let second_names = |files: &ImportFiles| -> String {
+        let rows = files.rows.accounts.iter();
+        rows.map(|row| row.second_login_name.as_str()).collect()
+    };
+    let files = read(&realm);
+    assert_eq!(second_names(&files), "ann@firm.example");
+    assert_findings(
+        &files,
+        &["dropped: bo: the address as", "dropped: di: the address as"],
+    );
+    for (key, value) in [
+        ("duplicateEmailsAllowed", true),
+        ("loginWithEmailAllowed", false),
+    ] {
+        let mut changed = realm.clone();
+        changed[key] = value.into();
+        let files = read(&changed);
+        assert_eq!(second_names(&files), "");
+        assert_findings(
+            &files,
+            &["dropped: realm: the addresses as second login names"],
+        );
+    }
+    realm["users"][0]["email"] = "ann@localhost".into();
+    assert_eq!(second_names(&read(&realm)), "");
+}
+
+#[test]
+fn credentials_of_old_releases_are_read() {
+    let app = |algorithm, digits, period| {
+        json!({"type": "totp", "hashedSaltedValue": "abcdefghijklmnopqrst",
+               "algorithm": algorithm, "digits": digits, "period": period})
+    };
+    let password = json!({
+        "type": "password", "algorithm": "pbkdf2", "hashIterations": 1_300_000,
+        "salt": "AAAAAAAAAAAAAAAAAAAAAA==", "hashedSaltedValue": format!("{}==", "A".repeat(86)),
+    });
+    let credentials = [
+        password,
+        app("HmacSHA1", 6, 30),
+        app("HmacSHA256", 8, 30),
+        app("HmacSHA1", 6, 60),
+    ];
+    let files = read(&json!({"users": [{"username": "ann", "credentials": credentials}]}));
+    let (row, secret) = (&files.rows.accounts[0], "MFRGGZDFMZTWQ2LKNNWG23TPOBYXE43U");
+    assert_eq!(row.totp_secret, format!("{secret};sha256:8:{secret}"));
+    let first_block = format!("$i=1300000${}${}", "A".repeat(22), "A".repeat(27));
+    assert!(row.password_hash.ends_with(&first_block));
+    assert_findings(
+        &files,
+        &[
+            "dropped: ann: an app: only codes that change",
+            "costly hash: ann",
+        ],
+    );
+}
+
+#[test]
+fn ignored_keys_are_named_and_a_disabled_organization_suspends_its_managed_members() {
+    let member = |name, kind| json!({"username": name, "membershipType": kind});
+    let files = read(&json!({
+        "organizations": [{"enabled": false, "members": [member("ann", "MANAGED"), member("bo", "UNMANAGED")]}],
+        "identityProviders": [],
+        "laterFeature": {"a": 1},
+        "sslRequired": "external",
+        "users": [
+            {"username": "ann", "enabled": true, "clientConsents": [{}], "attributes": {"desk": ["a"]}},
+            {"username": "bo", "enabled": true, "laterField": "x", "attributes": {"desk": ["b"]}},
+        ],
+    }));
+    assert_eq!(suspended(&files), [true, false]);
+    assert_findings(
+        &files,
+        &[
+            "dropped: realm: the organizations",
+            "dropped: realm: the key laterFeature",
+            "dropped: realm: the settings sslRequired",
+            "dropped: realm: the consents (clientConsents), of ann",
+            "dropped: realm: the key laterField, of bo",
+            "dropped: realm: the attribute desk, of ann, bo",
+        ],
+    );
+    assert!(
+        files
+            .findings
+            .iter()
+            .all(|one| !one.text.contains("identityProviders"))
+    );
+}

@@ -1,0 +1,176 @@
+//! Collects the people of one import, and settles the names that depend on the whole file.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use credential::typed;
+use domain::Digest;
+use domain::directory::account::login_name::{self, LoginName};
+
+use super::person::{AccountValidator, Finding, FindingKind, Person, printable};
+use super::spreadsheet::ReadError;
+use super::{ImportFiles, PendingExpiry};
+
+/// Identifies a name as a login would.
+fn key(name: &str) -> Digest {
+    login_name::digest(&typed::identifier(name))
+}
+
+pub(super) struct People<'a> {
+    files: &'a mut ImportFiles,
+    path: &'a Path,
+    validator: AccountValidator,
+    /// The names of `--exclude`, in lower case, and whether a row has matched each.
+    excluded: BTreeMap<String, bool>,
+    /// People whose name is not ASCII. It may equal a later one, as `straße` equals `strasse`, and
+    /// the order of the file must not decide who keeps it.
+    deferred: Vec<Person>,
+    /// How often each name occurs as a second login name, or as the name of a row that is left out.
+    claims: BTreeMap<Digest, u32>,
+}
+
+impl<'a> People<'a> {
+    pub(super) fn new(files: &'a mut ImportFiles, path: &'a Path, excluded: &[String]) -> Self {
+        let excluded = excluded.iter().map(|name| (name.to_lowercase(), false));
+        Self {
+            files,
+            path,
+            validator: AccountValidator::default(),
+            excluded: excluded.collect(),
+            deferred: Vec::new(),
+            claims: BTreeMap::new(),
+        }
+    }
+
+    /// Lists the row and returns true, if operators exclude it or it is not a person.
+    pub(super) fn leave_out(&mut self, person: &Person) -> bool {
+        let row = &person.row;
+        let mut reason = person.other_object.clone();
+        let names = [&row.login_name, &row.user_id, &row.sub];
+        let has_exclusions = !self.excluded.is_empty();
+        for name in names
+            .iter()
+            .filter(|name| has_exclusions && !name.is_empty())
+        {
+            // Errors show the printable form, so it must match too.
+            for form in [name.to_lowercase(), printable(name).to_lowercase()] {
+                if let Some(is_used) = self.excluded.get_mut(&form) {
+                    *is_used = true;
+                    reason = Some("is named by --exclude".to_owned());
+                }
+            }
+        }
+        let Some(text) = reason else {
+            return false;
+        };
+        self.claim(&row.login_name);
+        self.claim(&row.second_login_name);
+        self.files.findings.push(Finding {
+            kind: FindingKind::LeftOut,
+            about: person
+                .name()
+                .unwrap_or_else(|| format!("line {}", row.line)),
+            text,
+        });
+        true
+    }
+
+    fn claim(&mut self, name: &str) {
+        if !name.is_empty() {
+            *self.claims.entry(key(name)).or_default() += 1;
+        }
+    }
+
+    pub(super) fn add(&mut self, person: Person) {
+        self.claim(&person.row.second_login_name);
+        if person.is_foreign && !person.row.login_name.is_ascii() {
+            self.deferred.push(person);
+        } else {
+            self.validate(person);
+        }
+    }
+
+    fn validate(&mut self, mut person: Person) {
+        let (line, name) = (person.row.line, person.name());
+        let expiries = std::mem::take(&mut person.expiries);
+        match self.validator.validate(person) {
+            Ok((mut row, findings)) => {
+                let is_renamed = |name: &String| {
+                    row.login_name.is_empty() && !name.eq_ignore_ascii_case(&row.user_id)
+                };
+                if let Some(name) = name.filter(is_renamed) {
+                    self.files.former_names.insert(line, name);
+                }
+                if !expiries.is_empty() {
+                    let is_suspended = std::mem::replace(&mut row.suspended, true);
+                    let pending = PendingExpiry {
+                        is_suspended,
+                        expiries,
+                    };
+                    self.files.expiries.insert(line, pending);
+                }
+                self.files.rows.accounts.push(row);
+                self.files.findings.extend(findings);
+            }
+            Err(problems) => {
+                for text in problems {
+                    self.files.report(self.path, line, text);
+                }
+            }
+        }
+    }
+
+    /// Adds the deferred people, and removes the second login names that are not unique.
+    pub(super) fn finish(mut self) -> Result<(), ReadError> {
+        let unused = self.excluded.iter().filter(|(_, is_used)| !**is_used);
+        let unused: Vec<String> = unused.map(|(name, _)| printable(name)).collect();
+        if !unused.is_empty() {
+            return Err(ReadError::new(
+                format!("--exclude matches no row: {}", unused.join(", ")),
+                "give each login name or id as the file has it",
+            ));
+        }
+        self.add_deferred();
+        self.check_second_names();
+        Ok(())
+    }
+
+    fn add_deferred(&mut self) {
+        let deferred = std::mem::take(&mut self.deferred);
+        if deferred.is_empty() {
+            return;
+        }
+        let mut spellings = BTreeMap::<Digest, BTreeSet<String>>::new();
+        for name in deferred.iter().map(|person| &person.row.login_name) {
+            let all = spellings.entry(key(name)).or_default();
+            all.insert(name.to_lowercase());
+        }
+        spellings.retain(|key, all| all.len() > 1 || self.validator.has_name(key));
+        for mut person in deferred {
+            person.is_name_shared = spellings.contains_key(&key(&person.row.login_name));
+            self.validate(person);
+        }
+        self.files
+            .rows
+            .accounts
+            .sort_unstable_by_key(|row| row.line);
+        self.files.problems.sort_by_key(|problem| problem.line);
+    }
+
+    fn check_second_names(&mut self) {
+        let mut dropped = BTreeMap::new();
+        for row in &self.files.rows.accounts {
+            let name = &row.second_login_name;
+            if name.is_empty() {
+                continue;
+            }
+            let key = key(name);
+            if LoginName::parse(&typed::identifier(name)).is_err() {
+                dropped.insert(row.line, "it is not a valid login name");
+            } else if self.claims.get(&key) > Some(&1) || self.validator.has_name(&key) {
+                dropped.insert(row.line, "somebody else in the export has it too");
+            }
+        }
+        self.files.drop_second_names(&dropped);
+    }
+}
