@@ -1,9 +1,9 @@
 // People enrol in a real Keycloak, and log in to tidemark with the same credentials, as in docs/runbooks/keycloak.md.
 
 import assert from "node:assert/strict";
-import { readFileSync, writeFileSync } from "node:fs";
+import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { after, describe, test } from "node:test";
-import { Keycloak } from "./clients/keycloak.js";
+import { Keycloak, ODD_PEOPLE } from "./clients/keycloak.js";
 import { startOpenidClient } from "./clients/libraries.js";
 import { clientSuite, needs } from "./clients/suite.js";
 import { HOST, HOST_NAMES, PORTAL } from "./support/deployment.js";
@@ -13,6 +13,7 @@ import { until } from "./support/process.js";
 const RP_ID = HOST_NAMES[0];
 const LOGIN = "/login?option=ccms-otp-reports";
 const PASSKEY = "#passkey-button";
+const PRE_CHECK = 3;
 
 /** `id` is the text that they type at the portal, which ignores case. */
 const person = (name, ...enrols) => ({ id: name.toUpperCase(), name, email: `${name.split("@")[0]}@firm.example`, password: "tide pools at seven", base: "", enrols });
@@ -21,11 +22,16 @@ const lou = person("lou", "CONFIGURE_TOTP");
 const sam = person("sam@firm.example", "webauthn-register");
 const pat = person("pat@firm.example");
 
+/** The operators' answers to the realm's ambiguities, by Keycloak's name of each role. */
+const RENAMED = { admin: "books/realm-admin", "books/orders:read": "books/orders.read" };
+const EXCLUDED = "two.paths";
+const converted = (role) => RENAMED[role] ?? (role.includes("/") ? role : `books/${role}`);
+
 describe("Keycloak", needs("keycloak"), () => {
   clientSuite("a realm moves in", ({ deployment, site, visit }) => {
     const keycloak = new Keycloak({ folder: deployment.folder, host: HOST, name: RP_ID, port: 12590 });
     const visitors = new Map();
-    let file, payments;
+    let folder, effective, report, payments;
     after(() => keycloak.server?.kill());
 
     async function logInBothWays() {
@@ -34,7 +40,7 @@ describe("Keycloak", needs("keycloak"), () => {
       await tab.context.clearCookies();
       await until("the portal to offer passkeys", async () => (await tab.goto(LOGIN), tab.has(PASSKEY)));
       await until("the client's login page", () => payments.needsLogin(visitor));
-      await tab.click('.menu a:has-text("OTP")');
+      await tab.click('.menu a:has-text("Two-factor login")');
       await tab.click(PASSKEY);
       assert.equal(await payments.isShown(tab), ann.sub);
       await tab.context.clearCookies();
@@ -52,21 +58,48 @@ describe("Keycloak", needs("keycloak"), () => {
         visitors.set(one, visitor);
       }
       await keycloak.disable(lou);
-      file = await keycloak.export();
+      effective = await keycloak.effectiveRoles();
+      folder = await keycloak.export();
     });
 
-    test("two operators import it, after a dry run that names who must enrol", async () => {
+    test("two operators import it, after a dry run that names who must set up again", async () => {
       const policy = `${deployment.folder}/policy.toml`;
       writeFileSync(policy, `${(await deployment.tidemark(["policy", "show"])).stdout}\n[passkeys]\nrp_id = "${RP_ID}"\norigins = ["${PORTAL}"]\n`);
       await deployment.bothOperators(["policy", "set", policy, "--reason", "test"]);
       payments = await startOpenidClient(site, "payments", ["--role", "dealer", "--require-role"]);
-      const command = ["account", "import", file, "--participant", "C00001", "--passkey-rp-id", RP_ID];
+      const roles = new Set(effective.flatMap((one) => one.roles).map(converted).filter((role) => role.startsWith("books/")));
+      const declared = [...roles].flatMap((role) => ["--role", role.split("/")[1]]);
+      await site.register(["books", "--issuer", PORTAL, "--redirect-uri", "https://books.example/callback", "--reason", "test", ...declared]);
+
+      const command = ["account", "import", folder, "--participant", "C00001", "--passkey-rp-id", RP_ID, "--realm-roles", "books"];
+      const refusal = await deployment.tidemark([...command, "--dry-run"], [PRE_CHECK]);
+      assert.match(refusal.stderr, /the realm role admin \(held by realm.admin\) would become books\/admin/);
+      assert.match(refusal.stderr, /the group \/a\/b is the path of 2 groups \(held by two.paths\)/);
+      command.push("--exclude", EXCLUDED);
+      for (const [from, to] of Object.entries(RENAMED)) command.push("--map-role", `${from.includes("/") ? "client" : "realm"}:${from}=${to}`);
+
       const dryRun = await deployment.tidemark([...command, "--dry-run"]);
-      assert.deepEqual(dryRun.stdout.match(/(?<=^enrol again: )[^:]+/gm), [pat.name]);
-      const printed = JSON.stringify([dryRun, await deployment.bothOperators(command)]);
-      const credentials = JSON.parse(readFileSync(file, "utf8")).users.flatMap((user) => user.credentials);
+      const withoutPassword = [...ODD_PEOPLE.map((one) => one.username), "newcomer"].filter((name) => name !== EXCLUDED);
+      assert.deepEqual(dryRun.stdout.match(/(?<=^set up again: )[^:]+/gm).sort(), [pat.name, ...withoutPassword].sort());
+      assert.match(dryRun.stdout, /^dropped: realm: the organizations/m);
+      report = JSON.parse((await deployment.tidemark([...command, "--dry-run", "--output", "json"])).stdout);
+      const printed = JSON.stringify([dryRun, report, await deployment.bothOperators(command)]);
+      const users = readdirSync(folder).flatMap((name) => JSON.parse(readFileSync(`${folder}/${name}`, "utf8")).users ?? []);
+      const credentials = users.flatMap((user) => user.credentials);
       for (const secret of credentials.flatMap((one) => JSON.parse(one.secretData).value ?? [])) assert.ok(!printed.includes(secret.slice(0, 16)));
       assert.match((await deployment.tidemark(["account", "show", ann.name])).stdout, /credentials imported/);
+    });
+
+    test("every person has exactly their effective roles in Keycloak", async () => {
+      const { accounts } = JSON.parse((await deployment.tidemark(["account", "list", "--participant", "C00001", "--output", "json"])).stdout);
+      const people = effective.filter((one) => one.name !== EXCLUDED);
+      assert.equal(report.accounts, people.length);
+      for (const { name, roles } of people) {
+        const id = report.findings.find((one) => one.kind === "renamed" && one.about === name)?.text.split(" ").at(-1);
+        const account = accounts.find((one) => (id ? one.user_id === id : one.login_name === name));
+        assert.deepEqual(account.roles.sort(), roles.map(converted).sort(), name);
+      }
+      assert.equal(accounts.find((one) => one.login_name === lou.name).second_login_name, lou.email);
     });
 
     test("name, password, app, passkey, role and sub work at the primary, unless disabled", logInBothWays);
@@ -82,7 +115,7 @@ describe("Keycloak", needs("keycloak"), () => {
       const { tab, devices } = visitor;
       assert.deepEqual((await devices.passkeys()).map((one) => one.isResidentCredential), [false]);
       assert.ok(await payments.needsLogin(visitor));
-      await tab.click('.menu a:has-text("OTP")');
+      await tab.click('.menu a:has-text("Two-factor login")');
       await tab.submit({ user_id: sam.id, password: sam.password });
       await tab.click("#imported-key");
       assert.equal(await payments.isShown(tab), sam.sub);

@@ -10,6 +10,47 @@ import { run, Server, until } from "../support/process.js";
 const SLOW_MS = 300_000;
 const REALM = "firm";
 
+const role = (name, composites) => ({ name, ...(composites && { composite: true, composites }) });
+const group = (name, clientRoles, ...subGroups) => ({ name, clientRoles, subGroups });
+
+/** Roles and groups that invite a wrong reading: shared names, slashes, nested and cyclic composites, and defaults. */
+const ACCESS = {
+  roles: {
+    realm: [
+      role("admin"),
+      role("auditor", { realm: ["senior"], client: { books: ["viewer"] } }),
+      role("senior", { realm: ["auditor"], client: { books: ["closer"] } }),
+    ],
+    client: {
+      payments: [role("dealer")],
+      books: [
+        ...["admin", "approver", "viewer", "Viewer", "orders:read", "newcomer", "staff"].map((name) => role(name)),
+        role("closer", { client: { books: ["orders:read"] } }),
+      ],
+    },
+  },
+  groups: [
+    group("desk", { payments: ["dealer"] }, group("rates", {})),
+    group("a/b", { books: ["approver"] }, group("c", {})),
+    group("a", { books: ["Viewer"] }, group("b", { books: ["viewer"] })),
+    group("x/y", { books: ["closer"] }),
+    group("x", { books: ["admin"] }),
+    group("newcomers", { books: ["newcomer"] }),
+  ],
+  defaultGroups: ["/newcomers"],
+};
+
+/** People who never log in. Each joins the groups with these names, from the top down. */
+export const ODD_PEOPLE = [
+  { username: "realm.admin", realmRoles: ["admin"] },
+  { username: "client.admin", clientRoles: { books: ["admin"] } },
+  { username: "+85291234567", realmRoles: ["auditor"], email: "phone@firm.example" },
+  { username: "_svc", email: "root@localhost", attributes: { department: ["IT"] }, joins: ["x/y"] },
+  { username: "straße", joins: ["a/b", "c"] },
+  { username: "strasse", joins: ["a"] },
+  { username: "two.paths", joins: ["a", "b"] },
+];
+
 export class Keycloak {
   #password = randomUUID();
 
@@ -46,12 +87,41 @@ export class Keycloak {
       ...{ groups: ["/desk/rates"], realmRoles: [`default-roles-${REALM}`], requiredActions: enrols },
       credentials: [{ type: "password", value: password }],
     }));
+    users.push(...ODD_PEOPLE.map((one) => ({ ...one, joins: undefined, enabled: true })));
     await this.#administer("POST", "", {
-      ...{ realm: REALM, enabled: true, users },
-      clients: [{ clientId: "payments", redirectUris: [`${this.origin}/*`], serviceAccountsEnabled: true }],
-      roles: { client: { payments: [{ name: "dealer" }] } },
-      groups: [{ name: "desk", clientRoles: { payments: ["dealer"] }, subGroups: [{ name: "rates" }] }],
+      ...{ realm: REALM, enabled: true, organizationsEnabled: true, users, ...ACCESS },
+      clients: [{ clientId: "payments", redirectUris: [`${this.origin}/*`], serviceAccountsEnabled: true }, { clientId: "books" }],
     });
+    await this.#addTraps();
+  }
+
+  /** Makes the changes that a realm's file cannot express. Only `newcomer` gets the default group. */
+  async #addTraps() {
+    const call = (method, path, body) => this.#administer(method, `/${REALM}${path}`, body);
+    const users = await call("GET", "/users");
+    for (const { username, joins } of ODD_PEOPLE.filter((one) => one.joins)) {
+      let found;
+      for (const name of joins) found = (await call("GET", found ? `/groups/${found.id}/children` : "/groups")).find((one) => one.name === name);
+      await call("PUT", `/users/${users.find((one) => one.username === username).id}/groups/${found.id}`);
+    }
+    const [books] = await call("GET", "/clients?clientId=books");
+    await call("POST", `/roles/default-roles-${REALM}/composites`, [await call("GET", `/clients/${books.id}/roles/staff`)]);
+    await call("POST", "/users", { username: "newcomer", enabled: true });
+    await call("POST", "/organizations", { name: "branch", domains: [{ name: "branch.example" }] });
+  }
+
+  /** Returns each person's name and `sub`, and Keycloak's effective roles: `ROLE` for the realm's, or `CLIENT/ROLE`. */
+  async effectiveRoles() {
+    const get = (path) => this.#administer("GET", `/${REALM}${path}`);
+    const clients = (await get("/clients")).filter((one) => one.clientId in ACCESS.roles.client);
+    const people = [];
+    for (const { id, username } of await get("/users")) {
+      const names = async (path) => (await get(`/users/${id}/role-mappings/${path}/composite`)).map((one) => one.name);
+      const roles = (await names("realm")).filter((name) => ACCESS.roles.realm.some((one) => one.name === name));
+      for (const client of clients) roles.push(...(await names(`clients/${client.id}`)).map((name) => `${client.clientId}/${name}`));
+      people.push({ name: username, sub: id, roles: roles.sort() });
+    }
+    return people;
   }
 
   async #administer(method, path, body) {
@@ -90,12 +160,13 @@ export class Keycloak {
     return this.#administer("PUT", `/${REALM}/users/${person.sub}`, { enabled: false });
   }
 
-  /** Stops the server, and returns the path of the export. */
+  /** Stops the server, and returns the folder of the export. */
   async export() {
     this.server.child.kill("SIGTERM");
     await this.server.exited;
-    const file = `${this.folder}/realm.json`;
-    await run(this.program, ["export", "--optimized", "--realm", REALM, "--file", file], { env: this.env, timeout: SLOW_MS });
-    return file;
+    const folder = `${this.folder}/export`;
+    const args = ["export", "--optimized", "--realm", REALM, "--dir", folder, "--users-per-file", "5"];
+    await run(this.program, args, { env: this.env, timeout: SLOW_MS });
+    return folder;
   }
 }
