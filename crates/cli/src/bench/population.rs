@@ -278,15 +278,14 @@ impl Population {
         let mut set_ups = stream::iter(ids.into_iter().enumerate())
             .map(|(number, id)| set_up(number, id))
             .buffer_unordered(SETUP_CONCURRENCY);
-        let failed = |why: String| {
-            Failure::pre_check(format!("cannot set up 2FA for a benchmark user: {why}"))
-        };
+        let failed =
+            |why: String| Failure::pre_check(format!("cannot set up a benchmark user: {why}"));
         let mut people = Vec::new();
         while let Some(person) = set_ups.try_next().await.map_err(failed)? {
             people.push(person);
             let ready = people.len();
             if ready % 100 == 0 || ready == count {
-                output.note(&format!("set up 2FA for {ready} of {count} users"));
+                output.note(&format!("set up {ready} of {count} users"));
             }
         }
         Ok(people)

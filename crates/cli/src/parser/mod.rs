@@ -82,7 +82,7 @@ pub enum Command {
         after_help = "Examples:\n  tidemark dev\n  tidemark dev --port 0 --output json\n  curl -X POST http://127.0.0.1:8401/drill/begin"
     )]
     Dev(dev::Dev),
-    /// Log in as a person, or set up their two-factor authentication (2FA).
+    /// Log in as a person, or set up their two-factor authentication.
     #[command(
         after_help = "Examples:\n  tidemark login C00001U1\n  tidemark login C00001A1 --portal \
          administrators --set-up"
@@ -124,7 +124,7 @@ pub enum Command {
     /// Repair the cluster's clock after the machines' clocks were wrong.
     #[command(subcommand)]
     Clock(clock::args::Clock),
-    /// Create, change, import and list accounts, and track 2FA readiness.
+    /// Create, change, import and list accounts, and track who has set up.
     #[command(subcommand)]
     Account(account::args::Account),
     /// Turn login methods on or off, and schedule the end of smartcards.

@@ -444,7 +444,7 @@ mod tests {
 
         let mut paused = snapshot(150, true, &["CODES_PAUSED: until later"]);
         paused.status.set_verdict(Verdict::Warning);
-        assert!(render(&paused).contains("<h2>One-time passwords are refused"));
+        assert!(render(&paused).contains("<h2>Codes are refused"));
     }
 
     #[test]

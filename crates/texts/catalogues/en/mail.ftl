@@ -9,7 +9,7 @@ mail-needs-card = You also need your smartcard or your smartcard password.
 mail-needs-second-code = You also need a spoken code, which your administrator or support reads out to you.
 mail-needs-password = You also need your current password. If you must use a passkey, you also need a spoken code from your administrator or support.
 mail-needs-otp = The last step needs a code from your authenticator, or a passkey.
-mail-reset-purpose = Your code to reset a forgotten password.
+mail-reset-purpose = Your activation code to reset a forgotten password.
 mail-reset-advice = You also need your authenticator app or your smartcard.
 # Tools read the English line that starts with "Code: ", so keep it.
 mail-code =
@@ -44,7 +44,7 @@ mail-drill = DRILL
 mail-login-subject = Your code to log in
 mail-confirmation-subject = Your code to confirm
 mail-activation-subject = Activation code
-mail-reset-subject = Password reset code
+mail-reset-subject = Activation code to reset your password
 
 ## Mails about events on an account.
 

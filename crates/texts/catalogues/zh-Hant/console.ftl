@@ -2,7 +2,7 @@
 
 hold-held = 暫停使用，有待覆核：{ $what }。
 hold-all-logins = 所有登入
-hold-otp-logins = 雙重驗證登入
+hold-otp-logins = 雙重身份驗證登入
 hold-card-logins = 以聰明卡登入
 hold-authenticator = 驗證器「{ $name }」
 hold-recovery-codes = 復原碼
@@ -205,7 +205,7 @@ console-duplicate = 此項更改已有申請等候審批。請先完成審批或
 console-obstacle-outdated = 帳戶已有變更，此申請不能再獲批准，請予以拒絕或撤回。
 console-obstacle-maker = 申請人現時沒有存取權，此申請不能獲批准。
 console-obstacle-email = 你或申請人曾設定此用戶的電郵地址，因此須由其他管理員處理。
-console-locked-password = 因密碼錯誤次數過多，雙重驗證登入已被鎖定。
+console-locked-password = 因密碼錯誤次數過多，雙重身份驗證登入已被鎖定。
 console-locked-card-password = 因密碼錯誤次數過多，以聰明卡登入的方式已被鎖定。
 console-locked-channel = 因驗證碼錯誤次數過多，以驗證碼登入已被鎖定。當時輸入的密碼正確，請查詢是否有他人得知該密碼。
 console-needs-email = 此用戶沒有電郵地址，未能設定雙重身份驗證。
@@ -213,7 +213,7 @@ console-chose-email = 此用戶的電郵地址由 { $people } 設定，因此在
 console-until-set-up = 用戶完成設定
 console-until-hold-ends = 地址的等候期結束
 console-email-on-hold = 電郵地址已更改，等候期內不會收到驗證碼。在此之前，用戶不能進行設定或完成重設。
-console-reset-waits = 用戶須在登入頁面選擇「設定雙重身份驗證」。完成前不能使用雙重驗證登入。
+console-reset-waits = 用戶須在登入頁面選擇「設定雙重身份驗證」。完成前不能使用雙重身份驗證登入。
 console-cannot-issue = 你不能為此用戶發出口頭驗證碼。
 console-code-expires = 口頭驗證碼於 { $time } 失效。
 console-spoken-code = 口頭驗證碼

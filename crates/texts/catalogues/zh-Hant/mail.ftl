@@ -9,7 +9,7 @@ mail-needs-card = 你亦需要聰明卡或聰明卡密碼。
 mail-needs-second-code = 你亦需要由管理員或支援人員告知的口頭驗證碼。
 mail-needs-password = 你亦需要現有密碼。如你須使用通行密鑰，另需由管理員或支援人員提供的口頭驗證碼。
 mail-needs-otp = 最後一步須使用驗證器的驗證碼或通行密鑰。
-mail-reset-purpose = 你用以重設密碼的驗證碼如下。
+mail-reset-purpose = 你用以重設密碼的啟動碼如下。
 mail-reset-advice = 你亦需要驗證器應用程式或聰明卡。
 mail-code =
     { $purpose }
@@ -29,7 +29,7 @@ mail-drill = 演習
 mail-login-subject = 登入驗證碼
 mail-confirmation-subject = 確認用驗證碼
 mail-activation-subject = 啟動碼
-mail-reset-subject = 重設密碼驗證碼
+mail-reset-subject = 重設密碼的啟動碼
 
 ## Mails about events on an account.
 

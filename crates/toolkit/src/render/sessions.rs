@@ -138,8 +138,8 @@ pub fn must_repeat_table(items: &[MustRepeat]) -> String {
     let mut changes = items.iter().filter_map(|item| item.change.as_ref());
     if changes.any(|change| REVOKING_KINDS.contains(&change.kind.as_str())) {
         text.push_str(
-            "\nRepeating a change to a 2FA password or channel revokes that password, and every \
-             authenticator and recovery code.",
+            "\nRepeating a change to an authenticator, or to the password for two-factor login, \
+             revokes that password, and every authenticator and recovery code.",
         );
     }
     text

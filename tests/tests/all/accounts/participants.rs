@@ -337,7 +337,7 @@ async fn disabled_login_method_is_reported_only_after_authentication_s23() {
     let right = cluster.log_in(&WONG, CCMS_OTP, OTP, By::App(APP)).await;
     let status = right.err().unwrap();
     assert!(
-        status.message().contains("one-time password is disabled")
+        status.message().contains("two-factor login is disabled")
             && status.message().contains("log in with your smartcard"),
         "{}",
         status.message()

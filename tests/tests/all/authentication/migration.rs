@@ -69,7 +69,10 @@ async fn smartcard_login_is_rejected_with_a_clear_message_after_the_cutover_to_o
 
     let login = cluster.log_in(&CHAN, CCMS_CARD, CARD, By::Card).await;
     let status = login.err().unwrap();
-    assert!(status.message().contains("one-time password"), "{status:?}");
+    assert!(
+        status.message().contains("password and a code"),
+        "{status:?}"
+    );
     let from = fact(&status, "from").unwrap();
     assert!(from.starts_with("2023-06-12 00:00:00"), "{from}");
     assert!(fact(&status, "support").is_some(), "R11");

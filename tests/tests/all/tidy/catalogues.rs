@@ -1,4 +1,4 @@
-//! Finds unused texts in the catalogue, and texts in templates that belong there.
+//! Finds unused texts and retired words in the catalogue, and texts in templates that belong there.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -68,6 +68,63 @@ fn every_text_of_the_catalogue_is_used() {
         })
         .collect();
     assert_eq!(unused, []);
+}
+
+/// The beginnings of words that the glossary of docs/start/concepts.md replaces.
+const RETIRED: [&str; 18] = [
+    "otp",
+    "totp",
+    "2fa",
+    "one-time password",
+    "one-time code",
+    "confirmation code",
+    "second code",
+    "second half",
+    "second factor",
+    "half of an activation",
+    "channel",
+    "initiat",
+    "一次性密碼",
+    "雙重驗證",
+    "第二組",
+    "啟用碼",
+    "確認碼",
+    "渠道",
+];
+
+/// Returns the retired words in the text, outside the spans that the marks enclose.
+fn retired_words(text: &str, marks: &[char]) -> Vec<&'static str> {
+    let prose = Vec::from_iter(text.split(marks).step_by(2)).join(" ");
+    let prose = prose.to_lowercase();
+    let begins_a_word = |word: &&str| {
+        let mut starts = prose
+            .match_indices(*word)
+            .map(|(at, _)| prose.split_at(at).0);
+        starts.any(|before| !before.ends_with(|c: char| c.is_ascii_alphabetic()))
+    };
+    RETIRED.into_iter().filter(begins_a_word).collect()
+}
+
+#[test]
+fn pages_mails_and_help_use_no_retired_word() {
+    assert_eq!(retired_words("Hotpot `channel` OTP", &['`']), ["otp"]);
+    let mut found = Vec::new();
+    for language in ["en", "zh-Hant"] {
+        for file in fs::read_dir(root().join("crates/texts/catalogues").join(language)).unwrap() {
+            let catalogue = fs::read_to_string(file.unwrap().path()).unwrap();
+            for line in catalogue.lines().filter(|line| !line.starts_with('#')) {
+                // Ids and variables are released names, and the circular's label is a quotation.
+                let (id, text) = line.split_once(" =").unwrap_or(("", line));
+                if id != "user-circular-otp" && !retired_words(text, &['{', '}']).is_empty() {
+                    found.push(line.to_owned());
+                }
+            }
+        }
+    }
+    assert_eq!(found, [""; 0]);
+    // Released names stand in backticks, except for this column of an import.
+    let help = read("docs/operate/cli.md").replace("totp_secret", "");
+    assert_eq!(retired_words(&help, &['`']), [""; 0]);
 }
 
 #[test]

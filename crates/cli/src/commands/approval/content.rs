@@ -82,7 +82,7 @@ fn session(content: &[u8], plan: Digest) -> Result<String, Failure> {
     };
     let word = |is_so: bool| if is_so { "yes" } else { "no" };
     let rules = format!(
-        "business functions: {}; only enrolled firms: {}; 2FA set-up: {}",
+        "business functions: {}; only enrolled firms: {}; two-factor set-up: {}",
         word(found.business_functions_open),
         word(found.enrolled_only),
         word(found.initiation == Initiation::Allow)
@@ -147,7 +147,7 @@ fn request(found: &ChangeRequest) -> String {
     use change_request::Act as Change;
     let method = |method: &Method| match method {
         Method::Smartcard => "the smartcard",
-        Method::Otp => "OTP",
+        Method::Otp => "two-factor login",
     };
     let change = match &found.act {
         Change::Create(_) => "create the account".to_owned(),
@@ -156,8 +156,8 @@ fn request(found: &ChangeRequest) -> String {
         Change::SetEmail(address) => format!("set the e-mail address {address}"),
         Change::RegisterCard { number, .. } => format!("register card {number}"),
         Change::ResetPassword => "reset the password".to_owned(),
-        Change::ResetChannel => "reset the channel".to_owned(),
-        Change::ResetBoth => "reset the password and the channel".to_owned(),
+        Change::ResetChannel => "reset the authenticators".to_owned(),
+        Change::ResetBoth => "reset the password and the authenticators".to_owned(),
         Change::Delete => "delete the account".to_owned(),
         Change::AllowMethod(allowed) => format!("allow {}", method(allowed)),
         Change::GrantRole(role) => format!("grant the role {role}"),

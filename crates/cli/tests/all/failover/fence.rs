@@ -142,7 +142,7 @@ fn abandon_with_fence_resumes_the_primary_only_after_approvals_and_a_successful_
     set_hook_exit_code(&cluster, "0");
     let words = [
         "d is abandoned (secondary fenced)",
-        "one-time passwords are paused for",
+        "codes are paused for",
         "suspensions made on the branch are unknown",
     ];
     cluster.expect(&fence, LOSS, &words);

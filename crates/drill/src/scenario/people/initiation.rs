@@ -80,7 +80,7 @@ impl People<'_> {
         let proof = match args.proof {
             InitiationProof::CardPassword => WireProof::CardPassword(person.password("card")?),
             InitiationProof::SecondHalf => {
-                let missing = format!("no second half was issued to {}", person.id);
+                let missing = format!("no spoken code was issued to {}", person.id);
                 let half = self.second_halves.remove(&person.id);
                 WireProof::SecondHalf(half.ok_or_else(|| Failure::pre_check(missing))?)
             }

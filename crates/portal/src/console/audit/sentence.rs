@@ -179,7 +179,7 @@ mod tests {
             ),
             (
                 event("NoticeSent", "node/1", "reminder"),
-                "The service mailed U1 a reminder to set up 2FA.",
+                "The service mailed U1 a reminder to set up two-factor authentication.",
                 "系統已向 U1 寄出設定雙重身份驗證的提示。",
             ),
             (

@@ -51,7 +51,7 @@ pub(super) fn needs_second_half() -> ErrorSpec {
     ErrorSpec::precondition(
         "PASSKEY_NEEDS_SECOND_HALF",
         "your account requires a passkey or a smartcard, so a password or a code is not enough to \
-         add a passkey; enter a current second code from your administrator or support, or \
+         add a passkey; enter a current spoken code from your administrator or support, or \
          confirm with an existing passkey or smartcard",
     )
     .about("account")
@@ -60,8 +60,8 @@ pub(super) fn needs_second_half() -> ErrorSpec {
 pub(super) fn phishing_resistant_required() -> ErrorSpec {
     ErrorSpec::precondition(
         "PHISHING_RESISTANT_REQUIRED",
-        "a passkey or a smartcard is required here, because a one-time password can be phished; \
-         use one of those, or ask your administrator or support for a second code to add a passkey",
+        "a passkey or a smartcard is required here, because a code can be phished; \
+         use one of those, or ask your administrator or support for a spoken code to add a passkey",
     )
     .about("account")
 }

@@ -64,16 +64,16 @@ pub(super) fn method_off(method: Method, from: Option<UnixMs>, until: Option<Uni
         Method::Smartcard => (
             "smartcard",
             "smartcard",
-            "log in with your user id, password and one-time password; if you have not set them \
+            "log in with your user ID, password and a code; if you have not set them \
              up, request an activation code first",
         ),
-        Method::Otp => ("otp", "one-time password", "log in with your smartcard"),
+        Method::Otp => ("otp", "two-factor", "log in with your smartcard"),
     };
     let since = from.map_or_else(String::new, |from| format!(" since {from}"));
     let back = until.map_or_else(String::new, |until| format!(" until {until}"));
     let mut spec = ErrorSpec::precondition(
         "METHOD_OFF",
-        format!("login by {name} is disabled{since}{back}: {instead}"),
+        format!("{name} login is disabled{since}{back}: {instead}"),
     )
     .about("method")
     .with("method", word)
@@ -94,7 +94,7 @@ pub(super) fn overdue(since: Option<UnixMs>) -> ErrorSpec {
     );
     ErrorSpec::precondition(
         "REVOCATION_LIST_OVERDUE",
-        format!("the smartcard cannot be verified because {why}; log in with a one-time password"),
+        format!("the smartcard cannot be verified because {why}; use two-factor login"),
     )
     .about("revocation_list")
 }

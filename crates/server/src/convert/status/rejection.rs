@@ -165,7 +165,7 @@ fn error_spec(rejection: Rejection, clock: UnixMs) -> ErrorSpec {
         R::StepUpRequired => ErrorSpec::new(
             Code::PermissionDenied,
             "STEP_UP_REQUIRED",
-            "this operation needs a step-up; verify your current one-time password, passkey or \
+            "this operation needs a step-up; confirm with a current code, your passkey or your \
              smartcard first",
         ),
         R::InitiationRequired => ErrorSpec::precondition(
@@ -287,7 +287,7 @@ R::ParticipantIdUsed => ErrorSpec::new(
             Code::PermissionDenied,
             "ISSUER_CHOSE_EMAIL",
             "you entered or approved this account's first e-mail address, so you cannot issue its \
-             activation code; ask another administrator of the participant, or another operator \
+             spoken code; ask another administrator of the participant, or another operator \
              if it has none",
         ),
         R::NoSuchAccount => ErrorSpec::new(
@@ -429,12 +429,12 @@ fn codes_paused(until: UnixMs, clock: UnixMs) -> ErrorSpec {
         "CODES_PAUSED",
         Duration::from_secs(seconds),
         format!(
-            "one-time passwords are paused after a change of data centre, and this attempt was not \
+            "codes are paused after a change of data centre, and this attempt was not \
              counted; wait {seconds} s, then enter the current code"
         ),
     )
     .in_chinese(Some(format!(
-        "數據中心剛切換，暫停核對一次性密碼，此次嘗試不會計算在內；請等候 {seconds} 秒，再輸入最新的驗證碼"
+        "數據中心剛切換，暫停核對驗證碼，此次嘗試不會計算在內；請等候 {seconds} 秒，再輸入最新的驗證碼"
     )))
     .with("until", crate::convert::time(until))
     .with("wait_seconds", seconds)

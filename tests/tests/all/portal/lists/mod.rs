@@ -174,7 +174,7 @@ async fn readiness_links_to_the_people_and_reminds_them_all_in_one_submission() 
     let audit = admin
         .get(&format!("/dms/audit?topic=mail&by={}", CHEUNG.id))
         .await;
-    audit.assert_has("C00001A1 sent reminders to set up 2FA.");
+    audit.assert_has("C00001A1 sent reminders to set up two-factor authentication.");
     site.end().await;
 }
 

@@ -117,7 +117,7 @@ pub struct Rules {
     /// Give every login the scopes of this application of the institution. A client needs no flag.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub single_sign_on: Option<bool>,
-    /// Accept only logins with this method.
+    /// Accept only logins with this method. `otp` is two-factor login.
     #[arg(long, value_enum)]
     pub method: Option<Method>,
     /// Accept only logins with a passkey or a card.

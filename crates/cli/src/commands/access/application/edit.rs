@@ -190,8 +190,8 @@ pub(super) fn warnings(old: Option<&Settings>, new: &Settings, ends_secret: bool
     }
     if new.phishing_resistant && !old.is_some_and(|old| old.phishing_resistant) {
         warnings.push(format!(
-            "everyone without a passkey or a card will be locked out of {id}, and will need an \
-             administrator's half of an activation code to add a passkey. Passkeys need a \
+            "everyone without a passkey or a card will be locked out of {id}, and will need a \
+             spoken code from an administrator to add a passkey. Passkeys need a \
              [passkeys] table in the policy. See who has one: tidemark account readiness"
         ));
     }

@@ -89,7 +89,7 @@ async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
             // The signed request reports any refusal, and may be a retry that succeeds.
             match node.submit(message, &preview).await {
                 Ok(report) => passkeys::warn_of_unlisted(&report, output),
-                Err(_) => output.note("warning: enrolled passkeys were not checked"),
+                Err(_) => output.note("warning: existing passkeys were not checked"),
             }
         }
     }

@@ -111,7 +111,7 @@ pub(super) fn warn_of_unlisted(report: &SetPolicyResponse, output: Output) {
         false => "They keep working until you set passkeys.enforce_allow_list = true",
     };
     output.note(&format!(
-        "warning: enrolled passkeys outside the allow-list: {} (--dry-run lists {}). {effect}. \
+        "warning: existing passkeys outside the allow-list: {} (--dry-run lists {}). {effect}. \
          Accounts that then need a card, a recovery code or account reset-channel: {}",
         report.unlisted_passkey_count,
         report.unlisted_passkeys.len(),

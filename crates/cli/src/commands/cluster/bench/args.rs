@@ -16,13 +16,13 @@ pub enum Bench {
     /// Measure token introspection by back ends.
     #[command(after_help = "Example:\n  tidemark bench introspection --rate 1000,2000 --for 30s")]
     Introspection(Introspection),
-    /// Measure complete logins: password, one-time code and logout.
+    /// Measure complete logins: password, code and logout.
     #[command(after_help = "Example:\n  tidemark bench login --people 600 --rate 10")]
     Login(Run),
     /// Measure passkey logins without a password: challenge, signature and logout.
     #[command(after_help = "Example:\n  tidemark bench passkey --clients 128")]
     Passkey(Run),
-    /// Measure authenticator app enrolment, including delivery of the mailed code.
+    /// Measure set-ups with an authenticator app, including delivery of the activation code.
     #[command(after_help = "Example:\n  tidemark bench initiation --people 100")]
     Initiation(Run),
     /// Measure a typical day: 95% introspection, 4% logins and 1% writes.

@@ -92,7 +92,7 @@ pub struct List {
 /// What a key is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Purpose {
-    /// Encrypts password hashes, OTP seeds and codes.
+    /// Encrypts password hashes, authenticator apps' secrets and codes.
     Seal,
     /// Hashes unknown user ids and signs audit checkpoints.
     Digest,

@@ -46,9 +46,9 @@ pub enum AccountCommand {
          --reason \"key lost\""
     )]
     RevokeAuthenticator(RevokeAuthenticator),
-    /// Revoke an account's 2FA password, and every authenticator and recovery code, on the main line
-    /// immediately, even while a branch is serving. Without --both-lines, it takes the resource
-    /// name only.
+    /// Revoke an account's two-factor login (its password, and every authenticator and recovery
+    /// code) on the main line immediately, even while a branch is serving. Without --both-lines, it
+    /// takes the resource name only.
     #[command(
         after_help = "Example:\n  tidemark account revoke-otp participants/C00001/users/C00001U1 \
          --reason \"phone stolen\""
@@ -66,9 +66,9 @@ pub enum AccountCommand {
          open\""
     )]
     EndTokens(Removal),
-    /// Issue the second half of an activation code, which a person without a smartcard needs to set
-    /// up 2FA. Where a passkey is required, it also lets a person with only codes add one. Whoever
-    /// entered or approved a new person's e-mail address cannot issue it.
+    /// Issue a spoken code, which a person without a smartcard needs to set up two-factor
+    /// authentication. Where a passkey is required, it also lets a person with only codes add one.
+    /// Whoever entered or approved a new person's e-mail address cannot issue it.
     #[command(after_help = "Example:\n  tidemark account issue-code C00001A1 --as carol")]
     IssueCode(AccountChange),
     /// Change the account holder's name.
@@ -110,7 +110,7 @@ pub enum AccountCommand {
          \"new domain\""
     )]
     SetEmail(SetEmail),
-    /// Request a reset of the 2FA password. The authenticators stay.
+    /// Request a reset of the password for two-factor login. The authenticators stay.
     #[command(
         after_help = "Example:\n  tidemark account reset-password C00001A1 --reason forgotten"
     )]
@@ -122,8 +122,8 @@ pub enum AccountCommand {
          \"phone lost\""
     )]
     ResetChannel(Replace),
-    /// Request the removal of the 2FA password, and of every authenticator and recovery code. The
-    /// person sets up 2FA again.
+    /// Request the removal of the password for two-factor login, and of every authenticator and
+    /// recovery code. The person sets up again.
     #[command(after_help = "Example:\n  tidemark account reset C00001A1 --reason \"both lost\"")]
     Reset(ConditionalChange),
     /// Request permanent deletion of an account. Its id cannot be reused.
@@ -154,7 +154,7 @@ pub struct List {
     /// Only accounts with this status.
     #[arg(long, value_enum)]
     pub status: Option<Status>,
-    /// Only accounts at this stage of the migration to 2FA.
+    /// Only accounts at this stage of the migration. `initiated` means set up, with a smartcard too.
     #[arg(long, value_enum)]
     pub stage: Option<Stage>,
     /// Only the holders of this role.
@@ -203,15 +203,15 @@ pub enum Status {
 /// An account's stage in the migration to 2FA.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Stage {
-    /// Has a card but no e-mail address, so cannot set up 2FA.
+    /// Has a card but no e-mail address, so cannot set up two-factor authentication.
     #[value(alias = "smartcard only", alias = "no e-mail")]
     SmartcardOnly,
-    /// Has an e-mail address, but has not set up 2FA.
+    /// Has an e-mail address, but has not set up two-factor authentication.
     #[value(alias = "e-mail registered", alias = "not initiated")]
     EmailRegistered,
-    /// Has set up 2FA, and still has a card.
+    /// Has set up two-factor authentication, and still has a card.
     Initiated,
-    /// Has set up 2FA, and has no card.
+    /// Has set up two-factor authentication, and has no card.
     #[value(alias = "2FA only")]
     TwoFactorOnly,
 }
@@ -219,9 +219,9 @@ pub enum Stage {
 /// A login method.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Method {
-    /// Smartcard and card password.
+    /// Smartcard login: the card and its password.
     Smartcard,
-    /// Password and one-time code, or a passkey.
+    /// Two-factor login: a password and a code, or a passkey.
     Otp,
 }
 
@@ -375,7 +375,7 @@ pub struct RegisterCard {
 /// Flags of `account unlock`.
 #[derive(Debug, Clone, Args)]
 pub struct Unlock {
-    /// The login method to unlock.
+    /// The login method to unlock. `otp` is two-factor login.
     #[arg(long, value_enum)]
     pub method: Method,
     #[command(flatten)]

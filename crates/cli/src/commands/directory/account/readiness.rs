@@ -188,7 +188,7 @@ fn people_table(people: &[Person]) -> Table {
 }
 
 fn unready_table(rows: &[Unready]) -> Table {
-    let mut table = Table::new(&["CANNOT INITIATE", "WHY"]);
+    let mut table = Table::new(&["CANNOT SET UP", "WHY"]);
     for row in rows {
         table.row([row.account.as_str(), row.reason]);
     }
@@ -217,7 +217,7 @@ async fn unready(node: &Operator, parent: &str, output: Output) -> Result<LongLi
         }));
         let before = list.len();
         list.extend(rows.iter(), || unready_table(&rows))?;
-        output.counted(before, list.len(), "accounts that cannot initiate");
+        output.counted(before, list.len(), "accounts that cannot set up");
         if answer.next_page_token.is_empty() {
             return Ok(list);
         }

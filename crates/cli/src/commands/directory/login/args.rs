@@ -15,19 +15,20 @@ pub struct Login {
     /// administrators (or `dms`). Default: users, if the institution has an application for them.
     #[arg(long, value_enum)]
     pub portal: Option<Portal>,
-    /// Log in to this application, through its first option with a one-time code.
+    /// Log in to this application, through its first option with a code.
     #[arg(long, value_name = "ID", conflicts_with_all = ["portal", "option"])]
     pub application: Option<String>,
     /// Log in through this landing option. `tidemark institution show` lists them.
     #[arg(long, value_name = "ID", conflicts_with = "portal")]
     pub option: Option<String>,
-    /// Set up a password and one-time codes first.
+    /// Set up two-factor authentication first.
     #[arg(long)]
     pub set_up: bool,
-    /// With --set-up: how the person will get one-time codes.
+    /// With --set-up: the authenticator that the codes will come from.
     #[arg(long, value_enum, default_value_t, requires = "set_up")]
     pub channel: Channel,
-    /// With --set-up: what the person presents besides the e-mailed activation code.
+    /// With --set-up: what the person presents besides the activation code. `second-half` is the
+    /// spoken code.
     #[arg(long, value_enum, default_value_t, requires = "set_up")]
     pub proof: Proof,
     /// Read e-mailed codes from the nodes' outbox folders. For a local cluster without SMTP.
@@ -52,7 +53,7 @@ pub enum Portal {
     Administrators,
 }
 
-/// The source of one-time codes.
+/// The source of codes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
 pub enum Channel {
     /// An authenticator app.
@@ -67,11 +68,11 @@ pub enum Channel {
 /// The proof of identity for 2FA set-up.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
 pub enum Proof {
-    /// The code from `tidemark account issue-code`.
+    /// The spoken code from `tidemark account issue-code`.
     #[default]
     SecondHalf,
     /// The smartcard's password.
     CardPassword,
-    /// The current password, if only the channel was reset.
+    /// The current password, if only the authenticators were reset.
     Password,
 }

@@ -163,9 +163,9 @@ impl<'a> FrontEnd<'a> {
         let begun = self.pool.send(message, call).await;
         let begun = begun.map_err(|error| failure(&error, &next))?;
         let code = if self.flags.set_up && self.flags.channel == Channel::App {
-            self.prompt("Next one-time code:").await?
+            self.prompt("Next code:").await?
         } else {
-            self.mailed_code("login-code", "One-time code:").await?
+            self.mailed_code("login-code", "Code:").await?
         };
         let message = VerifyFactorRequest {
             request_id: self.ids.mint().to_string(),

@@ -60,14 +60,14 @@ fn default_audience(scopes: &[Scope]) -> Portal {
 
 fn not_offered(options: &[LandingOption]) -> Failure {
     if options.is_empty() {
-        return Failure::pre_check("the cluster offers no login with a one-time code")
+        return Failure::pre_check("the cluster offers no login with a code")
             .next("check `tidemark method show` and `tidemark institution show`");
     }
     let offered: Vec<String> = options
         .iter()
         .map(|option| format!("{} (application {})", option.option, option.application))
         .collect();
-    Failure::usage("the cluster offers no such login with a one-time code")
+    Failure::usage("the cluster offers no such login with a code")
         .next(format!("pass --option with one of: {}", offered.join(", ")))
 }
 

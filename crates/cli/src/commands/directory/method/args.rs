@@ -29,7 +29,7 @@ pub enum Method {
 pub enum Which {
     /// Smartcard and the card's password.
     Smartcard,
-    /// User id, password and one-time password.
+    /// Two-factor login: a password and a code, or a passkey.
     Otp,
 }
 
@@ -60,7 +60,7 @@ pub struct Whose {
 /// Flags of `method set`.
 #[derive(Debug, Clone, Args)]
 pub struct Set {
-    /// The login method.
+    /// The login method. `otp` is two-factor login.
     pub method: Which,
     /// Its new state.
     pub state: State,

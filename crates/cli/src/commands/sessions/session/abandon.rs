@@ -254,7 +254,7 @@ fn text(id: &str, answer: &AbandonSessionResponse, now: UnixMs) -> String {
     if let Some(until) = &answer.codes_resume_time {
         let seconds = wire::unix_ms(Some(until)).since(now).div_ceil(1_000);
         text.push_str(&format!(
-            "\none-time passwords are paused for {seconds} s, until {}",
+            "\ncodes are paused for {seconds} s, until {}",
             wire::local(Some(until))
         ));
     }

@@ -115,8 +115,9 @@ pub struct Close {
 pub struct Rollover {
     /// The session id, as shown by `session list`.
     pub session: String,
-    /// Apply this must-repeat item to the main line. Repeatable. Repeating a revocation of 2FA, or a lost password or
-    /// channel, revokes the 2FA password and every authenticator and recovery code.
+    /// Apply this must-repeat item to the main line. Repeatable. Repeating a revocation of
+    /// two-factor login, or a lost password or authenticator, revokes the password for two-factor
+    /// login and every authenticator and recovery code.
     #[arg(long, value_name = "ITEM")]
     pub repeat: Vec<String>,
     /// Discard this must-repeat item; requires --reason. Repeatable. If the policy requires two operators
@@ -146,8 +147,9 @@ pub struct AnswerHolds {
     /// Only list the held items. Without an id, list the rollovers, promotions and restores.
     #[arg(long, conflicts_with_all = ["repeat", "waive", "repeat_all", "waive_all", "accept_gap"])]
     pub list: bool,
-    /// Apply this held item to the main line. Repeatable. Repeating a revocation of 2FA, or a lost password or
-    /// channel, revokes the 2FA password and every authenticator and recovery code.
+    /// Apply this held item to the main line. Repeatable. Repeating a revocation of
+    /// two-factor login, or a lost password or authenticator, revokes the password for two-factor
+    /// login and every authenticator and recovery code.
     #[arg(long, value_name = "ITEM")]
     pub repeat: Vec<String>,
     /// Discard this held item; requires --reason. Repeatable. For a promotion or a restore, it takes two operators.

@@ -174,7 +174,7 @@ fn announce(
             ));
         }
         text.push_str(
-            "\nTo use this device's fingerprint, face or PIN, choose a passkey under Set up 2FA.\n\
+            "\nTo use this device's fingerprint, face or PIN, choose a passkey during the set-up.\n\
              It works at localhost, not at 127.0.0.1, and stays on the device until you delete it.\n",
         );
         if let Some(client) = client {

@@ -118,7 +118,7 @@ impl Description {
     }
 
     pub(super) fn text(&self) -> String {
-        let mut people = Table::new(&["USER ID", "OPTION", "PASSWORD", "TOTP SECRET"]);
+        let mut people = Table::new(&["USER ID", "OPTION", "PASSWORD", "APP SECRET"]);
         for person in self.people.iter().take(LISTED_MAX) {
             people.row([
                 person.user_id.as_str(),

@@ -119,9 +119,10 @@ async fn revoke_on_main(
     Ok(operator::RevokeFactorOnMainLineResponse {
         carry_forward: convert::carry(carry).into(),
         notice: match carry {
-            Carry::CarriedForward => {
-                main_line_notice(edge, "switch the account's OTP off and end its tokens")
-            }
+            Carry::CarriedForward => main_line_notice(
+                edge,
+                "revoke the account's two-factor login and end its tokens",
+            ),
             // The operator chose the branch, with the `tidemark-line` header.
             Carry::DiscardedAtRollover => edge.notice_text(carry),
         },

@@ -40,7 +40,7 @@ pub(super) fn next_steps(account: &Account) -> Vec<String> {
         Class::User => (
             "of the firm's administrators",
             "\"Resume\" in the console".to_owned(),
-            "\"Issue activation code\" in the console".to_owned(),
+            "\"Issue a spoken code\" in the console".to_owned(),
         ),
         Class::DelegatedAdmin => (
             "of the operators",
@@ -55,7 +55,7 @@ pub(super) fn next_steps(account: &Account) -> Vec<String> {
         ),
         format!("Read the audit trail for changes made to {id}, or by it."),
         format!("Two {people} resume the account: {resume}."),
-        format!("One {people} issues the second half of an activation code, and passes it on by voice: {issue}."),
+        format!("One {people} issues a spoken code, and reads it out to the owner: {issue}."),
         "The owner sets up two-factor authentication on the login page. Operators can then register a new card.".to_owned(),
     ]
 }

@@ -159,9 +159,8 @@ pub(super) fn codes_paused_until(survey: &Survey<'_>) -> Option<UnixMs> {
 
 fn paused_codes(survey: &Survey<'_>) -> Option<Finding> {
     let until = codes_paused_until(survey)?;
-    let observed = format!(
-        "one-time passwords are refused until {until}, because another line may have accepted them"
-    );
+    let observed =
+        format!("codes are refused until {until}, because another line may have accepted them");
     let finding = Finding::new(Code::CodesPaused, Impact::Attention, observed);
     Some(
         finding
