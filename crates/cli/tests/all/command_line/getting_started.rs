@@ -58,7 +58,7 @@ impl Person {
         match line {
             "Spoken code, from the administrator:" => Some(self.second_half.clone()),
             "New password:" | "Password:" => Some(PASSWORD.to_owned()),
-            "One-time code:" | "Next one-time code:" => {
+            "Code:" | "Next code:" => {
                 until("the next code", || now_seconds() / 30 > self.used_step);
                 self.used_step = now_seconds() / 30;
                 let (seed, parameters) = (self.seed.as_ref()?, totp::Parameters::default());

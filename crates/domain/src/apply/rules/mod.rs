@@ -12,6 +12,7 @@ mod behaviours;
 pub use self::behaviours::Rules;
 use crate::auth::factor::{CardProof, CodeProof};
 use crate::directory::account::Imported;
+use crate::directory::account::transfer::TransferDetails;
 
 /// The rules of release 0.1.0.
 pub const V1: u32 = 1;
@@ -47,8 +48,13 @@ pub(crate) fn for_card(card: Option<&CardProof>) -> u32 {
 
 pub(crate) fn for_new_account(account: &Imported) -> u32 {
     let card = account.card.as_ref();
+    let details = account.transfer.as_ref().map(|one| &one.details);
     needed_if(card.is_some_and(|(number, _)| number.needs_rules_v2()), V2)
         .max(needed_if(!account.roles.is_empty(), V5))
         .max(needed_if(account.leaves_on.is_some(), V6))
-        .max(needed_if(account.transfer.is_some(), V6))
+        .max(needed_if(details.is_some(), V6))
+        .max(needed_if(
+            details.is_some_and(TransferDetails::needs_rules_v7),
+            V7,
+        ))
 }

@@ -18,7 +18,7 @@ pub enum Account {
     /// Grant roles to existing accounts from a CSV or Excel file. Two operators must run this.
     #[command(after_help = "Example:\n  tidemark account import-roles roles.csv --dry-run")]
     ImportRoles(ImportRoles),
-    /// Show who has set up 2FA or a passkey, and which accounts cannot.
+    /// Show who has set up two-factor authentication or a passkey, and which accounts cannot.
     #[command(
         after_help = "Example:\n  tidemark account readiness --participant C00001 --accounts"
     )]
@@ -26,7 +26,8 @@ pub enum Account {
     /// Explain why a person cannot log in, with the remedy and who can apply it.
     #[command(after_help = "Example:\n  tidemark account explain 6391-2074-8815")]
     Explain(Explain),
-    /// E-mail a reminder to people who have not set up 2FA, at most once a day each.
+    /// E-mail a reminder to people who have not set up two-factor authentication, at most once a
+    /// day each.
     #[command(after_help = "Example:\n  tidemark account remind --dry-run")]
     Remind(Remind),
     /// List removals of access that one person made and nobody has reviewed.

@@ -39,7 +39,7 @@ pub(super) async fn run(
             None
         }
         None if front.flags.channel == Channel::App => None,
-        None => Some(front.mailed_code("channel-code", "One-time code:").await?),
+        None => Some(front.mailed_code("channel-code", "Code:").await?),
     };
     let mut attempts = 1;
     let password = loop {
@@ -49,7 +49,7 @@ pub(super) async fn run(
         };
         let code = match &mailed {
             Some(code) => code.clone(),
-            None => front.prompt("One-time code:").await?,
+            None => front.prompt("Code:").await?,
         };
         let message = ConfirmInitiationRequest {
             request_id: front.ids.mint().to_string(),
@@ -69,7 +69,7 @@ pub(super) async fn run(
             Err(error) => return Err(failure(&error, &next)),
         }
     };
-    output.note("2FA is set up. From now on, log in without --set-up.");
+    output.note("The set-up is complete. From now on, log in without --set-up.");
     if mailed.is_none() {
         output.note(
             "The code that confirmed set-up cannot be used to log in. Wait for the app's next \
@@ -104,7 +104,7 @@ async fn begin(
             "Spoken code, from the administrator:",
             request::Proof::SecondHalf,
         ),
-        Proof::CardPassword => ("Card password:", request::Proof::CardPassword),
+        Proof::CardPassword => ("Smartcard password:", request::Proof::CardPassword),
         Proof::Password => ("Current password:", request::Proof::CurrentPassword),
     };
     let proof = proof(front.prompt(question).await?.to_string());

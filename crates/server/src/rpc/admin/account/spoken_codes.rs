@@ -92,7 +92,7 @@ fn explain_no_code(account: &Account, refusal: Refusal) -> Refusal {
     let message = if otp.is_some_and(|otp| otp.has_authenticator()) {
         "the account is already set up, and needs no spoken code"
     } else {
-        "the account's last authenticator was revoked, but its channel was not reset"
+        "the account's last authenticator was revoked, but no reset has followed"
     };
     let next = "a person with no working authenticator uses a recovery code, or needs a reset: \
                 tidemark account reset-channel";

@@ -74,7 +74,7 @@ pub(in crate::rpc::auth) async fn confirm(
         // Skip password hashing if the initiation is unknown, or sets up only the channel.
         (None, _, _) | (Some(_), Some(SetUp::Channel), "") => None,
         (Some(_), Some(SetUp::Channel), _) => {
-            let should_be = "omitted, because only the channel is being set up";
+            let should_be = "omitted, because only the authenticator is being set up";
             return Err(Refusal::malformed(Field::Other("new_password"), should_be));
         }
         (Some(account), Some(SetUp::Both | SetUp::Password) | None, text) => {
