@@ -118,7 +118,7 @@ async fn code_email_has_the_support_contact_and_a_reference_in_both_languages_r1
         for expected in [format!("Code: {code}"), format!("代碼：{code}")] {
             assert!(mail.lines().any(|line| line == expected), "{mail}");
         }
-        let (english, chinese) = mail.split_once("\r\n\r\n你的").unwrap();
+        let (english, chinese) = mail.split_once("\r\n\r\n你").unwrap();
         assert!(
             english.contains("the hotline of the clearing house immediately.\r\nReference: 1-1-7"),
             "{mail}"

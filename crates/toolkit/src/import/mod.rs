@@ -134,6 +134,8 @@ pub struct ImportFiles {
 /// The expiries of a row that stays suspended while the cluster's time zone is unknown.
 #[derive(Debug, Clone)]
 struct PendingExpiry {
+    /// The person, as the file names them.
+    name: String,
     /// Whether the row is suspended for another reason too.
     is_suspended: bool,
     /// Each expiry with its column.
@@ -372,7 +374,7 @@ impl ImportFiles {
             let Some(pending) = self.expiries.remove(&row.line) else {
                 continue;
             };
-            let about = name_of(&self.former_names, row).to_owned();
+            let about = pending.name;
             let (mut days, earlier_problems) = (Vec::new(), problems.len());
             for (column, expiry) in pending.expiries {
                 let day = expiry.last_day(zone);

@@ -27,6 +27,8 @@ pub(super) struct People<'a> {
     deferred: Vec<Person>,
     /// How often each name occurs as a second login name, or as the name of a row that is left out.
     claims: BTreeMap<Digest, u32>,
+    /// The login names of the rows that are left out, which must not lead to somebody else.
+    left_out: BTreeSet<Digest>,
 }
 
 impl<'a> People<'a> {
@@ -39,6 +41,7 @@ impl<'a> People<'a> {
             excluded: excluded.collect(),
             deferred: Vec::new(),
             claims: BTreeMap::new(),
+            left_out: BTreeSet::new(),
         }
     }
 
@@ -63,6 +66,7 @@ impl<'a> People<'a> {
         let Some(text) = reason else {
             return false;
         };
+        self.left_out.insert(key(&row.login_name));
         self.claim(&row.login_name);
         self.claim(&row.second_login_name);
         self.files.findings.push(Finding {
@@ -98,12 +102,13 @@ impl<'a> People<'a> {
                 let is_renamed = |name: &String| {
                     row.login_name.is_empty() && !name.eq_ignore_ascii_case(&row.user_id)
                 };
-                if let Some(name) = name.filter(is_renamed) {
+                if let Some(name) = name.clone().filter(is_renamed) {
                     self.files.former_names.insert(line, name);
                 }
                 if !expiries.is_empty() {
                     let is_suspended = std::mem::replace(&mut row.suspended, true);
                     let pending = PendingExpiry {
+                        name: name.unwrap_or_else(|| row.user_id.clone()),
                         is_suspended,
                         expiries,
                     };
@@ -145,7 +150,9 @@ impl<'a> People<'a> {
             let all = spellings.entry(key(name)).or_default();
             all.insert(name.to_lowercase());
         }
-        spellings.retain(|key, all| all.len() > 1 || self.validator.has_name(key));
+        spellings.retain(|key, all| {
+            all.len() > 1 || self.validator.has_name(key) || self.left_out.contains(key)
+        });
         for mut person in deferred {
             person.is_name_shared = spellings.contains_key(&key(&person.row.login_name));
             self.validate(person);

@@ -10,6 +10,7 @@ use super::history::AttemptSummary;
 use super::{Cause, obstacles};
 use crate::audit::{Kind, Row};
 use crate::auth::factor::{ChannelKind, Method};
+use crate::directory::account::suspension::{self, SuspensionCause};
 use crate::directory::account::{Account, leaving};
 use crate::primitives::id::SessionId;
 use crate::primitives::time::UnixMs;
@@ -22,7 +23,7 @@ const PASSWORD_FAILURES: [Cause; 3] = [
     Cause::WrongCurrentPassword,
     Cause::WrongRecoveryPassword,
 ];
-const AUTHENTICATOR_FAILURES: [Cause; 8] = [
+const AUTHENTICATOR_FAILURES: [Cause; 7] = [
     Cause::NoSecondFactor,
     Cause::NoMailedCodes,
     Cause::WrongAppCode,
@@ -30,7 +31,6 @@ const AUTHENTICATOR_FAILURES: [Cause; 8] = [
     Cause::WrongProofCode,
     Cause::PasskeyOnly,
     Cause::PasskeyUnknown,
-    Cause::CodesLocked,
 ];
 const MISSING_CREDENTIALS: [Cause; 3] = [
     Cause::NotSetUp,
@@ -44,6 +44,15 @@ const CARD_FAILURES: [Cause; 6] = [
     Cause::OtherCard,
     Cause::CardExpired,
     Cause::CardRevoked,
+];
+/// The effects that leave the person with the credentials that they had before.
+const EARLIER_WORKS: [Cause; 6] = [
+    Cause::DiscardedPassword,
+    Cause::DiscardedCardPassword,
+    Cause::DiscardedApp,
+    Cause::DiscardedAuthenticator,
+    Cause::DiscardedCredentials,
+    Cause::DiscardedReset,
 ];
 const RESETS: [Kind; 3] = [Kind::PasswordReset, Kind::ChannelReset, Kind::OtpRevoked];
 
@@ -164,13 +173,17 @@ fn effect(state: &State, account: &Account, row: &Row) -> Option<Cause> {
     let now = state.header.clock;
     let mut methods = [Method::Otp, Method::Smartcard].into_iter();
     match row.kind {
-        Kind::EmailSet => Some(Cause::DiscardedEmail),
+        // An earlier address that is on hold gets no codes. Its hold is listed as an obstacle.
+        Kind::EmailSet => hold::refusal(state, account, Credential::Address)
+            .is_none()
+            .then_some(Cause::DiscardedEmail),
         Kind::CardRegistered => Some(Cause::DiscardedCard),
         Kind::RecoveryCodesCreated => Some(Cause::DiscardedRecoveryCodes),
         Kind::AccountUnlocked => methods
             .any(|one| account.locked(one) || obstacles::wait_end(account, one, now).is_some())
             .then_some(Cause::DiscardedUnlock),
-        Kind::AccountResumed => (!account.active()).then_some(Cause::DiscardedResume),
+        Kind::AccountResumed => (!account.active() && !was_suspended_after(state, account, row.at))
+            .then_some(Cause::DiscardedResume),
         Kind::LeavingDateSet => {
             leaving::has_left(state, account).then_some(Cause::DiscardedLeavingDate)
         }
@@ -180,6 +193,13 @@ fn effect(state: &State, account: &Account, row: &Row) -> Option<Cause> {
             .then_some(Cause::DiscardedMethod),
         _ => effect_on_credentials(state, account, row),
     }
+}
+
+/// Whether somebody suspended the account, or reported it stolen, after this time.
+fn was_suspended_after(state: &State, account: &Account, at: UnixMs) -> bool {
+    suspension::explain(state, account).iter().any(|one| {
+        at < one.at && [SuspensionCause::Theft, SuspensionCause::Decision].contains(&one.cause)
+    })
 }
 
 /// The earlier credential works again, unless it was reported lost. It is then on hold, or gone.
@@ -264,11 +284,17 @@ impl Discard<'_> {
     #[must_use]
     pub fn explains(&self, attempt: &AttemptSummary<'_>, account: Option<&Account>) -> bool {
         let (since, at) = (self.change.since, attempt.row.at);
-        // After a login with the earlier password, a wrong one is more likely mistyped.
         let last_login = account.and_then(|account| account.last_login);
-        let knows_password = self.effect == Cause::DiscardedPassword
-            && last_login.is_some_and(|login| since < login && login < at);
-        since <= at && !knows_password && self.matches(attempt)
+        let has_logged_in = last_login.is_some_and(|login| since < login && login < at);
+        let is_outdated = has_logged_in && self.ends_with_login(attempt.cause);
+        since <= at && !is_outdated && self.matches(attempt)
+    }
+
+    /// Whether a login with the earlier credentials makes this change an unlikely reason for the
+    /// failure. A discarded entry stays in the app, so people still pick it by mistake.
+    fn ends_with_login(&self, failure: Cause) -> bool {
+        let is_stale_entry = self.effect == Cause::DiscardedApp && failure == Cause::WrongAppCode;
+        EARLIER_WORKS.contains(&self.effect) && !is_stale_entry && failure != Cause::AlreadySetUp
     }
 
     #[allow(
@@ -300,7 +326,8 @@ impl Discard<'_> {
             ),
             Cause::DiscardedReset => {
                 let was_password = is_password || cause == Cause::PasswordLocked;
-                let was_channel = is_authenticator || cause == Cause::NoAuthenticator;
+                let was_channel = is_authenticator
+                    || matches!(cause, Cause::NoAuthenticator | Cause::CodesLocked);
                 wants_set_up
                     || (was_password && row.kind != Kind::ChannelReset)
                     || (was_channel && row.kind != Kind::PasswordReset)

@@ -49,10 +49,20 @@ impl LoginName {
     pub fn resolve(&self, state: &State, firm: Option<&ParticipantId>) -> Option<AccountId> {
         let is_visible = |one: &&Account| firm.is_none_or(|firm| one.participant == *firm);
         let owner = find(state, &self.0).filter(is_visible);
+        let owner = owner.filter(|one| !self.only_resembles(one));
         owner.map_or_else(
             || AccountId::parse(&self.0).ok(),
             |one| Some(one.id.clone()),
         )
+    }
+
+    /// Whether only upper case makes this a name of the account, as it turns `straße` into `STRASSE`.
+    /// The two may have been different people in another system, and no password tells them apart here.
+    fn only_resembles(&self, account: &Account) -> bool {
+        let is_folded = !self.0.is_ascii() && self.0.to_uppercase().is_ascii();
+        let names = [account.login_name(), account.second_login_name()];
+        let is_own = |name: &str| name.to_lowercase() == self.0.to_lowercase();
+        is_folded && !names.into_iter().flatten().any(is_own)
     }
 }
 

@@ -131,7 +131,8 @@ fn every_stored_field_of_an_account_affects_the_digest_i4() {
             // A mutated enum variant name does not parse. Variants are compared separately below.
             let Ok(changed) = serde_json::from_value::<Account>(changed) else {
                 assert!(
-                    ["/class", "/status", "/otp/channel"].contains(&path.as_str()),
+                    ["/class", "/status", "/otp/channel", "/suspensions/0/cause"]
+                        .contains(&path.as_str()),
                     "{path} has no other valid value"
                 );
                 continue;

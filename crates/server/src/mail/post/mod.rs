@@ -16,7 +16,7 @@ use tokio::sync::watch;
 use tokio::task::{self, JoinError, JoinSet};
 use tokio::time::Instant;
 
-use super::{DeliveryError, DeliveryStep, Letter, MailContext, Notice, Outbox};
+use super::{AFTER_RESPONSE, DeliveryError, DeliveryStep, Letter, MailContext, Notice, Outbox};
 
 mod schedule;
 
@@ -183,7 +183,16 @@ impl NoticeSender {
                 Letter::Notice(Notice::for_line(notice, &line.reference()).addressed(state));
             let context = MailContext::for_entry(state, notice.id.entry);
             let (outbox, to) = (self.outbox.clone(), notice.address.clone());
-            let send = async move { outbox.send(&to, &letter, &context).await };
+            let replaces_code = matches!(
+                notice.kind,
+                notice::Kind::NextStep(_) | notice::Kind::LoginNextStep(_)
+            );
+            let send = async move {
+                if replaces_code {
+                    tokio::time::sleep(AFTER_RESPONSE).await;
+                }
+                outbox.send(&to, &letter, &context).await
+            };
             let attempt = NoticeAttempt {
                 line: line_key(line),
                 notice: notice.clone(),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use serde_json::error::Category;
 use zeroize::Zeroizing;
@@ -20,6 +21,8 @@ const VALUES_MAX: usize = 8 * CONTAINERS_MAX;
 /// Most entries in a folder. By default, Keycloak writes a file for every 50 users.
 const ENTRIES_MAX: usize = 100_000;
 const REALM_SUFFIX: &str = "-realm.json";
+/// A copy of the folder may write its files in any order, within this time.
+const COPY_TIME_MAX: Duration = Duration::from_mins(1);
 
 /// The files of one realm.
 pub(super) struct Export {
@@ -70,15 +73,16 @@ impl Export {
             ));
         }
         let own = format!("{stem}{REALM_SUFFIX}");
-        let path = path.with_file_name(&own);
-        if !path.exists() {
+        let realm_path = path.with_file_name(&own);
+        if !realm_path.exists() {
             return Err(ReadError::new(
                 format!("a users file needs {own} beside it, which defines the roles and groups"),
                 "give the whole folder that kc.sh export --dir wrote",
             ));
         }
-        let mut realm = read_sibling(&path)?;
+        let mut realm = read_sibling(&realm_path)?;
         check_realm(&given, &realm)?;
+        check_age(path, &realm_path)?;
         realm.users = given.users;
         Ok(Self {
             realm,
@@ -100,6 +104,9 @@ impl Export {
                 "the realm's file has users, so the users files beside it are from another export",
                 EXPORT_AGAIN,
             ));
+        }
+        for users in &user_files {
+            check_age(users, path)?;
         }
         Ok(Self {
             realm,
@@ -149,6 +156,36 @@ fn series(
             "copy the whole folder that kc.sh export --dir wrote",
         )),
     }
+}
+
+/// Refuses a users file from an earlier export, which may hold people who were deleted since.
+/// Keycloak writes the realm's file first, and removes no file.
+fn check_age(users: &Path, realm: &Path) -> Result<(), ReadError> {
+    let written = |path: &Path| path.metadata().and_then(|data| data.modified()).ok();
+    let times = written(realm).zip(written(users));
+    let age = times.and_then(|(realm, users)| realm.duration_since(users).ok());
+    if age.is_none_or(|age| age <= COPY_TIME_MAX) {
+        return Ok(());
+    }
+    let error = ReadError::new(
+        "it is older than the realm's file, so it may be left from an earlier export",
+        format!("{EXPORT_AGAIN}; keep the files' times in a copy, as cp -rp does"),
+    );
+    Err(in_file(users, error))
+}
+
+/// Like [`check_age`], for a copy that has lost the times. `earlier` has the number of users in each
+/// file before this one. Keycloak fills every file but the last.
+pub(super) fn check_size(path: &Path, users: usize, earlier: &[usize]) -> Result<(), ReadError> {
+    let ends = earlier.first().zip(earlier.last());
+    if users == 0 || ends.is_none_or(|(first, last)| last == first && users <= *first) {
+        return Ok(());
+    }
+    let error = ReadError::new(
+        "it follows a file that is not full, so it may be left from an earlier export",
+        format!("{EXPORT_AGAIN}, or into one file with --file"),
+    );
+    Err(in_file(path, error))
 }
 
 fn check_realm(part: &Realm, realm: &Realm) -> Result<(), ReadError> {

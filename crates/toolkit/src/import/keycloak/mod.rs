@@ -151,9 +151,12 @@ pub(super) fn read(
     };
     let mut federated = realm.federated_users.len();
     reader.read(&realm.users, people)?;
+    let mut sizes = Vec::new();
     // One file at a time, so that the memory holds only the rows.
     for path in export.user_files.iter().chain(&export.federated_files) {
         let part = files::read_part(path, realm)?;
+        files::check_size(path, part.users.len(), &sizes)?;
+        sizes.push(part.users.len());
         federated += part.federated_users.len();
         reader.read(&part.users, people)?;
     }

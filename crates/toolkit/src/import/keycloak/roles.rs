@@ -232,6 +232,7 @@ impl<'a> RoleGraph<'a> {
         if found.is_empty() {
             found.extend(self.held().filter_map(|one| self.definition_problem(one)));
             found.extend(self.merges());
+            found.extend(self.takeovers());
         }
         if found.is_empty() {
             return Ok(());
@@ -337,6 +338,35 @@ impl<'a> RoleGraph<'a> {
             ))
         };
         by_target.values().filter_map(merge).collect()
+    }
+
+    /// Finds realm roles that would take the name of a client's role which a flag renames or drops.
+    /// The application still knows that name.
+    fn takeovers(&self) -> Vec<String> {
+        let key = |role: &Role| role.to_string().to_ascii_lowercase();
+        let mapped = self.vertices.iter().filter(|one| one.mappings > 0);
+        let former: BTreeMap<String, &Vertex> = mapped
+            .filter_map(|one| Some((key(&convert(&one.grant, None).ok()?), one)))
+            .collect();
+        let takeover = |one: &Vertex| {
+            let to = one.target.as_ref().ok()?;
+            let other = former.get(&key(to))?;
+            (other.target != one.target).then(|| {
+                format!(
+                    "{} (held by {}) would become {to}, and pass for {}; rename it with {}, or \
+                     drop it with {}",
+                    one.grant,
+                    one.holders.names(),
+                    other.grant,
+                    one.grant.flag(ANY_ROLE),
+                    one.grant.flag(""),
+                )
+            })
+        };
+        self.held()
+            .filter(|one| one.mappings == 0 && !one.keeps_name())
+            .filter_map(takeover)
+            .collect()
     }
 
     /// Describes the roles that people lose.

@@ -127,6 +127,8 @@ fn mapping_renames_a_role_and_merges_only_if_it_names_both() {
             &["realm:admin=", "orders:read=books/viewer"],
             "pass for the role books/viewer",
         ),
+        (&["books/admin="], "pass for the role books/admin"),
+        (&["books/admin=books/x"], "pass for the role books/admin"),
         (&["admin="], "write one of client:books/admin, realm:admin"),
         (&["typo="], "matches no role"),
         (&["Viewer=", "realm:Viewer=books/x"], "another flag maps"),
@@ -217,6 +219,34 @@ fn folder_is_read_whole_and_a_users_file_only_with_its_realm() {
 }
 
 #[test]
+fn users_file_from_an_earlier_export_is_refused() {
+    let folder = tempfile::tempdir().unwrap();
+    let write = |name: &str, users: &[&str]| {
+        let users: Vec<_> = users.iter().map(|name| json!({"username": name})).collect();
+        let path = folder.path().join(format!("firm-{name}.json"));
+        std::fs::write(&path, json!({"realm": "firm", "users": users}).to_string()).unwrap();
+        path
+    };
+    let read =
+        |path: &std::path::Path| ImportFiles::read_with(Source::new(path), None, &options(&[]));
+    write("realm", &[]);
+    write("users-0", &["ann", "bo"]);
+    let second = write("users-1", &["cy"]);
+    assert_eq!(read(folder.path()).unwrap().rows.accounts.len(), 3);
+
+    write("users-2", &["di"]);
+    let refusal = read(folder.path()).unwrap_err().what;
+    assert!(refusal.contains("users-2.json: it follows"), "{refusal}");
+
+    let file = std::fs::File::options().write(true).open(&second).unwrap();
+    file.set_modified(std::time::UNIX_EPOCH).unwrap();
+    for path in [folder.path(), &second] {
+        let refusal = read(path).unwrap_err().what;
+        assert!(refusal.contains("users-1.json: it is older"), "{refusal}");
+    }
+}
+
+#[test]
 fn odd_names_get_ids_that_do_not_depend_on_the_order() {
     let long = "x".repeat(200);
     let names = [
@@ -255,6 +285,17 @@ fn odd_names_get_ids_that_do_not_depend_on_the_order() {
         (forward.len(), forward[1].as_str()),
         (names.len(), "STRASSE")
     );
+}
+
+#[test]
+fn name_of_an_excluded_user_leads_to_nobody_else() {
+    let text = json!({"users": [{"username": "straße"}, {"username": "strasse"}]}).to_string();
+    let options = AccountOptions {
+        excluded: vec!["strasse".to_owned()],
+        ..options(&[])
+    };
+    let files = read_with(&text, &options).unwrap();
+    assert_eq!(files.rows.accounts[0].login_name, "");
 }
 
 #[test]

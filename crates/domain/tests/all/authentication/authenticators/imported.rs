@@ -239,6 +239,17 @@ fn either_name_resolves_to_the_id_but_not_for_another_firm() {
 }
 
 #[test]
+fn name_does_not_resolve_to_an_account_that_only_shares_its_upper_case() {
+    let mut world = ready();
+    let rows = [row("AN1", named("strasse")), row("AN2", named("aydın"))];
+    assert!(is_done(&world.import(&[], &rows).result));
+    let resolve = |text| LoginName::parse(text).unwrap().resolve(&world.state, None);
+    assert_eq!(resolve("straße"), None);
+    assert_eq!(resolve("Strasse"), Some(id("AN1")));
+    assert_eq!(resolve("Aydın"), Some(id("AN2")));
+}
+
+#[test]
 fn second_name_differs_from_every_name_and_id_of_its_own_entry() {
     let mut world = ready();
     let twice = TransferDetails {

@@ -134,7 +134,14 @@ fn require_rules(rows: &[AccountRow], version: u32) -> Result<(), Failure> {
     } else {
         return Ok(());
     };
-    Err(Failure::pre_check(problem).next("finish the upgrade, then import the file"))
+    let has_second_names = rows.iter().any(|row| !row.second_login_name.is_empty());
+    let next = if version >= rules::V6 && has_second_names {
+        "finish the upgrade, then import the file; --column second_login_name= leaves those names \
+         out, but they cannot be added later"
+    } else {
+        "finish the upgrade, then import the file"
+    };
+    Err(Failure::pre_check(problem).next(next))
 }
 
 /// Adds the name that `--exclude` takes, unless the problem starts with it.

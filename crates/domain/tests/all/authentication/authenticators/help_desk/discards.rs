@@ -1,10 +1,9 @@
 //! The morning after a drill: failures that a discarded change explains.
 
-use std::collections::BTreeMap;
-
 use domain::audit::help_desk::discards::{self, MissingChange};
 use domain::auth::change::Reason;
 use domain::removal::ledger;
+use domain::schedule::session::Reply;
 
 use super::*;
 
@@ -28,7 +27,8 @@ impl Morning {
         let replies = if is_waived {
             waive(&evidence)
         } else {
-            BTreeMap::new()
+            let items = evidence.must_repeat.iter();
+            items.map(|item| (item.sequence, Reply::Held)).collect()
         };
         let rolled = world.roll_over(evidence, replies);
         assert!(is_done(&rolled.result), "{rolled:?}");
@@ -123,16 +123,49 @@ fn discarded_reset_explains_the_password_that_it_should_have_replaced() {
         morning.explain("AU1", "forgotten"),
         Some(Cause::DiscardedReset)
     );
+    tick(&mut morning.world);
+    assert!(issued(&morning.world.login("AU1", OtpOnline, PASSWORD)));
+    tick(&mut morning.world);
+    assert_eq!(morning.explain("AU1", "mistyped"), None);
 }
 
 #[test]
 fn login_that_spans_the_start_of_a_drill_is_interrupted_not_expired() {
     let (_, mut branch) = drill();
     for cause in [Cause::Interrupted, Cause::Expired] {
-        branch.end_login(domain::primitives::id::LoginId([9; 16]), NO_CODE, 1);
+        // Only a refusal with a request id gets a reference, and so counts as an attempt.
+        let envelope = domain::Envelope {
+            at: branch.now,
+            actor: front(),
+            line: branch.line.clone(),
+            request: Some(branch.key("verify")),
+            command: Command::Login(domain::auth::login::Command::Verify {
+                login: domain::LoginId([9; 16]),
+                proof: NO_CODE,
+                codes: 1,
+                token: domain::Digest::ZERO,
+                browser: None,
+            }),
+            address: None,
+        };
+        branch.propose(envelope);
         let rows = [branch.rows.last().unwrap().clone()];
         let attempt = history::summarise(&rows, None, branch.now)[0];
         assert_eq!(refine::cause(&branch.state, &attempt, &[]), cause);
         branch.at(branch.now.plus(20 * MINUTE));
     }
+}
+
+#[test]
+fn discarded_resume_does_not_explain_a_later_suspension() {
+    let mut morning = Morning::after(true, |branch| {
+        let token = branch.card_token("AD1");
+        assert!(is_done(
+            &branch.suspend(&front(), Some(token), "AU1").result
+        ));
+        branch.apply_change_for("AU1", Change::Resume, Reason::Routine);
+    });
+    let suspended = morning.world.suspend(&operator("ann"), None, "AU1");
+    assert!(is_done(&suspended.result));
+    assert_eq!(morning.explain("AU1", PASSWORD), None);
 }
