@@ -22,6 +22,11 @@ pub enum NoteKind {
     RepeatedHeaders,
     /// Columns with unknown names were ignored.
     UnknownColumns,
+    /// A column was read from the first item, a header. Any other items could hold it too, and were
+    /// ignored. With one item, the header is not one of the column's own names.
+    ColumnSource,
+    /// Known columns were ignored, because a mapping switches them off.
+    SwitchedOffColumns,
     /// Values in columns without a name were ignored.
     UnnamedColumns,
     /// Optional columns are missing.
@@ -130,6 +135,14 @@ impl fmt::Display for Note {
             NoteKind::EmptyRows => format!("skipped empty rows: {lines}"),
             NoteKind::RepeatedHeaders => format!("skipped repeated header rows: {lines}"),
             NoteKind::UnknownColumns => format!("warning: ignored unknown columns: {list}"),
+            NoteKind::ColumnSource => {
+                let column = self.column.unwrap_or("a value");
+                let read = self.items.first().map_or("", String::as_str);
+                let others = list.get(read.len()..).unwrap_or_default();
+                let others = others.replacen(", ", ", not from ", 1);
+                format!("{column} is read from {read}{others}")
+            }
+            NoteKind::SwitchedOffColumns => format!("ignored as requested: {list}"),
             NoteKind::UnnamedColumns => {
                 format!("warning: ignored values in columns without a name: {list}")
             }

@@ -259,6 +259,38 @@ impl Header {
         !layout.excluded_by.is_empty() && layout.excluded_by.iter().all(has)
     }
 
+    /// Names the ignored columns, and the headers that were read in their place or under a mapping.
+    fn notes<const N: usize>(&self, layout: &Layout<N>) -> Vec<Note> {
+        let quoted = |cell: &HeaderCell| format!("\"{}\"", cell.text);
+        let ignored = self.cells.iter().filter(|cell| cell.position.is_none());
+        let (mut ignored, mut notes): (Vec<_>, _) = (ignored.collect(), Vec::new());
+        let mut switched_off = Vec::new();
+        for (position, column) in layout.columns.iter().enumerate() {
+            let mappings = layout.mappings.iter();
+            let mappings =
+                mappings.filter(|one| one.column == column.name && !one.header.is_empty());
+            let keys: Vec<String> = mappings.map(|one| key(&one.header)).collect();
+            let (rivals, rest): (Vec<&HeaderCell>, _) = ignored
+                .into_iter()
+                .partition(|cell| column.is_named(&cell.key) || keys.contains(&cell.key));
+            ignored = rest;
+            match self.named(position).next() {
+                None => switched_off.extend(rivals.into_iter().map(quoted)),
+                Some(read) if rivals.is_empty() && column.is_named(&read.key) => {}
+                Some(read) => {
+                    let headers = std::iter::once(read).chain(rivals).map(quoted);
+                    let note = Note::listing(NoteKind::ColumnSource, headers);
+                    let column = Some(column.name);
+                    notes.extend(note.map(|note| Note { column, ..note }));
+                }
+            }
+        }
+        notes.extend(Note::listing(NoteKind::SwitchedOffColumns, switched_off));
+        let unknown = ignored.into_iter().map(quoted);
+        notes.extend(Note::listing(NoteKind::UnknownColumns, unknown));
+        notes
+    }
+
     /// Whether the row repeats the header, as in exports that were joined or split into pages.
     fn is_repeated_by(&self, row: &RawRow) -> bool {
         let mut pairs = self.cells.iter().zip(&row.cells);
@@ -428,10 +460,7 @@ impl<'a, const N: usize> TableReader<'a, N> {
     /// Notes on everything that was skipped or is doubtful.
     pub(super) fn finish(self) -> Vec<Note> {
         let mut notes: Vec<Note> = self.notes.into_values().collect();
-        let cells = self.header.cells.iter();
-        let unknown = cells.filter(|cell| cell.position.is_none());
-        let unknown = unknown.map(|cell| format!("\"{}\"", cell.text));
-        notes.extend(Note::listing(NoteKind::UnknownColumns, unknown));
+        notes.extend(self.header.notes(self.layout));
         notes.extend(Note::listing(
             NoteKind::UnnamedColumns,
             &self.unnamed_columns,

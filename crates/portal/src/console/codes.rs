@@ -50,8 +50,11 @@ fn selection(t: &ConsoleTexts, mut ids: Vec<String>) -> Result<Vec<String>, Fail
     }
 }
 
+/// Only ASCII is folded, because `straße` in upper case is somebody else's id.
 fn split_ids(text: &str) -> Vec<String> {
-    text.split_whitespace().map(str::to_uppercase).collect()
+    text.split_whitespace()
+        .map(str::to_ascii_uppercase)
+        .collect()
 }
 
 async fn check(v: &Visit, login: &Login, ids: &[String]) -> Result<Vec<CheckedUser>, Failure> {
@@ -141,4 +144,12 @@ pub(super) async fn show_issued(v: Visit) -> Reply {
     let expires = &issued.expires;
     let page = IssuedPage { t, expires, rows };
     v.page(t.codes_issued, Width::Wide, &page).await
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn name_is_not_folded_into_another_persons_id() {
+        assert_eq!(super::split_ids("u1 straße"), ["U1", "STRAßE"]);
+    }
 }

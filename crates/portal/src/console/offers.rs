@@ -4,6 +4,7 @@
 
 use proto::account::v1::{
     Account, AccountStatus, Channel, HeldAccess, Method, MethodState, Reset, Stage, Suspension,
+    SuspensionCause,
 };
 use proto::admin::v1::change_act::Act;
 use proto::admin::v1::{
@@ -73,6 +74,8 @@ impl Offers {
     pub(super) fn code_obstacle(&self, t: &ConsoleTexts) -> &'static str {
         if self.account.status() == AccountStatus::Deleted {
             t.deleted
+        } else if self.account.status() == AccountStatus::Suspended {
+            t.codes_suspended
         } else if self.is_held(HeldAccess::MailedCodes) {
             t.held
         } else if !self.needs_code() && !self.needs_code_for_passkey() {
@@ -140,11 +143,14 @@ impl Offers {
         !self.account.has_card && (!self.is_set_up() || self.account.reset() == Reset::Password)
     }
 
-    /// Whether the user is suspended and has no credential, as after a theft was reported.
+    /// Whether the account was reported stolen. If the cause of a suspension is unknown, the loss of
+    /// all credentials is the only sign.
     pub(super) fn needs_way_back(&self) -> bool {
+        let has = |cause| self.suspensions().iter().any(|one| one.cause() == cause);
+        let is_unknown = self.suspensions().is_empty() || has(SuspensionCause::Unspecified);
+        let is_bare = !self.account.has_card && !self.is_set_up();
         self.account.status() == AccountStatus::Suspended
-            && !self.account.has_card
-            && !self.is_set_up()
+            && (has(SuspensionCause::Theft) || (is_unknown && is_bare))
     }
 
     /// The roles to which the action could apply.
@@ -193,7 +199,7 @@ impl Offers {
             _ if account.status() == AccountStatus::Deleted || self.is_requested(action) => false,
             Action::Suspend | Action::EndLogins => !suspended,
             Action::Resume => suspended && !self.is_held(HeldAccess::AllLogins),
-            Action::IssueCode if self.is_held(HeldAccess::MailedCodes) => false,
+            Action::IssueCode if suspended || self.is_held(HeldAccess::MailedCodes) => false,
             Action::RevokeCard => account.has_card,
             Action::RevokeAuthenticator => !account.authenticators.is_empty(),
             Action::IssueCode => {
@@ -400,6 +406,29 @@ mod tests {
             let t = ConsoleTexts::get(Language::english());
             let is_named = offers.code_obstacle(t) == t.codes_email_on_hold;
             assert_eq!(is_named, email_on_hold);
+        }
+    }
+
+    #[test]
+    fn suspended_user_gets_no_code_and_only_a_theft_shows_the_way_back() {
+        let t = ConsoleTexts::get(Language::english());
+        for (cause, needs_way_back) in [
+            (SuspensionCause::Theft, true),
+            (SuspensionCause::Unspecified, true),
+            (SuspensionCause::Import, false),
+            (SuspensionCause::Decision, false),
+        ] {
+            let mut offers = user_with(&[], GetAccountResponse::default());
+            offers.account.set_stage(Stage::EmailRegistered);
+            assert!(offers.has(Action::IssueCode));
+            offers.account.set_status(AccountStatus::Suspended);
+            offers.details.suspensions.push(Suspension {
+                cause: cause.into(),
+                ..Suspension::default()
+            });
+            assert_eq!(offers.needs_way_back(), needs_way_back, "{cause:?}");
+            assert!(!offers.has(Action::IssueCode));
+            assert_eq!(offers.code_obstacle(t), t.codes_suspended);
         }
     }
 }

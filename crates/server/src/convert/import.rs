@@ -17,6 +17,9 @@ use domain::{AccountId, CardNumber, Digest, ParticipantId};
 use proto::account::v1::AccountClass;
 use proto::admin::v1::{AccountRow, ImportedPasskey, ParticipantRow};
 
+/// Marks the problem of a row whose id another firm holds. The CLI has its own advice for it.
+pub const IN_ANOTHER_FIRM: &str = "in another firm";
+
 /// Returns one hash over the password hashes and app secrets of these accounts.
 #[must_use]
 pub fn verifiers(accounts: &[AccountRow]) -> Digest {

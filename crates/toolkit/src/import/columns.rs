@@ -17,9 +17,10 @@ use super::spreadsheet::{
     Column, Layout, Mapping, Note, OpenFile, ReadError, ReadErrorKind, Record, Source, read_file,
 };
 use super::status::{self, StatusCells, flag, parse_flag};
+use super::survey::TableSurvey;
 use super::{CLASS, ID, PARTICIPANT, column, parse_id, parse_roles};
 
-const COLUMNS: usize = 13 + status::COUNT;
+const COLUMNS: usize = 14 + status::COUNT;
 /// The data that only Keycloak's export has.
 const KEYCLOAK_ONLY: [&str; 2] = ["passkeys", "second_login_name"];
 
@@ -38,6 +39,7 @@ const PERSON: [Column; COLUMNS - status::COUNT] = [
     column("password_hash", &[], false),
     column("totp_secret", &[], false),
     flag("email_verified", &[]),
+    column("display_name", &[], false),
 ];
 
 pub(super) fn accounts_layout() -> Layout<COLUMNS> {
@@ -54,6 +56,7 @@ pub(super) fn accounts_layout() -> Layout<COLUMNS> {
             "password_hash",
             "totp_secret",
             "email_verified",
+            "display_name",
             "status",
             "enabled",
             "disabled",
@@ -123,25 +126,37 @@ impl AccountOptions {
                 .header(column.name)
                 .map_or(column.required && !has_default, |header| !header.is_empty());
         }
-        let fallbacks = FALLBACKS
-            .into_iter()
-            .filter(|(column, _)| self.header(column).is_none());
-        let fallbacks = fallbacks.map(|(column, header)| Mapping {
+        let fallbacks = FALLBACKS.into_iter().map(|(column, header)| Mapping {
             column,
             header: header.to_owned(),
             is_fallback: true,
             shares_with: partner(column),
         });
-        layout.mappings = self.columns.iter().cloned().chain(fallbacks).collect();
+        // The display name wins only in another system's export, and only if no name is mapped.
+        if self.participant.is_none() || self.header("name").is_some() {
+            layout.mappings.push(Mapping {
+                column: "display_name",
+                header: String::new(),
+                is_fallback: false,
+                shares_with: None,
+            });
+        }
+        // The operator's mapping undoes an earlier fallback, whose header is then ignored but known.
+        let (undone, fallbacks): (Vec<_>, Vec<_>) =
+            fallbacks.partition(|one| self.header(one.column).is_some());
+        layout.mappings.extend(undone);
+        layout.mappings.extend(self.columns.iter().cloned());
+        layout.mappings.extend(fallbacks);
         layout
     }
 }
 
-/// One header can hold both the login name and the address.
+/// One header can hold both the login name and the address, or both kinds of name.
 fn partner(column: &str) -> Option<&'static str> {
     match column {
         "login_name" => Some("email"),
         "email" => Some("login_name"),
+        "name" => Some("display_name"),
         _ => None,
     }
 }
@@ -193,6 +208,7 @@ pub(super) fn read(
             "remove the flags for Keycloak's export",
         ));
     }
+    let mut survey = TableSurvey::default();
     let read = read_file(
         file,
         source.encoding,
@@ -200,6 +216,24 @@ pub(super) fn read(
         &options.layout(),
         &mut |record| {
             check_card_columns(&record)?;
+            let [
+                _,
+                _,
+                _,
+                name,
+                _,
+                _,
+                _,
+                _,
+                _,
+                _,
+                _,
+                _,
+                _,
+                display_name,
+                status @ ..,
+            ] = &record.values;
+            survey.add_row(name.as_deref(), display_name.as_deref(), status);
             let person = read_person(record, options);
             if !people.leave_out(&person) {
                 people.add(person);
@@ -207,13 +241,10 @@ pub(super) fn read(
             Ok(())
         },
     );
-    // Dates and numbers of any length are at home in the status columns, which are validated.
-    let is_status = |note: &Note| {
-        status::COLUMNS
-            .iter()
-            .any(|one| note.column == Some(one.name))
-    };
-    let read = read.map(|notes| notes.into_iter().filter(|note| !is_status(note)).collect());
+    let read = read.map(|notes| {
+        people.warn(survey.warnings(&notes, options.participant.is_some()));
+        survey.select_notes(notes)
+    });
     read.map_err(|mut error| {
         if error.kind == ReadErrorKind::Header {
             "the accounts table needs a header row with participant,id,class,name. For another \
@@ -264,9 +295,10 @@ fn decode_hex(column: &str, cell: &mut String) -> Result<(), String> {
 
 /// Decodes the columns that a directory fills, and returns the first problem.
 fn decode_row(values: &mut [Option<String>; COLUMNS]) -> Option<String> {
-    const DECODED: [&str; 6] = [
+    const DECODED: [&str; 7] = [
         "id",
         "name",
+        "display_name",
         "email",
         "login_name",
         "sub",
@@ -299,6 +331,7 @@ fn read_person(mut record: Record<COLUMNS>, options: &AccountOptions) -> Person 
         password,
         totp,
         verified,
+        display_name,
         status @ ..,
     ] = record.values;
     let status = StatusCells(status);
@@ -330,7 +363,10 @@ fn read_person(mut record: Record<COLUMNS>, options: &AccountOptions) -> Person 
                 .or_else(|| options.participant.clone())
                 .unwrap_or_default(),
             user_id: id.unwrap_or_default(),
-            title: name.unwrap_or_default(),
+            title: display_name
+                .filter(|text| !text.is_empty())
+                .or(name)
+                .unwrap_or_default(),
             email: email.unwrap_or_default(),
             login_name: login_name.unwrap_or_default(),
             sub: sub.unwrap_or_default(),
@@ -370,9 +406,7 @@ fn read_person(mut record: Record<COLUMNS>, options: &AccountOptions) -> Person 
         Some(is_verified) => row.email_verified = is_verified,
         None => problems.push("email_verified: must be true or false".to_owned()),
     }
-    if options.participant.is_some() && !status.has_status() {
-        person.drops("the status, which the file lacks, so the account counts as enabled; map it with --column enabled=HEADER");
-    }
+    person.offer_address_as_name();
     status.apply_to(&mut person);
     read_apps(&mut person, &totp.unwrap_or_default());
     person

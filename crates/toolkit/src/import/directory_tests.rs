@@ -228,3 +228,54 @@ fn app_keeps_its_parameters_and_a_role_file_takes_login_names() {
     let roles = RoleFile::read(Source::new(file.path())).unwrap();
     assert_eq!(roles.grants[0].1.as_str(), "ann@firm.example");
 }
+
+#[test]
+fn directory_export_without_an_expiry_warns_and_the_advised_one_does_not() {
+    let warnings = |text: &str| read_with(text, &options(&[])).unwrap().warnings;
+    let plain = warnings("Name,SamAccountName,Enabled\nAnn,ann,True\n");
+    assert!(plain[0].contains("no expiry or lock column"), "{plain:?}");
+    let (_, advised) = plain[0].split_once("Select-Object ").unwrap();
+    let (header, _) = advised.split_once(' ').unwrap();
+    assert!(warnings(&format!("{header}\nann,,Ann,,,,True,False,0\n")).is_empty());
+    assert!(warnings("id,name,accountEnabled\nann,Ann,True\n").is_empty());
+}
+
+#[test]
+fn display_name_wins_and_a_column_that_loses_is_not_called_unknown() {
+    let text = "Name,DisplayName,SamAccountName,EmailAddress,mail\ne1,Priya Nair,e1,,\ne2,,e2,,\n";
+    let files = read_with(text, &options(&[])).unwrap();
+    let titles: Vec<_> = files.rows.accounts.iter().map(|row| &row.title).collect();
+    assert_eq!(titles, ["Priya Nair", "e2"]);
+    let notes = files.notes.join("\n");
+    assert!(notes.contains(r#"email is read from "EmailAddress", not from "mail""#));
+    assert!(notes.contains(r#"name is read from "DisplayName", not from "Name""#));
+    assert!(!notes.contains("unknown"), "{notes}");
+    let mapped = read_with(text, &options(&["name=Name", "email="])).unwrap();
+    assert!(mapped.notes.iter().all(|note| !note.contains("unknown")));
+    assert_eq!(mapped.rows.accounts[0].title, "e1");
+}
+
+#[test]
+fn unique_address_stands_in_for_a_name_that_does_not_fit() {
+    let text = "SamAccountName,Name,mail\nmary jones,M,mary@firm.example\n\
+                jo king,J,desk@firm.example\nann,A,desk@firm.example\nbo,B,bo@firm.example\n";
+    let files = read_with(text, &options(&[])).unwrap();
+    let rows = files.rows.accounts.iter();
+    let names: Vec<_> = rows.map(|row| &row.second_login_name).collect();
+    assert_eq!(names, ["mary@firm.example", "", "", ""]);
+}
+
+#[test]
+fn skipped_row_takes_its_findings_with_it() {
+    let text = "id,name,Enabled,leaving_date\nA,A,False,2027-06-30\nB,B,False,\n";
+    let mut files = read_at(text, "UTC", NOW);
+    files.skip(&BTreeSet::from([2]));
+    assert_findings(&files, &["suspended: B"]);
+    assert!(files.findings.iter().all(|one| one.about == "B"));
+}
+
+#[test]
+fn rounded_expiry_is_blamed_on_the_spreadsheet() {
+    let files = read_at(&table("accountExpires", "1.34588E+17"), "UTC", NOW);
+    assert!(files.problems[0].text.contains("a spreadsheet has rounded"));
+}

@@ -19,7 +19,9 @@ const NEVER_YEAR: i16 = 9999;
 /// A later year in a written date belongs to another calendar, such as Thailand's.
 const YEAR_MAX: i16 = 2200;
 const TIME_FORMATS: [&str; 4] = ["%I:%M:%S %p", "%I:%M %p", "%H:%M:%S", "%H:%M"];
-const UNKNOWN: &str = "is not a date; write it as 2027-06-30, or export accountExpires";
+const UNKNOWN: &str = "is not a date; write it as 2027-06-30";
+const ROUNDED: &str = "is a number that a spreadsheet has rounded; export the file again, and \
+                       import it without saving it in a spreadsheet";
 
 /// The meaning of a column's date and time, if it names no time zone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,6 +56,9 @@ impl Expiry {
             let ticks = ticks.filter(|_| text.len() >= FILETIME_DIGITS_MIN);
             let seconds = ticks.ok_or(UNKNOWN)? / TICKS_PER_SECOND - SECONDS_FROM_1601_TO_1970;
             return Ok(Timestamp::from_second(seconds).ok().and_then(Self::exact));
+        }
+        if super::is_scientific_notation(text) {
+            return Err(ROUNDED);
         }
         if text.starts_with("9999-") {
             return Ok(None);

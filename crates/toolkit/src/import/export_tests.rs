@@ -212,7 +212,7 @@ fn directory_exports_need_only_the_firm() {
         "userPrincipalName,displayName,mail,id,accountEnabled\nann@firm.example,Ann,a@firm.example,{SUB},False\n"
     );
     let directory = format!(
-        "#TYPE ADUser\nName,DisplayName,SamAccountName,UserPrincipalName,EmailAddress,mail,ObjectGUID,AccountExpirationDate\nAnn,Other,alee,ann@firm.example,a@firm.example,b@firm.example,{SUB},1/2/2020\n"
+        "#TYPE ADUser\nName,DisplayName,SamAccountName,UserPrincipalName,EmailAddress,mail,ObjectGUID,AccountExpirationDate\nOther,Ann,alee,ann@firm.example,a@firm.example,b@firm.example,{SUB},1/2/2020\n"
     );
     for (text, id) in [(entra, "U"), (directory, "ALEE")] {
         assert!(
@@ -258,12 +258,9 @@ fn columns_are_mapped_and_names_collide_with_ids() {
     assert_eq!(files.rows.accounts[0].totp_secret, SECRET);
     assert_findings(
         &files,
-        &[
-            "set up again: b: has no password;",
-            "no notice: b",
-            "dropped: b: the status",
-        ],
+        &["set up again: b: has no password;", "no notice: b"],
     );
+    assert!(files.warnings[0].contains("no status column"));
     let problems: Vec<_> = files.problems.iter().map(|one| one.text.as_str()).collect();
     assert_eq!(
         problems,

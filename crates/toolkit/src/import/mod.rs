@@ -11,6 +11,7 @@ mod person;
 pub mod spreadsheet;
 mod status;
 mod summary;
+mod survey;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -121,6 +122,8 @@ pub struct ImportFiles {
     pub problems: Vec<Problem>,
     /// Notes on rows, columns and sheets that were skipped, and warnings of doubtful values.
     pub notes: Vec<String>,
+    /// The columns whose absence lets people arrive active who should not, with the remedy.
+    pub warnings: Vec<String>,
     /// The people who must set up again, the dropped data and the costly hashes, by kind.
     pub findings: Vec<Finding>,
     /// The source's names that no row keeps, by line.
@@ -324,6 +327,7 @@ impl ImportFiles {
             self.role_origins = report.role_origins;
             let dropped = report.dropped.into_iter().map(|text| Finding {
                 kind: FindingKind::Dropped,
+                line: 0,
                 about: "realm".to_owned(),
                 text,
             });
@@ -344,6 +348,12 @@ impl ImportFiles {
         name_of(&self.former_names, row)
     }
 
+    /// Removes the accounts on these lines, with their findings.
+    pub fn skip(&mut self, lines: &BTreeSet<u32>) {
+        self.rows.accounts.retain(|row| !lines.contains(&row.line));
+        self.findings.retain(|one| !lines.contains(&one.line));
+    }
+
     /// Removes the second login names of these lines, and lists each with its reason.
     pub fn drop_second_names(&mut self, reasons: &BTreeMap<u32, &str>) {
         let mut findings = Vec::new();
@@ -352,6 +362,7 @@ impl ImportFiles {
                 row.second_login_name.clear();
                 findings.push(Finding {
                     kind: FindingKind::Dropped,
+                    line: row.line,
                     about: name_of(&self.former_names, row).to_owned(),
                     text: format!("the address as a second login name: {reason}"),
                 });
@@ -400,7 +411,12 @@ impl ImportFiles {
             } else {
                 (FindingKind::Suspended, "has expired".to_owned())
             };
-            findings.push(Finding { kind, about, text });
+            findings.push(Finding {
+                kind,
+                line: row.line,
+                about,
+                text,
+            });
         }
         for (line, text) in problems {
             self.report(path, line, text);

@@ -25,7 +25,7 @@ pub(super) struct People<'a> {
     /// People whose name is not ASCII. It may equal a later one, as `straße` equals `strasse`, and
     /// the order of the file must not decide who keeps it.
     deferred: Vec<Person>,
-    /// How often each name occurs as a second login name, or as the name of a row that is left out.
+    /// How often each name occurs as an address, or as the name of a row that is left out.
     claims: BTreeMap<Digest, u32>,
     /// The login names of the rows that are left out, which must not lead to somebody else.
     left_out: BTreeSet<Digest>,
@@ -68,9 +68,10 @@ impl<'a> People<'a> {
         };
         self.left_out.insert(key(&row.login_name));
         self.claim(&row.login_name);
-        self.claim(&row.second_login_name);
+        self.claim_address(person);
         self.files.findings.push(Finding {
             kind: FindingKind::LeftOut,
+            line: row.line,
             about: person
                 .name()
                 .unwrap_or_else(|| format!("line {}", row.line)),
@@ -85,8 +86,19 @@ impl<'a> People<'a> {
         }
     }
 
+    /// An address that two people share is nobody's name, even if only one of them needs it.
+    fn claim_address(&mut self, person: &Person) {
+        if person.is_foreign {
+            self.claim(&person.row.email);
+        }
+    }
+
+    pub(super) fn warn(&mut self, warnings: Vec<String>) {
+        self.files.warnings.extend(warnings);
+    }
+
     pub(super) fn add(&mut self, person: Person) {
-        self.claim(&person.row.second_login_name);
+        self.claim_address(&person);
         if person.is_foreign && !person.row.login_name.is_ascii() {
             self.deferred.push(person);
         } else {

@@ -44,6 +44,9 @@ pub enum FindingKind {
 pub struct Finding {
     /// The kind.
     pub kind: FindingKind,
+    /// The person's line, or 0 for the realm.
+    #[serde(skip)]
+    pub line: u32,
     /// The login name or user id, or `realm`.
     pub about: String,
     /// The cause and the remedy.
@@ -115,6 +118,19 @@ impl Person {
         printable(name)
     }
 
+    /// Makes the address a second login name, if the person's own name cannot be a login name. Like
+    /// every second name, it is dropped later unless it is unique.
+    pub(super) fn offer_address_as_name(&mut self) {
+        let row = &mut self.row;
+        let mut names = [&row.login_name, &row.user_id].into_iter();
+        let is_odd = names
+            .find(|name| !name.is_empty())
+            .is_some_and(|name| LoginName::parse(&typed::identifier(name)).is_err());
+        if self.is_foreign && is_odd {
+            row.second_login_name.clone_from(&row.email);
+        }
+    }
+
     /// Replaces a login name or an id that does not fit, and lists the one that works instead.
     fn fit_names(&mut self) {
         let given_id = self.quote(&self.row.user_id);
@@ -145,13 +161,16 @@ impl Person {
             return;
         };
         let name = typed::identifier(&row.login_name);
-        let text = if name.is_empty() {
+        let mut text = if name.is_empty() {
             let id = printable(&row.user_id).to_uppercase();
             format!("{reason}; logs in with the user ID {id}")
         } else {
             let id = derived_id(&name).to_uppercase();
             format!("{reason}; logs in with {name} or the user ID {id}")
         };
+        if !row.second_login_name.is_empty() {
+            text.push_str(", or with the address unless that is listed as dropped");
+        }
         self.findings.push((FindingKind::Renamed, text));
     }
 
@@ -336,6 +355,7 @@ impl AccountValidator {
             .into_iter()
             .map(|(kind, text)| Finding {
                 kind,
+                line: row.line,
                 about: about.clone(),
                 text,
             })

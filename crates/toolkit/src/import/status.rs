@@ -96,6 +96,20 @@ impl StatusCells {
         self.has_any(&["status", "enabled", "disabled", "user_account_control"])
     }
 
+    pub(super) fn has_expiry(&self) -> bool {
+        self.has_any(&["account_expires", "account_expiration_date", "leaving_date"])
+    }
+
+    /// `userAccountControl` does not count: Active Directory no longer sets its bit for a lock.
+    pub(super) fn has_lock(&self) -> bool {
+        self.has_any(&["locked_out", "computed_account_control", "lockout_time"])
+    }
+
+    /// Whether the table has a column that is typical of Active Directory.
+    pub(super) fn has_directory_column(&self) -> bool {
+        self.has_any(&["distinguished_name", "user_account_control"])
+    }
+
     /// Whether the table has the column `enabled`, which tidemark's own tables lack.
     pub(super) fn has_enabled(&self) -> bool {
         self.has_any(&["enabled"])
@@ -130,7 +144,13 @@ impl StatusCells {
                 }),
             };
             if let Err(problem) = problem {
-                person.problems.push(format!("{name}: {problem}"));
+                let has_exact_form = name == "account_expiration_date";
+                let advice = if has_exact_form {
+                    ", or export accountExpires"
+                } else {
+                    ""
+                };
+                person.problems.push(format!("{name}: {problem}{advice}"));
             }
         }
     }

@@ -37,7 +37,7 @@ struct PreviewPage<'a> {
     summary: String,
     /// The parts of the file that were not read, and the values to check.
     warnings: Vec<String>,
-    /// The sentences that name the rows which the table omits.
+    /// The sentences that name the rows and columns which the table omits.
     omitted: Vec<String>,
     /// The rows with a problem come first.
     rows: Vec<PreviewRow>,
@@ -128,7 +128,7 @@ impl PreviewRow {
         let (user_id, second) = (shorten(&cell(&values, 0)), shorten(&cell(&values, 1)));
         let (account, name, value) = match subject == Subject::Joiners {
             true => (
-                user_id.to_uppercase(),
+                user_id.to_ascii_uppercase(),
                 second,
                 describe_joiner(t, &subject::joiner(&values)),
             ),
@@ -275,8 +275,12 @@ pub(super) async fn preview(
     let valid: Vec<_> = valid.map(|it| &it.values).collect();
     let skipped = with(RowOutcome::Unchanged).count() + blank.count;
     let omitted = blank.later_lines().map(|lines| t.note_blank_rows(&lines));
+    let (expected, notes): (Vec<Note>, Vec<Note>) = notes
+        .into_iter()
+        .partition(|note| is_downloaded(subject, note));
     let omitted = omitted
         .into_iter()
+        .chain(expected.iter().map(|note| t.note_columns(&items(note))))
         .chain(notes.iter().filter_map(|note| skipped_rows(t, note)));
     let page = PreviewPage {
         v,
@@ -300,17 +304,19 @@ pub(super) async fn preview(
 
 fn warning(t: &ConsoleTexts, note: &Note) -> Option<String> {
     let text = match note.kind {
-        NoteKind::UnknownColumns if note.items.iter().all(|one| is_downloaded(one)) => return None,
         NoteKind::Dates if note.column == Some(subject::DATE_COLUMN) => return None,
         NoteKind::EncodingOverridden
         | NoteKind::SheetChosen
+        | NoteKind::ColumnSource
         | NoteKind::EmptyRows
         | NoteKind::RepeatedHeaders
         | NoteKind::AbsentColumns
         | NoteKind::EmptyFile
         | NoteKind::NoRows => return None,
         NoteKind::TitleRows => ConsoleTexts::note_title_rows,
-        NoteKind::UnknownColumns | NoteKind::UnnamedColumns => ConsoleTexts::note_columns,
+        NoteKind::UnknownColumns | NoteKind::SwitchedOffColumns | NoteKind::UnnamedColumns => {
+            ConsoleTexts::note_columns
+        }
         NoteKind::SkippedSheets => ConsoleTexts::note_sheets,
         NoteKind::Filter => return Some(t.note_filter.to_owned()),
         NoteKind::HiddenRows => ConsoleTexts::note_hidden_rows,
@@ -325,9 +331,13 @@ fn warning(t: &ConsoleTexts, note: &Note) -> Option<String> {
     Some(text(t, &items(note)))
 }
 
-/// Whether the downloaded list of users has this column, whose name is in quotes.
-fn is_downloaded(column: &str) -> bool {
-    readiness::MISSING_COLUMNS.contains(&column.trim_matches('"'))
+/// Whether the note names only the other columns of the downloaded list of missing addresses. The
+/// preview names them too, but not as a warning.
+fn is_downloaded(subject: Subject, note: &Note) -> bool {
+    let is_listed = |name: &String| readiness::MISSING_COLUMNS.contains(&name.trim_matches('"'));
+    subject == Subject::Addresses
+        && note.kind == NoteKind::UnknownColumns
+        && note.items.iter().all(is_listed)
 }
 
 /// Names the rows that the reader skipped.
@@ -402,8 +412,23 @@ mod tests {
         );
         assert_eq!(blank.first, [(3, "U2".to_owned())]);
         let t = ConsoleTexts::get(Language::english());
-        assert_eq!(notes.iter().find_map(|note| warning(t, note)), None);
+        let mut others = notes
+            .iter()
+            .filter(|note| !is_downloaded(Subject::Addresses, note));
+        assert_eq!(others.find_map(|note| warning(t, note)), None);
         let skipped = notes.iter().find_map(|note| skipped_rows(t, note));
         assert_eq!(skipped, Some(t.note_empty_rows("4")));
+    }
+
+    #[test]
+    fn login_names_of_joiners_are_ignored_with_a_warning() {
+        let file = "user_id,name,login_name\nU1,Ann,ann.lee\n";
+        let (.., notes) = read_rows(file.into(), "", Subject::Joiners).unwrap();
+        let t = ConsoleTexts::get(Language::english());
+        let mut others = notes
+            .iter()
+            .filter(|note| !is_downloaded(Subject::Joiners, note));
+        let text = others.find_map(|note| warning(t, note));
+        assert_eq!(text, Some(t.note_columns("\"login_name\"")));
     }
 }

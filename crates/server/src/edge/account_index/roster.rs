@@ -234,7 +234,8 @@ impl Roster {
 
     /// Returns the ids on the requested page, and the number of all matches.
     pub(crate) fn search(&self, search: &Search) -> (Vec<AccountId>, usize) {
-        let query = search_key(&search.query);
+        // `Smith, John` must find John Smith.
+        let query = search_key(&search.query).replace(',', " ");
         let words: Vec<&str> = query.split_whitespace().collect();
         let pairs = words.iter().fold(0, |bits, word| bits | byte_pairs(word));
         let (mut page, mut total) = (Vec::new(), 0);

@@ -89,6 +89,28 @@ fn search_selects_accounts_with_a_passkey_or_without() {
 }
 
 #[test]
+fn search_ignores_a_comma() {
+    let roster = Roster::build(&state(0), &firm(0));
+    let total = |query: &str| {
+        let search = Search {
+            query: query.to_owned(),
+            class: None,
+            unused_since: None,
+            status: Default::default(),
+            stages: Vec::new(),
+            role: None,
+            has_passkey: None,
+            order: Default::default(),
+            descending: false,
+            page: 0..10,
+        };
+        roster.search(&search).1
+    };
+    assert_ne!(total("12, Name"), 0);
+    assert_eq!(total("12, Name"), total("Name 12"));
+}
+
+#[test]
 fn least_recently_read_firm_is_evicted() {
     let (mut rosters, state) = (Rosters::default(), state(0));
     for number in (0..).take(FIRMS_MAX + 1) {

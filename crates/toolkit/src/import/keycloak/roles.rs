@@ -75,6 +75,11 @@ impl Vertex {
         matches!(self.grant, Grant::Group(_))
     }
 
+    /// Whether its holders get the implied vertices too.
+    fn is_followed(&self) -> bool {
+        self.definitions == 1 && !(self.is_group() && self.mappings > 0)
+    }
+
     fn is_held(&self) -> bool {
         self.holders.count > 0
     }
@@ -147,7 +152,7 @@ impl<'a> RoleGraph<'a> {
         let at = self.find(grant);
         if let Some(vertex) = self.vertices.get_mut(at) {
             vertex.definitions += 1;
-            vertex.implied = implied;
+            vertex.implied.extend(implied);
         }
     }
 
@@ -207,7 +212,7 @@ impl<'a> RoleGraph<'a> {
             }
             vertex.holders.add(&user.username);
             roles.extend(vertex.target.clone());
-            if vertex.definitions != 1 || (vertex.is_group() && vertex.mappings > 0) {
+            if !vertex.is_followed() {
                 continue;
             }
             steps += vertex.implied.len();
@@ -303,7 +308,30 @@ impl<'a> RoleGraph<'a> {
             Err(_) => format!("{} grants nothing for it", grant.flag("")),
         };
         let holders = vertex.holders.names();
-        Some(format!("{fault} (held by {holders}); {remedy}"))
+        let loss = self.possible_loss(vertex);
+        Some(format!("{fault} (held by {holders}); {remedy}{loss}"))
+    }
+
+    /// Names the roles behind a vertex that is not followed, under any of its definitions.
+    fn possible_loss(&self, vertex: &Vertex) -> String {
+        if vertex.is_followed() {
+            return String::new();
+        }
+        let (mut open, mut seen, mut roles) =
+            (vertex.implied.clone(), BTreeSet::new(), BTreeSet::new());
+        while let Some(at) = open.pop().filter(|_| seen.len() < STEPS_MAX) {
+            if let Some(next) = self.vertices.get(at).filter(|_| seen.insert(at)) {
+                roles.extend(next.target.iter().map(Role::to_string));
+                open.extend(&next.implied);
+            }
+        }
+        if roles.is_empty() {
+            return String::new();
+        }
+        format!(
+            "; its holders may lose {}, which tidemark account import-roles can grant afterwards",
+            Vec::from_iter(roles).join(", ")
+        )
     }
 
     /// Finds roles that would take the name of another, even of one that nobody holds. Case is
@@ -381,7 +409,10 @@ impl<'a> RoleGraph<'a> {
             };
             let prefix = vertex.target.as_ref().map_or("", |_| "the composites of ");
             let names = vertex.holders.names();
-            Some(format!("{prefix}{grant}, held by {count} ({names}): {why}"))
+            let loss = self.possible_loss(vertex);
+            Some(format!(
+                "{prefix}{grant}, held by {count} ({names}): {why}{loss}"
+            ))
         })
     }
 

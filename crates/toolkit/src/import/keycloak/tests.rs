@@ -415,3 +415,13 @@ fn ignored_keys_are_named_and_a_disabled_organization_suspends_its_managed_membe
             .all(|one| !one.text.contains("identityProviders"))
     );
 }
+
+#[test]
+fn dropped_group_names_its_roles_and_the_way_to_grant_them() {
+    let loss = "may lose books/approver, books/viewer, which tidemark account import-roles";
+    let text = realm(json!([{"username": "ann", "groups": ["/a/b"]}])).to_string();
+    let refusal = read_with(&text, &mapped(&[])).unwrap_err().what;
+    assert!(refusal.contains(loss), "{refusal}");
+    let files = read_with(&text, &mapped(&["group:/a/b="])).unwrap();
+    assert!(files.findings.iter().any(|one| one.text.contains(loss)));
+}

@@ -13,6 +13,8 @@ use crate::exit::Failure;
 use crate::operator::{Operator, read_response};
 use crate::render::{LongList, Output, Table, or_dash, wire};
 
+const SMARTCARD_ONLY: &str = "smartcard only";
+
 /// An account for people and scripts.
 #[derive(Serialize)]
 pub(super) struct Row {
@@ -61,7 +63,7 @@ pub(super) fn row(account: &Account) -> Row {
             AccountStatus::Unspecified => "-",
         },
         stage: match account.stage() {
-            Stage::SmartcardOnly => "smartcard only",
+            Stage::SmartcardOnly => SMARTCARD_ONLY,
             Stage::EmailRegistered => "e-mail registered",
             Stage::Initiated => "initiated",
             Stage::TwoFactorOnly => "2FA only",
@@ -96,6 +98,17 @@ pub(super) fn row(account: &Account) -> Row {
 }
 
 fn table(rows: &[Row]) -> Table {
+    table_with_stage(rows, |row| {
+        // This stage only means that there is no address. JSON and CSV keep its released name.
+        if row.stage == SMARTCARD_ONLY && !row.has_card {
+            "no e-mail"
+        } else {
+            row.stage
+        }
+    })
+}
+
+fn table_with_stage(rows: &[Row], stage: fn(&Row) -> &'static str) -> Table {
     let mut table = Table::new(&[
         "ACCOUNT",
         "NAME",
@@ -113,9 +126,9 @@ fn table(rows: &[Row]) -> Table {
             row.status.to_owned(),
             match row.reset {
                 // Only an import leaves an account with one factor before its initiation.
-                Some(_) if !row.is_initiated => format!("{}, awaits initiation", row.stage),
-                Some(reset) => format!("{}, {reset} reset", row.stage),
-                None => row.stage.to_owned(),
+                Some(_) if !row.is_initiated => format!("{}, awaits initiation", stage(row)),
+                Some(reset) => format!("{}, {reset} reset", stage(row)),
+                None => stage(row).to_owned(),
             },
             or_dash(&row.email).to_owned(),
             row.channel.to_owned(),
@@ -269,6 +282,13 @@ pub(super) async fn list(flags: &List, output: Output) -> Result<(), Failure> {
     };
     let parent = parent(flags.participant.as_deref());
     let convert = |account| row(&account);
+    let table = |rows: &[Row]| {
+        if output.csv() {
+            table_with_stage(rows, |row| row.stage)
+        } else {
+            table(rows)
+        }
+    };
     print_all(&node, &parent, filter, output, convert, table).await
 }
 
@@ -316,6 +336,7 @@ mod tests {
             table(&[row(&account)]).text()
         };
         assert!(text(Stage::EmailRegistered).contains("awaits initiation"));
+        assert!(text(Stage::SmartcardOnly).contains("no e-mail"));
         assert!(text(Stage::TwoFactorOnly).contains("channel reset"));
     }
 }

@@ -18,7 +18,7 @@ use proto::account::v1::AccountClass;
 use proto::admin::v1 as admin;
 
 use crate::convert;
-use crate::convert::import::{ParsedTransfer, verifiers};
+use crate::convert::import::{IN_ANOTHER_FIRM, ParsedTransfer, verifiers};
 use crate::convert::status::{Field, Refusal};
 use crate::edge::approvals::{self, approval_request};
 use crate::edge::factor;
@@ -99,6 +99,19 @@ impl ParsedAccount {
         let day = details.leaves_on?;
         let stays_longer = existing.leaving.as_ref().is_none_or(|own| own.day > day);
         stays_longer.then_some("have its firm's administrators set the leaving date")
+    }
+
+    /// Describes the account that has this row's id. Another firm's is somebody else, so this row is
+    /// no reason to suspend it.
+    fn describe_clash(&self, existing: &Account) -> String {
+        let (id, firm) = (&self.id, &existing.participant);
+        if *firm != self.participant {
+            return format!("{id} exists already {IN_ANOTHER_FIRM}, {firm}");
+        }
+        match self.missing_removal(existing) {
+            Some(remedy) => format!("{id} exists already and is active; {remedy}"),
+            None => format!("{id} exists already"),
+        }
     }
 
     /// Whether the row has a second login name that the existing account lacks, and can never get.
@@ -322,12 +335,8 @@ impl ParsedRows {
                     format!("there is no participant {firm}"),
                 ));
             }
-            if existing.is_some() {
-                let mut text = format!("{} exists already", row.id);
-                if let Some(remedy) = existing.and_then(|one| row.missing_removal(one)) {
-                    text.push_str(&format!(" and is active; {remedy}"));
-                }
-                conflicts.push((row.line, "user_id", text));
+            if let Some(existing) = existing {
+                conflicts.push((row.line, "user_id", row.describe_clash(existing)));
             } else {
                 let found =
                     transfers.conflicts(state, (&row.id, row.card.is_some()), row.details());

@@ -10,11 +10,11 @@ use credential::typed::identifier;
 use domain::apply::rules::Rules;
 use domain::audit::help_desk::discards::{self, MissingChange};
 use domain::audit::help_desk::history::{self, AttemptSummary};
-use domain::audit::help_desk::{Cause, LookUp, Reader, Reference, is_set_up_step, refine};
+use domain::audit::help_desk::{Cause, LookUp, Reader, Reference, is_set_up_step, refine, remedy};
 use domain::audit::{Kind, Row};
 use domain::auth::login::{self, Subject};
 use domain::directory::account::Account;
-use domain::directory::account::login_name::{self, LoginName};
+use domain::directory::account::login_name::LoginName;
 use domain::{AccountId, Command, UnixMs};
 use proto::audit::v1 as wire;
 
@@ -41,14 +41,14 @@ pub(super) async fn explain(
     let reader = Reader::admit(&state, &call.caller.actor(), live, now)
         .and_then(|reader| state.rules().require(Rules::has_help_desk).map(|()| reader))
         .map_err(|why| Refusal::rejected(why, now))?;
-    let query = read_query(&state, &call.body.query)?;
+    let query = read_query(&state, &reader, &call.body.query)?;
     let mut search = AttemptSearch {
         edge,
         state: &state,
         is_partial: false,
     };
     let trails = Box::pin(DroppedTrails::find(&mut search, now)).await;
-    let found = Box::pin(Person::find(&mut search, &trails, &reader, query, now)).await?;
+    let found = Box::pin(Person::find(&mut search, &trails, &reader, &query, now)).await?;
     let (account, reference) = (found.account, found.reference);
     let mut attempts = history::summarise(&found.rows, account, now);
     attempts.retain(|one| reference.is_none() || one.facts.reference == reference);
@@ -76,12 +76,7 @@ pub(super) async fn explain(
     )
     .await?;
 
-    let discards = discards::list(&state, account, &found.changes.missing, &found.changes.kept);
-    let mut response = match account {
-        Some(account) => response::for_account(&state, &reader, account, now),
-        None => response::for_discarded_account(&state, discards.first()),
-    };
-    response::add_attempts(&mut response, &state, account, &attempts, &discards);
+    let mut response = describe(&state, &reader, &query, &found, &attempts, now);
     let unrecorded = reference.and_then(|one| response::unrecorded(one, now));
     response.attempts.extend(unrecorded);
     let lost = account.and_then(|one| Some((trails.unread(&search, one.last_login)?, one.class)));
@@ -93,6 +88,43 @@ pub(super) async fn explain(
         all_participants: reader.firm.is_none(),
         ..response
     })
+}
+
+/// Describes the person, their attempts, and the changes and requests that are not in force.
+fn describe(
+    state: &domain::State,
+    reader: &Reader,
+    query: &Query,
+    found: &Person<'_>,
+    attempts: &[AttemptSummary<'_>],
+    now: UnixMs,
+) -> wire::ExplainLoginResponse {
+    let Some(account) = found.account else {
+        let id = query.id.as_ref();
+        if let Some(waiting) =
+            id.and_then(|id| response::for_requested_account(state, reader, id, now))
+        {
+            return waiting;
+        }
+        let discards = discards::list(state, None, &found.changes.missing, &[]);
+        let mut response = response::for_discarded_account(state, discards.first());
+        response::add_attempts(&mut response, state, None, attempts, &discards);
+        return response;
+    };
+    let discards = discards::list(
+        state,
+        Some(account),
+        &found.changes.missing,
+        &found.changes.kept,
+    );
+    let mut response = response::for_account(state, reader, account, now);
+    response::add_attempts(&mut response, state, Some(account), attempts, &discards);
+    let latest = attempts.first().map(|one| one.cause);
+    response::add_waiting_requests(&mut response, state, account, latest, now);
+    response
+        .obstacles
+        .extend(query.is_address.then(response::address_is_no_name));
+    response
 }
 
 /// Replaces each attempt's cause with the most exact one.
@@ -120,6 +152,8 @@ struct Query {
     /// An existing account's id, or text that could be an id.
     id: Option<AccountId>,
     reference: Option<Reference>,
+    /// Whether `id` was found by its registered e-mail address, which is not a login name.
+    is_address: bool,
 }
 
 /// The person whom a query names, as far as the reader may see them.
@@ -138,7 +172,7 @@ impl<'a> Person<'a> {
         search: &mut AttemptSearch<'a>,
         trails: &DroppedTrails,
         reader: &Reader,
-        query: Query,
+        query: &Query,
         now: UnixMs,
     ) -> Result<Self, Refusal> {
         let state = search.state;
@@ -194,11 +228,16 @@ impl<'a> Person<'a> {
     /// records have in place of the id. `changes` has one account's, unless there is a reference.
     async fn created(
         search: &mut AttemptSearch<'a>,
-        mut changes: Vec<MissingChange>,
+        changes: Vec<MissingChange>,
         reference: Option<Reference>,
         now: UnixMs,
     ) -> Result<Option<Self>, Refusal> {
-        changes.retain(|one| one.row.kind == Kind::AccountCreated);
+        let is_creation = |one: &&MissingChange| {
+            one.row.kind == Kind::AccountCreated
+                || (remedy::requested_change(&one.row) == Some(Kind::AccountCreated)
+                    && discards::is_undecided(one, &changes))
+        };
+        let changes: Vec<_> = changes.iter().filter(is_creation).cloned().collect();
         let mut by_hash = BTreeMap::new();
         for change in changes.iter().rev() {
             let Some(id) = &change.row.account else {
@@ -232,22 +271,55 @@ impl<'a> Person<'a> {
     }
 }
 
-fn read_query(state: &domain::State, query: &str) -> Result<Query, Refusal> {
+/// Returns the one account with this address among those that the reader sees.
+fn find_by_address<'a>(
+    state: &'a domain::State,
+    reader: &Reader,
+    address: &str,
+) -> Option<&'a Account> {
+    let mut all = state.accounts().filter(|one| {
+        reader.sees(&one.participant)
+            && !state.is_deleted(one)
+            && one
+                .email
+                .as_ref()
+                .is_some_and(|email| email.address.eq_ignore_ascii_case(address))
+    });
+    all.next().filter(|_| all.next().is_none())
+}
+
+fn read_query(state: &domain::State, reader: &Reader, query: &str) -> Result<Query, Refusal> {
     let query = identifier(if query.len() <= QUERY_BYTES_MAX {
         query
     } else {
         ""
     });
-    let known = login_name::find(state, &query).map(|account| account.id.clone());
+    let name = LoginName::parse(&query).ok();
+    let named = name.as_ref().and_then(|name| name.resolve(state, None));
+    let named = named.and_then(|id| state.account(&id));
+    if query.contains('@')
+        && named.is_none_or(|one| !reader.sees(&one.participant))
+        && let Some(account) = find_by_address(state, reader, &query)
+    {
+        return Ok(Query {
+            id: Some(account.id.clone()),
+            reference: None,
+            is_address: true,
+        });
+    }
     let reference = Reference::parse(&query);
-    if known.is_none() && reference.is_none() && LoginName::parse(&query).is_err() {
+    if name.is_none() && reference.is_none() {
         return Err(Refusal::malformed(
             Field::Other("query"),
             "a reference of twelve digits, a user id or a login name",
         ));
     }
-    let id = known.or_else(|| AccountId::parse(&query.to_uppercase()).ok());
-    Ok(Query { id, reference })
+    let id = name.and_then(|name| name.resolve(state, None));
+    Ok(Query {
+        id,
+        reference,
+        is_address: false,
+    })
 }
 
 /// Returns the record with this reference. For a retry, that is the first attempt's.

@@ -12,7 +12,7 @@ use crate::render::Output;
 /// Most firms that are looked up. `status` covers all of them.
 const FIRMS_MAX: usize = 20;
 /// The role of hotline staff, who administer no firm.
-const HELP_DESK_ROLE: &str = "tidemark/help-desk";
+pub(super) const HELP_DESK_ROLE: &str = "tidemark/help-desk";
 
 fn is_hotline(roles: &[String]) -> bool {
     roles.iter().any(|role| role == HELP_DESK_ROLE)
@@ -79,7 +79,9 @@ pub(super) fn advice(firms: &[&str]) -> Option<String> {
          next: create two for each firm, apart from their accounts as users:\n  \
          tidemark account create participants/{first}/delegatedAdmins/{first}A1 --title NAME \
          --email ADDRESS --reason \"first administrator\"\n  \
-         tidemark request approve REQUEST --as OTHER_OPERATOR",
+         tidemark request approve REQUEST --as OTHER_OPERATOR\n\
+         those two chose the address, so a third operator must issue each spoken code:\n  \
+         tidemark account issue-code {first}A1 --as THIRD_OPERATOR",
         firms.join(", ")
     ))
 }

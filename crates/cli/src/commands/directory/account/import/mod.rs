@@ -18,6 +18,7 @@ use proto::admin::v1::{
 use uuid::Uuid;
 
 mod administrators;
+mod advice;
 mod check;
 mod pending;
 mod report;
@@ -90,10 +91,7 @@ fn fit_into_one_import(rows: &mut Rows, parts_max: usize) -> Result<(), Failure>
 
 /// The failure that lists bad rows.
 fn refused(problems: &[Problem]) -> Failure {
-    import::refused(problems).next(
-        "correct the rows, or leave each out with --exclude NAME; the whole file can be imported \
-         again",
-    )
+    import::refused(problems).next(advice::CORRECT_OR_EXCLUDE)
 }
 
 pub(super) async fn run(flags: &Import, output: Output) -> Result<(), Failure> {
@@ -123,25 +121,25 @@ pub(super) async fn run(flags: &Import, output: Output) -> Result<(), Failure> {
         output,
         id,
         import: String::new(),
+        warnings: files.warnings.clone(),
     };
     if checks {
         let checked = importer.check(&mut files).await;
         let mut checked = checked.map_err(with_local_problems)?;
         checked.problems.extend(problems);
         checked.problems.sort();
+        files.skip(&checked.imported);
         if flags.change.dry_run {
             report::print(&files, &checked, output)?;
         }
         if !checked.problems.is_empty() {
-            return Err(refused(&checked.problems));
+            return Err(advice::refuse(&node, &checked.problems, &files.rows).await);
         }
         if flags.change.dry_run {
             return Ok(());
         }
-        let rows = &mut files.rows;
+        let rows = &files.rows;
         if !checked.imported.is_empty() {
-            rows.accounts
-                .retain(|row| !checked.imported.contains(&row.line));
             importer.note_skipped(checked.imported.len(), rows.accounts.len());
             if rows.accounts.is_empty() && checked.participants == 0 {
                 return Err(Failure::new(Exit::Already, "all rows are already imported"));
@@ -274,6 +272,7 @@ struct Importer<'c> {
     id: Uuid,
     /// The id of the import that operators approve.
     import: String,
+    warnings: Vec<String>,
 }
 
 impl Importer<'_> {
@@ -285,10 +284,11 @@ impl Importer<'_> {
         let document = serde_json::json!({
             "dry_run": false, "approvals": have, "needed": need, "done": false,
             "import": self.import, "participants": 0, "accounts": 0, "problems": [],
-            "approval_id": act.id(),
+            "approval_id": act.id(), "warnings": self.warnings,
         });
-        self.output
-            .data(&document, || "nothing was imported yet".to_owned())
+        self.output.data(&document, || {
+            report::headline("nothing was imported yet", &self.warnings)
+        })
     }
 
     async fn send(
@@ -381,9 +381,11 @@ impl Importer<'_> {
             "entries": parts.len(),
             "problems": [],
             "firms_without_administrator": firms,
+            "warnings": self.warnings,
         });
         self.output.data(&document, || {
             let result = format!("{participants} participants and {accounts} accounts imported");
+            let result = report::headline(&result, &self.warnings);
             let lines = std::iter::once(result).chain(administrators::advice(&firms));
             lines.collect::<Vec<_>>().join("\n")
         })

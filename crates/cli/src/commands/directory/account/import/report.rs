@@ -105,6 +105,13 @@ fn finding_lines(findings: &[Finding]) -> Vec<String> {
     lines
 }
 
+/// Puts the warnings right under a result, where nobody can miss them.
+pub(super) fn headline(result: &str, warnings: &[String]) -> String {
+    let warnings = warnings.iter().map(|text| format!("WARNING: {text}"));
+    let lines: Vec<_> = std::iter::once(result.to_owned()).chain(warnings).collect();
+    lines.join("\n")
+}
+
 pub(super) fn print(files: &ImportFiles, checked: &Checked, output: Output) -> Result<(), Failure> {
     let roles = RoleSummary::all(files);
     let totals = Totals::count(files, roles.len());
@@ -116,19 +123,25 @@ pub(super) fn print(files: &ImportFiles, checked: &Checked, output: Output) -> R
         "skipped": checked.imported.len(),
         "problems": problems,
         "notes": files.notes,
+        "warnings": files.warnings,
         "findings": files.findings,
         "totals": totals,
         "roles": roles,
     });
     output.data(&document, || {
-        let mut lines = vec![if problems.is_empty() {
+        let mut result = if problems.is_empty() {
             format!(
                 "{} participants and {} accounts would be imported",
                 checked.participants, checked.accounts
             )
         } else {
             "the import would be refused".to_owned()
-        }];
+        };
+        if !checked.imported.is_empty() {
+            let skipped = checked.imported.len();
+            result = format!("{result}; {skipped} accounts already exist and are skipped");
+        }
+        let mut lines = vec![headline(&result, &files.warnings)];
         if !roles.is_empty() || !files.findings.is_empty() {
             lines.extend(totals.lines());
         }
@@ -146,6 +159,7 @@ mod tests {
     fn text_is_bounded_and_keeps_a_rare_finding() {
         let finding = |kind, text: String| Finding {
             kind,
+            line: 2,
             about: "ann".to_owned(),
             text,
         };

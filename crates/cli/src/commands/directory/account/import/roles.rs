@@ -6,7 +6,7 @@ use domain::sso::role::Role;
 use proto::admin::v1::{ImportRolesRequest, ImportRolesResponse, RoleImportRow};
 use uuid::Uuid;
 
-use super::{approve, part_id, pending};
+use super::{advice, approve, part_id, pending};
 use crate::args::{Change, Connection};
 use crate::commands::directory::account::args::ImportRoles;
 use crate::exit::{Exit, Failure};
@@ -64,7 +64,9 @@ async fn resolve(
 fn terms(grants: &[Grant]) -> Terms {
     let digest = |part: &[Grant]| {
         // An older node returns no ids, so they may still be as typed.
-        let ids = part.iter().map(|(_, id, _)| id.as_str().to_uppercase());
+        let ids = part
+            .iter()
+            .map(|(_, id, _)| id.as_str().to_ascii_uppercase());
         let ids: Vec<String> = ids.collect();
         let roles = part.iter().map(|(_, _, role)| role);
         roles_digest(ids.iter().map(String::as_str).zip(roles))
@@ -132,7 +134,11 @@ pub(in super::super) async fn run(flags: &ImportRoles, output: Output) -> Result
     }));
     if !problems.is_empty() {
         problems.sort();
-        return Err(import::refused(&problems));
+        let roles = grants.iter().map(|(.., role)| role.to_string()).collect();
+        let commands = advice::declare_roles(&node, &problems, &roles).await;
+        let mut failure = import::refused(&problems);
+        failure.next = commands.or(failure.next);
+        return Err(failure);
     }
     if flags.change.dry_run {
         let document = serde_json::json!({ "dry_run": true, "roles": new, "notes": notes });
