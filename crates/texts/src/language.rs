@@ -81,6 +81,20 @@ impl Language {
         )
     }
 
+    /// Like `explain_cause`, for a finding. If its detail names advice, such as `AlsoCard`, that
+    /// ends the remedy. The third value is the detail that is left to show.
+    #[must_use]
+    pub fn explain_finding<'a>(self, name: &str, detail: &'a str) -> (String, String, &'a str) {
+        let (why, fix) = self.explain_cause(name);
+        if !detail.starts_with("Also") {
+            return (why, fix, detail);
+        }
+        let advice = detail.split(' ');
+        let mut sentences = vec![fix];
+        sentences.extend(advice.filter_map(|one| self.find(&format!("fix-{one}"), &[])));
+        (why, self.sentences(&sentences), "")
+    }
+
     fn constant(self, id: &str) -> &'static str {
         self.find(id, &[]).unwrap_or_default().leak()
     }

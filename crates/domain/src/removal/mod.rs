@@ -65,6 +65,9 @@ pub struct RemovedAccess {
     pub at: Option<UnixMs>,
 }
 
+/// The start of the detail in each audit record of a repeat.
+pub(crate) const REPEATED: &str = "repeated after the";
+
 /// One credential or right that was removed. It never holds a secret or an address.
 ///
 /// An optional field identifies the credential. It is `None` if the record does not name one.

@@ -1,7 +1,7 @@
 //! Repeats a removal on the main line. A repeat only removes: it copies no secret or address.
 
 use super::ledger::{self, Baseline, Cause, HoldRelease, Item};
-use super::{Removal, bind};
+use super::{REPEATED, Removal, bind};
 use crate::access::registration::Retired;
 use crate::apply::planted::{self, Fault};
 use crate::audit::help_desk::right;
@@ -12,6 +12,7 @@ use crate::directory::account::lost::{self, Resettable};
 use crate::directory::account::suspension::{self, Suspension, SuspensionCause};
 use crate::directory::account::{Account, By, Status};
 use crate::directory::change_request::{self, ChangeRequest, Decision};
+use crate::directory::notice::forgotten;
 use crate::primitives::id::{AccountId, OperatorId};
 use crate::primitives::time::UnixMs;
 use crate::schedule::session::{AccessTarget, Reply};
@@ -40,7 +41,7 @@ pub(super) fn repeat(
         Some(Cause::Restore) => "restore",
         Some(Cause::Branch | Cause::MainLine) | None => "branch",
     };
-    let reason = format!("repeated after the {source}: {}", item.change.describe());
+    let reason = format!("{REPEATED} {source}: {}", item.change.describe());
     let retired = Retired {
         at: state.header.clock,
         by: by.clone(),
@@ -64,6 +65,9 @@ pub(super) fn repeat(
             (_, None) => from_other(state, of, &removal, &retired),
         };
         let Some(kind) = kind else { continue };
+        if let (Kind::OtpRevoked, AccessTarget::Account(id)) = (kind, of) {
+            forgotten::explain_revocation(state, id, &item.history);
+        }
         let mut event = item
             .event(state, kind, vec![removal.clone()])
             .detail(&retired.reason);

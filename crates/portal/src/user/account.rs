@@ -47,6 +47,7 @@ struct PasswordPage<'a> {
     p: &'a AuthenticatorTexts,
     existing: Vec<KeepChoice<'a>>,
     on_branch: bool,
+    lost_warning: &'a str,
 }
 
 #[derive(Template)]
@@ -137,6 +138,11 @@ pub(super) async fn show_password(v: Visit) -> Reply {
         t,
         login: &login,
         on_branch: login.on_branch,
+        lost_warning: if login.by_card {
+            t.card_lost_on_branch
+        } else {
+            t.lost_on_branch
+        },
         rules: &rules,
         p: AuthenticatorTexts::get(v.language()),
         existing: existing
@@ -172,7 +178,11 @@ pub(super) async fn change_password(v: Visit) -> Reply {
         failure.beside("LAST_AUTHENTICATOR", "kept", p.confirm_one)
     })?;
     if login.on_branch && reason == ChangeReason::LostOrCompromised {
-        return Ok(changed_lost_on_branch(&v, t.password_changed));
+        return Ok(changed_lost_on_branch(
+            &v,
+            t.password_changed,
+            login.by_card,
+        ));
     }
     if existing.is_empty() {
         return Ok(v.done(&format!("{}/account", v.base()), t.password_changed));
@@ -186,8 +196,13 @@ pub(super) async fn change_password(v: Visit) -> Reply {
 
 /// Confirms a change of a compromised credential on a branch. The rollover discards the new one and
 /// holds the old one, which leaves the person with neither.
-pub(super) fn changed_lost_on_branch(v: &Visit, confirmation: &str) -> Response {
-    let warning = UserTexts::get(v.language()).changed_lost_on_branch;
+pub(super) fn changed_lost_on_branch(v: &Visit, confirmation: &str, is_card: bool) -> Response {
+    let t = UserTexts::get(v.language());
+    let warning = if is_card {
+        t.card_lost_on_branch
+    } else {
+        t.changed_lost_on_branch
+    };
     let notice = Notice::new(
         Tone::Warning,
         &v.language().sentences(&[confirmation, warning]),

@@ -186,7 +186,7 @@ async fn confirm_replacement(v: &Visit, flow: &Flow, pending: &PendingEnrolment)
     flow.finish(v);
     let text = UserTexts::get(v.language()).channel_changed;
     if login.on_branch && pending.replaces_lost {
-        return Ok(changed_lost_on_branch(v, text));
+        return Ok(changed_lost_on_branch(v, text, false));
     }
     Ok(v.done(&format!("{}/account", v.base()), text))
 }

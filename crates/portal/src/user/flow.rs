@@ -56,6 +56,9 @@ pub(super) struct PendingLogin {
     pub(super) login_id: String,
     /// When the cluster ends the login, in milliseconds since 1970.
     pub(super) expires_ms: u64,
+    /// The number of second factors that the cluster has rejected.
+    #[serde(default)]
+    pub(super) rejections: u8,
     pub(super) user_id: String,
     /// Set for a smartcard login.
     pub(super) card_url: Option<String>,

@@ -27,6 +27,9 @@ use crate::web::{
     format,
 };
 
+/// The cluster ends a login after this many rejected second factors.
+const TRIES_MAX: u8 = 5;
+
 #[derive(Template)]
 #[template(path = "user/login.html")]
 struct LoginPage<'a> {
@@ -225,6 +228,7 @@ pub(super) async fn begin(v: Visit) -> Reply {
     let pending = PendingLogin {
         login_id: begun.login_id,
         expires_ms,
+        rejections: 0,
         user_id: user_id
             .chars()
             .take(crate::user::flow::USER_ID_CHARS_MAX)
@@ -299,7 +303,6 @@ pub(super) async fn verify(
         user_agent: v.user_agent().to_owned(),
         ..Default::default()
     };
-    let has_expired = || v.config().cluster.request_ids().now_ms() >= pending.expires_ms;
     let verified = match v.call(request).await {
         Ok(verified) => verified,
         Err(failure) if failure.lost_response() => {
@@ -319,10 +322,7 @@ pub(super) async fn verify(
             flow.finish(v);
             return Ok(v.failed(&v.landing_url(), &failure, None));
         }
-        // The cluster rejects an expired login like a wrong code, but another code would not help.
-        Err(failure) if failure.is("CREDENTIALS_REJECTED") && has_expired() => {
-            return Ok(flow.abort(v, &failure, Some(v.common().start_again)));
-        }
+        Err(failure) if failure.is(REJECTED) => return after_rejection(v, flow, pending, failure),
         Err(failure) => return Err(failure),
     };
     flow.finish(v);
@@ -330,6 +330,40 @@ pub(super) async fn verify(
         method.remember(v);
     }
     enter(v, verified, &flow.destination).await
+}
+
+/// The cluster rejects an ended login like a wrong code, but another code would not help.
+fn after_rejection(v: &Visit, flow: &Flow, pending: &PendingLogin, failure: Failure) -> Reply {
+    let t = UserTexts::get(v.language());
+    let is_late = matches!(&failure, Failure::Cluster(error)
+        if error.metadata("reference").is_some_and(|shown| is_after(shown, pending.expires_ms)));
+    if is_late || v.config().cluster.request_ids().now_ms() >= pending.expires_ms {
+        return Ok(flow.abort(v, &failure, Some(t.login_expired)));
+    }
+    let rejections = pending.rejections.saturating_add(1);
+    if rejections >= TRIES_MAX {
+        return Ok(flow.abort(v, &failure, Some(t.login_tries_used)));
+    }
+    let counted = PendingLogin {
+        rejections,
+        ..pending.clone()
+    };
+    flow.advance(v, FlowStage::Login(counted))?;
+    Err(failure)
+}
+
+/// Whether a refusal came after this time by the cluster's clock, which may be ahead of the
+/// portal's. The first seven digits of its reference are the last seven of its second.
+fn is_after(reference: &str, unix_ms: u64) -> bool {
+    const SECONDS: u64 = 10_000_000;
+    let digits = reference.replace('-', "");
+    let second = digits.get(..7).and_then(|text| text.parse::<u64>().ok());
+    second
+        .filter(|_| unix_ms != u64::MAX)
+        .is_some_and(|second| {
+            let later = (second + SECONDS - unix_ms / 1_000 % SECONDS) % SECONDS;
+            (1..SECONDS / 2).contains(&later)
+        })
 }
 
 /// Stores a new login in the browser, and leads on to its destination.
@@ -452,4 +486,18 @@ fn choose_again(v: &Visit) -> Response {
     }
     let text = UserTexts::get(v.language()).option_gone;
     v.redirect_with(&landing, Notice::new(Tone::Warning, text))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_after;
+
+    #[test]
+    fn reference_shows_whether_the_login_had_expired() {
+        assert!(is_after("8986-6589-2308", 1_798_986_058_000));
+        assert!(!is_after("8986-6589-2308", 1_798_986_700_000));
+        // The seconds wrap around.
+        assert!(is_after("0000-0051-2308", 1_799_999_999_000));
+        assert!(!is_after("9999-9991-2308", 1_800_000_100_000));
+    }
 }

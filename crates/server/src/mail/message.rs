@@ -119,6 +119,7 @@ impl<'a> OutgoingMessage<'a> {
     /// The body: one part per language, each with its drill warning and the institution's name.
     fn body(&self) -> Zeroizing<String> {
         let is_removal = matches!(self.letter, Letter::Notice(notice) if notice.is_removal());
+        let is_welcome = matches!(self.letter, Letter::Notice(notice) if notice.is_welcome());
         let languages = self
             .languages
             .iter()
@@ -128,6 +129,9 @@ impl<'a> OutgoingMessage<'a> {
             let warning = match self.context.mark {
                 Mark::Real => String::new(),
                 Mark::Drill if is_removal => format!("{}\n\n", t.removal_warning),
+                Mark::Drill if is_welcome => {
+                    format!("{}\n{}\n\n", t.drill_warning, t.welcome_warning)
+                }
                 Mark::Drill => format!("{}\n\n", t.drill_warning),
             };
             let text = self.letter.text(language, self.context);

@@ -4,6 +4,7 @@
 //! even if the account has changed while the notice waited.
 
 use domain::State;
+use domain::audit::{self, help_desk::remedy};
 use domain::auth::initiation::RequiredProof;
 use domain::auth::login;
 use domain::directory::account::{Account, Class, SetUp};
@@ -18,6 +19,8 @@ pub(super) struct Recipient {
     pub(super) is_administrator: bool,
     /// Whether the account or its firm is suspended, or the account is on hold or has left.
     pub(super) is_blocked: bool,
+    /// Whether the account has a recovery code that works.
+    pub(super) can_recover: bool,
     /// The missing credentials, and the proof that their set-up needs beside the activation code.
     pub(super) set_up: Option<(SetUp, RequiredProof)>,
 }
@@ -30,6 +33,7 @@ impl Recipient {
             login_names: names.into_iter().flatten().map(str::to_owned).collect(),
             is_administrator: account.class == Class::DelegatedAdmin,
             is_blocked: !login::may_log_in(state, account) || !firm.is_some_and(|one| one.active()),
+            can_recover: remedy::can_recover(state, account),
             set_up: account
                 .set_up()
                 .map(|missing| (missing, RequiredProof::for_account(account))),
@@ -49,6 +53,19 @@ impl Recipient {
         }
         if is_new {
             lines.extend(self.first_steps(t).into_iter().map(str::to_owned));
+        }
+        if let (Kind::OtpRevoked | Kind::LossRepeated(_), Some((_, proof))) = (kind, self.set_up) {
+            lines.push(other_proof(t, proof).to_owned());
+        }
+        if may_lack_authenticator(kind) {
+            lines.push(
+                if self.can_recover {
+                    t.step_lost_recover
+                } else {
+                    t.step_lost_reset
+                }
+                .to_owned(),
+            );
         }
         if is_new || matches!(kind, Kind::Reminder) {
             lines.push(if institution.is_empty() {
@@ -73,13 +90,33 @@ impl Recipient {
             SetUp::Password => t.step_moved_without_password,
             SetUp::Channel => t.step_moved_without_authenticator,
         };
-        let second = match proof {
-            RequiredProof::Card => t.step_needs_card,
-            RequiredProof::IssuedHalf => t.step_needs_spoken_code,
-            RequiredProof::CurrentPassword => t.step_needs_password,
-        };
-        vec![first, second]
+        vec![first, other_proof(t, proof)]
     }
+}
+
+fn other_proof(t: &NoticeTexts, proof: RequiredProof) -> &'static str {
+    match proof {
+        RequiredProof::Card => t.step_needs_card,
+        RequiredProof::IssuedHalf => t.step_needs_spoken_code,
+        RequiredProof::CurrentPassword => t.step_needs_password,
+    }
+}
+
+/// Whether the notice's recipient may have no authenticator that works.
+fn may_lack_authenticator(kind: &Kind) -> bool {
+    if let Kind::NotCarriedForward {
+        changes,
+        restriction: None,
+        ..
+    } = kind
+    {
+        return changes.contains_key(&audit::Kind::ChannelReplaced);
+    }
+    matches!(
+        kind,
+        Kind::NextStep(step) | Kind::LoginNextStep(step)
+            if [NextStep::LogIn, NextStep::UseDevice, NextStep::Recover].contains(step)
+    )
 }
 
 /// The advice that replaces a code.
@@ -139,6 +176,29 @@ mod tests {
                 step == "Log in as before"
             );
         }
+    }
+
+    #[test]
+    fn recovery_code_is_advised_only_to_a_person_who_has_one() {
+        for can_recover in [false, true] {
+            let person = Recipient {
+                can_recover,
+                ..Recipient::default()
+            };
+            let text = advice(&person, &Kind::NextStep(NextStep::UseDevice));
+            assert_eq!(text.contains("recovery code"), can_recover, "{text}");
+            assert!(text.contains("reset your authenticators"), "{text}");
+        }
+    }
+
+    #[test]
+    fn repeated_loss_names_the_spoken_code() {
+        let person = Recipient {
+            set_up: Some((SetUp::Both, RequiredProof::IssuedHalf)),
+            ..Recipient::default()
+        };
+        let text = advice(&person, &Kind::LossRepeated("S2".parse().unwrap()));
+        assert!(text.contains("spoken code"), "{text}");
     }
 
     #[test]

@@ -58,12 +58,17 @@ impl Notice {
         )
     }
 
+    /// Whether it welcomes the owner of a new account.
+    pub(super) fn is_welcome(&self) -> bool {
+        matches!(self.notice.kind, Kind::Welcome | Kind::CredentialsImported)
+    }
+
     pub(super) fn subject(&self, language: Language) -> &'static str {
         let t = NoticeTexts::get(language);
         match &self.notice.kind {
-            Kind::SuspiciousAttempts | Kind::Locked | Kind::PasswordConfirmed(_) => {
-                t.subject_failed_logins
-            }
+            Kind::SuspiciousAttempts | Kind::Locked => t.subject_failed_logins,
+            Kind::PasswordConfirmed(_) => t.subject_looked_up,
+            Kind::LossRepeated(_) => t.subject_set_up_again,
             Kind::NotCarriedForward {
                 restriction: Some(Restriction::Held),
                 ..
@@ -160,6 +165,7 @@ fn describe(t: &NoticeTexts, kind: &Kind, zone: &Zone) -> String {
         Kind::PasswordReset => t.password_reset,
         Kind::ChannelReset => t.channel_reset,
         Kind::OtpRevoked => t.otp_revoked,
+        Kind::LossRepeated(history) => return t.loss_repeated(history.as_str()),
         Kind::ReportedStolen => t.reported_stolen,
         Kind::Recovered => t.recovered,
         Kind::CredentialsImported => t.credentials_imported,

@@ -264,6 +264,7 @@ fn kinds() -> Vec<Kind> {
         Kind::RecoveryCodesCreated,
         Kind::RecoveryCodeUsed(9),
         Kind::OwnPasswordReset,
+        Kind::LossRepeated("S2".parse().unwrap()),
         Kind::ColleagueResetPassword("C00001U2".parse().unwrap()),
         Kind::ColleagueRecovered("C00001U2".parse().unwrap()),
     ]
@@ -328,14 +329,22 @@ async fn support_contact_is_localised_and_never_a_link_r11_r12_s29() {
 }
 
 #[tokio::test]
+async fn welcome_warns_of_the_discard_only_in_a_drill() {
+    let welcome = Letter::Notice(main_notice(Kind::Welcome));
+    for (mark, warns) in [(Mark::Real, false), (Mark::Drill, true)] {
+        let mail = sent(&welcome, mark).await;
+        assert_eq!(mail.contains("create it again"), warns, "{mail}");
+    }
+}
+
+#[tokio::test]
 async fn rollover_notice_lists_each_discarded_change_with_its_time() {
     let is_rollover = |kind: &Kind| matches!(kind, Kind::NotCarriedForward { .. });
     let kind = kinds().into_iter().find(is_rollover).unwrap();
     let mail = sent(&Letter::Notice(main_notice(kind)), Mark::Real).await;
-    let english =
-        "Your change at 22:14 in session S2-2023-06-10 was not carried forward: password changed.";
+    let english = "A change at 22:14 in session S2-2023-06-10 was discarded: password changed.";
     assert!(mail.contains(english), "{mail}");
-    assert!(mail.contains("Your change at 22:15"), "{mail}");
+    assert!(mail.contains("A change at 22:15"), "{mail}");
     assert!(mail.contains("Use your earlier password"), "{mail}");
     assert!(mail.contains("請使用你原有的密碼"), "{mail}");
 }

@@ -39,6 +39,7 @@ mail-month =
 mail-zone = { $place } time
 mail-zone-hong-kong = Hong Kong time
 mail-drill-warning = DRILL: changes made in this session are discarded afterwards.
+mail-welcome-warning = This account is discarded too, with anything that you set up, and no e-mail will follow. If you need it afterwards, ask your administrator to create it again.
 mail-removal-warning = DRILL: other changes made in this session are discarded afterwards, but this removal is repeated, and so stays (except in a shadow drill).
 mail-drill = DRILL
 mail-login-subject = Your code to log in
@@ -57,7 +58,7 @@ notice-questions = If you have any questions, contact { $support }.
 notice-unexpected = If you did not expect this, contact { $support } immediately.
 notice-subject-failed-logins = Failed logins
 notice-subject-held = Some of your access is on hold
-notice-subject-discarded = A change was not carried forward
+notice-subject-discarded = A change was discarded
 notice-subject-stolen = Your account was reported stolen
 notice-subject-requests = Requests are waiting for you
 notice-subject-reminder = Set up two-factor authentication
@@ -152,13 +153,13 @@ notice-now-suspended = Your account is suspended, so you cannot log in.
 notice-now-firm-suspended = Your firm is suspended, so you cannot log in.
 notice-now-repeated = Some access that was removed in that session stays removed. A separate notice describes it.
 notice-now-set-up-again = Your account is as it was before that session. Set up two-factor authentication again on the login page.
-notice-now-old-password = Use your earlier password. All other settings are also as they were before that session.
+notice-now-old-password = Use your earlier password. If you have forgotten it, choose "Forgot your password?" on the login page, or ask your administrator or support to reset it. All other settings are also as they were before that session.
 notice-now-unchanged = Your account is as it was before that session.
 notice-change-other = account changed
-notice-discarded = Your change at { $time } in session { $session } was not carried forward: { $change }.
+notice-discarded = A change at { $time } in session { $session } was discarded: { $change }.
 notice-discarded-addition = That authenticator no longer works. Add it again if you need it.
 notice-discarded-removal = If you had that authenticator before the session, it works again. If it is lost, remove it again under "My account", or ask your administrator to revoke it.
-notice-discarded-replacement = The new authenticator no longer works. Use the one that you had before, such as the earlier entry in your app. If that is gone, use a recovery code or ask your administrator for a reset.
+notice-discarded-replacement = The new authenticator no longer works. Use the one that you had before, such as the earlier entry in your app.
 
 ## The next step of a person who has a new account, or who waits for a code that is not mailed.
 
@@ -183,16 +184,16 @@ notice-step-set-password = Your password was already reset or was not moved here
 notice-step-set-up-authenticator =
     Your account has a password, but no authenticator yet. Choose "Set up two-factor authentication" on the login page. You will get an activation code by e-mail, and you also need your password.
     If you have forgotten it, ask your administrator or support to reset your password and all authenticators.
-notice-step-log-in =
-    Your account is already set up, so it needs no activation code. Log in with your password and your authenticator.
-    If you have a new phone, or have lost your phone or key, log in with your password, open "Having trouble?" and use a recovery code. If you have none, ask your administrator or support to reset your authenticators.
-    If you have forgotten your password, choose "Forgot your password?".
-notice-step-use-device =
-    Your account does not have codes by e-mail. Use the code from your app, or your passkey.
-    If you have a new phone, or have lost your phone or key, log in with your password, open "Having trouble?" and use a recovery code. If you have none, ask your administrator or support to reset your authenticators.
-notice-step-recover = Your last authenticator was removed, or your codes are locked. A passkey that is still registered works. Otherwise, log in with your password, open "Having trouble?" and use a recovery code. If you have none, ask your administrator or support to reset your authenticators.
+notice-step-log-in = Your account is already set up, so it needs no activation code. Log in with your password and your authenticator. If you have forgotten your password, choose "Forgot your password?".
+notice-step-use-device = Your account does not have codes by e-mail. Use the code from your app, or your passkey.
+notice-step-recover = Your last authenticator was removed, or your codes are locked. A passkey that is still registered works.
 notice-step-ask-for-reset = Your password cannot be reset by e-mail. If you have a passkey, try it under "Forgot your password?". Otherwise, ask your administrator or support to reset your password, and then choose "Set up two-factor authentication" on the login page.
 notice-step-wait-for-limit = Your account has had its codes for this hour. The last activation code works until the time in its e-mail. Otherwise, try again in an hour, or use another authenticator.
 notice-step-wait-for-address = This e-mail address was registered recently, and gets codes only after a waiting period, usually a day. Try again then. Your administrator or support can tell you when it ends.
 notice-step-use-other-page = It was requested on the wrong page: users and administrators each have their own login page. Open yours, and request the code there.
 notice-step-ask-for-access = Your account cannot be used at the moment, because it is suspended or on hold, or your firm is. Ask your administrator or support.
+notice-step-lost-recover = If none of your authenticators works, for example on a new phone, log in with your password, open "Having trouble?" and use a recovery code. If you have none, ask your administrator or support to reset your authenticators.
+notice-step-lost-reset = If none of your authenticators works, for example on a new phone, ask your administrator or support to reset your authenticators.
+notice-subject-looked-up = The help desk looked up your login
+notice-subject-set-up-again = Set up your account again
+notice-loss-repeated = Your password or an authenticator was reported as lost or compromised, or both were reset. A drill or an outage ({ $session }) then discarded that change, with any new password or authenticator. To keep the old ones from working again, your password, your recovery codes and all your authenticators were revoked. Delete any entry for this account from your app, and choose "Set up two-factor authentication" on the login page.

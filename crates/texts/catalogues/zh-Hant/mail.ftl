@@ -24,6 +24,7 @@ mail-month = { $number }
 mail-zone = { $place } 時間
 mail-zone-hong-kong = 香港時間
 mail-drill-warning = 演習：在本節作出的變更不會保留。
+mail-welcome-warning = 此帳戶連同你所作的設定亦會被捨棄，屆時不會另行通知。如其後仍有需要，請要求管理員再次開立。
 mail-removal-warning = 演習：在本節作出的其他變更不會保留，但此項移除會於其後再次執行，因此會保留（影子演習除外）。
 mail-drill = 演習
 mail-login-subject = 登入驗證碼
@@ -42,7 +43,7 @@ notice-questions = 如有查詢，請聯絡：{ $support }。
 notice-unexpected = 如你不知悉此事，請立即聯絡：{ $support }。
 notice-subject-failed-logins = 登入失敗通知
 notice-subject-held = 帳戶待覆核通知
-notice-subject-discarded = 變更不獲保留通知
+notice-subject-discarded = 變更已被捨棄
 notice-subject-stolen = 帳戶被盜用通知
 notice-subject-requests = 有申請待你審批
 notice-subject-reminder = 請設定雙重身份驗證
@@ -137,13 +138,13 @@ notice-now-suspended = 你的帳戶已被暫停使用，不能登入。
 notice-now-firm-suspended = 你所屬的機構已被暫停，你不能登入。
 notice-now-repeated = 於該節被取消的部分權限仍然無效，詳情請參閱另一份通知。
 notice-now-set-up-again = 你的帳戶與該節之前相同。請於登入頁面重新設定雙重身份驗證。
-notice-now-old-password = 請使用你原有的密碼；其他設定亦與該節之前相同。
+notice-now-old-password = 請使用你原有的密碼。如已忘記，請在登入頁面選擇「忘記密碼？」，或要求管理員或支援人員重設。其他設定亦與該節之前相同。
 notice-now-unchanged = 你的帳戶與該節之前相同。
 notice-change-other = 更改帳戶
-notice-discarded = 你於 { $session } 節 { $time } 作出的變更不獲保留：{ $change }。
+notice-discarded = 於 { $session } 節 { $time } 作出的變更已被捨棄：{ $change }。
 notice-discarded-addition = 該驗證器已失效，如有需要請重新新增。
 notice-discarded-removal = 如該驗證器在該節之前已存在，現已再次生效。如已遺失，請於「我的帳戶」再次移除，或請管理員將其撤銷。
-notice-discarded-replacement = 新的驗證器已失效，請使用你原有的驗證器，例如應用程式中的原有項目。如已不存在，請使用復原碼或要求管理員重設。
+notice-discarded-replacement = 新的驗證器已失效，請使用你原有的驗證器，例如應用程式中的原有項目。
 
 ## The next step of a person who has a new account, or who waits for a code that is not mailed.
 
@@ -168,16 +169,16 @@ notice-step-set-password = 你的密碼已被重設或未有遷移，因此「�
 notice-step-set-up-authenticator =
     你的帳戶有密碼，但尚未有驗證器。請在登入頁面選擇「設定雙重身份驗證」。你會收到載有啟動碼的電郵，亦需要你的密碼。
     如已忘記密碼，請要求管理員或支援人員重設你的密碼及所有驗證器。
-notice-step-log-in =
-    你的帳戶已完成設定，毋須啟動碼。請以密碼及驗證器登入。
-    如你更換了電話，或遺失了電話或安全密鑰，請以密碼登入，開啟「遇到問題？」並使用復原碼。如沒有復原碼，請要求管理員或支援人員重設你的驗證器。
-    如已忘記密碼，請選擇「忘記密碼？」。
-notice-step-use-device =
-    你的帳戶沒有設定電郵驗證碼。請使用應用程式的驗證碼或通行密鑰。
-    如你更換了電話，或遺失了電話或安全密鑰，請以密碼登入，開啟「遇到問題？」並使用復原碼。如沒有復原碼，請要求管理員或支援人員重設你的驗證器。
-notice-step-recover = 你的最後一個驗證器已被移除，或驗證碼已被鎖定。仍有登記的通行密鑰可以使用；否則請以密碼登入，開啟「遇到問題？」並使用復原碼。如沒有復原碼，請要求管理員或支援人員重設你的驗證器。
+notice-step-log-in = 你的帳戶已完成設定，毋須啟動碼。請以密碼及驗證器登入。如已忘記密碼，請選擇「忘記密碼？」。
+notice-step-use-device = 你的帳戶沒有設定電郵驗證碼。請使用應用程式的驗證碼或通行密鑰。
+notice-step-recover = 你的最後一個驗證器已被移除，或驗證碼已被鎖定。仍有登記的通行密鑰可以使用。
 notice-step-ask-for-reset = 你的密碼不能以電郵重設。如有通行密鑰，可在「忘記密碼？」嘗試使用；否則請要求管理員或支援人員重設你的密碼，再在登入頁面選擇「設定雙重身份驗證」。
 notice-step-wait-for-limit = 你的帳戶已達本小時的驗證碼上限。最後一個啟動碼在其電郵所示時間前仍然有效；否則請一小時後再試，或使用其他驗證器。
 notice-step-wait-for-address = 此電郵地址最近才登記，須待等候期（一般為一天）過後才會收到驗證碼，請屆時再試。管理員或支援人員可告知等候期何時結束。
 notice-step-use-other-page = 索取時使用了錯誤的頁面：用戶及管理員各有其登入頁面。請開啟你的登入頁面，再在該處索取。
 notice-step-ask-for-access = 由於你的帳戶或所屬公司已被暫停或暫緩，你的帳戶目前不能使用。請聯絡管理員或支援人員。
+notice-step-lost-recover = 如你沒有可用的驗證器（例如更換了電話），請以密碼登入，開啟「遇到問題？」並使用復原碼。如沒有復原碼，請要求管理員或支援人員重設你的驗證器。
+notice-step-lost-reset = 如你沒有可用的驗證器（例如更換了電話），請要求管理員或支援人員重設你的驗證器。
+notice-subject-looked-up = 支援人員查閱了你的登入紀錄
+notice-subject-set-up-again = 請重新設定你的帳戶
+notice-loss-repeated = 你的密碼或驗證器曾被報告為遺失或外洩，或兩者均被重設。該更改連同任何新密碼或驗證器，其後因演習或故障（{ $session }）而被捨棄。為免舊的再次生效，你的密碼、復原碼及所有驗證器已被撤銷。請刪除應用程式中此帳戶的所有項目，再在登入頁面選擇「設定雙重身份驗證」。

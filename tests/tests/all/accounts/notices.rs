@@ -10,7 +10,7 @@ use tests::cluster::{settled, until};
 use tests::{By, Cluster, Person};
 use tidemark::render::refusal::fact;
 
-const CARD_CHANGED: &str = "The password of your smartcard login was changed.";
+const CARD_CHANGED: &str = "Your smartcard password was changed.";
 const CHANGED: &str = "The password of your account was changed.";
 const SUSPENDED: &str = "Your account was suspended.";
 
@@ -68,10 +68,10 @@ async fn user_is_emailed_about_a_branch_change_and_again_when_rollover_discards_
     cluster.closed().await;
     cluster.rolled_over(Answer::Waive).await;
     for person in [&CHAN, &WONG] {
-        let discarded = cluster.notice(person, "was not carried forward").await;
+        let discarded = cluster.notice(person, "was discarded").await;
         assert!(!discarded.drill, "{}", discarded.text);
         assert!(
-            discarded.text.contains("Your change at 22:"),
+            discarded.text.contains("A change at 22:"),
             "{}",
             discarded.text
         );
@@ -89,7 +89,7 @@ async fn user_is_emailed_about_a_branch_change_and_again_when_rollover_discards_
         assert!(!discarded.text.contains("://"), "S29: {}", discarded.text);
     }
     // A user with no change on the branch gets no such notice.
-    assert!(cluster.notices(&TAM, "not carried forward").is_empty());
+    assert!(cluster.notices(&TAM, "was discarded").is_empty());
     wait_until_branch_dropped(&cluster).await;
     wait_until_all_mailed(&cluster).await;
     cluster.end().await;
@@ -181,7 +181,7 @@ async fn branch_is_deleted_only_after_its_notification_emails_are_sent() {
     settled(|| cluster.preview()).await.unwrap();
     cluster.rolled_over(Answer::Waive).await;
     // East mails the main line's notice, while the branch's notice is still pending.
-    let discarded = cluster.notice(&CHAN, "was not carried forward").await;
+    let discarded = cluster.notice(&CHAN, "was discarded").await;
     assert!(!discarded.drill);
     assert!(cluster.notices(&CHAN, CARD_CHANGED).is_empty());
     for node in 4..=6 {
@@ -232,7 +232,7 @@ async fn mail_outage_across_a_rollover_loses_no_notification_of_the_branch_or_th
         cluster.mail_is_up_at(node);
     }
     assert!(cluster.notice(&CHAN, CARD_CHANGED).await.drill);
-    let forgotten = cluster.notice(&CHAN, "was not carried forward").await;
+    let forgotten = cluster.notice(&CHAN, "was discarded").await;
     assert!(!forgotten.drill, "{}", forgotten.text);
     assert!(!cluster.notice(&NG, SUSPENDED).await.drill);
     wait_until_branch_dropped(&cluster).await;

@@ -418,7 +418,7 @@ async fn a_repeated_and_a_waived_suspension_each_get_one_mail_with_the_outcome()
     let repeated = only_notice(&cluster, &LAU).await;
     assert!(repeated.contains("account was suspended"), "{repeated}");
     let waived = only_notice(&cluster, &TAM).await;
-    assert!(waived.contains("not carried forward"), "{waived}");
+    assert!(waived.contains("was discarded"), "{waived}");
     assert!(waived.contains("Your account is as it was"), "{waived}");
     assert!(!waived.contains("earlier password"), "{waived}");
     cluster.end().await;
@@ -436,6 +436,6 @@ async fn a_held_account_is_shown_and_mailed_as_held() {
     }
     let mail = only_notice(&cluster, &LAU).await;
     assert!(mail.contains("Some of your access is on hold"), "{mail}");
-    assert!(!mail.contains("not carried forward"), "{mail}");
+    assert!(!mail.contains("was discarded"), "{mail}");
     cluster.end().await;
 }

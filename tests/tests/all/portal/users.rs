@@ -86,7 +86,7 @@ async fn portal_warns_during_a_drill_that_changes_will_be_discarded() {
     site.cluster.sets_up_app(&WONG).await;
     let at_primary = site.logged_in(&WONG).await;
     let form = at_primary.get("/account/password").await;
-    for warning in ["secondary-banner", "stays revoked"] {
+    for warning in ["secondary-banner", "lost-on-branch"] {
         assert!(!form.body.contains(warning), "{form:#?}");
     }
 
@@ -104,7 +104,7 @@ async fn portal_warns_during_a_drill_that_changes_will_be_discarded() {
             .assert_has("will not be carried forward");
     }
     let form = browser.get("/account/password").await;
-    form.assert_has("the old one stays revoked after this session");
+    form.assert_has("old and new, are revoked after this session");
     let change = [
         ("current_password", OTP),
         ("new_password", OTP_S2),

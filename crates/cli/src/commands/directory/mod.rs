@@ -16,6 +16,16 @@ fn parent(participant: Option<&str>) -> String {
     format!("participants/{}", participant.unwrap_or("-"))
 }
 
+/// Returns a response's notice, unless it only confirms that the change is carried forward.
+fn warning(notice: &str) -> &str {
+    let usual = texts::ApiTexts::get(texts::Language::english()).carried_forward;
+    if notice.starts_with(usual) {
+        ""
+    } else {
+        notice
+    }
+}
+
 /// Adds the next step to a rejection that is about who may change an account.
 fn with_next_step(failure: Failure) -> Failure {
     let next = match failure.reason.as_deref() {

@@ -24,7 +24,7 @@ pub enum Helper {
 macro_rules! causes {
     ($($name:ident => $helper:ident,)*) => {
         /// The outcome of an attempt or its mail, or an obstacle. Audit records store the names.
-        /// Those after `Other` need rules version 7, or are derived during a look-up.
+        /// Those after `Other` need rules version 7, and `later_causes` stores them.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
         #[allow(missing_docs, reason = "the catalogues explain each, as `why-NAME` and `fix-NAME`")]
         pub enum Cause {
@@ -182,6 +182,34 @@ causes! {
     NewerAccount => Person,
     NewerChange => PersonOrAdministrators,
     ShadowCopyOutdated => Person,
+    LossRepeated => PersonOrAdministrators,
+    SuspensionRepeated => Administrators,
+    DiscardedRequest => Administrators,
+    RequestWaiting => Administrators,
+    SetUpAbandoned => PersonOrAdministrators,
+    AddressIsNoLoginName => Person,
+}
+
+/// The part of a remedy that depends on the account. A finding's detail has the variant's name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[allow(missing_docs, reason = "the catalogues have each, as `fix-NAME`")]
+pub enum Advice {
+    AlsoCard,
+    AlsoPassword,
+    AlsoSpokenCode,
+    AlsoOtherIssuer,
+    AlsoOperatorIssues,
+    AlsoRecover,
+    AlsoReset,
+    AlsoRequestedReset,
+    AlsoRequestedUnlock,
+    AlsoRequestedResume,
+    AlsoRequestedAddress,
+    AlsoRequestedRole,
+    AlsoRequestedAccount,
+    AlsoRequestedMethod,
+    AlsoRequestedCard,
+    AlsoRequestedLeavingDate,
 }
 
 impl Cause {

@@ -7,7 +7,7 @@
 use std::cmp::Reverse;
 
 use super::history::AttemptSummary;
-use super::{Cause, obstacles};
+use super::{Cause, obstacles, remedy};
 use crate::audit::{Kind, Row};
 use crate::auth::factor::{ChannelKind, Method};
 use crate::directory::account::suspension::{self, SuspensionCause};
@@ -15,15 +15,15 @@ use crate::directory::account::{Account, leaving};
 use crate::primitives::id::SessionId;
 use crate::primitives::time::UnixMs;
 use crate::removal::hold::{self, Credential};
-use crate::removal::ledger;
+use crate::removal::{REPEATED, ledger};
 use crate::state::State;
 
-const PASSWORD_FAILURES: [Cause; 3] = [
+pub(super) const PASSWORD_FAILURES: [Cause; 3] = [
     Cause::WrongPassword,
     Cause::WrongCurrentPassword,
     Cause::WrongRecoveryPassword,
 ];
-const AUTHENTICATOR_FAILURES: [Cause; 7] = [
+pub(super) const AUTHENTICATOR_FAILURES: [Cause; 7] = [
     Cause::NoSecondFactor,
     Cause::NoMailedCodes,
     Cause::WrongAppCode,
@@ -32,12 +32,13 @@ const AUTHENTICATOR_FAILURES: [Cause; 7] = [
     Cause::PasskeyOnly,
     Cause::PasskeyUnknown,
 ];
-const MISSING_CREDENTIALS: [Cause; 3] = [
+const MISSING_CREDENTIALS: [Cause; 4] = [
     Cause::NotSetUp,
+    Cause::SetUpAbandoned,
     Cause::PasswordReset,
     Cause::AuthenticatorsReset,
 ];
-const CARD_FAILURES: [Cause; 6] = [
+pub(super) const CARD_FAILURES: [Cause; 6] = [
     Cause::WrongCardPassword,
     Cause::WrongSetUpCardPassword,
     Cause::NoCard,
@@ -89,9 +90,19 @@ pub fn list<'a>(
 ) -> Vec<Discard<'a>> {
     let found = missing.iter().filter_map(|change| {
         let effect = match account {
+            _ if change.row.kind == Kind::ChangeRequested => {
+                is_wanted_request(state, account, change, missing, kept)
+                    .then_some(Cause::DiscardedRequest)
+            }
             None => (change.row.kind == Kind::AccountCreated).then_some(Cause::DiscardedAccount),
             Some(account) if state.is_deleted(account) => None,
+            Some(account) if is_repeated_suspension(state, account, &change.row) => {
+                Some(Cause::SuspensionRepeated)
+            }
             Some(_) if is_superseded(change, missing, kept) => None,
+            Some(account) if account.otp.is_none() && is_repeated_loss(&change.row, kept) => {
+                Some(Cause::LossRepeated)
+            }
             Some(account) => effect(state, account, &change.row),
         };
         effect.map(|effect| Discard { change, effect })
@@ -101,16 +112,73 @@ pub fn list<'a>(
     found.sort_by_key(|one| {
         let row = &one.change.row;
         let is_removal = row.kind == Kind::AuthenticatorRemoved;
-        (is_removal, Reverse((row.at, row.sequence)))
+        let is_request = row.kind == Kind::ChangeRequested;
+        (is_request, is_removal, Reverse((row.at, row.sequence)))
     });
     let mut seen = Vec::new();
     found.retain(|one| {
-        let key = (one.effect, one.change.row.role());
+        let key = (
+            one.effect,
+            one.change.row.role(),
+            remedy::requested_change(&one.change.row),
+        );
         let is_new = !seen.contains(&key);
         seen.push(key);
         is_new
     });
     found
+}
+
+/// Whether nobody decided this request before it was dropped. `missing` has the account's changes.
+#[must_use]
+pub fn is_undecided(request: &MissingChange, missing: &[MissingChange]) -> bool {
+    let wanted = remedy::requested_change(&request.row);
+    // An approval is no change itself, but the requested change follows it.
+    let ends = |other: &MissingChange| {
+        other.history == request.history
+            && other.row.sequence > request.row.sequence
+            && (Some(other.row.kind) == wanted || other.row.facts == request.row.facts)
+    };
+    wanted.is_some() && !missing.iter().any(ends)
+}
+
+/// Whether a dropped request would still be waiting, and nobody has made it again.
+fn is_wanted_request(
+    state: &State,
+    account: Option<&Account>,
+    request: &MissingChange,
+    missing: &[MissingChange],
+    kept: &[Row],
+) -> bool {
+    let wanted = remedy::requested_change(&request.row);
+    let mut later = kept.iter().filter(|row| row.at >= request.since);
+    request.cause != ledger::Cause::MainLine
+        && account.is_none() == (wanted == Some(Kind::AccountCreated))
+        && account.is_none_or(|one| !state.is_deleted(one))
+        && state.header.clock < request.since.plus(state.policy.change_request_life_ms)
+        && is_undecided(request, missing)
+        && !later.any(|row| Some(row.kind) == wanted || remedy::requested_change(row) == wanted)
+}
+
+/// Whether the account is suspended because an operator repeated this record's suspension.
+fn is_repeated_suspension(state: &State, account: &Account, row: &Row) -> bool {
+    row.kind == Kind::AccountSuspended && {
+        let all = suspension::explain(state, account);
+        all.iter().any(|one| one.cause == SuspensionCause::Repeat)
+            && all.iter().any(|one| one.at == row.at)
+    }
+}
+
+/// Whether this is a change of credentials after which a repeat revoked all of them.
+fn is_repeated_loss(row: &Row, kept: &[Row]) -> bool {
+    let is_credential = RESETS.contains(&row.kind)
+        || (matches!(row.kind, Kind::PasswordChanged | Kind::ChannelReplaced)
+            && !is_about_card(row));
+    is_credential
+        && kept.iter().any(|later| {
+            let detail = later.detail.as_deref().unwrap_or_default();
+            later.kind == Kind::OtpRevoked && later.at >= row.at && detail.starts_with(REPEATED)
+        })
 }
 
 /// Whether the serving line has a later change to the same part of the account.
@@ -294,7 +362,10 @@ impl Discard<'_> {
     /// failure. A discarded entry stays in the app, so people still pick it by mistake.
     fn ends_with_login(&self, failure: Cause) -> bool {
         let is_stale_entry = self.effect == Cause::DiscardedApp && failure == Cause::WrongAppCode;
-        EARLIER_WORKS.contains(&self.effect) && !is_stale_entry && failure != Cause::AlreadySetUp
+        let was_unneeded = EARLIER_WORKS.contains(&self.effect)
+            || remedy::requested_change(&self.change.row)
+                .is_some_and(|kind| RESETS.contains(&kind));
+        was_unneeded && !is_stale_entry && failure != Cause::AlreadySetUp
     }
 
     #[allow(
@@ -313,7 +384,12 @@ impl Discard<'_> {
             Cause::DiscardedAuthenticatorHeld => is_authenticator || wants_set_up,
             Cause::DiscardedApp | Cause::DiscardedAuthenticator => is_authenticator,
             Cause::DiscardedCredentials => is_password || is_authenticator,
+            Cause::DiscardedRequest => {
+                remedy::requested_change(row).is_some_and(|kind| remedy::helps(kind, cause))
+            }
+            Cause::SuspensionRepeated => cause == Cause::Suspended,
             Cause::DiscardedSetUp
+            | Cause::LossRepeated
             | Cause::DiscardedNewPassword
             | Cause::DiscardedNewAuthenticator => lacks_credential,
             Cause::DiscardedOnlyAuthenticator => cause == Cause::NoAuthenticator,

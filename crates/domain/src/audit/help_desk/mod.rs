@@ -6,15 +6,17 @@ pub(crate) mod diagnose;
 pub mod discards;
 mod firm_view;
 pub mod history;
+pub mod later_causes;
 pub mod obstacles;
 mod reference;
 pub mod refine;
+pub mod remedy;
 pub mod right;
 pub(crate) mod set_up;
 
 use serde::{Deserialize, Serialize};
 
-pub use cause::{Cause, Helper};
+pub use cause::{Advice, Cause, Helper};
 pub use command::{LOOK_UPS_PER_HOUR_MAX, LookUp, Observation, Reader, Report};
 pub use firm_view::firm_view;
 pub use reference::Reference;

@@ -25,7 +25,13 @@ const CANCELLING: [Kind; 5] = [
 /// Whether `cause` needs the account's records for which `affects_codes` holds.
 #[must_use]
 pub fn needs_records(attempt: &AttemptSummary<'_>) -> bool {
-    matches!(attempt.cause, Cause::NoActivationCode | Cause::NoSpokenCode)
+    matches!(
+        attempt.cause,
+        Cause::NoActivationCode
+            | Cause::NoSpokenCode
+            | Cause::NotSetUp
+            | Cause::AuthenticatorsReset
+    )
 }
 
 /// Whether the record issued, used or cancelled an activation code or a spoken code.
@@ -77,6 +83,13 @@ pub fn cause(state: &State, attempt: &AttemptSummary<'_>, records: &[Row]) -> Ca
                 CodeFate::Expired | CodeFate::OtherPortal => Cause::SpokenCodeExpired,
             })
         }
+        Cause::NotSetUp | Cause::AuthenticatorsReset if row.kind != Kind::ActivationRequested => {
+            // Only a later reset or revocation undoes a set-up that was completed.
+            let mut earlier = records.iter().filter(|one| one.at <= row.at);
+            let last = earlier.find(|one| is_use(one) || CANCELLING.contains(&one.kind));
+            last.filter(|one| one.kind == Kind::InitiationBegun)
+                .map(|_| Cause::SetUpAbandoned)
+        }
         Cause::ResetRefused if matches!(row.verdict, Verdict::Rejected(_)) => {
             (row.kind != Kind::PasswordChanged).then_some(Cause::ResetNotOffered)
         }
@@ -101,7 +114,7 @@ enum CodeFate {
 fn fate(state: &State, at: UnixMs, records: &[Row], issue: Kind) -> Option<CodeFate> {
     let mut found = None;
     for row in records.iter().filter(|row| row.at <= at) {
-        let unmailed = row.attempt.as_ref().and_then(|facts| facts.cause);
+        let unmailed = super::later_causes::cause(row);
         if row.kind != issue {
             // The earliest of these came first after the issue.
             if is_use(row) {

@@ -9,6 +9,7 @@ use super::leaving::{self, LeavingDate};
 use super::{Account, By, Status};
 use crate::audit::{Kind, RepeatReason};
 use crate::primitives::time::UnixMs;
+use crate::removal::ledger;
 use crate::schedule::session::{AccessTarget, MustRepeat, Reply};
 use crate::state::State;
 
@@ -147,7 +148,46 @@ pub fn explain(state: &State, account: &Account) -> Vec<Suspension> {
             add(&mut all, theft, false);
         }
     }
+    add_original(state, account, &mut all);
     all
+}
+
+/// Puts the dropped suspension before its repeat, for as long as its must-repeat item is kept.
+fn add_original(state: &State, account: &Account, all: &mut Vec<Suspension>) {
+    let Some(repeat) = all.pop_if(|one| one.cause == SuspensionCause::Repeat) else {
+        return;
+    };
+    let own = AccessTarget::Account(account.id.clone());
+    let items = state.items.iter().filter(|item| {
+        item.change.of == own
+            && item.reply == Some(Reply::Repeated)
+            && item.change.at <= repeat.at
+            && !item.change.has_namesake(state)
+    });
+    // The repeat of a deletion, or of a compromised address, suspends too.
+    let suspending = items.filter(|item| {
+        matches!(
+            item.change.kind,
+            RepeatReason::Suspension | RepeatReason::Deletion | RepeatReason::EmailCompromised
+        )
+    });
+    let original = suspending
+        .max_by_key(|item| item.change.at)
+        .and_then(|item| {
+            let (change, by) = (&item.change, author(&item.change.by)?);
+            let history = ledger::history(state, &item.history);
+            let is_session = history.is_none_or(|one| one.cause == ledger::Cause::Branch);
+            let place = if is_session { "in session" } else { "before" };
+            let reason = format!("{} {place} {}", change.describe(), item.history);
+            Some(Suspension::new(
+                SuspensionCause::Decision,
+                change.at,
+                &by,
+                &reason,
+            ))
+        });
+    all.extend(original);
+    all.push(repeat);
 }
 
 /// Finds the reasons for a suspension from before rules version 7. A review lasts until 30 days

@@ -148,6 +148,19 @@ fn notice(
     })
 }
 
+/// Gives the reason in the notice of a revocation that this log entry has just repeated.
+pub(crate) fn explain_revocation(state: &mut State, account: &AccountId, history: &SessionId) {
+    if !state.rules().mails_next_steps() {
+        return;
+    }
+    // An entry can repeat thousands of removals, so search from the newest notice.
+    let newest = state.outbox.due.iter_mut().rev();
+    let mut own = newest.take_while(|one| one.account == *account);
+    if let Some(staged) = own.find(|one| one.kind == Kind::OtpRevoked) {
+        staged.kind = Kind::LossRepeated(history.clone());
+    }
+}
+
 /// Collects the next batch of accounts to notify from a branch's audit records.
 #[derive(Debug)]
 pub struct BatchCollector {

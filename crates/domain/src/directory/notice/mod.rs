@@ -144,6 +144,8 @@ pub enum Kind {
     NextStep(next_step::NextStep),
     /// A login had the right password, but no code was mailed. Needs rules version 7.
     LoginNextStep(next_step::NextStep),
+    /// Like `OtpRevoked`, to repeat the report of a loss in this history. Needs rules version 7.
+    LossRepeated(SessionId),
 }
 
 impl Kind {
@@ -158,7 +160,7 @@ impl Kind {
             Self::EmailChanged => "email-changed",
             Self::PasswordReset => "password-reset",
             Self::ChannelReset => "channel-reset",
-            Self::OtpRevoked => "otp-revoked",
+            Self::OtpRevoked | Self::LossRepeated(_) => "otp-revoked",
             Self::Suspended => "suspended",
             Self::Resumed => "resumed",
             Self::Deleted => "deleted",

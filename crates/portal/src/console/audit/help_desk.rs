@@ -39,6 +39,8 @@ struct FindingView<'a> {
     why: String,
     fix: String,
     who: &'static str,
+    /// The technical details. A hold's have ids, which mean nothing to a caller.
+    detail: &'a str,
     /// The method, application and end, as far as they apply.
     context: String,
     /// The missing change or the hold, in sentences.
@@ -48,7 +50,7 @@ struct FindingView<'a> {
 impl<'a> FindingView<'a> {
     fn new(v: &Visit, finding: &'a Finding) -> Self {
         let (language, d) = (v.language(), DeskTexts::get(v.language()));
-        let (why, fix) = language.explain_cause(&finding.cause);
+        let (why, fix, detail) = language.explain_finding(&finding.cause, &finding.detail);
         let mut context = Vec::from_iter(match finding.method() {
             Method::Otp => Some(d.by_two_factors.to_owned()),
             Method::Smartcard => Some(d.by_card.to_owned()),
@@ -75,6 +77,7 @@ impl<'a> FindingView<'a> {
             why,
             fix,
             who,
+            detail: if finding.hold.is_some() { "" } else { detail },
             context: language.sentences(&context),
             background: match (&finding.change, &finding.hold) {
                 (Some(change), _) => origin(v, change),
@@ -84,12 +87,12 @@ impl<'a> FindingView<'a> {
         }
     }
 
-    /// The technical details. A hold's have ids, which mean nothing to a caller.
-    fn detail(&self) -> &str {
-        self.finding
-            .hold
-            .as_ref()
-            .map_or(&self.finding.detail, |_| "")
+    /// Whether this obstacle would only repeat the description of the latest attempt.
+    fn repeats(&self, attempts: &[AttemptView<'_>]) -> bool {
+        let latest = attempts.first().and_then(|one| one.findings.first());
+        latest.is_some_and(|shown| shown.finding.cause == self.finding.cause)
+            && self.finding.end_time.is_none()
+            && self.finding.hold.is_none()
     }
 }
 

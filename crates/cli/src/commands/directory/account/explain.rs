@@ -77,17 +77,17 @@ fn held(hold: &AccountHold) -> String {
     format!("{access}, removed at {time} ({})", hold.history)
 }
 
-/// The description and the remedy.
-fn words(finding: &Finding) -> (String, String) {
+/// The description, the remedy and the technical details.
+fn words(finding: &Finding) -> (String, String, &str) {
     let english = Language::english();
-    let (why, fix) = english.explain_cause(&finding.cause);
+    let (why, fix, detail) = english.explain_finding(&finding.cause, &finding.detail);
     let mut sentences = vec![why];
     sentences.extend(finding.change.as_ref().map(origin));
-    (english.sentences(&sentences), fix)
+    (english.sentences(&sentences), fix, detail)
 }
 
 fn finding_document(finding: &Finding) -> Value {
-    let (why, fix) = words(finding);
+    let (why, fix, detail) = words(finding);
     let change = finding.change.as_ref().map(|change| {
         json!({
             "history": change.history, "role": change.role,
@@ -97,7 +97,7 @@ fn finding_document(finding: &Finding) -> Value {
     json!({
         "cause": finding.cause, "description": why, "remedy": fix,
         "who": helper(finding).map(|(key, _)| key), "method": method(finding),
-        "application": finding.application, "until": until(finding), "detail": finding.detail,
+        "application": finding.application, "until": until(finding), "detail": detail,
         "change": change,
     })
 }
@@ -122,7 +122,7 @@ fn document(found: &ExplainLoginResponse) -> Value {
 }
 
 fn finding_lines(finding: &Finding) -> Vec<String> {
-    let (why, fix) = words(finding);
+    let (why, fix, detail) = words(finding);
     let until = until(finding).unwrap_or_default();
     let login = match finding.method() {
         Method::Otp => "two-factor login",
@@ -132,7 +132,7 @@ fn finding_lines(finding: &Finding) -> Vec<String> {
     // A hold's own description has ids, which mean nothing to a caller.
     let (label, detail) = match &finding.hold {
         Some(hold) => ("on hold", held(hold)),
-        None => ("detail", finding.detail.clone()),
+        None => ("detail", detail.to_owned()),
     };
     let facts = [
         ("method", login),
@@ -191,6 +191,25 @@ fn rule_lines(found: &ExplainLoginResponse, chosen: Option<&str>) -> Vec<String>
     vec![hint]
 }
 
+/// The obstacles, with one short line for the one that the latest attempt has described.
+fn obstacle_lines(found: &ExplainLoginResponse) -> Vec<String> {
+    let latest = found.attempts.first().and_then(|one| one.result.as_ref());
+    let lines = |one: &Finding| {
+        if latest.is_some_and(|shown| shown.cause == one.cause)
+            && one.end_time.is_none()
+            && one.hold.is_none()
+        {
+            vec![format!(
+                "  {}",
+                DeskTexts::get(Language::english()).still_applies
+            )]
+        } else {
+            finding_lines(one)
+        }
+    };
+    found.obstacles.iter().flat_map(lines).collect()
+}
+
 fn text(found: &ExplainLoginResponse, application: Option<&str>) -> String {
     let d = DeskTexts::get(Language::english());
     let has_account = !found.account.is_empty();
@@ -212,12 +231,13 @@ fn text(found: &ExplainLoginResponse, application: Option<&str>) -> String {
     section(
         d.happened,
         attempts.next().unwrap_or_default(),
-        Some(d.no_attempts),
+        // The attempts with a user id that no account has are not all found.
+        (!found.title.is_empty() || found.missing_changes.is_empty()).then_some(d.no_attempts),
     );
     section(d.missing_changes, all(&found.missing_changes), None);
     section(
         d.obstacles,
-        all(&found.obstacles),
+        obstacle_lines(found),
         (!found.title.is_empty()).then_some(d.no_obstacles),
     );
     section(d.rules, rule_lines(found, application), None);

@@ -7,6 +7,7 @@ use super::person_args::AccountChange;
 use super::shown::{find, row, show_to};
 use crate::args::{Change, Confirm};
 use crate::commands::confirmed;
+use crate::commands::directory::warning;
 use crate::exit::Failure;
 use crate::operator::Operator;
 use crate::render::Output;
@@ -93,6 +94,8 @@ impl<'a> AccountFlow<'a> {
         let document = serde_json::json!({
             "act": was, "account": account.name, "notice": notice,
         });
-        output.data(&document, || format!("{was} {}\n{notice}", account.name))
+        output.data(&document, || {
+            format!("{was} {}\n{}", account.name, warning(notice))
+        })
     }
 }

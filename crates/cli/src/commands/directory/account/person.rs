@@ -23,6 +23,7 @@ use crate::commands::directory::account::person_args::{
     AccountChange, AccountCommand, CardSecret, ConditionalChange, Create, Delete, Method,
     RegisterCard, RemoveRole, Rename, Replace, RevokeAuthenticator, SetEmail, Suspend, Unlock,
 };
+use crate::commands::directory::warning;
 use crate::commands::directory::with_next_step;
 use crate::exit::Failure;
 use crate::operator::Operator;
@@ -267,7 +268,9 @@ async fn issue_code(flags: &AccountChange, output: Output) -> Result<(), Failure
     output.data(&document, || {
         format!(
             "spoken code for {}, to pass on by voice: {}\n{}",
-            flow.account.name, answer.second_half, answer.notice
+            flow.account.name,
+            answer.second_half,
+            warning(&answer.notice)
         )
     })
 }
@@ -352,7 +355,9 @@ async fn request(
         format!(
             "{}\nNothing is changed until another person approves it: tidemark request approve \
              {} --as OPERATOR\n{}",
-            answer.name, answer.name, answer.notice
+            answer.name,
+            answer.name,
+            warning(&answer.notice)
         )
     })
 }

@@ -4,6 +4,7 @@ use proto::admin::v1::{ActReview, ActReviewState, ListActReviewsRequest, ReviewA
 
 use crate::commands::directory::account::args::{Review, Reviews};
 use crate::commands::directory::parent;
+use crate::commands::directory::warning;
 use crate::exit::Failure;
 use crate::operator::{Operator, read_response};
 use crate::render::{Output, Table, subject_cell, wire};
@@ -109,6 +110,6 @@ pub(super) async fn run(flags: &Review, output: Output) -> Result<(), Failure> {
     }
     let document = serde_json::json!({ "act": name, "state": "reviewed", "notice": answer.notice });
     output.data(&document, || {
-        format!("{name} is reviewed\n{}", answer.notice)
+        format!("{name} is reviewed\n{}", warning(&answer.notice))
     })
 }

@@ -11,6 +11,7 @@ use super::person_args::{AccountChange, Suspend};
 use super::shown::find;
 use crate::args::Change;
 use crate::commands::both_lines::BothOutcomes;
+use crate::commands::directory::warning;
 use crate::commands::would;
 use crate::exit::Failure;
 use crate::operator::Operator;
@@ -42,10 +43,8 @@ pub(super) async fn run(flags: &Suspend, output: Output) -> Result<(), Failure> 
     });
     output.data(&document, || {
         let ended = "it is suspended, and has no login, credential or waiting request left";
-        format!(
-            "reported {name} as stolen: {ended}\n{notice}{}",
-            way_back(&steps)
-        )
+        let done = format!("reported {name} as stolen: {ended}\n{}", warning(&notice));
+        format!("{}{}", done.trim_end(), way_back(&steps))
     })
 }
 

@@ -17,6 +17,7 @@ use self::args::Channel;
 pub use self::args::Login;
 use crate::args::Connection;
 use crate::commands::directory::account::shown;
+use crate::commands::directory::warning;
 use crate::commands::interrupt;
 use crate::exit::Failure;
 use crate::operator::mailbox::Mailbox;
@@ -63,7 +64,10 @@ pub async fn run(flags: &Login, output: Output) -> Result<(), Failure> {
             format!("expires  {expires}"),
         ];
         lines.extend(token.map(|token| format!("token    {token}")));
-        lines.extend([response.function_status.clone(), response.notice.clone()]);
+        lines.extend([
+            response.function_status.clone(),
+            warning(&response.notice).to_owned(),
+        ]);
         lines.retain(|line| !line.is_empty());
         lines.join("\n")
     })

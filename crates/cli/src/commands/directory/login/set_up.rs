@@ -11,6 +11,7 @@ use zeroize::Zeroizing;
 
 use super::args::{Channel, Proof};
 use super::{CLIENT_ADDRESS, FrontEnd, failure};
+use crate::commands::directory::warning;
 use crate::exit::Failure;
 
 /// How many passwords the person may propose.
@@ -28,7 +29,9 @@ pub(super) async fn run(
         front.flags.user
     );
     let begun = begin(front, portal, &next).await?;
-    output.note(&begun.notice);
+    if !warning(&begun.notice).is_empty() {
+        output.note(&begun.notice);
+    }
     let mailed = match &begun.authenticator {
         Some(app) => {
             output.note(&format!(

@@ -21,6 +21,7 @@ use crate::commands::both_lines;
 use crate::commands::directory::method::args::{
     Approve, GoLive, Method, OnDay, Set, State, Which, Withdraw,
 };
+use crate::commands::directory::warning;
 use crate::exit::Failure;
 use crate::operator::{Operator, read_response};
 use crate::render::local_time::LocalTime;
@@ -280,7 +281,7 @@ async fn set_for_account(
             });
             output.data(&document, || match dry {
                 true => format!("would switch it off for {account}"),
-                false => format!("switched off for {account}\n{}", answer.notice),
+                false => format!("switched off for {account}\n{}", warning(&answer.notice)),
             })
         }
     }

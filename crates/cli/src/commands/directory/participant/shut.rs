@@ -11,6 +11,7 @@ use proto::operator::v1::SuspendParticipantOnMainLineRequest;
 use super::firm::{fetch, name};
 use super::state;
 use crate::commands::directory::participant::firm_args::{Delete, ParticipantFlags, Suspend};
+use crate::commands::directory::warning;
 use crate::commands::{approved, both_lines, confirmed};
 use crate::exit::Failure;
 use crate::operator::Operator;
@@ -71,7 +72,9 @@ pub(super) async fn suspend(flags: &Suspend, output: Output) -> Result<(), Failu
     let document = serde_json::json!({
         "act": "suspended", "participant": name, "main_line": flags.main_line, "notice": notice,
     });
-    output.data(&document, || format!("suspended {name}\n{notice}"))
+    output.data(&document, || {
+        format!("suspended {name}\n{}", warning(&notice))
+    })
 }
 
 /// The operation to sign, bound to the version of the participant that was shown.

@@ -18,6 +18,7 @@ use crate::args::read_input;
 use crate::commands::already;
 use crate::commands::directory::request::args::{Approve, Decide, List, Request, Show};
 use crate::commands::directory::suspension;
+use crate::commands::directory::warning;
 use crate::exit::Failure;
 use crate::operator::{Operator, read_response};
 use crate::render::wire;
@@ -255,7 +256,9 @@ fn decided(flags: &Decide, state: &str, notice: &str, output: Output) -> Result<
         return output.data(&document, || format!("{name} would be {state}"));
     }
     let document = serde_json::json!({ "request": name, "state": state, "notice": notice });
-    output.data(&document, || format!("{name} is {state}\n{notice}"))
+    output.data(&document, || {
+        format!("{name} is {state}\n{}", warning(notice))
+    })
 }
 
 /// Returns the digest of the request's card password hash, if it has one. Fails if it differs from

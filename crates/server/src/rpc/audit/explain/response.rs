@@ -1,10 +1,11 @@
 //! Builds the parts of an `ExplainLoginResponse`.
 
+use domain::audit::Kind;
 use domain::audit::help_desk::discards::Discard;
 use domain::audit::help_desk::history::AttemptSummary;
-use domain::audit::help_desk::{Cause, Helper, Reader, Reference, obstacles};
+use domain::audit::help_desk::{Advice, Cause, Helper, Reader, Reference, obstacles, remedy};
 use domain::directory::account::{Account, Class};
-use domain::{State, UnixMs};
+use domain::{AccountId, State, UnixMs};
 use proto::account::v1::HeldAccess;
 use proto::audit::v1 as wire;
 
@@ -14,7 +15,29 @@ use crate::convert::account_hold::drop_cause;
 use crate::rpc::audit::detail;
 
 fn finding(cause: Cause, class: Class) -> wire::Finding {
-    let helper = match cause.helper(class) {
+    advised(cause, cause.helper(class), &[])
+}
+
+/// Like `finding`, with the remedy that the account needs now.
+fn fitted(state: &State, account: Option<&Account>, cause: Cause, class: Class) -> wire::Finding {
+    let Some(account) = account else {
+        return finding(cause, class);
+    };
+    let (advice, helper) = remedy::fit(state, account, cause);
+    advised(cause, helper, &advice)
+}
+
+fn request(cause: Cause, class: Class, change: Kind) -> wire::Finding {
+    advised(
+        cause,
+        cause.helper(class),
+        remedy::request_advice(change).as_slice(),
+    )
+}
+
+fn advised(cause: Cause, helper: Helper, advice: &[Advice]) -> wire::Finding {
+    let names = Vec::from_iter(advice.iter().map(|one| format!("{one:?}")));
+    let helper = match helper {
         Helper::Nobody => wire::Helper::Unspecified,
         Helper::Person => wire::Helper::Person,
         Helper::PersonOrAdministrators => wire::Helper::PersonOrAdministrators,
@@ -25,12 +48,25 @@ fn finding(cause: Cause, class: Class) -> wire::Finding {
     wire::Finding {
         cause: cause.name().to_owned(),
         helper: helper.into(),
+        detail: names.join(" "),
         ..Default::default()
     }
 }
 
-fn missing_change(discard: &Discard<'_>) -> wire::Finding {
+fn missing_change(
+    state: &State,
+    account: Option<&Account>,
+    discard: &Discard<'_>,
+) -> wire::Finding {
     let (change, row) = (discard.change, &discard.change.row);
+    let (cause, class) = (discard.cause(), row.class.unwrap_or(Class::User));
+    let mut described = match remedy::requested_change(row) {
+        Some(kind) => request(cause, class, kind),
+        None => fitted(state, account, cause, class),
+    };
+    if cause == Cause::SuspensionRepeated {
+        described.detail = format!("first suspended by {}", row.by);
+    }
     wire::Finding {
         change: Some(wire::MissingChange {
             cause: drop_cause(change.cause).into(),
@@ -39,7 +75,7 @@ fn missing_change(discard: &Discard<'_>) -> wire::Finding {
             drop_time: Some(convert::time(change.since)),
             role: convert::text_or_empty(row.role()),
         }),
-        ..finding(discard.cause(), row.class.unwrap_or(Class::User))
+        ..described
     }
 }
 
@@ -70,15 +106,17 @@ pub(super) fn add_attempts(
             .position(|one| one.explains(summary, account))
     };
     for summary in attempts {
-        let mut described = attempt(state, summary);
+        let mut described = attempt(state, account, summary);
         let discard = explaining(summary).and_then(|position| discards.get(position));
         if let (Some(result), Some(discard)) = (&mut described.result, discard) {
             let wire::Finding {
                 cause,
                 helper,
                 change,
+                detail,
                 ..
-            } = missing_change(discard);
+            } = missing_change(state, account, discard);
+            result.detail = detail;
             (result.cause, result.helper, result.change) = (cause, helper, change);
         }
         response.attempts.push(described);
@@ -90,7 +128,67 @@ pub(super) fn add_attempts(
         .filter(|(position, _)| Some(*position) != shown);
     response
         .missing_changes
-        .extend(others.map(|(_, one)| missing_change(one)));
+        .extend(others.map(|(_, one)| missing_change(state, account, one)));
+}
+
+/// Adds the waiting requests that would help with the latest attempt or an obstacle.
+pub(super) fn add_waiting_requests(
+    response: &mut wire::ExplainLoginResponse,
+    state: &State,
+    account: &Account,
+    latest: Option<Cause>,
+    now: UnixMs,
+) {
+    let obstacles = obstacles::list(state, account, now).into_iter();
+    let rules = obstacles::applications(state, account).map(|(_, cause)| cause);
+    let causes: Vec<_> = obstacles
+        .map(|one| one.cause)
+        .chain(rules)
+        .chain(latest)
+        .collect();
+    let all = state
+        .change_requests()
+        .of_participant(&account.participant, now);
+    for waiting in all.filter(|one| one.account == account.id && one.open(now)) {
+        let kind = waiting.act.kind();
+        let found = request(Cause::RequestWaiting, account.class, kind);
+        if causes.iter().any(|cause| remedy::helps(kind, *cause))
+            && !response.missing_changes.contains(&found)
+        {
+            response.missing_changes.push(found);
+        }
+    }
+}
+
+/// Describes an account whose creation waits for approval, if the reader may see that request.
+pub(super) fn for_requested_account(
+    state: &State,
+    reader: &Reader,
+    id: &AccountId,
+    now: UnixMs,
+) -> Option<wire::ExplainLoginResponse> {
+    let waiting = state.change_requests().iter().find(|one| {
+        reader.sees(&one.participant)
+            && one.account == *id
+            && one.open(now)
+            && one.act.kind() == Kind::AccountCreated
+    })?;
+    let firm = state.participant(&waiting.participant);
+    Some(wire::ExplainLoginResponse {
+        account: convert::account_name(&waiting.participant, waiting.class, id),
+        participant_title: convert::text_or_empty(firm.map(|one| &one.title)),
+        missing_changes: vec![request(
+            Cause::RequestWaiting,
+            waiting.class,
+            Kind::AccountCreated,
+        )],
+        ..Default::default()
+    })
+}
+
+/// The obstacle for a person who was found by an address that is none of their login names.
+pub(super) fn address_is_no_name() -> wire::Finding {
+    finding(Cause::AddressIsNoLoginName, Class::User)
 }
 
 /// Names the account whose creation the serving line lacks, if there is one.
@@ -112,7 +210,11 @@ pub(super) fn for_discarded_account(
     described.unwrap_or_default()
 }
 
-fn attempt(state: &State, summary: &AttemptSummary<'_>) -> wire::LoginAttempt {
+fn attempt(
+    state: &State,
+    account: Option<&Account>,
+    summary: &AttemptSummary<'_>,
+) -> wire::LoginAttempt {
     let AttemptSummary {
         row, facts, cause, ..
     } = *summary;
@@ -126,6 +228,7 @@ fn attempt(state: &State, summary: &AttemptSummary<'_>) -> wire::LoginAttempt {
         .as_deref()
         .filter(|_| cause == Cause::CardInvalid);
     let code = detail::refusal(row).filter(|_| cause == Cause::Other);
+    let described = fitted(state, account, cause, class);
     wire::LoginAttempt {
         time: Some(convert::time(row.at)),
         reference: convert::text_or_empty(facts.reference.as_ref()),
@@ -133,8 +236,8 @@ fn attempt(state: &State, summary: &AttemptSummary<'_>) -> wire::LoginAttempt {
         result: Some(wire::Finding {
             method: row.method.map(convert::method).unwrap_or_default().into(),
             application: convert::text_or_empty(application.map(|one| &one.settings.label)),
-            detail: card.or(code).unwrap_or_default().to_owned(),
-            ..finding(cause, class)
+            detail: card.or(code).unwrap_or(&described.detail).to_owned(),
+            ..described
         }),
         mail: summary.mail.map(|fate| finding(fate, class)),
     }
@@ -170,7 +273,7 @@ pub(super) fn for_account(
         .map(|one| wire::Finding {
             method: one.method.map(convert::method).unwrap_or_default().into(),
             end_time: one.until.map(convert::time),
-            ..finding(one.cause, account.class)
+            ..fitted(state, Some(account), one.cause, account.class)
         });
     let public = &state.policy().institution().applications;
     let rules = obstacles::applications(state, account)

@@ -2,6 +2,8 @@
 
 use domain::audit::help_desk::discards::{self, MissingChange};
 use domain::auth::change::Reason;
+use domain::directory::account::suspension;
+use domain::directory::notice;
 use domain::removal::ledger;
 use domain::schedule::session::Reply;
 
@@ -48,6 +50,15 @@ impl Morning {
             missing,
             start,
         }
+    }
+
+    /// An operator repeats every removal that is on hold.
+    fn repeat(&mut self) {
+        let history = session("S2");
+        let items = ledger::items(&self.world.state, &history, 0);
+        let items = items.map(|item| item.change.sequence).collect();
+        let command = domain::removal::Command::Repeat { history, items };
+        self.world.done(&operator("ann"), Command::Removal(command));
     }
 
     /// Fails a login, and returns the discarded change that explains it.
@@ -168,4 +179,64 @@ fn discarded_resume_does_not_explain_a_later_suspension() {
     let suspended = morning.world.suspend(&operator("ann"), None, "AU1");
     assert!(is_done(&suspended.result));
     assert_eq!(morning.explain("AU1", PASSWORD), None);
+}
+
+#[test]
+fn repeated_loss_is_named_at_the_desk_and_in_the_notice() {
+    let mut morning = Morning::after(false, |branch| {
+        change_password(branch, Reason::LostOrCompromised)
+    });
+    morning.repeat();
+    let mailed = Vec::from_iter(
+        morning
+            .world
+            .state
+            .outbox()
+            .iter()
+            .map(|one| one.kind.clone()),
+    );
+    assert!(mailed.contains(&notice::Kind::LossRepeated(session("S2"))));
+    assert!(!mailed.contains(&notice::Kind::OtpRevoked));
+    assert_eq!(morning.explain("AU1", "new"), Some(Cause::LossRepeated));
+}
+
+#[test]
+fn repeated_suspension_keeps_its_author_and_session() {
+    let mut morning = Morning::after(false, |branch| {
+        let token = branch.card_token("AD1");
+        assert!(is_done(
+            &branch.suspend(&front(), Some(token), "AU1").result
+        ));
+    });
+    morning.repeat();
+    let state = &morning.world.state;
+    let all = suspension::explain(state, state.account(&id("AU1")).unwrap());
+    assert_eq!(
+        all[0].by,
+        domain::directory::account::By::Account(id("AD1"))
+    );
+    assert!(all[0].reason.contains("in session S2"), "{all:?}");
+    assert_eq!(
+        morning.explain("AU1", PASSWORD),
+        Some(Cause::SuspensionRepeated)
+    );
+}
+
+#[test]
+fn unapproved_request_explains_only_the_failure_that_it_would_have_ended() {
+    let mut morning = Morning::after(true, |branch| {
+        let token = Some(branch.card_token("AD1"));
+        let (_, made) = branch.make_for(
+            &front(),
+            token,
+            "AU1",
+            (Change::ResetChannel, Reason::Routine),
+        );
+        assert!(is_done(&made.result), "{made:?}");
+    });
+    assert_eq!(
+        morning.explain("AU1", PASSWORD),
+        Some(Cause::DiscardedRequest)
+    );
+    assert_eq!(morning.explain("AU1", "wrong"), None);
 }

@@ -1,5 +1,7 @@
 //! The cause of each refusal in a set-up or a recovery.
 
+use domain::audit::help_desk::{Advice, remedy};
+
 use super::*;
 
 /// `AU2` has no card and is not set up, so it needs both codes.
@@ -22,7 +24,13 @@ fn enter(world: &mut World, code_matched: bool, second: SecondProof) -> Cause {
     };
     let outcome = world.submit(&front(), Command::Initiation(begin));
     assert_eq!(outcome.result, WRONG);
-    let seen = firm_view(world.rows.last().unwrap()).unwrap();
+    let stored = world.rows.last().unwrap();
+    // Release 0.4.0's verifier knows only the causes up to `Other`.
+    let cause = stored.attempt.as_ref().unwrap().cause.unwrap();
+    let mut released = Cause::ALL.iter().take_while(|one| **one != Cause::Other);
+    assert!(released.any(|one| *one == cause), "{cause:?}");
+    let seen = firm_view(stored).unwrap();
+    assert_eq!(seen.detail, None);
     assert_eq!(seen.attempt.unwrap().cause, Some(Cause::ProofRejected));
     refined(world, "AU2")
 }
@@ -136,4 +144,39 @@ fn rules_version_6_records_no_cause_of_a_set_up_and_mails_no_advice() {
     world.request_activation("AU1");
     assert_eq!(world.rows.last().unwrap().attempt, None);
     assert_eq!(take_notices(&mut world), []);
+}
+
+#[test]
+fn remedy_names_the_proof_that_the_account_needs() {
+    let fit = |world: &World| {
+        let account = world.state.account(&id("AU2")).unwrap();
+        remedy::fit(&world.state, account, Cause::NotSetUp)
+    };
+    let with_card = fit(&World::in_session_1());
+    assert_eq!(with_card, (vec![Advice::AlsoCard], Helper::Person));
+    let (advice, helper) = fit(&joiner());
+    assert_eq!(
+        (advice[0], helper),
+        (Advice::AlsoSpokenCode, Helper::Administrators)
+    );
+}
+
+#[test]
+fn login_after_an_unfinished_set_up_names_it() {
+    let world = &mut World::in_session_1();
+    world.begin_login("AU2", OtpOnline, PASSWORD);
+    assert_eq!(refined(world, "AU2"), Cause::NotSetUp);
+    let login = [world.rows.last().unwrap().clone()];
+    let begun = domain::audit::Row {
+        kind: Kind::InitiationBegun,
+        ..login[0].clone()
+    };
+    let reset = domain::audit::Row {
+        kind: Kind::OtpRevoked,
+        ..login[0].clone()
+    };
+    let attempt = history::summarise(&login, None, world.now)[0];
+    let cause = |records: &[_]| refine::cause(&world.state, &attempt, records);
+    assert_eq!(cause(std::slice::from_ref(&begun)), Cause::SetUpAbandoned);
+    assert_eq!(cause(&[reset, begun]), Cause::NotSetUp);
 }
