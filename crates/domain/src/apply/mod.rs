@@ -18,7 +18,7 @@ use crate::apply::outcome::{Answer, Outcome, Rejection};
 use crate::apply::request::{ExecutedRequest, RequestLookup, RequestStatus};
 use crate::audit::access::recorder::AccessBefore;
 use crate::audit::disruption::{self, ServiceBefore};
-use crate::audit::help_desk::{Attempt, Reference, diagnose};
+use crate::audit::help_desk::{Attempt, Reference, diagnose, later_causes};
 use crate::audit::{self, Event, Kind, Verdict};
 use crate::auth::token::TokenId;
 use crate::auth::{change, initiation, login, token};
@@ -437,6 +437,10 @@ fn record(
             true => (&Verdict::Done, None),
             false => (&verdict, address),
         };
+        let mut detail = event.detail;
+        if has_attempt {
+            later_causes::store(&mut attempt, verdict, &mut detail);
+        }
         let row = audit::Row {
             sequence: state.header.audit.sequence,
             previous: state.header.audit.hash,
@@ -453,7 +457,7 @@ fn record(
             portal: event.portal,
             method: event.method,
             repeat: event.repeat,
-            detail: event.detail,
+            detail,
             access: event.access.map(Box::new),
             approval: approval.take().cloned().map(Box::new),
             approved: event.approved.filter(|_| done).map(Box::new),

@@ -92,7 +92,7 @@ async fn set_up_survives_an_error_on_every_page_and_ends_at_the_login_where_it_b
     let login = browser.get("/login?option=ccms-otp-reports").await;
     let url = login.between("id=\"first-time\" href=\"", "\"");
     let (form, mailed) = request_code(&site, &browser, url, &WONG).await;
-    assert!(mail_with(&site, &mailed).contains("your smartcard or its password"));
+    assert!(mail_with(&site, &mailed).contains("your smartcard or your smartcard password"));
 
     let form = enter_code(&browser, &form, "AAAAA-AAAAA").await;
     form.assert_error("activation_code", "10 letters and digits");

@@ -42,7 +42,7 @@ fn everybody_logs_in_at_once_and_again_after_the_clock_has_moved() {
     }
     let mail = dev.expect("GET /people/IVAN/mail", 200);
     assert_eq!(mail["to"], "ivan@dev.example");
-    assert!(text(&mail["subject"]).contains("密碼"), "{mail}");
+    assert!(text(&mail["subject"]).contains("驗證碼"), "{mail}");
     dev.expect("POST /people/NOBODY/code", 404);
 
     // Each login spends a code, so the clock must move.

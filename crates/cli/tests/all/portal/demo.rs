@@ -162,7 +162,7 @@ fn a_password_changed_at_the_secondary_is_gone_on_the_next_business_day() {
     // A login does not reveal which factor was wrong, but this form does.
     visitor.change_password(NEW_PASSWORD, "kites above the reservoir");
     assert!(
-        visitor.portal.page.contains("notice bad"),
+        visitor.portal.page.contains("not your current password"),
         "{}",
         visitor.portal.page
     );

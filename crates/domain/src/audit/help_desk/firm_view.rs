@@ -3,6 +3,7 @@
 //! An administrator could otherwise try a colleague's password, and read whether it was right. The
 //! help desk gives that verdict instead, because its look-up notifies the owner.
 
+use super::later_causes::ExactCauses;
 use super::set_up::is_set_up_step;
 use super::{Attempt, Cause};
 use crate::audit::{Kind, Row, Verdict};
@@ -18,6 +19,7 @@ pub fn firm_view(row: &Row) -> Option<Row> {
     let mut view = row.clone();
     // A reader could hash the previous record with each verdict, and compare.
     view.previous = Digest::ZERO;
+    view.detail = ExactCauses::from_row(row).detail.map(str::to_owned);
     if row.kind == Kind::LoginLookedUp && row.account.is_some() {
         view.detail = None;
     }

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use super::{Attempt, Cause, diagnose, obstacles};
+use super::{Attempt, Cause, diagnose, later_causes, obstacles};
 use crate::audit::{Kind, Row, Verdict};
 use crate::auth::factor::Method;
 use crate::directory::account::Account;
@@ -76,7 +76,7 @@ pub fn summarise<'a>(
         let mut related = steps()
             .skip(later)
             .filter(|(_, other)| is_same_login(other));
-        let mail = related.find_map(|(_, other)| other.mail);
+        let mail = related.find_map(|(other, _)| later_causes::mail(other));
         found.push(AttemptSummary::new(row, facts, mail).unless_guessed_at(account, now));
     }
     // Before rules version 7, the request for an activation code is not an attempt.
@@ -91,12 +91,12 @@ fn is_success(row: &Row) -> bool {
 
 impl<'a> AttemptSummary<'a> {
     fn new(row: &'a Row, facts: &'a Attempt, mut mail: Option<Cause>) -> Self {
-        let mut cause = match (facts.cause, row.method) {
+        let mut cause = match (later_causes::cause(row), row.method) {
             (Some(cause), _) => cause,
             _ if is_success(row) => Cause::LoggedIn,
             (None, Some(Method::Smartcard)) => Cause::CardMissing,
             (None, Some(Method::Otp)) => Cause::NoSecondFactor,
-            (None, None) => facts.mail.unwrap_or(Cause::Other),
+            (None, None) => later_causes::mail(row).unwrap_or(Cause::Other),
         };
         // Only a right password has a mail.
         let confirms_password = match cause == Cause::LoggedIn {
@@ -131,9 +131,7 @@ impl<'a> AttemptSummary<'a> {
         if is_throttled && self.cause != Cause::LoggedIn {
             let is_independent =
                 |cause: &Cause| !cause.follows_right_password() && *cause != Cause::WrongPassword;
-            self.cause = self
-                .facts
-                .cause
+            self.cause = later_causes::cause(self.row)
                 .filter(is_independent)
                 .unwrap_or(Cause::Withheld);
             (self.mail, self.confirms_password) = (None, false);

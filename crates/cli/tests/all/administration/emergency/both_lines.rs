@@ -335,7 +335,7 @@ fn stolen_account_loses_its_credentials_on_the_chosen_lines_and_shows_the_way_ba
         cluster.expect(
             &words(command),
             0,
-            &["way back for the owner", "activation code"],
+            &["way back for the owner", "spoken code"],
         );
         assert!(json(&cluster, &words(command), 0)["next_steps"][0].is_string());
     }

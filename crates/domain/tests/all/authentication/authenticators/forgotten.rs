@@ -278,7 +278,7 @@ fn suspension_compromise_or_new_address_stops_a_reset_even_after_its_proof() {
         assert_eq!(otp(&world, "AU1"), before);
         assert!(!is_mailed(&mut world, "AU1"));
         assert_eq!(
-            world.rows.last().unwrap().attempt.as_ref().unwrap().cause,
+            domain::audit::help_desk::later_causes::cause(world.rows.last().unwrap()),
             Some(cause)
         );
         assert_no_reset(
