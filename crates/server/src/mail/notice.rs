@@ -250,6 +250,8 @@ fn not_carried_forward(
             lines.push(t.discarded_replacement.to_owned());
         } else if *kind == audit::Kind::AuthenticatorRemoved {
             lines.push(t.discarded_removal.to_owned());
+        } else if *kind == audit::Kind::EmailSet && restriction.is_none() {
+            lines.push(t.discarded_address.to_owned());
         }
     }
     let outcome = match restriction {

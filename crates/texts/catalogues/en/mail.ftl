@@ -128,7 +128,7 @@ notice-reminder = You have not set up two-factor authentication yet. To start, c
 notice-channel-authenticator = an authenticator app
 notice-channel-email = codes by e-mail
 notice-channel-passkey = a passkey
-notice-change-initiated = password and authenticator set up
+notice-change-initiated = two-factor authentication set up
 notice-change-password-changed = password changed
 notice-change-channel-replaced = authenticator replaced
 notice-change-authenticator-added = authenticator added
@@ -160,6 +160,7 @@ notice-discarded = A change at { $time } in session { $session } was discarded: 
 notice-discarded-addition = That authenticator no longer works. Add it again if you need it.
 notice-discarded-removal = If you had that authenticator before the session, it works again. If it is lost, remove it again under "My account", or ask your administrator to revoke it.
 notice-discarded-replacement = The new authenticator no longer works. Use the one that you had before, such as the earlier entry in your app.
+notice-discarded-address = E-mail, including codes, comes to this address again.
 
 ## The next step of a person who has a new account, or who waits for a code that is not mailed.
 

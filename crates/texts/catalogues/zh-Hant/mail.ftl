@@ -113,7 +113,7 @@ notice-reminder = 你的帳戶尚未設定雙重身份驗證，請於登入頁�
 notice-channel-authenticator = 驗證器應用程式
 notice-channel-email = 電郵驗證碼
 notice-channel-passkey = 通行密鑰
-notice-change-initiated = 設定密碼及驗證器
+notice-change-initiated = 設定雙重身份驗證
 notice-change-password-changed = 更改密碼
 notice-change-channel-replaced = 更換驗證器
 notice-change-authenticator-added = 新增驗證器
@@ -145,6 +145,7 @@ notice-discarded = 於 { $session } 節 { $time } 作出的變更已被捨棄：
 notice-discarded-addition = 該驗證器已失效，如有需要請重新新增。
 notice-discarded-removal = 如該驗證器在該節之前已存在，現已再次生效。如已遺失，請於「我的帳戶」再次移除，或請管理員將其撤銷。
 notice-discarded-replacement = 新的驗證器已失效，請使用你原有的驗證器，例如應用程式中的原有項目。
+notice-discarded-address = 電郵（包括驗證碼）會再次寄至此地址。
 
 ## The next step of a person who has a new account, or who waits for a code that is not mailed.
 

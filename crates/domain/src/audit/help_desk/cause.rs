@@ -201,6 +201,8 @@ pub enum Advice {
     AlsoOperatorIssues,
     AlsoRecover,
     AlsoReset,
+    AlsoNewPassword,
+    AlsoNewApp,
     AlsoRequestedReset,
     AlsoRequestedUnlock,
     AlsoRequestedResume,

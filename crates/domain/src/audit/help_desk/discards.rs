@@ -11,7 +11,7 @@ use super::{Cause, obstacles, remedy};
 use crate::audit::{Kind, Row};
 use crate::auth::factor::{ChannelKind, Method};
 use crate::directory::account::suspension::{self, SuspensionCause};
-use crate::directory::account::{Account, leaving};
+use crate::directory::account::{Account, SetUp, leaving};
 use crate::primitives::id::SessionId;
 use crate::primitives::time::UnixMs;
 use crate::removal::hold::{self, Credential};
@@ -301,8 +301,13 @@ fn effect_on_credentials(state: &State, account: &Account, row: &Row) -> Option<
         {
             Cause::DiscardedAuthenticatorHeld
         }
-        Kind::Initiated if needs_set_up => Cause::DiscardedSetUp,
-        Kind::Initiated => Cause::DiscardedCredentials,
+        // Somebody who moved in with one factor still has it, and needs it for the next set-up.
+        Kind::Initiated => match account.set_up() {
+            Some(SetUp::Both) => Cause::DiscardedSetUp,
+            Some(SetUp::Password) => Cause::DiscardedNewPassword,
+            Some(SetUp::Channel) => Cause::DiscardedNewAuthenticator,
+            None => Cause::DiscardedCredentials,
+        },
         Kind::PasswordChanged if account.password(Method::Otp).is_none() => {
             Cause::DiscardedNewPassword
         }
@@ -414,7 +419,10 @@ impl Discard<'_> {
             Cause::DiscardedEmail => {
                 let awaits_mail = matches!(cause, Cause::NoSecondFactor | Cause::WrongMailedCode);
                 cause.is_mailed()
-                    || matches!(cause, Cause::NoEmail | Cause::MailRefused)
+                    || matches!(
+                        cause,
+                        Cause::NoEmail | Cause::MailRefused | Cause::WrongActivationCode
+                    )
                     || (awaits_mail && attempt.mail.is_some())
             }
             Cause::DiscardedRecoveryCodes => matches!(

@@ -7,11 +7,14 @@ use super::discards::{AUTHENTICATOR_FAILURES, CARD_FAILURES, PASSWORD_FAILURES};
 use super::{Advice, Cause, Helper};
 use crate::audit::{Kind, Row};
 use crate::auth::authenticator::recovery;
+use crate::auth::factor::ChannelKind;
 use crate::auth::initiation::RequiredProof;
 use crate::directory::account::{Account, Class};
 use crate::line::LineId;
 use crate::state::State;
 
+/// People mix a credential up with its predecessor for about this long.
+const RECENT_MS: u64 = 7 * 24 * 3_600_000;
 /// The causes whose remedy is a set-up.
 const NEEDS_SET_UP: [Cause; 9] = [
     Cause::NotSetUp,
@@ -91,9 +94,26 @@ pub fn fit(state: &State, account: &Account, cause: Cause) -> (Vec<Advice>, Help
         } else {
             Advice::AlsoReset
         };
-        (vec![advice], usual)
+        let recent = recent_change(state, account, cause);
+        (recent.into_iter().chain([advice]).collect(), usual)
     } else {
-        (Vec::new(), usual)
+        (Vec::from_iter(recent_change(state, account, cause)), usual)
+    }
+}
+
+/// Names a new credential, if the person may have entered the one that it replaced.
+fn recent_change(state: &State, account: &Account, cause: Cause) -> Option<Advice> {
+    let (otp, from) = (account.otp.as_ref()?, state.header.clock.minus(RECENT_MS));
+    // The first credentials of an account replace nothing.
+    let is_recent = |at| at > from && at > otp.initiated_at;
+    let mut apps = otp
+        .authenticators()
+        .filter(|(_, one)| one.kind() == ChannelKind::Authenticator);
+    if PASSWORD_FAILURES.contains(&cause) && is_recent(otp.password.set_at) {
+        Some(Advice::AlsoNewPassword)
+    } else {
+        (cause == Cause::WrongAppCode && apps.any(|(label, _)| is_recent(label.created_at)))
+            .then_some(Advice::AlsoNewApp)
     }
 }
 

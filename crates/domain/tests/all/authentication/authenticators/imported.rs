@@ -421,3 +421,41 @@ fn closed_import_takes_accounts_but_no_credentials() {
         &world.import(&[], &[row("AN1", named(NAME))]).result
     ));
 }
+
+#[test]
+fn discarded_set_up_leaves_the_imported_factor() {
+    use domain::audit::help_desk::Cause;
+    use domain::audit::help_desk::discards::{self, MissingChange};
+
+    for (apps, cause) in [
+        (1, Cause::DiscardedNewPassword),
+        (0, Cause::DiscardedNewAuthenticator),
+    ] {
+        let details = TransferDetails {
+            has_password: apps == 0,
+            apps,
+            ..Default::default()
+        };
+        let mut person = row("AN1", details);
+        person
+            .transfer
+            .as_mut()
+            .unwrap()
+            .verifier
+            .take_if(|_| apps > 0);
+        let mut world = ready();
+        assert!(is_done(&world.import(&[], &[person]).result));
+        let missing = [MissingChange {
+            row: domain::audit::Row {
+                kind: domain::audit::Kind::Initiated,
+                ..world.rows.last().unwrap().clone()
+            },
+            history: session("S2"),
+            cause: domain::removal::ledger::Cause::Branch,
+            since: world.now,
+        }];
+        let account = world.state.account(&id("AN1"));
+        let found = discards::list(&world.state, account, &missing, &[]);
+        assert_eq!(found[0].cause(), cause);
+    }
+}

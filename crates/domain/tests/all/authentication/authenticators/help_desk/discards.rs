@@ -1,6 +1,7 @@
 //! The morning after a drill: failures that a discarded change explains.
 
 use domain::audit::help_desk::discards::{self, MissingChange};
+use domain::audit::help_desk::{Advice, remedy};
 use domain::auth::change::Reason;
 use domain::directory::account::suspension;
 use domain::directory::notice;
@@ -95,6 +96,10 @@ fn discarded_password_is_the_cause_until_the_password_changes_again() {
     assert_eq!(morning.explain("AU1", PASSWORD), None);
     change_password(&mut morning.world, Reason::Routine);
     assert_eq!(morning.explain("AU1", "wrong"), None);
+    let state = &morning.world.state;
+    let account = state.account(&id("AU1")).unwrap();
+    let (advice, _) = remedy::fit(state, account, Cause::WrongPassword);
+    assert_eq!(advice, [Advice::AlsoNewPassword]);
 }
 
 #[test]

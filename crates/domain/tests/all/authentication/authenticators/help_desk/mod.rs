@@ -45,15 +45,7 @@ fn blocked_by(world: &World, who: &str) -> Vec<Cause> {
 }
 
 fn recorded(world: &World) -> Cause {
-    world
-        .rows
-        .last()
-        .unwrap()
-        .attempt
-        .as_ref()
-        .unwrap()
-        .cause
-        .unwrap()
+    domain::audit::help_desk::later_causes::cause(world.rows.last().unwrap()).unwrap()
 }
 
 fn attempt(world: &mut World, password: &str, proof: Proof) -> Cause {
