@@ -74,7 +74,7 @@ async fn an_expired_login_leads_back_to_the_password_form() {
     site.cluster.at("2023-06-10 18:30").await;
     let page = site.finish_login(&browser, &form, &WONG).await;
     assert!(page.url.starts_with("/login?"), "{page:#?}");
-    page.assert_has("Please start again");
+    page.assert_has("This login took too long");
     site.end().await;
 }
 

@@ -16,14 +16,16 @@ fn parent(participant: Option<&str>) -> String {
     format!("participants/{}", participant.unwrap_or("-"))
 }
 
-/// Returns a response's notice, unless it only confirms that the change is carried forward.
+/// Returns a response's notice, without its confirmation that the change is carried forward.
 fn warning(notice: &str) -> &str {
-    let usual = texts::ApiTexts::get(texts::Language::english()).carried_forward;
-    if notice.starts_with(usual) {
-        ""
-    } else {
-        notice
-    }
+    let built_in = texts::Languages::default();
+    let languages = ["en", "zh-Hant"]
+        .into_iter()
+        .filter_map(|tag| built_in.find(tag));
+    languages.fold(notice, |rest, language| {
+        let usual = texts::ApiTexts::get(language).carried_forward;
+        rest.strip_prefix(usual).unwrap_or(rest).trim_start()
+    })
 }
 
 /// Adds the next step to a rejection that is about who may change an account.
