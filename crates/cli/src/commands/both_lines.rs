@@ -11,6 +11,7 @@ use proto::operator::v1::{CentreRole, GetStatusResponse};
 use serde_json::{Value, json};
 
 use crate::args::{Change, Connection};
+use crate::commands::directory::wording::Wording;
 use crate::exit::{Exit, Failure};
 use crate::operator::Operator;
 use crate::render::Output;
@@ -157,6 +158,7 @@ impl BothOutcomes {
 
     pub(crate) fn text(&self, act: &str, dry_run: bool) -> String {
         let (branch, main) = (self.branch.text(dry_run), self.main.text(dry_run));
+        let act = Wording::ForPeople.apply(act);
         format!("{act}\n  branch:    {branch}\n  main line: {main}")
     }
 

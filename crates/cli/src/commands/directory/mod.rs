@@ -8,6 +8,7 @@ pub mod request;
 pub mod revocation;
 mod suspension;
 pub mod token;
+pub(super) mod wording;
 
 use crate::exit::Failure;
 

@@ -13,7 +13,7 @@ fn the_migration_is_driven_from_the_command_line_r1_r6_r8_s36() {
     cluster.import();
 
     // The readiness report, as a table and as CSV (R8).
-    cluster.expect(&["account", "readiness"], 0, &["NOT INITIATED"]);
+    cluster.expect(&["account", "readiness"], 0, &["NOT SET UP"]);
     let csv = ["--output", "csv", "account", "readiness"];
     let csv = cluster.expect(&csv, 0, &["PARTICIPANT,ACCOUNTS,NO E-MAIL"]);
     assert!(

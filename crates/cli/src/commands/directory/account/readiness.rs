@@ -10,6 +10,7 @@ use super::shown::print_all;
 use crate::commands::directory::account::args::Readiness;
 use crate::commands::directory::parent;
 use crate::commands::directory::participant::state;
+use crate::commands::directory::wording::Wording;
 use crate::exit::Failure;
 use crate::operator::{Operator, read_response};
 use crate::render::{LongList, Output, Table};
@@ -105,6 +106,7 @@ impl Person {
 pub(super) async fn run(flags: &Readiness, output: Output) -> Result<(), Failure> {
     let node = Operator::serving(&flags.connection).await?;
     let parent = parent(flags.participant.as_deref());
+    let wording = Wording::for_output(output);
     if flags.accounts {
         let filter = AccountFilter::default();
         return print_all(
@@ -113,7 +115,7 @@ pub(super) async fn run(flags: &Readiness, output: Output) -> Result<(), Failure
             filter,
             output,
             Person::from_account,
-            people_table,
+            |people| people_table(people, wording),
         )
         .await;
     }
@@ -144,9 +146,9 @@ pub(super) async fn run(flags: &Readiness, output: Output) -> Result<(), Failure
         "PARTICIPANT",
         "ACCOUNTS",
         "NO E-MAIL",
-        "NOT INITIATED",
-        "INITIATED",
-        "2FA ONLY",
+        &wording.apply("NOT INITIATED"),
+        &wording.apply("INITIATED"),
+        &wording.apply("2FA ONLY"),
         "SUSPENDED",
         "STATE",
         "PASSKEY",
@@ -172,13 +174,13 @@ pub(super) async fn run(flags: &Readiness, output: Output) -> Result<(), Failure
     unready.print("unready", serde_json::json!({ "participants": rows }))
 }
 
-fn people_table(people: &[Person]) -> Table {
+fn people_table(people: &[Person], wording: Wording) -> Table {
     let mut table = Table::new(&["ACCOUNT", "NAME", "STAGE", "STATUS", "E-MAIL", "PASSKEY"]);
     for person in people {
         table.row([
             person.account.as_str(),
             &person.title,
-            person.stage,
+            &wording.apply(person.stage),
             person.status,
             &person.email,
             if person.has_passkey { "yes" } else { "no" },

@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use super::authenticators::{Inventory, kind};
 use crate::commands::directory::account::person_args::{self, List, Show};
+use crate::commands::directory::wording::Wording;
 use crate::commands::directory::{parent, suspension};
 use crate::exit::Failure;
 use crate::operator::{Operator, read_response};
@@ -98,24 +99,33 @@ pub(super) fn row(account: &Account) -> Row {
 }
 
 fn table(rows: &[Row]) -> Table {
-    table_with_stage(rows, |row| {
-        // This stage only means that there is no address. JSON and CSV keep its released name.
-        if row.stage == SMARTCARD_ONLY && !row.has_card {
-            "no e-mail"
-        } else {
-            row.stage
-        }
-    })
+    worded_table(rows, Wording::ForPeople)
 }
 
-fn table_with_stage(rows: &[Row], stage: fn(&Row) -> &'static str) -> Table {
+fn stage(row: &Row, wording: Wording) -> String {
+    // This stage only means that there is no address.
+    let stage = if row.stage == SMARTCARD_ONLY && !row.has_card && wording == Wording::ForPeople {
+        "no e-mail".to_owned()
+    } else {
+        wording.apply(row.stage)
+    };
+    let remark = match row.reset {
+        // Only an import leaves an account with one factor before its initiation.
+        Some(_) if !row.is_initiated => "awaits initiation".to_owned(),
+        Some(reset) => format!("{reset} reset"),
+        None => return stage,
+    };
+    format!("{stage}, {}", wording.apply(&remark))
+}
+
+fn worded_table(rows: &[Row], wording: Wording) -> Table {
     let mut table = Table::new(&[
         "ACCOUNT",
         "NAME",
         "STATUS",
         "STAGE",
         "E-MAIL",
-        "CHANNEL",
+        &wording.apply("CHANNEL"),
         "CARD",
         "LAST LOGIN",
     ]);
@@ -124,12 +134,7 @@ fn table_with_stage(rows: &[Row], stage: fn(&Row) -> &'static str) -> Table {
             row.account.clone(),
             or_dash(&row.title).to_owned(),
             row.status.to_owned(),
-            match row.reset {
-                // Only an import leaves an account with one factor before its initiation.
-                Some(_) if !row.is_initiated => format!("{}, awaits initiation", stage(row)),
-                Some(reset) => format!("{}, {reset} reset", stage(row)),
-                None => stage(row).to_owned(),
-            },
+            stage(row, wording),
             or_dash(&row.email).to_owned(),
             row.channel.to_owned(),
             if row.has_card { "yes" } else { "no" }.to_owned(),
@@ -282,13 +287,7 @@ pub(super) async fn list(flags: &List, output: Output) -> Result<(), Failure> {
     };
     let parent = parent(flags.participant.as_deref());
     let convert = |account| row(&account);
-    let table = |rows: &[Row]| {
-        if output.csv() {
-            table_with_stage(rows, |row| row.stage)
-        } else {
-            table(rows)
-        }
-    };
+    let table = |rows: &[Row]| worded_table(rows, Wording::for_output(output));
     print_all(&node, &parent, filter, output, convert, table).await
 }
 
@@ -335,8 +334,21 @@ mod tests {
             };
             table(&[row(&account)]).text()
         };
-        assert!(text(Stage::EmailRegistered).contains("awaits initiation"));
+        assert!(text(Stage::EmailRegistered).contains("awaits set-up"));
         assert!(text(Stage::SmartcardOnly).contains("no e-mail"));
-        assert!(text(Stage::TwoFactorOnly).contains("channel reset"));
+        assert!(text(Stage::TwoFactorOnly).contains("set up, no card, authenticators reset"));
+    }
+
+    #[test]
+    fn csv_keeps_the_released_words() {
+        let account = Account {
+            stage: Stage::TwoFactorOnly.into(),
+            reset: Reset::Channel.into(),
+            ..Account::default()
+        };
+        let csv = worded_table(&[row(&account)], Wording::Released)
+            .csv()
+            .unwrap();
+        assert!(csv.contains(",CHANNEL,") && csv.contains("2FA only, channel reset"));
     }
 }

@@ -19,6 +19,7 @@ use crate::commands::already;
 use crate::commands::directory::request::args::{Approve, Decide, List, Request, Show};
 use crate::commands::directory::suspension;
 use crate::commands::directory::warning;
+use crate::commands::directory::wording::Wording;
 use crate::exit::Failure;
 use crate::operator::{Operator, read_response};
 use crate::render::wire;
@@ -166,16 +167,17 @@ fn document(request: &ChangeRequest) -> serde_json::Value {
     })
 }
 
-fn table(requests: &[ChangeRequest]) -> Table {
+fn table(requests: &[ChangeRequest], wording: Wording) -> Table {
     let mut table = Table::new(&[
         "REQUEST", "ACCOUNT", "WHAT", "STATE", "MADE BY", "EXPIRES", "REASON",
     ]);
     for request in requests {
         let why = request.suspensions.first().map(suspension::summary);
+        let why = why.filter(|_| wording == Wording::ForPeople);
         table.row([
             wire::last(&request.name).to_owned(),
             request.account.clone(),
-            act(request) + &why.map(|why| format!(" ({why})")).unwrap_or_default(),
+            wording.apply(&act(request)) + &why.map(|why| format!(" ({why})")).unwrap_or_default(),
             state(request).to_owned(),
             request.maker.clone(),
             wire::local(request.expire_time.as_ref()),
@@ -212,7 +214,7 @@ async fn list(flags: &List, output: Output) -> Result<(), Failure> {
     }
     let documents: Vec<_> = requests.iter().map(document).collect();
     output.list(&serde_json::json!({ "requests": documents }), || {
-        table(&requests)
+        table(&requests, Wording::for_output(output))
     })
 }
 
@@ -233,7 +235,8 @@ async fn show(flags: &Show, output: Output) -> Result<(), Failure> {
 
 /// The request's row and, for a resume, why the account is suspended.
 fn details(request: &ChangeRequest) -> String {
-    table(std::slice::from_ref(request)).text() + &suspension::lines(&request.suspensions)
+    table(std::slice::from_ref(request), Wording::ForPeople).text()
+        + &suspension::lines(&request.suspensions)
 }
 
 /// Reads the request and shows it on stderr.

@@ -54,7 +54,11 @@ fn remove_access_on_main_line(cluster: &Cluster, name: &str) {
     let suspend = with(&["account", "suspend", name, "--main-line"], &WHY);
     let branch_hint = "is on a branch, which holds this removal";
     for (args, would, done) in [
-        (revoke, "would revoke the OTP of", "revoked the OTP of"),
+        (
+            revoke,
+            "would revoke the two-factor login of",
+            "revoked the two-factor login of",
+        ),
         (
             suspend,
             "would suspend on the main line",
@@ -93,7 +97,7 @@ fn main_line_revocation_is_held_on_the_branch_and_survives_rollover_r9() {
     until_ok("the branch holds the removals", || {
         let (_, output) = cluster.operator(&show);
         let words = [
-            "initiated",
+            "set up",
             "every login",
             "the password and all authenticators",
         ];
@@ -102,7 +106,7 @@ fn main_line_revocation_is_held_on_the_branch_and_survives_rollover_r9() {
     });
     let here = with(&["account", "suspend", WONG.id], &WHY);
     cluster.expect(&here, 0, &["suspended participants/"]);
-    cluster.expect(&show, 0, &["suspended", "initiated"]);
+    cluster.expect(&show, 0, &["suspended", "set up"]);
 
     // Rollover discards the branch's suspension, and the must-repeat item is waived.
     grpc.runtime.block_on(async {
