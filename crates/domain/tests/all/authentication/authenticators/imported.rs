@@ -436,13 +436,7 @@ fn discarded_set_up_leaves_the_imported_factor() {
             apps,
             ..Default::default()
         };
-        let mut person = row("AN1", details);
-        person
-            .transfer
-            .as_mut()
-            .unwrap()
-            .verifier
-            .take_if(|_| apps > 0);
+        let person = row("AN1", details);
         let mut world = ready();
         assert!(is_done(&world.import(&[], &[person]).result));
         let missing = [MissingChange {
