@@ -95,7 +95,7 @@ describe("Keycloak", needs("keycloak"), () => {
       const people = effective.filter((one) => one.name !== EXCLUDED);
       assert.equal(report.accounts, people.length);
       for (const { name, roles } of people) {
-        const id = report.findings.find((one) => one.kind === "renamed" && one.about === name)?.text.split(" ").at(-1);
+        const id = report.findings.find((one) => one.kind === "renamed" && one.about === name)?.text.match(/user ID (\w+)/)[1];
         const account = accounts.find((one) => (id ? one.user_id === id : one.login_name === name));
         assert.deepEqual(account.roles.sort(), roles.map(converted).sort(), name);
       }

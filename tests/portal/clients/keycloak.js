@@ -142,6 +142,8 @@ export class Keycloak {
     page.on("dialog", (dialog) => dialog.accept("Laptop"));
     await page.goto(`${done}/protocol/openid-connect/auth?${new URLSearchParams({ client_id: "payments", response_type: "code", redirect_uri: done })}`);
     await page.fill("#username", person.name);
+    // A realm with an organization takes the name and the password on separate pages.
+    if (!(await page.locator("#password").count())) await click("#kc-login");
     await page.fill("#password", person.password);
     await click("#kc-login");
     if (person.enrols.includes("CONFIGURE_TOTP")) {
