@@ -1,0 +1,1 @@
+"""Builds and checks the manual's site. See scripts/manual."""
