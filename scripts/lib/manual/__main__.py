@@ -1,5 +1,6 @@
 """The commands behind scripts/manual. Run them in the repository's root."""
 
+import subprocess
 import sys
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -34,5 +35,5 @@ def main() -> None:
 if __name__ == "__main__":
     try:
         main()
-    except (BuildError, OSError) as error:
+    except (BuildError, OSError, subprocess.SubprocessError) as error:
         sys.exit(f"scripts/manual: {error}")

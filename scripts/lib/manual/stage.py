@@ -6,6 +6,7 @@ download most file types instead of showing them.
 """
 
 import os
+import subprocess
 from functools import partial
 from pathlib import Path
 from urllib.parse import quote, unquote, urlsplit
@@ -91,6 +92,10 @@ class BookSource:
 
     def folder_listing(self, folder: Path) -> str:
         files = files_below(folder)
+        if (self.repository / ".git").exists():
+            # Trying an example can leave keys in its folder, and those must not reach the site.
+            tracked = subprocess.check_output(["git", "ls-files", "-z"], cwd=folder, text=True).split("\0")
+            files = [file for file in files if str(file.relative_to(folder)) in tracked]
         if len(files) > MAX_FOLDER_FILES:
             return code_block("\n".join(str(file.relative_to(folder)) for file in files), "text")
         return "".join(f"- [`{file.relative_to(folder)}`]({self.link(folder, file)})\n" for file in files)

@@ -1,5 +1,6 @@
 """Plants faults in a small manual, to show that the checks can fail."""
 
+import subprocess
 import unittest
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -52,6 +53,14 @@ class PlantedFaults(unittest.TestCase):
 
     def test_a_placeholder_that_reads_as_html_is_reported(self) -> None:
         self.assertIn("<name>", "".join(self.problems("Type <name> here.")))
+
+    def test_an_untracked_file_in_a_linked_folder_is_not_copied(self) -> None:
+        subprocess.run(["git", "init", "--quiet"], cwd=self.repository, check=True)
+        subprocess.run(["git", "add", "deploy"], cwd=self.repository, check=True)
+        (self.repository / "deploy/hooks/portal.key").touch()
+        self.assertEqual(self.problems(), [])
+        copies = (self.site / "files/source/deploy/hooks").iterdir()
+        self.assertEqual([copy.name for copy in copies], ["run.html"])
 
     def test_an_earlier_build_is_replaced(self) -> None:
         self.problems("[a](../deploy)")
