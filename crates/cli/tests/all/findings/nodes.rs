@@ -31,8 +31,12 @@ struct BrokenLink {
 impl BrokenLink {
     /// Restarts `caller` with a wrong address for `peer`, which can still call it.
     fn new(cluster: &mut Cluster, caller: u64, peer: u64) -> Self {
+        Self::to(cluster, caller, peer, &free_address().to_string())
+    }
+
+    fn to(cluster: &mut Cluster, caller: u64, peer: u64, nowhere: &str) -> Self {
         let file = cluster.path(&format!("nodes/{caller}/node.toml"));
-        let (settings, nowhere) = (fs::read_to_string(&file).unwrap(), free_address());
+        let settings = fs::read_to_string(&file).unwrap();
         let broken = format!("{settings}\n[peer_addresses]\n{peer} = \"{nowhere}\"\n");
         fs::write(&file, broken).unwrap();
         cluster.kill_and_start(&[caller]);
@@ -111,6 +115,25 @@ fn secondary_that_cannot_call_a_serving_primary_reports_no_outage_and_no_promoti
 
     link.repair(&mut cluster);
     unreachable.goes(&cluster);
+}
+
+#[test]
+fn peer_whose_name_does_not_resolve_is_reported_with_that_name() {
+    let mut cluster = start_without_witness();
+    let link = BrokenLink::to(&mut cluster, EAST, WEST, "west-1.invalid:7446");
+    let cause = "the name west-1.invalid does not resolve";
+    let unreachable = AT_EAST
+        .sees_with(&cluster, Code::CentreUnreachable, cause)
+        .advises("physical", "make west-1.invalid resolve at node 1");
+    assert!(cluster.log(EAST).contains("a peer's name does not resolve"));
+    link.repair(&mut cluster);
+    unreachable.goes(&cluster);
+
+    cluster.kill(&[WEST]);
+    AT_EAST
+        .sees(&cluster, Code::CentreUnreachable)
+        .advises("physical", "or restart it")
+        .stays();
 }
 
 #[test]

@@ -237,7 +237,14 @@ async fn collect_replies(peers: &Peers, slot: NodeId, is_empty: bool) -> Vec<(No
             Err(status) if status.code() == Code::PermissionDenied => {
                 return Some((peer.node, JoinReply::default()));
             }
-            response => response.ok()?,
+            Err(status) => {
+                // A node without data has no status yet, so only its log can name the cause.
+                if is_empty && let Some(name) = peers.unresolved_name(&peer, &status) {
+                    tracing::warn!(node = %peer.node, %name, "a peer's name does not resolve");
+                }
+                return None;
+            }
+            Ok(response) => response,
         };
         match read(response.into_inner()) {
             Ok(reply) => Some((peer.node, reply)),

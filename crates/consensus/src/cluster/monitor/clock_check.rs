@@ -40,6 +40,7 @@ pub const STATUS_AGE_MAX: Duration = Duration::from_secs(5);
 pub struct PeerStatuses {
     latest: Arc<RwLock<BTreeMap<NodeId, (Instant, GetNodeStatusResponse)>>>,
     refusals: Arc<RwLock<BTreeMap<NodeId, String>>>,
+    unresolved: Arc<RwLock<BTreeMap<NodeId, String>>>,
     lost_disks: Arc<RwLock<BTreeMap<NodeId, Instant>>>,
     round_trips: Arc<RwLock<BTreeMap<NodeId, VecDeque<Duration>>>>,
     count: Arc<watch::Sender<u64>>,
@@ -81,6 +82,23 @@ impl PeerStatuses {
         read_lock(&self.refusals).get(&node).cloned()
     }
 
+    /// The node's host name, if it did not resolve at the latest attempt to connect.
+    #[must_use]
+    pub fn unresolved_name(&self, node: NodeId) -> Option<String> {
+        read_lock(&self.unresolved).get(&node).cloned()
+    }
+
+    fn record_unresolved(&self, node: NodeId, name: Option<String>) {
+        let mut all = write_lock(&self.unresolved);
+        let Some(name) = name else {
+            all.remove(&node);
+            return;
+        };
+        if all.insert(node, name.clone()).is_none() {
+            tracing::warn!(%node, %name, "a peer's name does not resolve");
+        }
+    }
+
     /// Whether the node has lately asked to join with an empty disk, although it once had a log.
     #[must_use]
     pub fn has_lost_disk(&self, node: NodeId) -> bool {
@@ -110,6 +128,7 @@ impl PeerStatuses {
 
     fn record(&self, node: NodeId, status: GetNodeStatusResponse) {
         write_lock(&self.refusals).remove(&node);
+        self.record_unresolved(node, None);
         write_lock(&self.latest).insert(node, (Instant::now(), status));
         self.count
             .send_modify(|count| *count = count.wrapping_add(1));
@@ -184,6 +203,7 @@ pub(crate) async fn poll(
             Ok(status) => status.into_inner(),
             Err(refused) => {
                 statuses.record_refusal(peer.node, &refused);
+                statuses.record_unresolved(peer.node, peers.unresolved_name(&peer, &refused));
                 return None;
             }
         };

@@ -155,16 +155,20 @@ impl Dialer {
         Self { overrides, ..self }
     }
 
+    fn address<'a>(&'a self, peer: &'a Peer) -> &'a str {
+        let address = self.overrides.get(&peer.node.slot());
+        address.unwrap_or(&peer.address)
+    }
+
     /// Creates a channel that connects on first use. The host name is resolved for each connection.
     ///
     /// # Errors
     /// `BadAddress` when the address is not a host and port, or the TLS settings are unusable.
     pub fn channel(&self, peer: &Peer) -> Result<Channel, BadAddress> {
-        let address = self.overrides.get(&peer.node.slot());
-        let address = address.unwrap_or(&peer.address);
+        let address = self.address(peer);
         let bad = |source| BadAddress {
             node: peer.node,
-            address: address.clone(),
+            address: address.to_owned(),
             source,
         };
         let secure = |endpoint: Endpoint, config: ClientTlsConfig, name: fn(NodeId) -> String| {
@@ -228,8 +232,18 @@ fn witness_anchor(key: WitnessKey) -> TrustAnchor<'static> {
     }
 }
 
+/// Whether a call failed because the host's name did not resolve. The type of hyper's error is
+/// private, so only its text shows that.
+fn is_unresolved(status: &tonic::Status) -> bool {
+    let mut causes = std::iter::successors(status.source(), |&cause| cause.source());
+    causes.any(|cause| cause.to_string() == "dns error")
+}
+
 /// Returns the innermost cause of a failed call, for an operator.
 pub(crate) fn root_cause(status: &tonic::Status) -> String {
+    if is_unresolved(status) {
+        return "its name does not resolve".to_owned();
+    }
     let causes = std::iter::successors(status.source(), |&cause| cause.source());
     let root = causes.last().map(ToString::to_string);
     root.unwrap_or_else(|| status.message().to_owned())
@@ -493,6 +507,13 @@ impl Peers {
     pub fn get(&self, node: NodeId) -> Option<Peer> {
         let connected = read_lock(&self.inner.connected);
         Some(connected.get(&node)?.peer.clone())
+    }
+
+    /// The peer's host name, if a call to it failed because that name did not resolve.
+    pub(crate) fn unresolved_name(&self, peer: &Peer, failure: &tonic::Status) -> Option<String> {
+        let dialer = is_unresolved(failure).then(|| lock(&self.inner.dialer))?;
+        let (host, _port) = dialer.address(peer).rsplit_once(':')?;
+        Some(host.to_owned())
     }
 
     /// A client for messages to a node; none if the node is unknown.

@@ -178,10 +178,13 @@ fn unreachable(survey: &Survey<'_>, centre: &CentreName) -> Option<Finding> {
         return None;
     }
     let own = survey.own_id();
-    let observed = format!(
+    let mut observed = format!(
         "node {} of {centre} cannot be reached from node {own}",
         listed(&ids)
     );
+    if let Some(names) = survey.unresolved_names(centre) {
+        observed.push_str(&format!(", where the name {names} does not resolve"));
+    }
     let is_primary = centre == survey.primary();
     let has_branch =
         current_branch_plan(survey.state).is_some_and(|plan| plan.session.centre == *centre);

@@ -141,6 +141,13 @@ pub(super) fn start_nodes(survey: &Survey<'_>, centre: &CentreName) -> String {
     } else if nodes.iter().any(|node| is_disk_full(node)) {
         // A node exits when it cannot write.
         format!("free disk space at node {ids} of {centre}, and start each node again")
+    } else if let Some(names) = survey.unresolved_names(centre) {
+        // Container networks drop the name of a container that has stopped.
+        format!(
+            "start node {ids} of {centre} if it is stopped, and make {names} resolve at node {}: \
+             check the DNS record, or the Kubernetes Service",
+            survey.own_id()
+        )
     } else {
         format!(
             "start node {ids} of {centre}, or restart it if it has run for a minute; if that does \

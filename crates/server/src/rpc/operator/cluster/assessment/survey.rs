@@ -84,6 +84,14 @@ impl<'a> Survey<'a> {
         members
     }
 
+    /// The names of the centre's unreachable nodes that do not resolve at this node, if any.
+    pub(super) fn unresolved_names(&self, centre: &CentreName) -> Option<String> {
+        let statuses = self.edge.node().monitor().statuses();
+        let nodes = self.unreachable(centre).into_iter();
+        let names = Vec::from_iter(nodes.filter_map(|node| statuses.unresolved_name(node.id)));
+        (!names.is_empty()).then(|| names.join(", "))
+    }
+
     /// Whether this node reaches a majority of the centre.
     pub(super) fn reaches(&self, centre: &CentreName) -> bool {
         self.unreachable(centre).len() * 2 < self.members(centre).len()
