@@ -69,6 +69,7 @@ pub(super) fn write_files(
         title: "test".to_owned(),
         institution: None,
         passkeys: None,
+        kubernetes: None,
         two_operator_waivers: false,
         primary: name(EAST),
         secondary: (west > 0).then(|| name(WEST)),

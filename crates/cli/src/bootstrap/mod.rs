@@ -28,7 +28,9 @@ use crate::profile;
 
 mod balancer;
 pub mod certificates;
+pub mod kubernetes;
 pub(crate) mod node_config;
+pub(crate) mod placement;
 pub(crate) mod scripts;
 pub(crate) mod witness;
 
@@ -36,6 +38,7 @@ use certificates::{
     CERTIFICATE_DAYS, Ca, ClusterCas, Issued, KeySources, certificate_path, not_made, valid_for,
 };
 use node_config::SharedSettings;
+use placement::Placement;
 use scripts::{ScriptRole, SetUp};
 use witness::NewWitness;
 pub use witness::PlannedWitness;
@@ -74,6 +77,8 @@ pub struct Plan {
     pub nodes: Vec<PlannedNode>,
     /// The witness, if any.
     pub witness: Option<PlannedWitness>,
+    /// Set if the cluster runs on Kubernetes.
+    pub kubernetes: Option<kubernetes::NamespacePrefix>,
     /// The TLS server name of every node (R19).
     pub server_name: String,
     /// Operators' keys and CAs that already exist.
@@ -229,6 +234,7 @@ pub(crate) fn found_with(
         plan,
         additions,
         cards,
+        placement: Placement::new(plan, base.is_some()),
         unwrap_with: base.and_then(|base| base.unwrap_with),
     };
     authorities.write(folder)?;
@@ -240,7 +246,12 @@ pub(crate) fn found_with(
     }
     if let Some(new) = &new_witness {
         let anchors = authorities.peer.certificate_pem();
-        new.write(&folder.join(witness::FOLDER), cluster, anchors)?;
+        new.write(
+            &folder.join(witness::FOLDER),
+            cluster,
+            anchors,
+            writer.placement,
+        )?;
     }
     writer.profile(cluster)?;
     additions.settings.save(folder)?;
@@ -398,6 +409,7 @@ struct Writer<'p> {
     additions: &'p Additions,
     /// The trust anchors for smartcards, if they replace the new card CA.
     cards: Option<&'p str>,
+    placement: Placement,
     unwrap_with: Option<&'p KeySource>,
 }
 
@@ -448,7 +460,10 @@ impl Writer<'_> {
         let wrapped = self.additions.keys.as_ref();
         let source = wrapped.and_then(|keys| keys.sources.get(node.centre.as_str()));
         let source = source.or(self.unwrap_with).map(ToString::to_string);
-        let config = self.additions.settings.configuration(node, source);
+        let config = self
+            .additions
+            .settings
+            .configuration(node, source, self.placement);
         self.file(format!("{folder}/node.toml"), &config)
     }
 

@@ -6,6 +6,7 @@ use input::file::InputFile;
 use server::config::Error;
 
 use super::certificates::unusable;
+use super::placement::Placement;
 use super::{PlannedNode, create};
 use crate::args::read_input;
 use crate::exit::Failure;
@@ -36,14 +37,14 @@ impl SharedSettings {
         if settings.0.is_empty() {
             return Err(invalid("it has no settings".to_owned()));
         }
-        let own: toml::Table = own_settings(node, Some(String::new()))
+        let own: toml::Table = own_settings(node, Some(String::new()), Placement::Machine)
             .parse()
             .unwrap_or_default();
         if let Some(key) = settings.0.keys().find(|key| own.contains_key(*key)) {
             let problem = format!("`{key}` is written for each node, and cannot be shared");
             return Err(unusable(path, problem).next("remove it from the file"));
         }
-        let whole = settings.configuration(node, None);
+        let whole = settings.configuration(node, None, Placement::Machine);
         match server::Config::parse(&whole, path) {
             Ok(_) => Ok(settings),
             Err(Error::Form { source, .. }) => {
@@ -82,7 +83,12 @@ impl SharedSettings {
     }
 
     /// Returns the text of a node's `node.toml`.
-    pub(crate) fn configuration(&self, node: &PlannedNode, unwrap_with: Option<String>) -> String {
+    pub(crate) fn configuration(
+        &self,
+        node: &PlannedNode,
+        unwrap_with: Option<String>,
+        placement: Placement,
+    ) -> String {
         // In TOML, top-level keys must precede every table.
         let (tables, keys): (toml::Table, toml::Table) = self
             .0
@@ -90,7 +96,10 @@ impl SharedSettings {
             .into_iter()
             .partition(|(_, value)| value.get(0).unwrap_or(value).is_table());
         let gap = if tables.is_empty() { "" } else { "\n" };
-        format!("{keys}{}{gap}{tables}", own_settings(node, unwrap_with))
+        format!(
+            "{keys}{}{gap}{tables}",
+            own_settings(node, unwrap_with, placement)
+        )
     }
 }
 
@@ -100,22 +109,24 @@ fn line_index(text: &str, error: &toml::de::Error) -> usize {
 }
 
 /// A node's own settings. Relative paths begin at its folder.
-fn own_settings(node: &PlannedNode, unwrap_with: Option<String>) -> String {
+fn own_settings(node: &PlannedNode, unwrap_with: Option<String>, placement: Placement) -> String {
     let unwrap_with = unwrap_with.map_or_else(String::new, |source| {
         format!("unwrap_with = {}\n", toml::Value::String(source))
     });
-    let [front, back, operator, peer] = &node.listen;
-    let health = node.health.as_ref().map_or_else(String::new, |address| {
+    let bind = |address| placement.bind(address);
+    let [front, back, operator, peer] = node.listen.each_ref().map(bind);
+    let [health, metrics] = [&node.health, &node.metrics].map(|at| at.as_ref().map(bind));
+    let health = health.map_or_else(String::new, |address| {
         format!("# Plain HTTP, for load balancers only: GET /serving.\nhealth = \"{address}\"\n")
     });
-    let metrics = node.metrics.as_ref().map_or_else(String::new, |address| {
+    let metrics = metrics.map_or_else(String::new, |address| {
         format!("# Plain HTTP, for monitoring only: GET /metrics.\nmetrics = \"{address}\"\n")
     });
     format!(
         "# Node {id}, centre {centre}. Paths are relative to this file.\n\
          node = {id}\n\
-         data = \"data\"\n\
-         founding = \"founding.json\"\n\
+         data = \"{data}\"\n\
+         founding = \"{founding}\"\n\
          keys = \"keys.toml\"\n\
          {unwrap_with}\
          certificate = \"node.pem\"\n\
@@ -135,5 +146,7 @@ fn own_settings(node: &PlannedNode, unwrap_with: Option<String>) -> String {
          cards = \"anchors/cards.pem\"\n",
         id = node.id,
         centre = node.centre,
+        data = placement.data(),
+        founding = placement.founding(),
     )
 }

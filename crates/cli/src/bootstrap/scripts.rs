@@ -32,6 +32,8 @@ pub(crate) enum ScriptRole {
     Backup,
     /// Reads the status for the status page. It needs no grant.
     Status,
+    /// Archives the audit records that are past their retention period.
+    Archive,
 }
 
 impl ScriptRole {
@@ -41,6 +43,7 @@ impl ScriptRole {
             Self::Drill => "drill",
             Self::Backup => "backup",
             Self::Status => "status",
+            Self::Archive => "archive",
         });
         id.map_err(|error| Failure::internal(error.to_string()))
     }

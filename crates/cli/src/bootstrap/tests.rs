@@ -27,6 +27,7 @@ fn plan() -> Plan {
         title: "test".to_owned(),
         institution: None,
         passkeys: None,
+        kubernetes: None,
         two_operator_waivers: false,
         primary: "east".parse().unwrap(),
         secondary: Some("west".parse().unwrap()),

@@ -14,6 +14,7 @@ use server::config::address::HostPort;
 
 use super::certificates::{CaRole, Issued, unusable};
 use super::create;
+use super::placement::Placement;
 use crate::args::read_input;
 use crate::exit::Failure;
 
@@ -33,6 +34,7 @@ pub struct PlannedWitness {
 pub(crate) struct NewWitness {
     pub(crate) settings: Settings,
     identity: WitnessIdentity,
+    peer: HostPort,
     health: Option<HostPort>,
 }
 
@@ -60,6 +62,7 @@ impl NewWitness {
         Ok(Self {
             settings,
             identity,
+            peer: address.clone(),
             health,
         })
     }
@@ -97,9 +100,12 @@ impl NewWitness {
         folder: &Path,
         cluster: ClusterId,
         anchors: &str,
+        placement: Placement,
     ) -> Result<(), Failure> {
-        let Settings { key, address, .. } = &self.settings;
+        let (key, data) = (&self.settings.key, placement.data());
+        let address = placement.bind(&self.peer);
         let health = self.health.as_ref().map_or_else(String::new, |address| {
+            let address = placement.bind(address);
             format!("# Plain HTTP, for monitoring only: GET /readyz.\nhealth = \"{address}\"\n")
         });
         let config = format!(
@@ -107,7 +113,7 @@ impl NewWitness {
              # Paths are relative to this file.\n\
              cluster = \"{cluster}\"\n\
              # Never restore this folder from a backup or a snapshot: replace the witness instead.\n\
-             data = \"data\"\n\
+             data = \"{data}\"\n\
              private_key = \"witness.key\"\n\n\
              [listen]\n\
              # Behind NAT, write this machine's own address, or 0.0.0.0.\n\

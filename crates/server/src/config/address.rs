@@ -43,6 +43,12 @@ impl Host {
         }
     }
 
+    /// Whether only this machine can reach it.
+    #[must_use]
+    pub fn is_loopback(&self) -> bool {
+        self.ip().is_some_and(|ip| ip.is_loopback()) || self.name() == Some("localhost")
+    }
+
     /// The address of a port on this host.
     #[must_use]
     pub fn with_port(&self, port: u16) -> HostPort {

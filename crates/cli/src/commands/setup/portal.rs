@@ -22,6 +22,7 @@ use tokio::task::JoinSet;
 
 use super::notify::{ServiceState, notify};
 use super::serve::stopped;
+use crate::bootstrap::placement::Placement;
 use crate::exit::{Failure, file_failure};
 use crate::logging;
 use crate::profile::Profile;
@@ -29,6 +30,10 @@ use crate::render::{Output, wire};
 
 const KEY_FILE: &str = "portal.key";
 const CLOCK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The Helm chart expects these ports.
+const POD_LISTENERS: &str =
+    "\n[health]\nlisten = \"0.0.0.0:8402\"\n\n[metrics]\nlisten = \"0.0.0.0:8403\"\n";
 
 /// Flags of `portal`.
 #[derive(Debug, Clone, Args)]
@@ -54,7 +59,7 @@ pub struct Portal {
 pub async fn run(flags: &Portal, output: Output) -> Result<(), Failure> {
     if let Some(profile) = &flags.init {
         let path = &flags.config;
-        init(path, profile, None)?;
+        init(path, profile, None, Placement::Machine)?;
         output.note(&format!(
             "wrote {0}; the cookie key is {1}\n  next: tidemark portal --config {0}",
             path.display(),
@@ -253,8 +258,13 @@ fn config_failure(path: &Path, error: &ConfigError) -> Failure {
 }
 
 /// Writes a configuration for a browser on this machine, or for a proxy on it that serves `origin`.
-/// An existing cookie key is kept.
-pub(super) fn init(path: &Path, profile_path: &Path, origin: Option<&str>) -> Result<(), Failure> {
+/// In a pod, the proxy is the ingress controller. An existing cookie key is kept.
+pub(super) fn init(
+    path: &Path,
+    profile_path: &Path,
+    origin: Option<&str>,
+    placement: Placement,
+) -> Result<(), Failure> {
     let profile = Profile::read(profile_path)?;
     let file = profile.file();
     let (Some(front_end), Some(back_end)) =
@@ -277,15 +287,22 @@ pub(super) fn init(path: &Path, profile_path: &Path, origin: Option<&str>) -> Re
         true => ("TLS proxy", "trusted_proxies = [\"127.0.0.1\"]\n", "8400"),
         false => ("browser", "", origin.split(':').nth(2).unwrap_or("80")),
     };
+    let (purpose, listen, tables) = if placement == Placement::Machine {
+        let purpose = format!("For a {client} on this machine");
+        (purpose, format!("127.0.0.1:{port}"), "")
+    } else {
+        let purpose = "For a pod: list your ingress controller in trusted_proxies";
+        (purpose.to_owned(), "0.0.0.0:8400".to_owned(), POD_LISTENERS)
+    };
     let text = format!(
-        "# For a {client} on this machine. docs/login/portal.md describes HTTPS, proxies and branding.\n\
-         listen = \"127.0.0.1:{port}\"\n\
+        "# {purpose}. docs/login/portal.md describes HTTPS, proxies and branding.\n\
+         listen = \"{listen}\"\n\
          public_url = \"{origin}\"\n\
          {proxies}\
          profile = {relative}\n\
          front_end = \"{front_end}\"\n\
          back_end = \"{back_end}\"\n\
-         cookie_key = \"{KEY_FILE}\"\n"
+         cookie_key = \"{KEY_FILE}\"\n{tables}"
     );
     create(path, &text, 0o644).map_err(|error| file_failure("create", path, &error))?;
     let key_path = path.with_file_name(KEY_FILE);

@@ -8,13 +8,15 @@ use clap::{Args, Subcommand, ValueEnum};
 use domain::ClusterId;
 use domain::topology::protection::Mode;
 use domain::topology::witness::{Appointment, Settings, WitnessKey, WitnessMode};
-use server::config::address::{Host, HostPort};
+use server::config::address::HostPort;
 use server::node::witness::{WitnessConfig, WitnessProcess};
 use tokio::signal::unix::{Signal, SignalKind};
 
 use super::notify::{ServiceState, notify};
 use super::serve::{listen_for, stopped};
 use crate::bootstrap::certificates::{read_bundle, shell_word, unusable};
+use crate::bootstrap::kubernetes::{self, NamespacePrefix, WITNESS};
+use crate::bootstrap::placement::Placement;
 use crate::bootstrap::witness::{FOLDER, NewWitness, config_path, read_founding};
 use crate::bootstrap::{self, Plan, PlannedNode, PlannedWitness};
 use crate::exit::Failure;
@@ -85,8 +87,9 @@ pub struct FirstWitness {
     /// loss.
     #[arg(long, value_name = "MODE")]
     pub witness: Option<ModeArg>,
-    /// The address at which the nodes reach the witness. Required unless all nodes are on loopback;
-    /// the default is then eight ports above --port. With --health, it uses the next port too.
+    /// The address at which the nodes reach the witness. If all nodes are on loopback, the default
+    /// is eight ports above --port; within one Kubernetes cluster, it is the witness's Service.
+    /// With --health, it uses the next port too.
     #[arg(long, value_name = "HOST:PORT", requires = "witness")]
     pub witness_address: Option<HostPort>,
 }
@@ -114,12 +117,22 @@ impl From<ModeArg> for WitnessMode {
 
 impl FirstWitness {
     /// Converts the flags to the witness of a cluster with these nodes.
-    pub(super) fn plan(&self, nodes: &[PlannedNode]) -> Result<Option<PlannedWitness>, Failure> {
+    pub(super) fn plan(
+        &self,
+        nodes: &[PlannedNode],
+        prefix: Option<&NamespacePrefix>,
+    ) -> Result<Option<PlannedWitness>, Failure> {
         let Some(mode) = self.witness.map(WitnessMode::from) else {
             return Ok(None);
         };
+        let service = prefix.map(|prefix| prefix.service_host(WITNESS, WITNESS));
+        let service = service.transpose()?;
         let default = || {
-            let is_local = nodes.iter().all(|node| is_loopback(&node.listen[0].host()));
+            let peer = &nodes.first()?.listen[3];
+            if let Some(host) = service.filter(|_| kubernetes::is_service(&peer.host())) {
+                return Some(host.with_port(peer.port()));
+            }
+            let is_local = nodes.iter().all(|node| node.listen[0].host().is_loopback());
             let first = &nodes.first().filter(|_| is_local)?.listen[0];
             let port = first.port().checked_add(DEFAULT_PORT_OFFSET)?;
             Some(first.host().with_port(port))
@@ -143,10 +156,6 @@ impl FirstWitness {
         require_dialable(&address)?;
         Ok(Some(PlannedWitness { mode, address }))
     }
-}
-
-fn is_loopback(host: &Host) -> bool {
-    host.ip().is_some_and(|ip| ip.is_loopback()) || host.name() == Some("localhost")
 }
 
 /// Applies the cluster's own rule for a witness's address.
@@ -183,14 +192,22 @@ pub(crate) fn document(witness: &Appointment, dir: &Path) -> serde_json::Value {
 
 /// Returns the lines that a witness adds to the next steps of the new cluster in `dir`. A set-up
 /// file includes the standing order.
-pub(crate) fn next_steps(witness: &Appointment, dir: &Path, has_set_up: bool) -> String {
+pub(crate) fn next_steps(
+    witness: &Appointment,
+    plan: &Plan,
+    dir: &Path,
+    has_set_up: bool,
+) -> String {
     let (folder, Settings { address, mode, .. }) = (dir.join(FOLDER), &witness.settings);
-    let mut text = format!(
-        "\nCopy {} to the third site, {address}, and start the witness there:\n  \
+    let mut text = String::new();
+    if plan.kubernetes.is_none() {
+        text = format!(
+            "\nCopy {} to the third site, {address}, and start the witness there:\n  \
          tidemark witness serve --config {}",
-        folder.display(),
-        shell_word(&config_path(&folder))
-    );
+            folder.display(),
+            shell_word(&config_path(&folder))
+        );
+    }
     if *mode == WitnessMode::Automatic && witness.by.is_empty() && !has_set_up {
         text.push_str(
             "\nAutomatic promotion is off until two operators sign the standing order. Once the \
@@ -302,7 +319,7 @@ fn init(flags: &InitWitness, output: Output) -> Result<(), Failure> {
     };
     let witness = NewWitness::generate(&planned, flags.health)?;
     bootstrap::ensure_empty(&flags.dir)?;
-    witness.write(&flags.dir, cluster, &anchors.to_pem())?;
+    witness.write(&flags.dir, cluster, &anchors.to_pem(), Placement::Machine)?;
     let (config, Settings { key, address, .. }) = (config_path(&flags.dir), &witness.settings);
     let document = serde_json::json!({
         "cluster": cluster.to_string(),

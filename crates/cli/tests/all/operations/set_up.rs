@@ -53,7 +53,7 @@ fn attempt(folder: &Path, line: &str, code: i32, words: &str) -> Result<String, 
     }
 }
 
-fn expect(folder: &Path, line: &str, code: i32, words: &str) -> String {
+pub(super) fn expect(folder: &Path, line: &str, code: i32, words: &str) -> String {
     attempt(folder, line, code, words).unwrap_or_else(|text| panic!("{text}"))
 }
 

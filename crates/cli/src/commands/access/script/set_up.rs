@@ -200,6 +200,7 @@ async fn script_steps(
         let acts = match role {
             ScriptRole::Drill => vec![ScriptAct::Canary.into(), ScriptAct::Shadow.into()],
             ScriptRole::Backup => vec![ScriptAct::Backup.into()],
+            ScriptRole::Archive => vec![ScriptAct::Archive.into()],
             ScriptRole::Status => continue,
         };
         let terms = GrantTerms {

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use clap::builder::ArgPredicate;
 use clap::{Args, Subcommand};
 
 use crate::args::{Change, Connection, MaybeConnection};
@@ -141,7 +142,11 @@ pub struct Restore {
     #[arg(long, value_delimiter = ',', default_value = "127.0.0.1")]
     pub host: Vec<server::config::address::Host>,
     /// The first of each node's four consecutive ports, as for `tidemark init`.
-    #[arg(long, default_value_t = 7010)]
+    #[arg(
+        long,
+        default_value_t = 7010,
+        default_value_if("kubernetes", ArgPredicate::IsPresent, "7443")
+    )]
     pub port: u16,
     /// Switch the health listener on, even if the old cluster had none.
     #[arg(long)]
@@ -155,6 +160,10 @@ pub struct Restore {
     /// Switch the metrics listener off, even if the old cluster had one.
     #[arg(long, conflicts_with = "metrics")]
     pub no_metrics: bool,
+    /// Also write each site's Helm values and Secrets, as `tidemark init` does. The namespaces,
+    /// PREFIX-SITE, must not be the old cluster's.
+    #[arg(long, value_name = "PREFIX", conflicts_with_all = ["no_health", "no_metrics"])]
+    pub kubernetes: Option<crate::bootstrap::kubernetes::NamespacePrefix>,
     /// A new witness. The old cluster's cannot be used again.
     #[command(flatten)]
     pub first_witness: crate::commands::setup::witness::FirstWitness,

@@ -216,6 +216,7 @@ fn print_result(
         "front_ends": plan.front_ends,
         "back_ends": plan.back_ends,
         "held": held,
+        "kubernetes_sites": bootstrap::kubernetes::site_folders(plan, &flags.init),
         "restored_from": document(backup),
         "recovery_codes_voided": !flags.dry_run,
     });
@@ -240,15 +241,16 @@ fn print_result(
             return format!("{from}\ndry run: the backup can be restored; nothing was written");
         };
         let profile = flags.sources.profile_hint(&flags.init);
+        let start = init::start_command(plan, &flags.init);
         let has_set_up = flags.production.set_up_file(&flags.init).is_some();
-        let witness_steps = appointed.map(|one| witness::next_steps(one, &flags.init, has_set_up));
+        let witness_steps = appointed.map(|one| witness::next_steps(one, plan, &flags.init, has_set_up));
         format!(
             "restored as cluster {cluster}: {} nodes in {}, account digest {}\n\
                  {from}\n\
                  next:\n\
                  1. distribute the new certificates in {dir}/operators, front-ends and \
                  back-ends; the old ones are no longer trusted\n\
-                 2. start each node: tidemark serve --config {dir}/nodes/1/node.toml\n\
+                 2. start each node: {start}\n\
                  3. check the cluster: tidemark status --profile {profile}\n\
                  4. move {dir}/ca/*.key to offline storage; no node needs them{}{}{}",
             plan.nodes.len(),
@@ -256,7 +258,7 @@ fn print_result(
             backup.digests.account,
             flags.sources.next_steps(&flags.init),
             witness_steps.unwrap_or_default(),
-            flags.production.next_steps(recovery_key, &flags.init),
+            flags.production.next_steps(plan, recovery_key, &flags.init),
         )
     })
 }
@@ -313,6 +315,7 @@ fn plan(
         port: flags.port,
         health: settings.health,
         metrics: settings.metrics,
+        kubernetes: flags.kubernetes.clone(),
         first_witness: flags.first_witness.clone(),
         server_name: Some(settings.server_name.clone()),
         sources: flags.sources.clone(),

@@ -44,9 +44,10 @@ impl NodeSettings {
             on || (!off && old == Some(true))
         };
         let had = |listener: fn(&Deployment) -> bool| old.as_ref().map(listener);
-        let health = (flags.health, flags.no_health);
+        let is_pod = flags.kubernetes.is_some();
+        let health = (flags.health || is_pod, flags.no_health);
         let health = listener("health", health, had(|old| old.health));
-        let metrics = (flags.metrics, flags.no_metrics);
+        let metrics = (flags.metrics || is_pod, flags.no_metrics);
         let metrics = listener("metrics", metrics, had(|old| old.metrics));
         let name = flags.server_name.clone().or_else(|| old?.server_name);
         let server_name = name.unwrap_or_else(|| {

@@ -14,7 +14,8 @@ use super::args::Prepare;
 use crate::args::read_input;
 use crate::bootstrap::certificates::{Issued, not_made, read_folder_profile, valid_for};
 use crate::bootstrap::node_config::SharedSettings;
-use crate::bootstrap::{PlannedNode, create};
+use crate::bootstrap::placement::Placement;
+use crate::bootstrap::{PlannedNode, create, kubernetes};
 use crate::commands::setup::certificate;
 use crate::commands::setup::init::now;
 use crate::exit::{Failure, file_failure};
@@ -122,8 +123,12 @@ pub(super) fn run(flags: &Prepare, output: Output) -> Result<(), Failure> {
     };
     let other = InputFile::NodeConfig.read_text(&like.join("node.toml"));
     let shared = SharedSettings::inherit(&flags.dir, &other.unwrap_or_default(), &node)?;
-    let config = shared.configuration(&node, unwrap_with);
-    let written = fill(&folder, &like, &keys, &config, &issued);
+    let placement = Placement::from_folder(&flags.dir, &like);
+    let config = shared.configuration(&node, unwrap_with, placement);
+    let mut written = fill(&folder, &like, &keys, &config, &issued);
+    if placement != Placement::Machine {
+        written = written.and_then(|()| kubernetes::append_node(&flags.dir, &node));
+    }
     if written.is_err() {
         // A partial directory contains a private key, and would block the next attempt.
         let _gone = fs::remove_dir_all(&folder);
@@ -135,26 +140,36 @@ pub(super) fn run(flags: &Prepare, output: Output) -> Result<(), Failure> {
     let document = serde_json::json!({
         "node": flags.node, "folder": folder, "peer_address": node.listen[3].to_string(),
     });
-    output.data(&document, || {
-        let (folder, centre) = (folder.display(), &flags.centre);
-        let sign = match flags.csr {
-            true => {
-                "have your CA sign node.csr, and save the certificate as node.pem, followed by any \
+    output.data(&document, || next_steps(flags, &node, &folder, placement))
+}
+
+fn next_steps(flags: &Prepare, node: &PlannedNode, folder: &Path, placement: Placement) -> String {
+    let (folder, centre) = (folder.display(), &flags.centre);
+    let sign = match flags.csr {
+        true => {
+            "have your CA sign node.csr, and save the certificate as node.pem, followed by any \
                  intermediate certificates. Then "
-            }
-            false => "",
-        };
+        }
+        false => "",
+    };
+    let start = if placement == Placement::Machine {
         format!(
-            "{folder}\n\
+            "copy the directory to the machine, and start the node: tidemark serve --config \
+             {folder}/node.toml"
+        )
+    } else {
+        let command = kubernetes::install_command(&flags.dir, centre.as_str());
+        format!("start its pod: {command}")
+    };
+    format!(
+        "{folder}\n\
                  next:\n\
-                 1. {sign}copy the directory to the machine, and start the node: tidemark serve \
-                 --config {folder}/node.toml\n\
+                 1. {sign}{start}\n\
                  2. register it (two operators): tidemark node add {} --centre {centre} \
                  --address {} --reason TEXT\n\
                  3. add the node to profile.toml",
-            flags.node, node.listen[3],
-        )
-    })
+        flags.node, node.listen[3],
+    )
 }
 
 /// Writes the node's own files, and copies the shared ones from another node.

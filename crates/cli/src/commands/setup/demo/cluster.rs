@@ -100,6 +100,7 @@ pub(crate) fn plan_at(addresses: Vec<[HostPort; 4]>) -> Result<Plan, Failure> {
         title: "demo".to_owned(),
         institution: None,
         passkeys: None,
+        kubernetes: None,
         two_operator_waivers: false,
         primary,
         secondary: Some(secondary),

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use clap::builder::ArgPredicate;
 use domain::auth::institution::Institution;
 use domain::schedule::calendar::{Calendar, Day, Problem, Timetable, Zone};
 use domain::{CentreName, NodeId, UnixMs};
@@ -18,6 +19,7 @@ pub use self::wraps::KeyWraps;
 use super::witness::{self, FirstWitness};
 use crate::args::read_input;
 use crate::bootstrap::certificates::KeySources;
+use crate::bootstrap::kubernetes::{self, NamespacePrefix};
 use crate::bootstrap::{Plan, PlannedNode};
 use crate::commands::access::institution;
 use crate::exit::Failure;
@@ -78,7 +80,11 @@ pub struct Init {
     pub host: Vec<Host>,
     /// The first of a node's four ports. If the nodes share an address, each next node starts ten
     /// ports higher.
-    #[arg(long, default_value_t = 7010)]
+    #[arg(
+        long,
+        default_value_t = 7010,
+        default_value_if("kubernetes", ArgPredicate::IsPresent, "7443")
+    )]
     pub port: u16,
     /// Serve health checks for load balancers on a fifth port, in plain HTTP without
     /// authentication. With one --host per node, also write `haproxy.cfg`.
@@ -87,6 +93,11 @@ pub struct Init {
     /// Serve metrics on a sixth port, in plain HTTP without authentication.
     #[arg(long)]
     pub metrics: bool,
+    /// Also write each site's Helm values and Secrets, for the namespaces PREFIX-SITE (default
+    /// prefix: tidemark). Without --host, all sites share one Kubernetes cluster. It turns the
+    /// health and metrics listeners on, and makes 7443 the default port.
+    #[arg(long, value_name = "PREFIX", num_args = 0..=1, default_missing_value = "tidemark")]
+    pub kubernetes: Option<NamespacePrefix>,
     /// The witness, if any.
     #[command(flatten)]
     pub first_witness: FirstWitness,
@@ -156,6 +167,7 @@ pub fn run(command: &InitCommand, output: Output) -> Result<(), Failure> {
         "nodes": plan.nodes.iter().map(|node| node.id.0).collect::<Vec<u64>>(),
         "warnings": warnings,
         "set_up": set_up,
+        "kubernetes_sites": kubernetes::site_folders(&plan, &flags.dir),
         "recovery_key": wraps.new_recovery_key(),
         "witness": appointed.as_ref().map(|one| witness::document(one, &flags.dir)),
     });
@@ -164,11 +176,12 @@ pub fn run(command: &InitCommand, output: Output) -> Result<(), Failure> {
         if let Some(appointed) = &appointed {
             text.push_str(&witness::next_steps(
                 appointed,
+                &plan,
                 &flags.dir,
                 set_up.is_some(),
             ));
         }
-        text + &production.next_steps(wraps.new_recovery_key(), &flags.dir)
+        text + &production.next_steps(&plan, wraps.new_recovery_key(), &flags.dir)
     })
 }
 
@@ -214,12 +227,25 @@ fn warnings(plan: &Plan, flags: &Init) -> Vec<String> {
     warnings
 }
 
+/// The command that starts the first node of the new cluster in `dir`, or all of its pods.
+pub(crate) fn start_command(plan: &Plan, dir: &Path) -> String {
+    if plan.kubernetes.is_some() {
+        kubernetes::install_command(dir, "*") + " --values YOUR-VALUES.yaml"
+    } else {
+        format!(
+            "tidemark serve --config {}/nodes/1/node.toml",
+            dir.display()
+        )
+    }
+}
+
 fn next_steps(plan: &Plan, cluster: domain::ClusterId, flags: &Init) -> String {
     let (dir, count) = (flags.dir.display(), plan.nodes.len());
     let profile = flags.sources.profile_hint(&flags.dir);
+    let start = start_command(plan, &flags.dir);
     let mut text = format!(
         "created cluster {cluster}: {count} nodes in {}\n\
-         start each node:  tidemark serve --config {dir}/nodes/1/node.toml\n\
+         start each node:  {start}\n\
          use the profile:  export TIDEMARK_PROFILE={profile}\n\
          check the nodes:  tidemark status\n\
          Store {dir}/ca/*.key offline. Nodes do not need these keys.",
@@ -261,14 +287,17 @@ pub(crate) fn plan(flags: &Init) -> Result<Plan, Failure> {
         true => NEUTRAL_SERVER_NAME,
         false => DEFAULT_SERVER_NAME,
     };
-    Ok(Plan {
+    let plan = Plan {
         title: flags.title.clone(),
         institution,
         passkeys: None,
         two_operator_waivers: false,
         primary,
         secondary,
-        witness: flags.first_witness.plan(&nodes)?,
+        witness: flags
+            .first_witness
+            .plan(&nodes, flags.kubernetes.as_ref())?,
+        kubernetes: flags.kubernetes.clone(),
         nodes,
         server_name: flags
             .server_name
@@ -285,7 +314,20 @@ pub(crate) fn plan(flags: &Init) -> Result<Plan, Failure> {
             .simulated_clock
             .map(|local| moment(local, &zone))
             .transpose()?,
-    })
+    };
+    kubernetes::validate(&plan)?;
+    Ok(plan)
+}
+
+/// The hosts of `--host`. On Kubernetes, its default stands for each node's Service.
+fn hosts(flags: &Init, node_centres: &[&CentreName]) -> Result<Vec<Host>, Failure> {
+    match (&flags.kubernetes, flags.host.as_slice()) {
+        (Some(prefix), [host]) if host.is_loopback() => (1_u64..)
+            .zip(node_centres)
+            .map(|(id, centre)| prefix.service_host(&format!("node-{id}"), centre.as_str()))
+            .collect(),
+        (_, hosts) => Ok(hosts.to_vec()),
+    }
 }
 
 /// Plans the nodes. Nodes with their own addresses all use the same ports, so that clients need no
@@ -295,7 +337,8 @@ fn nodes(flags: &Init, centres: &[&CentreName]) -> Result<Vec<PlannedNode>, Fail
         .iter()
         .flat_map(|centre| std::iter::repeat_n(*centre, usize::from(flags.nodes)))
         .collect();
-    let hosts: Vec<(&Host, u16)> = match flags.host.as_slice() {
+    let (given, is_pod) = (hosts(flags, &node_centres)?, flags.kubernetes.is_some());
+    let hosts: Vec<(&Host, u16)> = match given.as_slice() {
         [host] => (0..)
             .zip(&node_centres)
             .map(|(index, _): (u16, _)| (host, index * PORTS_A_NODE))
@@ -331,8 +374,8 @@ fn nodes(flags: &Init, centres: &[&CentreName]) -> Result<Vec<PlannedNode>, Fail
             id: NodeId(id),
             centre: centre.clone(),
             listen: [port(0)?, port(1)?, port(2)?, port(3)?],
-            health: if flags.health { Some(port(4)?) } else { None },
-            metrics: if flags.metrics { Some(port(5)?) } else { None },
+            health: (flags.health || is_pod).then(|| port(4)).transpose()?,
+            metrics: (flags.metrics || is_pod).then(|| port(5)).transpose()?,
         })
     };
     (1..)

@@ -11,7 +11,9 @@ use domain::auth::authenticator::passkey::PasskeySettings;
 
 use super::wraps::PlannedWraps;
 use crate::bootstrap::certificates::shell_word;
+use crate::bootstrap::kubernetes::Releases;
 use crate::bootstrap::node_config::SharedSettings;
+use crate::bootstrap::placement::Placement;
 use crate::bootstrap::scripts::{SET_UP_FILE, ScriptRole};
 use crate::bootstrap::{self, Additions, Base, Plan};
 use crate::commands::setup::portal;
@@ -132,13 +134,30 @@ impl Production {
                 &dir.join(PORTAL_FILE),
                 &dir.join("profile.toml"),
                 Some(origin),
+                Placement::new(plan, base.is_some()),
             )?;
+        }
+        if let Some(prefix) = &plan.kubernetes {
+            let releases = Releases {
+                plan,
+                prefix,
+                cluster,
+                scripts: &additions.scripts,
+                portal_url: self.portal_url.as_deref(),
+                is_restored: base.is_some(),
+            };
+            releases.write(dir)?;
         }
         Ok(cluster)
     }
 
     /// The steps that these flags add, each on a new line.
-    pub(crate) fn next_steps(&self, new_recovery_key: Option<&Path>, dir: &Path) -> String {
+    pub(crate) fn next_steps(
+        &self,
+        plan: &Plan,
+        new_recovery_key: Option<&Path>,
+        dir: &Path,
+    ) -> String {
         let mut text = String::new();
         if let Some(key) = new_recovery_key {
             text.push_str(&format!(
@@ -147,8 +166,12 @@ impl Production {
                 key.display()
             ));
         }
-        if self.portal_url.is_some() {
-            let config = shell_word(&dir.join(PORTAL_FILE));
+        let config = shell_word(&dir.join(PORTAL_FILE));
+        if self.portal_url.is_some() && plan.kubernetes.is_some() {
+            text.push_str(&format!(
+                "\nSet trusted_proxies in {config} to your ingress controller's addresses."
+            ));
+        } else if self.portal_url.is_some() {
             text.push_str(&format!(
                 "\nStart the portal:\n  tidemark portal --config {config}"
             ));
