@@ -1,10 +1,11 @@
-# A trial: two centres of three nodes, and the portal. See docs/operate/deployment.md#containers.
+# A trial: two centres of three nodes, and the portal. See docs/operate/containers.md.
 # With COMPOSE_PROFILES=witness from the first start on, the cluster has a witness in automatic mode.
 # All keys are in one volume, so this is not for production.
 x-container: &container
   image: ${TIDEMARK_IMAGE:-tidemark}
   volumes: ["cluster:/var/lib/tidemark"]
   read_only: true
+  tmpfs: [/tmp]
   cap_drop: [ALL]
   security_opt: [no-new-privileges]
 
@@ -29,7 +30,7 @@ services:
         case $$PROFILES in *witness*) set -- --witness automatic --witness-address witness:7446 ;; esac
         tidemark init --dir new --always-open --server-name login.example.net \
             --host east-1,east-2,east-3,west-1,west-2,west-3 --port 7443 --health --metrics \
-            --operators alice,bob,carol "$$@"
+            --operators alice,bob,carol --scripts drill "$$@"
         tidemark portal --config new/portal.toml --init new/profile.toml
         # A published port's connections come from a private address of the container network.
         sed -i 's/127.0.0.1:8400/0.0.0.0:8400/' new/portal.toml

@@ -9,5 +9,5 @@ scrape_configs:
   - job_name: tidemark
     static_configs:
       - targets: [east-1:7448, east-2:7448, east-3:7448, west-1:7448, west-2:7448, west-3:7448]
-      - targets: [east-portal:8403, west-portal:8403]
+      - targets: [east-gateway:8403, west-gateway:8403]
         labels: {component: portal}
