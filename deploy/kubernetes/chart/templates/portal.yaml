@@ -1,0 +1,101 @@
+{{- with .Values.portal }}
+{{- if .enabled }}
+{{- $labels := include "tidemark.labels" (list $ "portal") }}
+# The portal has no state. It is a StatefulSet so that it is upgraded after the nodes, not at once.
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: portal
+  labels: {{- $labels | nindent 4 }}
+spec:
+  replicas: {{ .replicas }}
+  {{- include "tidemark.statefulSet" (list $ "portal" "portal") | nindent 2 }}
+    spec:
+      {{- include "tidemark.pod" (list $) | nindent 6 }}
+      {{- include "tidemark.spread" (list $ "portal") | nindent 6 }}
+      containers:
+        - name: portal
+          {{- include "tidemark.container" (list $ "small" .resources) | nindent 10 }}
+          args: [portal, --config, /etc/tidemark/portal/portal.toml]
+          env: {{ toJson .extraEnv }}
+          ports:
+            - {name: pages, containerPort: 8400}
+            - {name: health, containerPort: 8402}
+            - {name: metrics, containerPort: 8403}
+          # Not /readyz: while the cluster is down, people should still get the page about that.
+          readinessProbe:
+            httpGet: {path: /livez, port: health}
+            periodSeconds: 2
+            timeoutSeconds: 5
+          livenessProbe:
+            httpGet: {path: /livez, port: health}
+            periodSeconds: 20
+            timeoutSeconds: 10
+          lifecycle:
+            # Serve until the proxies have dropped this pod.
+            preStop: {sleep: {seconds: 5}}
+          volumeMounts:
+            - {name: config, mountPath: /etc/tidemark/portal, readOnly: true}
+            - {name: tmp, mountPath: /tmp}
+            {{- range .extraVolumeMounts }}
+            - {{ toJson . }}
+            {{- end }}
+      volumes:
+        {{- $files := list "portal.toml" "portal.key" "profile.toml" "ca/peer.pem" }}
+        {{- range $role, $id := dict "front-end" .frontEnd "back-end" .backEnd }}
+        {{- range list "pem" "key" }}
+        {{- $files = append $files (printf "%s.%s=%ss/%s.%s" $role . $role $id .) }}
+        {{- end }}
+        {{- end }}
+        {{- include "tidemark.volumes" (list $ "portal" $files) | nindent 8 }}
+        {{- range .extraVolumes }}
+        - {{ toJson . }}
+        {{- end }}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: portal
+  labels: {{- $labels | nindent 4 }}
+spec:
+  selector: {tidemark/member: portal}
+  ports:
+    - {name: pages, port: 8400}
+    - {name: health, port: 8402}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: portal
+  labels: {{- $labels | nindent 4 }}
+spec:
+  maxUnavailable: 1
+  unhealthyPodEvictionPolicy: AlwaysAllow
+  selector:
+    matchLabels: {{- $labels | nindent 6 }}
+{{- if .ingress.enabled }}
+{{- $host := (urlParse .url).hostname }}
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
+  name: portal
+  labels: {{- $labels | nindent 4 }}
+  annotations: {{ toJson .ingress.annotations }}
+spec:
+  {{- with .ingress.className }}
+  ingressClassName: {{ quote . }}
+  {{- end }}
+  tls:
+    - {hosts: [{{ quote $host }}], secretName: {{ quote .ingress.tlsSecret }}}
+  rules:
+    - host: {{ quote $host }}
+      http:
+        paths:
+          - path: /
+            pathType: Prefix
+            backend:
+              service: {name: portal, port: {name: pages}}
+{{- end }}
+{{- end }}
+{{- end }}

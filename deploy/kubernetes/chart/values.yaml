@@ -1,0 +1,144 @@
+# One release is one site: a data centre, or the witness. See docs/operate/kubernetes.md.
+# `tidemark init --kubernetes` writes the values that are marked "from init". Put the others into a
+# file of your own, which all sites can share.
+
+# From init: the cluster's id, this site's namespace, and those of all sites.
+cluster: ""
+namespace: ""
+siteNamespaces: []
+# From init: this centre's nodes, and whether they start from a backup.
+nodes: []
+restored: false
+
+image:
+  # Required: where you have pushed the images, such as registry.example.net/tidemark.
+  repository: ""
+  # The small image, for the nodes, the witness and the portal. Default: the chart's version.
+  tag: ""
+  # The Debian-based image, for the jobs. Default: the tag above, followed by -debian.
+  jobsTag: ""
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+# With "required", no two nodes of a centre share a machine. "preferred" is for a trial.
+spread: required
+# The user and group of every pod. With null, the platform must assign them.
+userId: 10001
+# For every pod.
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+podAnnotations: {}
+
+# For every volume. Empty selects the default class. The storage must honour fsync.
+storageClass: ""
+
+# Each node and the witness have a Service. Its type is ClusterIP if the host is a Service's name,
+# and LoadBalancer otherwise.
+service:
+  # Overrides that choice.
+  type: ""
+  # In a value, HOST stands for the host of the node or the witness.
+  annotations: {}
+
+# Who may connect, besides this cluster's own pods in the same Kubernetes cluster. Each entry is the
+# name of a namespace, or an address range such as 192.0.2.0/24.
+networkPolicy:
+  enabled: true
+  # The addresses from which the pods of all three sites reach a load balancer.
+  sites: []
+  # Front ends, back ends and their load balancers.
+  clients: []
+  # Operators and scripts. `kubectl port-forward` needs no entry.
+  operators: []
+  # Prometheus.
+  monitoring: []
+  # The ingress controller, for the portal.
+  ingress: []
+
+node:
+  storage: 50Gi
+  # A node starts one hashing thread for each CPU of its limit. The memory must hold them.
+  resources:
+    requests: {cpu: 2, memory: 4Gi}
+    limits: {cpu: 2, memory: 4Gi}
+  # For other files that node.toml names, such as a mail password, a PIN or a hook.
+  extraVolumes: []
+  extraVolumeMounts: []
+  extraEnv: []
+
+witness:
+  # From init: the first three.
+  enabled: false
+  host: ""
+  port: 7446
+  storage: 1Gi
+  resources:
+    requests: {cpu: 100m, memory: 128Mi}
+    limits: {cpu: 1, memory: 256Mi}
+
+portal:
+  # From init: the first four.
+  enabled: false
+  url: ""
+  frontEnd: ""
+  backEnd: ""
+  replicas: 2
+  resources:
+    requests: {cpu: 100m, memory: 128Mi}
+    limits: {cpu: 2, memory: 1Gi}
+  ingress:
+    enabled: false
+    className: ""
+    # The Secret with the certificate for the portal's public name.
+    tlsSecret: portal-tls
+    annotations: {}
+  # For other files that portal.toml names, such as a logo.
+  extraVolumes: []
+  extraVolumeMounts: []
+  extraEnv: []
+
+jobs:
+  # From init: the zone of the schedules, and each job's `enabled`.
+  timeZone: Etc/UTC
+  resources:
+    requests: {cpu: 100m, memory: 256Mi}
+    limits: {cpu: 2, memory: 4Gi}
+  # Each job gets a volume of size `storage`, unless you name an `existingClaim`. `extraEnv` takes
+  # the same settings as under systemd, such as TIDEMARK_BACKUP_KEEP or TIDEMARK_DRILL_FLAGS.
+  drill:
+    enabled: false
+    schedule: "15 3 * * *"
+    storage: 20Gi
+    existingClaim: ""
+    extraVolumes: []
+    extraVolumeMounts: []
+    extraEnv: []
+  backup:
+    enabled: false
+    schedule: "40 * * * *"
+    storage: 20Gi
+    existingClaim: ""
+    extraVolumes: []
+    extraVolumeMounts: []
+    extraEnv: []
+  # An archive is the only copy of its records, so this job has no default storage. Set `storage`
+  # or `existingClaim`, or name a remote in TIDEMARK_ARCHIVE_STORE and TIDEMARK_ARCHIVE_TO.
+  archive:
+    enabled: false
+    schedule: "10 1 * * *"
+    storage: ""
+    existingClaim: ""
+    extraVolumes: []
+    extraVolumeMounts: []
+    extraEnv: []
+
+# Resources for the Prometheus Operator, in each centre.
+monitoring:
+  enabled: false
+  # The labels by which your Prometheus selects them.
+  labels: {}
+  # From init: the metrics listeners of both centres' nodes.
+  targets: []
+  # The text of alerts.yml. Pass it with --set-file.
+  rules: ""

@@ -1,0 +1,68 @@
+"""Plays every event in turn, while the clients work."""
+
+import sys
+
+from . import losses, routine
+from .clients import Clients
+from .cluster import leader, pods, status, wait_until_whole
+from .manual import Manual, TrialError, require, shell, until
+
+WITHOUT_PROMOTION = (
+    routine.eviction_of_the_leader,
+    routine.upgrade_to_a_missing_image,
+    routine.upgrade,
+    routine.renewed_certificates,
+    routine.rotated_key,
+    routine.shadow_drill,
+    routine.backup,
+    losses.lost_name,
+    losses.lost_volume,
+    losses.lost_witness,
+)
+
+
+def main() -> None:
+    manual = Manual()
+    routine.install(manual)
+    wait_until_whole()
+    clients = Clients()
+    for event in WITHOUT_PROMOTION:
+        with clients.working(event.__name__.replace("_", " ")):
+            event(manual)
+            wait_until_whole()
+        require(leader()["line"] == "main, epoch 1", "there was no promotion")
+    for event in (losses.lost_primary, losses.unattended_reinstatement):
+        with clients.working(event.__name__.replace("_", " ")):
+            event(manual)
+
+    # The page's loop names the secondary first, which east now is.
+    approve_switchover = "forward tidemark centre switchover --to east --reason trial --confirm east"
+    with clients.working("switchover"):
+        for operator in ("alice", "bob"):
+            shell(approve_switchover, operator)
+        wait_until_whole()
+    manual.follow("helm uninstall")
+    require(not pods(), "no pod remains")
+    manual.follow("--values values.yaml")
+    wait_until_whole()
+    clients.connect("cluster")
+    clients.verify()
+    require(leader()["centre"] == "east", "uninstalling caused no promotion")
+    print(f"ok: a new installation has all {len(clients.is_logged_in)} logins and logouts")
+
+    manual.follow("helm uninstall")
+    losses.restore(manual)
+    until("codes are accepted", lambda: "CODES_PAUSED" not in str(status()))
+    clients.connect("restored")
+    clients.visit()
+    routine.archive("2-witness")
+    print("ok: a restored cluster serves behind load balancers")
+    require(not manual.not_run, f"every block was run: {manual.not_run}")
+
+
+try:
+    main()
+except TrialError as error:
+    print(shell("kubectl get pods -A; kubectl events -A --types Warning | tail"))
+    print(shell("forward tidemark status --timeout 5s 2>&1 || true", "alice"))
+    sys.exit(f"FAILED: {error}")

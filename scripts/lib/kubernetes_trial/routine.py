@@ -1,0 +1,115 @@
+"""The installation, and the work that must cause no promotion and log nobody out."""
+
+import base64
+import os
+import re
+from pathlib import Path
+
+from .cluster import approve, evict, incarnations, kubectl, leader, pods, resources, tidemark
+from .manual import OPERATORS, Manual, home, require, shell, until
+
+RESTART = "restart tidemark-east"
+
+
+def install(manual: Manual) -> None:
+    manual.follow("skopeo copy")
+    manual.follow("certificate request")
+    shell(f"mkdir requests; cp {Path.home()}/*/tidemark/operators/*.csr requests")
+    manual.follow("init --dir cluster")
+    Path("values.yaml").write_text(manual.block("repository:") + manual.block("spread:"))
+    shell("sed -i 's/127.0.0.1/198.18.0.1/' cluster/portal.toml")
+    manual.follow("--values values.yaml")
+    manual.follow("-xf operators.tar")
+    manual.follow("script approve")
+    shadow_drill(manual)
+
+    secrets = resources("secrets").values()
+    stored = b"".join(base64.b64decode(value) for secret in secrets for value in secret["data"].values())
+    require(Path("cluster/nodes/1/node.key").read_bytes() in stored, "the Secrets were read")
+    for key in (
+        *Path("cluster/ca").glob("*.key"),
+        *(home(o) / f"tidemark/operators/{o}.key" for o in OPERATORS),
+    ):
+        require(key.read_bytes() not in stored, f"{key} is in no Secret")
+    threads = shell("cat /proc/$(pgrep -n -f '^/usr/bin/tidemark serve')/task/*/comm")
+    require(threads.count("hash") == 1, f"a limit of one CPU gives one hashing thread:\n{threads}")
+
+
+def shadow_drill(manual: Manual) -> None:
+    require("PASS" in manual.follow("helm test"), "the drill passes")
+
+
+def eviction_of_the_leader(_: Manual) -> None:
+    node = leader()["node"]
+    name = f"tidemark-east/node-{node}-0"
+    address = pods()[name]["status"]["podIP"]
+    evict("east", f"node-{node}-0")
+    require("disruption budget" in evict("east", f"node-{node % 3 + 1}-0", 1), "a second eviction is refused")
+    until(
+        "the pod has a new address",
+        lambda: pods().get(name, {}).get("status", {}).get("podIP", address) != address,
+    )
+
+
+def restart(manual: Manual, before: set[str]) -> None:
+    require(incarnations() == before, "helm upgrade restarts no pod")
+    order = re.findall(r"\((.*)\)", manual.follow(RESTART))
+    expected = ["secondary"] * 3 + ["primary"] * 3 + ["witness"] + ["portal"] * 4
+    require([role.split(",")[0] for role in order] == expected, f"the order is {expected}")
+    require("primary, leader" not in order[:5], "the leader is the last node")
+    require(not incarnations() & before, "every pod is replaced")
+
+
+def upgrade_to_a_missing_image(_: Manual) -> None:
+    before = incarnations()
+    require("name every site" in shell(f"{RESTART} tidemark-west", "alice", 3), "a missing site is refused")
+    shell("install-site cluster/kubernetes/west --set image.tag=absent")
+    refusal = shell(f"TIDEMARK_WAIT=15 {RESTART} tidemark-west tidemark-witness", "alice", 1)
+    require("is not ready" in refusal and len(before - incarnations()) == 1, "it costs one pod")
+    shell("install-site cluster/kubernetes/west --set image.tag=$VERSION")
+
+
+def upgrade(manual: Manual) -> None:
+    os.environ["NEW"] = "next"
+    for suffix in ("", "-debian"):
+        shell(f"skopeo copy docker://registry.example.net/tidemark:{{$VERSION,$NEW}}{suffix}")
+    before = incarnations()
+    manual.follow("image.tag=$NEW")
+    restart(manual, before)
+
+
+def renewed_certificates(manual: Manual) -> None:
+    def presented() -> str:
+        address = resources("services")["tidemark-east/node-1"]["spec"]["clusterIP"]
+        return shell(f"openssl s_client -connect {address}:7443 2>/dev/null | openssl x509")
+
+    before, old = incarnations(), presented()
+    manual.follow("certificate renew")
+    restart(manual, before)
+    require(old != presented() == shell("openssl x509 <cluster/nodes/1/node.pem"), "the new one is served")
+    images = {pod["spec"]["containers"][0]["image"] for pod in pods().values()}
+    require(images == {"registry.example.net/tidemark:next"}, "the upgrade's image stays")
+
+
+def rotated_key(_: Manual) -> None:
+    shell(
+        "tidemark key add cluster/nodes/1/keys.toml --purpose seal\n"
+        "for node in 2 3 4 5 6; do cp cluster/nodes/{1,$node}/keys.toml; done\n"
+        "install-site cluster/kubernetes/*"
+    )
+    until("one node has the key", lambda: tidemark("key announce 3 || { sleep 8; false; }"))
+    until("every node has the key", lambda: tidemark("key use 3 || { sleep 8; false; }"))
+
+
+def backup(manual: Manual) -> None:
+    manual.follow("job backup-now")
+    manual.follow("backup-files")
+    shell("mkdir backups; tar -C backups -xf backups.tar; ls backups/*.backup")
+
+
+def archive(site: str) -> None:
+    approve("audit retention --days 400 --reason trial")
+    kubectl(site, "create job archive-now --from cronjob/archive")
+    until("the job ends", lambda: kubectl(site, "get job archive-now -o 'jsonpath={.status.conditions}'"))
+    print(kubectl(site, "logs job/archive-now"))
+    kubectl(site, "wait --for condition=Complete job/archive-now --timeout 10s")

@@ -1,0 +1,164 @@
+"""Lints the chart, and validates what it renders from the values that `tidemark init` writes."""
+
+import itertools
+import os
+import subprocess
+import tempfile
+import unittest
+from pathlib import Path
+
+import kubernetes_validate
+import yaml
+
+ROOT = Path(__file__).resolve().parents[2]
+CHART = ROOT / "deploy/kubernetes/chart"
+SITES = ("east", "west", "witness")
+REQUIRED = "--set image.repository=registry.example.net:5000/tidemark,jobs.archive.storage=1Gi"
+OPTIONAL = (
+    "--set restored=true,portal.ingress.enabled=true,monitoring.enabled=true,service.type=LoadBalancer "
+    "--set networkPolicy.sites={192.0.2.0/24},networkPolicy.ingress={proxy},networkPolicy.monitoring={prom} "
+    "--set image.pullSecrets={pull},nodeSelector.disk=ssd,storageClass=fast,userId=1000660000 "
+    f"--set-file monitoring.rules={ROOT}/deploy/monitoring/alerts.yml"
+)
+
+
+def run(line):
+    return subprocess.run(line.split(), capture_output=True, text=True, timeout=60, check=False)
+
+
+def pod_specs(resource):
+    if isinstance(resource, dict):
+        if "containers" in resource:
+            yield resource
+        for value in resource.values():
+            yield from pod_specs(value)
+
+
+def sources(policy):
+    """Maps each port to the components, namespaces and ranges that may connect."""
+    allowed = {}
+    for rule in policy["spec"].get("ingress", []):
+        for port, source in itertools.product(rule["ports"], rule["from"]):
+            selector = source.get("podSelector") or source.get("namespaceSelector")
+            names = selector["matchExpressions"][0]["values"] if selector else [source["ipBlock"]["cidr"]]
+            allowed.setdefault(port["port"], set()).update(names)
+    return allowed
+
+
+class Chart(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        cls.folder = Path(cls.enterClassContext(tempfile.TemporaryDirectory()))
+        done = run(
+            f"{os.environ['TIDEMARK_BIN']} init --dir {cls.folder} --kubernetes --witness automatic "
+            "--portal-url https://login.example.net --scripts drill,backup,archive"
+        )
+        assert done.returncode == 0, done.stderr
+
+    def helm(self, command, site, flags=""):
+        values = self.folder / f"kubernetes/{site}/values.yaml"
+        return run(
+            f"helm {command} {CHART} --kube-version 1.34.0 -n tidemark-{site} -f {values} {REQUIRED} {flags}"
+        )
+
+    def render(self, site, flags=""):
+        done = self.helm("template", site, flags)
+        self.assertEqual(done.returncode, 0, done.stderr)
+        return {f"{it['kind']}/{it['metadata']['name']}": it for it in yaml.safe_load_all(done.stdout) if it}
+
+    def test_every_site_lints_and_matches_the_kubernetes_schemas(self):
+        for site, flags in itertools.product(SITES, ("", OPTIONAL)):
+            linted = self.helm("lint --strict", site, flags)
+            self.assertEqual(linted.returncode, 0, linted.stdout)
+            for resource in self.render(site, flags).values():
+                if not resource["apiVersion"].startswith("monitoring.coreos.com"):
+                    kubernetes_validate.validate(resource, "1.34", strict=True)
+        planted = self.render("east")["Service/node-1"]
+        planted["spec"]["publishNotReady"] = True
+        with self.assertRaises(kubernetes_validate.ValidationError):
+            kubernetes_validate.validate(planted, "1.34", strict=True)
+
+    def test_every_pod_is_restricted_and_mounts_only_its_own_secret(self):
+        for site in SITES:
+            definition = yaml.safe_load((self.folder / f"kubernetes/{site}/kustomization.yaml").read_text())
+            secrets = {
+                one["name"]: {Path(file.split("=")[0]).name for file in one["files"]}
+                for one in definition["secretGenerator"]
+            }
+            mounted = {}
+            for name, resource in self.render(site, OPTIONAL).items():
+                for pod in pod_specs(resource):
+                    self.assertFalse(pod["automountServiceAccountToken"])
+                    self.assertTrue(pod["securityContext"]["runAsNonRoot"])
+                    self.assertEqual(pod["securityContext"]["seccompProfile"]["type"], "RuntimeDefault")
+                    for container in pod["containers"] + pod.get("initContainers", []):
+                        context = container["securityContext"]
+                        self.assertEqual(context["capabilities"], {"drop": ["ALL"]})
+                        self.assertTrue(context["readOnlyRootFilesystem"])
+                        self.assertFalse(context["allowPrivilegeEscalation"])
+                        self.assertNotIn("readyz", str(container.get("livenessProbe")))
+                    for secret in (volume["secret"] for volume in pod["volumes"] if "secret" in volume):
+                        self.assertEqual(secret["secretName"], name.split("/")[1].removesuffix("-test"))
+                        mounted[secret["secretName"]] = {item["key"] for item in secret["items"]}
+            self.assertEqual(mounted, secrets)
+
+    def test_an_upgrade_restarts_nothing_and_uninstalling_keeps_the_data(self):
+        rendered = [resource for site in SITES for resource in self.render(site).values()]
+        strategies = [it["spec"]["updateStrategy"]["type"] for it in rendered if it["kind"] == "StatefulSet"]
+        self.assertEqual(strategies, ["OnDelete"] * 9)
+        claims = [it["metadata"]["annotations"] for it in rendered if it["kind"] == "PersistentVolumeClaim"]
+        self.assertEqual(claims, [{"helm.sh/resource-policy": "keep"}] * 10)
+
+    def test_an_eviction_never_costs_the_quorum(self):
+        for count, available in ((1, 1), (2, 2), (3, 2), (5, 4)):
+            nodes = ",".join(f'{{"id":{id},"host":"n.n.svc","port":7443}}' for id in range(1, count + 1))
+            budget = self.render("east", f"--set-json nodes=[{nodes}]")["PodDisruptionBudget/nodes"]
+            self.assertEqual(budget["spec"]["minAvailable"], available)
+
+    def test_each_port_is_open_only_to_its_callers(self):
+        east = self.render("east")
+        ends = {"portal", "job"}
+        expected = {"peer": {"node"}, "front": ends, "back": ends, "operator": {"job"}}
+        self.assertEqual(sources(east["NetworkPolicy/node"]), expected)
+        self.assertEqual(sources(east["NetworkPolicy/deny-others"]), {})
+        self.assertNotIn("NetworkPolicy/portal", east)
+        expected = {"pages": {"proxy"}, "health": {"proxy", "prom"}, "metrics": {"prom"}}
+        self.assertEqual(sources(self.render("east", OPTIONAL)["NetworkPolicy/portal"]), expected)
+        witness = self.render("witness", OPTIONAL)["NetworkPolicy/witness"]
+        self.assertEqual(sources(witness)["peer"], {"node", "192.0.2.0/24"})
+
+    def test_a_bad_value_is_refused_by_name(self):
+        for site, value, name in (
+            ("east", "image.repository=", "image.repository"),
+            ("east", "image.repository=tidemark:1", "image.repository"),
+            ("east", "node.storge=1Gi", "storge"),
+            ("east", "node.storage=50GB", "node.storage"),
+            ("east", "spread=yes", "spread"),
+            ("east", "userId=0", "userId"),
+            ("east", "node.resources.limits.cpu=null", "cpu"),
+            ("east", "node.resources.limits.cpu=500m", "limits.cpu"),
+            (
+                "east",
+                "node.resources.limits.cpu=64,node.resources.limits.memory=1Gi",
+                "limits.memory.*1600Mi",
+            ),
+            ("east", "networkPolicy.clients={192.0.2.1}", "networkPolicy.clients"),
+            ("east", "service.type=LoadBalancer", "networkPolicy.sites"),
+            ("east", "portal.ingress.enabled=true", "networkPolicy.ingress"),
+            ("east", "witness.enabled=true", "witness.enabled"),
+            ("east", "namespace=other", "namespace"),
+            ("west", "jobs.drill.schedule=daily", "jobs.drill.schedule"),
+            ("witness", "jobs.archive.storage=", "jobs.archive.existingClaim"),
+        ):
+            done = self.helm("template", site, f"--set {value}")
+            self.assertNotEqual(done.returncode, 0, value)
+            self.assertRegex(done.stderr, name)
+
+    def test_the_chart_has_the_binarys_version(self):
+        chart = yaml.safe_load((CHART / "Chart.yaml").read_text())
+        version = run(f"{os.environ['TIDEMARK_BIN']} --version").stdout.split()[-1]
+        self.assertEqual((chart["version"], chart["appVersion"]), (version, version))
+
+
+if __name__ == "__main__":
+    unittest.main()
