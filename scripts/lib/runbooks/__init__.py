@@ -1,0 +1,1 @@
+"""Keeps the runbooks true, by running their commands. See scripts/runbooks."""

@@ -1,0 +1,64 @@
+"""Scenes in which accounts are saved to a file, or come from one."""
+
+import shutil
+from pathlib import Path
+
+from .site import EAST, WEST, Site
+from .stage import Follow, create_cluster, register_script, scene
+
+REALM = Path(__file__).parents[3] / "crates/toolkit/tests/fixtures/import/keycloak-26.json"
+
+
+@scene("backup", at="2030-06-08 09:00")
+def by_hand_and_hourly(site: Site, follow: Follow) -> None:
+    create_cluster(site, nodes=1)
+    follow("Take one by hand")
+    follow("Verify")
+    register_script(site, "backup")
+    follow("Back up every hour")
+
+
+@scene("recover")
+def firm_is_deleted(site: Site, follow: Follow) -> None:
+    create_cluster(site, nodes=1)
+    site.approve("participant delete C00001 --reason 'has left' --confirm C00001")
+    follow("Steps")
+    follow("Verify")
+
+
+@scene("restore")
+def both_centres_are_lost(site: Site, follow: Follow) -> None:
+    create_cluster(site)
+    site.cli("account suspend ADA --reason 'phone stolen'")
+    follow("Steps", through="audit export")
+    site.power_off(*EAST, *WEST)
+    follow("Steps", through="certificate request")
+    for operator in "bob", "carol":
+        site.cli(f"certificate request operator/{operator} --dir tidemark")
+    site.shell("mkdir requests && cp tidemark/operators/*.csr requests")
+    site.write("settings.toml", '[mail]\nfrom = "no-reply@example.net"\n')
+    site.aliases = {
+        "east-1,east-2,east-3,west-1,west-2,west-3 --port 7443": f"127.0.0.1 --port {site.port}",
+        "witness:7446": site.address(70),
+    }
+    follow("Steps", through="backup restore")
+    site.shell("tar -C restored -c ca/peer.pem operators | tar -C tidemark -x")
+    site.cluster = "restored"
+    site.environment["TIDEMARK_PROFILE"] = "tidemark/operators/alice.profile.toml"
+    site.start("witness", *EAST, *WEST)
+    site.wait_until_protected()
+    site.cli(
+        "script approve --set-up tidemark/operators/set-up.toml --reason restore "
+        "--profile tidemark/operators/bob.profile.toml"
+    )
+    follow("Steps")
+    follow("Verify")
+
+
+@scene("keycloak")
+def realm_moves_in(site: Site, follow: Follow) -> None:
+    create_cluster(site, nodes=1, flags="--portal-url https://login.example.com")
+    (site.folder / "export").mkdir()
+    shutil.copy(REALM, site.folder / "export/firm-realm.json")
+    follow("Steps")
+    follow("Verify")
