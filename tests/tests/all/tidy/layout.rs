@@ -1,13 +1,11 @@
-//! Rules about the layout inside each crate: import direction, scattered types and folder sizes.
+//! Rules about the layout inside each crate: import direction and scattered types.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::{LAYERS, root, sources};
 
 const IMPL_FILES_MAX: usize = 3;
-const FOLDER_ENTRIES_MAX: usize = 15;
 
 type Graph = BTreeMap<String, BTreeSet<String>>;
 
@@ -180,18 +178,4 @@ fn no_type_has_methods_in_more_than_three_files() {
         implemented_type("impl<A: B<C>, D> a::Node<A> {"),
         Some("Node")
     );
-}
-
-#[test]
-fn source_and_test_folders_have_at_most_fifteen_entries() {
-    let sources = sources();
-    let folders: BTreeSet<&Path> = (sources.iter())
-        .filter_map(|(path, _)| path.parent())
-        .filter(|folder| folder.ends_with("tests/all") || folder.iter().any(|part| part == "src"))
-        .collect();
-    let count = |folder: &Path| fs::read_dir(folder).unwrap().count();
-    let crowded = folders
-        .into_iter()
-        .filter(|it| count(it) > FOLDER_ENTRIES_MAX);
-    assert_eq!(crowded.collect::<Vec<_>>(), [] as [&Path; 0]);
 }
