@@ -24,6 +24,11 @@ fn run_demo(folder: &Path, arguments: &[&str]) -> String {
     let (code, text) = code_and_text(&output);
     assert_eq!(code, 0, "{text}");
     assert!(text.contains("PASS  100 steps, 9 proofs"), "{text}");
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    let (_, summary) = stdout.split_once("data centre, passed:\n").expect(&text);
+    let passed = summary.lines().map(|line| line.starts_with("  PASS  "));
+    assert_eq!(Vec::from_iter(passed), [true; 7], "{summary}");
+    assert!(!summary.contains("(0 "), "{summary}");
     assert!(!text.contains("WARN") && !text.contains("ERROR"), "{text}");
     let left = fs::read_dir(temporary.path()).unwrap();
     let left: Vec<_> = left.map(|entry| entry.unwrap().path()).collect();

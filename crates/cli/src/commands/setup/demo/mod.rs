@@ -11,6 +11,7 @@ mod page;
 mod people;
 mod recorder;
 mod stages;
+mod summary;
 mod view;
 
 use std::fs;
@@ -138,8 +139,11 @@ async fn run_drill(
         played = Box::pin(demo) => played,
     };
     let has_report = played.is_ok();
-    let mut result =
-        played.and_then(|report| verb::finish(&report, flags.report.as_deref(), output));
+    let mut result = played.and_then(|report| {
+        let finished = verb::finish(&report, flags.report.as_deref(), output);
+        output.progress(&summary::render(&drill, &report));
+        finished
+    });
     if flags.keep && has_report {
         let report = format!("session report {}", drill.second_session);
         let commands = ["calendar show", &report, "audit verify --all-nodes"];
