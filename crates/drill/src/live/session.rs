@@ -20,7 +20,7 @@ use toolkit::exit::{Exit, Failure};
 use toolkit::operator::queries::{entry, fetch_evidence};
 use toolkit::operator::{Operator, read_response};
 use toolkit::poll::timed_out;
-use toolkit::render::sessions::must_repeat_table;
+use toolkit::render::sessions::{must_repeat_table, unanswered_failure};
 use toolkit::render::wire;
 
 /// A session is overdue this long after its closing time.
@@ -296,8 +296,8 @@ async fn until_adopted(runner: &Runner<'_>, centre: &str) -> Result<(), Failure>
     Err(timed_out("the primary to record the session", None))
 }
 
-/// Returns the must-repeat list as a table, or `None` once the rollover would be accepted.
-async fn must_repeat(runner: &Runner<'_>) -> Result<Option<String>, Failure> {
+/// Returns the must-repeat items, or `None` once the rollover would be accepted.
+async fn must_repeat(runner: &Runner<'_>) -> Result<Option<Vec<MustRepeat>>, Failure> {
     let node = Operator::connect(&runner.flags.connection).await?;
     let message = PreviewRolloverRequest {
         session: runner.session.clone(),
@@ -307,7 +307,7 @@ async fn must_repeat(runner: &Runner<'_>) -> Result<Option<String>, Failure> {
     let request = node.request(message, None);
     let items = read_response(node.session().preview_rollover(request).await)?.must_repeat;
     if !items.is_empty() {
-        return Ok(Some(must_repeat_table(&items)));
+        return Ok(Some(items));
     }
     Operation::RollOver.validate(runner).await.map(|()| None)
 }
@@ -344,7 +344,7 @@ async fn require_no_holds(runner: &Runner<'_>) -> Result<(), Failure> {
         "{id} removed access and was rolled over; the items above are on hold, and \
          a person must decide each item"
     );
-    Err(Failure::pre_check(what).next(format!(
+    Err(unanswered_failure(what, &held).next(format!(
         "an operator runs tidemark session answer-holds {id} with --repeat ITEM, or --waive ITEM \
          --reason TEXT; then run this command again"
     )))
@@ -361,7 +361,16 @@ async fn require_unlisted_answered(node: &Operator, id: &str) -> Result<(), Fail
         return Ok(());
     };
     let items = evidence::counted(history.unanswered_count, "must-repeat item");
-    Err(Failure::pre_check(format!("{id} has {items} on hold")).next(format!(
+    // One page is enough: the message has the full count.
+    let message = ListHoldsRequest {
+        session: id.to_owned(),
+        ..ListHoldsRequest::default()
+    };
+    let page = read_response(node.session().list_holds(node.request(message, None)).await)?.items;
+    let held = page.iter().filter(|one| !one.repeated);
+    let held = held.filter_map(|one| one.item.as_ref());
+    let what = format!("{id} has {items} on hold");
+    Err(unanswered_failure(what, held).next(format!(
         "an operator runs tidemark session answer-holds {id} --list, and answers them; then run \
          this command again"
     )))
@@ -378,9 +387,9 @@ async fn roll_over(runner: &mut Runner<'_>, centre: &str) -> Result<(), Failure>
                 return runner.end(step, true, "the branch is discarded");
             }
             Ok(Some(items)) if has_time_to_decide(runner).await? => {
-                runner.output.note(&items);
+                runner.output.note(&must_repeat_table(&items));
                 let what = format!("{id} removed access, and a person must decide each item above");
-                return Err(Failure::pre_check(what).next(format!(
+                return Err(unanswered_failure(what, &items).next(format!(
                     "an operator runs tidemark session rollover {id} with --repeat ITEM or \
                      --waive ITEM, or after the automatic rollover tidemark session answer-holds \
                      {id}; then run this command again"

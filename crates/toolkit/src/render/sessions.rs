@@ -2,8 +2,28 @@
 
 use evidence::rows::{Answered, Change, ClientLogouts, SessionRow};
 use proto::operator::v1::{Answer, Evidence, MustRepeat, Session, SessionEntry};
+use serde_json::{Value, json};
 
+use crate::exit::Failure;
 use crate::render::{Table, wire};
+
+/// The failure of a command that stops until these must-repeat items are answered.
+pub fn unanswered_failure<'a>(
+    what: String,
+    items: impl IntoIterator<Item = &'a MustRepeat>,
+) -> Failure {
+    Failure::pre_check(what)
+        .with_reason("MUST_REPEAT_UNANSWERED")
+        .with_detail("items", items.into_iter().map(item_document).collect())
+}
+
+fn item_document(item: &MustRepeat) -> Value {
+    let row = item.change.as_ref().map(change).unwrap_or_default();
+    json!({
+        "item": item.item, "kind": row.kind, "account": row.account, "at": row.at, "by": row.by,
+        "reason": item.reason,
+    })
+}
 
 /// A listed session as a row of the report.
 pub fn session_row(entry: &SessionEntry) -> Option<SessionRow> {

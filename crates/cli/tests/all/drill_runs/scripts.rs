@@ -298,6 +298,22 @@ fn a_must_repeat_item_stops_the_script_until_an_operator_decides_it() {
         PRE_CHECK,
         &["must decide"],
     );
+    let stopped = Command::new(TIDEMARK)
+        .args(["drill", "start", S2, "--kind", "planned", "--dir", S2])
+        .args(["--output", "json"])
+        .current_dir(cluster.path(""))
+        .env(
+            "TIDEMARK_PROFILE",
+            cluster.path("scripts/saturday.profile.toml"),
+        )
+        .output()
+        .unwrap();
+    let (code, text) = code_and_text(&stopped);
+    assert_eq!(code, PRE_CHECK, "{text}");
+    let document: serde_json::Value = serde_json::from_slice(&stopped.stdout).unwrap();
+    let error = &document["error"];
+    assert_eq!(error["reason"], "MUST_REPEAT_UNANSWERED", "{text}");
+    assert_eq!(error["details"]["items"][0]["item"], item, "{text}");
     stage(&cluster, "closed");
     assert!(!cluster.expect(&["drill", "list"], 0, &[]).contains(S2));
 

@@ -1,12 +1,11 @@
 //! Validates the `--repeat` and `--waive` decisions for must-repeat items.
 
 use proto::operator::v1::{Answer, MustRepeat, MustRepeatAnswer};
-use serde_json::{Value, json};
 
 use super::reason_required;
 use crate::exit::Failure;
 use crate::render::refusal::DECIDE_ITEMS;
-use crate::render::sessions::change;
+use crate::render::sessions::unanswered_failure;
 
 /// The flags that decide must-repeat items.
 #[derive(Debug, Clone, Copy)]
@@ -49,13 +48,11 @@ pub(super) fn answers(
         let waiting = pending
             .iter()
             .filter(|item| unanswered.contains(&item.item.as_str()));
-        return Err(Failure::pre_check(format!(
+        let what = format!(
             "undecided items: {}; nothing was changed",
             unanswered.join(", ")
-        ))
-        .with_reason("MUST_REPEAT_UNANSWERED")
-        .with_detail("items", waiting.map(item_document).collect())
-        .next(DECIDE_ITEMS));
+        );
+        return Err(unanswered_failure(what, waiting).next(DECIDE_ITEMS));
     }
     let why = flags.reason.unwrap_or_default();
     Ok(flags
@@ -64,14 +61,6 @@ pub(super) fn answers(
         .map(|item| one(item, Answer::Repeat, ""))
         .chain(flags.waive.iter().map(|item| one(item, Answer::Waive, why)))
         .collect())
-}
-
-fn item_document(item: &MustRepeat) -> Value {
-    let row = item.change.as_ref().map(change).unwrap_or_default();
-    json!({
-        "item": item.item, "kind": row.kind, "account": row.account, "at": row.at, "by": row.by,
-        "reason": item.reason,
-    })
 }
 
 pub(super) fn one(item: &str, answer: Answer, reason: &str) -> MustRepeatAnswer {
@@ -86,6 +75,7 @@ pub(super) fn one(item: &str, answer: Answer, reason: &str) -> MustRepeatAnswer 
 #[allow(clippy::unwrap_used, reason = "a test may fail loudly")]
 mod tests {
     use clap::Parser as _;
+    use serde_json::json;
 
     use super::*;
     use crate::commands::sessions::session::args::Rollover;
