@@ -193,7 +193,7 @@ catalogue! {
         "docs/runbooks/protection.md#change-the-mode";
     /// Operations await a second operator.
     ApprovalPending = "APPROVAL_PENDING", "approvals",
-        "docs/operate/operations.md";
+        "docs/operate/approvals.md";
     /// Removals of access await review by a second person.
     ReviewPending = "REVIEW_PENDING", "status",
         "docs/operate/operations.md#removing-access";
