@@ -130,6 +130,7 @@ fn generate() -> BTreeMap<String, String> {
             let heading = line.trim_start_matches('#').to_lowercase();
             assert!(seen.insert(heading), "{path} repeats {line}");
         }
+        *page = testkit::rule_links::add(page, path);
         page.insert_str(0, NOTICE);
     }
     pages

@@ -70,3 +70,11 @@ fn production_takes_at_most_twenty_commands_and_three_approvals() {
         assert!(code.contains(part), "the counted commands lack {part}");
     }
 }
+
+#[test]
+fn kubernetes_takes_at_most_ten_commands() {
+    let page = read("docs/operate/kubernetes.md");
+    let (install, _) = page.split_once("\n### A small trial").unwrap();
+    let (commands, _) = count(install);
+    assert!((1..=10).contains(&commands), "{commands} commands");
+}

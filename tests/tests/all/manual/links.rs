@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use testkit::rule_links;
+
 use super::{prose, read, root};
 
 /// Folders with released or generated files.
@@ -28,7 +30,7 @@ fn text_files(paths: &[&str]) -> Vec<(PathBuf, String)> {
     files
 }
 
-/// The anchors that GitHub gives to a page's headings.
+/// The anchors that GitHub gives to a page's headings, and those written as `<a id="…">`.
 fn anchors(page: &str) -> BTreeSet<String> {
     let mut anchors = BTreeSet::new();
     for line in prose(page).filter(|line| line.starts_with('#')) {
@@ -40,6 +42,11 @@ fn anchors(page: &str) -> BTreeSet<String> {
             repeats += 1;
             anchor = format!("{slug}-{repeats}");
         }
+    }
+    for line in prose(page) {
+        let text: String = line.split('`').step_by(2).collect();
+        let ids = text.split("<a id=\"").skip(1);
+        anchors.extend(ids.filter_map(|rest| Some(rest.split_once('"')?.0.to_owned())));
     }
     anchors
 }
@@ -137,7 +144,9 @@ fn link_check_reports_a_missing_docs_page_that_the_code_mentions() {
 
 #[test]
 fn the_indexes_list_every_page_and_script() {
-    let groups = ["start", "operate", "login", "rules", "develop"];
+    let groups = [
+        "start", "guide", "operate", "runbooks", "login", "rules", "develop",
+    ];
     for (top, folders) in [("docs", &groups[..]), ("scripts", &[""])] {
         let mut listed = relative_links(&read(&format!("{top}/README.md")));
         listed.push("README.md".to_owned());
@@ -153,4 +162,33 @@ fn the_indexes_list_every_page_and_script() {
             }
         }
     }
+}
+
+#[test]
+fn written_anchors_count_anywhere_in_a_line_outside_code() {
+    let page = r#"| <a id="r1"></a><a id="r2"></a>R1, R2 | `<a id="code">` |"#;
+    assert_eq!(Vec::from_iter(anchors(page)), ["r1", "r2"]);
+}
+
+#[test]
+fn every_rule_number_is_a_link() {
+    let mut bare = Vec::new();
+    for (path, page) in text_files(&["README.md", "docs", "deploy", "scripts"]) {
+        if path.extension().is_some_and(|kind| kind == "md") {
+            let rules = rule_links::unlinked(&page).into_iter();
+            bare.extend(rules.map(|(_, rule)| describe(&path, rule)));
+        }
+    }
+    assert!(bare.is_empty(), "unlinked rules:\n{}", bare.join("\n"));
+}
+
+#[test]
+fn only_bare_rule_numbers_in_prose_become_links() {
+    assert_eq!(
+        rule_links::add("Text\n… (I13, S27).", "api/auth.md"),
+        "Text\n… ([I13](../rules/REQUIREMENTS.md#i13), [S27](../rules/STANDARDS.md#s27))."
+    );
+    let page = "# R1\n`R2` [see R3](a.md) S3 S2-2023-06-10 S256 RS25\n```\nR4\n```\n\
+                <a id=\"r5\"></a>R5";
+    assert_eq!(rule_links::add(page, "a.md"), page);
 }

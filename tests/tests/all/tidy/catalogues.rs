@@ -70,7 +70,7 @@ fn every_text_of_the_catalogue_is_used() {
     assert_eq!(unused, []);
 }
 
-/// The beginnings of words that the glossary of docs/start/concepts.md replaces.
+/// The beginnings of words that docs/glossary.md replaces.
 const RETIRED: [&str; 18] = [
     "otp",
     "totp",

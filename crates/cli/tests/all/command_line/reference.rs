@@ -182,7 +182,7 @@ fn page() -> String {
             }
         }
     }
-    page
+    testkit::rule_links::add(&page, "operate/cli.md")
 }
 
 #[test]
