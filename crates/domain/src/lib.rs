@@ -21,7 +21,7 @@ pub mod topology;
 pub use apply::envelope::{Actor, Command, Envelope};
 pub use apply::outcome::{Answer, Outcome, Rejection};
 pub use apply::{Applied, apply};
-pub use auth::factor::Sealed;
+pub use auth::factor::Ciphertext;
 pub use line::{Carry, LineId, LineRef, LogId};
 pub use primitives::digest::Digest;
 pub use primitives::id::{

@@ -104,7 +104,7 @@ pub fn fork(main_at_boundary: &State) -> State {
 pub(crate) fn start_branch(state: &mut State, session: SessionId, genesis: Digest) {
     state.header.shadow.take_if(|shadow| *shadow != session);
     state.header.line = LineId::Branch { session, genesis };
-    state.header.fence = None;
+    state.header.paused_for = None;
     state.outbox = Outbox::default();
 }
 

@@ -21,7 +21,7 @@ pub fn exclude_unusable_report<E>(
     let best = report::best(reports.iter().flat_map(|(_, report)| report))?.node;
     reports.iter_mut().find_map(|(target, response)| {
         let report = response.as_ref().ok()?;
-        let (node, freeze, last) = (report.node, report.seal.id, report.last);
+        let (node, freeze, last) = (report.node, report.freeze.id, report.last);
         let why = if node != *target {
             format!("its host is running as node {node}")
         } else if node == best && !report.nodes.contains(&node) {
@@ -52,7 +52,9 @@ impl FreezeReports {
     #[must_use]
     pub fn ids(&self) -> BTreeMap<NodeId, FreezeId> {
         let frozen = self.0.values().flatten();
-        frozen.map(|report| (report.node, report.seal.id)).collect()
+        frozen
+            .map(|report| (report.node, report.freeze.id))
+            .collect()
     }
 
     /// Whether a majority of the centre is frozen.

@@ -100,8 +100,8 @@ fn validate_terms(
         return check_signatures();
     }
     verify(state, order, context.signatures)?;
-    let is_apart = standing.apart >= terms.epoch;
-    if is_fenced && !is_apart && !has_begun {
+    let has_diverged = standing.diverged_epoch >= terms.epoch;
+    if is_fenced && !has_diverged && !has_begun {
         // The old primary knows which nodes hold its protected writes, so it checks the order's
         // node list. It skips this once the new line has begun, because that line may lack the
         // old primary's latest membership changes.
@@ -133,7 +133,7 @@ pub fn validate(
     let terms = &order.terms;
     let named = terms.voters.get(&node.id);
     if named.is_none() && has_another_line(node, standing, terms) {
-        standing.apart = terms.epoch;
+        standing.diverged_epoch = terms.epoch;
     }
     validate_terms(node, standing, state, order, has_begun, context)?;
     // A new voter must be frozen as the order states, unless the new main line has already
@@ -141,7 +141,7 @@ pub fn validate(
     let Some(named) = named.filter(|_| !has_begun) else {
         return Ok(());
     };
-    if standing.sealed.map(|freeze| freeze.id) != Some(*named) {
+    if standing.freeze.map(|freeze| freeze.id) != Some(*named) {
         return Err(PromiseError::NotFrozen(node.id));
     }
     if let Some(claim) = &order.claim {
@@ -208,7 +208,7 @@ pub fn accept(
 ) -> Result<(), PromiseError> {
     // The data loss was assessed from this node's log. That result holds only if the node has
     // stayed frozen ever since.
-    let freeze_id = standing.sealed.map(|freeze| freeze.id);
+    let freeze_id = standing.freeze.map(|freeze| freeze.id);
     if *step != OrderStep::Replace && assessed_freeze.is_some() && assessed_freeze != freeze_id {
         return Err(PromiseError::Resumed(node.id));
     }

@@ -28,7 +28,7 @@ impl NodeFacts {
     pub fn is_fenced_by(&self, terms: &Terms, standing: &EpochStanding) -> bool {
         // Check the promotion's node list too: a lagging node's own state may not list it yet.
         let is_elsewhere = !terms.names(self.id) && self.centre.as_ref() != Some(&terms.centre);
-        standing.joined < terms.epoch && (is_elsewhere || standing.apart >= terms.epoch)
+        standing.joined < terms.epoch && (is_elsewhere || standing.diverged_epoch >= terms.epoch)
     }
 
     /// Whether the accepted promotion to `epoch` has fenced this node, whose main line is older.
@@ -145,11 +145,11 @@ pub fn freeze(
     if standing.accepted_epoch() >= epoch {
         return Err(PromiseError::AlreadyAccepted(node.id, epoch));
     }
-    match standing.sealed.filter(|freeze| freeze.epoch == epoch) {
+    match standing.freeze.filter(|freeze| freeze.epoch == epoch) {
         Some(freeze) if request.claim.is_some() => Ok((freeze, FreezeStep::StoreClaim)),
         Some(freeze) => Ok((freeze, FreezeStep::Report)),
         None => {
-            standing.sealed = Some(new);
+            standing.freeze = Some(new);
             Ok((new, FreezeStep::StoreFreeze))
         }
     }

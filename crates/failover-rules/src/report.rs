@@ -19,7 +19,8 @@ pub struct FreezeReport {
     /// The reporting node.
     pub node: NodeId,
     /// The epoch and the id under which the node is frozen.
-    pub seal: Freeze,
+    #[serde(rename = "seal")]
+    pub freeze: Freeze,
     /// The last entry in the node's log.
     pub last: LogId,
     /// The last entry that the node knows to be committed.
@@ -147,7 +148,7 @@ mod tests {
     fn report(node: u64, last: LogId, applied: LogId) -> FreezeReport {
         FreezeReport {
             node: NodeId(node),
-            seal: Freeze {
+            freeze: Freeze {
                 epoch: 2,
                 id: FreezeId([1; 16]),
             },

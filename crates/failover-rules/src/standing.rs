@@ -21,7 +21,8 @@ pub struct Freeze {
 pub struct EpochStanding {
     /// Set if the node was frozen for a promotion. It remains set after the promotion order is
     /// accepted.
-    pub sealed: Option<Freeze>,
+    #[serde(rename = "sealed")]
+    pub freeze: Option<Freeze>,
     /// The last promotion order that the node accepted.
     pub accepted: Option<PromotionOrder>,
     /// A rival promotion order for the same epoch. The node stays stopped until operators sign a
@@ -29,8 +30,8 @@ pub struct EpochStanding {
     pub conflicting: Option<PromotionOrder>,
     /// The epoch of a promotion that continued a different main line from this node's. Promotions
     /// up to this epoch fence the node, even if they promote its own centre.
-    #[serde(default)]
-    pub apart: u64,
+    #[serde(rename = "apart", default)]
+    pub diverged_epoch: u64,
     /// The epoch in which the node joined the cluster. Promotions up to this epoch do not fence it.
     #[serde(default)]
     pub joined: u64,
@@ -86,7 +87,7 @@ impl EpochStanding {
     /// The lowest epoch in which this node may take part.
     #[must_use]
     pub fn epoch(&self) -> u64 {
-        let frozen = self.sealed.map_or(0, |freeze| freeze.epoch);
+        let frozen = self.freeze.map_or(0, |freeze| freeze.epoch);
         frozen.max(self.accepted_epoch())
     }
 
@@ -100,7 +101,7 @@ impl EpochStanding {
     /// accepted, because the old main line must then never resume.
     #[must_use]
     pub fn releasable(&self) -> Option<Freeze> {
-        self.sealed
+        self.freeze
             .filter(|freeze| self.accepted_epoch() < freeze.epoch)
     }
 

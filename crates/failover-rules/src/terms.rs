@@ -24,7 +24,7 @@ pub fn propose(
     let left_out = reports.0.iter().filter(|(_, reply)| reply.is_err());
     Terms {
         centre: centre.clone(),
-        epoch: best.seal.epoch,
+        epoch: best.freeze.epoch,
         boundary: best.last,
         genesis: best.digest,
         voters: reports.ids(),

@@ -302,7 +302,7 @@ impl Report<'_> {
 pub(crate) fn plain_report(node: NodeId, last: LogId) -> FreezeReport {
     FreezeReport {
         node,
-        seal: Freeze {
+        freeze: Freeze {
             epoch: 2,
             id: FreezeId([1; 16]),
         },

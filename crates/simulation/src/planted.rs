@@ -71,7 +71,7 @@ pub(crate) static ALL: [PlantedBug; 38] = [
         Fault::BranchOnMainLine,
         &[ENGINE, LOGS, "I2"],
     ),
-    planted("read-before-seal", Fault::ReadBeforeSeal, &[LOST, ORDER]),
+    planted("read-before-seal", Fault::ReadBeforeFreeze, &[LOST, ORDER]),
     planted("longest-log", Fault::LongestLog, &[LOST, ORDER]),
     planted("skipped-fence", Fault::SkipFence, &["and goes on"]),
     planted(

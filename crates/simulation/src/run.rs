@@ -409,14 +409,14 @@ impl Run {
         self.observations.check_boundary_outcomes(&self.world)?;
         let operations = checks::linear(&self.world.shared.record().history, &claims)?;
         self.audits()?;
-        let sealed = checks::branches(&self.world)?.len();
+        let finalised = checks::branches(&self.world)?.len();
         // This comes last, so that a run that reports a stale read has lost no write.
         checks::one_primary(&self.world.shared.record().history, &claims)?;
         let mut summary = self.world.shared.summary();
         summary.count("marks-on-main:lost-as-a-promotion-said", lost);
         summary.count("registers:histories", KEYS);
         summary.count("registers:operations", operations);
-        summary.count("branches-sealed", sealed);
+        summary.count("branches-sealed", finalised);
         summary.count("states-compared", self.observations.entries());
         Ok(())
     }

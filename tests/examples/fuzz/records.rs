@@ -183,7 +183,7 @@ fn standing_file(folder: &Path) -> StoredFile {
     let folder = folder.join("promise");
     fs::create_dir(&folder).unwrap();
     let written = EpochStanding {
-        sealed: Some(Freeze {
+        freeze: Some(Freeze {
             epoch: 7,
             id: FreezeId([5; 16]),
         }),

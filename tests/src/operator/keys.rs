@@ -172,7 +172,7 @@ impl Cluster {
 
     /// Waits until all values are re-encrypted with the current key.
     pub async fn wait_for_re_encryption(&self) {
-        until("everything is sealed anew", async || {
+        until("everything is re-encrypted", async || {
             let node = self.running().next()?;
             let keys = self.keys_at(node).await.ok()?;
             (keys.waiting_count == 0).then_some(())

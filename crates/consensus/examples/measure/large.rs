@@ -167,12 +167,12 @@ pub(crate) async fn measure(accounts: u32, duration: Duration) {
 
     let ms = |time: Duration| time.as_secs_f64() * 1_000.0;
     let (entry, runs) = world.open().await;
-    let (sealed, gone) = world.roll_over().await;
+    let (finalised, gone) = world.roll_over().await;
     println!(
         "  session at the secondary: entry {:.0} ms, branch runs {:.0} ms; rollover: entry {:.0} ms, branch gone {:.0} ms",
         ms(entry),
         ms(runs),
-        ms(sealed),
+        ms(finalised),
         ms(gone)
     );
 }

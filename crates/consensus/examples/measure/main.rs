@@ -36,7 +36,7 @@ use std::time::{Duration, Instant};
 use domain::apply::{apply, outcome};
 use domain::auth::factor::{Channel, Otp};
 use domain::directory::account;
-use domain::{Actor, LineId, LogId, OperatorId, Row, Sealed, State};
+use domain::{Actor, Ciphertext, LineId, LogId, OperatorId, Row, State};
 use harness::{Cluster, signed};
 use world::{TWENTY, World, account, imports, proposal};
 
@@ -53,13 +53,13 @@ async fn sessions(sizes: &[u32]) {
     for accounts in sizes {
         let world = Box::pin(World::with(3, *accounts)).await;
         let (entry, runs) = world.open().await;
-        let (sealed, gone) = world.roll_over().await;
+        let (finalised, gone) = world.roll_over().await;
         let ms = |time: Duration| time.as_secs_f64() * 1_000.0;
         println!(
             "{accounts:>8}  {:>11.1}  {:>17.1}  {:>15.1}  {:>21.1}",
             ms(entry),
             ms(runs),
-            ms(sealed),
+            ms(finalised),
             ms(gone)
         );
     }
@@ -117,7 +117,7 @@ fn growth_per_account(before: u64, accounts: u32) -> u64 {
 fn with_authenticator(mut row: Row) -> Row {
     if let Row::Account(person) = &mut row {
         person.otp = person.card.take().map(|card| {
-            let seed = Sealed {
+            let seed = Ciphertext {
                 key: 1,
                 nonce: [0; 12],
                 bytes: vec![0; 36],

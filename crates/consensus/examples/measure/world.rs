@@ -10,8 +10,8 @@ use domain::directory::participant::Participant;
 use domain::schedule::calendar::{Calendar, Timetable};
 use domain::schedule::session::{Act, Command, Phase, Plan};
 use domain::{
-    AccountId, Actor, CardNumber, CentreName, LineId, OperatorId, Outcome, ParticipantId, Sealed,
-    SessionId, UnixMs,
+    AccountId, Actor, CardNumber, CentreName, Ciphertext, LineId, OperatorId, Outcome,
+    ParticipantId, SessionId, UnixMs,
 };
 
 use crate::harness::{Cluster, import_of, operator_proposal, until};
@@ -61,7 +61,7 @@ pub(crate) fn account(number: u32) -> Imported {
         // The length of an encrypted argon2id verifier.
         card: Some((
             CardNumber::parse(&format!("CARD{number:08}")).unwrap(),
-            Sealed {
+            Ciphertext {
                 key: 1,
                 nonce: [0; 12],
                 bytes: vec![0; 113],

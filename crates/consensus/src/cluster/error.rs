@@ -55,9 +55,36 @@ pub enum Error {
         /// The epoch of both orders.
         epoch: u64,
     },
-    /// An operation on a branch, its evidence or an audit trail failed.
+    /// An audit trail is damaged, or could not be read, written or copied.
     #[error("{0}")]
-    Branch(String),
+    AuditTrail(String),
+    /// This node lacks audit records, or so does every reachable peer.
+    #[error("{0}")]
+    RecordsMissing(String),
+    /// A line's log could not be written to an export file.
+    #[error("{0}")]
+    LogExport(String),
+    /// A session's evidence cannot be built yet.
+    #[error("{0}")]
+    EvidenceUnavailable(String),
+    /// The operation conflicts with a branch that this node runs, has refused or has voted for.
+    #[error("{0}")]
+    BranchConflict(String),
+    /// A session could not be opened without the primary.
+    #[error("{0}")]
+    OpeningRefused(String),
+    /// A branch's lease could not be renewed or ended.
+    #[error("{0}")]
+    LeaseRefused(String),
+    /// A peer was unreachable, refused a request, or sent an unusable response.
+    #[error("{0}")]
+    PeerRequest(String),
+    /// Too few nodes are reachable, or have confirmed a step of a session.
+    #[error("{0}")]
+    TooFewNodes(String),
+    /// An automatic step of a session was rejected, or not granted.
+    #[error("{0}")]
+    StepRejected(String),
     /// A file system operation failed.
     #[error(transparent)]
     File(#[from] std::io::Error),

@@ -44,7 +44,7 @@ pub(crate) async fn maintain_membership(node: Node) {
     loop {
         node.membership()
             .follow_centres(added::reported(&node).await);
-        node.monitor().update_canaries();
+        node.monitor().update_lags();
         if let Err(error) = node.membership().record_seen().await {
             tracing::warn!(%error, "cannot save the list of nodes that have held log entries");
         }

@@ -7,7 +7,7 @@
 use ring::aead::{Aad, NONCE_LEN, Nonce};
 use zeroize::Zeroizing;
 
-use domain::auth::factor::Sealed;
+use domain::auth::factor::Ciphertext;
 
 use crate::entropy::Entropy;
 use crate::keys::associated::AssociatedData;
@@ -48,7 +48,7 @@ impl Keyring {
         plaintext: &[u8],
         associated: &AssociatedData,
         entropy: &dyn Entropy,
-    ) -> Result<Sealed, Error> {
+    ) -> Result<Ciphertext, Error> {
         if plaintext.len() > PLAINTEXT_BYTES_MAX {
             return Err(Error::TooLong);
         }
@@ -66,7 +66,7 @@ impl Keyring {
                 &mut bytes,
             )
             .map_err(|_| Error::TooLong)?;
-        Ok(Sealed {
+        Ok(Ciphertext {
             key: id,
             nonce,
             bytes,
@@ -79,19 +79,19 @@ impl Keyring {
     /// [`Error`] if the key is not loaded, or the value was altered or belongs to another row.
     pub fn decrypt(
         &self,
-        sealed: &Sealed,
+        ciphertext: &Ciphertext,
         associated: &AssociatedData,
     ) -> Result<Zeroizing<Vec<u8>>, Error> {
-        let id = sealed.key;
+        let id = ciphertext.key;
         let key = self
             .get(id)
             .filter(|key| key.is_encryption_key())
             .ok_or(Error::Key { key: id })?;
-        let mut bytes = Zeroizing::new(sealed.bytes.clone());
+        let mut bytes = Zeroizing::new(ciphertext.bytes.clone());
         let length = key
             .cipher
             .open_in_place(
-                Nonce::assume_unique_for_key(sealed.nonce),
+                Nonce::assume_unique_for_key(ciphertext.nonce),
                 Aad::from(associated.as_bytes()),
                 &mut bytes,
             )
@@ -107,14 +107,14 @@ impl Keyring {
     /// [`Error`] if it cannot be decrypted.
     pub fn reencrypt(
         &self,
-        sealed: &Sealed,
+        ciphertext: &Ciphertext,
         associated: &AssociatedData,
         entropy: &dyn Entropy,
-    ) -> Result<Option<Sealed>, Error> {
-        if sealed.key == self.encryption_key_id() {
+    ) -> Result<Option<Ciphertext>, Error> {
+        if ciphertext.key == self.encryption_key_id() {
             return Ok(None);
         }
-        let plaintext = self.decrypt(sealed, associated)?;
+        let plaintext = self.decrypt(ciphertext, associated)?;
         self.encrypt(&plaintext, associated, entropy).map(Some)
     }
 }
@@ -144,17 +144,17 @@ mod tests {
     #[test]
     fn s22_encrypted_secret_decrypts_only_for_the_account_and_field_it_was_encrypted_for() {
         let keyring = keyring(1);
-        let sealed = keyring
+        let ciphertext = keyring
             .encrypt(b"secret", &row(), &SeededEntropy::new(2))
             .unwrap();
-        assert_eq!(*keyring.decrypt(&sealed, &row()).unwrap(), b"secret");
+        assert_eq!(*keyring.decrypt(&ciphertext, &row()).unwrap(), b"secret");
         for other in [
             AssociatedData::verifier(&account("C001USER2"), Method::Otp),
             AssociatedData::verifier(&account("C001USER1"), Method::Smartcard),
             AssociatedData::seed(&account("C001USER1")),
         ] {
             assert_eq!(
-                keyring.decrypt(&sealed, &other),
+                keyring.decrypt(&ciphertext, &other),
                 Err(Error::Damaged { key: 1 })
             );
         }
@@ -163,31 +163,31 @@ mod tests {
     #[test]
     fn s22_any_change_to_an_encrypted_value_is_detected() {
         let keyring = keyring(1);
-        let sealed = keyring
+        let ciphertext = keyring
             .encrypt(b"secret", &row(), &SeededEntropy::new(2))
             .unwrap();
-        assert!(!sealed.bytes.windows(6).any(|w| w == b"secret"));
-        for index in 0..sealed.bytes.len() {
-            let mut changed = sealed.clone();
+        assert!(!ciphertext.bytes.windows(6).any(|w| w == b"secret"));
+        for index in 0..ciphertext.bytes.len() {
+            let mut changed = ciphertext.clone();
             changed.bytes[index] ^= 1;
             assert_eq!(
                 keyring.decrypt(&changed, &row()),
                 Err(Error::Damaged { key: 1 })
             );
         }
-        let mut changed = sealed.clone();
+        let mut changed = ciphertext.clone();
         changed.nonce[0] ^= 1;
         assert_eq!(
             keyring.decrypt(&changed, &row()),
             Err(Error::Damaged { key: 1 })
         );
-        changed = sealed.clone();
+        changed = ciphertext.clone();
         changed.bytes.clear();
         assert_eq!(
             keyring.decrypt(&changed, &row()),
             Err(Error::Damaged { key: 1 })
         );
-        changed = sealed;
+        changed = ciphertext;
         changed.key = 2;
         assert_eq!(
             keyring.decrypt(&changed, &row()),
@@ -197,11 +197,11 @@ mod tests {
 
     #[test]
     fn value_does_not_decrypt_with_another_key_file() {
-        let sealed = keyring(1)
+        let ciphertext = keyring(1)
             .encrypt(b"secret", &row(), &SeededEntropy::new(2))
             .unwrap();
         assert_eq!(
-            keyring(9).decrypt(&sealed, &row()),
+            keyring(9).decrypt(&ciphertext, &row()),
             Err(Error::Damaged { key: 1 })
         );
     }

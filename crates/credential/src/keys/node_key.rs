@@ -13,7 +13,7 @@ use zeroize::Zeroizing;
 
 use domain::access::keys::CheckpointKey;
 use domain::access::keys::node::{CHAIN_LENGTH_MAX, ENDORSEMENT_BYTES_MAX, Endorsement, NodeKey};
-use domain::{ClusterId, NodeId, Sealed, UnixMs};
+use domain::{Ciphertext, ClusterId, NodeId, UnixMs};
 
 use crate::entropy::Entropy;
 use crate::keys::associated::AssociatedData;
@@ -61,7 +61,7 @@ impl NodeSigner {
         keyring: &Keyring,
         associated: &AssociatedData,
         entropy: &dyn Entropy,
-    ) -> Result<Sealed, encryption::Error> {
+    ) -> Result<Ciphertext, encryption::Error> {
         keyring.encrypt(self.seed.as_slice(), associated, entropy)
     }
 
@@ -71,13 +71,15 @@ impl NodeSigner {
     /// If its encryption key is not loaded, or it is damaged or belongs to another node.
     pub fn decrypt(
         keyring: &Keyring,
-        sealed: &Sealed,
+        ciphertext: &Ciphertext,
         associated: &AssociatedData,
     ) -> Result<Self, encryption::Error> {
-        let seed = keyring.decrypt(sealed, associated)?;
+        let seed = keyring.decrypt(ciphertext, associated)?;
         let seed = <[u8; 32]>::try_from(seed.as_slice()).map(Zeroizing::new);
         let signer = seed.ok().and_then(Self::from_seed);
-        signer.ok_or(encryption::Error::Damaged { key: sealed.key })
+        signer.ok_or(encryption::Error::Damaged {
+            key: ciphertext.key,
+        })
     }
 
     pub(crate) fn sign_labelled(&self, statement: &[u8]) -> Vec<u8> {
@@ -260,15 +262,15 @@ mod tests {
     fn stored_node_key_is_encrypted_and_decrypts_only_for_its_node() {
         let (keyring, signer) = (keyring(), signer(1));
         let own = AssociatedData::node_key(CLUSTER, NodeId(2));
-        let sealed = signer.encrypt(&keyring, &own, &SeededEntropy::new(2));
-        let sealed = sealed.unwrap();
+        let ciphertext = signer.encrypt(&keyring, &own, &SeededEntropy::new(2));
+        let ciphertext = ciphertext.unwrap();
         let seed = signer.seed.as_slice();
-        assert!(!sealed.bytes.windows(32).any(|part| part == seed));
-        let opened = NodeSigner::decrypt(&keyring, &sealed, &own).unwrap();
+        assert!(!ciphertext.bytes.windows(32).any(|part| part == seed));
+        let opened = NodeSigner::decrypt(&keyring, &ciphertext, &own).unwrap();
         assert_eq!(opened.public(), signer.public());
         for (cluster, node) in [(CLUSTER, 1_002), (ClusterId([8; 16]), 2)] {
             let other = AssociatedData::node_key(cluster, NodeId(node));
-            assert!(NodeSigner::decrypt(&keyring, &sealed, &other).is_err());
+            assert!(NodeSigner::decrypt(&keyring, &ciphertext, &other).is_err());
         }
     }
 

@@ -14,7 +14,7 @@ use crate::apply::envelope::{Actor, Command};
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
-use crate::auth::factor::{Method, Sealed};
+use crate::auth::factor::{Ciphertext, Method};
 use crate::auth::initiation::Activation;
 use crate::auth::token::{Token, TokenId};
 use crate::auth::{change, initiation, login, migration};
@@ -170,7 +170,7 @@ pub(crate) fn reset(
     state: &mut State,
     context: &Context<'_>,
     id: &AccountId,
-    (mailed, issued): (&Sealed, &Sealed),
+    (mailed, issued): (&Ciphertext, &Ciphertext),
 ) -> Effect {
     let admitted = match context.actor {
         Actor::Script(_) => admitting_session(state, context).map(drop),

@@ -23,7 +23,7 @@ use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::rules::{V1, V3, V5, V6, needed_if};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
-use crate::auth::factor::Sealed;
+use crate::auth::factor::Ciphertext;
 use crate::drill;
 use crate::line::LineId;
 use crate::primitives::digest::Digest;
@@ -249,9 +249,9 @@ pub enum Command {
         account: AccountId,
         /// The activation code has two halves. This is the one that a person would get by mail,
         /// encrypted.
-        mailed: Sealed,
+        mailed: Ciphertext,
         /// The half of the activation code that an administrator would hand over, encrypted.
-        issued: Sealed,
+        issued: Ciphertext,
     },
     /// Records a drill's result. This does not count towards the grant's `runs` limit.
     RecordDrill(drill::DrillResult),
@@ -482,7 +482,7 @@ fn find_grant<'a>(
             && grant.withdrawn.is_none()
             && !hold::blocks(
                 state,
-                &session::AccessTarget::Grant(grant.key()),
+                &crate::removal::AccessTarget::Grant(grant.key()),
                 &Removal::Grant,
             )
     });

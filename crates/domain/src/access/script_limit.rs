@@ -11,8 +11,8 @@ use super::script::{Grant, ScriptOperation, Terms};
 use crate::apply::envelope::Actor;
 use crate::primitives::table::{Expires, Record};
 use crate::primitives::time::UnixMs;
-use crate::removal::{Removal, hold};
-use crate::schedule::session::{AccessTarget, Plan};
+use crate::removal::{AccessTarget, Removal, hold};
+use crate::schedule::session::Plan;
 use crate::state::State;
 
 /// How much of the audit trail before and after its drill a limited script gets as evidence.
@@ -67,7 +67,10 @@ impl<'a> ScriptLimit<'a> {
                 terms.session == plan.session.id
             }
         });
-        let end = plan.sealed.as_ref().map_or(UnixMs::NEVER, |end| end.at);
+        let end = plan
+            .final_record
+            .as_ref()
+            .map_or(UnixMs::NEVER, |end| end.at);
         is_granted.then(|| with_margin(plan.opened_at, end))
     }
 

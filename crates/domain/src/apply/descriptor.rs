@@ -1,7 +1,7 @@
 //! The properties that every command declares, in a `descriptor` method beside its definition.
 
 use crate::audit::Kind;
-use crate::auth::factor::Sealed;
+use crate::auth::factor::Ciphertext;
 pub(crate) use crate::removal::declare::Removes;
 
 /// Everything that `apply` needs to know about a command before it calls the handler.
@@ -16,7 +16,7 @@ pub(crate) struct Descriptor<'a> {
     /// Whose access it can remove (I13).
     pub(crate) removes: Removes<'a>,
     /// The encrypted values that it would add to the state. Their keys must not be retired.
-    pub(crate) encrypted: Vec<&'a Sealed>,
+    pub(crate) encrypted: Vec<&'a Ciphertext>,
 }
 
 /// A descriptor that has yet to state its encrypted values. No property has a default, so a command
@@ -46,7 +46,7 @@ impl<'a> PartialDescriptor<'a> {
 
     pub(crate) fn encrypted(
         mut self,
-        values: impl IntoIterator<Item = &'a Sealed>,
+        values: impl IntoIterator<Item = &'a Ciphertext>,
     ) -> Descriptor<'a> {
         self.0.encrypted.extend(values);
         self.0

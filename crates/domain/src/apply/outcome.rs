@@ -117,7 +117,8 @@ pub enum Answer {
     /// The clock was moved.
     ClockAdvanced,
     /// Values were re-encrypted.
-    Resealed {
+    #[serde(rename = "Resealed")]
+    Reencrypted {
         /// The number of values replaced. A value is skipped if it changed after the leader read
         /// it.
         count: u32,

@@ -31,7 +31,7 @@ pub enum Fault {
     BranchOnMainLine = 9,
     /// In a promotion, a node reads its last log entries before it freezes its main line, so it can
     /// miss later ones.
-    ReadBeforeSeal = 10,
+    ReadBeforeFreeze = 10,
     /// A promotion continues from the longest log instead of the most up-to-date one.
     LongestLog = 11,
     /// An old primary's node reports that it is fenced, but keeps running.

@@ -43,7 +43,7 @@ impl ServiceBefore {
         may_disrupt.then(|| Self {
             generation: state.header.generation,
             totp_floor: state.header.totp_floor,
-            is_paused: state.header.fence.is_some(),
+            is_paused: state.header.paused_for.is_some(),
             closes: closing_time(state),
             tokens: state.tokens().clone(),
         })
@@ -69,7 +69,7 @@ impl ServiceBefore {
         let header = &state.header;
         let ends_tokens = header.generation != self.generation;
         let pauses_codes = header.totp_floor != self.totp_floor;
-        let pauses_line = header.fence.is_some() && !self.is_paused;
+        let pauses_line = header.paused_for.is_some() && !self.is_paused;
         // A shadow drill's branch disrupts nobody: it drops only copies of tokens, and the main
         // line keeps serving the originals.
         if shadow::is_branch(state) || !(ends_tokens || pauses_codes || pauses_line) {

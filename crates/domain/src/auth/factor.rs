@@ -15,7 +15,8 @@ use crate::primitives::time::UnixMs;
 
 /// A secret encrypted with AES-256-GCM under a key from the key file. This crate never decrypts it.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Sealed {
+#[serde(rename = "Sealed")]
+pub struct Ciphertext {
     /// The id of the encryption key.
     pub key: u32,
     /// The AES-GCM nonce.
@@ -26,9 +27,14 @@ pub struct Sealed {
     pub bytes: Vec<u8>,
 }
 
-impl fmt::Debug for Sealed {
+impl fmt::Debug for Ciphertext {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Sealed(key {}, {} bytes)", self.key, self.bytes.len())
+        write!(
+            f,
+            "Ciphertext(key {}, {} bytes)",
+            self.key,
+            self.bytes.len()
+        )
     }
 }
 
@@ -80,7 +86,7 @@ impl Factor {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Password {
     /// The encrypted password hash.
-    pub verifier: Sealed,
+    pub verifier: Ciphertext,
     /// The version rises with each change, so that `apply` can reject a check that was made against
     /// an older password.
     pub version: u64,
@@ -189,7 +195,7 @@ pub enum Channel {
     /// An authenticator app (S40: the default).
     Authenticator {
         /// The encrypted TOTP seed.
-        seed: Sealed,
+        seed: Ciphertext,
         /// The highest TOTP step accepted so far. Only later steps are accepted (S5).
         last_step: u64,
     },
@@ -237,12 +243,12 @@ pub enum NewChannel {
     /// An authenticator app.
     Authenticator {
         /// The encrypted TOTP seed.
-        seed: Sealed,
+        seed: Ciphertext,
     },
     /// Codes by e-mail.
     Email {
         /// The encrypted code that was sent.
-        code: Sealed,
+        code: Ciphertext,
     },
     /// A passkey. Its challenge derives from the id of the operation.
     Passkey,

@@ -21,8 +21,8 @@ use crate::primitives::digest::Digest;
 use crate::primitives::encoding;
 use crate::primitives::id::ParticipantId;
 use crate::primitives::table::Record;
-use crate::removal::hold;
-use crate::schedule::session::{self, AccessTarget};
+use crate::removal::{AccessTarget, hold};
+use crate::schedule::session;
 use crate::state::State;
 use crate::topology::cluster;
 

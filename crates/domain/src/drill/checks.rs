@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use super::statement::{ChangedAccounts, Discards, Initiations, LISTED_MAX, Tally};
 use crate::access::keys::{SecretLocation, encrypted_values};
 use crate::audit::{Kind, Row, Verdict};
-use crate::auth::factor::{Card, Otp, Password, Sealed};
+use crate::auth::factor::{Card, Ciphertext, Otp, Password};
 use crate::directory::account::{Account, Email};
 use crate::primitives::id::AccountId;
 use crate::primitives::time::UnixMs;
@@ -72,11 +72,11 @@ impl InitiationCheck {
 /// Checks that every encrypted value in the state can be decrypted.
 pub fn check_secrets(
     state: &State,
-    decrypt: impl Fn(&SecretLocation, &Sealed) -> Result<(), String>,
+    decrypt: impl Fn(&SecretLocation, &Ciphertext) -> Result<(), String>,
 ) -> Tally {
     let mut tally = Tally::default();
-    for (place, sealed) in encrypted_values(state, |_| true) {
-        tally.add(decrypt(&place, sealed).map_err(|why| format!("{}: {why}", owner(&place))));
+    for (place, ciphertext) in encrypted_values(state, |_| true) {
+        tally.add(decrypt(&place, ciphertext).map_err(|why| format!("{}: {why}", owner(&place))));
     }
     tally
 }

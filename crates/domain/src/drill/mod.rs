@@ -288,8 +288,8 @@ fn validate(
     // count as a drill that does, nor the reverse.
     let plan = plan.filter(|plan| plan.shadow.is_some() == (result.kind == DrillKind::Shadow));
     let plan = plan.ok_or(Rejection::NoSuchSession)?;
-    match &plan.sealed {
-        Some(sealed) if plan.phase == Phase::RolledOver => Ok(sealed.at),
+    match &plan.final_record {
+        Some(final_record) if plan.phase == Phase::RolledOver => Ok(final_record.at),
         Some(_) | None if result.passed => Err(Rejection::WrongPhase { phase: plan.phase }),
         Some(_) | None => Ok(context.now),
     }

@@ -10,8 +10,8 @@ use crate::audit::{Kind, Row, Verdict};
 use crate::line::LogId;
 use crate::primitives::id::SessionId;
 use crate::removal::ledger::{self, Gap};
-use crate::removal::{Removal, named, node};
-use crate::schedule::session::{AccessTarget, Evidence, MustRepeat, Reply};
+use crate::removal::{AccessTarget, MustRepeat, Removal, Reply, named, node};
+use crate::schedule::session::Evidence;
 use crate::state::State;
 
 /// The state of all of a history's items. Evidence bundles hold it, so its field names are fixed.
@@ -72,7 +72,7 @@ impl RepeatCheck {
         }
         // A shadow drill's items need no answer.
         let plan = state.plan(id).filter(|plan| plan.shadow.is_none());
-        let record = plan.and_then(|plan| plan.sealed.as_ref());
+        let record = plan.and_then(|plan| plan.final_record.as_ref());
         let evidence = record.and_then(|record| record.evidence.as_ref());
         for item in ledger::items(state, id, 0) {
             check.add_item(state, &item.change, item.reply.as_ref(), evidence);

@@ -10,7 +10,7 @@ use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind, RepeatReason};
 use crate::auth::authenticator::passkey;
-use crate::auth::factor::Sealed;
+use crate::auth::factor::Ciphertext;
 use crate::auth::migration::ParticipantTerms;
 use crate::directory::account::transfer::name_digests;
 use crate::directory::account::{Account, By, Status};
@@ -18,8 +18,7 @@ use crate::directory::notice;
 use crate::directory::participant::Participant;
 use crate::line::LineId;
 use crate::primitives::id::{AccountId, SessionId};
-use crate::removal::{self, Removal, ledger};
-use crate::schedule::session::{AccessTarget, MustRepeat};
+use crate::removal::{self, AccessTarget, MustRepeat, Removal, ledger};
 use crate::state::State;
 
 /// Few enough that other callers' entries hardly wait.
@@ -43,12 +42,12 @@ pub struct Batch {
 }
 
 impl Batch {
-    pub(crate) fn secrets(&self) -> impl Iterator<Item = &Sealed> {
+    pub(crate) fn secrets(&self) -> impl Iterator<Item = &Ciphertext> {
         let all = self
             .accounts
             .iter()
             .flat_map(|one| account_secrets(one, |_| true));
-        all.map(|(_, sealed)| sealed)
+        all.map(|(_, ciphertext)| ciphertext)
     }
 
     pub(crate) fn apply(&self, state: &mut State, context: &Context<'_>) -> Effect {

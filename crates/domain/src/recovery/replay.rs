@@ -17,8 +17,7 @@ use crate::directory::account::suspension::{self, Suspension, SuspensionCause, a
 use crate::directory::account::{Account, By, Status};
 use crate::primitives::id::{AccountId, CardNumber, OperatorId};
 use crate::primitives::time::UnixMs;
-use crate::removal::{self, Removal, hold, ledger};
-use crate::schedule::session::{AccessTarget, MustRepeat, Reply};
+use crate::removal::{self, AccessTarget, MustRepeat, Removal, Reply, hold, ledger};
 use crate::state::State;
 use crate::topology::backup::BackupId;
 

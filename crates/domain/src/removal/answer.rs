@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::ledger::{self, Coverage, Gap, HoldRelease, ITEMS_MAX, Item};
-use super::{Removal, branch, legacy, mirror, node, repeat};
+use super::{AccessTarget, MustRepeat, Removal, Reply, branch, legacy, mirror, node, repeat};
 use crate::access::approval::{self, Act};
 use crate::access::registration::{CallerId, OPERATORS_MIN, validate_reason};
 use crate::apply::descriptor::{Descriptor, Removes::Nothing, declare};
@@ -19,7 +19,7 @@ use crate::primitives::digest::Digest;
 use crate::primitives::encoding;
 use crate::primitives::id::SessionId;
 use crate::primitives::time::UnixMs;
-use crate::schedule::session::{self, AccessTarget, MustRepeat, Reply};
+use crate::schedule::session;
 use crate::state::State;
 
 /// Maximum number of items that one command lists.

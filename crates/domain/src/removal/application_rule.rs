@@ -6,11 +6,10 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Removal, bind, dropped, hold};
+use super::{AccessTarget, Removal, bind, dropped, hold};
 use crate::auth::factor::Method;
 use crate::auth::portal::Portal;
 use crate::primitives::id::{ApplicationId, ParticipantId};
-use crate::schedule::session::AccessTarget;
 use crate::sso::application::{self, Settings};
 use crate::sso::client::{Authentication, Client, PublicKey};
 use crate::sso::options::ClientOptions;

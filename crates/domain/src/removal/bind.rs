@@ -3,7 +3,7 @@
 //! A removal covers the credential that it names, and that credential's predecessors: a thief may
 //! have changed the stolen password before it was reset, and that change was dropped too.
 
-use super::{Removal, application_rule, legacy};
+use super::{AccessTarget, MustRepeat, Removal, application_rule, legacy};
 use crate::audit::RepeatReason;
 use crate::audit::help_desk::{self, right};
 use crate::auth::authenticator::AuthenticatorId;
@@ -14,7 +14,6 @@ use crate::directory::account::Account;
 use crate::primitives::digest::Digest;
 use crate::primitives::encoding;
 use crate::primitives::time::UnixMs;
-use crate::schedule::session::{AccessTarget, MustRepeat};
 use crate::sso::application::Application;
 use crate::state::State;
 

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::ledger::{self, Cause, HoldRelease, Item};
-use super::{Removal, answer, bind};
+use super::{AccessTarget, MustRepeat, Removal, Reply, answer, bind};
 use crate::access::registration::CallerId;
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::Rejection;
@@ -13,7 +13,7 @@ use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
 use crate::directory::account::{By, review};
 use crate::primitives::id::SessionId;
-use crate::schedule::session::{AccessTarget, Evidence, MustRepeat, Reply};
+use crate::schedule::session::Evidence;
 use crate::state::State;
 
 /// Completes an item for revocation lists with the lists that the evidence carries.
@@ -232,7 +232,7 @@ pub(crate) fn update_record(state: &mut State, id: &SessionId) {
     let Some(mut plan) = state.plan(id).cloned() else {
         return;
     };
-    let Some(record) = &mut plan.sealed else {
+    let Some(record) = &mut plan.final_record else {
         return;
     };
     let listed = record.evidence.iter().flat_map(|all| &all.must_repeat);

@@ -3,13 +3,12 @@
 use std::collections::BTreeMap;
 
 use super::ledger::Coverage;
-use super::{BATCH_MAX, Command, legacy, node};
+use super::{AccessTarget, BATCH_MAX, Command, MustRepeat, legacy, node};
 use crate::audit::help_desk::right;
 use crate::audit::{Kind, RepeatReason, Row, Verdict};
 use crate::auth::factor::Method;
 use crate::primitives::encoding;
 use crate::primitives::id::SessionId;
-use crate::schedule::session::{AccessTarget, MustRepeat};
 
 /// A log entry takes no more items once they have this many bytes.
 const BATCH_BYTES: usize = 256 * 1024;

@@ -1,7 +1,8 @@
 //! Records exactly what a command removed, within the part of the state that it declares.
 
 use super::{
-    ApplicationRule, PolicyRule, Removal, RemovedAccess, application_rule, bind, ledger, legacy,
+    AccessTarget, ApplicationRule, PolicyRule, Removal, RemovedAccess, application_rule, bind,
+    ledger, legacy,
 };
 use crate::access::registration::CallerId;
 use crate::apply::rules::Rules;
@@ -14,7 +15,6 @@ use crate::directory::account::Account;
 use crate::line::LineId;
 use crate::primitives::digest::Digest;
 use crate::primitives::id::ApplicationId;
-use crate::schedule::session::AccessTarget;
 use crate::sso::role::Role;
 use crate::state::State;
 

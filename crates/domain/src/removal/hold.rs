@@ -1,7 +1,7 @@
 //! Decides whether a hold blocks a credential or a right. Every use of one is checked here.
 
 use super::ledger::{self, Item};
-use super::{Removal, bind};
+use super::{AccessTarget, Removal, bind};
 use crate::access::registration::CallerId;
 use crate::apply::outcome::Rejection;
 use crate::auth::authenticator::AuthenticatorId;
@@ -10,7 +10,6 @@ use crate::auth::migration::Migration;
 use crate::auth::revocation::List;
 use crate::directory::account::{Account, By};
 use crate::directory::change_request::ChangeRequest;
-use crate::schedule::session::AccessTarget;
 use crate::sso::role::Role;
 use crate::state::State;
 

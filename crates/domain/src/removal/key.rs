@@ -7,10 +7,9 @@
 
 use std::collections::BTreeSet;
 
-use super::{Removal, RemovedAccess, hold};
+use super::{AccessTarget, MustRepeat, Removal, RemovedAccess, Reply, hold};
 use crate::access::keys::{self, DIGEST_LEAD_MS, Key, Purpose, Stage};
 use crate::audit::{Event, Kind, RepeatReason, Row};
-use crate::schedule::session::{AccessTarget, MustRepeat, Reply};
 use crate::state::State;
 use crate::topology::backup::Backup;
 use crate::topology::cluster::KeyProof;

@@ -1,12 +1,11 @@
 //! Reads removals from before rules version 6, whose audit records and items name only a kind.
 
 use super::ledger::{self, Cause, Gap};
-use super::{Removal, RemovedAccess, bind};
+use super::{AccessTarget, MustRepeat, Removal, RemovedAccess, Reply, bind};
 use crate::audit::{Event, Facts, Kind, RepeatReason, Row};
 use crate::auth::factor::Method;
 use crate::auth::migration::Switch;
 use crate::primitives::id::SessionId;
-use crate::schedule::session::{AccessTarget, MustRepeat, Reply};
 use crate::state::State;
 use crate::topology::promotion::Loss;
 
@@ -131,7 +130,7 @@ pub fn removals(item: &MustRepeat) -> Vec<Removal> {
 /// still use what they removed, or could after a resume.
 pub fn skipped_repeats(state: &State) -> impl Iterator<Item = (&SessionId, &MustRepeat)> {
     let records = state.plans().filter(|plan| plan.shadow.is_none());
-    let records = records.filter_map(|plan| Some((&plan.session.id, plan.sealed.as_ref()?)));
+    let records = records.filter_map(|plan| Some((&plan.session.id, plan.final_record.as_ref()?)));
     records.flat_map(move |(id, record)| {
         let items = record.evidence.iter().flat_map(|all| &all.must_repeat);
         let skipped = items.filter(move |item| {
@@ -163,7 +162,7 @@ pub(crate) fn upgrade(state: &mut State) -> Vec<Event> {
     let holds = std::mem::take(&mut state.holds);
     for hold in holds.iter() {
         for (id, sequence) in &hold.items {
-            let record = state.plan(id).and_then(|plan| plan.sealed.as_ref());
+            let record = state.plan(id).and_then(|plan| plan.final_record.as_ref());
             let evidence = record.and_then(|record| record.evidence.as_ref());
             let item = evidence.and_then(|all| {
                 let item = all

@@ -4,7 +4,9 @@
 //! never return to the main line.
 
 use super::ledger::{self, Cause, Coverage, Gap, Item};
-use super::{Removal, application_rule, bind, item_of, record_commands};
+use super::{
+    AccessTarget, MustRepeat, Removal, Reply, application_rule, bind, item_of, record_commands,
+};
 use crate::apply::Effect;
 use crate::apply::outcome::Answer;
 use crate::audit::{Event, Kind, RepeatReason, Row};
@@ -12,7 +14,7 @@ use crate::line::{LineId, LogId};
 use crate::primitives::digest::SetHash;
 use crate::primitives::id::SessionId;
 use crate::primitives::time::UnixMs;
-use crate::schedule::session::{AccessTarget, MustRepeat, Reply, shadow};
+use crate::schedule::session::shadow;
 use crate::state::State;
 use crate::topology::protection::Mode;
 

@@ -2,7 +2,7 @@
 //!
 //! 1. `declare` writes into each audit record exactly what its command removed.
 //! 2. A rollover, a promotion or a restore drops records. `collect` turns them into must-repeat
-//!    items.
+//!    items, which `item` defines.
 //! 3. `ledger` stores the items, and `bind` finds what the main line still has of each. The ledger
 //!    adds what a thief may have gained meanwhile.
 //! 4. `hold` blocks that access, without changing any account. `mirror` extends it to an open branch.
@@ -15,6 +15,7 @@ pub(crate) mod branch;
 mod collect;
 pub(crate) mod declare;
 pub mod hold;
+mod item;
 pub mod key;
 pub mod ledger;
 pub mod legacy;
@@ -33,6 +34,7 @@ pub use application_rule::ApplicationRule;
 pub use bind::is_gone;
 pub(crate) use bind::{named, stricter};
 pub use collect::{ItemCollector, item_of, record_commands};
+pub use item::{AccessTarget, Hold, MustRepeat, Reply};
 pub(crate) use ledger::exposure::covered;
 pub use policy_rule::{PolicyLimit, PolicyRule};
 pub(crate) use repeat::{reject_waiting, remove_from};
@@ -46,7 +48,6 @@ use crate::directory::account::leaving::LeavingDate;
 use crate::primitives::digest::Digest;
 use crate::primitives::id::CardNumber;
 use crate::primitives::time::UnixMs;
-use crate::schedule::session::AccessTarget;
 use crate::sso::role::Role;
 use crate::topology::cluster::KeyPin;
 

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use super::{Removal, RemovedAccess};
+use super::{AccessTarget, MustRepeat, Removal, RemovedAccess};
 use crate::audit::{Kind, RepeatReason, Row, Verdict};
-use crate::schedule::session::{AccessTarget, MustRepeat};
 use crate::{NodeId, State};
 
 /// Adds the slots that the record emptied to `removed`, and takes out those that it filled.

@@ -1,7 +1,7 @@
 //! Repeats a removal on the main line. A repeat only removes: it copies no secret or address.
 
 use super::ledger::{self, Baseline, Cause, HoldRelease, Item};
-use super::{REPEATED, Removal, bind};
+use super::{AccessTarget, REPEATED, Removal, Reply, bind};
 use crate::access::registration::Retired;
 use crate::apply::planted::{self, Fault};
 use crate::audit::help_desk::right;
@@ -15,7 +15,6 @@ use crate::directory::change_request::{self, ChangeRequest, Decision};
 use crate::directory::notice::forgotten;
 use crate::primitives::id::{AccountId, OperatorId};
 use crate::primitives::time::UnixMs;
-use crate::schedule::session::{AccessTarget, Reply};
 use crate::sso::application;
 use crate::state::{Digested, State};
 

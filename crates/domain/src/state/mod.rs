@@ -48,9 +48,9 @@ use crate::primitives::digest::Digest;
 use crate::primitives::id::{AccountId, CardNumber, ClusterId, ParticipantId, SessionId};
 use crate::primitives::table::{Expiring, Table};
 use crate::primitives::time::UnixMs;
-use crate::removal::{hold, ledger};
+use crate::removal::{Hold, hold, ledger};
 use crate::schedule::calendar::{Calendar, Day};
-use crate::schedule::session::{Approvals, Hold, Plan};
+use crate::schedule::session::{Approvals, Plan};
 use crate::sso::{SingleSignOn, subject::SubjectIndex};
 use crate::topology::centre::Centres;
 use crate::topology::cluster::Founding;
@@ -92,7 +92,8 @@ pub struct Header {
     /// The head of the audit chain.
     pub audit: audit::Head,
     /// The session at the secondary for which this line is paused, if any.
-    pub fence: Option<SessionId>,
+    #[serde(rename = "fence")]
+    pub paused_for: Option<SessionId>,
     /// The session that is serving on this line, if any.
     pub current: Option<SessionId>,
     /// Whether this is a closed branch, which applies no more entries.
@@ -229,7 +230,7 @@ impl State {
                 clock_offset_ms: 0,
                 applied: LogId::default(),
                 audit: audit::Head::default(),
-                fence: None,
+                paused_for: None,
                 current: None,
                 ended: false,
                 business_day: None,
@@ -551,7 +552,7 @@ impl State {
     /// `SessionClosed` if no session is open, or if its closing time has passed, even though no log
     /// entry has closed it yet.
     pub fn open_session(&self, now: UnixMs) -> Result<&Plan, Rejection> {
-        if let (Some(_), Some(serving)) = (&self.header.fence, self.serving_centre()) {
+        if let (Some(_), Some(serving)) = (&self.header.paused_for, self.serving_centre()) {
             return Err(Rejection::CentreNotServing {
                 serving: serving.clone(),
             });

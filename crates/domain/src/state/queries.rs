@@ -16,10 +16,9 @@ use crate::directory::participant::Participant;
 use crate::line::LineId;
 use crate::primitives::id::{AccountId, ParticipantId};
 use crate::primitives::table::Expires as _;
-use crate::removal::hold;
+use crate::removal::{AccessTarget, Hold, hold};
 use crate::schedule::clock_repair::TOLERANCE_MS;
 use crate::schedule::session::Plan;
-use crate::schedule::session::{AccessTarget, Hold};
 use crate::topology::centre::Centres;
 use crate::topology::cluster::Centre;
 use crate::topology::promotion::PromotionOrder;
@@ -101,10 +100,10 @@ impl State {
     }
 
     /// Iterates over the values that are encrypted under any key other than `key`.
-    pub fn to_reseal(
+    pub fn to_reencrypt(
         &self,
         key: u32,
-    ) -> impl Iterator<Item = (SecretLocation, &crate::auth::factor::Sealed)> + '_ {
+    ) -> impl Iterator<Item = (SecretLocation, &crate::auth::factor::Ciphertext)> + '_ {
         encrypted_values(self, move |by| by != key)
     }
 
@@ -114,7 +113,7 @@ impl State {
     #[must_use]
     pub fn active_branch(&self) -> Option<&SessionId> {
         let unplanned = self.unplanned().next().map(|plan| &plan.session.id);
-        unplanned.or(self.header.fence.as_ref())
+        unplanned.or(self.header.paused_for.as_ref())
     }
 
     /// Iterates over the sessions that were opened without the primary and have not ended yet in a
@@ -159,7 +158,7 @@ impl State {
     #[must_use]
     pub fn serving_centre(&self) -> Option<&CentreName> {
         let session = match &self.header.line {
-            LineId::Main => self.header.fence.as_ref(),
+            LineId::Main => self.header.paused_for.as_ref(),
             LineId::Branch { session, .. } => Some(session),
         };
         match session {

@@ -516,7 +516,7 @@ pub(crate) fn may_set(state: &State, context: &Context<'_>) -> Result<(), Reject
     if state.header.line != LineId::Main {
         return Err(Rejection::MainLineOnly);
     }
-    match &state.header.fence {
+    match &state.header.paused_for {
         Some(session) => Err(Rejection::BranchOpen {
             session: session.clone(),
         }),

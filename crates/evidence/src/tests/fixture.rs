@@ -21,8 +21,9 @@ use domain::auth::factor::Method;
 use domain::directory::account::Class;
 use domain::drill::repeats::RepeatFindings;
 use domain::drill::statement::{Discards, Finding, Initiations, Statement};
+use domain::removal::Reply;
 use domain::schedule::calendar::Session;
-use domain::schedule::session::{self, Boundary, BranchRecord, Evidence, Phase, Plan, Reply};
+use domain::schedule::session::{self, Boundary, BranchRecord, Evidence, Phase, Plan};
 use domain::sso::logout::LogoutTally;
 use domain::{ClusterId, Digest, LogId, NodeId, UnixMs};
 
@@ -252,14 +253,14 @@ impl Drill {
             (item.sequence, Reply::Waived { reason })
         });
         let replies = waived.collect();
-        let sealed = BranchRecord {
+        let final_record = BranchRecord {
             replies,
             evidence: Some(evidence),
             held: BTreeSet::new(),
             at: rollover.at,
             log: rollover.log,
             gap_accepted: None,
-            telling: None,
+            notifications: None,
             ending: None,
         };
         let open = session::Act::Open(session.id.clone());
@@ -275,7 +276,7 @@ impl Drill {
                 epoch: 1,
                 digest: Some(Digest::ZERO),
             }),
-            sealed: Some(sealed),
+            final_record: Some(final_record),
             unplanned: None,
             shadow: None,
             lease: None,
@@ -310,8 +311,8 @@ impl Drill {
         }
     }
 
-    pub(super) fn sealed(&mut self) -> &mut BranchRecord {
-        self.plan.sealed.as_mut().unwrap()
+    pub(super) fn final_record(&mut self) -> &mut BranchRecord {
+        self.plan.final_record.as_mut().unwrap()
     }
 
     /// Signs whatever the drill holds, true or not.

@@ -146,17 +146,23 @@ fn a_signed_bundle_fails_the_claim_that_its_contents_contradict() {
             drill.main[0].by.clear()
         }),
         ("branch-origin", Severity::Mismatch, |drill| {
-            drill.sealed().evidence.as_mut().unwrap().boundary.index += 1;
+            drill
+                .final_record()
+                .evidence
+                .as_mut()
+                .unwrap()
+                .boundary
+                .index += 1;
         }),
         ("discard-list", Severity::Mismatch, |drill| {
             drop(drill.branch.pop())
         }),
         ("discard-list", Severity::Mismatch, |drill| {
-            let evidence = drill.sealed().evidence.as_mut().unwrap();
+            let evidence = drill.final_record().evidence.as_mut().unwrap();
             evidence.forgotten.remove(&Kind::PasswordChanged);
         }),
         ("must-repeat", Severity::Loss, |drill| {
-            drill.sealed().replies.clear()
+            drill.final_record().replies.clear()
         }),
         ("main-line-paused", Severity::Mismatch, |drill| {
             drill.main.last_mut().unwrap().kind = Kind::LoginVerified;

@@ -149,8 +149,8 @@ fn abandoned(main: Vec<Row>, ending: Ending) -> Drill {
     drill.run.statements.clear();
     drill.run.samples.clear();
     drill.plan.phase = Phase::Abandoned;
-    let sealed = drill.sealed();
-    (sealed.evidence, sealed.ending, sealed.at) = (None, Some(ending), at(50));
+    let final_record = drill.final_record();
+    (final_record.evidence, final_record.ending, final_record.at) = (None, Some(ending), at(50));
     drill.service = service(&[(10, 400)]);
     drill
 }

@@ -28,7 +28,7 @@ fn five_sentences_give_the_drill_its_effect_and_the_actions() {
         "Action is needed: review the access that was removed during the drill, in 1 removal \
          (U0000000), with 1 waived and so not in force."
     );
-    drill.sealed().replies.clear();
+    drill.final_record().replies.clear();
     assert!(drill.assess().summary[4].contains("repeat or waive"));
     drill.branch.pop();
     assert!(drill.assess().summary[3].starts_with("A check failed"));

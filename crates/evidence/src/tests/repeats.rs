@@ -1,8 +1,8 @@
 //! Tests of the claims about must-repeat items.
 
 use domain::drill::repeats::RepeatFindings;
+use domain::removal::Reply;
 use domain::removal::ledger::Gap;
-use domain::schedule::session::Reply;
 
 use super::fixture::{Drill, START};
 use super::{claim_of, result_of};
@@ -10,7 +10,7 @@ use crate::Verdict;
 
 fn repeated(findings: Option<RepeatFindings>) -> Drill {
     let mut drill = Drill::with_accounts(1);
-    for reply in drill.sealed().replies.values_mut() {
+    for reply in drill.final_record().replies.values_mut() {
         *reply = Reply::Repeated;
     }
     drill.repeats = findings;
@@ -45,7 +45,7 @@ fn unlisted_items_count_as_unanswered_until_the_node_reports_their_answers() {
             waived,
             ..one_repeat()
         }));
-        drill.sealed().evidence.as_mut().unwrap().unlisted = 3;
+        drill.final_record().evidence.as_mut().unwrap().unlisted = 3;
         let report = drill.assess();
         let claim = claim_of(&report, "must-repeat");
         assert_eq!((claim.result, claim.detail.as_str()), (result, detail));

@@ -229,9 +229,9 @@ fn a_cancelled_shadow_drill_is_incomplete_and_leaves_the_primary_undisturbed() {
     drill.branch.clear();
     drill.run.statements.clear();
     drill.plan.phase = Phase::Abandoned;
-    let sealed = drill.sealed();
-    (sealed.evidence, sealed.ending) = (None, Some(Ending::Cancelled));
-    sealed.gap_accepted = Some("cancelled by a switchover".to_owned());
+    let final_record = drill.final_record();
+    (final_record.evidence, final_record.ending) = (None, Some(Ending::Cancelled));
+    final_record.gap_accepted = Some("cancelled by a switchover".to_owned());
     let assessment = drill.assess();
     assert_eq!(assessment.severity(), Some(Severity::Incomplete));
     assert_eq!(assessment.verdict().1, "Cancelled");

@@ -269,8 +269,8 @@ fn session(facts: &ClusterFacts, plan: &Plan, audit: &AuditSummary, claims: &mut
         Phase::Abandoned => abandonment(plan),
         Phase::RolledOver => "",
     };
-    let rolled_over = match plan.sealed.as_ref().filter(|_| stage.is_empty()) {
-        Some(sealed) => Ok(format!("main-line entry {}", sealed.log)),
+    let rolled_over = match plan.final_record.as_ref().filter(|_| stage.is_empty()) {
+        Some(final_record) => Ok(format!("main-line entry {}", final_record.log)),
         None => Err(stage.to_owned()),
     };
     let what = "The branch was discarded at rollover";
@@ -280,8 +280,10 @@ fn session(facts: &ClusterFacts, plan: &Plan, audit: &AuditSummary, claims: &mut
     if plan.shadow.is_some() {
         claims.push(primary_undisturbed(plan, audit));
     }
-    let Some(sealed) = &plan.sealed else { return };
-    let Some(evidence) = &sealed.evidence else {
+    let Some(final_record) = &plan.final_record else {
+        return;
+    };
+    let Some(evidence) = &final_record.evidence else {
         return;
     };
     claims.push(branch_origin(plan, evidence, audit));

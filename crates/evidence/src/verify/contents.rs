@@ -8,7 +8,8 @@ use domain::audit::{Kind, Row};
 use domain::auth::factor::Method;
 use domain::directory::account::Class;
 use domain::primitives::text::is_misleading;
-use domain::schedule::session::{AccessTarget, Ending, Phase, Plan, Reply};
+use domain::removal::{AccessTarget, Reply};
+use domain::schedule::session::{Ending, Phase, Plan};
 use domain::{Digest, UnixMs};
 use jiff::tz::TimeZone;
 use serde::Serialize;
@@ -265,28 +266,30 @@ impl Contents {
                 }
             }));
         }
-        let Some(sealed) = &plan.sealed else { return };
+        let Some(final_record) = &plan.final_record else {
+            return;
+        };
         let label = match plan.phase {
             Phase::Abandoned => "The session ended without a rollover",
             Phase::Opening | Phase::Open | Phase::Closed | Phase::RolledOver => {
                 "An operator accepted missing evidence"
             }
         };
-        let reasons = sealed.gap_accepted.iter();
+        let reasons = final_record.gap_accepted.iter();
         self.notes
             .extend(reasons.map(|why| format!("{label}: {why}")));
-        if matches!(sealed.ending, Some(Ending::Forced(_) | Ending::Lost))
-            && sealed.evidence.is_none()
+        if matches!(final_record.ending, Some(Ending::Forced(_) | Ending::Lost))
+            && final_record.evidence.is_none()
         {
             let note = "Suspensions that were made on the branch are unknown.";
             self.notes.push(note.to_owned());
         }
-        for item in sealed
+        for item in final_record
             .evidence
             .iter()
             .flat_map(|evidence| &evidence.must_repeat)
         {
-            let (answer, reason) = match sealed.replies.get(&item.sequence) {
+            let (answer, reason) = match final_record.replies.get(&item.sequence) {
                 Some(Reply::Repeated) => ("repeated", ""),
                 Some(Reply::Waived { reason }) => ("waived", reason.as_str()),
                 None | Some(Reply::Held) => ("unanswered", ""),

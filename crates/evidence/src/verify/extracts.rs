@@ -202,8 +202,8 @@ impl AuditSummary {
         let subject = &facts.subject;
         let fork_at = match subject {
             BundleSubject::Session(plan) => {
-                let sealed = plan.sealed.as_ref();
-                let evidence = sealed.and_then(|sealed| sealed.evidence.as_ref());
+                let final_record = plan.final_record.as_ref();
+                let evidence = final_record.and_then(|record| record.evidence.as_ref());
                 evidence.map(|evidence| evidence.audit_from)
             }
             BundleSubject::Period => None,

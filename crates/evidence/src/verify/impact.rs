@@ -184,7 +184,9 @@ impl<'a> Event<'a> {
     fn new(facts: &'a ClusterFacts, service: &'a ServiceFacts, audit: &'a AuditSummary) -> Self {
         let mut promotion = None;
         let (start, end) = match &facts.subject {
-            BundleSubject::Session(plan) => (None, plan.sealed.as_ref().map(|sealed| sealed.at)),
+            BundleSubject::Session(plan) => {
+                (None, plan.final_record.as_ref().map(|record| record.at))
+            }
             BundleSubject::Period => {
                 let first = audit.on_main(Kind::SwitchStarted).next();
                 (first.map(|row| row.at), None)

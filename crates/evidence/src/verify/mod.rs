@@ -186,7 +186,10 @@ impl Assessment {
             }
             (BundleSubject::RoleChange { .. }, None) => {}
             (BundleSubject::Session(plan), _) => {
-                let rollover = plan.sealed.as_ref().map_or(0, |sealed| sealed.log.index);
+                let rollover = plan
+                    .final_record
+                    .as_ref()
+                    .map_or(0, |record| record.log.index);
                 let required = if is_shadow {
                     SHADOW_PROOFS
                 } else {

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use domain::audit::{Kind, Row};
 use domain::primitives::id::CANARY;
-use domain::schedule::session::{AccessTarget, Ending, Plan};
+use domain::removal::AccessTarget;
+use domain::schedule::session::{Ending, Plan};
 
 use super::claims::{Claim, LOGINS, LossList};
 use super::contents::{LocalTime, one_line};
@@ -53,7 +54,11 @@ fn is_shadow(a: &Assessment) -> bool {
 /// Whether a branch ran, but left no records.
 fn is_branch_unknown(a: &Assessment) -> bool {
     a.facts.plan().is_some_and(|plan| {
-        plan.boundary.is_some() && plan.sealed.iter().all(|sealed| sealed.evidence.is_none())
+        plan.boundary.is_some()
+            && plan
+                .final_record
+                .iter()
+                .all(|record| record.evidence.is_none())
     })
 }
 

@@ -1,7 +1,7 @@
 //! The claims that every must-repeat item has an answer, and that each repeat had its effect (I13).
 
 use domain::drill::repeats::RepeatFindings;
-use domain::schedule::session::Reply;
+use domain::removal::Reply;
 
 use super::claims::{Basis, Claim, found};
 use super::contents::{LocalTime, one_line};
@@ -24,7 +24,7 @@ fn findings(facts: &ClusterFacts) -> RepeatFindings {
     let plan = facts
         .plan()
         .filter(|plan| plan.shadow.is_none() || facts.repeats.is_none());
-    let record = plan.and_then(|plan| plan.sealed.as_ref());
+    let record = plan.and_then(|plan| plan.final_record.as_ref());
     let Some((record, evidence)) = record.and_then(|one| Some((one, one.evidence.as_ref()?)))
     else {
         return all;
@@ -83,7 +83,7 @@ pub(super) fn notes(facts: &ClusterFacts, time: &LocalTime) -> Vec<String> {
     let (items, mut notes) = (findings(facts), Vec::new());
     let evidence = facts
         .plan()
-        .and_then(|plan| plan.sealed.as_ref()?.evidence.as_ref());
+        .and_then(|plan| plan.final_record.as_ref()?.evidence.as_ref());
     let unlisted = match evidence {
         Some(evidence) => evidence.unlisted,
         None => items

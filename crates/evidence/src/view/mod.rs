@@ -220,7 +220,11 @@ impl HtmlReport<'_> {
     /// False for a branch without evidence. Empty lists would wrongly say that nothing happened.
     fn has_records(&self) -> bool {
         let plan = self.a.facts.plan();
-        plan.is_none_or(|plan| plan.sealed.iter().any(|sealed| sealed.evidence.is_some()))
+        plan.is_none_or(|plan| {
+            plan.final_record
+                .iter()
+                .any(|record| record.evidence.is_some())
+        })
     }
 
     fn lists(&self) -> Vec<ChangeList<'_>> {

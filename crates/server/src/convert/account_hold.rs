@@ -8,8 +8,7 @@ use domain::audit::{Kind, RepeatReason};
 use domain::auth::factor::Method;
 use domain::directory::account::Account;
 use domain::removal::ledger::{self, Cause, Item};
-use domain::removal::{Removal, hold, legacy};
-use domain::schedule::session::AccessTarget;
+use domain::removal::{AccessTarget, Removal, hold, legacy};
 use proto::account::v1::{AccountHold, DropCause, HeldAccess};
 
 const HOLDS_MAX: usize = 32;

@@ -62,7 +62,7 @@ pub(crate) mod tests {
     use domain::auth::factor::{Otp, Password, Reset};
     use domain::directory::account::transfer::TransferRecord;
     use domain::directory::account::{Class, Status};
-    use domain::{Digest, Sealed, UnixMs};
+    use domain::{Ciphertext, Digest, UnixMs};
 
     use super::*;
     use crate::convert;
@@ -91,7 +91,7 @@ pub(crate) mod tests {
         };
         let otp = Otp {
             password: Password {
-                verifier: Sealed {
+                verifier: Ciphertext {
                     key: 1,
                     nonce: [0; 12],
                     bytes: Vec::new(),

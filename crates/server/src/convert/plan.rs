@@ -53,7 +53,7 @@ pub(crate) fn session(
     // The roles may have changed since, so the plan decides if there is one.
     let is_primary = plan.map_or(primary == Some(centre), Plan::served_on_main_line);
     let abandoned = plan.filter(|plan| plan.phase == Phase::Abandoned);
-    let ending_reason = abandoned.and_then(|plan| plan.sealed.as_ref()?.gap_accepted.clone());
+    let ending_reason = abandoned.and_then(|plan| plan.final_record.as_ref()?.gap_accepted.clone());
     let on_branch = branch.and_then(|branch| branch.plan(&session.id));
     // The branch records that it has closed before the main line does, so trust the branch's
     // `Closed`.

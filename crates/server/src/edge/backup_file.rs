@@ -25,7 +25,7 @@ pub struct VerifiedBackup {
     /// The main line's state.
     pub state: Arc<State>,
     /// The number of encrypted secrets, all of which decrypt.
-    pub sealed: u64,
+    pub secret_count: u64,
 }
 
 /// The reason why a backup cannot be used.
@@ -87,18 +87,18 @@ impl VerifiedBackup {
         keyring
             .check(backup.cluster, &proofs)
             .map_err(|error| OpenError::OtherKey(error.to_string()))?;
-        let mut sealed = 0;
+        let mut secret_count = 0;
         // No key has this id, so every encrypted value is returned.
-        for (place, value) in state.to_reseal(u32::MAX) {
+        for (place, value) in state.to_reencrypt(u32::MAX) {
             let opened = keyring.decrypt(value, &AssociatedData::for_place(&place));
             opened.map_err(|error| OpenError::Contents(error.to_string()))?;
-            sealed += 1;
+            secret_count += 1;
         }
         Ok(Self {
             backup,
             deployment,
             state,
-            sealed,
+            secret_count,
         })
     }
 }

@@ -18,7 +18,9 @@ use credential::pki::card::Challenge;
 use credential::secret::{Malformed, Password, Seed};
 use domain::apply::rules::Rules;
 use domain::auth::authenticator::{AUTHENTICATORS_MAX, recovery};
-use domain::auth::factor::{Channel, ChannelKind, CodeProof, Method, NewChannel, Sealed, Verdict};
+use domain::auth::factor::{
+    Channel, ChannelKind, Ciphertext, CodeProof, Method, NewChannel, Verdict,
+};
 use domain::auth::login::Subject;
 use domain::directory::account::Account;
 use domain::directory::account::login_name::{self, Identifier};
@@ -228,7 +230,7 @@ pub async fn new_password(
     text: &str,
     account: Option<&Account>,
     method: Method,
-) -> Result<Sealed, Refusal> {
+) -> Result<Ciphertext, Refusal> {
     let password = check_new_password(edge, text, account).await?;
     let verifier = edge.parts().pool.hash(lane, password).await?;
     let associated = AssociatedData::verifier(&binding_id(account), method);
@@ -307,7 +309,7 @@ pub fn encrypt(
     edge: &Edge,
     plaintext: &[u8],
     associated: &AssociatedData,
-) -> Result<Sealed, credential::keys::encryption::Error> {
+) -> Result<Ciphertext, credential::keys::encryption::Error> {
     edge.keyring()
         .encrypt(plaintext, associated, edge.entropy())
 }
@@ -320,8 +322,8 @@ pub fn encrypt(
 pub fn code_proof(
     edge: &Edge,
     account: &AccountId,
-    seed: Option<&Sealed>,
-    mailed: Option<(&Sealed, &AssociatedData)>,
+    seed: Option<&Ciphertext>,
+    mailed: Option<(&Ciphertext, &AssociatedData)>,
     typed: &str,
     now: UnixMs,
 ) -> Result<CodeProof, Refusal> {
@@ -344,7 +346,7 @@ pub fn code_proof(
     Ok(CodeProof::Step(matched_step(edge, &app, &typed, now)?))
 }
 
-fn decrypt_app(edge: &Edge, account: &AccountId, seed: &Sealed) -> Result<App, Refusal> {
+fn decrypt_app(edge: &Edge, account: &AccountId, seed: &Ciphertext) -> Result<App, Refusal> {
     let decrypted = edge
         .keyring()
         .decrypt(seed, &AssociatedData::seed(account))?;
@@ -362,7 +364,7 @@ fn matched_step(edge: &Edge, app: &App, typed: &Code, now: UnixMs) -> Result<Opt
 
 fn matches_encrypted_code(
     edge: &Edge,
-    encrypted: &Sealed,
+    encrypted: &Ciphertext,
     associated: &AssociatedData,
     typed: &Code,
 ) -> Result<bool, Refusal> {
@@ -379,7 +381,7 @@ fn matches_encrypted_code(
 pub fn own_code_proof(
     edge: &Edge,
     account: Option<&Account>,
-    mailed: Option<(&Sealed, &AssociatedData)>,
+    mailed: Option<(&Ciphertext, &AssociatedData)>,
     typed: &str,
     now: UnixMs,
 ) -> Result<CodeProof, Refusal> {

@@ -143,7 +143,11 @@ impl LineRouter {
             outcome::Result::FailedAttempt(_) => false,
         };
         let state = line.state();
-        let plan = state.header().fence.as_ref().and_then(|id| state.plan(id));
+        let plan = state
+            .header()
+            .paused_for
+            .as_ref()
+            .and_then(|id| state.plan(id));
         let boundary = plan.and_then(|plan| plan.boundary.as_ref());
         boundary.is_some_and(|boundary| boundary.at.index < outcome.at.index)
             && state.header().line == LineId::Main
@@ -182,7 +186,7 @@ impl LineRouter {
             let serving = secondary.name.clone();
             return Err(self.rejected(Rejection::CentreNotServing { serving }, &main));
         }
-        let starting = main.header().fence.clone().filter(|session| {
+        let starting = main.header().paused_for.clone().filter(|session| {
             let is_open = |plan: &Plan| matches!(plan.phase, Phase::Opening | Phase::Open);
             main.plan(session).is_some_and(is_open) && !self.has_ended(session)
         });
@@ -257,7 +261,7 @@ impl LineRouter {
     /// Returns the line that serves logins: the open branch if there is one, or else the main line.
     #[must_use]
     pub fn serving_line(&self) -> Line {
-        let paused_for = self.node.main().state().header().fence.clone();
+        let paused_for = self.node.main().state().header().paused_for.clone();
         self.node
             .branch()
             .filter(|branch| {
@@ -418,7 +422,7 @@ impl LineRouter {
         let terms = standing.accepted?.terms;
         let main = self.node.main();
         let is_before = main.reference().epoch < terms.epoch;
-        let is_elsewhere = !self.is_here(&terms.centre) || standing.apart >= terms.epoch;
+        let is_elsewhere = !self.is_here(&terms.centre) || standing.diverged_epoch >= terms.epoch;
         // A node that operators declared dead at the promotion may still start the new epoch's
         // line, but it never receives that line's first entry.
         let was_declared_dead = terms.left_out.contains(&self.node.id())
@@ -487,7 +491,7 @@ impl LineRouter {
             return Err(Refusal::Line(line::Error::ClockOff));
         }
         let header = state.header();
-        if let (LineId::Main, Some(session)) = (&header.line, &header.fence) {
+        if let (LineId::Main, Some(session)) = (&header.line, &header.paused_for) {
             return Err(self.paused_refusal(state, session, call));
         }
         match (state.open_session(self.now(state)), &call.caller) {

@@ -122,7 +122,8 @@ impl Coordinator<'_> {
         let standing = self.node.failover().standing();
         if let Some(PromotionOrder { terms, .. }) = &standing.accepted {
             let (main, is_own) = (self.node.main(), terms.centre == centre.name);
-            let is_contested = standing.conflicting.is_some() || standing.apart >= terms.epoch;
+            let is_contested =
+                standing.conflicting.is_some() || standing.diverged_epoch >= terms.epoch;
             if is_own && !is_contested && main.state().header().epoch < terms.epoch {
                 // This centre's promotion has already been accepted, so wait for the new main line.
                 // It starts unless too many nodes have failed in the meantime.
@@ -142,7 +143,7 @@ impl Coordinator<'_> {
     /// # Errors
     /// `NOT_PROMOTED` if no node can be frozen or read.
     pub async fn assess(&self, centre: &Centre) -> Result<Assessment, Refusal> {
-        let was_frozen = self.node.failover().standing().sealed.is_some();
+        let was_frozen = self.node.failover().standing().freeze.is_some();
         let reports = self.freeze(centre).await;
         let (mut loss_evidence, best) = self.summarise(&reports)?;
         let mut terms = self.terms(centre, &reports, &best, Loss::Unknown);

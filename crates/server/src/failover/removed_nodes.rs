@@ -7,8 +7,7 @@ use consensus::Node;
 use consensus::cluster::audit::TrailCatalog;
 use consensus::cluster::node::Error;
 use domain::NodeId;
-use domain::removal::{self, ledger};
-use domain::schedule::session::Reply;
+use domain::removal::{self, Reply, ledger};
 
 use super::membership::PAGE;
 

@@ -117,7 +117,7 @@ fn stored(state: &State, now: UnixMs) -> Vec<Entry> {
         })
     });
     // While the main line is paused, change requests are decided on the branch.
-    let takes_requests = !is_main || state.header().fence.is_none();
+    let takes_requests = !is_main || state.header().paused_for.is_none();
     let requests = state.change_requests().iter();
     let requests = requests.filter(|request| takes_requests && request.open(now));
     let requests = requests.filter_map(|request| {
@@ -171,7 +171,7 @@ fn promotion(edge: &Edge, state: &State, now: UnixMs) -> Option<Entry> {
 fn open_branch(edge: &Edge) -> Option<Line> {
     let branch = edge.router().pausing_branch()?;
     let (state, name) = (branch.state(), branch.reference().line);
-    let is_paused = edge.node().main().state().header().fence.is_some();
+    let is_paused = edge.node().main().state().header().paused_for.is_some();
     let is_own = state.header().line == name;
     (is_own && (is_paused || state.open_session(edge.now(&state)).is_ok())).then_some(branch)
 }

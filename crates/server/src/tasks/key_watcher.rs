@@ -17,7 +17,7 @@ use consensus::{Line, Proposal};
 use credential::jose;
 use credential::keys::associated::AssociatedData;
 use credential::keys::keyring::{Error, Keyring, Proof};
-use domain::access::keys::{self, Key, Purpose, Resealed, SecretLocation, Stage};
+use domain::access::keys::{self, Key, Purpose, Reencrypted, SecretLocation, Stage};
 use domain::apply::outcome::Result as Outcome;
 use domain::sso::{self, signing_key};
 use domain::{Actor, Answer, Command, Digest, Rejection, State, UnixMs};
@@ -347,10 +347,10 @@ async fn reencrypt_batch(
     }
     watcher.clean = None;
     let proposed = values.len();
-    let command = keys::Command::Reseal { key, values };
+    let command = keys::Command::Reencrypt { key, values };
     let outcome = main.propose(proposal(edge, Command::Keys(command))).await?;
     match outcome.result {
-        Outcome::Done(Answer::Resealed { count }) => {
+        Outcome::Done(Answer::Reencrypted { count }) => {
             tracing::info!(count, proposed, key, "re-encrypted stored values");
             Ok(proposed)
         }
@@ -368,12 +368,12 @@ fn reencrypt_values(
     state: &State,
     key: u32,
     stuck: &BTreeSet<Digest>,
-) -> (Vec<Resealed>, Stuck) {
+) -> (Vec<Reencrypted>, Stuck) {
     let mut values = Vec::new();
     let mut more_stuck = Vec::new();
-    for (place, sealed) in state.to_reseal(key) {
-        let was = sealed.digest();
-        if values.len() >= keys::RESEALED_MAX {
+    for (place, ciphertext) in state.to_reencrypt(key) {
+        let was = ciphertext.digest();
+        if values.len() >= keys::REENCRYPTED_MAX {
             break;
         }
         if stuck.contains(&was) {
@@ -382,9 +382,13 @@ fn reencrypt_values(
         let associated = AssociatedData::for_place(&place);
         match edge
             .keyring()
-            .reencrypt(sealed, &associated, edge.entropy())
+            .reencrypt(ciphertext, &associated, edge.entropy())
         {
-            Ok(Some(sealed)) if sealed.key == key => values.push(Resealed { place, was, sealed }),
+            Ok(Some(ciphertext)) if ciphertext.key == key => values.push(Reencrypted {
+                place,
+                was,
+                ciphertext,
+            }),
             // The active key changed during this scan. The next poll re-encrypts with the new key.
             Ok(Some(_) | None) => {}
             Err(_) => more_stuck.push((place, was)),

@@ -18,7 +18,7 @@ use credential::keys::node_key::{self, NodeSigner};
 use domain::access::keys::node::{self, Endorsement};
 use domain::access::keys::{self, CheckpointKey};
 use domain::apply::outcome::Result as Outcome;
-use domain::{Actor, Command, NodeId, Rejection, Sealed, State, UnixMs};
+use domain::{Actor, Ciphertext, Command, NodeId, Rejection, State, UnixMs};
 use rustls::pki_types::UnixTime;
 use serde::{Deserialize, Serialize};
 
@@ -38,7 +38,7 @@ const RETRY_MAX: Duration = Duration::from_secs(60);
 #[derive(Serialize, Deserialize)]
 struct StoredKey {
     node: NodeId,
-    secret: Sealed,
+    secret: Ciphertext,
 }
 
 /// The task that maintains the node's signing key.

@@ -435,7 +435,7 @@ fn protection_header(
     let is_main_line = match (rpc.line, read_consistency) {
         (_, Some(ReadConsistency::Local)) => return Some(UNCONFIRMED),
         (Target::Main, _) | (Target::None, Some(ReadConsistency::Confirmed)) => true,
-        (Target::Serving, _) => header.fence.is_none() && !rpc.is_line_chosen,
+        (Target::Serving, _) => header.paused_for.is_none() && !rpc.is_line_chosen,
         (Target::None, None) => false,
     };
     let mode = state.policy().protection;

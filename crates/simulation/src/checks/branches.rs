@@ -28,8 +28,8 @@ pub(crate) fn branches(world: &World) -> Result<BTreeMap<SessionId, u64>, String
         check_all_branches_known(&node, &state, &record)?;
         for plan in own_plans(&state) {
             check_accounts_unchanged(&node, plan)?;
-            let sealed = plan.sealed.as_ref();
-            let evidence = sealed.and_then(|sealed| sealed.evidence.as_ref());
+            let final_record = plan.final_record.as_ref();
+            let evidence = final_record.and_then(|record| record.evidence.as_ref());
             match (plan.phase, evidence) {
                 (Phase::RolledOver | Phase::Abandoned, Some(evidence)) => {
                     let boundary = plan.boundary;
@@ -113,7 +113,7 @@ fn check_accounts_unchanged(node: &Node, plan: &Plan) -> Result<(), String> {
     let opened = plan.unplanned.is_none().then_some(boundary.at);
     for at in opened
         .into_iter()
-        .chain(plan.sealed.as_ref().map(|sealed| sealed.log))
+        .chain(plan.final_record.as_ref().map(|record| record.log))
     {
         let index = at.index.saturating_sub(1);
         let digests = main

@@ -85,17 +85,20 @@ fn gap(state: &State, plan: &Plan) -> Option<UnixMs> {
         return None;
     }
     let now = state.header().clock;
-    let Some(sealed) = &plan.sealed else {
+    let Some(final_record) = &plan.final_record else {
         return plan.unplanned.is_some().then_some(now);
     };
     let is_abandoned = plan.phase == Phase::Abandoned;
-    let closed_at = sealed.evidence.as_ref().map(|evidence| evidence.closed_at);
+    let closed_at = final_record
+        .evidence
+        .as_ref()
+        .map(|evidence| evidence.closed_at);
     let times = [
-        (is_abandoned || plan.unplanned.is_some()).then_some(sealed.at),
+        (is_abandoned || plan.unplanned.is_some()).then_some(final_record.at),
         is_abandoned.then(|| plan.session.closes.plus(AFTERMATH_MS).min(now)),
         // If the branch's clock ran ahead, its evidence omits some of the TOTP codes that it
         // accepted.
-        closed_at.filter(|at| *at > sealed.at.plus(state.policy().clock_skew_ms)),
+        closed_at.filter(|at| *at > final_record.at.plus(state.policy().clock_skew_ms)),
     ];
     times.into_iter().flatten().max()
 }

@@ -235,10 +235,10 @@ fn is_kept(state: &State, branch: &LineRef) -> bool {
         return false;
     };
     let open = |plan: &Plan| {
-        let sealed = plan.sealed.as_ref();
+        let final_record = plan.final_record.as_ref();
         plan.phase == Phase::Abandoned
             && plan.shadow.is_none()
-            && sealed.is_some_and(|sealed| sealed.evidence.is_none())
+            && final_record.is_some_and(|record| record.evidence.is_none())
     };
     state.plan(session).is_some_and(open)
 }

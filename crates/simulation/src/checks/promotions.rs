@@ -65,9 +65,9 @@ impl TokenFate {
             plan.shadow.is_some()
                 || is_settled(plan)
                 || plan
-                    .sealed
+                    .final_record
                     .as_ref()
-                    .is_none_or(|sealed| is_old(sealed.at.max(plan.session.closes)))
+                    .is_none_or(|record| is_old(record.at.max(plan.session.closes)))
         });
         match drills_are_settled && branches_are_settled {
             true => Self::Kept,

@@ -46,7 +46,7 @@ pub(crate) fn dropped_removals(world: &World) -> Result<(), String> {
             LineId::Main => removal.line.epoch < state.header().epoch,
             LineId::Branch { session, .. } => state
                 .plan(session)
-                .is_some_and(|plan| plan.sealed.is_some()),
+                .is_some_and(|plan| plan.final_record.is_some()),
         };
         if is_dropped {
             check(world, &state, &removal)?;

@@ -64,8 +64,8 @@ impl SentRequest {
             (LineId::Main, LineId::Branch { session, .. }) => {
                 let plan = state.plan(session);
                 let rolled_over = plan.filter(|plan| plan.phase == Phase::RolledOver);
-                let sealed = rolled_over.and_then(|plan| plan.sealed.as_ref());
-                sealed.map(|sealed| sealed.at)
+                let final_record = rolled_over.and_then(|plan| plan.final_record.as_ref());
+                final_record.map(|record| record.at)
             }
             (LineId::Main, LineId::Main) => None,
         };

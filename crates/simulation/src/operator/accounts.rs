@@ -28,7 +28,7 @@ pub(super) async fn turn(
     state: &State,
     mode: OperatorMode,
 ) -> Option<ActionResult> {
-    if state.accounts_count() == 0 && state.header().fence.is_none() {
+    if state.accounts_count() == 0 && state.header().paused_for.is_none() {
         return Some(import_people(node, shared).await);
     }
     if mode == OperatorMode::Busy && dice::once_in(SUSPENDS_ONCE_IN) {
@@ -62,7 +62,7 @@ fn rows(shared: &Shared) -> Result<(Vec<Imported>, Vec<Verifier>), ActionError> 
         let verifier = password::hash(&password, params, &entropy, &mut memory);
         let verifier = verifier.map_err(text)?;
         let associated = AssociatedData::verifier(&id, Method::Smartcard);
-        let sealed = keyring.encrypt(verifier.as_bytes(), &associated, &entropy);
+        let ciphertext = keyring.encrypt(verifier.as_bytes(), &associated, &entropy);
         let card = CardNumber::parse(&format!("K-{name}")).map_err(text)?;
         rows.push(Imported {
             participant: ParticipantId::parse(who.map_or(name.as_str(), |_| people::PARTICIPANT))
@@ -70,7 +70,7 @@ fn rows(shared: &Shared) -> Result<(Vec<Imported>, Vec<Verifier>), ActionError> 
             class: who.map_or(Class::DelegatedAdmin, |who| who.class),
             title: name,
             email: who.map(people::Persona::email),
-            card: Some((card, sealed.map_err(text)?)),
+            card: Some((card, ciphertext.map_err(text)?)),
             id,
             roles: Default::default(),
             leaves_on: None,

@@ -242,12 +242,14 @@ pub(super) async fn roll_over(edge: &Edge, shared: &Shared, session: &SessionId)
     // Check that the main line rejects a second rollover. The gRPC handler never proposes one, so
     // propose it directly.
     let state = edge.node().main().state();
-    if let Some(sealed) = state.plan(session).and_then(|plan| plan.sealed.as_ref())
-        && let Some(evidence) = &sealed.evidence
+    if let Some(final_record) = state
+        .plan(session)
+        .and_then(|plan| plan.final_record.as_ref())
+        && let Some(evidence) = &final_record.evidence
     {
         let again = Command::RollOver {
             session: session.clone(),
-            replies: sealed.replies.clone(),
+            replies: final_record.replies.clone(),
             evidence: Box::new(evidence.clone()),
             gap_accepted: None,
         };
@@ -267,8 +269,9 @@ pub(super) async fn attach(edge: &Edge, shared: &Shared, state: &State) -> Actio
     let plans = state.plans().filter(|plan| plan.boundary.is_some());
     let last = plans.max_by_key(|plan| plan.opened_at);
     let open = last.filter(|plan| {
-        let sealed = plan.sealed.as_ref();
-        plan.phase == Phase::Abandoned && sealed.is_some_and(|sealed| sealed.evidence.is_none())
+        let final_record = plan.final_record.as_ref();
+        plan.phase == Phase::Abandoned
+            && final_record.is_some_and(|record| record.evidence.is_none())
     });
     match open {
         Some(plan) => {

@@ -12,8 +12,10 @@ use crate::world::CLOCK_MARGIN_MS;
 pub(super) fn has_served_throughout(main: &State, since: UnixMs, now: UnixMs) -> bool {
     let has_ended_tokens = |plan: &Plan| {
         let forked_at = plan.boundary.map(|_| plan.opened_at);
-        let sealed_at = plan.sealed.as_ref().map(|sealed| sealed.at);
-        let mut times = [forked_at, plan.closed_at, sealed_at].into_iter().flatten();
+        let finalised_at = plan.final_record.as_ref().map(|record| record.at);
+        let mut times = [forked_at, plan.closed_at, finalised_at]
+            .into_iter()
+            .flatten();
         plan.shadow.is_none() && times.any(|at| since <= at.plus(CLOCK_MARGIN_MS))
     };
     let latest = now.max(main.header().clock).plus(CLOCK_MARGIN_MS);

@@ -267,11 +267,11 @@ async fn restoring_a_backup_of_a_paused_main_line_abandons_the_session() {
         .await
         .unwrap();
     let (backup, state) = decrypt_backup(&old, &file);
-    assert!(state.header().fence.is_some());
+    assert!(state.header().paused_for.is_some());
     let path = old.file("drill.backup", &file);
     let new = old.restored(&path).await;
     let header = new.node(1).lines().main().state().header().clone();
-    assert_eq!((header.fence, header.current), (None, None));
+    assert_eq!((header.paused_for, header.current), (None, None));
     assert!(header.clock >= backup.clock);
     let kinds = new.audited_kinds().await;
     assert!(

@@ -420,7 +420,7 @@ async fn promotion_racing_an_unfreeze_either_completes_or_leaves_all_nodes_unfro
                 let is_unfrozen = |node| {
                     let node = cluster.node(node).lines();
                     let standing = node.failover().standing();
-                    standing.sealed.is_none()
+                    standing.freeze.is_none()
                         && standing.accepted.is_none()
                         && node.main().running().is_ok()
                 };

@@ -408,7 +408,7 @@ async fn node_rejects_a_request_to_freeze_that_names_a_different_main_line() {
             .lines()
             .failover()
             .standing()
-            .sealed
+            .freeze
             .is_none()
     );
     cluster.send_to(EAST);

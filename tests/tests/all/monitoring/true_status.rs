@@ -383,8 +383,9 @@ async fn after_suspensions() -> Cluster {
 async fn only_notice(cluster: &Cluster, person: &Person) -> String {
     until("every notice is mailed", async || {
         let state = cluster.node(1).lines().main().state();
-        let is_queued = state.plans().all(|plan| plan.telling().is_none());
-        (is_queued && state.header().fence.is_none() && state.outbox().is_empty()).then_some(())
+        let is_queued = state.plans().all(|plan| plan.notifications().is_none());
+        (is_queued && state.header().paused_for.is_none() && state.outbox().is_empty())
+            .then_some(())
     })
     .await;
     let mut mails: Vec<Mail> = cluster.notices(person, "");

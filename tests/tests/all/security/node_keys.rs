@@ -11,7 +11,7 @@ use credential::keys::keyring::Keyring;
 use credential::keys::node_key::verify_endorsement;
 use credential::pki::authority::Validity;
 use domain::access::keys::node::NodeKey;
-use domain::{NodeId, Sealed, UnixMs};
+use domain::{Ciphertext, NodeId, UnixMs};
 use proto::operator::v1::session_service_client::SessionServiceClient;
 use proto::operator::v1::{AttestDrillRequest, DrillCheck};
 use tests::cluster::{Cluster, SERVER_NAME, Shape, until};
@@ -24,7 +24,7 @@ fn registered(cluster: &Cluster) -> Vec<NodeKey> {
     state.node_keys().cloned().collect()
 }
 
-fn stored(cluster: &Cluster, node: u64) -> Sealed {
+fn stored(cluster: &Cluster, node: u64) -> Ciphertext {
     let bytes = fs::read(cluster.node_file(node, FILE)).unwrap();
     let file: serde_json::Value = serde_json::from_slice(&bytes).unwrap();
     serde_json::from_value(file["secret"].clone()).unwrap()

@@ -1,7 +1,7 @@
 //! A node's signed findings about its readiness for a failover, and about a branch's files.
 
 use consensus::Proposal;
-use domain::access::keys::{self, Resealed};
+use domain::access::keys::{self, Reencrypted};
 use domain::drill::statement::{Finding, Readiness};
 use domain::{Actor, NodeId};
 use proto::account::v1::AccountClass;
@@ -52,17 +52,21 @@ async fn import_and_damage(cluster: &Cluster) {
     import_accounts(cluster, rows.into()).await.unwrap();
     let main = cluster.node(EAST).lines().main();
     let state = main.read_state().await.unwrap();
-    let (place, mut sealed) = {
-        let (place, sealed) = state.to_reseal(u32::MAX).next().unwrap();
-        (place, sealed.clone())
+    let (place, mut ciphertext) = {
+        let (place, ciphertext) = state.to_reencrypt(u32::MAX).next().unwrap();
+        (place, ciphertext.clone())
     };
-    let (key, was) = (sealed.key, sealed.digest());
-    sealed.bytes[0] ^= 1;
-    let values = vec![Resealed { place, was, sealed }];
+    let (key, was) = (ciphertext.key, ciphertext.digest());
+    ciphertext.bytes[0] ^= 1;
+    let values = vec![Reencrypted {
+        place,
+        was,
+        ciphertext,
+    }];
     let proposal = Proposal {
         actor: Actor::Node(NodeId(EAST)),
         request: None,
-        command: domain::Command::Keys(keys::Command::Reseal { key, values }),
+        command: domain::Command::Keys(keys::Command::Reencrypt { key, values }),
         address: None,
     };
     main.propose(proposal).await.unwrap();

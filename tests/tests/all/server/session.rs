@@ -58,7 +58,7 @@ async fn session_is_not_opened_at_an_unreachable_centre() {
     }
     let state = cluster.node(EAST).lines().main().state();
     assert!(state.plan(&SessionId::parse(S2).unwrap()).is_none());
-    assert!(state.header().fence.is_none());
+    assert!(state.header().paused_for.is_none());
     cluster.end().await;
 }
 

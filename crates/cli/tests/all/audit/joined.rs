@@ -12,7 +12,7 @@ use credential::keys::keyring::Keyring;
 use domain::audit::access::{AccessChange, AccessFact, AccessRecord, Authority};
 use domain::audit::{Head, Kind, Row};
 use domain::directory::account::Class;
-use domain::schedule::session::AccessTarget;
+use domain::removal::AccessTarget;
 use domain::{AccountId, ClusterId, LineId, LineRef, LogId, UnixMs};
 use evidence::export;
 use serde_json::{Value, json};

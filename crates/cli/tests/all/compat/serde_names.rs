@@ -43,7 +43,11 @@ pub(super) fn record(root: &Path) -> Vec<String> {
                 && derives.contains("Serialize")
                 && head.ends_with('{')
             {
-                types.push(describe(&words(name)[0], rest.split_once(head).unwrap().1));
+                let (attributes, body) = rest.split_once(head).unwrap();
+                // `UsedNames` sees a renamed type under serde's name for it.
+                let renamed = attributes.split_once("rename = \"");
+                let name = renamed.map_or(name, |(_, stored)| stored);
+                types.push(describe(&words(name)[0], body));
             }
         }
     }

@@ -31,7 +31,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(60);
 struct PassTrigger {
     epoch: u64,
     floor: u64,
-    sealed: Vec<u64>,
+    finalised: Vec<u64>,
     reachable: Vec<NodeId>,
     has_branch: bool,
 }
@@ -42,12 +42,12 @@ impl PassTrigger {
         let main = node.main();
         let (epoch, state) = (main.reference().epoch, main.state());
         let has_begun = state.founding().is_some() && state.header().epoch == epoch;
-        let sealed = state.plans().filter_map(|plan| plan.sealed.as_ref());
+        let finalised = state.plans().filter_map(|plan| plan.final_record.as_ref());
         let peers = node.peers().other_and_removed_ids();
         (has_begun && main.running().is_ok()).then(|| Self {
             epoch,
             floor: retention::floor_sequence(&state),
-            sealed: sealed.map(|sealed| sealed.log.index).collect(),
+            finalised: finalised.map(|record| record.log.index).collect(),
             reachable: peers
                 .filter(|peer| node.monitor().is_reachable(*peer))
                 .collect(),
@@ -112,10 +112,10 @@ impl<'n> BackfillPass<'n> {
                 .collect(),
         };
         let mut result = pass.earlier_epochs().await;
-        let mut sealed = BTreeSet::new();
-        for trail in pass.catalog.sealed() {
+        let mut finalised = BTreeSet::new();
+        for trail in pass.catalog.finalised() {
             let id = TrailId::Line(trail.line);
-            sealed.insert(id.name());
+            finalised.insert(id.name());
             result = result.and(
                 pass.complete(&pass.sources, &id, trail.first, trail.head)
                     .await,
@@ -125,7 +125,7 @@ impl<'n> BackfillPass<'n> {
             if matches!(source, TrailSource::Peer(peer) if !node.peers().is_trusted(*peer)) {
                 continue;
             }
-            result = result.and(pass.unsealed_trails(*source, &sealed).await);
+            result = result.and(pass.unfinalised_trails(*source, &finalised).await);
         }
         result
     }
@@ -135,7 +135,7 @@ impl<'n> BackfillPass<'n> {
             let history = self.catalog.main_history().await?;
             if let Some(damage) = history.damage {
                 // Overwriting a damaged trail would destroy the evidence of the damage.
-                return Err(Error::Branch(damage));
+                return Err(Error::AuditTrail(damage));
             }
             if history.missing_prefix().is_none() {
                 return Ok(());
@@ -162,22 +162,22 @@ impl<'n> BackfillPass<'n> {
                 }
             }
         }
-        Err(Error::Branch(format!(
+        Err(Error::RecordsMissing(format!(
             "no reachable node has the main line's audit records before {}",
             end.sequence
         )))
     }
 
-    /// Copies the source's finished trails, except those in `sealed`. The caller copies those, and
+    /// Copies the source's finished trails, except those in `finalised`. The caller copies those, and
     /// verifies them against the replicated state.
-    async fn unsealed_trails(
+    async fn unfinalised_trails(
         &self,
         source: TrailSource,
-        sealed: &BTreeSet<String>,
+        finalised: &BTreeSet<String>,
     ) -> Result<(), Error> {
         let mut result = Ok(());
         for trail in source.finished(self.node.audit()).await? {
-            if !sealed.contains(&trail.name) && self.catalog.is_finished(&trail.name) {
+            if !finalised.contains(&trail.name) && self.catalog.is_finished(&trail.name) {
                 let id = TrailId::Folder(trail.name);
                 result = result.and(self.complete(&[source], &id, trail.first, trail.head).await);
             }
@@ -196,23 +196,26 @@ impl<'n> BackfillPass<'n> {
         let name = id.name();
         let stored = self.catalog.stored(&name).await?;
         if let Some(damage) = stored.damage {
-            return Err(Error::Branch(damage));
+            return Err(Error::AuditTrail(damage));
         }
         if stored.missing(first..head.sequence).is_empty() {
             return Ok(());
         }
         let running = self.node.branch();
         if running.is_some_and(|branch| layout::line_name(&branch.reference()) == name) {
-            return Err(Error::Branch(format!("{name} is still being applied")));
+            return Err(Error::BranchConflict(format!(
+                "{name} is still being applied"
+            )));
         }
-        let mut error = Error::Branch(format!("no reachable node has the audit trail {name}"));
+        let mut error =
+            Error::RecordsMissing(format!("no reachable node has the audit trail {name}"));
         for source in sources {
             match source.copy(self.node.audit(), id, first, head).await {
                 Ok(()) => {
                     tracing::info!(trail = %name, %source, "copied an audit trail");
                     return Ok(());
                 }
-                Err(failed) => error = Error::Branch(format!("{name}: {failed}")),
+                Err(failed) => error = Error::AuditTrail(format!("{name}: {failed}")),
             }
         }
         Err(error)

@@ -16,7 +16,7 @@ use crate::storage::{files, layout};
 
 /// A closed branch's audit trail, as described by the evidence that the main line has recorded.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SealedTrail {
+pub struct FinalisedTrail {
     /// The branch that wrote the trail.
     pub line: LineRef,
     /// The sequence number of its first row.
@@ -27,7 +27,7 @@ pub struct SealedTrail {
     pub gap_accepted: bool,
 }
 
-impl SealedTrail {
+impl FinalisedTrail {
     /// The sequence numbers of its rows.
     #[must_use]
     pub fn rows(&self) -> Range<u64> {
@@ -155,23 +155,23 @@ impl<'n> TrailCatalog<'n> {
     /// The audit trails of the branches whose evidence is on the main line. Sessions from before a
     /// restore are left out: a backup holds their evidence, but not their trails.
     #[must_use]
-    pub fn sealed(self) -> Vec<SealedTrail> {
+    pub fn finalised(self) -> Vec<FinalisedTrail> {
         let origin = self.origin().sequence;
-        let sealed_trail = |plan: &Plan| {
-            let sealed = plan.sealed.as_ref()?;
-            let evidence = sealed.evidence.as_ref()?;
-            (evidence.audit_from > origin).then(|| SealedTrail {
+        let finalised_trail = |plan: &Plan| {
+            let final_record = plan.final_record.as_ref()?;
+            let evidence = final_record.evidence.as_ref()?;
+            (evidence.audit_from > origin).then(|| FinalisedTrail {
                 line: self
                     .audit
                     .branches
                     .branch_reference(&evidence.session, evidence.genesis),
                 first: evidence.audit_from,
                 head: evidence.audit,
-                gap_accepted: sealed.gap_accepted.is_some(),
+                gap_accepted: final_record.gap_accepted.is_some(),
             })
         };
         let state = self.audit.local.main().state();
-        state.plans().filter_map(sealed_trail).collect()
+        state.plans().filter_map(finalised_trail).collect()
     }
 
     /// Reports which rows the named folder stores. It belongs to a branch, or holds the records
@@ -311,7 +311,7 @@ impl<'n> TrailCatalog<'n> {
 }
 
 fn no_such_trail(name: &str) -> Error {
-    Error::Branch(format!("this node has no audit trail {name:?}"))
+    Error::RecordsMissing(format!("this node has no audit trail {name:?}"))
 }
 
 fn is_copied(name: &str) -> bool {

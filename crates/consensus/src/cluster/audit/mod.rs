@@ -8,7 +8,7 @@ mod catalog;
 mod reclaim;
 pub(crate) mod transfer;
 
-pub use catalog::{SealedTrail, StoredTrail, TrailCatalog};
+pub use catalog::{FinalisedTrail, StoredTrail, TrailCatalog};
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -115,7 +115,7 @@ impl AuditTrails {
                 return Ok(rows);
             }
         }
-        Err(Error::Branch(format!(
+        Err(Error::RecordsMissing(format!(
             "no reachable node has audit record {from} of {}",
             branch.line
         )))
@@ -171,7 +171,7 @@ impl AuditTrails {
                 }
             }
             if !filled {
-                return Err(Error::Branch(format!(
+                return Err(Error::RecordsMissing(format!(
                     "no peer has audit records {start} to {end}"
                 )));
             }
@@ -189,7 +189,7 @@ impl AuditTrails {
     async fn existing_trail(&self, line: &LineRef) -> Result<Trail, Error> {
         if line.cluster != self.local.cluster() || !self.local.trails.has(line) {
             let line = &line.line;
-            return Err(Error::Branch(format!(
+            return Err(Error::RecordsMissing(format!(
                 "this node has no audit trail of {line}"
             )));
         }
@@ -267,7 +267,8 @@ impl AuditTrails {
         let log = line.inner.shared.log().clone();
         let path = path.to_owned();
         blocking(move || {
-            export::write_log(&log, last, &path).map_err(|error| Error::Branch(error.to_string()))
+            export::write_log(&log, last, &path)
+                .map_err(|error| Error::LogExport(error.to_string()))
         })
         .await
     }
@@ -280,7 +281,7 @@ impl AuditTrails {
     #[crate::boxed]
     pub async fn branch_evidence(&self, branch: &Line) -> Result<Evidence, Error> {
         let missing = |what: &str| {
-            Error::Branch(format!(
+            Error::EvidenceUnavailable(format!(
                 "the branch's evidence is not available yet: {what}"
             ))
         };
@@ -302,7 +303,7 @@ impl AuditTrails {
             trail.sync().map_err(audit_error)?;
             match trail.missing().first() {
                 None => own_rows(&trail),
-                Some(gap) => Err(Error::Branch(format!(
+                Some(gap) => Err(Error::EvidenceUnavailable(format!(
                     "the branch's evidence is not available yet: audit records {} to {} are missing here",
                     gap.start, gap.end
                 ))),
@@ -361,7 +362,7 @@ impl AuditTrails {
             trail.sync().map_err(audit_error)?;
             match trail.missing().first() {
                 None => Ok(head),
-                Some(gap) => Err(Error::Branch(format!(
+                Some(gap) => Err(Error::RecordsMissing(format!(
                     "audit records {} to {} are missing here",
                     gap.start, gap.end
                 ))),
@@ -376,8 +377,9 @@ impl AuditTrails {
     /// `Branch` when the peer does not have the evidence, or cannot be reached.
     #[crate::boxed]
     pub async fn fetch_evidence(&self, branch: &LineRef, from: NodeId) -> Result<Evidence, Error> {
-        let failed =
-            |why: &str| Error::Branch(format!("cannot fetch evidence from node {from}: {why}"));
+        let failed = |why: &str| {
+            Error::PeerRequest(format!("cannot fetch evidence from node {from}: {why}"))
+        };
         let client = self.local.peers().file_client(from);
         let mut client = client.ok_or_else(|| failed("the node's address is unknown"))?;
         let request = peer::GetBranchEvidenceRequest {
@@ -414,5 +416,5 @@ fn own_rows(trail: &Trail) -> Result<Vec<Row>, Error> {
 }
 
 pub(crate) fn audit_error(error: audit::Error) -> Error {
-    Error::Branch(error.to_string())
+    Error::AuditTrail(error.to_string())
 }

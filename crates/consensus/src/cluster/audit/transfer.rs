@@ -104,7 +104,7 @@ impl fmt::Display for TrailSource {
 
 impl TrailSource {
     fn failed(self, why: &str) -> Error {
-        Error::Branch(format!("cannot read audit records from {self}: {why}"))
+        Error::PeerRequest(format!("cannot read audit records from {self}: {why}"))
     }
 
     /// Reads at most `rows_max` rows, starting at `from`, without verifying them.

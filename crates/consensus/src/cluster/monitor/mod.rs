@@ -1,8 +1,8 @@
 //! Peer monitoring: status reports, clock comparison and replication lag.
 
-pub(crate) mod canary;
 pub mod clock_check;
 pub mod facts;
+pub(crate) mod lag;
 mod retirements;
 pub(crate) mod status;
 
@@ -16,9 +16,9 @@ use domain::{CentreName, ClusterId, Digest, LineId, NodeId, UnixMs};
 use failover_rules::membership;
 use proto::peer::v1 as peer;
 
-use self::canary::LeaderCanaries;
 use self::clock_check::{PeerStatuses, STATUS_AGE_MAX};
 use self::facts::HostFacts;
+use self::lag::MemberLags;
 use crate::cluster::LocalNode;
 use crate::replication::wire;
 use crate::runtime::locks::{read_lock, write_lock};
@@ -35,7 +35,7 @@ pub struct PeerMonitor {
     local: Arc<LocalNode>,
     statuses: PeerStatuses,
     facts: RwLock<HostFacts>,
-    canaries: Mutex<LeaderCanaries>,
+    lags: Mutex<MemberLags>,
     old_primary_back: RwLock<Option<UnixMs>>,
 }
 
@@ -45,7 +45,7 @@ impl PeerMonitor {
             local: Arc::clone(local),
             statuses: PeerStatuses::default(),
             facts: RwLock::default(),
-            canaries: Mutex::default(),
+            lags: Mutex::default(),
             old_primary_back: RwLock::default(),
         }
     }

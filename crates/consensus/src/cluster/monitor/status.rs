@@ -67,7 +67,7 @@ pub(crate) fn build(node: &Node) -> peer::GetNodeStatusResponse {
             .iter()
             .map(|order| encoding::encode(order).into())
             .collect(),
-        canaries: node.monitor().canary_report(),
+        canaries: node.monitor().lag_report(),
         fenced: node.failover().is_fenced(),
         last_members: node
             .failover()

@@ -238,13 +238,13 @@ impl Branches {
                 Ok(running)
             } else {
                 let runs = running.reference().line;
-                Err(Error::Branch(format!(
+                Err(Error::BranchConflict(format!(
                     "{runs} is still running on this node: drop it first"
                 )))
             };
         }
         if self.has_refused(session) {
-            return Err(Error::Branch(format!(
+            return Err(Error::BranchConflict(format!(
                 "this node refused to start the branch of {session}"
             )));
         }
@@ -353,7 +353,7 @@ impl Branches {
         let _one_at_a_time = self.change.lock().await;
         let lines = self.local.disk.lines();
         if lines.iter().any(|line| is_branch_of(line, session)) {
-            return Err(Error::Branch(format!(
+            return Err(Error::BranchConflict(format!(
                 "the branch of {session} has already started on this node"
             )));
         }
@@ -363,7 +363,7 @@ impl Branches {
         let _no_order_meanwhile = self.orders.change.lock().await;
         if self.orders.may_be_ordered(session) && self.local.main().state().plan(session).is_none()
         {
-            return Err(Error::Branch(format!(
+            return Err(Error::BranchConflict(format!(
                 "{session} is being opened without the primary"
             )));
         }

@@ -153,8 +153,9 @@ async fn receive_file(
     from: NodeId,
     into: &Path,
 ) -> Result<(), Error> {
-    let unreachable =
-        |why: String| Error::Branch(format!("cannot fetch the genesis from node {from}: {why}"));
+    let unreachable = |why: String| {
+        Error::PeerRequest(format!("cannot fetch the genesis from node {from}: {why}"))
+    };
     let mut client = local
         .peers()
         .file_client(from)

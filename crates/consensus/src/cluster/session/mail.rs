@@ -66,7 +66,7 @@ impl MailProgress {
 
 /// Whether the session's branch ended at least `KEPT_FOR_MS_MAX` ago.
 fn retention_expired(plan: &Plan, now: UnixMs) -> bool {
-    let ended = plan.sealed.as_ref().map(|sealed| sealed.at);
+    let ended = plan.final_record.as_ref().map(|record| record.at);
     ended.is_some_and(|ended| now.since(ended) >= KEPT_FOR_MS_MAX)
 }
 

@@ -47,7 +47,7 @@ async fn node_frozen_for_promotion_stays_frozen_if_it_crashes_before_responding(
         .node(5)
         .failover()
         .standing()
-        .sealed
+        .freeze
         .expect("the node is frozen");
     // The primary still runs, but frozen nodes acknowledge none of its entries.
     let alone = cluster.main(1).propose(mark_proposal(4)).await;
@@ -55,7 +55,7 @@ async fn node_frozen_for_promotion_stays_frozen_if_it_crashes_before_responding(
     let reports = freeze_west(&cluster, 4).await;
     assert_eq!(reports.len(), 3);
     assert_eq!(
-        reports[&NodeId(5)].seal,
+        reports[&NodeId(5)].freeze,
         promised,
         "a repeated request returns the same freeze"
     );
@@ -91,7 +91,7 @@ async fn nodes_frozen_for_promotion_report_the_same_last_log_entry_after_a_crash
         consensus::cluster::failover::promotion::FreezeReport,
     >| {
         let reports = reports.values();
-        let summary = reports.map(|one| (one.node, one.seal, one.last, one.digest));
+        let summary = reports.map(|one| (one.node, one.freeze, one.last, one.digest));
         summary.collect::<Vec<_>>()
     };
     assert_eq!(summary(&again), summary(&reports));
@@ -332,7 +332,7 @@ async fn frozen_old_primary_is_still_frozen_at_the_same_log_position_after_a_cra
         .node(2)
         .failover()
         .standing()
-        .sealed
+        .freeze
         .expect("the node is frozen");
     // The coordinator crashes too, and node 5 takes over.
     cluster.stop(4).await;
@@ -342,14 +342,14 @@ async fn frozen_old_primary_is_still_frozen_at_the_same_log_position_after_a_cra
         again.len() == 3
     })
     .await;
-    assert_eq!(again[&NodeId(2)].seal, promised);
+    assert_eq!(again[&NodeId(2)].freeze, promised);
     for (node, before) in &read {
         let now = &again[node];
-        assert_eq!((now.seal, now.last), (before.seal, before.last));
+        assert_eq!((now.freeze, now.last), (before.freeze, before.last));
     }
     let order = signed_order(&cluster, 5, &reports);
     for (node, report) in &again {
-        let freeze = Some(report.seal.id);
+        let freeze = Some(report.freeze.id);
         let response = cluster.node(5);
         let response = response
             .failover_client()
@@ -373,7 +373,7 @@ async fn old_primary_stays_fenced_if_it_crashes_while_being_told_of_the_promotio
     let order = signed_order(&cluster, 4, &reports);
     cluster.inject_fault(2, "ShowCertificate", RpcFault::LosesResponse);
     let send_to_east = async |cluster: &Cluster, node: NodeId| {
-        let (response, freeze) = (cluster.node(4), Some(read[&node].seal.id));
+        let (response, freeze) = (cluster.node(4), Some(read[&node].freeze.id));
         let response = response
             .failover_client()
             .send_order_if_frozen(node, &order, freeze)

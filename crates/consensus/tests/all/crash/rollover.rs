@@ -9,7 +9,8 @@ use crate::harness::fault::RpcFault;
 use crate::harness::{operator_proposal, until};
 use consensus::replication::line::Error;
 use consensus::storage::store::Disk;
-use domain::schedule::session::{Command, Evidence, Phase, Reply};
+use domain::removal::Reply;
+use domain::schedule::session::{Command, Evidence, Phase};
 use domain::{LineId, NodeId};
 
 /// Runs a drill until session 2 is serving and one account is suspended on the branch.
@@ -67,8 +68,8 @@ async fn assert_rolled_over(drill: &Drill, evidence: &Evidence) {
     drill.wait_for_branch_removal().await;
     for running in drill.cluster.running.values() {
         let state = running.node.main().state();
-        let sealed = state.plan(&id("S2")).unwrap().sealed.clone().unwrap();
-        assert_eq!(sealed.evidence, Some(as_recorded(evidence)), "I5");
+        let final_record = state.plan(&id("S2")).unwrap().final_record.clone().unwrap();
+        assert_eq!(final_record.evidence, Some(as_recorded(evidence)), "I5");
     }
     let mut whole = Vec::new();
     until("the trail is complete in both centres", async || {

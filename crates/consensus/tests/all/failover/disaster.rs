@@ -48,7 +48,9 @@ async fn wait_for_current_session(drill: &Drill, expected: Option<SessionId>) {
 pub(crate) async fn finalised(drill: &Drill) -> Evidence {
     let evidence_at = |node: &u64| {
         let state = drill.cluster.main(*node).state();
-        let finalised = state.plan(&id("S2")).and_then(|plan| plan.sealed.clone());
+        let finalised = state
+            .plan(&id("S2"))
+            .and_then(|plan| plan.final_record.clone());
         finalised.and_then(|finalised| finalised.evidence)
     };
     until("the branch's evidence is finalised", async || {
@@ -64,7 +66,7 @@ pub(crate) async fn finalised(drill: &Drill) -> Evidence {
     assert_eq!(evidence.boundary, boundary.at);
     assert_eq!(Some(evidence.genesis), boundary.digest);
     let items = evidence.must_repeat.iter().map(|item| item.sequence);
-    assert_eq!(plan.sealed.unwrap().held, items.collect());
+    assert_eq!(plan.final_record.unwrap().held, items.collect());
     evidence
 }
 
@@ -126,7 +128,7 @@ async fn promotion_during_a_branch_session_records_the_branch_evidence_on_the_ne
     assert_eq!(evidence.forgotten.values().sum::<u64>(), 2, "I5");
     let state = drill.cluster.main(6).state();
     assert_eq!(state.holds().count(), 2);
-    assert_eq!(state.header().fence, None);
+    assert_eq!(state.header().paused_for, None);
     wait_for_current_session(&drill, Some(id("S2"))).await;
     assert_branch_dropped(&drill, &evidence).await;
     drill.set_clocks(at(5));
@@ -305,7 +307,7 @@ async fn single_surviving_node_reports_branch_evidence_as_missing_rather_than_as
     monday(&drill).await;
     let gathered = drill.cluster.node(4).evidence().gather(&id("S2")).await;
     assert!(gathered.is_err(), "{gathered:?}");
-    let finalised = plan(&drill, 4).sealed.unwrap();
+    let finalised = plan(&drill, 4).final_record.unwrap();
     assert_eq!(finalised.evidence, None);
     assert_eq!(
         finalised.gap_accepted.as_deref(),

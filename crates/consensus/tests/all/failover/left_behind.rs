@@ -171,7 +171,7 @@ async fn promote_without(cluster: &Cluster, third: u64) {
         report.unwrap_err().to_string().contains("with entries to")
     })
     .await;
-    assert_eq!(cluster.node(6).failover().standing().sealed, None);
+    assert_eq!(cluster.node(6).failover().standing().freeze, None);
     (4..=6).for_each(|id| cluster.clear_faults(id));
     let found = freeze_nodes(cluster, 4, west.to_vec()).await;
     send_order(

@@ -94,12 +94,12 @@ pub(crate) fn signed_order_for(
     let left_out = nodes.iter().filter(|node| !reports.contains_key(node));
     let terms = Terms {
         centre: CentreName::parse(centre).unwrap(),
-        epoch: best.seal.epoch,
+        epoch: best.freeze.epoch,
         boundary: best.last,
         genesis: best.digest,
         voters: reports
             .iter()
-            .map(|(node, report)| (*node, report.seal.id))
+            .map(|(node, report)| (*node, report.freeze.id))
             .collect(),
         left_out: left_out.copied().collect(),
         accepted_loss: Loss::Unknown,
@@ -231,7 +231,7 @@ async fn unfreezing_the_secondary_nodes_invalidates_a_promotion_that_was_already
         cluster
             .node(4)
             .failover_client()
-            .request_release(*node, report.seal.id)
+            .request_release(*node, report.freeze.id)
             .await
             .unwrap();
     }
@@ -519,7 +519,7 @@ async fn node_frozen_for_promotion_installs_no_snapshot_from_the_old_primary() {
         })
         .await;
         reported
-            .map(|report| (report.seal, report.last, report.digest))
+            .map(|report| (report.freeze, report.last, report.digest))
             .unwrap()
     };
     let before = reported(&cluster).await;

@@ -34,7 +34,7 @@ async fn promotion_retried_after_an_aborted_attempt_does_not_conflict_with_that_
         let released = cluster
             .node(5)
             .failover_client()
-            .request_release(*node, report.seal.id);
+            .request_release(*node, report.freeze.id);
         released.await.unwrap();
     }
     let response = cluster
@@ -108,7 +108,7 @@ async fn old_primary_that_resumed_after_its_data_loss_was_assessed_rejects_the_p
     .await;
     let coordinator = cluster.node(4);
     for (node, report) in &read {
-        let freeze = Some(report.seal.id);
+        let freeze = Some(report.freeze.id);
         let response = coordinator
             .failover_client()
             .send_order_if_frozen(*node, &order, freeze);
@@ -127,8 +127,8 @@ async fn old_primary_that_resumed_after_its_data_loss_was_assessed_rejects_the_p
         "{lost:?}"
     );
     for (node, report) in &again {
-        assert_ne!(report.seal, read[node].seal, "a new freeze");
-        let freeze = Some(report.seal.id);
+        assert_ne!(report.freeze, read[node].freeze, "a new freeze");
+        let freeze = Some(report.freeze.id);
         let response = coordinator
             .failover_client()
             .send_order_if_frozen(*node, &order, freeze);
@@ -162,7 +162,7 @@ async fn order_with_a_released_voter(cluster: &Cluster) -> PromotionOrder {
     assert_eq!(reports.len(), 3);
     let mut terms = signed_order(cluster, 2, &reports).terms;
     terms.accepted_loss = Loss::None;
-    let freeze = reports[&NodeId(4)].seal.id;
+    let freeze = reports[&NodeId(4)].freeze.id;
     cluster.node(4).failover().release(freeze).await.unwrap();
     sign(cluster, 2, terms)
 }

@@ -96,7 +96,7 @@ async fn both_halves_of_a_split_secondary_stop_if_both_were_promoted() {
         let released = cluster
             .node(5)
             .failover_client()
-            .request_release(node, report.seal.id)
+            .request_release(node, report.freeze.id)
             .await;
         released.unwrap();
     }
@@ -119,7 +119,7 @@ async fn after_a_split_brain_the_half_that_operators_choose_continues_and_the_ot
     assert!((5..=6).all(|id| cluster.node(id).failover().standing().conflicting.is_none()));
     write_mark(&cluster, 5, 51).await;
     until("the other half receives the order", async || {
-        cluster.node(4).failover().standing().apart == 3
+        cluster.node(4).failover().standing().diverged_epoch == 3
     })
     .await;
     assert!(cluster.main(4).running().is_err());
@@ -179,7 +179,7 @@ async fn after_a_split_brain_operators_can_keep_the_minority_half_and_wipe_the_m
     wait_for_epoch(&cluster, &[4], 3).await;
     write_mark(&cluster, 4, 41).await;
     until("the other half receives the order", async || {
-        (5..=6).all(|id| cluster.node(id).failover().standing().apart == 3)
+        (5..=6).all(|id| cluster.node(id).failover().standing().diverged_epoch == 3)
     })
     .await;
     for id in 5..=6 {

@@ -350,7 +350,7 @@ async fn abandoned_claim_is_given_back_and_its_order_is_void() {
         served_until: None,
     }));
     until("the west has left its freeze", async || {
-        (4..=6).all(|id| cluster.node(id).failover().standing().sealed.is_none())
+        (4..=6).all(|id| cluster.node(id).failover().standing().freeze.is_none())
     })
     .await;
     wait_in_sync(&cluster).await;

@@ -6,8 +6,9 @@ use consensus::Proposal;
 use domain::apply::outcome;
 use domain::directory::account::{self, Class, Imported};
 use domain::directory::participant::Participant;
+use domain::removal::Reply;
 use domain::schedule::calendar::{Calendar, Timetable};
-use domain::schedule::session::{Act, Command, Evidence, Phase, Plan, Reply};
+use domain::schedule::session::{Act, Command, Evidence, Phase, Plan};
 use domain::{
     AccountId, Actor, CentreName, Digest, LineId, OperatorId, Outcome, ParticipantId, Rejection,
     SessionId, UnixMs,

@@ -52,7 +52,7 @@ async fn new_node_receives_the_audit_trails_of_past_drills_and_earlier_epochs() 
     })
     .await;
     let catalog = TrailCatalog::new(cluster.node(7).audit());
-    let finalised = catalog.sealed().pop().unwrap();
+    let finalised = catalog.finalised().pop().unwrap();
     until("node 7 has the drill's trail", async || {
         let stored = catalog.stored(&layout::line_name(&finalised.line)).await;
         stored.unwrap().head == Some(finalised.head)

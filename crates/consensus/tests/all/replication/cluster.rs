@@ -367,17 +367,17 @@ async fn leader_backs_off_from_a_node_that_refuses_connections() {
     assert!(refused < 200, "{refused} connections in a second");
 }
 
-/// The test writes nothing, so no log lags. Only the canary, the leader's periodic measurement of
+/// The test writes nothing, so no log lags. Only the marker, the leader's periodic measurement of
 /// replication delay, can reveal that a node receives nothing.
 #[tokio::test(flavor = "multi_thread")]
 async fn replication_delay_metric_grows_for_a_cut_off_node_even_when_there_are_no_writes() {
     const OLD: Duration = Duration::from_secs(4);
     let mut cluster = Cluster::six_running().await;
     let is_old = |cluster: &Cluster, id| {
-        let ages = cluster.node(2).monitor().canaries();
+        let ages = cluster.node(2).monitor().lags();
         ages.get(&NodeId(id)).map(|age| *age > OLD)
     };
-    until("a canary has arrived at every node", async || {
+    until("a marker has arrived at every node", async || {
         (1..=6).all(|id| is_old(&cluster, id) == Some(false))
     })
     .await;
@@ -385,7 +385,7 @@ async fn replication_delay_metric_grows_for_a_cut_off_node_even_when_there_are_n
     // Restart node 6 to close its existing stream. It still serves all other RPCs.
     cluster.stop(6).await;
     cluster.start(6).await;
-    until("only node 6 has an old canary", async || {
+    until("only node 6 has an old marker", async || {
         is_old(&cluster, 6) == Some(true) && is_old(&cluster, 5) == Some(false)
     })
     .await;
@@ -398,7 +398,7 @@ async fn replication_delay_metric_grows_for_a_cut_off_node_even_when_there_are_n
             .is_some()
     );
     cluster.clear_faults(6);
-    until("a canary arrives at node 6 again", async || {
+    until("a marker arrives at node 6 again", async || {
         is_old(&cluster, 6) == Some(false)
     })
     .await;

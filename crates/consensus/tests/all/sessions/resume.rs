@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 
 use domain::NodeId;
+use domain::removal::AccessTarget;
 use domain::schedule::calendar::{Calendar, Timetable};
-use domain::schedule::session::{AccessTarget, Command, Ending, Fencing, Phase, Plan};
+use domain::schedule::session::{Command, Ending, Fencing, Phase, Plan};
 
 use crate::harness::drill::{Drill, account_id, at, id};
 use crate::harness::fault::RpcFault;
@@ -128,7 +129,7 @@ async fn evidence_is_attached_when_the_secondary_returns_after_a_forced_resume()
     }
     force(&drill).await;
     drill.wait_for_phase("S2", Phase::Abandoned).await;
-    assert_eq!(drill.cluster.main(1).state().header().fence, None);
+    assert_eq!(drill.cluster.main(1).state().header().paused_for, None);
     for node in 4..=6 {
         drill.cluster.start(node).await;
     }

@@ -8,7 +8,8 @@ use crate::harness::fault::RpcFault;
 use crate::harness::{operator_proposal, snapshot_and_purge, until};
 use consensus::replication::line;
 use domain::directory::account;
-use domain::schedule::session::{AccessTarget, Command, Phase, Reply};
+use domain::removal::{AccessTarget, Reply};
+use domain::schedule::session::{Command, Phase};
 use domain::topology::protection::Mode;
 use domain::{LineId, NodeId};
 #[tokio::test(flavor = "multi_thread")]
@@ -23,8 +24,8 @@ async fn drill_runs_from_opening_through_rollover_to_the_next_business_day() {
     let main_during = drill.cluster.assert_nodes_agree().await;
     drill.roll_over().await;
     let state = drill.cluster.main(1).state();
-    let sealed = state.plan(&id("S2")).unwrap().sealed.clone().unwrap();
-    let evidence = sealed.evidence.unwrap();
+    let final_record = state.plan(&id("S2")).unwrap().final_record.clone().unwrap();
+    let evidence = final_record.evidence.unwrap();
     assert_eq!(evidence.must_repeat.len(), 3, "I5");
     assert_eq!(evidence.forgotten.values().sum::<u64>(), 3, "I5");
     assert!(drill.cluster.assert_nodes_agree().await > main_during);
@@ -101,8 +102,10 @@ async fn node_that_was_down_during_a_drill_copies_the_branch_audit_rows_that_it_
     let node = drill.cluster.node(away);
     until("the node has the complete trail", async || {
         let state = node.main().state();
-        let sealed = state.plan(&id("S2")).and_then(|plan| plan.sealed.clone());
-        let Some(evidence) = sealed.and_then(|sealed| sealed.evidence) else {
+        let final_record = state
+            .plan(&id("S2"))
+            .and_then(|plan| plan.final_record.clone());
+        let Some(evidence) = final_record.and_then(|final_record| final_record.evidence) else {
             return false;
         };
         let branch = node

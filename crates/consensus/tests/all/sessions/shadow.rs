@@ -126,7 +126,7 @@ async fn shadow_drill_survives_a_restart_beside_the_serving_primary_and_leaves_o
     let mut drill = Box::pin(in_session_1()).await;
     let service = |drill: &Drill| {
         let header = drill.cluster.main(1).state().header().clone();
-        (header.current, header.fence, header.generation)
+        (header.current, header.paused_for, header.generation)
     };
     let before = service(&drill);
     let boundary = start_shadow(&drill, HOUR_MS).await;

@@ -165,12 +165,12 @@ async fn r41_session_opened_without_the_primary_rolls_over_after_the_primary_ret
     assert_eq!(taken.order, order);
     assert_eq!(taken.found, Some(BoundaryOutcome::OnMainLine));
     drill.wait_for_phase("S2", Phase::Open).await;
-    let fence = drill.cluster.main(1).state().header().fence.clone();
-    assert_eq!(fence, Some(id("S2")), "one centre serves (R18)");
+    let paused_for = drill.cluster.main(1).state().header().paused_for.clone();
+    assert_eq!(paused_for, Some(id("S2")), "one centre serves (R18)");
     drill.roll_over().await;
     let state = drill.cluster.main(1).state();
     let plan = state.plan(&id("S2")).unwrap();
-    let evidence = plan.sealed.clone().unwrap().evidence.unwrap();
+    let evidence = plan.final_record.clone().unwrap().evidence.unwrap();
     assert_eq!(evidence.must_repeat.len(), 1, "I5");
     assert_eq!(evidence.boundary, order.boundary);
     assert!(

@@ -2,19 +2,19 @@
 //! operator activates it and later retires it.
 //!
 //! The state holds no key material. The leader re-encrypts old values in bounded batches (see
-//! `sealed`). A branch keeps the keys that it started with, and rejects key commands.
+//! `ciphertext`). A branch keeps the keys that it started with, and rejects key commands.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+pub(crate) mod ciphertext;
 pub mod node;
-pub(crate) mod sealed;
 
-pub(crate) use sealed::account_secrets;
-pub(crate) use sealed::encrypted_values;
-pub use sealed::{Resealed, SecretLocation, account_secrets_mut};
+pub(crate) use ciphertext::account_secrets;
+pub(crate) use ciphertext::encrypted_values;
+pub use ciphertext::{Reencrypted, SecretLocation, account_secrets_mut};
 
 use crate::apply::descriptor::{Descriptor, Removes::Nothing, declare};
 use crate::apply::envelope::Actor;
@@ -35,7 +35,7 @@ use crate::topology::cluster::KeyProof;
 /// Maximum number of keys in a cluster, including retired keys.
 pub const KEYS_MAX: usize = 64;
 /// Maximum number of values that one log entry re-encrypts.
-pub const RESEALED_MAX: usize = 500;
+pub const REENCRYPTED_MAX: usize = 500;
 /// The delay between activating a `Purpose::Digest` key and using it. It gives every node time to
 /// apply the activation, so that all nodes hash a retried request with the same key.
 pub const DIGEST_LEAD_MS: u64 = 60_000;
@@ -170,11 +170,12 @@ pub enum Command {
         checked: BTreeMap<NodeId, Digest>,
     },
     /// The leader replaces values encrypted under older keys with re-encrypted copies.
-    Reseal {
+    #[serde(rename = "Reseal")]
+    Reencrypt {
         /// The id of the key that encrypted `values`.
         key: u32,
-        /// At most `RESEALED_MAX` values.
-        values: Vec<Resealed>,
+        /// At most `REENCRYPTED_MAX` values.
+        values: Vec<Reencrypted>,
     },
     /// An operator retires a key that is no longer used.
     Retire {
@@ -198,8 +199,8 @@ impl Command {
             }
             Self::Prove { .. } => declare("ProveKey", Kind::KeyProved, V1, Nothing).plain(),
             Self::Use { .. } => declare("UseKey", Kind::KeyUsed, V1, Nothing).plain(),
-            Self::Reseal { values, .. } => declare("Reseal", Kind::ValuesResealed, V1, Nothing)
-                .encrypted(values.iter().map(|value| &value.sealed)),
+            Self::Reencrypt { values, .. } => declare("Reseal", Kind::ValuesResealed, V1, Nothing)
+                .encrypted(values.iter().map(|value| &value.ciphertext)),
             // `removal::key` reads the removal from the record, so that older trails show it too.
             Self::Retire { .. } => declare("RetireKey", Kind::KeyRetired, V1, Nothing).plain(),
             Self::RegisterNode { .. } => {
@@ -262,7 +263,7 @@ pub fn may_retire_key(state: &State, id: u32, now: UnixMs) -> Result<(), Rejecti
         (Stage::Announced, _) => Ok(()),
         (Stage::Old, purpose) => {
             // A branch uses the keys that it started with, so keep them until it is discarded.
-            if let Some(session) = &state.header.fence {
+            if let Some(session) = &state.header.paused_for {
                 return Err(Rejection::BranchOpen {
                     session: session.clone(),
                 });
@@ -277,7 +278,7 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
         Command::Announce { key } => announce(state, context, key),
         Command::Prove { key, code } => prove(state, context, *key, *code),
         Command::Use { key, checked } => use_key(state, context, *key, checked),
-        Command::Reseal { key, values } => return reseal(state, context, *key, values),
+        Command::Reencrypt { key, values } => return reencrypt(state, context, *key, values),
         Command::Retire { key } => retire(state, context, *key),
         Command::RegisterNode {
             public,
@@ -297,7 +298,7 @@ fn detail(command: &Command) -> String {
         Command::Prove { key, .. } | Command::Use { key, .. } | Command::Retire { key } => {
             format!("key {key}")
         }
-        Command::Reseal { key, values } => format!("{} values with key {key}", values.len()),
+        Command::Reencrypt { key, values } => format!("{} values with key {key}", values.len()),
         Command::RegisterNode {
             public,
             endorsement,
@@ -431,7 +432,7 @@ pub(crate) fn activate(state: &mut State, mut key: Key, from: UnixMs) {
     state.keys.set(key);
 }
 
-fn reseal(state: &mut State, context: &Context<'_>, key: u32, values: &[Resealed]) -> Effect {
+fn reencrypt(state: &mut State, context: &Context<'_>, key: u32, values: &[Reencrypted]) -> Effect {
     let event = Event::new(Kind::ValuesResealed);
     let refused = |rejection| {
         let detail = format!("{} values with key {key}", values.len());
@@ -446,20 +447,20 @@ fn reseal(state: &mut State, context: &Context<'_>, key: u32, values: &[Resealed
     let in_use = state.key_in_use(Purpose::Seal).map(|key| key.id);
     // Reject values that were not encrypted under the active key, which may have changed after the
     // leader prepared them. They would need re-encrypting again.
-    if in_use != Some(key) || values.iter().any(|value| value.sealed.key != key) {
+    if in_use != Some(key) || values.iter().any(|value| value.ciphertext.key != key) {
         return refused(Rejection::ChangedSince);
     }
-    if values.len() > RESEALED_MAX {
+    if values.len() > REENCRYPTED_MAX {
         return refused(Rejection::TooMany);
     }
     let mut count: u32 = 0;
     for value in values {
-        if sealed::replace(state, value) {
+        if ciphertext::replace(state, value) {
             count = count.saturating_add(1);
         }
     }
     let detail = format!("{count} of {} values with key {key}", values.len());
-    Effect::done(Answer::Resealed { count }, event.detail(detail))
+    Effect::done(Answer::Reencrypted { count }, event.detail(detail))
 }
 
 fn retire(state: &mut State, context: &Context<'_>, id: u32) -> Result<(), Rejection> {
@@ -514,6 +515,6 @@ pub(crate) fn retired_key_in(state: &State, command: &Descriptor<'_>) -> Option<
     command
         .encrypted
         .iter()
-        .map(|sealed| sealed.key)
+        .map(|ciphertext| ciphertext.key)
         .find(|key| retired.contains(key))
 }

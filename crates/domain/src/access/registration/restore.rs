@@ -9,8 +9,7 @@ use crate::access::approval::Act;
 use crate::audit::{Facts, Kind, RepeatReason, Row};
 use crate::auth::portal::Portal;
 use crate::primitives::table::Table;
-use crate::removal::Removal;
-use crate::schedule::session::{AccessTarget, MustRepeat};
+use crate::removal::{AccessTarget, MustRepeat, Removal};
 use crate::state::State;
 
 /// In a caller's replacement, this means its production calls with any key.

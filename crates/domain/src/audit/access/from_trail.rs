@@ -10,8 +10,9 @@ use crate::audit::{Kind, Row, Verdict};
 use crate::directory::account::Imported;
 use crate::primitives::id::ParticipantId;
 use crate::primitives::time::UnixMs;
+use crate::removal::AccessTarget;
 use crate::schedule::calendar::{Calendar, Zone};
-use crate::schedule::session::{AccessTarget, shadow};
+use crate::schedule::session::shadow;
 use crate::state::{Digested, State};
 
 /// A session or a promotion whose dropped changes the records so far do not bound.

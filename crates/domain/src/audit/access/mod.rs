@@ -25,9 +25,8 @@ use crate::directory::account::{Account, Status};
 use crate::primitives::digest::Digest;
 use crate::primitives::id::SessionId;
 use crate::primitives::time::UnixMs;
-use crate::removal::Removal;
 use crate::removal::hold::{self, Credential};
-use crate::schedule::session::AccessTarget;
+use crate::removal::{AccessTarget, Removal};
 use crate::sso::role::Role;
 use crate::state::State;
 

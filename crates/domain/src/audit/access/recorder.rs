@@ -18,8 +18,9 @@ use crate::line::LineId;
 use crate::primitives::id::AccountId;
 use crate::primitives::table::{Expiring, Table};
 use crate::removal::ledger::{self, Cause, Item};
+use crate::removal::{AccessTarget, Hold};
 use crate::schedule::calendar::Calendar;
-use crate::schedule::session::{AccessTarget, Hold, Plan};
+use crate::schedule::session::Plan;
 use crate::state::{Digested, State};
 use crate::topology::cluster;
 
@@ -177,7 +178,10 @@ impl AccessBefore {
                 plan.branch_is_over() && may_have_served && plan.shadow.is_none()
             });
         for plan in ended {
-            let evidence = plan.sealed.as_ref().and_then(|it| it.evidence.as_ref());
+            let evidence = plan
+                .final_record
+                .as_ref()
+                .and_then(|it| it.evidence.as_ref());
             let has_changes = evidence.is_none_or(|evidence| !evidence.forgotten.is_empty());
             if has_changes || lists_all {
                 let latest = plan.may_have_served_until(after.header.clock);

@@ -11,8 +11,7 @@ use super::{
 use crate::audit::{Kind, Row};
 use crate::primitives::id::{AccountId, ParticipantId};
 use crate::primitives::time::UnixMs;
-use crate::removal::ledger;
-use crate::schedule::session::AccessTarget;
+use crate::removal::{AccessTarget, ledger};
 use crate::state::State;
 
 /// The audit record with which a fact began to hold.

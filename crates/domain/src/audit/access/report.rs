@@ -8,7 +8,7 @@ use crate::auth::factor::{ChannelKind, Method};
 use crate::directory::account::{Account, Class};
 use crate::primitives::id::{AccountId, ParticipantId};
 use crate::primitives::time::UnixMs;
-use crate::schedule::session::AccessTarget;
+use crate::removal::AccessTarget;
 
 /// The access that the main line granted at one time.
 #[derive(Debug)]

@@ -145,7 +145,7 @@ fn has_moved(state: &State, period: &RangeInclusive<UnixMs>) -> bool {
     let times = branches
         .filter(|(plan, _)| plan.boundary.is_some())
         .flat_map(|(plan, next)| {
-            let discarded_at = plan.sealed.as_ref().map(|record| record.at);
+            let discarded_at = plan.final_record.as_ref().map(|record| record.at);
             let resumed_at = next.and_then(|next| next.started_at);
             [
                 Some(plan.opened_at),

@@ -6,8 +6,7 @@ use super::{APPLICATION, ROLE_NAME, role_of};
 use crate::audit::access::{AccessFact, AccessRecord, Entitlement};
 use crate::audit::{Event, RepeatReason};
 use crate::directory::account::{Account, Class};
-use crate::removal::{Removal, RemovedAccess, hold};
-use crate::schedule::session::AccessTarget;
+use crate::removal::{AccessTarget, Removal, RemovedAccess, hold};
 use crate::sso::role::Role;
 use crate::state::State;
 

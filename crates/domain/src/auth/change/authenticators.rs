@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::carry_out::{self, Person};
 use super::{Act, Kind, PROCEDURES_MAX, Reason, count_failure, own_procedure};
-use crate::access::keys::sealed::in_channel;
+use crate::access::keys::ciphertext::in_channel;
 use crate::apply::descriptor::{Descriptor, Removes, declare};
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::rules::V5;

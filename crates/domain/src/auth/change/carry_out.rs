@@ -10,7 +10,7 @@ use crate::apply::{Context, Effect};
 use crate::audit::{Event, RepeatReason};
 use crate::auth::authenticator::{Authenticator, AuthenticatorId, passkey};
 use crate::auth::card;
-use crate::auth::factor::{CodeProof, Factor, Method, NewChannel, Sealed, Verdict};
+use crate::auth::factor::{Ciphertext, CodeProof, Factor, Method, NewChannel, Verdict};
 use crate::auth::login;
 use crate::auth::token::{self, Token, TokenId};
 use crate::auth::used_steps;
@@ -185,7 +185,7 @@ fn set_password(
     now: UnixMs,
     mut person: Person,
     verdict: Verdict,
-    password: &Sealed,
+    password: &Ciphertext,
     (reason, kept): (Reason, Option<&[AuthenticatorId]>),
 ) -> Effect {
     let method = person.token.method();

@@ -12,7 +12,7 @@ pub(crate) use authenticators::check_new_channel;
 pub(crate) use carry_out::{apply, count_failure, own_procedure, use_step_up};
 pub(crate) use confirm_email::mark_confirmed;
 
-use crate::access::keys::sealed::in_channel;
+use crate::access::keys::ciphertext::in_channel;
 use crate::apply::descriptor::{
     Descriptor,
     Removes::{self, Nothing},
@@ -23,7 +23,7 @@ use crate::audit::{self};
 use crate::auth::authenticator::AuthenticatorId;
 use crate::auth::authenticator::passkey::Assertion;
 use crate::auth::card::CardRejection;
-use crate::auth::factor::{CardProof, CodeProof, Factor, NewChannel, Sealed, Verdict};
+use crate::auth::factor::{CardProof, Ciphertext, CodeProof, Factor, NewChannel, Verdict};
 use crate::auth::initiation::SetUpTarget;
 use crate::auth::token::TokenId;
 use crate::primitives::digest::Digest;
@@ -112,7 +112,7 @@ pub enum Kind {
         /// The operation to authorise.
         act: Act,
         /// The encrypted code that was sent, if the channel is e-mail.
-        code: Option<Sealed>,
+        code: Option<Ciphertext>,
         /// The challenge for a card to sign.
         #[serde(with = "serde_bytes")]
         nonce: [u8; 16],
@@ -160,7 +160,7 @@ pub enum Command {
         /// The result of checking the current password.
         verdict: Verdict,
         /// The encrypted hash of the new password.
-        password: Sealed,
+        password: Ciphertext,
         /// The reason for the change.
         reason: Reason,
         /// For a compromised password, the authenticators that the owner confirmed; `None` if the
@@ -177,7 +177,7 @@ pub enum Command {
         /// The operation to authorise.
         act: Act,
         /// The encrypted code to send, if the channel is e-mail.
-        code: Option<Sealed>,
+        code: Option<Ciphertext>,
         /// The challenge for a card to sign.
         #[serde(with = "serde_bytes")]
         nonce: [u8; 16],

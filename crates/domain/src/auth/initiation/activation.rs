@@ -7,7 +7,7 @@ use crate::apply::outcome::Answer;
 use crate::apply::{Context, Effect};
 use crate::audit::Kind;
 use crate::audit::help_desk::{Cause, set_up};
-use crate::auth::factor::Sealed;
+use crate::auth::factor::Ciphertext;
 use crate::auth::login::{self, Subject};
 use crate::directory::account::Account;
 use crate::directory::notice::next_step;
@@ -22,11 +22,11 @@ pub struct Activation {
     /// The account being activated.
     pub account: AccountId,
     /// The encrypted code that was mailed, if any.
-    pub mailed: Option<Sealed>,
+    pub mailed: Option<Ciphertext>,
     /// When the mailed code expires.
     pub mailed_ends: UnixMs,
     /// The second half of the activation code, encrypted, if an administrator has issued one.
-    pub issued: Option<Sealed>,
+    pub issued: Option<Ciphertext>,
     /// When the administrator's half of the code expires.
     pub issued_ends: UnixMs,
     /// The serial rises with each new code, so that `apply` can reject a check that was made
@@ -89,7 +89,7 @@ impl Activation {
 
     /// Returns the mailed code, if it is still valid.
     #[must_use]
-    pub fn mailed(&self, now: UnixMs) -> Option<&Sealed> {
+    pub fn mailed(&self, now: UnixMs) -> Option<&Ciphertext> {
         self.mailed
             .as_ref()
             .filter(|_| now < self.mailed_ends && self.tries < TRIES_MAX)
@@ -103,7 +103,7 @@ impl Activation {
 
     /// Returns the administrator's half of the code, if it is still valid.
     #[must_use]
-    pub fn issued(&self, now: UnixMs) -> Option<&Sealed> {
+    pub fn issued(&self, now: UnixMs) -> Option<&Ciphertext> {
         self.issued
             .as_ref()
             .filter(|_| now < self.issued_ends && self.tries < TRIES_MAX)
@@ -120,7 +120,7 @@ pub(super) fn request(
     context: &Context<'_>,
     front_end: &FrontEndId,
     subject: &Subject,
-    (code, nonce): (Option<&Sealed>, [u8; 16]),
+    (code, nonce): (Option<&Ciphertext>, [u8; 16]),
     check_use: UseCheck,
 ) -> Effect {
     let mut event = login::event_about(state, Kind::ActivationRequested, subject);
@@ -154,7 +154,7 @@ pub(super) fn request(
 fn store(
     state: &mut State,
     account: &AccountId,
-    code: &Sealed,
+    code: &Ciphertext,
     challenge: Challenge,
 ) -> Result<(), Cause> {
     let now = state.header.clock;

@@ -9,7 +9,7 @@ use crate::auth::authenticator::{
     self, Additions, Authenticator, AuthenticatorId, FactorProof, Inventory, recovery,
 };
 use crate::auth::change::{self, compromise};
-use crate::auth::factor::{Channel, ChannelKind, Method, NewChannel, Otp, Sealed};
+use crate::auth::factor::{Channel, ChannelKind, Ciphertext, Method, NewChannel, Otp};
 use crate::auth::login::{self, Subject};
 use crate::auth::used_steps;
 use crate::directory::account::{Account, SetUp};
@@ -21,7 +21,7 @@ use crate::state::State;
 /// The person's input to the last step.
 pub(super) struct Confirmation<'a> {
     pub(super) proof: &'a FactorProof,
-    pub(super) password: Option<&'a Sealed>,
+    pub(super) password: Option<&'a Ciphertext>,
     pub(super) additions: &'a Additions,
 }
 
@@ -200,7 +200,7 @@ fn with_new_password(
     state: &mut State,
     now: UnixMs,
     account: &mut Account,
-    (password, is_mailed): (&Sealed, bool),
+    (password, is_mailed): (&Ciphertext, bool),
     proof: &FactorProof,
 ) -> Attempt {
     let mut otp = *account.otp.clone().ok_or(Rejection::ProcedureEnded)?;

@@ -18,7 +18,7 @@ use crate::auth::authenticator::passkey::{self, Assertion, UsedChallenge};
 use crate::auth::authenticator::{AuthenticatorId, allow_list, with_facts};
 use crate::auth::card::{self, CardRejection};
 use crate::auth::change::{self, PROCEDURES_MAX, Procedure};
-use crate::auth::factor::{CardProof, ChannelKind, CodeProof, Method, Otp, Sealed};
+use crate::auth::factor::{CardProof, ChannelKind, Ciphertext, CodeProof, Method, Otp};
 use crate::auth::login::{self, Subject};
 use crate::auth::{migration, used_steps};
 use crate::directory::account::{Account, By};
@@ -42,7 +42,7 @@ pub enum Command {
         /// The claimed user id.
         subject: Subject,
         /// The encrypted code to send.
-        code: Option<Sealed>,
+        code: Option<Ciphertext>,
         /// The challenge for a card.
         #[serde(with = "serde_bytes")]
         nonce: [u8; 16],
@@ -59,7 +59,7 @@ pub enum Command {
         /// The id of the reset.
         procedure: ProcedureId,
         /// The encrypted hash; `None` if the server found no such reset.
-        password: Option<Sealed>,
+        password: Option<Ciphertext>,
     },
 }
 
@@ -519,7 +519,7 @@ fn confirm(
     state: &mut State,
     context: &Context<'_>,
     (front_end, id): (&FrontEndId, &ProcedureId),
-    password: Option<&Sealed>,
+    password: Option<&Ciphertext>,
 ) -> Result<Effect, Rejection> {
     let found =
         change::own_procedure(state, context, front_end, id).and_then(|one| pending(state, one));

@@ -18,7 +18,7 @@ pub use activation::{Activation, Challenge};
 use confirm::{Confirmation, confirm};
 
 use crate::access::canary;
-use crate::access::keys::sealed::{in_channel, in_setting};
+use crate::access::keys::ciphertext::{in_channel, in_setting};
 use crate::apply::descriptor::{
     Descriptor,
     Removes::{self, Nothing},
@@ -33,7 +33,7 @@ use crate::auth::authenticator::recovery::{self, Recovery};
 use crate::auth::authenticator::{Additions, AuthenticatorId, FactorProof, passkey};
 use crate::auth::card::{self, CardRejection};
 use crate::auth::change::{self, PROCEDURES_MAX, Procedure};
-use crate::auth::factor::{CardProof, CodeProof, Method, NewChannel, Sealed, Verdict};
+use crate::auth::factor::{CardProof, Ciphertext, CodeProof, Method, NewChannel, Verdict};
 use crate::auth::login::{self, Subject};
 use crate::directory::account::{Account, SetUp};
 use crate::primitives::id::{FrontEndId, ProcedureId};
@@ -54,7 +54,7 @@ pub enum SetUpTarget {
     /// Only the password. The existing channel authenticates the person.
     Password {
         /// The encrypted code that was sent, if the existing channel is e-mail.
-        code: Option<Sealed>,
+        code: Option<Ciphertext>,
     },
     /// An authenticator in place of lost ones, after a recovery code.
     Recovery(NewChannel),
@@ -126,7 +126,7 @@ pub enum Command {
         /// The claimed user id.
         subject: Subject,
         /// The encrypted code to send, if the account has an e-mail address.
-        code: Option<Sealed>,
+        code: Option<Ciphertext>,
         /// The challenge that the person can sign with a smartcard and submit with the code.
         #[serde(default, with = "serde_bytes")]
         nonce: [u8; 16],
@@ -155,7 +155,7 @@ pub enum Command {
         /// The result of checking the channel's code.
         proof: CodeProof,
         /// The encrypted hash of the new password; `None` if only the channel was reset.
-        password: Option<Sealed>,
+        password: Option<Ciphertext>,
     },
     /// Like `Confirm`, but also takes passkeys, a name and recovery codes, and completes a recovery.
     /// It needs rules version 5.
@@ -165,7 +165,7 @@ pub enum Command {
         /// The proof of the new authenticator or, if only the password is set, of an existing one.
         proof: FactorProof,
         /// The encrypted hash of the new password, if one is set up.
-        password: Option<Sealed>,
+        password: Option<Ciphertext>,
         /// The name, the recovery codes and the authenticators to keep.
         additions: Additions,
     },

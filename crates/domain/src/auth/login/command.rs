@@ -11,7 +11,7 @@ use crate::audit::Kind;
 use crate::audit::help_desk::{LookUp, Report};
 use crate::auth::authenticator::passkey::Assertion;
 use crate::auth::card::CardRejection;
-use crate::auth::factor::{CardProof, CodeProof, Method, Sealed, Verdict};
+use crate::auth::factor::{CardProof, Ciphertext, CodeProof, Method, Verdict};
 use crate::auth::portal::LandingOption;
 use crate::auth::token::TokenId;
 use crate::primitives::id::{AccountId, LoginId};
@@ -32,7 +32,7 @@ pub enum Command {
         /// The result of checking the password for the option's login method.
         verdict: Verdict,
         /// The encrypted code to send if the password is right and the channel is e-mail.
-        code: Option<Sealed>,
+        code: Option<Ciphertext>,
         /// The challenge for a card to sign.
         #[serde(with = "serde_bytes")]
         nonce: [u8; 16],
@@ -42,7 +42,7 @@ pub enum Command {
         /// The login's id.
         login: LoginId,
         /// The new encrypted code, if one is to be sent.
-        code: Option<Sealed>,
+        code: Option<Ciphertext>,
     },
     /// Checks the second factor and issues the token.
     Verify {
@@ -74,7 +74,7 @@ pub enum Command {
         /// The result of checking the entered password.
         verdict: Verdict,
         /// The new hash of the same password, encrypted.
-        verifier: Sealed,
+        verifier: Ciphertext,
     },
     /// Logs in with a passkey alone. It needs rules version 5.
     Passkey(Box<PasskeyLogin>),

@@ -26,7 +26,7 @@ use crate::apply::{self, Context, Effect};
 use crate::audit::help_desk::diagnose;
 use crate::audit::{Event, Kind};
 use crate::auth::attempts::{Attempts, FORGOTTEN_AFTER_MS};
-use crate::auth::factor::{Channel, ChannelKind, Method, Sealed, Verdict};
+use crate::auth::factor::{Channel, ChannelKind, Ciphertext, Method, Verdict};
 use crate::auth::portal::{LandingOption, Portal};
 use crate::directory::account::login_name::Identifier;
 use crate::directory::account::{Account, Class, leaving};
@@ -36,9 +36,8 @@ use crate::primitives::digest::Digest;
 use crate::primitives::id::{AccountId, FrontEndId, LoginId};
 use crate::primitives::table::{Expires, Record};
 use crate::primitives::time::UnixMs;
-use crate::removal::Removal;
 use crate::removal::hold::{self, Credential};
-use crate::schedule::session::AccessTarget;
+use crate::removal::{AccessTarget, Removal};
 use crate::state::State;
 
 /// Maximum number of logins in progress on a line.
@@ -109,7 +108,7 @@ pub struct Login {
     /// not learn which until the second factor is checked.
     pub password_right: Option<u64>,
     /// The last encrypted code that was sent, if the channel is e-mail.
-    pub code: Option<Sealed>,
+    pub code: Option<Ciphertext>,
     /// When the e-mailed code expires.
     pub code_ends: UnixMs,
     /// The number of codes requested. It rises even if none was sent, so it does not reveal whether
@@ -341,7 +340,7 @@ fn begin(
     context: &Context<'_>,
     mut login: Login,
     verdict: Verdict,
-    code: Option<&Sealed>,
+    code: Option<&Ciphertext>,
 ) -> Effect {
     let (portal, method) = (login.option.portal(), login.option.method());
     let event = event_about(state, Kind::LoginBegun, &login.subject).at(portal, method);
@@ -514,7 +513,12 @@ pub(crate) fn may_set_up(state: &State, account: &Account) -> bool {
     may_log_in(state, account) && participant::allows_login(state, account)
 }
 
-fn resend(state: &mut State, context: &Context<'_>, id: &LoginId, code: Option<&Sealed>) -> Effect {
+fn resend(
+    state: &mut State,
+    context: &Context<'_>,
+    id: &LoginId,
+    code: Option<&Ciphertext>,
+) -> Effect {
     let mut login = match own_login(state, context, id) {
         Ok(login) => login,
         Err(rejection) => return Effect::rejected(rejection, Event::new(Kind::CodeResent)),

@@ -7,7 +7,7 @@ use super::front_end;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
-use crate::auth::factor::{Method, Password, Sealed, Verdict};
+use crate::auth::factor::{Ciphertext, Method, Password, Verdict};
 use crate::directory::account::Account;
 use crate::primitives::id::AccountId;
 use crate::state::State;
@@ -17,7 +17,7 @@ pub(super) fn rehash(
     context: &Context<'_>,
     (id, method): (&AccountId, Method),
     verdict: Verdict,
-    verifier: &Sealed,
+    verifier: &Ciphertext,
 ) -> Effect {
     let event = Event::new(Kind::PasswordRehashed);
     let admitted = front_end(context).and_then(|_| state.open_session(context.now));

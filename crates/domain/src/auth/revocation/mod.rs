@@ -35,8 +35,8 @@ pub use crate::primitives::card_number::SERIAL_BYTES_MAX;
 use crate::primitives::digest::Digest;
 use crate::primitives::table::Record;
 use crate::primitives::time::UnixMs;
-use crate::removal::hold;
-use crate::schedule::session::{self, AccessTarget};
+use crate::removal::{AccessTarget, hold};
+use crate::schedule::session;
 use crate::state::State;
 
 /// Maximum number of lists on a line, including lists from authorities that are no longer trusted.
@@ -526,7 +526,14 @@ fn lists_on_hold(state: &State) -> impl Iterator<Item = &List> {
         .filter(|_| !state.rules().holds_removals());
     let sessions = older.into_iter().flat_map(|hold| &hold.items);
     sessions
-        .filter_map(|(session, _)| state.plan(session)?.sealed.as_ref()?.evidence.as_ref())
+        .filter_map(|(session, _)| {
+            state
+                .plan(session)?
+                .final_record
+                .as_ref()?
+                .evidence
+                .as_ref()
+        })
         .flat_map(|evidence| &evidence.revocations)
         .chain(hold::lists(state).map(|(list, _)| list))
 }

@@ -229,7 +229,7 @@ pub(super) fn check_may_grant_access(
     context: &Context<'_>,
 ) -> Result<(), Rejection> {
     match context.actor {
-        Actor::Operator(_) if state.header.line == LineId::Main => match &state.header.fence {
+        Actor::Operator(_) if state.header.line == LineId::Main => match &state.header.paused_for {
             Some(session) => Err(Rejection::BranchOpen {
                 session: session.clone(),
             }),

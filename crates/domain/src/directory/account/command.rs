@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Imported, import, review};
-use crate::access::keys::sealed::imported_card_verifier;
+use crate::access::keys::ciphertext::imported_card_verifier;
 use crate::apply::descriptor::{
     Descriptor,
     Removes::{self, Nothing},
@@ -12,7 +12,7 @@ use crate::apply::descriptor::{
 use crate::apply::rules::{V1, V5, V6, V7, for_new_account};
 use crate::audit::Kind;
 use crate::auth::authenticator::AuthenticatorId;
-use crate::auth::factor::{Method, Sealed};
+use crate::auth::factor::{Ciphertext, Method};
 use crate::auth::token::TokenId;
 use crate::directory::participant::Participant;
 use crate::primitives::digest::Digest;
@@ -149,7 +149,7 @@ pub enum Command {
         /// The administrator's token, or `None` for an operator.
         token: Option<TokenId>,
         /// The spoken code, encrypted.
-        code: Sealed,
+        code: Ciphertext,
     },
     /// Ends the account's tokens (S33).
     EndTokens {
@@ -174,7 +174,7 @@ pub enum Command {
     /// version 7.
     IssueActivationCodes {
         /// Each account, with its encrypted code.
-        codes: Vec<(AccountId, Sealed)>,
+        codes: Vec<(AccountId, Ciphertext)>,
         /// The administrator's token.
         token: TokenId,
     },

@@ -120,7 +120,7 @@ pub(crate) fn describe(day: Option<Day>) -> String {
 pub fn due(state: &State, now: UnixMs) -> impl Iterator<Item = &Account> {
     let is_switching = state.centres().is_some_and(|all| all.switch.is_some());
     let may_suspend =
-        state.header.line == LineId::Main && state.header.fence.is_none() && !is_switching;
+        state.header.line == LineId::Main && state.header.paused_for.is_none() && !is_switching;
     state
         .leavers
         .iter()

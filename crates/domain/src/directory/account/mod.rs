@@ -23,7 +23,7 @@ pub(crate) use administer::apply;
 pub use command::Command;
 
 use crate::auth::attempts::Attempts;
-use crate::auth::factor::{Card, Method, Otp, Password, Reset, Sealed};
+use crate::auth::factor::{Card, Ciphertext, Method, Otp, Password, Reset};
 use crate::auth::migration::Methods;
 use crate::primitives::digest::Digest;
 use crate::primitives::encoding;
@@ -340,7 +340,7 @@ impl Account {
         }
         let mut shown = self.clone();
         shown.attempts.clear();
-        let blank = Sealed {
+        let blank = Ciphertext {
             key: 0,
             nonce: [0; 12],
             bytes: Vec::new(),
@@ -449,7 +449,7 @@ impl Account {
     }
 
     /// Builds a password record with the account's next version number.
-    pub(crate) fn next_password(&mut self, verifier: Sealed, now: UnixMs) -> Password {
+    pub(crate) fn next_password(&mut self, verifier: Ciphertext, now: UnixMs) -> Password {
         self.passwords_set = self.passwords_set.saturating_add(1);
         Password {
             verifier,
@@ -473,7 +473,7 @@ pub struct Imported {
     /// The registered address, if any.
     pub email: Option<String>,
     /// The smartcard's number and its encrypted password hash, if the account has a card.
-    pub card: Option<(CardNumber, Sealed)>,
+    pub card: Option<(CardNumber, Ciphertext)>,
     /// The person's roles in applications. Needs rules version 5.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub roles: BTreeSet<Role>,

@@ -9,7 +9,7 @@ use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
 use crate::auth::authenticator::passkey;
 use crate::auth::change;
-use crate::auth::factor::Sealed;
+use crate::auth::factor::Ciphertext;
 use crate::auth::initiation::Activation;
 use crate::auth::token::TokenId;
 use crate::primitives::digest::Digest;
@@ -31,7 +31,7 @@ pub(super) fn issue_one(
     context: &Context<'_>,
     token: Option<&TokenId>,
     account: &AccountId,
-    code: &Sealed,
+    code: &Ciphertext,
 ) -> Effect {
     let act = change::Act::IssueActivation(account.clone());
     issue(state, context, token, &[(account, code)], &act)
@@ -41,7 +41,7 @@ pub(super) fn issue_many(
     state: &mut State,
     context: &Context<'_>,
     token: &TokenId,
-    codes: &[(AccountId, Sealed)],
+    codes: &[(AccountId, Ciphertext)],
 ) -> Effect {
     let accounts: BTreeSet<_> = codes.iter().map(|(id, _)| id.clone()).collect();
     if accounts.len() != codes.len() || !(1..=BATCH_MAX).contains(&codes.len()) {
@@ -59,7 +59,7 @@ fn issue(
     state: &mut State,
     context: &Context<'_>,
     token: Option<&TokenId>,
-    codes: &[(&AccountId, &Sealed)],
+    codes: &[(&AccountId, &Ciphertext)],
     step_up: &change::Act,
 ) -> Effect {
     let mut events = Vec::new();

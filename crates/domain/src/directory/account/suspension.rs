@@ -9,8 +9,7 @@ use super::leaving::{self, LeavingDate};
 use super::{Account, By, Status};
 use crate::audit::{Kind, RepeatReason};
 use crate::primitives::time::UnixMs;
-use crate::removal::ledger;
-use crate::schedule::session::{AccessTarget, MustRepeat, Reply};
+use crate::removal::{AccessTarget, MustRepeat, Reply, ledger};
 use crate::state::State;
 
 /// The operation that suspended an account.

@@ -13,7 +13,7 @@ use crate::auth::authenticator::passkey::{self, Passkey};
 use crate::auth::authenticator::{
     AUTHENTICATORS_MAX, Authenticator, AuthenticatorId, Inventory, Label,
 };
-use crate::auth::factor::{Channel, Otp, Reset, Sealed};
+use crate::auth::factor::{Channel, Ciphertext, Otp, Reset};
 use crate::primitives::digest::Digest;
 use crate::primitives::id::AccountId;
 use crate::primitives::time::UnixMs;
@@ -107,9 +107,9 @@ pub struct Transfer {
     /// The part that is not secret.
     pub details: TransferDetails,
     /// The encrypted password hash, if there are credentials. Without a password, nothing matches it.
-    pub verifier: Option<Sealed>,
+    pub verifier: Option<Ciphertext>,
     /// The apps' encrypted secrets.
-    pub seeds: Vec<Sealed>,
+    pub seeds: Vec<Ciphertext>,
 }
 
 /// The lasting record of a transfer in its account.
@@ -138,7 +138,7 @@ pub(crate) fn name_digests(account: &Account) -> impl Iterator<Item = Digest> {
 }
 
 impl Transfer {
-    pub(crate) fn secrets(&self) -> impl Iterator<Item = &Sealed> {
+    pub(crate) fn secrets(&self) -> impl Iterator<Item = &Ciphertext> {
         self.verifier.iter().chain(&self.seeds)
     }
 

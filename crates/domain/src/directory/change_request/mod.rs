@@ -29,7 +29,7 @@ pub(crate) use limit::approves_removal;
 use imbl::OrdSet;
 
 use crate::access::approval;
-use crate::access::keys::sealed::requested_card_verifier;
+use crate::access::keys::ciphertext::requested_card_verifier;
 use crate::apply::descriptor::{
     Descriptor,
     Removes::{self, Nothing},
@@ -38,7 +38,7 @@ use crate::apply::descriptor::{
 use crate::apply::rules::{V1, V2, V5, V6, for_new_account, needed_if};
 use crate::audit;
 use crate::auth::change;
-use crate::auth::factor::{Method, Sealed};
+use crate::auth::factor::{Ciphertext, Method};
 use crate::auth::token::TokenId;
 use crate::directory::account::{By, Class, Imported};
 use crate::primitives::digest::{Digest, SetHash};
@@ -72,7 +72,7 @@ pub enum Act {
         /// The card number.
         number: CardNumber,
         /// The card's password hash, encrypted.
-        password: Sealed,
+        password: Ciphertext,
     },
     /// Resets the password for two-factor logins. The person authenticates with the existing OTP
     /// channel to set a new one (S26).
@@ -277,7 +277,7 @@ impl ChangeRequest {
     /// because a key rotation may re-encrypt it; its digest in `verifier` stands for it.
     #[must_use]
     pub fn as_signed(&self) -> Self {
-        let placeholder = Sealed {
+        let placeholder = Ciphertext {
             key: 0,
             nonce: [0; 12],
             bytes: Vec::new(),

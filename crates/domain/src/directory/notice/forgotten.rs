@@ -19,8 +19,8 @@ use crate::directory::account::Account;
 use crate::directory::participant;
 use crate::primitives::id::{AccountId, SessionId};
 use crate::primitives::time::UnixMs;
-use crate::removal::{hold, ledger};
-use crate::schedule::session::{AccessTarget, Plan, Reply};
+use crate::removal::{AccessTarget, Reply, hold, ledger};
+use crate::schedule::session::Plan;
 use crate::state::State;
 
 /// Maximum accounts notified by one log entry.
@@ -55,7 +55,10 @@ type KeptChanges = BTreeMap<AccountId, Vec<audit::Kind>>;
 
 fn kept_changes(state: &State, session: &SessionId) -> KeptChanges {
     let mut kept = KeptChanges::new();
-    let Some(record) = state.plan(session).and_then(|plan| plan.sealed.as_ref()) else {
+    let Some(record) = state
+        .plan(session)
+        .and_then(|plan| plan.final_record.as_ref())
+    else {
         return kept;
     };
     let listed = record
@@ -230,7 +233,7 @@ fn validate(state: &State, context: &Context<'_>, part: &NoticeBatch) -> Result<
         }
     }
     let plan = state.plan(&part.session).ok_or(Rejection::NoSuchSession)?;
-    let progress = plan.telling().ok_or(Rejection::AlreadySo)?;
+    let progress = plan.notifications().ok_or(Rejection::AlreadySo)?;
     if part.changes.len() > BATCH_ACCOUNTS_MAX {
         return Err(Rejection::TooMany);
     }
@@ -263,8 +266,9 @@ pub(super) fn apply(
     }
     let through = part.changes.keys().next_back().cloned();
     state.plans.change(&part.session, |plan: &mut Plan| {
-        if let Some(branch_record) = &mut plan.sealed {
-            branch_record.telling = (!part.last).then_some(NotificationProgress { after: through });
+        if let Some(branch_record) = &mut plan.final_record {
+            branch_record.notifications =
+                (!part.last).then_some(NotificationProgress { after: through });
         }
     });
     let count = part.changes.len();

@@ -508,7 +508,8 @@ pub enum Command {
         token: Option<TokenId>,
     },
     /// The main line's leader queues notices about changes that a rollover discarded.
-    TellForgotten(forgotten::NoticeBatch),
+    #[serde(rename = "TellForgotten")]
+    NotifyDiscarded(forgotten::NoticeBatch),
     /// The line's leader removes finished notices from the queue.
     Sent {
         /// Notices that the mail server or the mail folder has accepted.
@@ -525,7 +526,7 @@ impl Command {
                 let rules = needed_if(token.is_some(), V5);
                 declare("Remind", audit::Kind::RemindersSent, rules, Nothing).plain()
             }
-            Self::TellForgotten(..) => {
+            Self::NotifyDiscarded(..) => {
                 declare("TellForgotten", audit::Kind::ForgottenTold, V1, Nothing).plain()
             }
             Self::Sent { .. } => {
@@ -543,7 +544,7 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
             reason,
             token,
         } => remind::apply(state, context, event, accounts, reason, token.as_ref()),
-        Command::TellForgotten(part) => forgotten::apply(state, context, event, part),
+        Command::NotifyDiscarded(part) => forgotten::apply(state, context, event, part),
         Command::Sent { sent, given_up } => settle(state, context, event, sent, given_up),
     }
 }

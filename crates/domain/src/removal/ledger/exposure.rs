@@ -4,8 +4,7 @@ use crate::auth::factor::{Method, Otp};
 use crate::directory::account::Account;
 use crate::directory::change_request::Act;
 use crate::primitives::time::UnixMs;
-use crate::removal::{Removal, bind, legacy, repeat};
-use crate::schedule::session::{AccessTarget, MustRepeat};
+use crate::removal::{AccessTarget, MustRepeat, Removal, bind, legacy, repeat};
 use crate::state::State;
 
 /// Returns the access on this line that the item covers, and that a thief could have gained with it.

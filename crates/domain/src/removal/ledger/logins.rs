@@ -6,8 +6,7 @@ use super::Item;
 use crate::access::registration::CallerId;
 use crate::auth::factor::Method;
 use crate::primitives::id::AccountId;
-use crate::removal::{Removal, hold};
-use crate::schedule::session::AccessTarget;
+use crate::removal::{AccessTarget, Removal, hold};
 use crate::sso::client_login;
 use crate::state::State;
 

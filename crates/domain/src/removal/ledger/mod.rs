@@ -20,8 +20,8 @@ use crate::line::LineId;
 use crate::primitives::id::{AccountId, ClusterId, ParticipantId, SessionId};
 use crate::primitives::table::Record;
 use crate::primitives::time::UnixMs;
+use crate::removal::{AccessTarget, Hold, MustRepeat, Reply};
 use crate::schedule::calendar::Zone;
-use crate::schedule::session::{AccessTarget, Hold, MustRepeat, Reply};
 use crate::state::State;
 use crate::topology::backup::Backup;
 

@@ -3,8 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::access::policy::Policy;
-use crate::removal::{Removal, application_rule, hold};
-use crate::schedule::session::{AccessTarget, Hold};
+use crate::removal::{AccessTarget, Hold, Removal, application_rule, hold};
 use crate::sso::application::{self, Settings};
 use crate::state::State;
 use crate::topology::cluster;

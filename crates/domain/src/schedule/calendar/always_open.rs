@@ -115,7 +115,7 @@ pub(crate) fn due_when_always_open(
 /// other session is serving.
 pub(super) fn closed_by_operator(state: &State, now: UnixMs) -> Option<&SessionId> {
     let header = state.header();
-    if header.current.is_some() || header.fence.is_some() {
+    if header.current.is_some() || header.paused_for.is_some() {
         return None;
     }
     let mut sessions = state.plans().map(|plan| &plan.session);

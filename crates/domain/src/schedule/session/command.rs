@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Act, Evidence, Fencing, Reply, unplanned};
+use super::{Act, Evidence, Fencing, unplanned};
 use crate::apply::descriptor::{Descriptor, Removes::Nothing, declare};
 use crate::apply::rules::{V1, V5, V6, V7, needed_if};
 use crate::audit;
 use crate::primitives::digest::Digest;
 use crate::primitives::id::{NodeId, SessionId};
+use crate::removal::Reply;
 use crate::topology::witness::WitnessKey;
 
 /// A command that takes a session to the next step of its life cycle.
@@ -37,7 +38,7 @@ pub enum Command {
         verified: Vec<NodeId>,
     },
     /// The branch's first entry. The genesis is a copy of the paused main line, so this clears the
-    /// pause (`Header::fence`).
+    /// pause (`Header::paused_for`).
     BranchStart {
         /// The session's id.
         session: SessionId,

@@ -69,7 +69,7 @@ pub(super) fn for_opening(state: &State, session: &Session) -> Option<Lease> {
 /// Returns the session for which the main line is paused, if its branch is leased.
 #[must_use]
 pub fn leased(main: &State) -> Option<(&Plan, Lease)> {
-    let plan = main.plan(main.header.fence.as_ref()?)?;
+    let plan = main.plan(main.header.paused_for.as_ref()?)?;
     Some((plan, plan.lease?))
 }
 

@@ -5,9 +5,9 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use super::{AccessTarget, MustRepeat};
 use crate::audit::RepeatReason;
 use crate::primitives::id::ParticipantId;
+use crate::removal::{AccessTarget, MustRepeat};
 
 /// Maximum length of the must-repeat list. Before rules version 6, the participants with the most
 /// items get one combined item each, until the list fits.

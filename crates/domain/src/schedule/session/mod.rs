@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 
 mod agreed;
 mod command;
-mod item;
 pub mod lease;
 mod listed;
 mod older_holds;
@@ -22,7 +21,6 @@ pub mod unplanned;
 pub(crate) use agreed::operator;
 pub use agreed::valid_approvals;
 pub use command::Command;
-pub use item::{AccessTarget, Hold, MustRepeat, Reply};
 pub use listed::MUST_REPEAT_MAX;
 pub use older_holds::is_repeated;
 pub(crate) use plan::{apply, planned};
@@ -44,7 +42,7 @@ use crate::primitives::encoding;
 use crate::primitives::id::SessionId;
 use crate::primitives::table::Record;
 use crate::primitives::time::UnixMs;
-use crate::removal::ItemCollector;
+use crate::removal::{AccessTarget, ItemCollector, MustRepeat, Reply};
 use crate::schedule::calendar;
 use crate::state::State;
 
@@ -100,7 +98,8 @@ pub struct Plan {
     /// The boundary, for a secondary session.
     pub boundary: Option<Boundary>,
     /// The final record of the branch, written at rollover or abandonment.
-    pub sealed: Option<BranchRecord>,
+    #[serde(rename = "sealed")]
+    pub final_record: Option<BranchRecord>,
     /// Set if the session was opened without the primary.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unplanned: Option<Box<unplanned::Unplanned>>,
@@ -131,7 +130,7 @@ impl Plan {
             closed_at: None,
             approved_by: approval::ApprovalMap::new(),
             boundary: None,
-            sealed: None,
+            final_record: None,
             unplanned: None,
             shadow: None,
             lease: None,
@@ -142,7 +141,7 @@ impl Plan {
     /// abandoned it while the secondary was unreachable.
     #[must_use]
     pub fn ending(&self) -> Option<Ending> {
-        self.sealed.as_ref()?.ending
+        self.final_record.as_ref()?.ending
     }
 
     /// Whether the primary resumed while the secondary could not be reached.
@@ -171,8 +170,8 @@ impl Plan {
     #[must_use]
     pub fn awaits_evidence(&self, main: &State) -> bool {
         let ends = self.session.closes.plus(main.policy().clock_skew_ms);
-        let may_have_served = |sealed: &BranchRecord| {
-            ends <= sealed.at || self.unplanned.is_some() || sealed.ending.is_some()
+        let may_have_served = |final_record: &BranchRecord| {
+            ends <= final_record.at || self.unplanned.is_some() || final_record.ending.is_some()
         };
         self.awaits_evidence_of_dropped(main)
             || self.ended_without_evidence().is_some_and(may_have_served)
@@ -190,11 +189,11 @@ impl Plan {
     }
 
     fn ended_without_evidence(&self) -> Option<&BranchRecord> {
-        let sealed = self.sealed.as_ref();
+        let final_record = self.final_record.as_ref();
         // A shadow drill cannot remove anyone's access, so its branch's evidence is not needed.
         let has_branch = self.boundary.is_some() && self.shadow.is_none();
-        sealed.filter(|sealed| {
-            has_branch && self.phase == Phase::Abandoned && sealed.evidence.is_none()
+        final_record.filter(|final_record| {
+            has_branch && self.phase == Phase::Abandoned && final_record.evidence.is_none()
         })
     }
 
@@ -211,8 +210,8 @@ impl Plan {
     /// Returns how far account holders have been notified of their discarded changes. `None` if no
     /// notices remain to be queued.
     #[must_use]
-    pub fn telling(&self) -> Option<&forgotten::NotificationProgress> {
-        self.sealed.as_ref()?.telling.as_ref()
+    pub fn notifications(&self) -> Option<&forgotten::NotificationProgress> {
+        self.final_record.as_ref()?.notifications.as_ref()
     }
 
     /// Whether a promotion dropped the branch before the session closed. The session then continues
@@ -393,8 +392,8 @@ pub struct BranchRecord {
     pub gap_accepted: Option<String>,
     /// How far account holders have been notified of their discarded changes. `None` once all
     /// notices are queued.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub telling: Option<forgotten::NotificationProgress>,
+    #[serde(rename = "telling", default, skip_serializing_if = "Option::is_none")]
+    pub notifications: Option<forgotten::NotificationProgress>,
     /// Set if nobody opened the session, it was a cancelled drill, or operators abandoned it while
     /// the secondary was unreachable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -410,7 +409,7 @@ impl BranchRecord {
             at: context.now,
             log: context.at,
             gap_accepted: Some(why.to_owned()),
-            telling: None,
+            notifications: None,
             ending,
         }
     }

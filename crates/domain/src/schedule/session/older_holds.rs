@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::Evidence;
 use super::plan::{TransitionResult, plan_answer, plan_of};
 use super::rollover::check_answers;
-use super::{AccessTarget, Evidence, Hold, MustRepeat, Reply};
 use crate::apply::Context;
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::Rejection;
@@ -14,6 +14,7 @@ use crate::auth::factor::{Method, Otp, Password, Reset};
 use crate::auth::migration::Switch;
 use crate::primitives::id::SessionId;
 use crate::primitives::time::UnixMs;
+use crate::removal::{AccessTarget, Hold, MustRepeat, Reply};
 use crate::state::State;
 
 /// Returns the must-repeat items that have no answer. Only an automatic rollover may leave any;
@@ -168,7 +169,7 @@ pub(super) fn answer_holds(
 ) -> TransitionResult {
     let mut plan = plan_of(state, id)?.clone();
     let since = plan.opened_at;
-    let Some(record) = plan.sealed.as_mut() else {
+    let Some(record) = plan.final_record.as_mut() else {
         return Err(Rejection::WrongPhase { phase: plan.phase });
     };
     let Some(evidence) = &record.evidence else {

@@ -383,7 +383,7 @@ fn open(state: &mut State, context: &Context<'_>, id: &SessionId) -> TransitionR
         ..Plan::opening(session, context.now)
     });
     refuse_unrecorded_codes(state, context.now);
-    state.header.fence = Some(id.clone());
+    state.header.paused_for = Some(id.clone());
     state.header.line_since = context.now;
     line::end_service(state, context.now);
     plan_answer(id, Phase::Opening)
@@ -465,7 +465,7 @@ fn branch_start(
 ) -> TransitionResult {
     operator_or_node(context)?;
     let is_shadow = state.header.shadow.as_ref() == Some(id);
-    let is_opening = is_shadow || state.header.fence.as_ref() == Some(id);
+    let is_opening = is_shadow || state.header.paused_for.as_ref() == Some(id);
     if state.header.line != LineId::Main || !is_opening {
         return Err(Rejection::AlreadySo);
     }
@@ -499,7 +499,7 @@ fn start(state: &mut State, context: &Context<'_>, id: &SessionId) -> Transition
             }
         });
     }
-    if let Some(pending) = &state.header.fence {
+    if let Some(pending) = &state.header.paused_for {
         return Err(Rejection::RolloverPending {
             session: pending.clone(),
         });

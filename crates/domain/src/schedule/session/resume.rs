@@ -49,7 +49,7 @@ pub fn overdue(state: &State, now: UnixMs) -> Option<Session> {
     let header = &state.header;
     if !state.rules().resumes_after_unopened_sessions()
         || header.current.is_some()
-        || header.fence.is_some()
+        || header.paused_for.is_some()
     {
         return None;
     }
@@ -144,7 +144,7 @@ pub(super) fn end_unopened(
     state.plans.set(Plan {
         phase: Phase::Abandoned,
         closed_at: Some(context.now),
-        sealed: Some(BranchRecord::without_evidence(context, why, Some(ending))),
+        final_record: Some(BranchRecord::without_evidence(context, why, Some(ending))),
         ..Plan::opening(session, context.now)
     });
 }

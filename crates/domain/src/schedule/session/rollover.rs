@@ -4,10 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::agreed::{approved, authorise, operator};
 use super::plan::{TransitionResult, is_majority, plan_answer, plan_of, require_phase};
-use super::{
-    Act, BranchRecord, Ending, Evidence, MustRepeat, Phase, Plan, REASON_BYTES_MAX, Reply,
-    older_holds,
-};
+use super::{Act, BranchRecord, Ending, Evidence, Phase, Plan, REASON_BYTES_MAX, older_holds};
 use crate::access::script::ScriptOperation;
 use crate::apply::Context;
 use crate::apply::outcome::{Answer, Rejection};
@@ -18,7 +15,7 @@ use crate::directory::notice::forgotten::NotificationProgress;
 use crate::line;
 use crate::primitives::id::{NodeId, SessionId};
 use crate::primitives::time::UnixMs;
-use crate::removal::{branch, ledger};
+use crate::removal::{MustRepeat, Reply, branch, ledger};
 use crate::schedule::calendar::Session;
 use crate::state::State;
 
@@ -51,8 +48,11 @@ fn end_branch(
 ) -> TransitionResult {
     authorise(state, context, id, ScriptOperation::RollOver)?;
     let plan = plan_of(state, id)?.clone();
-    let sealed = plan.sealed.as_ref().map(|record| record.evidence.is_some());
-    if plan.phase == Phase::RolledOver || sealed == Some(true) {
+    let has_evidence = plan
+        .final_record
+        .as_ref()
+        .map(|record| record.evidence.is_some());
+    if plan.phase == Phase::RolledOver || has_evidence == Some(true) {
         return Err(Rejection::AlreadySo);
     }
     // Accept an abandoned session too: its branch's evidence may turn up later.
@@ -82,7 +82,7 @@ fn end_branch(
     }
     crate::sso::logout::carry(state, id, evidence.logouts.as_ref());
     // Keep the reason for the abandonment.
-    let before = plan.sealed.as_ref();
+    let before = plan.final_record.as_ref();
     let before = before.and_then(|record| record.gap_accepted.clone());
     let record = BranchRecord {
         evidence: Some(Evidence {
@@ -95,7 +95,7 @@ fn end_branch(
         at: context.now,
         log: context.at,
         gap_accepted: gap_accepted.cloned().or(before),
-        telling: (evidence.accounts > 0 && plan.shadow.is_none())
+        notifications: (evidence.accounts > 0 && plan.shadow.is_none())
             .then(NotificationProgress::default),
         ending: plan.ending(),
     };
@@ -103,7 +103,7 @@ fn end_branch(
         state.header.shadow = None;
         state.plans.set(Plan {
             phase: Phase::RolledOver,
-            sealed: Some(record),
+            final_record: Some(record),
             ..plan
         });
         return plan_answer(id, Phase::RolledOver);
@@ -114,7 +114,7 @@ fn end_branch(
         let served_until = closed_at.min(plan.session.closes);
         refuse_used_codes(state, context, evidence, served_until);
         state.plans.set(Plan {
-            sealed: Some(record),
+            final_record: Some(record),
             ..plan
         });
         return plan_answer(id, Phase::Abandoned);
@@ -278,12 +278,12 @@ fn end_plan(
     let id = plan.session.id.clone();
     super::remove_approvals(state, &id);
     plan.phase = phase;
-    plan.sealed = Some(record);
+    plan.final_record = Some(record);
     state.plans.set(plan);
     // A session opened without the primary may not have paused the main line. In that case, the
     // main line's own session continues.
-    if state.header.fence.as_ref() == Some(&id) {
-        state.header.fence = None;
+    if state.header.paused_for.as_ref() == Some(&id) {
+        state.header.paused_for = None;
         state.header.current = None;
     }
     state.header.business_day = state.header.business_day.max(day);
@@ -322,8 +322,11 @@ pub(super) fn end_abandoned(
     plan: Plan,
     record: BranchRecord,
 ) {
-    let sealed = Some(record.clone());
-    let plan = Plan { sealed, ..plan };
+    let final_record = Some(record.clone());
+    let plan = Plan {
+        final_record,
+        ..plan
+    };
     let until = plan.may_have_served_until(context.now);
     open_gap(state, &plan.session, until);
     end_plan(state, context, plan, Phase::Abandoned, record);

@@ -287,7 +287,7 @@ fn end_cancelled(state: &mut State, context: &Context<'_>, why: &str) -> Option<
         plan.phase = Phase::Abandoned;
         plan.closed_at = plan.closed_at.or(Some(context.now));
         let ending = Some(Ending::Cancelled);
-        plan.sealed = Some(BranchRecord::without_evidence(context, why, ending));
+        plan.final_record = Some(BranchRecord::without_evidence(context, why, ending));
     });
     Some(id)
 }

@@ -4,7 +4,7 @@ use super::agreed::{approved_at, authorise};
 use super::plan::{TransitionResult, plan_answer};
 use super::reschedule::continue_as;
 use super::resume::{OPENING_GRACE_MS, end_unopened, never_opened};
-use super::{AccessTarget, Act, BranchRecord, Ending, Phase, Plan, lease, rollover};
+use super::{Act, BranchRecord, Ending, Phase, Plan, lease, rollover};
 use crate::access::registration::CallerId;
 use crate::access::script::{self, ScriptOperation};
 use crate::apply::Context;
@@ -14,7 +14,7 @@ use crate::drill;
 use crate::primitives::digest::Digest;
 use crate::primitives::id::SessionId;
 use crate::primitives::time::UnixMs;
-use crate::removal::{Removal, hold};
+use crate::removal::{AccessTarget, Removal, hold};
 use crate::schedule::calendar::{self, Purpose, Session};
 use crate::state::State;
 use crate::topology::witness::{self, Operation, WitnessKey};
@@ -253,7 +253,7 @@ fn serve_through(state: &mut State, now: UnixMs, opens: UnixMs) -> Option<()> {
 /// close its branch, but it stores the session's end before the primary responds to anybody.
 #[must_use]
 pub fn lost_branch(state: &State, now: UnixMs, has_wrong_clocks: bool) -> Option<&Plan> {
-    let plan = state.plan(state.header.fence.as_ref()?)?;
+    let plan = state.plan(state.header.paused_for.as_ref()?)?;
     let is_lost = (has_wrong_clocks || state.header.protection.degraded_since.is_some())
         && plan.session.closes.plus(state.policy.clock_skew_ms) <= now
         && witness::unattended_order(state).is_some();

@@ -403,7 +403,7 @@ fn take_over(
                 phase: known.phase,
                 started_at: known.started_at,
                 closed_at: known.closed_at,
-                sealed: known.sealed,
+                final_record: known.final_record,
                 ..plan
             });
             return plan_answer(&id, Phase::Abandoned);
@@ -427,9 +427,9 @@ fn take_over(
         return plan_answer(&id, Phase::Abandoned);
     }
     // If the main line is serving its own session, that session continues and is not paused.
-    let main_line_is_idle = state.header.current.is_none() && state.header.fence.is_none();
+    let main_line_is_idle = state.header.current.is_none() && state.header.paused_for.is_none();
     if main_line_is_idle {
-        state.header.fence = Some(id.clone());
+        state.header.paused_for = Some(id.clone());
         state.header.line_since = context.now;
         line::end_service(state, context.now);
     }

@@ -143,7 +143,8 @@ impl Terms {
     #[must_use]
     pub fn replaces(&self, others: &Self) -> bool {
         let voters = others.voters.iter();
-        let left = voters.filter(|(id, seal)| self.voters.get(id).is_none_or(|now| now == *seal));
+        let left =
+            voters.filter(|(id, freeze)| self.voters.get(id).is_none_or(|now| now == *freeze));
         left.count() <= others.voters.len() / 2
     }
 
@@ -153,7 +154,7 @@ impl Terms {
         let voters: Vec<String> = self
             .voters
             .iter()
-            .map(|(node, seal)| format!("{node} sealed {seal}"))
+            .map(|(node, freeze)| format!("{node} sealed {freeze}"))
             .collect();
         let left_out: Vec<String> = self.left_out.iter().map(ToString::to_string).collect();
         let split_brain = match self.accepts_split_brain {

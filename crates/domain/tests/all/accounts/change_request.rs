@@ -252,7 +252,7 @@ fn id_of_a_deleted_account_cannot_be_used_again() {
     // The card is free for another person.
     let register = Act::RegisterCard {
         number: domain::CardNumber::parse("CARD-AU1").unwrap(),
-        password: sealed("new"),
+        password: encrypted("new"),
     };
     let (request, made) = world.make(&operator("ann"), None, "AU3", register);
     assert_eq!(made.result, CARRIED);
@@ -267,7 +267,7 @@ fn smartcard_cannot_be_registered_to_two_accounts() {
     let ann = operator("ann");
     let register = |number: &str| Act::RegisterCard {
         number: domain::CardNumber::parse(number).unwrap(),
-        password: sealed("new"),
+        password: encrypted("new"),
     };
     let (_, made) = world.make(&ann, None, "AU3", register("CARD-AU1"));
     assert_eq!(refused(&made), Rejection::CardInUse);
@@ -432,7 +432,7 @@ fn attempt(world: &mut World, tokens: &[Digest; 4], step: Step) {
         7 => new_user(firm, &format!("{firm}U{}", 5 + step.who)),
         8 => Act::RegisterCard {
             number: CardNumber::parse(&format!("NEW-{}", world.log.len())).unwrap(),
-            password: sealed("another"),
+            password: encrypted("another"),
         },
         9 => {
             let off = account::Command::DisableMethod {

@@ -107,7 +107,10 @@ fn administrator_needs_a_step_up_to_issue_an_activation_code_s24() {
 }
 
 fn issue_codes(token: Digest, accounts: &[&str]) -> Command {
-    let codes = accounts.iter().map(|who| (id(who), sealed(who))).collect();
+    let codes = accounts
+        .iter()
+        .map(|who| (id(who), encrypted(who)))
+        .collect();
     Command::Account(account::Command::IssueActivationCodes { codes, token })
 }
 
@@ -140,7 +143,7 @@ fn one_step_up_covers_the_spoken_codes_of_exactly_its_accounts_once() {
     let ends_at = world.now.plus(world.state.policy().activation_life_ms);
     for who in ["AU1", "AU3"] {
         let stored = world.state.activation(&id(who), world.now).unwrap();
-        assert_eq!(stored.issued, Some(sealed(who)));
+        assert_eq!(stored.issued, Some(encrypted(who)));
         assert_eq!(stored.issued_ends, ends_at);
     }
     assert_eq!(world.rejected(&front(), command), Rejection::StepUpRequired);
@@ -225,14 +228,14 @@ fn with_a_card(firm: &str, new: &str) -> [(String, Act); 2] {
         class: Class::User,
         title: new.to_owned(),
         email: None,
-        card: Some((number("CHOSEN-1"), sealed("chosen"))),
+        card: Some((number("CHOSEN-1"), encrypted("chosen"))),
         roles: Default::default(),
         leaves_on: None,
         transfer: None,
     }));
     let register = Act::RegisterCard {
         number: number("CHOSEN-2"),
-        password: sealed("chosen"),
+        password: encrypted("chosen"),
     };
     [(new.to_owned(), create), (format!("{firm}U3"), register)]
 }
@@ -290,7 +293,7 @@ fn approval_of_a_card_registration_is_bound_to_the_hash_of_the_card_password_s25
         assert_eq!(made.result, CARRIED);
         let known = world.state.change_requests().get(&request, world.now);
         let right = known.unwrap().approved_as();
-        let verifier = change_request::verifier_digest(&sealed("chosen").bytes);
+        let verifier = change_request::verifier_digest(&encrypted("chosen").bytes);
         let argument = ("card verifier", verifier.to_string());
         assert!(right.arguments().contains(&argument), "{right:?}");
         let approval::Act::ChangeRequest(_, content, _) = right else {

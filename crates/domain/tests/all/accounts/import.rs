@@ -124,7 +124,7 @@ fn import_batch_is_rejected_unless_its_rows_and_position_match_what_was_approved
         changed(|row| row.title = "you".into()),
         changed(|row| row.id = id("AD7")),
         changed(|row| {
-            row.card = Some((domain::CardNumber::parse("X1").unwrap(), sealed("x")));
+            row.card = Some((domain::CardNumber::parse("X1").unwrap(), encrypted("x")));
         }),
         // Card verifiers are encrypted in the entry, so the server supplies their digest.
         named(|part| part.verifiers = domain::Digest::ZERO),

@@ -12,7 +12,7 @@ use domain::directory::change_request::Act;
 use domain::directory::notice::forgotten::{BATCH_ACCOUNTS_MAX, BatchCollector, NoticeBatch};
 use domain::directory::notice::{self, Kind, Notice, NoticeId};
 use domain::primitives::encoding;
-use domain::schedule::session::Reply;
+use domain::removal::Reply;
 use domain::{Command, Rejection, Row, State};
 
 /// The outbox's notices, as account, address and kind.
@@ -102,7 +102,7 @@ fn every_credential_change_atomically_queues_a_notification_email_s28() {
     assert_eq!(mailed(&mut world), [notice_for("AD1", Kind::CardRevoked)]);
     let act = Act::RegisterCard {
         number: domain::CardNumber::parse("CARD-NEW").unwrap(),
-        password: sealed("new"),
+        password: encrypted("new"),
     };
     world.apply_change("AD1", act);
     assert_eq!(
@@ -334,13 +334,16 @@ fn account_holders_are_emailed_about_their_branch_changes_that_rollover_discarde
     );
     // A repeated rollover sends no more notices (I8).
     main.roll_over(evidence, replies);
-    assert_eq!(main.state.plan(&session("S2")).unwrap().telling(), None);
+    assert_eq!(
+        main.state.plan(&session("S2")).unwrap().notifications(),
+        None
+    );
     assert_eq!(waiting(&main).len(), 2);
 }
 
 /// The next batch of discarded changes that the leader would propose, from the branch's records.
 fn next_part(main: &World, rows: &[audit::Row], accounts_max: usize) -> Option<NoticeBatch> {
-    let progress = main.state.plan(&session("S2")).unwrap().telling()?;
+    let progress = main.state.plan(&session("S2")).unwrap().notifications()?;
     let mut collector = BatchCollector::new(progress, accounts_max);
     rows.iter().for_each(|row| collector.add(row));
     let (changes, last) = collector.finish();
@@ -352,7 +355,7 @@ fn next_part(main: &World, rows: &[audit::Row], accounts_max: usize) -> Option<N
 }
 
 fn notify_discarded(part: &NoticeBatch) -> Command {
-    Command::Notice(notice::Command::TellForgotten(part.clone()))
+    Command::Notice(notice::Command::NotifyDiscarded(part.clone()))
 }
 
 /// Submits all batches, with up to `accounts_max` accounts each. Returns the number of batches.

@@ -94,7 +94,7 @@ fn email(address: &str) -> Act {
 fn card(number: &str) -> Act {
     Act::RegisterCard {
         number: domain::CardNumber::parse(number).unwrap(),
-        password: sealed("new"),
+        password: encrypted("new"),
     }
 }
 

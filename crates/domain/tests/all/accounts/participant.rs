@@ -12,7 +12,8 @@ use domain::directory::account;
 use domain::directory::account::{Class, Imported, Status};
 use domain::directory::change_request::Act;
 use domain::directory::participant::{self, Participant, ParticipantChange};
-use domain::schedule::session::{AccessTarget, Command as Plan, Reply};
+use domain::removal::{AccessTarget, Reply};
+use domain::schedule::session::Command as Plan;
 use domain::state::ERASED_PER_ENTRY;
 use domain::{Actor, Answer, Carry, Command, Outcome, ParticipantId, Rejection, State};
 

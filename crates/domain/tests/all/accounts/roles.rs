@@ -11,7 +11,8 @@ use domain::directory::account::import::{Row, Terms, part_digest, roles_digest};
 use domain::directory::account::{self, Class, Imported};
 use domain::directory::change_request::{self, Act, Decision, NewGrant, batch_step_up};
 use domain::directory::notice;
-use domain::schedule::session::{self as plan, Reply};
+use domain::removal::Reply;
+use domain::schedule::session::{self as plan};
 use domain::sso::application::Settings;
 use domain::sso::role::Role;
 use domain::{ChangeRequestId, Command, Digest, Outcome, Rejection};
@@ -380,7 +381,7 @@ fn access_report_gives_each_role_of_a_batch_its_own_maker() {
         email: None,
         card: Some((
             domain::CardNumber::parse("CARD-AD3").unwrap(),
-            sealed("friday"),
+            encrypted("friday"),
         )),
         roles: BTreeSet::new(),
         transfer: None,

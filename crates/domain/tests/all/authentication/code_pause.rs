@@ -185,7 +185,7 @@ fn new_password_after_a_reset_waits_for_the_end_of_the_pause() {
         Command::Initiation(initiation::Command::Confirm {
             procedure,
             proof: code_at(at),
-            password: Some(sealed("second")),
+            password: Some(encrypted("second")),
         })
     };
     assert_eq!(world.rejected(&front(), confirm(BEGINS)), PAUSED);

@@ -65,7 +65,7 @@ fn a_requested_code_confirms_only_the_address_that_it_was_mailed_to() {
         procedure,
         token,
         act: change::Act::ConfirmEmail(email.unwrap().since),
-        code: Some(sealed("code")),
+        code: Some(encrypted("code")),
         nonce: [2; 16],
     };
     world.done(&front(), Command::Change(begin));

@@ -44,7 +44,7 @@ fn begin(world: &mut World, who: &str, code_matched: bool, second: SecondProof) 
         code_matched,
         second,
         setting: SetUpTarget::Channel(NewChannel::Authenticator {
-            seed: sealed("seed"),
+            seed: encrypted("seed"),
         }),
     });
     world.submit(&front(), command).result
@@ -166,7 +166,7 @@ fn begin_reset(world: &mut World, who: &str, second: SecondProof) -> (ProcedureI
         code_matched: true,
         second,
         setting: SetUpTarget::Password {
-            code: Some(sealed("of the channel")),
+            code: Some(encrypted("of the channel")),
         },
     });
     (procedure, world.submit(&front(), command).result)
@@ -177,7 +177,7 @@ fn confirm(world: &mut World, procedure: ProcedureId) -> ApplyResult {
     let command = Command::Initiation(Initiate::Confirm {
         procedure,
         proof: CodeProof::Mailed { matched: true },
-        password: Some(sealed("second")),
+        password: Some(encrypted("second")),
     });
     world.submit(&front(), command).result
 }
@@ -399,7 +399,7 @@ fn changing_the_otp_channel_needs_a_completed_step_up_s19() {
             step_up,
             verdict,
             channel: NewChannel::Authenticator {
-                seed: sealed("new"),
+                seed: encrypted("new"),
             },
             reason: Reason::Routine,
         })
@@ -536,7 +536,7 @@ fn initiation_in_progress_cannot_complete_after_the_otp_credentials_are_revoked(
     let confirm = Command::Initiation(Initiate::Confirm {
         procedure,
         proof: CodeProof::Step(Some(domain::auth::totp::step(world.now))),
-        password: Some(sealed("stale")),
+        password: Some(encrypted("stale")),
     });
     assert_eq!(world.rejected(&front(), confirm), Rejection::ProcedureEnded);
 }

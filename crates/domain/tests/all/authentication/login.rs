@@ -369,7 +369,7 @@ fn resending_a_code_does_not_reveal_whether_the_password_was_correct_s23() {
         let login = login_of(&world.log.last().unwrap().1);
         (0..4)
             .map(|_| {
-                let code = Some(sealed("code"));
+                let code = Some(encrypted("code"));
                 let command = domain::auth::login::Command::Resend { login, code };
                 let outcome = world.submit(&front(), domain::Command::Login(command));
                 matches!(outcome.result, ApplyResult::Done(_))
@@ -487,7 +487,7 @@ fn password_rehash_changes_only_the_stored_hash_and_keeps_tokens_valid_s21() {
     let done = world.rehash("AU1", Method::Smartcard, right, "rehashed");
     assert_eq!(done.result, ApplyResult::Done(Answer::Nothing));
     let mut expected = before;
-    expected.card.as_mut().unwrap().password.verifier = sealed("rehashed");
+    expected.card.as_mut().unwrap().password.verifier = encrypted("rehashed");
     assert_eq!(world.state.account(&id("AU1")), Some(&expected));
     // A rehash is not a password change: tokens stay valid, and the audit records no change.
     assert!(world.state.tokens().get(&token, world.now).is_some());

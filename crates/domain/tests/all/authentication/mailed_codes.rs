@@ -70,7 +70,7 @@ fn code_is_mailed_only_after_a_correct_password() {
         assert!(!sends_code(&begun), "{option:?} {password}");
         let resend = Command::Login(login::Command::Resend {
             login,
-            code: Some(sealed("another")),
+            code: Some(encrypted("another")),
         });
         let resent = world.submit(&front(), resend);
         assert!(!sends_code(&resent), "{option:?} {password}");
@@ -103,7 +103,7 @@ fn number_of_emailed_codes_per_account_is_limited_per_hour() {
         procedure: ProcedureId(world.next_id()),
         token,
         act: change::Act::ReplaceChannel,
-        code: Some(sealed("step-up")),
+        code: Some(encrypted("step-up")),
         nonce: [2; 16],
     });
     world.done(&front(), step_up);
@@ -127,7 +127,7 @@ fn user_can_request_a_new_emailed_code_in_the_same_login_after_the_first_expires
     assert_eq!(world.end_login(login, MAILED, 1).result, REJECTED);
     let resend = Command::Login(login::Command::Resend {
         login,
-        code: Some(sealed("another")),
+        code: Some(encrypted("another")),
     });
     world.done(&front(), resend);
     // The server checked the previous code, which is no longer valid.
@@ -165,7 +165,7 @@ fn emailed_codes_for_step_up_and_for_changing_the_otp_channel_expire_s10() {
         procedure,
         token,
         act: change::Act::ReplaceChannel,
-        code: Some(sealed("step-up")),
+        code: Some(encrypted("step-up")),
         nonce: [2; 16],
     });
     world.done(&front(), begin);
@@ -196,7 +196,7 @@ fn emailed_codes_for_step_up_and_for_changing_the_otp_channel_expire_s10() {
         step_up: procedure,
         verdict: Verdict::Right { version },
         channel: NewChannel::Email {
-            code: sealed("proof"),
+            code: encrypted("proof"),
         },
         reason: change::Reason::Routine,
     });
@@ -284,7 +284,7 @@ fn otp_channel_locked_by_wrong_codes_works_again_only_after_it_is_set_up_again_s
         code_matched: true,
         second: SecondProof::CurrentPassword(world.verdict("AU1", Method::Otp, "first")),
         setting: SetUpTarget::Channel(NewChannel::Authenticator {
-            seed: sealed("another seed"),
+            seed: encrypted("another seed"),
         }),
     };
     world.done(&front(), Command::Initiation(begin));

@@ -69,7 +69,7 @@ fn front_end_registered_only_for_users_cannot_initiate_an_administrator_r50() {
         code_matched: true,
         second: SecondProof::CardPassword(right),
         setting: SetUpTarget::Channel(NewChannel::Authenticator {
-            seed: sealed("seed"),
+            seed: encrypted("seed"),
         }),
     });
     let refused = ApplyResult::FailedAttempt(Answer::CredentialsRejected);

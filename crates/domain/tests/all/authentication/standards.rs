@@ -17,7 +17,7 @@ const REJECTED: ApplyResult = ApplyResult::FailedAttempt(Answer::CredentialsReje
 fn resend(world: &mut World, login: LoginId) -> ApplyResult {
     let command = Command::Login(login::Command::Resend {
         login,
-        code: Some(sealed("another code")),
+        code: Some(encrypted("another code")),
     });
     world.submit(&front(), command).result
 }

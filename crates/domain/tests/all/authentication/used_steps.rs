@@ -172,8 +172,13 @@ fn carried_steps_are_outside_the_account_digest_survive_a_snapshot_and_expire() 
     start_next(&mut main, &evidence);
     let digests = main.state.digests();
     assert_eq!(digests.account, accounts, "I4");
-    let sealed = main.state.plan(&session("S2")).unwrap().sealed.clone();
-    assert_eq!(sealed.unwrap().evidence.unwrap().used_steps, None);
+    let final_record = main
+        .state
+        .plan(&session("S2"))
+        .unwrap()
+        .final_record
+        .clone();
+    assert_eq!(final_record.unwrap().evidence.unwrap().used_steps, None);
     let others = main.state.rows().filter(|row| !is_used_step(row));
     let without = State::from_rows(others).unwrap().digests();
     assert_ne!(without.full, digests.full);

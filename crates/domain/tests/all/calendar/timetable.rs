@@ -167,7 +167,7 @@ fn session_at_a_centre_that_has_no_nodes_cannot_be_approved_or_opened() {
         let centre = name("east");
         assert_eq!(refused, Rejection::CentreWithoutNodes { centre });
     }
-    assert_eq!(world.state.header().fence, None);
+    assert_eq!(world.state.header().paused_for, None);
     assert_eq!(world.state.digests().account, before);
 }
 

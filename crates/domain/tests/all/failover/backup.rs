@@ -198,11 +198,17 @@ fn restoring_a_backup_taken_during_a_drill_abandons_the_drill_and_resumes_the_ma
     world.open_session_2(SATURDAY_2000.plus(MINUTE));
     let _branch = world.branch();
     let (state, applied) = restored(&mut world, SATURDAY_2300);
-    assert_eq!(state.header().fence, None);
+    assert_eq!(state.header().paused_for, None);
     assert_eq!(state.header().current, None);
     let plan = state.plan(&session("S2")).unwrap();
     assert_eq!(plan.phase, Phase::Abandoned);
-    let why = plan.sealed.as_ref().unwrap().gap_accepted.clone().unwrap();
+    let why = plan
+        .final_record
+        .as_ref()
+        .unwrap()
+        .gap_accepted
+        .clone()
+        .unwrap();
     assert!(why.contains("backup"), "{why}");
     let row = applied
         .audit

@@ -165,7 +165,7 @@ fn promotion_moves_the_primary_invalidates_tokens_and_abandons_the_branch() {
     assert_eq!(header.epoch, 2);
     assert!(header.generation > generation);
     assert!(header.totp_floor > floor);
-    assert!(header.fence.is_none());
+    assert!(header.paused_for.is_none());
     assert_eq!(state.plan(&session("S2")).unwrap().phase, Phase::Abandoned);
     assert_eq!(state.promotion_order(), Some(&order));
     assert_eq!(header.line_since, world.now);
@@ -384,7 +384,7 @@ fn new_promotion_supersedes_an_earlier_one_only_if_that_one_can_no_longer_reach_
     let terms_for = |voters: &[(u64, u8)]| Terms {
         voters: voters
             .iter()
-            .map(|(id, seal)| (NodeId(*id), FreezeId([*seal; 16])))
+            .map(|(id, freeze)| (NodeId(*id), FreezeId([*freeze; 16])))
             .collect(),
         ..terms(&world)
     };

@@ -75,19 +75,19 @@ fn after_promotion_must_repeat_items_of_the_abandoned_branch_put_accounts_on_hol
         floor < header.totp_floor,
         "a code used at 22:11 must not work again"
     );
-    let sealed = plan(&main).sealed.unwrap();
+    let final_record = plan(&main).final_record.unwrap();
     let recorded = Evidence {
         used_steps: None,
         logouts: None,
         ..evidence.clone()
     };
-    assert_eq!(sealed.evidence, Some(recorded));
+    assert_eq!(final_record.evidence, Some(recorded));
     assert_eq!(
-        sealed.gap_accepted.as_deref(),
+        final_record.gap_accepted.as_deref(),
         Some("dropped by a promotion")
     );
     let item = evidence.must_repeat.first().unwrap().sequence;
-    assert!(sealed.held.contains(&item));
+    assert!(final_record.held.contains(&item));
     assert_eq!(plan(&main).phase, Phase::Abandoned);
     assert!(!plan(&main).awaits_evidence_of_dropped(&main.state));
     // Both account holders are notified, at the addresses stored on the main line.

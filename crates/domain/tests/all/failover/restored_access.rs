@@ -4,7 +4,7 @@
 use super::backup::take_backup;
 use crate::operators::approval::{operator_holder, register, registered, retire as retire_caller};
 use crate::operators::keys::{
-    announce, founded, proof, put_to_use, reseal, retire, use_key, waiting,
+    announce, founded, proof, put_to_use, reencrypt, retire, use_key, waiting,
 };
 use crate::world::*;
 use domain::access::keys::{Purpose, Stage};
@@ -13,8 +13,7 @@ use domain::apply::outcome::Result as ApplyResult;
 use domain::apply::rules::{V6, V7};
 use domain::audit::Kind;
 use domain::auth::portal::Portal;
-use domain::removal::{self, ItemCollector, key, ledger};
-use domain::schedule::session::MustRepeat;
+use domain::removal::{self, ItemCollector, MustRepeat, key, ledger};
 use domain::sso::signing_key::{self, SigningKey};
 use domain::topology::backup::{self, Backup, Restored};
 use domain::topology::cluster::{self, BackEnd, KeyPin, KeyProof};
@@ -159,9 +158,12 @@ fn stages(world: &World) -> Vec<(u32, Stage)> {
     world.state.keys().map(|key| (key.id, key.stage)).collect()
 }
 
-fn reseal_all(world: &mut World, key: u32) {
+fn reencrypt_all(world: &mut World, key: u32) {
     let values = waiting(&world.state, key);
-    assert!(matches!(reseal(world, key, values), ApplyResult::Done(_)));
+    assert!(matches!(
+        reencrypt(world, key, values),
+        ApplyResult::Done(_)
+    ));
 }
 
 /// The keys 3 and 4 replace 1 and 2, which are retired. So is 5, which was never used.
@@ -169,7 +171,7 @@ fn rotate(old: &mut World) {
     put_to_use(old, 3, Purpose::Seal);
     put_to_use(old, 4, Purpose::Digest);
     assert_eq!(announce(old, 5, Purpose::Seal), DONE);
-    reseal_all(old, 3);
+    reencrypt_all(old, 3);
     old.at(old.now.plus(25 * HOUR));
     for key in [1, 2, 5] {
         assert_eq!(retire(old, key), DONE);
@@ -209,7 +211,7 @@ fn restore_replaces_retired_keys_before_its_first_login() {
     assert_eq!(signer.map(|key| key.id), Some(7));
 
     assert_eq!(use_key(&mut world, 1), refused(1));
-    reseal_all(&mut world, 6);
+    reencrypt_all(&mut world, 6);
     repeat_all(&mut world, history);
     assert_eq!(stages(&world)[0], (1, Retired));
     assert_eq!(world.state.holds().count(), 0);

@@ -30,7 +30,7 @@ fn busy() -> World {
             option: LandingOption::OtpOnline,
             address,
             verdict,
-            code: Some(sealed("code")),
+            code: Some(encrypted("code")),
             nonce: [1; 16],
         }),
     );

@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 
 use crate::world::*;
-use domain::access::keys::{self, CheckpointKey, Purpose, Resealed, SecretLocation, Stage};
+use domain::access::keys::{self, CheckpointKey, Purpose, Reencrypted, SecretLocation, Stage};
 use domain::apply::outcome::Result as ApplyResult;
 use domain::auth::factor::Method;
 use domain::directory::change_request::Act;
 use domain::topology::cluster::{self, KeyProof};
-use domain::{Actor, Answer, Command, Digest, NodeId, Rejection, Sealed, State, UnixMs};
+use domain::{Actor, Answer, Ciphertext, Command, Digest, NodeId, Rejection, State, UnixMs};
 
 pub(crate) fn proof(id: u32, purpose: Purpose) -> KeyProof {
     let public = match purpose {
@@ -78,27 +78,27 @@ pub(crate) fn put_to_use(world: &mut World, key: u32, purpose: Purpose) {
 }
 
 /// The same value, re-encrypted with another key as the leader would do it.
-fn re_encrypted(place: SecretLocation, sealed: &Sealed, key: u32) -> Resealed {
-    Resealed {
+fn re_encrypted(place: SecretLocation, ciphertext: &Ciphertext, key: u32) -> Reencrypted {
+    Reencrypted {
         place,
-        was: sealed.digest(),
-        sealed: Sealed {
+        was: ciphertext.digest(),
+        ciphertext: Ciphertext {
             key,
             nonce: [9; 12],
-            bytes: sealed.bytes.clone(),
+            bytes: ciphertext.bytes.clone(),
         },
     }
 }
 
-pub(crate) fn waiting(state: &State, key: u32) -> Vec<Resealed> {
-    let waiting = state.to_reseal(key);
+pub(crate) fn waiting(state: &State, key: u32) -> Vec<Reencrypted> {
+    let waiting = state.to_reencrypt(key);
     waiting
-        .map(|(place, sealed)| re_encrypted(place, sealed, key))
+        .map(|(place, ciphertext)| re_encrypted(place, ciphertext, key))
         .collect()
 }
 
-pub(crate) fn reseal(world: &mut World, key: u32, values: Vec<Resealed>) -> ApplyResult {
-    let command = Command::Keys(keys::Command::Reseal { key, values });
+pub(crate) fn reencrypt(world: &mut World, key: u32, values: Vec<Reencrypted>) -> ApplyResult {
+    let command = Command::Keys(keys::Command::Reencrypt { key, values });
     world.submit(&node(), command).result
 }
 
@@ -224,13 +224,13 @@ fn full() -> World {
     let ann = operator("ann");
     let card = Act::RegisterCard {
         number: domain::CardNumber::parse("CARD-NEW").unwrap(),
-        password: sealed("friday"),
+        password: encrypted("friday"),
     };
     world.make(&ann, None, "AD1", card);
     let issue = domain::directory::account::Command::IssueActivationCode {
         account: id("AD2"),
         token: None,
-        code: sealed("half"),
+        code: encrypted("half"),
     };
     world.done(&operator("dan"), Command::Account(issue));
     world.request_activation("BU3");
@@ -260,7 +260,11 @@ fn re_encryption_finds_every_encrypted_value_in_the_state() {
         .map(|row| format!("{row:?}"))
         .map(|text| text.matches("nonce: [").count())
         .sum::<usize>();
-    let found: Vec<SecretLocation> = world.state.to_reseal(99).map(|(place, _)| place).collect();
+    let found: Vec<SecretLocation> = world
+        .state
+        .to_reencrypt(99)
+        .map(|(place, _)| place)
+        .collect();
     assert_eq!(found.len() + plain_nonces, encoded, "{found:?}");
     let kinds =
         |wanted: fn(&SecretLocation) -> bool| found.iter().filter(|place| wanted(place)).count();
@@ -288,14 +292,15 @@ fn s39_re_encryption_moves_every_secret_to_the_new_key_without_changing_its_plai
     let count = u32::try_from(values.len()).unwrap();
     assert!(count > 10);
     let plain = |state: &State| -> Vec<Vec<u8>> {
-        let all = state.to_reseal(99);
-        all.map(|(_, sealed)| sealed.bytes.clone()).collect()
+        let all = state.to_reencrypt(99);
+        all.map(|(_, ciphertext)| ciphertext.bytes.clone())
+            .collect()
     };
     let before = plain(&world.state);
-    let result = reseal(&mut world, 3, values);
-    assert_eq!(result, ApplyResult::Done(Answer::Resealed { count }));
+    let result = reencrypt(&mut world, 3, values);
+    assert_eq!(result, ApplyResult::Done(Answer::Reencrypted { count }));
     assert_eq!(world.state.values_encrypted_by(1), 0);
-    assert_eq!(world.state.to_reseal(3).count(), 0);
+    assert_eq!(world.state.to_reencrypt(3).count(), 0);
     assert_eq!(plain(&world.state), before);
     // No factor has changed, so no notice is sent.
     assert_eq!(world.state.outbox().len(), notices);
@@ -315,7 +320,7 @@ fn s39_re_encryption_moves_every_secret_to_the_new_key_without_changing_its_plai
     // A state that is restored from its rows agrees.
     let again = State::from_rows(world.state.rows()).unwrap();
     assert_eq!(again.digests(), world.state.digests());
-    assert_eq!(again.to_reseal(3).count(), 0);
+    assert_eq!(again.to_reencrypt(3).count(), 0);
 }
 
 #[test]
@@ -351,20 +356,20 @@ fn re_encryption_skips_values_that_changed_after_they_were_read() {
         "{changed:?}"
     );
     let before = world.state.digests().account;
-    let result = reseal(&mut world, 3, vec![value.clone()]);
-    assert_eq!(result, ApplyResult::Done(Answer::Resealed { count: 0 }));
+    let result = reencrypt(&mut world, 3, vec![value.clone()]);
+    assert_eq!(result, ApplyResult::Done(Answer::Reencrypted { count: 0 }));
     assert_eq!(world.state.digests().account, before);
     // A value is also rejected if it is encrypted with a key other than the current one.
     let mut other = value.clone();
-    other.sealed.key = 1;
-    let refused = reseal(&mut world, 3, vec![other.clone()]);
+    other.ciphertext.key = 1;
+    let refused = reencrypt(&mut world, 3, vec![other.clone()]);
     assert_eq!(refused, ApplyResult::Rejected(Rejection::ChangedSince));
-    let refused = reseal(&mut world, 1, vec![other]);
+    let refused = reencrypt(&mut world, 1, vec![other]);
     assert_eq!(refused, ApplyResult::Rejected(Rejection::ChangedSince));
-    let many = vec![value.clone(); keys::RESEALED_MAX + 1];
-    let refused = reseal(&mut world, 3, many);
+    let many = vec![value.clone(); keys::REENCRYPTED_MAX + 1];
+    let refused = reencrypt(&mut world, 3, many);
     assert_eq!(refused, ApplyResult::Rejected(Rejection::TooMany));
-    let command = keys::Command::Reseal {
+    let command = keys::Command::Reencrypt {
         key: 3,
         values: vec![value.clone()],
     };
@@ -392,7 +397,7 @@ fn encryption_key_can_be_retired_only_when_no_stored_value_uses_it() {
     while let Some(last) = all.pop() {
         let mut world = world.clone();
         let place = last.place.clone();
-        reseal(&mut world, 3, all.clone());
+        reencrypt(&mut world, 3, all.clone());
         assert_ne!(
             retire(&mut world, 1),
             ApplyResult::Done(Answer::Nothing),
@@ -403,17 +408,17 @@ fn encryption_key_can_be_retired_only_when_no_stored_value_uses_it() {
         }
     }
     let all = waiting(&world.state, 3);
-    reseal(&mut world, 3, all);
+    reencrypt(&mut world, 3, all);
     // A node that has not seen the rotation yet encrypts with the old key. That is accepted.
     let late = domain::directory::account::Command::IssueActivationCode {
         account: id("BD1"),
         token: None,
-        code: sealed("half"),
+        code: encrypted("half"),
     };
     world.done(&operator("dan"), Command::Account(late.clone()));
     assert_eq!(retire(&mut world, 1), in_use(1, 1));
     let all = waiting(&world.state, 3);
-    reseal(&mut world, 3, all);
+    reencrypt(&mut world, 3, all);
     assert_eq!(retire(&mut world, 1), ApplyResult::Done(Answer::Nothing));
     assert_eq!(stage(&world, 1), Stage::Retired);
     // After retirement, values under the old key are rejected: no node could decrypt them.
@@ -449,7 +454,7 @@ fn deleted_account_keeps_no_encrypted_credentials() {
     assert!(
         !world
             .state
-            .to_reseal(99)
+            .to_reencrypt(99)
             .any(|(place, _)| belongs_to_deleted(&place))
     );
 }
@@ -501,7 +506,7 @@ fn i10_key_rotation_during_a_drill_affects_only_the_main_line() {
     world.open_session_2(SATURDAY_2000.plus(MINUTE));
     let mut without = world.clone();
     let mut branch = world.branch();
-    let genesis = branch.state.to_reseal(99).count();
+    let genesis = branch.state.to_reencrypt(99).count();
     // A key rotation while the branch is open affects only the main line.
     put_to_use(&mut world, 3, Purpose::Seal);
     put_to_use(&mut without, 3, Purpose::Seal);
@@ -510,11 +515,11 @@ fn i10_key_rotation_during_a_drill_affects_only_the_main_line() {
         let values = waiting(&main.state, 3);
         let count = u32::try_from(values.len()).unwrap();
         assert_eq!(
-            reseal(main, 3, values),
-            ApplyResult::Done(Answer::Resealed { count })
+            reencrypt(main, 3, values),
+            ApplyResult::Done(Answer::Reencrypted { count })
         );
     }
-    assert_eq!(branch.state.to_reseal(99).count(), genesis);
+    assert_eq!(branch.state.to_reencrypt(99).count(), genesis);
     // The old key cannot be retired while the branch is open: its values still use that key.
     let session = ApplyResult::Rejected(Rejection::BranchOpen {
         session: session("S2"),

@@ -10,9 +10,9 @@ use domain::directory::account::{self, Class, Imported};
 use domain::directory::change_request::Act;
 use domain::removal::hold::{self, Credential};
 use domain::removal::mirror::{self, MainLineFollower};
-use domain::removal::{self, ItemCollector, Removal, ledger};
+use domain::removal::{self, ItemCollector, MustRepeat, Removal, ledger};
 use domain::schedule::session::unplanned::BoundaryOutcome;
-use domain::schedule::session::{self as plan, MustRepeat};
+use domain::schedule::session::{self as plan};
 use domain::{Command, Rejection};
 
 use crate::accounts::access_history::report;

@@ -66,8 +66,8 @@ fn ready() -> World {
 fn reset(account: &AccountId) -> Command {
     Command::Script(script::Command::ResetCanary {
         account: account.clone(),
-        mailed: sealed("mailed"),
-        issued: sealed("issued"),
+        mailed: encrypted("mailed"),
+        issued: encrypted("issued"),
     })
 }
 
@@ -84,7 +84,7 @@ fn begin_initiation(procedure: ProcedureId, account: &AccountId) -> Command {
         code_matched: true,
         second: initiation::SecondProof::IssuedHalf { matched: true },
         setting: initiation::SetUpTarget::Channel(NewChannel::Authenticator {
-            seed: sealed("seed"),
+            seed: encrypted("seed"),
         }),
     })
 }
@@ -97,7 +97,7 @@ pub(crate) fn initiate(world: &mut World, account: &AccountId) {
     let confirm = Command::Initiation(initiation::Command::Confirm {
         procedure,
         proof: current_code(world),
-        password: Some(sealed("old")),
+        password: Some(encrypted("old")),
     });
     world.done(&script_actor(), confirm);
 }
@@ -106,7 +106,7 @@ pub(crate) fn initiate(world: &mut World, account: &AccountId) {
 pub(crate) fn verdict(world: &World, password: &str) -> Verdict {
     let stored = world.state.account(&first()).unwrap();
     let stored = stored.password(Method::Otp).unwrap();
-    match stored.verifier == sealed(password) {
+    match stored.verifier == encrypted(password) {
         true => Verdict::Right {
             version: stored.version,
         },
@@ -156,7 +156,7 @@ fn change_password(token: TokenId, verdict: Verdict) -> Command {
     Command::Change(change::Command::Password {
         token,
         verdict,
-        password: sealed("new"),
+        password: encrypted("new"),
         reason: change::Reason::Routine,
         kept: None,
     })
@@ -339,7 +339,7 @@ fn drill_script_cannot_use_real_accounts_and_a_front_end_cannot_use_canaries() {
         begin_login(login, Subject::Unknown(Digest::ZERO), Verdict::Wrong),
         Command::Initiation(initiation::Command::Request {
             subject: world.subject("AU3"),
-            code: Some(sealed("code")),
+            code: Some(encrypted("code")),
             nonce: [1; 16],
         }),
     ] {
@@ -366,14 +366,14 @@ fn drill_script_cannot_use_real_accounts_and_a_front_end_cannot_use_canaries() {
             "friday",
         )),
         setting: initiation::SetUpTarget::Channel(NewChannel::Authenticator {
-            seed: sealed("seed"),
+            seed: encrypted("seed"),
         }),
     });
     world.done(&front(), begin);
     let hijack = Command::Initiation(initiation::Command::Confirm {
         procedure,
         proof: current_code(&world),
-        password: Some(sealed("the script's")),
+        password: Some(encrypted("the script's")),
     });
     assert_eq!(refusal(&mut world, hijack), Rejection::ProcedureEnded);
 

@@ -7,7 +7,8 @@ use domain::apply::outcome::Result as ApplyResult;
 use domain::auth::change::Reason;
 use domain::auth::portal::LandingOption;
 use domain::auth::totp;
-use domain::schedule::session::{Act, Command as Plan, Phase, Reply};
+use domain::removal::Reply;
+use domain::schedule::session::{Act, Command as Plan, Phase};
 use domain::{Actor, Answer, Command, Digest, NodeId, Rejection};
 
 fn open() -> Command {

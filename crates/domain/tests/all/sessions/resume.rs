@@ -11,10 +11,11 @@ use domain::apply::rules::{V4, V5};
 use domain::auth::totp;
 use domain::auth::used_steps::paused_until;
 use domain::drill::records;
+use domain::removal::AccessTarget;
 use domain::schedule::calendar::due_session;
 use domain::schedule::session::resume::{DEFERRAL_MS, OPENING_GRACE_MS, overdue};
 use domain::schedule::session::unplanned::BoundaryOutcome;
-use domain::schedule::session::{AccessTarget, Act, Command as Step, Ending, Fencing, Phase, Plan};
+use domain::schedule::session::{Act, Command as Step, Ending, Fencing, Phase, Plan};
 use domain::{Command, NodeId, Rejection, UnixMs};
 
 const MONDAY: &str = "day-2023-06-12";
@@ -329,9 +330,9 @@ fn forced_resume_needs_two_approvals_of_its_own_fencing_and_pauses_codes_s34() {
         assert_eq!(refused, Rejection::NotApproved { have: 0, need: 2 });
         let by_node = main.rejected(&node(), resume(other));
         assert_eq!(by_node, Rejection::NotAllowed);
-        assert_eq!(main.state.header().fence, Some(session("S2")));
+        assert_eq!(main.state.header().paused_for, Some(session("S2")));
         force(&mut main, fencing);
-        assert_eq!(main.state.header().fence, None);
+        assert_eq!(main.state.header().paused_for, None);
         assert_eq!(plan(&main).ending(), Some(Ending::Forced(fencing)));
         assert!(plan(&main).awaits_evidence(&main.state));
         assert!(paused_until(&main.state, main.now).is_some());

@@ -7,7 +7,8 @@ use domain::apply::outcome::Result as ApplyResult;
 use domain::audit::RepeatReason;
 use domain::auth::change::Reason;
 use domain::auth::portal::LandingOption;
-use domain::schedule::session::{Act, Command as Plan, Phase, Reply};
+use domain::removal::Reply;
+use domain::schedule::session::{Act, Command as Plan, Phase};
 use domain::{Command, Rejection};
 
 #[test]
@@ -58,8 +59,13 @@ fn rollover_needs_every_must_repeat_item_repeated_or_waived() {
     let answered = main.roll_over(evidence, replies);
     assert!(matches!(answered.result, ApplyResult::Done(_)));
     assert!(!main.state.account(&id("AU2")).unwrap().active());
-    let sealed = main.state.plan(&session("S2")).unwrap().sealed.clone();
-    assert_eq!(sealed.unwrap().replies.len(), 2);
+    let final_record = main
+        .state
+        .plan(&session("S2"))
+        .unwrap()
+        .final_record
+        .clone();
+    assert_eq!(final_record.unwrap().replies.len(), 2);
 }
 
 #[test]
@@ -238,7 +244,7 @@ fn must_repeat_items_of_an_abandoned_branch_still_become_holds_if_they_arrive_la
     );
     let plan = main.state.plan(&session("S2")).unwrap();
     assert_eq!(plan.phase, Phase::Abandoned);
-    assert!(plan.sealed.as_ref().unwrap().evidence.is_some());
+    assert!(plan.final_record.as_ref().unwrap().evidence.is_some());
     assert_eq!(main.state.holds().count(), 1);
 }
 

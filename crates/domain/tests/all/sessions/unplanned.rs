@@ -79,7 +79,7 @@ fn i1_branch_opened_without_the_primary_starts_from_the_current_main_line_state(
     branch.done(&node(), begin(&order));
     let header = branch.state.header();
     assert_eq!(header.line, branch.line);
-    assert_eq!((&header.fence, &header.current), (&None, &None));
+    assert_eq!((&header.paused_for, &header.current), (&None, &None));
     assert!(header.generation > generation);
     assert!(
         branch
@@ -150,7 +150,7 @@ fn session_opened_without_the_primary_is_later_recorded_once_and_rolled_over_i4_
     );
     main.done(&node(), adopt(&order, BoundaryOutcome::OnMainLine));
     assert_eq!(phase(&main), Phase::Open);
-    assert_eq!(main.state.header().fence, Some(session("S2")), "R18");
+    assert_eq!(main.state.header().paused_for, Some(session("S2")), "R18");
     assert_eq!(
         main.rejected(&node(), adopt(&order, BoundaryOutcome::OnMainLine)),
         Rejection::AlreadySo
@@ -178,7 +178,7 @@ fn session_opened_without_the_primary_is_later_recorded_once_and_rolled_over_i4_
     let replies = waive(&evidence);
     main.roll_over(evidence, replies);
     assert_eq!(phase(&main), Phase::RolledOver);
-    assert_eq!(main.state.header().fence, None);
+    assert_eq!(main.state.header().paused_for, None);
     assert_eq!(main.state.digests().account, accounts, "I4");
     assert!(main.state.accounts().all(Account::active));
     main.start("day-2023-06-12", MONDAY_0800);
@@ -195,7 +195,7 @@ fn learning_of_a_branch_opened_while_cut_off_does_not_interrupt_the_session_at_t
     main.done(&node(), adopt(&order, BoundaryOutcome::OnMainLine));
     let header = main.state.header();
     assert_eq!(
-        (&header.fence, &header.current),
+        (&header.paused_for, &header.current),
         (&None, &Some(session("S3")))
     );
     assert_eq!(main.state.unplanned().count(), 1);
@@ -242,7 +242,7 @@ fn branch_opened_without_the_primary_overrides_an_unconfirmed_opening_by_the_pri
     main.done(&node(), adopt(&order, BoundaryOutcome::OnMainLine));
     let plan = main.state.plan(&session("S2")).unwrap();
     assert_eq!(plan.boundary.unwrap().digest, Some(order.genesis));
-    assert_eq!(main.state.header().fence, Some(session("S2")));
+    assert_eq!(main.state.header().paused_for, Some(session("S2")));
     let late = Command::Session(Plan::ConfirmOpen {
         session: session("S2"),
         digest,

@@ -32,7 +32,7 @@ fn initiate(world: &mut World, card: Verdict) -> Outcome {
             SecondProof::CardSignature(Some(card))
         }),
         setting: SetUpTarget::Channel(NewChannel::Authenticator {
-            seed: sealed("seed"),
+            seed: encrypted("seed"),
         }),
     };
     world.submit(&front(), Command::Initiation(begin))
@@ -133,7 +133,7 @@ fn card_rejection_reason_is_not_audited_until_the_cluster_upgrades_from_rules_ve
         class: domain::directory::account::Class::User,
         title: "Ida".to_owned(),
         email: None,
-        card: Some(("ida@bank".parse().unwrap(), sealed("friday"))),
+        card: Some(("ida@bank".parse().unwrap(), encrypted("friday"))),
         roles: Default::default(),
         leaves_on: None,
         transfer: None,
@@ -144,7 +144,7 @@ fn card_rejection_reason_is_not_audited_until_the_cluster_upgrades_from_rules_ve
 #[test]
 fn card_registered_by_its_user_principal_name_can_log_in() {
     let mut world = World::in_session_1();
-    let (number, password) = ("Ida@Bank.example".parse().unwrap(), sealed("monday"));
+    let (number, password) = ("Ida@Bank.example".parse().unwrap(), encrypted("monday"));
     world.apply_change("AU3", Act::RegisterCard { number, password });
     assert!(issued(&world.login_with(
         "AU3",

@@ -8,7 +8,7 @@ use domain::apply::outcome::Result as ApplyResult;
 use domain::auth::login::Proof;
 use domain::auth::portal::LandingOption;
 use domain::auth::revocation::{BRANCH_BYTES_MAX, LISTS_MAX, LISTS_MAX_V1, List, Serial};
-use domain::schedule::session::Reply;
+use domain::removal::Reply;
 use domain::topology::cluster;
 use domain::{Answer, Command, Outcome, Rejection};
 

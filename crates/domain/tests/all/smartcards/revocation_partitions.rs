@@ -13,7 +13,7 @@ use domain::auth::revocation::{
     REVOKED_MAX, REVOKED_MAX_V1, ReasonSet, Serial,
 };
 use domain::primitives::encoding;
-use domain::schedule::session::Reply;
+use domain::removal::Reply;
 use domain::{Command, Digest, Rejection, UnixMs};
 
 fn command(list: &List) -> Command {

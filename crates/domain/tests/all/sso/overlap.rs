@@ -1,6 +1,6 @@
 //! A client's replaced secret during its overlap.
 
-use domain::schedule::session::Reply;
+use domain::removal::Reply;
 
 use super::*;
 

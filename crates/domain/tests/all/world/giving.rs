@@ -11,7 +11,7 @@ use domain::directory::change_request;
 use domain::directory::participant::Participant;
 use domain::{Actor, ChangeRequestId, Command, Digest, Outcome};
 
-use super::{World, front, id, operator, sealed};
+use super::{World, encrypted, front, id, operator};
 
 /// The fixed digest of password verifiers that all test imports use.
 pub fn verifiers() -> Digest {
@@ -160,7 +160,7 @@ impl World {
         let command = account::Command::IssueActivationCode {
             account: id(who),
             token,
-            code: sealed("half"),
+            code: encrypted("half"),
         };
         self.submit(by, Command::Account(command))
     }

@@ -9,7 +9,7 @@ use domain::auth::portal::LandingOption;
 use domain::auth::token::TokenId;
 use domain::{AccountId, Actor, Command, Digest, LoginId, Outcome, ProcedureId};
 
-use super::{MINUTE, World, front, id, issued, sealed};
+use super::{MINUTE, World, encrypted, front, id, issued};
 
 impl World {
     /// Begins a login with this password. The second factor is still to be verified.
@@ -27,7 +27,7 @@ impl World {
             option,
             address,
             verdict: self.verdict(who, option.method(), password),
-            code: Some(sealed("code")),
+            code: Some(encrypted("code")),
             nonce: [1; 16],
         });
         (login, self.submit(&front(), command))
@@ -111,7 +111,7 @@ impl World {
             step_up: held.procedure.unwrap(),
             verdict: self.verdict(held.account.as_str(), Method::Otp, "first"),
             channel: NewChannel::Authenticator {
-                seed: sealed(&format!("seed {procedure}")),
+                seed: encrypted(&format!("seed {procedure}")),
             },
             reason: Reason::Routine,
         };

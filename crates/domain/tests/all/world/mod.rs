@@ -28,12 +28,13 @@ use domain::auth::token::TokenId;
 use domain::auth::used_steps;
 use domain::directory::account::{Class, Imported};
 use domain::directory::participant::Participant;
+use domain::removal::Reply;
 use domain::schedule::calendar::{Calendar, Timetable};
-use domain::schedule::session::{self, Evidence, Reply};
+use domain::schedule::session::{self, Evidence};
 use domain::topology::cluster::{self, Centre, FrontEnd, KeyPin, Node, Operator};
 use domain::{
-    AccountId, Actor, Answer, Applied, Command, Digest, Envelope, LineId, LogId, NodeId, Outcome,
-    Rejection, Sealed, State, UnixMs, apply, line,
+    AccountId, Actor, Answer, Applied, Ciphertext, Command, Digest, Envelope, LineId, LogId,
+    NodeId, Outcome, Rejection, State, UnixMs, apply, line,
 };
 
 use crate::removed_access::effect;
@@ -87,8 +88,8 @@ pub fn id(text: &str) -> AccountId {
 pub fn session(text: &str) -> domain::SessionId {
     domain::SessionId::parse(text).unwrap()
 }
-pub fn sealed(plaintext: &str) -> Sealed {
-    Sealed {
+pub fn encrypted(plaintext: &str) -> Ciphertext {
+    Ciphertext {
         key: 1,
         nonce: [7; 12],
         bytes: plaintext.as_bytes().to_vec(),
@@ -220,7 +221,7 @@ impl World {
                     card: card.then(|| {
                         (
                             domain::CardNumber::parse(&format!("CARD-{name}")).unwrap(),
-                            sealed("friday"),
+                            encrypted("friday"),
                         )
                     }),
                     roles: Default::default(),

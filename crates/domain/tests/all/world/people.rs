@@ -12,7 +12,7 @@ use domain::directory::participant::{self, ParticipantChange};
 use domain::directory::{account, change_request};
 use domain::{Actor, ChangeRequestId, Command, Digest, Outcome, ParticipantId};
 
-use super::{World, front, id, operator, sealed};
+use super::{World, encrypted, front, id, operator};
 
 impl World {
     pub fn subject(&self, who: &str) -> Subject {
@@ -24,7 +24,7 @@ impl World {
         self.state
             .account(&id(who))
             .and_then(|account| account.password(method))
-            .filter(|known| known.verifier.bytes == sealed(password).bytes)
+            .filter(|known| known.verifier.bytes == encrypted(password).bytes)
             .map_or(Verdict::Wrong, |known| Verdict::Right {
                 version: known.version,
             })
@@ -42,7 +42,7 @@ impl World {
                 option,
                 address: None,
                 verdict,
-                code: Some(sealed("code")),
+                code: Some(encrypted("code")),
                 nonce: [1; 16],
             }),
         )
@@ -56,7 +56,7 @@ impl World {
                 account: id(who),
                 method,
                 verdict,
-                verifier: sealed(to),
+                verifier: encrypted(to),
             }),
         )
     }
@@ -121,7 +121,7 @@ impl World {
     pub fn request_activation_at(&mut self, front_end: &Actor, who: &str) -> Outcome {
         let command = initiation::Command::Request {
             subject: self.subject(who),
-            code: Some(sealed("activation")),
+            code: Some(encrypted("activation")),
             nonce: [5; 16],
         };
         self.submit(front_end, Command::Initiation(command))
@@ -134,11 +134,11 @@ impl World {
         let procedure = domain::ProcedureId(self.next_id());
         let channel = if by_mail {
             NewChannel::Email {
-                code: sealed("proof"),
+                code: encrypted("proof"),
             }
         } else {
             NewChannel::Authenticator {
-                seed: sealed(&format!("seed {procedure}")),
+                seed: encrypted(&format!("seed {procedure}")),
             }
         };
         let has_card = self
@@ -181,7 +181,7 @@ impl World {
             Command::Initiation(initiation::Command::Confirm {
                 procedure,
                 proof,
-                password: Some(sealed(password)),
+                password: Some(encrypted(password)),
             }),
         )
     }
@@ -250,7 +250,7 @@ impl World {
             Command::Change(change::Command::Password {
                 token,
                 verdict,
-                password: sealed(new),
+                password: encrypted(new),
                 reason,
                 kept: None,
             }),
@@ -269,7 +269,7 @@ impl World {
                 procedure: step_up,
                 token,
                 act: Act::ReplaceChannel,
-                code: Some(sealed("step-up")),
+                code: Some(encrypted("step-up")),
                 nonce: [2; 16],
             }),
         );
@@ -292,7 +292,7 @@ impl World {
                 step_up,
                 verdict,
                 channel: NewChannel::Authenticator {
-                    seed: sealed(&format!("seed {procedure}")),
+                    seed: encrypted(&format!("seed {procedure}")),
                 },
                 reason,
             }),

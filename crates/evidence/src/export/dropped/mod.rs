@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 
 use domain::audit::Head;
+use domain::removal::MustRepeat;
 use domain::removal::ledger::{self, Cause};
-use domain::schedule::session::MustRepeat;
 use domain::{ClusterId, Digest, State, UnixMs};
 
 pub use self::reader::TrailReader;

@@ -9,8 +9,8 @@ use credential::keys::keyring::Keyring;
 use domain::State;
 use domain::access::keys::Stage;
 use domain::audit::{Kind, Row, Verdict};
+use domain::removal::MustRepeat;
 use domain::removal::ledger::Cause;
-use domain::schedule::session::MustRepeat;
 
 use super::chain::ChainForest;
 use super::feed::FeedParser;

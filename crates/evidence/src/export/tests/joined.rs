@@ -6,8 +6,7 @@ use std::ops::Range;
 use domain::State;
 use domain::audit::RepeatReason;
 use domain::removal::ledger::Cause;
-use domain::removal::{Removal, RemovedAccess};
-use domain::schedule::session::AccessTarget;
+use domain::removal::{AccessTarget, Removal, RemovedAccess};
 
 use super::*;
 use crate::export::dropped::{DroppedRemovals, KnownChain, TrailReader};

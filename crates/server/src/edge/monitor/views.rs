@@ -209,13 +209,13 @@ pub(crate) async fn refresh(edge: &Edge) {
 /// Returns the stored record of the session for which the main line is paused. That session is open
 /// at the secondary, or awaits its rollover.
 pub(crate) fn current_branch_plan(state: &State) -> Option<&Plan> {
-    state.plan(state.header().fence.as_ref()?)
+    state.plan(state.header().paused_for.as_ref()?)
 }
 
 /// All registered nodes, the primary's first.
 pub(crate) fn nodes(edge: &Edge) -> Vec<NodeView> {
     let centres = edge.node().centres();
-    let canaries = edge.node().monitor().canaries();
+    let lags = edge.node().monitor().lags();
     let state = edge.node().main().state();
     centres
         .all()
@@ -228,7 +228,7 @@ pub(crate) fn nodes(edge: &Edge) -> Vec<NodeView> {
             let mut stalls = edge.progress().stalls(&node_view);
             stalls.retain(|lag| !is_shadow(&state, &lag.line));
             NodeView {
-                canary_age_ms: canaries.get(&node.id).map(ms),
+                canary_age_ms: lags.get(&node.id).map(ms),
                 stalls,
                 ..node_view
             }

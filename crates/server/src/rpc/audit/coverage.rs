@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use consensus::cluster::audit::{SealedTrail, StoredTrail, TrailCatalog};
+use consensus::cluster::audit::{FinalisedTrail, StoredTrail, TrailCatalog};
 use consensus::storage::audit::MainHistory;
 use consensus::storage::layout;
 use domain::UnixMs;
@@ -152,11 +152,11 @@ pub(super) async fn gaps(
     let running = running.filter(|branch| layout::line_name(&branch.reference()) == name);
     let applied =
         running.map(|at| at.initial_audit_head().sequence..at.state().header().audit.sequence);
-    let sealed = catalog.sealed();
-    let sealed = sealed
+    let finalised = catalog.finalised();
+    let finalised = finalised
         .iter()
         .find(|trail| layout::line_name(&trail.line) == name);
-    let expected = sealed.map(SealedTrail::rows).or(applied);
+    let expected = finalised.map(FinalisedTrail::rows).or(applied);
     let stored = catalog.stored(&name).await.map_err(unavailable)?;
     Ok(stored_gaps(edge, &stored, expected, line).await)
 }
@@ -217,9 +217,12 @@ pub(super) async fn list_trails(
         gaps: main_gaps(edge, &history),
         gap_accepted: false,
     }];
-    let sealed = catalog.sealed();
+    let finalised = catalog.finalised();
     let mut stored = catalog.finished().await.map_err(unavailable)?;
-    for name in sealed.iter().map(|sealed| layout::line_name(&sealed.line)) {
+    for name in finalised
+        .iter()
+        .map(|finalised| layout::line_name(&finalised.line))
+    {
         if stored.iter().all(|stored| stored.name != name) {
             stored.push(catalog.stored(&name).await.map_err(unavailable)?);
         }
@@ -227,17 +230,17 @@ pub(super) async fn list_trails(
     for stored in stored {
         let session = layout::branch_session(&stored.name);
         let line = session.map_or_else(|| stored.name.clone(), |id| id.to_string());
-        let mut sealed = sealed.iter();
-        let sealed = sealed.find(|trail| layout::line_name(&trail.line) == stored.name);
+        let mut finalised = finalised.iter();
+        let finalised = finalised.find(|trail| layout::line_name(&trail.line) == stored.name);
         // A branch that was lost while running has no closing row on any node, so report no gap for
         // it. Callers compare the nodes' counts instead.
-        let gaps = match sealed.is_some() || stored.damage.is_some() {
-            true => stored_gaps(edge, &stored, sealed.map(SealedTrail::rows), &line).await,
+        let gaps = match finalised.is_some() || stored.damage.is_some() {
+            true => stored_gaps(edge, &stored, finalised.map(FinalisedTrail::rows), &line).await,
             false => Vec::new(),
         };
         trails.push(wire::AuditTrail {
             event_count: stored.count(),
-            gap_accepted: sealed.is_some_and(|sealed| sealed.gap_accepted),
+            gap_accepted: finalised.is_some_and(|finalised| finalised.gap_accepted),
             name: stored.name,
             line,
             gaps,

@@ -10,9 +10,8 @@ use consensus::cluster::audit::TrailCatalog;
 use consensus::storage::audit::Selector;
 use domain::audit::Row;
 use domain::audit::help_desk::firm_view;
-use domain::removal::Removal;
 use domain::removal::ledger::{self, Cause, Item};
-use domain::schedule::session::{AccessTarget, Reply};
+use domain::removal::{AccessTarget, Removal, Reply};
 use domain::{ParticipantId, SessionId, State, UnixMs};
 use proto::audit::v1::{self as wire, ChangeFate};
 
@@ -91,7 +90,7 @@ pub(super) fn histories(state: &State) -> Vec<(SessionId, (Cause, UnixMs))> {
     let stored = stored.map(|one| (one.id.clone(), (one.cause, one.at)));
     let plans = state
         .plans()
-        .filter(|plan| plan.shadow.is_none() && plan.sealed.is_some());
+        .filter(|plan| plan.shadow.is_none() && plan.final_record.is_some());
     let plans = plans.map(|plan| (plan.session.id.clone(), (Cause::Branch, plan.session.opens)));
     let mut all = Vec::from_iter(stored.chain(plans).collect::<BTreeMap<_, _>>());
     all.sort_by_key(|(_, (_, at))| Reverse(*at));
@@ -238,7 +237,7 @@ impl ChangePage<'_> {
         let record = self
             .state
             .plan(self.id)
-            .and_then(|plan| plan.sealed.as_ref());
+            .and_then(|plan| plan.final_record.as_ref());
         let reply = record.and_then(|record| record.replies.get(&row.sequence));
         match reply.is_some() || record.is_some_and(|record| record.held.contains(&row.sequence)) {
             true => fate(reply),

@@ -193,11 +193,11 @@ pub(super) fn branch(edge: &Edge, state: &State, session: &SessionId) -> Option<
         );
     };
     let boundary = plan.boundary?;
-    let sealed = plan
-        .sealed
+    let recorded = plan
+        .final_record
         .as_ref()
-        .and_then(|sealed| sealed.evidence.as_ref());
-    let genesis = sealed
+        .and_then(|record| record.evidence.as_ref());
+    let genesis = recorded
         .map(|evidence| evidence.genesis)
         .or(boundary.digest)
         .or_else(|| edge.node().branches().verified_at(session, boundary.at))?;

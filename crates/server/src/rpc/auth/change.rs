@@ -256,7 +256,7 @@ pub(super) async fn begin_step_up(
     })
 }
 
-fn encrypted_code(procedure: &Procedure) -> Option<&domain::Sealed> {
+fn encrypted_code(procedure: &Procedure) -> Option<&domain::Ciphertext> {
     match &procedure.kind {
         Kind::StepUp { code, .. } => code.as_ref(),
         Kind::SetUp { .. } | Kind::Replacement { .. } => None,

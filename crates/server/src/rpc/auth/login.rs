@@ -25,7 +25,7 @@ use domain::auth::portal::{LandingOption, OptionId, SINGLE_SIGN_ON_OPTIONS};
 use domain::primitives::id::{FrontEndId, LoginId};
 use domain::schedule::session::shadow;
 use domain::sso::access;
-use domain::{AccountId, Answer, LogId, Rejection, Sealed, State, UnixMs};
+use domain::{AccountId, Answer, Ciphertext, LogId, Rejection, State, UnixMs};
 use proto::auth::v1 as auth;
 use proto::auth::v1::verify_factor_request::Factor;
 
@@ -97,7 +97,7 @@ impl LoginLines {
         edge: &Edge,
         (call, key): (&CallHead, Key),
         (id, binding_id): (LoginId, &AccountId),
-        step: impl Fn(Sealed) -> Command,
+        step: impl Fn(Ciphertext) -> Command,
     ) -> Result<UnixMs, Refusal> {
         // A code is generated and encrypted for every user id, but stored only if it is to be
         // mailed.
@@ -234,7 +234,7 @@ pub(super) async fn begin(edge: &Edge, call: Begin) -> Result<auth::BeginLoginRe
         verified.inspect_err(|why| edge.throttle().refund_if_busy(&call, address, why))?;
     let login = LoginId(edge.derive_bytes("login id", &key));
     let nonce = edge.derive_bytes("login nonce", &key);
-    let step = |code: Sealed| Command::Begin {
+    let step = |code: Ciphertext| Command::Begin {
         login,
         subject: claimed.subject.clone(),
         option,
@@ -327,7 +327,7 @@ pub(super) async fn resend(edge: &Edge, call: Resend) -> Result<auth::ResendCode
         .unwrap_or_else(|| factor::binding_id(None));
     let is_person = found.is_some_and(|login| needs_main_line(&call, login));
     let lines = LoginLines::read(edge, (line, state), is_person).await?;
-    let step = |code: Sealed| Command::Resend {
+    let step = |code: Ciphertext| Command::Resend {
         login,
         code: Some(code),
     };

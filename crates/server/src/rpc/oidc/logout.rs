@@ -97,7 +97,7 @@ pub(super) async fn check(
     let view = router.view(&line).await;
     // A stale or paused line may lack a login that is live.
     let is_certain =
-        view.consistency == ReadConsistency::Confirmed && view.state.header().fence.is_none();
+        view.consistency == ReadConsistency::Confirmed && view.state.header().paused_for.is_none();
     let (served, veto) = ((line, view.state), MainLineVeto::default());
     let provider = Provider::new(edge, front_end, &body.origin, served, veto);
     let mut request = LogoutRequest::default();

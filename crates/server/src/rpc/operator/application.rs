@@ -3,7 +3,7 @@
 use credential::jose::opaque;
 use domain::access::approval::{Act, PendingApproval};
 use domain::access::keys::Purpose;
-use domain::schedule::session::AccessTarget;
+use domain::removal::AccessTarget;
 use domain::sso::application::Application;
 use domain::sso::exception::ClientException;
 use domain::sso::{Command, logout, signing_key};

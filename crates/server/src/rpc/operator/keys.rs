@@ -123,7 +123,7 @@ async fn list(
     let counted = tokio::task::spawn_blocking(move || {
         let waiting = state
             .key_in_use(Purpose::Seal)
-            .map_or(0, |key| state.to_reseal(key.id).count());
+            .map_or(0, |key| state.to_reencrypt(key.id).count());
         let nodes = state.key_holders().into_iter();
         operator::ListKeysResponse {
             node_keys: nodes.map(|node| node_key_message(&state, node)).collect(),

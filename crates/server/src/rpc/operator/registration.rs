@@ -7,7 +7,7 @@ use domain::access::registration::{
 };
 use domain::auth::portal::Portal;
 use domain::primitives::id::{BackEndId, FrontEndId, OperatorId, ScriptId};
-use domain::schedule::session::AccessTarget;
+use domain::removal::AccessTarget;
 use domain::topology::cluster::KeyPin;
 use domain::{Answer, Rejection, State};
 use proto::operator::v1 as operator;

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use domain::access::approval::Act;
 use domain::access::script::{Command, Grant, STANDING, ScriptOperation, Terms};
 use domain::primitives::id::{ParticipantId, ScriptId, SessionId};
-use domain::schedule::session::AccessTarget;
+use domain::removal::AccessTarget;
 use domain::{Digest, State, UnixMs};
 use proto::operator::v1 as operator;
 

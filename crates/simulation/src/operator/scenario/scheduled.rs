@@ -338,8 +338,8 @@ impl ScheduledDrill {
             // operator.
             Phase::Abandoned => {
                 let is_forced = matches!(plan.ending(), Some(Ending::Forced(_)));
-                let sealed = plan.sealed.as_ref();
-                let has_evidence = sealed.is_some_and(|sealed| sealed.evidence.is_some());
+                let final_record = plan.final_record.as_ref();
+                let has_evidence = final_record.is_some_and(|record| record.evidence.is_some());
                 has_evidence || !(is_forced && self.has_served)
             }
         };

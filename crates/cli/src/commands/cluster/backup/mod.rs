@@ -292,7 +292,10 @@ fn verify(flags: &Verify, output: Output) -> Result<(), Failure> {
     let mut document = document(&opened.backup);
     if let Some(fields) = document.as_object_mut() {
         fields.insert("verified".to_owned(), serde_json::json!("content"));
-        fields.insert("sealed_values".to_owned(), serde_json::json!(opened.sealed));
+        fields.insert(
+            "sealed_values".to_owned(),
+            serde_json::json!(opened.secret_count),
+        );
     }
     output.data(&document, || {
         format!(
@@ -302,7 +305,7 @@ fn verify(flags: &Verify, output: Output) -> Result<(), Failure> {
             text(&opened.backup),
             opened.backup.keys.first().copied().unwrap_or_default(),
             opened.backup.accounts,
-            opened.sealed,
+            opened.secret_count,
         )
     })
 }

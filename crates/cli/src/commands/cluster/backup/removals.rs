@@ -7,8 +7,7 @@ use credential::keys::keyring::Keyring;
 use domain::access::registration::{CallerId, OPERATORS_MIN, restore};
 use domain::audit::RepeatReason;
 use domain::removal::ledger::{self, Cause, ITEMS_MAX};
-use domain::removal::{Removal, hold};
-use domain::schedule::session::{AccessTarget, MustRepeat};
+use domain::removal::{AccessTarget, MustRepeat, Removal, hold};
 use domain::{OperatorId, State};
 use evidence::export::dropped::{
     DroppedRemovals, KnownChain, TrailError, TrailReader, unsettled_branches,

@@ -76,7 +76,7 @@ fn evidence(found: &AssessPromotionResponse) -> String {
     ];
     let mut table = Table::new(&heads);
     for node in &found.nodes {
-        let sealed = match node.problem.as_str() {
+        let frozen = match node.problem.as_str() {
             "" => "yes".to_owned(),
             problem => {
                 // The row names the node.
@@ -86,7 +86,7 @@ fn evidence(found: &AssessPromotionResponse) -> String {
         };
         table.row([
             node.node_id.to_string(),
-            sealed,
+            frozen,
             entry(node.last_log_id.as_ref()),
             entry(node.applied_log_id.as_ref()),
             wire::local(node.clock_time.as_ref()),
@@ -395,8 +395,8 @@ async fn undo_freeze(
     found: &AssessPromotionResponse,
 ) -> Result<String, Failure> {
     let answer = read_response(unfreeze(node, &flags.reason).await)?;
-    let sealed = found.nodes.iter().filter(|node| node.problem.is_empty());
-    let left: Vec<u64> = sealed
+    let frozen = found.nodes.iter().filter(|node| node.problem.is_empty());
+    let left: Vec<u64> = frozen
         .map(|node| node.node_id)
         .filter(|node| !answer.node_ids.contains(node))
         .collect();

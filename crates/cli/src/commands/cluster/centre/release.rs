@@ -46,10 +46,10 @@ async fn would_release(flags: &Release, output: Output) -> Result<(), Failure> {
         let status = tokio::time::timeout(connection.timeout, node.status());
         (node.node(), status.await)
     });
-    let (mut sealed, mut silent) = (Vec::new(), Vec::new());
+    let (mut frozen, mut silent) = (Vec::new(), Vec::new());
     for (node, status) in join_all(calls).await {
         match status {
-            Ok(Ok(status)) if status.sealed_epoch > 0 => sealed.push(node),
+            Ok(Ok(status)) if status.sealed_epoch > 0 => frozen.push(node),
             Ok(Ok(_)) => {}
             Ok(Err(failure)) => {
                 output.note(&format!("node {node}: {}", failure.what));
@@ -58,9 +58,9 @@ async fn would_release(flags: &Release, output: Output) -> Result<(), Failure> {
             Err(_) => silent.push(node),
         }
     }
-    let document = serde_json::json!({ "sealed": sealed, "not_asked": silent });
+    let document = serde_json::json!({ "sealed": frozen, "not_asked": silent });
     output.data(&document, || {
-        let found = match sealed.as_slice() {
+        let found = match frozen.as_slice() {
             [] => "no node is frozen".to_owned(),
             nodes => format!("would unfreeze node {}", listed(nodes)),
         };

@@ -16,9 +16,9 @@ use crate::render::refusal::malformed;
 pub fn read(terms: &PromotionTerms) -> Result<Terms, Failure> {
     let invalid = || malformed("promotion terms");
     let boundary = terms.boundary.ok_or_else(invalid)?;
-    let voters = terms.voters.iter().map(|(node, seal)| {
-        let seal = seal.parse().map_err(|_| invalid())?;
-        Ok((NodeId(*node), seal))
+    let voters = terms.voters.iter().map(|(node, freeze)| {
+        let freeze = freeze.parse().map_err(|_| invalid())?;
+        Ok((NodeId(*node), freeze))
     });
     Ok(Terms {
         centre: terms.centre.parse().map_err(|_| invalid())?,

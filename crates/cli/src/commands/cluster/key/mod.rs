@@ -236,22 +236,22 @@ async fn retire(flags: &Retire, output: Output) -> Result<(), Failure> {
 }
 
 async fn reseal(flags: &Reseal, output: Output) -> Result<(), Failure> {
-    let (mut waiting, mut sealed) = (0, 0);
+    let (mut waiting, mut total) = (0, 0);
     let mut poller = Poller::new(flags.within, POLL_INTERVAL);
     while poller.tick().await {
         let answer = fetch_keys(&flags.connection).await?;
         waiting = answer.waiting_count;
-        sealed = answer.keys.iter().map(|key| key.sealed_count).sum::<u64>();
-        let done = sealed.saturating_sub(waiting);
+        total = answer.keys.iter().map(|key| key.sealed_count).sum::<u64>();
+        let done = total.saturating_sub(waiting);
         if waiting == 0 || flags.no_wait {
             let document = serde_json::json!({ "sealed_anew": done, "waiting": waiting });
             return output.data(&document, || {
-                format!("{done} of {sealed} values are encrypted with the active key")
+                format!("{done} of {total} values are encrypted with the active key")
             });
         }
-        output.progress(&format!("{done} of {sealed} values"));
+        output.progress(&format!("{done} of {total} values"));
     }
-    let what = format!("timed out: {waiting} of {sealed} values still need re-encryption");
+    let what = format!("timed out: {waiting} of {total} values still need re-encryption");
     Err(Failure::pre_check(what).next("check that the main line has a leader: tidemark status"))
 }
 

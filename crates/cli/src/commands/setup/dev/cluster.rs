@@ -211,7 +211,7 @@ impl DevCluster {
     pub(super) fn due_centre(&self) -> Option<CentreName> {
         let state = self.main_state();
         let primary = &state.primary()?.name;
-        let is_drill = state.header().fence.is_some();
+        let is_drill = state.header().paused_for.is_some();
         let mut centres = self.slots.iter().map(|slot| &slot.centre);
         centres
             .find(|centre| (*centre == primary) != is_drill)
@@ -248,7 +248,7 @@ impl DevCluster {
     /// The line that serves logins, at the node that leads it.
     pub(super) fn leader(&self) -> Option<(NodeId, Line)> {
         let due = self.due_centre()?;
-        let is_drill = self.main_state().header().fence.is_some();
+        let is_drill = self.main_state().header().paused_for.is_some();
         let mut nodes = self.running().filter(|(slot, _)| slot.centre == due);
         nodes.find_map(|(slot, node)| {
             let line = if is_drill {

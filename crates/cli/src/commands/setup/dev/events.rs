@@ -150,7 +150,7 @@ impl<'a> Events<'a> {
         let is_alone = async |cluster: &DevCluster| {
             let state = cluster.main_state();
             !is_primary(&state, centre)
-                && state.header().fence.is_none()
+                && state.header().paused_for.is_none()
                 && (is_degraded(&state) || reinstatement::awaited(&state).is_some())
         };
         let awaited = "the other centre continues alone";
@@ -243,7 +243,7 @@ impl<'a> Events<'a> {
     /// The id of the running drill.
     fn drill(&self) -> Option<String> {
         let state = self.cluster.main_state();
-        state.header().fence.as_ref().map(ToString::to_string)
+        state.header().paused_for.as_ref().map(ToString::to_string)
     }
 
     fn is_lost(&self, centre: &str) -> bool {

@@ -148,7 +148,7 @@ impl DevService {
             "time": utc(self.cluster.time()),
             "primary": state.primary().map(|centre| &centre.name),
             "serving": self.cluster.serving_centre().await,
-            "drill": state.header().fence.is_some(),
+            "drill": state.header().paused_for.is_some(),
             "lost": self.cluster.lost(),
         }))
     }

@@ -1,8 +1,7 @@
 //! Removed access stays removed after a promotion with loss (I13).
 
 use client::rpc;
-use domain::removal::RemovedAccess;
-use domain::schedule::session::AccessTarget;
+use domain::removal::{AccessTarget, RemovedAccess};
 use proto::token::v1::token_service_client::TokenServiceClient;
 use tests::calls::send;
 use tests::cast::{CARD, CHAN, LAU, LEE, NG, TAM, WONG};

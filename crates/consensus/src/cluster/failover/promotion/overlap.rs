@@ -90,7 +90,7 @@ async fn add(node: &Node, member: NodeId, order: &PromotionOrder) -> Result<(), 
         tokio::time::sleep(LEASE_WAIT).await;
     }
     let response = client
-        .deliver_order(member, order, true, Some(report.seal.id))
+        .deliver_order(member, order, true, Some(report.freeze.id))
         .await?;
     response.accepted(member, terms.epoch).map(drop)
 }

@@ -65,7 +65,7 @@ impl Failover {
             FreezeStep::StoreFreeze => {
                 // Do not freeze a node whose line has not begun: it has no state to continue from.
                 self.validation_state(&main).await?;
-                if planted::is(Fault::ReadBeforeSeal) {
+                if planted::is(Fault::ReadBeforeFreeze) {
                     self.tail(&main).await?;
                     tokio::time::sleep(POLL_EVERY).await;
                 }
@@ -160,7 +160,7 @@ impl Failover {
 
     #[crate::boxed]
     async fn unfreeze(&self, mut standing: EpochStanding, id: FreezeId) -> Result<(), Error> {
-        standing.sealed = None;
+        standing.freeze = None;
         self.write_standing(&standing).await?;
         *self.cached_tail() = None;
         let main = self.local.main();

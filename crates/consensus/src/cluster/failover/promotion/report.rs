@@ -14,13 +14,13 @@ use crate::replication::Line;
 /// Builds the report from a frozen node's replayed log.
 pub(super) fn from_log(
     node: NodeId,
-    seal: Freeze,
+    freeze: Freeze,
     main: &Line,
     tail: &ReplayedLog,
 ) -> FreezeReport {
     FreezeReport {
         node,
-        seal,
+        freeze,
         last: tail.last,
         applied: tail.applied,
         nodes: centre_members(&tail.state, node),

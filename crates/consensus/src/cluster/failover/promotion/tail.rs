@@ -111,7 +111,7 @@ impl Failover {
     /// epoch's first entry since it restarted.
     pub(super) async fn validation_state(&self, main: &Line) -> Result<Arc<State>, Error> {
         let epoch = main.reference().epoch;
-        let freeze = self.standing().sealed;
+        let freeze = self.standing().freeze;
         if freeze.is_some_and(|freeze| freeze.epoch > epoch) {
             return Ok(Arc::new(self.tail(main).await?.state));
         }

@@ -189,7 +189,7 @@ fn stored_sessions(node: &Node) -> Vec<SessionId> {
 }
 
 fn end_not_protected(error: line::Error) -> Error {
-    Error::Branch(format!(
+    Error::TooFewNodes(format!(
         "keeping the branch: its end may not be replicated to the secondary yet: {error}"
     ))
 }
@@ -202,9 +202,9 @@ async fn is_mail_done(node: &Node, plan: &Plan) -> Result<bool, Error> {
     let session = &plan.session.id;
     let running = node.branch_of(session);
     let is_closed = plan
-        .sealed
+        .final_record
         .as_ref()
-        .is_some_and(|sealed| sealed.evidence.is_some());
+        .is_some_and(|record| record.evidence.is_some());
     if let Some(state) = running.as_ref().map(Line::state)
         && state.outbox().is_empty()
         // An empty outbox is not enough: a lagging or restarted branch may not have applied the

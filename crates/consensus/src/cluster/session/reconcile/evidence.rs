@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use domain::apply::planted::{self, Fault};
-use domain::removal::{self, ItemCollector};
-use domain::schedule::session::{Evidence, MustRepeat, Phase, Plan};
+use domain::removal::{self, ItemCollector, MustRepeat};
+use domain::schedule::session::{Evidence, Phase, Plan};
 use domain::{LineRef, NodeId, SessionId};
 use futures::future::join_all;
 use proto::peer::v1 as peer;
@@ -73,9 +73,9 @@ impl EvidenceCollector {
     #[crate::boxed]
     pub async fn gather(&self, session: &SessionId) -> Result<GatheredEvidence, Error> {
         let state = self.local.main().state();
-        let plan = state
-            .plan(session)
-            .ok_or_else(|| Error::Branch(format!("session {session} was not opened")))?;
+        let plan = state.plan(session).ok_or_else(|| {
+            Error::EvidenceUnavailable(format!("session {session} was not opened"))
+        })?;
         let evidence = fetch(self, plan).await?;
         Ok(gathered(self, evidence))
     }
@@ -194,7 +194,7 @@ impl EvidenceCollector {
         if voter == self.local.id() {
             return self.branches.refuse_branch(session).await;
         }
-        let failed = |why: &str| Error::Branch(format!("node {voter}: {why}"));
+        let failed = |why: &str| Error::PeerRequest(format!("node {voter}: {why}"));
         let client = self.local.peers().client(voter);
         let mut client = client.ok_or_else(|| failed("the node's address is unknown"))?;
         let request = peer::RefuseBranchRequest {
@@ -318,8 +318,9 @@ fn reports_copy(node: &Node, reporter: NodeId, plan: &Plan) -> bool {
 /// # Errors
 /// When rows are still missing. The branch's log must then be kept, because it can rebuild some.
 pub(super) async fn complete(node: &Node, plan: &Plan) -> Result<(), Error> {
-    let sealed = plan.sealed.as_ref();
-    let Some(evidence) = sealed.and_then(|sealed| sealed.evidence.as_ref()) else {
+    let final_record = plan.final_record.as_ref();
+    let Some(evidence) = final_record.and_then(|final_record| final_record.evidence.as_ref())
+    else {
         return Ok(());
     };
     let branch = node
@@ -383,7 +384,7 @@ async fn fetch(collector: &EvidenceCollector, plan: &Plan) -> Result<Evidence, E
 }
 
 fn no_node_reachable(plan: &Plan) -> Error {
-    Error::Branch(format!("no node of {} is reachable", plan.session.centre))
+    Error::TooFewNodes(format!("no node of {} is reachable", plan.session.centre))
 }
 
 /// The identity of the session's branch. Fails if the main line never recorded its genesis digest.
@@ -392,7 +393,7 @@ fn confirmed(branches: &Branches, plan: &Plan) -> Result<LineRef, Error> {
     let digest = plan.boundary.and_then(|boundary| boundary.digest);
     match digest {
         Some(digest) => Ok(branches.branch_reference(session, digest)),
-        None => Err(Error::Branch(format!(
+        None => Err(Error::TooFewNodes(format!(
             "the branch of {session} is not confirmed: too few of its nodes report having \
              it; restore contact with them, or abandon the session"
         ))),

@@ -81,7 +81,7 @@ async fn hold_removals(
         propose(node, branch, follower.commands(&state, &own, items, false)).await?;
     }
     if let Some(missing) = missing {
-        return Err(Error::Branch(format!(
+        return Err(Error::RecordsMissing(format!(
             "audit record {missing} of the main line is missing here, and will be fetched"
         )));
     }
@@ -123,7 +123,7 @@ async fn propose(node: &Node, branch: &Line, commands: Vec<Command>) -> Result<(
             .await?;
         if !matches!(outcome.result, outcome::Result::Done(_)) {
             let why = outcome_name(&outcome);
-            return Err(Error::Branch(format!(
+            return Err(Error::StepRejected(format!(
                 "the branch did not store the items: {why}"
             )));
         }

@@ -41,7 +41,7 @@ pub(super) async fn renew(node: &Node, grantor: Grantor) -> Result<(), Error> {
 
 async fn request(node: &Node, branch: &Line, grantor: Grantor) -> Result<(), Error> {
     let (main, own) = (node.main(), branch.state());
-    let refused = |why: &str| Error::Branch(format!("cannot renew the lease: {why}"));
+    let refused = |why: &str| Error::LeaseRefused(format!("cannot renew the lease: {why}"));
     let plan = lease::of_branch(&own, &branch.reference().line);
     let plan = plan.ok_or_else(|| refused("the branch has none"))?;
     if lease::standing(&main.state(), plan) == Standing::Released {
@@ -74,7 +74,7 @@ pub(super) async fn end(node: &Node) -> Result<(), Error> {
     if lease.is_ended {
         // Every lease was requested before that entry was committed, and so before this wait.
         tokio::time::sleep(Duration::from_millis(BRANCH_WAIT_MS)).await;
-        if main.state().header().fence.as_ref() != Some(&session) {
+        if main.state().header().paused_for.as_ref() != Some(&session) {
             return Ok(());
         }
         let command = Command::AbandonLost {
@@ -101,7 +101,7 @@ pub(super) async fn end(node: &Node) -> Result<(), Error> {
     };
     let granted_by = Box::pin(granted).await;
     let granted_by =
-        granted_by.map_err(|why| Error::Branch(format!("cannot end the lease: {why}")))?;
+        granted_by.map_err(|why| Error::LeaseRefused(format!("cannot end the lease: {why}")))?;
     tracing::warn!(%session, "the branch is silent; ending its lease, so that the primary can resume");
     let command = Command::EndLease {
         session,

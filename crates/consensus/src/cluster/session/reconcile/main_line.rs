@@ -91,14 +91,14 @@ async fn follow_timetable(
     // A session that was opened without the primary may not have paused the main line. Advance it
     // separately from the timetable.
     for plan in state.unplanned() {
-        if state.header().fence.as_ref() != Some(&plan.session.id)
+        if state.header().paused_for.as_ref() != Some(&plan.session.id)
             && let Err(error) = advance_secondary_session(node, main, plan, state, now).await
         {
             tracing::debug!(session = %plan.session.id, %error, "background step failed; retrying");
         }
     }
-    if let Some(fence) = &state.header().fence {
-        return match state.plan(fence) {
+    if let Some(paused_for) = &state.header().paused_for {
+        return match state.plan(paused_for) {
             Some(plan) => advance_secondary_session(node, main, plan, state, now).await,
             None => Ok(()),
         };
@@ -146,7 +146,7 @@ async fn miss(node: &Node, main: &Line, state: &State, due: &Session) -> Result<
     }
     let refused = node.evidence().collect_refusals(&session).await;
     if !resume::has_promises(state, due, &refused) {
-        return Err(Error::Branch(format!(
+        return Err(Error::TooFewNodes(format!(
             "cannot resume: too few nodes of {} have promised not to open {session}",
             due.centre
         )));
@@ -261,7 +261,7 @@ fn verified(node: &Node, plan: &Plan) -> BTreeMap<Digest, BTreeSet<NodeId>> {
 pub(super) async fn roll_over(node: &Node, main: &Line, session: &SessionId) -> Result<(), Error> {
     let gathered = node.evidence().gather(session).await?;
     if !gathered.in_both_centres {
-        return Err(Error::Branch(format!(
+        return Err(Error::TooFewNodes(format!(
             "cannot roll over {session} yet: too few nodes of the primary have stored the \
              branch's audit records"
         )));
@@ -281,9 +281,9 @@ fn awaits_holds(state: &State, now: UnixMs) -> bool {
     witness::is_unattended(state)
         && awaiting_evidence(state).is_some_and(|plan| {
             let dropped = plan
-                .sealed
+                .final_record
                 .as_ref()
-                .map(|sealed| sealed.at.plus(HOLDS_WAIT_MS));
+                .map(|record| record.at.plus(HOLDS_WAIT_MS));
             plan.awaits_evidence_of_dropped(state) && Some(now) < dropped
         })
 }

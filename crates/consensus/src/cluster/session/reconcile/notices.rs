@@ -33,7 +33,7 @@ pub(super) async fn round(node: &Node) -> Result<(), Error> {
         return Ok(());
     }
     let mut failed = None;
-    for plan in state.plans().filter(|plan| plan.telling().is_some()) {
+    for plan in state.plans().filter(|plan| plan.notifications().is_some()) {
         let (changes, is_last_batch) = match gather(node, plan).await {
             Ok(gathered) => gathered,
             Err(error) if !keeps_searching(node, plan) => {
@@ -58,15 +58,15 @@ fn is_begun(main: &Line, state: &State) -> bool {
 }
 
 fn keeps_searching(node: &Node, plan: &Plan) -> bool {
-    let sealed = plan.sealed.as_ref();
-    sealed.is_some_and(|sealed| node.time().since(sealed.at) < SEARCH_MS_MAX)
+    let final_record = plan.final_record.as_ref();
+    final_record.is_some_and(|record| node.time().since(record.at) < SEARCH_MS_MAX)
 }
 
 /// Collects the next batch of accounts that the branch changed, and whether it is the last.
 async fn gather(node: &Node, plan: &Plan) -> Result<(Changes, bool), Error> {
-    let sealed = plan.sealed.as_ref();
-    let evidence: Option<&Evidence> = sealed.and_then(|sealed| sealed.evidence.as_ref());
-    let (Some(evidence), Some(progress)) = (evidence, plan.telling()) else {
+    let final_record = plan.final_record.as_ref();
+    let evidence: Option<&Evidence> = final_record.and_then(|record| record.evidence.as_ref());
+    let (Some(evidence), Some(progress)) = (evidence, plan.notifications()) else {
         return Ok((Changes::new(), true));
     };
     evidence::complete(node, plan).await?;
@@ -106,11 +106,11 @@ async fn propose_notices(
         };
         let proposal = Proposal::by_node(
             node.id(),
-            Command::Notice(notice::Command::TellForgotten(part)),
+            Command::Notice(notice::Command::NotifyDiscarded(part)),
         );
         if let outcome::Result::Rejected(rejection) = main.propose(proposal).await?.result {
             // Another leader has already proposed this batch of notices, or will propose it.
-            return Err(Error::Branch(format!(
+            return Err(Error::StepRejected(format!(
                 "cannot notify users of discarded changes: {rejection:?}"
             )));
         }

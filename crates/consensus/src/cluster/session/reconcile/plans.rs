@@ -39,7 +39,11 @@ pub(super) fn awaiting_evidence(state: &State) -> Option<Plan> {
     let last = plans.max_by_key(|plan| plan.opened_at)?;
     // If one promotion ended two sessions, take the earlier. Its branch served requests, while the
     // later branch never started.
-    let end = |plan: &Plan| plan.sealed.as_ref().map(|sealed| (sealed.log, sealed.at));
+    let end = |plan: &Plan| {
+        plan.final_record
+            .as_ref()
+            .map(|record| (record.log, record.at))
+    };
     let ended = state
         .plans()
         .filter(|plan| end(plan) == end(last) && plan.awaits_evidence(state));

@@ -21,7 +21,7 @@ pub(crate) async fn step(
     tracing::debug!(line = %line.reference().line, step, result = %propose::outcome_name(&outcome), "proposed a session step");
     match outcome.result {
         // Return an error to delay the retry, because every rejection adds an audit record.
-        outcome::Result::Rejected(rejection) => Err(node::Error::Branch(format!(
+        outcome::Result::Rejected(rejection) => Err(node::Error::StepRejected(format!(
             "the step \"{step}\" was rejected: {rejection:?}"
         ))),
         outcome::Result::Done(_) | outcome::Result::FailedAttempt(_) => Ok(()),

@@ -13,7 +13,7 @@ pub(super) async fn round(node: &Node) -> Result<(), Error> {
     let Some(now) = leading_at(node, &main, &state) else {
         return Ok(());
     };
-    let has_wrong_clocks = state.header().fence.is_some() && {
+    let has_wrong_clocks = state.header().paused_for.is_some() && {
         let reports = state
             .secondary_nodes()
             .filter_map(|id| node.monitor().recent_report(id));
@@ -61,7 +61,7 @@ pub(super) async fn round(node: &Node) -> Result<(), Error> {
                 )
                 .await
             }
-            Err(why) => Err(Error::Branch(format!("cannot skip {session}: {why}"))),
+            Err(why) => Err(Error::StepRejected(format!("cannot skip {session}: {why}"))),
         });
     }
     result

@@ -195,7 +195,7 @@ fn entries_after(shared: &Shared, after: u64, upto: u64) -> Result<BTreeSet<LogI
             .rows(from..end, usize::MAX)
             .map_err(machine::Error::from)?;
         if (rows.len() as u64) < end - from {
-            return Err(Error::Branch(
+            return Err(Error::RecordsMissing(
                 "audit records are missing here, and will be fetched".to_owned(),
             ));
         }

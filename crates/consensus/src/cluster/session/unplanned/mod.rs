@@ -52,7 +52,7 @@ pub(crate) type Promise = paxos::Promise<Order, LogId>;
 pub(crate) use paxos::Ballot;
 
 fn refused(why: impl Into<String>) -> Error {
-    Error::Branch(why.into())
+    Error::OpeningRefused(why.into())
 }
 
 /// Opens a session at the secondary centre by Paxos, while the primary is unreachable.

@@ -139,7 +139,7 @@ fn granting_acts(who: &str) -> Vec<(String, Act)> {
         Act::SetEmail("stranger@example.com".into()),
         Act::RegisterCard {
             number,
-            password: sealed("a stranger's"),
+            password: encrypted("a stranger's"),
         },
         Act::ResetPassword,
         Act::ResetChannel,
@@ -190,7 +190,7 @@ pub(super) fn outsiders_are_rejected(
             account::Command::IssueActivationCode {
                 account: account(),
                 token,
-                code: sealed("x"),
+                code: encrypted("x"),
             },
             account::Command::EndTokens {
                 account: account(),
@@ -298,10 +298,10 @@ pub(super) fn one_code_is_not_enough(
     // Choose the set-up that the account needs, so that only the proof can fail.
     let setting = match account.and_then(account::Account::set_up) {
         Some(SetUp::Password) => SetUpTarget::Password {
-            code: Some(sealed("a stranger's")),
+            code: Some(encrypted("a stranger's")),
         },
         Some(SetUp::Both | SetUp::Channel) | None => SetUpTarget::Channel(NewChannel::Email {
-            code: sealed("a stranger's"),
+            code: encrypted("a stranger's"),
         }),
     };
     let others = CardNumber::parse("CARD-BU1").unwrap();
@@ -328,7 +328,7 @@ pub(super) fn one_code_is_not_enough(
         let issue = account::Command::IssueActivationCode {
             account: id(who),
             token: None,
-            code: sealed("half"),
+            code: encrypted("half"),
         };
         // Dan issues the code because Ann and Ben imported the e-mail addresses.
         copy.submit(&operator("dan"), Command::Account(issue));

@@ -288,7 +288,7 @@ pub(super) fn run_step(
         }
         23 => {
             let code = NewChannel::Email {
-                code: sealed("proof"),
+                code: encrypted("proof"),
             };
             if let Some(procedure) = begin_set_up(world, who, SetUpTarget::Channel(code)) {
                 coverage.note("set-up begun");
@@ -321,7 +321,7 @@ fn run_approved_change(
             let number = format!("CARD-{who}-{}", world.log.len());
             Act::RegisterCard {
                 number: CardNumber::parse(&number).unwrap(),
-                password: sealed(password),
+                password: encrypted(password),
             }
         }
         (14, variant) => {
@@ -407,7 +407,7 @@ pub(super) fn newcomer(who: &str, has_card: bool) -> Imported {
         },
         title: who.to_owned(),
         email: Some(format!("{who}@example.com")),
-        card: has_card.then(|| (CardNumber::parse(&card).unwrap(), sealed(PASSWORDS[0]))),
+        card: has_card.then(|| (CardNumber::parse(&card).unwrap(), encrypted(PASSWORDS[0]))),
         roles: Default::default(),
         leaves_on: None,
         transfer: None,
@@ -491,7 +491,7 @@ pub(super) fn confirm(
     let confirm = Initiate::Confirm {
         procedure,
         proof,
-        password: password.map(sealed),
+        password: password.map(encrypted),
     };
     world.submit(&front(), Command::Initiation(confirm))
 }
@@ -510,10 +510,10 @@ fn complete_set_up(
     let channel = channel.map(|otp| otp.channel.kind());
     let new = match by_mail {
         true => NewChannel::Email {
-            code: sealed("proof"),
+            code: encrypted("proof"),
         },
         false => NewChannel::Authenticator {
-            seed: sealed(&format!("seed {}", world.log.len())),
+            seed: encrypted(&format!("seed {}", world.log.len())),
         },
     };
     let step = CodeProof::Step(Some(domain::auth::totp::step(world.now)));
@@ -521,7 +521,7 @@ fn complete_set_up(
     let shown = if by_mail { mailed } else { step };
     let (setting, proof, password) = match lacks {
         Some(SetUp::Password) => {
-            let code = (channel == Some(ChannelKind::Email)).then(|| sealed("proof"));
+            let code = (channel == Some(ChannelKind::Email)).then(|| encrypted("proof"));
             let setting = SetUpTarget::Password { code };
             (setting, world.code(who), Some(password))
         }

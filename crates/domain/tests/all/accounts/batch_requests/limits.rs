@@ -214,7 +214,7 @@ fn begins_mailed_step_up(world: &mut World, token: Digest, request: ChangeReques
         procedure: domain::ProcedureId(world.next_id()),
         token,
         act: change::Act::ApproveChange(request),
-        code: Some(sealed("code")),
+        code: Some(encrypted("code")),
         nonce: [2; 16],
     });
     fits(world.submit(&front(), begin))

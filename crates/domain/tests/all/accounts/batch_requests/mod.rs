@@ -188,7 +188,7 @@ fn mailed_step_ups_have_their_own_limit_and_leave_the_login_codes() {
                 procedure: domain::ProcedureId(world.next_id()),
                 token,
                 act: change::Act::ReplaceChannel,
-                code: Some(sealed("code")),
+                code: Some(encrypted("code")),
                 nonce: [2; 16],
             });
             matches!(world.submit(&front(), begin).result, ApplyResult::Done(_))

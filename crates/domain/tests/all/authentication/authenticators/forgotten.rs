@@ -35,7 +35,7 @@ fn step(step: Step) -> Command {
 fn request(world: &World, who: &str) -> Command {
     step(Step::Request {
         subject: world.subject(who),
-        code: Some(sealed("half")),
+        code: Some(encrypted("half")),
         nonce: [3; 16],
     })
 }
@@ -96,7 +96,7 @@ fn begin(proof: ResetProof, world: &mut World) -> (ApplyResult, Command) {
         result,
         step(Step::Confirm {
             procedure,
-            password: Some(sealed("new")),
+            password: Some(encrypted("new")),
         }),
     )
 }

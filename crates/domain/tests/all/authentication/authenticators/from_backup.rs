@@ -360,7 +360,12 @@ pub(super) fn newcomer(name: &str, firm: &str, card: Option<&str>) -> Imported {
         class: Class::User,
         title: name.to_owned(),
         email: None,
-        card: card.map(|number| (domain::CardNumber::parse(number).unwrap(), sealed("monday"))),
+        card: card.map(|number| {
+            (
+                domain::CardNumber::parse(number).unwrap(),
+                encrypted("monday"),
+            )
+        }),
         roles: Default::default(),
         leaves_on: None,
         transfer: None,

@@ -18,8 +18,8 @@ const SUB: SubjectId = SubjectId([9; 16]);
 
 fn row(who: &str, details: TransferDetails) -> Imported {
     let transfer = Transfer {
-        verifier: details.has_credentials().then(|| sealed(PASSWORD)),
-        seeds: vec![sealed("seed"); details.apps],
+        verifier: details.has_credentials().then(|| encrypted(PASSWORD)),
+        seeds: vec![encrypted("seed"); details.apps],
         details,
     };
     Imported {

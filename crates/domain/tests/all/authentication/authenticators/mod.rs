@@ -165,12 +165,12 @@ fn right(world: &World, who: &str) -> Verdict {
 }
 
 fn new_app(world: &mut World) -> NewChannel {
-    let seed = sealed(&format!("seed {}", ProcedureId(world.next_id())));
+    let seed = encrypted(&format!("seed {}", ProcedureId(world.next_id())));
     NewChannel::Authenticator { seed }
 }
 
 fn new_mailbox() -> NewChannel {
-    let code = sealed("proof");
+    let code = encrypted("proof");
     NewChannel::Email { code }
 }
 
@@ -288,7 +288,7 @@ fn step_up_command(world: &mut World, token: TokenId, act: Act, proof: StepUpPro
         procedure,
         token,
         act,
-        code: is_mailed.then(|| sealed("step-up")),
+        code: is_mailed.then(|| encrypted("step-up")),
         nonce: [2; 16],
     };
     world.done(&front(), Command::Change(begin));
@@ -459,7 +459,7 @@ fn confirm_set_up(
     Command::Initiation(initiation::Command::ConfirmWith {
         procedure,
         proof,
-        password: password.map(sealed),
+        password: password.map(encrypted),
         additions,
     })
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::*;
 use domain::audit::{Kind, RepeatReason};
 use domain::auth::change::Reason;
-use domain::schedule::session::Reply;
+use domain::removal::Reply;
 
 /// Gives `AU1` a spare of each kind, and recovery codes. Returns the passkey.
 fn equip(world: &mut World) -> (AuthenticatorId, Passkey) {

@@ -143,7 +143,7 @@ fn spare_mailbox_gets_a_code_only_on_request() {
         let (login, begun) = world.open_login(who, OtpOnline, password, None);
         assert!(password != PASSWORD || !is_mailed(begun));
         assert_eq!(world.end_login(login, mailed(), 1).result, WRONG);
-        let code = Some(sealed("code"));
+        let code = Some(encrypted("code"));
         let resend = Command::Login(login::Command::Resend { login, code });
         assert_eq!(is_mailed(world.submit(&front(), resend)), has_code);
         assert_eq!(issued(&world.end_login(login, mailed(), 2)), has_code);
@@ -212,7 +212,7 @@ fn key_rotation_re_encrypts_the_seed_of_every_app() {
     take_notices(&mut world);
     crate::operators::keys::put_to_use(&mut world, 3, Purpose::Seal);
     let values = crate::operators::keys::waiting(&world.state, 3);
-    assert!(is_done(&crate::operators::keys::reseal(
+    assert!(is_done(&crate::operators::keys::reencrypt(
         &mut world, 3, values
     )));
     assert_eq!(seeds(&world), expected);

@@ -33,7 +33,7 @@ fn password_change(world: &mut World, reason: Reason, kept: Option<&[Authenticat
     Command::Change(change::Command::Password {
         token: by_code(world, "AU1"),
         verdict: right(world, "AU1"),
-        password: sealed(PASSWORD),
+        password: encrypted(PASSWORD),
         reason,
         kept: kept.map(<[_]>::to_vec),
     })

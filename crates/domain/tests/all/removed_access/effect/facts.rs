@@ -9,8 +9,7 @@ use domain::auth::migration::{Methods, Migration};
 use domain::auth::portal::Portal;
 use domain::directory::account::{Account, Class};
 use domain::directory::participant::Participant;
-use domain::removal::ledger;
-use domain::schedule::session::{AccessTarget, Reply};
+use domain::removal::{AccessTarget, Reply, ledger};
 use domain::sso::role::Role;
 use domain::{Digest, State, UnixMs};
 

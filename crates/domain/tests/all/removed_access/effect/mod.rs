@@ -11,8 +11,7 @@ use domain::State;
 use domain::audit::access::AccessRecord;
 use domain::audit::{Kind, Row, Verdict};
 use domain::auth::factor::Method;
-use domain::removal::{self, Removal, ledger};
-use domain::schedule::session::AccessTarget;
+use domain::removal::{self, AccessTarget, Removal, ledger};
 use facts::Fact;
 
 /// Larger states are for tests of limits and speed, which a scan for each entry would distort.

@@ -17,9 +17,8 @@ use domain::auth::login::Proof;
 use domain::auth::portal::LandingOption;
 use domain::auth::revocation::List;
 use domain::directory::change_request::Act;
-use domain::schedule::session::{
-    AccessTarget, Command as Plan, Evidence, MUST_REPEAT_MAX, MustRepeat, Reply, is_repeated,
-};
+use domain::removal::{AccessTarget, MustRepeat, Reply};
+use domain::schedule::session::{Command as Plan, Evidence, MUST_REPEAT_MAX, is_repeated};
 use domain::{Command, ParticipantId, Rejection};
 
 const CARD: LandingOption = LandingOption::SmartcardOnlineAndReports;

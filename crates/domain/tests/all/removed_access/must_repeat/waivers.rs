@@ -93,7 +93,12 @@ fn rollover_holds_a_theft_or_a_retirement_until_two_operators_waive_it_i15() {
     let (mut main, evidence, [theft, key, client, _]) = closed(true);
     roll_over_waiving_all(&mut main, &evidence);
     assert_eq!(on_hold(&main), [theft, key, client]);
-    let record = main.state.plan(&session("S2")).unwrap().sealed.clone();
+    let record = main
+        .state
+        .plan(&session("S2"))
+        .unwrap()
+        .final_record
+        .clone();
     let record = record.unwrap();
     assert_eq!(Vec::from_iter(record.held), [theft, key, client]);
     assert_eq!(record.replies.len(), 1);
@@ -168,7 +173,12 @@ fn answer_to_a_supplied_record_does_not_count_for_the_branchs_record_of_that_num
     for mut world in [main, answered] {
         roll_over_waiving_all(&mut world, &evidence);
         assert!(world.state.registered(&ben()).is_none());
-        let record = world.state.plan(&session("S2")).unwrap().sealed.clone();
+        let record = world
+            .state
+            .plan(&session("S2"))
+            .unwrap()
+            .final_record
+            .clone();
         assert!(record.unwrap().held.contains(&key));
     }
 }

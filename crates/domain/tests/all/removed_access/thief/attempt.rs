@@ -12,7 +12,7 @@ use domain::auth::portal::LandingOption::{OtpOnline, SmartcardOnlineAndReports};
 use domain::auth::{factor, token, totp};
 use domain::directory::account::SetUp;
 use domain::sso::application::Application;
-use domain::{ProcedureId, Sealed};
+use domain::{Ciphertext, ProcedureId};
 
 use super::*;
 use crate::operators::approval::{script_actor, script_holder};
@@ -64,7 +64,7 @@ pub(super) fn wiki(state: &State) -> &Application {
 /// The credentials that the line stores, whether they work or not.
 pub(super) fn stored(world: &World) -> Vec<Access> {
     let (account, mut all) = (victim(world), Vec::new());
-    let text = |verifier: &Sealed| String::from_utf8(verifier.bytes.clone()).unwrap();
+    let text = |verifier: &Ciphertext| String::from_utf8(verifier.bytes.clone()).unwrap();
     if let Some(card) = &account.card {
         all.push(Access::Card(card.number.to_string()));
         all.push(Access::Password(
@@ -95,8 +95,8 @@ fn address(world: &World) -> Option<Access> {
     ))
 }
 
-pub(super) fn fresh_secret(world: &mut World) -> Sealed {
-    sealed(&ProcedureId(world.next_id()).to_string())
+pub(super) fn fresh_secret(world: &mut World) -> Ciphertext {
+    encrypted(&ProcedureId(world.next_id()).to_string())
 }
 
 pub(super) fn new_app(world: &mut World) -> (NewChannel, CodeProof) {
@@ -294,7 +294,7 @@ impl Factor {
         let (login, _) = world.open_login(VICTIM, option, password, None);
         // A spare mailbox gets a code only on request.
         if self.is_mailbox() && world.state.login(&login, world.now)?.code.is_none() {
-            let code = Some(sealed("code"));
+            let code = Some(encrypted("code"));
             world.submit(
                 &front(),
                 Command::Login(login::Command::Resend { login, code }),
@@ -307,7 +307,7 @@ impl Factor {
 
     fn step_up(&self, world: &mut World, token: TokenId, act: Act) -> Option<ProcedureId> {
         let procedure = ProcedureId(world.next_id());
-        let code = self.is_mailbox().then(|| sealed("code"));
+        let code = self.is_mailbox().then(|| encrypted("code"));
         let begin = change::Command::BeginStepUp {
             procedure,
             token,
@@ -453,7 +453,7 @@ fn set_up(world: &mut World, proof: &SetUpProof, factor: Option<&Factor>) -> Opt
     };
     let code = factor
         .is_some_and(Factor::is_mailbox)
-        .then(|| sealed("code"));
+        .then(|| encrypted("code"));
     let (setting, proof) = match factor.map(|one| one.proof(world)) {
         Some(Proof::Code(proof)) => (SetUpTarget::Password { code }, FactorProof::Code(proof)),
         Some(Proof::Passkey(proof)) => {
@@ -483,7 +483,7 @@ fn confirm(
     world: &mut World,
     procedure: ProcedureId,
     proof: FactorProof,
-    password: Option<Sealed>,
+    password: Option<Ciphertext>,
 ) -> Option<()> {
     let additions = Additions::default();
     let command = initiation::Command::ConfirmWith {

@@ -468,7 +468,7 @@ fn enrolment(world: &mut World, kind: ChannelKind) -> (NewChannel, FactorProof) 
         ChannelKind::Authenticator => new_app(world),
         ChannelKind::Email => (
             NewChannel::Email {
-                code: sealed("code"),
+                code: encrypted("code"),
             },
             CodeProof::Mailed { matched: true },
         ),

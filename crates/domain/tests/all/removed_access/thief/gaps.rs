@@ -6,8 +6,7 @@ use domain::audit::{Kind, Row};
 use domain::auth::change;
 use domain::directory::account::{Class, Imported};
 use domain::directory::change_request::Act;
-use domain::removal::{self, ItemCollector, ledger, mirror};
-use domain::schedule::session::MustRepeat;
+use domain::removal::{self, ItemCollector, MustRepeat, ledger, mirror};
 use domain::topology::cluster;
 use domain::{Rejection, SessionId};
 

@@ -4,10 +4,10 @@ use std::mem::{replace, take};
 
 use domain::audit::{RepeatReason, Row};
 use domain::directory::{account, participant};
-use domain::removal::{self, ItemCollector, Selection, Waiver, ledger};
-use domain::schedule::session::{
-    AccessTarget, Act, Command as Plan, Evidence, MustRepeat, Reply, is_repeated,
+use domain::removal::{
+    self, AccessTarget, ItemCollector, MustRepeat, Reply, Selection, Waiver, ledger,
 };
+use domain::schedule::session::{Act, Command as Plan, Evidence, is_repeated};
 use domain::topology::backup::{self, Backup, BackupId, BackupOrigin, Restored};
 use domain::topology::cluster;
 use domain::topology::promotion::{FreezeId, Terms};

@@ -3,8 +3,9 @@
 
 use std::time::Instant;
 
-use domain::removal::{self, BATCH_MAX, ItemCollector, Selection, ledger};
-use domain::schedule::session::{AccessTarget, MustRepeat};
+use domain::removal::{
+    self, AccessTarget, BATCH_MAX, ItemCollector, MustRepeat, Selection, ledger,
+};
 use domain::{Row, SessionId};
 
 use super::*;

@@ -3,8 +3,7 @@
 use domain::audit::{RepeatReason, help_desk};
 use domain::directory::account::{Class, Imported};
 use domain::directory::change_request::Act;
-use domain::removal::{self, Removal, ledger};
-use domain::schedule::session::{AccessTarget, MustRepeat};
+use domain::removal::{self, AccessTarget, MustRepeat, Removal, ledger};
 
 use super::*;
 

@@ -84,7 +84,7 @@ fn people_only_log_in_and_out_on_a_shadow_branch() {
     let change = Command::Change(change::Command::Password {
         token,
         verdict: branch.verdict("AU1", Method::Otp, "first"),
-        password: sealed("second"),
+        password: encrypted("second"),
         reason: Reason::Routine,
         kept: None,
     });

@@ -120,7 +120,7 @@ fn shadow_drill_ends_nothing_and_changes_no_account_on_the_main_line_i2_i10() {
     let service = |main: &World| {
         let header = main.state.header().clone();
         let counters = (header.generation, header.totp_floor, header.line_since);
-        let sessions = (header.current, header.fence, header.business_day);
+        let sessions = (header.current, header.paused_for, header.business_day);
         (counters, sessions, main.state.digests().account)
     };
     let before = service(&main);
@@ -183,7 +183,7 @@ fn rollover_of_a_shadow_drill_places_no_hold_and_sends_no_notice() {
     let change = change::Command::Password {
         token: canary::log_in(&mut branch, "old").unwrap(),
         verdict: canary::verdict(&branch, "old"),
-        password: sealed("new"),
+        password: encrypted("new"),
         reason: Reason::LostOrCompromised,
         kept: None,
     };
@@ -191,7 +191,7 @@ fn rollover_of_a_shadow_drill_places_no_hold_and_sends_no_notice() {
     finish(&mut main, &mut branch);
     assert_eq!(branch.evidence().must_repeat.len(), 1);
     assert_eq!(main.state.holds().count(), 0);
-    assert!(plan(&main.state).telling().is_none());
+    assert!(plan(&main.state).notifications().is_none());
     assert!(canary::log_in(&mut main, "old").is_some());
 }
 

@@ -30,7 +30,7 @@ service! {
 fn main_line_notice(edge: &Edge, branch_action: &str) -> String {
     let notice = edge.notice_text(Carry::CarriedForward);
     let main = edge.node().main().state();
-    match &main.header().fence {
+    match &main.header().paused_for {
         None => notice,
         Some(session) if main.rules().follows_main_line_removals() => format!(
             "{notice} Session {session} is on a branch, which holds this removal once the secondary \

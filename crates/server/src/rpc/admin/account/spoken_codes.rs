@@ -7,7 +7,7 @@ use consensus::Line;
 use credential::keys::associated::{ActivationHalf, AssociatedData};
 use credential::otp::code::Half;
 use domain::apply::rules::Rules;
-use domain::auth::factor::Sealed;
+use domain::auth::factor::Ciphertext;
 use domain::auth::token::TokenId;
 use domain::directory::account::spoken_codes::BATCH_MAX;
 use domain::directory::account::{Account, Command};
@@ -37,7 +37,7 @@ pub(super) async fn issue(
 }
 
 /// Returns a new code, and its encrypted form for this account.
-fn new_code(edge: &Edge, account: &AccountId) -> Result<(Half, Sealed), Refusal> {
+fn new_code(edge: &Edge, account: &AccountId) -> Result<(Half, Ciphertext), Refusal> {
     let code = Half::random(edge.entropy());
     let associated = AssociatedData::activation(account, ActivationHalf::Spoken);
     let encrypted = factor::encrypt(edge, code.as_bytes(), &associated)?;
@@ -119,14 +119,14 @@ struct CodeBatch<'a> {
 }
 
 impl CodeBatch<'_> {
-    fn new_code(&self, name: &str) -> Result<(Half, (AccountId, Sealed)), Refusal> {
+    fn new_code(&self, name: &str) -> Result<(Half, (AccountId, Ciphertext)), Refusal> {
         let now = self.edge.now(&self.state);
         let id = &borrow_account(self.call, &self.state, name, now)?.id;
         let (code, encrypted) = new_code(self.edge, id)?;
         Ok((code, (id.clone(), encrypted)))
     }
 
-    fn command(&self, codes: Vec<(AccountId, Sealed)>) -> domain::Command {
+    fn command(&self, codes: Vec<(AccountId, Ciphertext)>) -> domain::Command {
         let token = self.token;
         domain::Command::Account(Command::IssueActivationCodes { codes, token })
     }

@@ -5,7 +5,7 @@ use credential::keys::associated::AssociatedData;
 use credential::password::Verifier;
 use domain::apply::request::Key;
 use domain::auth::change::Reason;
-use domain::auth::factor::{Method, Sealed};
+use domain::auth::factor::{Ciphertext, Method};
 use domain::directory::account::Imported;
 use domain::directory::change_request::{Act, ChangeRequest, Command, Decision, verifier_digest};
 use domain::primitives::id::{CardNumber, ChangeRequestId};
@@ -254,7 +254,7 @@ fn read_card(
     edge: &Edge,
     card: &admin::NewCard,
     name: &AccountName,
-) -> Result<(CardNumber, Sealed), Refusal> {
+) -> Result<(CardNumber, Ciphertext), Refusal> {
     let number = CardNumber::parse(card.number.trim())
         .map_err(|error| Refusal::malformed(Field::Other("card.number"), &error.to_string()))?;
     let verifier = Verifier::parse(&card.verifier)

@@ -135,8 +135,8 @@ impl Selection<'_> {
         plan: &Plan,
         (since, until): (UnixMs, UnixMs),
     ) -> Result<BundleSubject, Refusal> {
-        let (id, sealed) = (&plan.session.id, plan.sealed.as_ref());
-        let evidence = sealed.and_then(|sealed| sealed.evidence.as_ref());
+        let (id, final_record) = (&plan.session.id, plan.final_record.as_ref());
+        let evidence = final_record.and_then(|record| record.evidence.as_ref());
         let mut waiting_since = service_facts::waiting_since(self.state, plan);
         let mut start = self.first_at(since.min(waiting_since)).await?;
         if let Some(evidence) = evidence {
@@ -151,7 +151,7 @@ impl Selection<'_> {
                 waiting_since = waiting_since.min(last.at);
             }
         }
-        let until = sealed.map_or(UnixMs::NEVER, |sealed| until.max(sealed.at));
+        let until = final_record.map_or(UnixMs::NEVER, |record| until.max(record.at));
         let end = self.first_at(until.plus(1)).await?;
         self.span = (waiting_since, until);
         // Include the initiations since the last session at the primary began, to show that they
@@ -242,7 +242,10 @@ impl Selection<'_> {
     ) -> Result<Option<RepeatFindings>, Refusal> {
         let fork = match subject {
             BundleSubject::Session(plan) => {
-                let evidence = plan.sealed.as_ref().and_then(|one| one.evidence.as_ref());
+                let evidence = plan
+                    .final_record
+                    .as_ref()
+                    .and_then(|one| one.evidence.as_ref());
                 let from = match evidence {
                     Some(evidence) => evidence.audit_from,
                     None => self.first_at(plan.opened_at).await?,

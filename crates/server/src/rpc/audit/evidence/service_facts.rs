@@ -62,17 +62,17 @@ pub(super) fn waiting_since(state: &State, plan: &Plan) -> UnixMs {
 
 fn end_of(plan: &Plan) -> UnixMs {
     let rollover = plan
-        .sealed
+        .final_record
         .as_ref()
         .filter(|_| plan.phase == Phase::RolledOver);
-    rollover.map_or_else(|| closed_at(plan), |sealed| sealed.at)
+    rollover.map_or_else(|| closed_at(plan), |record| record.at)
 }
 
 fn closed_at(plan: &Plan) -> UnixMs {
     let evidence = plan
-        .sealed
+        .final_record
         .as_ref()
-        .and_then(|sealed| sealed.evidence.as_ref());
+        .and_then(|record| record.evidence.as_ref());
     let closed = [plan.closed_at, evidence.map(|evidence| evidence.closed_at)];
     closed
         .into_iter()

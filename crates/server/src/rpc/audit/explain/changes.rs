@@ -71,7 +71,7 @@ impl DroppedTrails {
         let mut trails = Vec::new();
         for (history, (cause, at)) in all {
             let plan = state.plan(&history);
-            let record = plan.and_then(|plan| plan.sealed.as_ref());
+            let record = plan.and_then(|plan| plan.final_record.as_ref());
             let is_shadow = plan.is_some_and(|plan| plan.shadow.is_some());
             let source = if is_shadow {
                 branch(edge, state, &history).map(Source::Line)

@@ -5,7 +5,7 @@ use credential::otp::code::{Code, Half};
 use credential::pki::card::Challenge;
 use domain::apply::request::Key;
 use domain::auth::authenticator::passkey::{SecondHalf, is_required};
-use domain::auth::factor::{ChannelKind, NewChannel, Sealed, Verdict};
+use domain::auth::factor::{ChannelKind, Ciphertext, NewChannel, Verdict};
 use domain::auth::initiation::{self, Command, RequiredProof, SecondProof, SetUpTarget};
 use domain::auth::login::Subject;
 use domain::auth::portal::Portal;
@@ -60,7 +60,7 @@ async fn mail_code(
     edge: &Edge,
     (call, key): (&CallHead, Key),
     (user_id, portal, client_address): (&str, i32, &str),
-    step: fn(Subject, Option<Sealed>, [u8; 16]) -> Command,
+    step: fn(Subject, Option<Ciphertext>, [u8; 16]) -> Command,
 ) -> Result<auth::CardChallenge, Refusal> {
     let portal = convert::required_portal(portal)?;
     let address = call.client_address(client_address)?;
@@ -116,7 +116,7 @@ fn mail_half(
     edge: &Edge,
     line: &consensus::Line,
     account: &Account,
-    encrypted: &Sealed,
+    encrypted: &Ciphertext,
     half: Half,
     entry: domain::LogId,
 ) {
@@ -380,7 +380,7 @@ pub(super) fn procedure_expiry(answer: Answer) -> Result<UnixMs, Refusal> {
 fn half_matches(
     edge: &Edge,
     account: Option<&Account>,
-    encrypted: Option<&Sealed>,
+    encrypted: Option<&Ciphertext>,
     half: ActivationHalf,
     typed: &str,
 ) -> Result<bool, Refusal> {

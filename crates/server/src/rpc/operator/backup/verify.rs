@@ -55,7 +55,7 @@ pub(super) async fn verify(
     let opened = read.await.map_err(Refusal::internal)??;
     let response = VerifyBackupResponse {
         backup: opened.backup.id.to_string(),
-        secret_count: opened.sealed,
+        secret_count: opened.secret_count,
     };
     if is_loaded {
         keep(edge, opened);

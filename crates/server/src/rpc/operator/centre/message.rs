@@ -32,7 +32,7 @@ pub(super) fn frozen_node(
         Ok(report) => operator::SealedNode {
             node_id: id.0,
             problem: String::new(),
-            seal: report.seal.id.to_string(),
+            seal: report.freeze.id.to_string(),
             last_log_id: Some(convert::log_id(report.last)),
             applied_log_id: Some(convert::log_id(report.applied)),
             digest: report.digest.to_string(),
@@ -55,7 +55,7 @@ pub(super) fn terms(terms: &Terms) -> operator::PromotionTerms {
         voters: terms
             .voters
             .iter()
-            .map(|(node, seal)| (node.0, seal.to_string()))
+            .map(|(node, freeze)| (node.0, freeze.to_string()))
             .collect(),
         left_out_node_ids: terms.left_out.iter().map(|node| node.0).collect(),
         accepted_loss: loss(terms.accepted_loss).into(),
@@ -105,11 +105,11 @@ pub(super) fn read_terms(terms: &operator::PromotionTerms) -> Result<Terms, Refu
             ));
         }
     };
-    let voters = terms.voters.iter().map(|(node, seal)| {
-        let seal: FreezeId = seal
+    let voters = terms.voters.iter().map(|(node, freeze)| {
+        let freeze: FreezeId = freeze
             .parse()
             .map_err(|_| malformed("voters", "a freeze id of 32 hexadecimal digits per node"))?;
-        Ok((NodeId(*node), seal))
+        Ok((NodeId(*node), freeze))
     });
     check_display_text("reason", &terms.reason)?;
     Ok(Terms {

@@ -82,7 +82,7 @@ pub(super) async fn status(
             .failover()
             .standing()
             .releasable()
-            .map_or(0, |seal| seal.epoch),
+            .map_or(0, |freeze| freeze.epoch),
         // A node whose main line is obsolete has no current data from which to estimate a
         // promotion's loss.
         promotion: match superseded {

@@ -208,7 +208,7 @@ pub(super) async fn for_closing(edge: &Edge, id: &SessionId, refusal: Refusal) -
 pub(super) async fn for_ending(edge: &Edge, id: &SessionId, refusal: Refusal) -> Refusal {
     let main = edge.node().main();
     let state = main.state();
-    let awaited = match &state.header().fence {
+    let awaited = match &state.header().paused_for {
         Some(paused_for) => find_session(&state, paused_for),
         None => resume::unopened(&state, edge.now(&state)),
     };

@@ -120,7 +120,7 @@ fn boundary(edge: &Edge, session: &SessionId) -> Result<Finding, Refusal> {
 }
 
 pub(super) fn finalised(plan: &Plan) -> Option<&domain::schedule::session::Evidence> {
-    plan.sealed.as_ref()?.evidence.as_ref()
+    plan.final_record.as_ref()?.evidence.as_ref()
 }
 
 /// Waits until this node has applied `entry`, and returns the main line's digests at that entry.

@@ -261,7 +261,7 @@ fn unrecorded(edge: &Edge, state: &State) -> Vec<(ListPosition, operator::Drill)
 /// Describes a drill whose branch has ended, if no runner has recorded its result. Operators ran it
 /// by hand, or its runner died or was refused.
 fn ended_without_record(state: &State, plan: &Plan) -> Option<(UnixMs, operator::Drill)> {
-    let sealed = plan.sealed.as_ref()?;
+    let final_record = plan.final_record.as_ref()?;
     if plan.boundary.is_none() || drill::has_record(state, &plan.session) {
         return None;
     }
@@ -272,12 +272,15 @@ fn ended_without_record(state: &State, plan: &Plan) -> Option<(UnixMs, operator:
     } else {
         DrillKind::Planned
     };
-    let reason = sealed.gap_accepted.as_deref().unwrap_or("no reason given");
+    let reason = final_record
+        .gap_accepted
+        .as_deref()
+        .unwrap_or("no reason given");
     let mut detail = if plan.phase == Phase::RolledOver {
         // `drill list` of every release takes its verdict from this start.
         let untested = Verdict::NotTested.word();
         format!("{untested}: rolled over without a runner's result")
-    } else if sealed.ending == Some(Ending::Cancelled) {
+    } else if final_record.ending == Some(Ending::Cancelled) {
         format!("cancelled: {reason}")
     } else {
         format!("abandoned: {reason}")
@@ -286,8 +289,8 @@ fn ended_without_record(state: &State, plan: &Plan) -> Option<(UnixMs, operator:
     if !approvers.is_empty() {
         detail = format!("{detail}; opening approved by {}", approvers.join(", "));
     }
-    let drill = without_bundle(kind, &plan.session.id, sealed.at, detail);
-    Some((sealed.at, drill))
+    let drill = without_bundle(kind, &plan.session.id, final_record.at, detail);
+    Some((final_record.at, drill))
 }
 
 /// A drill without evidence, which therefore has not passed.

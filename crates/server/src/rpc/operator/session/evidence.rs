@@ -4,7 +4,8 @@ use consensus::cluster::node;
 use consensus::cluster::session::reconcile::EvidenceGoal;
 use domain::audit::Row;
 use domain::primitives::id::SessionId;
-use domain::schedule::session::{AccessTarget, Ending, Evidence, MustRepeat, Phase, Reply};
+use domain::removal::{AccessTarget, MustRepeat, Reply};
+use domain::schedule::session::{Ending, Evidence, Phase};
 use domain::sso::logout::{LogoutTally, tallies};
 use domain::{Rejection, State};
 use proto::operator::v1 as operator;
@@ -50,21 +51,21 @@ pub(super) async fn evidence_of(
     let plan = state
         .plan(session)
         .ok_or_else(|| Refusal::rejected(Rejection::NoSuchSession, state.header().clock))?;
-    let finalised = plan.sealed.as_ref();
+    let finalised = plan.final_record.as_ref();
     let mut message = operator::Evidence {
         session: session_message(edge, session),
         boundary: plan::boundary_of(plan, &main),
-        rolled_over_time: finalised.map(|sealed| convert::time(sealed.at)),
+        rolled_over_time: finalised.map(|record| convert::time(record.at)),
         gap_accepted: finalised
-            .and_then(|sealed| sealed.gap_accepted.clone())
+            .and_then(|record| record.gap_accepted.clone())
             .unwrap_or_default(),
         lost: unplanned::lost(plan.unplanned.as_deref()),
         logouts: logouts(&state, session),
         ..Default::default()
     };
-    let sealed = finalised.and_then(|sealed| sealed.evidence.clone());
-    let evidence = match (sealed, plan.phase) {
-        (Some(sealed), _) => Some(sealed),
+    let recorded = finalised.and_then(|record| record.evidence.clone());
+    let evidence = match (recorded, plan.phase) {
+        (Some(recorded), _) => Some(recorded),
         (None, _) if plan.was_never_opened() && plan.ending() != Some(Ending::Missed) => {
             message.not_available = "the primary never opened it; if the secondary did, its \
                                      evidence is attached when it returns"
@@ -115,7 +116,7 @@ pub(super) async fn evidence_of(
     message.next_page_token = found.next_page_token;
     message.forgotten_count = count(&evidence);
     message.unlisted_count = evidence.unlisted;
-    let replies = finalised.map(|sealed| &sealed.replies);
+    let replies = finalised.map(|record| &record.replies);
     message.answered = evidence
         .must_repeat
         .iter()

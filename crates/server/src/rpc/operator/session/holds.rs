@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use domain::removal::ledger::{self, Cause, DroppedHistory, Item};
-use domain::removal::{self, BATCH_MAX, Selection, Waiver};
-use domain::schedule::session::{AccessTarget, Command, Evidence, MustRepeat, Reply};
+use domain::removal::{self, AccessTarget, BATCH_MAX, MustRepeat, Reply, Selection, Waiver};
+use domain::schedule::session::{Command, Evidence};
 use domain::{Rejection, SessionId, State};
 use proto::operator::v1 as operator;
 
@@ -68,7 +68,7 @@ fn history_message(state: &State, history: &DroppedHistory) -> operator::Dropped
         gap_start_time: history.gap.map(|gap| convert::time(gap.from)),
         gap_end_time: history.gap.and_then(|gap| gap.until).map(convert::time),
         gap_accepted: history.is_gap_accepted,
-        pausing_session: convert::text_or_empty(state.header().fence.as_ref()),
+        pausing_session: convert::text_or_empty(state.header().paused_for.as_ref()),
     }
 }
 
@@ -148,7 +148,9 @@ pub(super) async fn answer(
     let session = read_session(&call.body.session)?;
     let replies = rollover::read_answers(&call.body.answers, call.reason.as_deref())?;
     let (line, state) = edge.router().read_latest(&call).await?;
-    let record = state.plan(&session).and_then(|plan| plan.sealed.as_ref());
+    let record = state
+        .plan(&session)
+        .and_then(|plan| plan.final_record.as_ref());
     let is_stored = ledger::history(&state, &session).is_some();
     // With a ledger, repeats have a command of their own.
     let (repeats, others): (BTreeMap<_, _>, BTreeMap<_, _>) = replies

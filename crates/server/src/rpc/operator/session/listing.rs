@@ -49,7 +49,7 @@ mod tests {
             closed_at: Some(UnixMs(20)),
             approved_by: ApprovalMap::new(),
             boundary: None,
-            sealed: None,
+            final_record: None,
             unplanned: None,
             shadow: None,
             lease: None,

@@ -3,8 +3,8 @@
 use domain::State;
 use domain::auth::factor::Method;
 use domain::directory::{account, participant};
-use domain::removal::{self, Removal, legacy};
-use domain::schedule::session::{self, AccessTarget, Evidence, MustRepeat};
+use domain::removal::{self, AccessTarget, MustRepeat, Removal, legacy};
+use domain::schedule::session::{self, Evidence};
 
 /// Returns the command that repeats the item, unless its access is already gone.
 pub(super) fn command(

@@ -26,9 +26,9 @@ pub(super) async fn readiness(edge: &Edge, session: &SessionId) -> Result<Readin
     })?;
     let (task_edge, task_state) = (edge.clone(), Arc::clone(&state));
     let secrets = off_runtime(move || {
-        check_secrets(&task_state, |place, sealed| {
+        check_secrets(&task_state, |place, ciphertext| {
             let associated = AssociatedData::for_place(place);
-            let decrypted = task_edge.keyring().decrypt(sealed, &associated);
+            let decrypted = task_edge.keyring().decrypt(ciphertext, &associated);
             decrypted.map(drop).map_err(|error| error.to_string())
         })
     });

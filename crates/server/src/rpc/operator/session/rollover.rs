@@ -8,7 +8,8 @@ use consensus::Line;
 use consensus::cluster::session::reconcile::{EvidenceGoal, GatheredEvidence};
 use domain::apply::request::Key;
 use domain::primitives::id::{NodeId, SessionId};
-use domain::schedule::session::{Command, Evidence, Phase, Plan, Reply};
+use domain::removal::Reply;
+use domain::schedule::session::{Command, Evidence, Phase, Plan};
 use domain::{Rejection, State};
 use proto::operator::v1 as operator;
 use tokio::time::Instant;
@@ -59,8 +60,8 @@ pub(super) async fn preview(
 
 /// Whether the main line has recorded the evidence about the session's branch.
 fn is_finalised(plan: &Plan) -> bool {
-    let sealed = plan.sealed.as_ref();
-    sealed.is_some_and(|sealed| sealed.evidence.is_some())
+    let final_record = plan.final_record.as_ref();
+    final_record.is_some_and(|record| record.evidence.is_some())
 }
 
 /// Requires a closed session, or an abandoned one whose evidence can still be attached.

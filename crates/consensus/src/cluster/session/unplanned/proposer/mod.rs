@@ -133,8 +133,8 @@ impl UnplannedOpen {
         };
         let mut client = self.client_of(node)?;
         let response = client.promise_unplanned(request);
-        let response = await_response(node, RESPONSE_TIMEOUT, response, Error::Branch).await?;
-        decode_response(node, &response.promise, Error::Branch)
+        let response = await_response(node, RESPONSE_TIMEOUT, response, Error::PeerRequest).await?;
+        decode_response(node, &response.promise, Error::PeerRequest)
     }
 
     async fn send_accept(
@@ -155,7 +155,7 @@ impl UnplannedOpen {
         };
         let mut client = self.client_of(node)?;
         let response = client.accept_unplanned(request);
-        await_response(node, ACCEPT_TIMEOUT, response, Error::Branch).await?;
+        await_response(node, ACCEPT_TIMEOUT, response, Error::PeerRequest).await?;
         Ok(())
     }
 
@@ -169,7 +169,7 @@ impl UnplannedOpen {
         };
         let mut client = self.client_of(node)?;
         let response = client.decide_unplanned(request);
-        await_response(node, RESPONSE_TIMEOUT, response, Error::Branch).await?;
+        await_response(node, RESPONSE_TIMEOUT, response, Error::PeerRequest).await?;
         Ok(())
     }
 

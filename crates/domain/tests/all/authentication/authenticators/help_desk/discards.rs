@@ -5,8 +5,7 @@ use domain::audit::help_desk::{Advice, remedy};
 use domain::auth::change::Reason;
 use domain::directory::account::suspension;
 use domain::directory::notice;
-use domain::removal::ledger;
-use domain::schedule::session::Reply;
+use domain::removal::{Reply, ledger};
 
 use super::*;
 

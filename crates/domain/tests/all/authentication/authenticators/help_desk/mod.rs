@@ -437,7 +437,7 @@ fn guess(mut world: World, option: LandingOption, password: &str) -> World {
         };
         world.done(&node(), Command::Login(login::Command::Report(report)));
     }
-    let code = Some(sealed("code"));
+    let code = Some(encrypted("code"));
     let resend = login::Command::Resend { login, code };
     world.done(&front(), Command::Login(resend));
     assert_eq!(world.end_login(login, NO_CODE, 2).result, WRONG);

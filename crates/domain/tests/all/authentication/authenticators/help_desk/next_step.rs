@@ -42,7 +42,7 @@ fn person_with_only_an_app_who_asks_for_any_mailed_code_gets_advice() {
     let mut world = ready();
     let (login, _) = world.open_login("AU1", OtpOnline, PASSWORD, None);
     assert_eq!(take_notices(&mut world), []);
-    let code = Some(sealed("code"));
+    let code = Some(encrypted("code"));
     let resend = login::Command::Resend { login, code };
     world.done(&front(), Command::Login(resend));
     assert_eq!(shown(&world, "AU1", 2), (Cause::NoMailedCodes, None, true));
@@ -62,7 +62,7 @@ fn forgotten_password_after_a_reset_mails_how_to_complete_it() {
     take_notices(&mut world);
     let request = initiation::forgotten::Command::Request {
         subject: world.subject("AU1"),
-        code: Some(sealed("code")),
+        code: Some(encrypted("code")),
         nonce: [3; 16],
     };
     let request = initiation::Command::Forgotten(Box::new(request));

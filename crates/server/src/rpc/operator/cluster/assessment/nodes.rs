@@ -156,12 +156,12 @@ fn stopped_by_promotion(node: &consensus::Node) -> Option<Finding> {
     let (standing, id) = (node.failover().standing(), node.id());
     let terms = &standing.accepted.as_ref()?.terms;
     let (centre, epoch) = (&terms.centre, terms.epoch);
-    let is_latest = (standing.sealed.as_ref()).is_none_or(|seal| seal.epoch <= epoch);
+    let is_latest = (standing.freeze.as_ref()).is_none_or(|freeze| freeze.epoch <= epoch);
     if !is_latest || !standing.stops(node.main().reference().epoch) {
         return None;
     }
     let mut observed = format!("node {id} has stopped: {centre} was promoted, in epoch {epoch}");
-    if standing.apart >= epoch {
+    if standing.diverged_epoch >= epoch {
         observed.push_str(", from a line that this node does not have");
     }
     let step = format!("leave it running, and use a node of {centre}, which has the next step");

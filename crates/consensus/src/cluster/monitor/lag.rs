@@ -1,9 +1,9 @@
 //! Measures how long each node lags behind the leader.
 //!
 //! Lag in entries means nothing on an idle line. So the leader periodically notes the time and its
-//! applied index. This module calls that note a canary; it is unrelated to canary accounts. A
-//! canary has arrived at a node once the node has persisted that index and acknowledged a later
-//! message. One canary per node is in flight, and no log entries are written for it.
+//! applied index. This marker has arrived at a node once the node has persisted that index and
+//! acknowledged a later message. One marker per node is in flight, and no log entries are written
+//! for it. The peer protocol calls a marker a canary; it is unrelated to canary accounts.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,7 +20,7 @@ use crate::storage::raft;
 
 /// A marker for measuring replication lag: a point in time, and the leader's applied index then.
 #[derive(Debug, Clone, Copy)]
-struct Canary {
+struct LagMarker {
     /// The marker's time by openraft's clock, so that it can be compared with message send times.
     left: raft::Instant,
     /// The same moment by tokio's clock.
@@ -37,22 +37,22 @@ struct MemberAck {
     upto: u64,
 }
 
-/// Tracks one member's lag markers (`Canary`): the latest that it has reached, and the next.
+/// Tracks one member's lag markers: the latest that it has reached, and the next.
 #[derive(Debug, Clone, Copy, Default)]
-struct CanaryTracker {
+struct LagTracker {
     /// The time of the latest lag marker that the member has reached.
     arrived: Option<Instant>,
-    in_flight: Option<Canary>,
+    in_flight: Option<LagMarker>,
 }
 
-impl CanaryTracker {
-    fn advance(self, ack: Option<MemberAck>, next: Canary) -> Self {
-        let arrived = self.in_flight.filter(|canary| {
-            ack.is_some_and(|ack| canary.left <= ack.sent && canary.index <= ack.upto)
+impl LagTracker {
+    fn advance(self, ack: Option<MemberAck>, next: LagMarker) -> Self {
+        let arrived = self.in_flight.filter(|marker| {
+            ack.is_some_and(|ack| marker.left <= ack.sent && marker.index <= ack.upto)
         });
         match arrived {
-            Some(canary) => Self {
-                arrived: Some(canary.at),
+            Some(marker) => Self {
+                arrived: Some(marker.at),
                 in_flight: Some(next),
             },
             None => Self {
@@ -65,10 +65,10 @@ impl CanaryTracker {
 
 /// The leader's lag measurements for each member of the main line.
 #[derive(Debug, Default)]
-pub(super) struct LeaderCanaries {
+pub(super) struct MemberLags {
     /// The epoch and term of this node's leadership. `None` if it is not the leader.
     since: Option<(u64, u64)>,
-    trackers: BTreeMap<NodeId, CanaryTracker>,
+    trackers: BTreeMap<NodeId, LagTracker>,
 }
 
 /// Each member's latest acknowledgement. Empty unless this node is the leader.
@@ -90,53 +90,53 @@ fn acknowledged(line: &Line) -> BTreeMap<NodeId, Option<MemberAck>> {
 }
 
 impl PeerMonitor {
-    /// Records which members have reached their lag marker (`Canary`), and sets the next marker for
+    /// Records which members have reached their lag marker, and sets the next marker for
     /// those. Only the leader does this.
-    pub(crate) fn update_canaries(&self) {
+    pub(crate) fn update_lags(&self) {
         let main = self.local.main();
         if !main.is_leader() {
-            *lock(&self.canaries) = LeaderCanaries::default();
+            *lock(&self.lags) = MemberLags::default();
             return;
         }
         let since = Some((main.reference().epoch, main.term()));
-        if lock(&self.canaries).since != since {
+        if lock(&self.lags).since != since {
             // Start from the previous leader's measurements, so that an absent node's lag is not
             // reset.
-            let trackers = self.canaries_from_peers().into_iter().map(|(node, age)| {
-                let tracker = CanaryTracker {
+            let trackers = self.lags_from_peers().into_iter().map(|(node, age)| {
+                let tracker = LagTracker {
                     arrived: Instant::now().checked_sub(age),
                     in_flight: None,
                 };
                 (node, tracker)
             });
             let trackers = trackers.collect();
-            *lock(&self.canaries) = LeaderCanaries { since, trackers };
+            *lock(&self.lags) = MemberLags { since, trackers };
         }
         // Read the time first, so that the index covers every write acknowledged before that time.
         let (at, left) = (Instant::now(), raft::now());
         let applied: Option<LogId> = *main.applied().borrow();
-        let next = Canary {
+        let next = LagMarker {
             left,
             at,
             index: applied.map_or(0, |at| at.index),
         };
         let acknowledged = acknowledged(&main);
-        let mut canaries = lock(&self.canaries);
+        let mut lags = lock(&self.lags);
         let trackers = acknowledged.into_iter().map(|(node, acknowledged)| {
-            let tracker = canaries.trackers.get(&node).copied().unwrap_or_default();
+            let tracker = lags.trackers.get(&node).copied().unwrap_or_default();
             (node, tracker.advance(acknowledged, next))
         });
         let trackers = trackers.collect();
-        canaries.trackers = trackers;
+        lags.trackers = trackers;
     }
 
     /// Each node's replication lag, as measured by the most recent known leader: the age of the
-    /// last marker (`Canary`) that the node reached. A node that has reached none is omitted.
+    /// last marker that the node reached. A node that has reached none is omitted.
     #[must_use]
-    pub fn canaries(&self) -> BTreeMap<NodeId, Duration> {
-        let own = self.own_canaries();
+    pub fn lags(&self) -> BTreeMap<NodeId, Duration> {
+        let own = self.own_lags();
         if own.is_empty() {
-            self.canaries_from_peers()
+            self.lags_from_peers()
         } else {
             own
         }
@@ -144,8 +144,8 @@ impl PeerMonitor {
 
     /// Each node's replication lag, for this node's status report. Empty unless this node is the
     /// leader.
-    pub(crate) fn canary_report(&self) -> Vec<peer::CanaryAge> {
-        let ages = self.own_canaries().into_iter();
+    pub(crate) fn lag_report(&self) -> Vec<peer::CanaryAge> {
+        let ages = self.own_lags().into_iter();
         ages.map(|(node, age)| peer::CanaryAge {
             node: node.0,
             age_ms: u64::try_from(age.as_millis()).unwrap_or(u64::MAX),
@@ -153,12 +153,12 @@ impl PeerMonitor {
         .collect()
     }
 
-    fn own_canaries(&self) -> BTreeMap<NodeId, Duration> {
-        let canaries = lock(&self.canaries);
-        if canaries.since.is_none() {
+    fn own_lags(&self) -> BTreeMap<NodeId, Duration> {
+        let lags = lock(&self.lags);
+        if lags.since.is_none() {
             return BTreeMap::new();
         }
-        let others = canaries
+        let others = lags
             .trackers
             .iter()
             .filter(|(node, _)| **node != self.local.id());
@@ -167,7 +167,7 @@ impl PeerMonitor {
         others.chain([(self.local.id(), Duration::ZERO)]).collect()
     }
 
-    fn canaries_from_peers(&self) -> BTreeMap<NodeId, Duration> {
+    fn lags_from_peers(&self) -> BTreeMap<NodeId, Duration> {
         let others = self.local.peers().other_ids();
         let statuses = others.filter_map(|peer| self.statuses().latest(peer));
         let leaders = statuses.filter(|(_, status)| !status.canaries.is_empty());
@@ -199,7 +199,7 @@ mod tests {
         let (start, began) = (Instant::now(), raft::now());
         let at = |ms| start + Duration::from_millis(ms);
         let left = |ms| began + Duration::from_millis(ms);
-        let canary = |ms, index| Canary {
+        let marker = |ms, index| LagMarker {
             left: left(ms),
             at: at(ms),
             index,
@@ -208,16 +208,16 @@ mod tests {
             let sent = left(ms);
             Some(MemberAck { sent, upto })
         };
-        let away = CanaryTracker::default().advance(None, canary(0, 7));
+        let away = LagTracker::default().advance(None, marker(0, 7));
         assert_eq!(away.arrived, None);
         // A member that has every entry, but has stopped responding.
-        let silent = away.advance(acknowledged(0, 7), canary(1, 7));
-        let silent = silent.advance(acknowledged(0, 7), canary(9_000, 7));
+        let silent = away.advance(acknowledged(0, 7), marker(1, 7));
+        let silent = silent.advance(acknowledged(0, 7), marker(9_000, 7));
         assert_eq!(silent.arrived, Some(at(0)));
         // A member that responds, but lacks an entry.
-        let behind = away.advance(acknowledged(500, 6), canary(600, 9));
+        let behind = away.advance(acknowledged(500, 6), marker(600, 9));
         assert_eq!(behind.arrived, None);
-        let there = behind.advance(acknowledged(700, 7), canary(800, 9));
-        assert_eq!(there.arrived, Some(at(0)), "the canary that was sent first");
+        let there = behind.advance(acknowledged(700, 7), marker(800, 9));
+        assert_eq!(there.arrived, Some(at(0)), "the marker that was sent first");
     }
 }

@@ -7,7 +7,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::auth::change::{self, Procedure};
-use crate::auth::factor::{Card, Channel, Method, NewChannel, Otp, Password, Sealed};
+use crate::auth::factor::{Card, Channel, Ciphertext, Method, NewChannel, Otp, Password};
 use crate::auth::initiation::{Activation, SetUpTarget};
 use crate::auth::login::Login;
 use crate::directory::account::{Account, Imported};
@@ -74,17 +74,19 @@ pub enum SecretLocation {
 
 /// A value that was re-encrypted under the active key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Resealed {
+#[serde(rename = "Resealed")]
+pub struct Reencrypted {
     /// The value's location in the state.
     pub place: SecretLocation,
     /// The digest of the old ciphertext. The stored value is replaced only if it still has this
     /// digest.
     pub was: Digest,
     /// The new ciphertext.
-    pub sealed: Sealed,
+    #[serde(rename = "sealed")]
+    pub ciphertext: Ciphertext,
 }
 
-impl Sealed {
+impl Ciphertext {
     /// Returns a digest that identifies this exact ciphertext.
     #[must_use]
     pub fn digest(&self) -> Digest {
@@ -96,7 +98,7 @@ impl Sealed {
 pub(crate) fn encrypted_values<'a>(
     state: &'a State,
     by: impl Fn(u32) -> bool + Copy + 'a,
-) -> impl Iterator<Item = (SecretLocation, &'a Sealed)> + 'a {
+) -> impl Iterator<Item = (SecretLocation, &'a Ciphertext)> + 'a {
     let State {
         header: _,          // Counters and ids.
         founding: _,        // Key proofs, but no ciphertext.
@@ -171,7 +173,7 @@ pub(crate) fn encrypted_values<'a>(
         .chain(logins)
 }
 
-type LocatedSecret<'a> = (SecretLocation, &'a Sealed);
+type LocatedSecret<'a> = (SecretLocation, &'a Ciphertext);
 
 pub(crate) fn account_secrets(
     account: &Account,
@@ -201,9 +203,9 @@ pub(crate) fn account_secrets(
     } = account;
 
     let verifier = |method, password| {
-        let sealed = if_key_matches(verifier_of(password), by)?;
+        let ciphertext = if_key_matches(verifier_of(password), by)?;
         let account = id.clone();
-        Some((SecretLocation::Verifier { account, method }, sealed))
+        Some((SecretLocation::Verifier { account, method }, ciphertext))
     };
     let card = card.as_deref().and_then(|card| {
         let Card {
@@ -276,9 +278,9 @@ fn request_secret(request: &ChangeRequest, by: impl Fn(u32) -> bool) -> Option<L
         decided: _,       // Who and why.
     } = request;
 
-    let sealed = if_key_matches(requested_card_verifier(act)?, by)?;
+    let ciphertext = if_key_matches(requested_card_verifier(act)?, by)?;
     let (request, account) = (*id, account.clone());
-    Some((SecretLocation::AskedFor { request, account }, sealed))
+    Some((SecretLocation::AskedFor { request, account }, ciphertext))
 }
 
 fn procedure_secret(procedure: &Procedure, by: impl Fn(u32) -> bool) -> Option<LocatedSecret<'_>> {
@@ -291,13 +293,13 @@ fn procedure_secret(procedure: &Procedure, by: impl Fn(u32) -> bool) -> Option<L
         kind,
     } = procedure;
 
-    let (kind, sealed) = in_procedure(kind)?;
+    let (kind, ciphertext) = in_procedure(kind)?;
     let (procedure, account) = (*id, account.clone());
     let place = match kind {
         ProcedureSecret::Seed => SecretLocation::ProcedureSeed { procedure, account },
         ProcedureSecret::Code => SecretLocation::ProcedureCode { procedure, account },
     };
-    Some((place, if_key_matches(sealed, by)?))
+    Some((place, if_key_matches(ciphertext, by)?))
 }
 
 fn login_secret(login: &Login, by: impl Fn(u32) -> bool) -> Option<LocatedSecret<'_>> {
@@ -319,11 +321,11 @@ fn login_secret(login: &Login, by: impl Fn(u32) -> bool) -> Option<LocatedSecret
     // Skip logins whose user id matches no account. Their code is never decrypted, and expires with
     // the login.
     let (login, account) = (*id, subject.account()?.clone());
-    let sealed = if_key_matches(code.as_ref()?, by)?;
-    Some((SecretLocation::LoginCode { login, account }, sealed))
+    let ciphertext = if_key_matches(code.as_ref()?, by)?;
+    Some((SecretLocation::LoginCode { login, account }, ciphertext))
 }
 
-fn verifier_of(password: &Password) -> &Sealed {
+fn verifier_of(password: &Password) -> &Ciphertext {
     let Password {
         verifier,
         version: _, // A count.
@@ -332,7 +334,7 @@ fn verifier_of(password: &Password) -> &Sealed {
     verifier
 }
 
-pub(crate) fn imported_card_verifier(account: &Imported) -> Option<&Sealed> {
+pub(crate) fn imported_card_verifier(account: &Imported) -> Option<&Ciphertext> {
     let Imported {
         transfer: _,    // Never stored. The descriptor of `Import` lists its secrets.
         leaves_on: _,   // A date.
@@ -344,14 +346,14 @@ pub(crate) fn imported_card_verifier(account: &Imported) -> Option<&Sealed> {
         roles: _,       // Directory data.
         card,
     } = account;
-    card.as_ref().map(|(_, sealed)| sealed)
+    card.as_ref().map(|(_, ciphertext)| ciphertext)
 }
 
-fn if_key_matches(sealed: &Sealed, by: impl Fn(u32) -> bool) -> Option<&Sealed> {
-    Some(sealed).filter(|sealed| by(sealed.key))
+fn if_key_matches(ciphertext: &Ciphertext, by: impl Fn(u32) -> bool) -> Option<&Ciphertext> {
+    Some(ciphertext).filter(|ciphertext| by(ciphertext.key))
 }
 
-fn seed_of(channel: &Channel) -> Option<&Sealed> {
+fn seed_of(channel: &Channel) -> Option<&Ciphertext> {
     match channel {
         Channel::Authenticator {
             seed,
@@ -361,7 +363,7 @@ fn seed_of(channel: &Channel) -> Option<&Sealed> {
     }
 }
 
-pub(crate) fn requested_card_verifier(act: &Act) -> Option<&Sealed> {
+pub(crate) fn requested_card_verifier(act: &Act) -> Option<&Ciphertext> {
     match act {
         Act::Create(imported) => imported_card_verifier(imported),
         Act::RegisterCard {
@@ -386,7 +388,7 @@ pub(crate) enum ProcedureSecret {
     Code,
 }
 
-pub(crate) fn in_channel(channel: &NewChannel) -> Option<(ProcedureSecret, &Sealed)> {
+pub(crate) fn in_channel(channel: &NewChannel) -> Option<(ProcedureSecret, &Ciphertext)> {
     match channel {
         NewChannel::Authenticator { seed } => Some((ProcedureSecret::Seed, seed)),
         NewChannel::Email { code } => Some((ProcedureSecret::Code, code)),
@@ -394,7 +396,7 @@ pub(crate) fn in_channel(channel: &NewChannel) -> Option<(ProcedureSecret, &Seal
     }
 }
 
-fn in_procedure(kind: &change::Kind) -> Option<(ProcedureSecret, &Sealed)> {
+fn in_procedure(kind: &change::Kind) -> Option<(ProcedureSecret, &Ciphertext)> {
     match kind {
         change::Kind::SetUp {
             setting,
@@ -417,7 +419,7 @@ fn in_procedure(kind: &change::Kind) -> Option<(ProcedureSecret, &Sealed)> {
     }
 }
 
-pub(crate) fn in_setting(setting: &SetUpTarget) -> Option<(ProcedureSecret, &Sealed)> {
+pub(crate) fn in_setting(setting: &SetUpTarget) -> Option<(ProcedureSecret, &Ciphertext)> {
     match setting {
         SetUpTarget::Channel(channel) | SetUpTarget::Recovery(channel) => in_channel(channel),
         SetUpTarget::ForgottenPassword(_) => None,
@@ -426,10 +428,10 @@ pub(crate) fn in_setting(setting: &SetUpTarget) -> Option<(ProcedureSecret, &Sea
 }
 
 /// Stores the re-encrypted value, unless the original has changed. Returns whether it did.
-pub(super) fn replace(state: &mut State, value: &Resealed) -> bool {
-    let with = |slot: Option<&mut Sealed>| match slot {
+pub(super) fn replace(state: &mut State, value: &Reencrypted) -> bool {
+    let with = |slot: Option<&mut Ciphertext>| match slot {
         Some(slot) if slot.digest() == value.was => {
-            *slot = value.sealed.clone();
+            *slot = value.ciphertext.clone();
             true
         }
         Some(_) | None => false,
@@ -496,16 +498,16 @@ fn password_mut(account: &mut Account, method: Method) -> Option<&mut Password> 
     }
 }
 
-fn seed_mut(channel: &mut Channel) -> Option<&mut Sealed> {
+fn seed_mut(channel: &mut Channel) -> Option<&mut Ciphertext> {
     match channel {
         Channel::Authenticator { seed, .. } => Some(seed),
         Channel::Email | Channel::Passkey(_) => None,
     }
 }
 
-fn requested_card_verifier_mut(act: &mut Act) -> Option<&mut Sealed> {
+fn requested_card_verifier_mut(act: &mut Act) -> Option<&mut Ciphertext> {
     match act {
-        Act::Create(imported) => imported.card.as_mut().map(|(_, sealed)| sealed),
+        Act::Create(imported) => imported.card.as_mut().map(|(_, ciphertext)| ciphertext),
         Act::RegisterCard { password, .. } => Some(password),
         Act::Resume
         | Act::Unlock(_)
@@ -520,7 +522,7 @@ fn requested_card_verifier_mut(act: &mut Act) -> Option<&mut Sealed> {
     }
 }
 
-fn in_channel_mut(channel: &mut NewChannel) -> Option<&mut Sealed> {
+fn in_channel_mut(channel: &mut NewChannel) -> Option<&mut Ciphertext> {
     match channel {
         NewChannel::Authenticator { seed } => Some(seed),
         NewChannel::Email { code } => Some(code),
@@ -528,7 +530,7 @@ fn in_channel_mut(channel: &mut NewChannel) -> Option<&mut Sealed> {
     }
 }
 
-fn in_procedure_mut(kind: &mut change::Kind) -> Option<&mut Sealed> {
+fn in_procedure_mut(kind: &mut change::Kind) -> Option<&mut Ciphertext> {
     match kind {
         change::Kind::SetUp { setting, .. } => match setting {
             SetUpTarget::Channel(channel) | SetUpTarget::Recovery(channel) => {
@@ -543,7 +545,7 @@ fn in_procedure_mut(kind: &mut change::Kind) -> Option<&mut Sealed> {
 }
 
 /// Returns an account's encrypted values, in order to replace them.
-pub fn account_secrets_mut(account: &mut Account) -> Vec<(SecretLocation, &mut Sealed)> {
+pub fn account_secrets_mut(account: &mut Account) -> Vec<(SecretLocation, &mut Ciphertext)> {
     let id = || account.id.clone();
     let place = |method| SecretLocation::Verifier {
         account: id(),
