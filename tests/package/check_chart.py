@@ -107,7 +107,7 @@ class Chart(unittest.TestCase):
         strategies = [it["spec"]["updateStrategy"]["type"] for it in rendered if it["kind"] == "StatefulSet"]
         self.assertEqual(strategies, ["OnDelete"] * 9)
         claims = [it["metadata"]["annotations"] for it in rendered if it["kind"] == "PersistentVolumeClaim"]
-        self.assertEqual(claims, [{"helm.sh/resource-policy": "keep"}] * 10)
+        self.assertEqual([claim["helm.sh/resource-policy"] for claim in claims], ["keep"] * 10)
 
     def test_an_eviction_never_costs_the_quorum(self):
         for count, available in ((1, 1), (2, 2), (3, 2), (5, 4)):

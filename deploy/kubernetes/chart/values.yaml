@@ -20,7 +20,8 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: []
 
-# With "required", no two nodes of a centre share a machine. "preferred" is for a trial.
+# With "required", no two nodes of a centre share a machine, and with "zones" no two share a zone.
+# "preferred" is for a trial.
 spread: required
 # The user and group of every pod. With null, the platform must assign them.
 userId: 10001

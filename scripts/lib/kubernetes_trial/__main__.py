@@ -4,7 +4,7 @@ import sys
 
 from . import losses, routine
 from .clients import Clients
-from .cluster import leader, pods, status, wait_until_whole
+from .cluster import leader, pods, status, tidemark, wait_until_whole
 from .manual import Manual, TrialError, require, shell, until
 
 WITHOUT_PROMOTION = (
@@ -36,10 +36,8 @@ def main() -> None:
             event(manual)
 
     # The page's loop names the secondary first, which east now is.
-    approve_switchover = "forward tidemark centre switchover --to east --reason trial --confirm east"
     with clients.working("switchover"):
-        for operator in ("alice", "bob"):
-            shell(approve_switchover, operator)
+        tidemark("centre switchover --to east --reason trial --confirm east")
         wait_until_whole()
     manual.follow("helm uninstall")
     require(not pods(), "no pod remains")

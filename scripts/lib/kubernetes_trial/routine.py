@@ -63,7 +63,9 @@ def restart(manual: Manual, before: set[str]) -> None:
 def upgrade_to_a_missing_image(_: Manual) -> None:
     before = incarnations()
     require("name every site" in shell(f"{RESTART} tidemark-west", "alice", 3), "a missing site is refused")
-    shell("install-site cluster/kubernetes/west --set image.tag=absent")
+    refusal = shell("install-site cluster/kubernetes/west --set image.tag=0.4.0", code=3)
+    require("runs version" in refusal, "an earlier release is refused")
+    shell("install-site cluster/kubernetes/west --set image.tag=99.0.0")
     refusal = shell(f"TIDEMARK_WAIT=15 {RESTART} tidemark-west tidemark-witness", "alice", 1)
     require("is not ready" in refusal and len(before - incarnations()) == 1, "it costs one pod")
     shell("install-site cluster/kubernetes/west --set image.tag=$VERSION")
@@ -93,10 +95,13 @@ def renewed_certificates(manual: Manual) -> None:
 
 def rotated_key(_: Manual) -> None:
     shell(
+        "cp -r cluster stale\n"
         "tidemark key add cluster/nodes/1/keys.toml --purpose seal\n"
         "for node in 2 3 4 5 6; do cp cluster/nodes/{1,$node}/keys.toml; done\n"
         "install-site cluster/kubernetes/*"
     )
+    refusal = shell("install-site stale/kubernetes/*", code=3)
+    require("another copy" in refusal, "a stale folder cannot take the new key away")
     until("one node has the key", lambda: tidemark("key announce 3 || { sleep 8; false; }"))
     until("every node has the key", lambda: tidemark("key use 3 || { sleep 8; false; }"))
 

@@ -10,11 +10,13 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use domain::{CentreName, ClusterId};
+use input::file::InputFile;
 use server::config::address::{Host, HostPort};
 
-use super::certificates::shell_word;
+use super::certificates::{shell_word, unusable};
 use super::scripts::ScriptRole;
 use super::{Plan, PlannedNode, create};
+use crate::args::read_input;
 use crate::exit::{Failure, file_failure};
 
 /// The folder of the sites, within a cluster folder.
@@ -93,21 +95,47 @@ pub(crate) fn validate(plan: &Plan) -> Result<(), Failure> {
     for site in sites(plan) {
         prefix.namespace(site)?;
     }
-    let nodes = plan.nodes.iter().map(|node| &node.listen[0]);
     let mut hosts = BTreeSet::new();
-    for address in nodes.chain(plan.witness.iter().map(|witness| &witness.address)) {
-        let host = address.host();
-        if host.is_loopback() || !hosts.insert(host.clone()) {
-            let what = format!("--kubernetes: {host} cannot be the address of one pod's Service");
-            return Err(Failure::usage(what).next(
-                "give each node and the witness its own name, or leave out --host and \
+    for node in &plan.nodes {
+        validate_node(node, &prefix.namespace(node.centre.as_str())?, &mut hosts)?;
+    }
+    if let Some(witness) = &plan.witness {
+        let service = format!("{WITNESS}.{}.svc", prefix.namespace(WITNESS)?);
+        validate_address(&witness.address, &service, &mut hosts)?;
+    }
+    Ok(())
+}
+
+fn validate_node(
+    node: &PlannedNode,
+    namespace: &str,
+    hosts: &mut BTreeSet<Host>,
+) -> Result<(), Failure> {
+    let service = format!("node-{}.{namespace}.svc", node.id);
+    validate_address(&node.listen[0], &service, hosts)
+}
+
+/// `service` is the name of the pod's Service, and `hosts` are those of the other pods.
+fn validate_address(
+    address: &HostPort,
+    service: &str,
+    hosts: &mut BTreeSet<Host>,
+) -> Result<(), Failure> {
+    let host = address.host();
+    if is_service(&host) && !host.to_string().starts_with(service) {
+        let what = format!("{host} is not the name of this pod's Service");
+        return Err(Failure::usage(what).next(format!("write {service}")));
+    }
+    if host.is_loopback() || !hosts.insert(host.clone()) {
+        let what = format!("{host} cannot be the address of one pod's Service");
+        return Err(Failure::usage(what).next(
+            "give each node and the witness its own name, or leave out --host and \
                  --witness-address if all sites share one Kubernetes cluster",
-            ));
-        }
-        if address.port() < 1024 {
-            let what = format!("--kubernetes: only root can listen on {address}");
-            return Err(Failure::usage(what).next("choose a port from 1024"));
-        }
+        ));
+    }
+    if address.port() < 1024 {
+        let what = format!("a pod is not root, so it cannot listen on {address}");
+        return Err(Failure::usage(what).next("choose a port from 1024"));
     }
     Ok(())
 }
@@ -238,12 +266,24 @@ impl Releases<'_> {
     }
 }
 
-/// Adds a node to its centre's values and Secrets.
-pub(crate) fn append_node(dir: &Path, node: &PlannedNode) -> Result<(), Failure> {
+/// Adds a node to its centre's values and Secrets. `hosts` are those of the other nodes.
+pub(crate) fn append_node(
+    dir: &Path,
+    node: &PlannedNode,
+    mut hosts: BTreeSet<Host>,
+) -> Result<(), Failure> {
+    let site = dir.join(FOLDER).join(node.centre.as_str());
+    let values = read_input(InputFile::Profile, &site.join(VALUES))?;
+    let namespace = values
+        .lines()
+        .find_map(|line| line.strip_prefix("namespace:"));
+    let namespace = namespace.filter(|_| values.contains("\nnodes:"));
+    let namespace = namespace.ok_or_else(|| unusable(&site, "it is not a centre's folder"))?;
+    validate_node(node, namespace.trim_matches([' ', '"']), &mut hosts)?;
     let mut files = SiteFiles::default();
     files.add_node(node);
     for (name, text) in [(VALUES, files.values), (SECRETS, files.secrets)] {
-        let path = dir.join(FOLDER).join(node.centre.as_str()).join(name);
+        let path = site.join(name);
         let file = OpenOptions::new().append(true).open(&path);
         // An editor may have dropped the last line's end.
         file.and_then(|mut file| write!(file, "\n{text}"))

@@ -127,7 +127,9 @@ kind: PersistentVolumeClaim
 metadata:
   name: {{ index . 2 }}
   labels: {{- include "tidemark.labels" . | nindent 4 }}
-  annotations: {helm.sh/resource-policy: keep}
+  annotations:
+    helm.sh/resource-policy: keep
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
 spec:
   accessModes: [ReadWriteOnce]
   {{- with (first .).Values.storageClass }}

@@ -20,11 +20,11 @@ spec:
     spec:
       {{- include "tidemark.pod" (list $) | nindent 6 }}
       {{- include "tidemark.spread" (list $ "node") | nindent 6 }}
-      {{- if eq $.Values.spread "required" }}
+      {{- if ne $.Values.spread "preferred" }}
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: kubernetes.io/hostname
+            - topologyKey: {{ eq $.Values.spread "zones" | ternary "topology.kubernetes.io/zone" "kubernetes.io/hostname" }}
               labelSelector:
                 matchLabels: {{- include "tidemark.labels" (list $ "node") | nindent 18 }}
       {{- end }}

@@ -68,6 +68,18 @@ fn first_and_added_nodes_bind_any_address_and_keep_their_data_on_the_volume() {
     expect(folder, &format!("{INIT} test"), DONE, "6 nodes");
     let prepare = "node prepare --dir cluster --node 7 --host node-7.test-west.svc --centre";
     expect(folder, &format!("{prepare} north"), PRE_CHECK, "north");
+    expect(
+        folder,
+        &format!("{prepare} east"),
+        USAGE,
+        "write node-7.test-east.svc",
+    );
+    expect(
+        folder,
+        &format!("{prepare} west --port 443"),
+        USAGE,
+        "from 1024",
+    );
     expect(folder, &format!("{prepare} west"), DONE, "kubernetes/west");
 
     let values = fs::read_to_string(folder.join("cluster/kubernetes/west/values.yaml")).unwrap();

@@ -127,7 +127,10 @@ pub(super) fn run(flags: &Prepare, output: Output) -> Result<(), Failure> {
     let config = shared.configuration(&node, unwrap_with, placement);
     let mut written = fill(&folder, &like, &keys, &config, &issued);
     if placement != Placement::Machine {
-        written = written.and_then(|()| kubernetes::append_node(&flags.dir, &node));
+        let others = profile.nodes().iter();
+        let others = others.filter_map(|other| other.front.parse::<HostPort>().ok());
+        let hosts = others.map(|address| address.host()).collect();
+        written = written.and_then(|()| kubernetes::append_node(&flags.dir, &node, hosts));
     }
     if written.is_err() {
         // A partial directory contains a private key, and would block the next attempt.

@@ -186,11 +186,9 @@ pub(super) fn lost_disk(survey: &Survey<'_>, ids: &[NodeId]) -> Option<Finding> 
     let step = Step::command("replace the node, which then copies the data", "");
     let can_replace = survey.has_leader() && !matches!(survey.service, Service::Down(..));
     can_replace.then(|| {
-        Finding::new(Code::NodeLeftBehind, Impact::Redundancy, observed).step(or_replace(
-            step,
-            id,
-            survey.operators(),
-        ))
+        Finding::new(Code::NodeLeftBehind, Impact::Redundancy, observed)
+            .step(or_replace(step, id, survey.operators()))
+            .runbook("docs/runbooks/nodes.md#replace-a-node")
     })
 }
 
