@@ -63,6 +63,10 @@ def restart(manual: Manual, before: set[str]) -> None:
 def upgrade_to_a_missing_image(_: Manual) -> None:
     before = incarnations()
     require("name every site" in shell(f"{RESTART} tidemark-west", "alice", 3), "a missing site is refused")
+    refusal = shell("install-site cluster/kubernetes/west --set node.storage=1Gi", code=3)
+    require("Kubernetes refuses" in refusal, "a smaller volume is refused")
+    shell("cp -r cluster misspelt; sed -i '1i hots = 1' misspelt/nodes/5/node.toml")
+    require("hots" in shell("install-site misspelt/kubernetes/west", code=3), "a misspelt key is refused")
     refusal = shell("install-site cluster/kubernetes/west --set image.tag=0.4.0", code=3)
     require("runs version" in refusal, "an earlier release is refused")
     shell("install-site cluster/kubernetes/west --set image.tag=99.0.0")

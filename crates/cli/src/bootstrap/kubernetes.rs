@@ -161,6 +161,16 @@ pub(crate) fn install_command(dir: &Path, site: &str) -> String {
     format!("{INSTALL} {}/{site}", shell_word(&dir.join(FOLDER)))
 }
 
+/// The start of an operator's command if only pods can resolve the nodes' names, or else nothing.
+pub(crate) fn forward(plan: &Plan) -> &'static str {
+    let is_hidden = |node: &PlannedNode| node.listen[0].to_string().contains(".svc:");
+    if plan.nodes.iter().any(is_hidden) {
+        "/usr/share/tidemark/kubernetes/forward "
+    } else {
+        ""
+    }
+}
+
 /// The Helm releases of a new cluster.
 pub(crate) struct Releases<'a> {
     pub(crate) plan: &'a Plan,

@@ -41,6 +41,7 @@ fn each_secret_has_only_its_holders_keys_and_none_of_an_operator_or_a_ca() {
         DONE,
         "install-site cluster/kubernetes/*",
     );
+    assert!(text.contains("forward tidemark status"), "{text}");
     assert!(!text.contains("--config"), "{text}");
     let sites = ["east", "west", "witness"].into_iter().flat_map(|site| {
         let secrets = private_keys(folder.path(), site).into_iter();
@@ -80,7 +81,11 @@ fn first_and_added_nodes_bind_any_address_and_keep_their_data_on_the_volume() {
         USAGE,
         "from 1024",
     );
-    expect(folder, &format!("{prepare} west"), DONE, "kubernetes/west");
+    let edited = folder.join("cluster/nodes/1/node.toml");
+    let settings = fs::read_to_string(&edited).unwrap();
+    fs::write(edited, settings + "[mail]\nfrom = 'a@b.example'\n").unwrap();
+    let text = expect(folder, &format!("{prepare} west"), DONE, "kubernetes/west");
+    assert!(text.contains("lacks mail, which"), "{text}");
 
     let values = fs::read_to_string(folder.join("cluster/kubernetes/west/values.yaml")).unwrap();
     for id in [4, 7] {

@@ -242,6 +242,10 @@ fn print_result(
         };
         let profile = flags.sources.profile_hint(&flags.init);
         let start = init::start_command(plan, &flags.init);
+        let check = match bootstrap::kubernetes::forward(plan) {
+            "" => format!("tidemark status --profile {profile}"),
+            forward => format!("TIDEMARK_PROFILE={profile} {forward}tidemark status"),
+        };
         let has_set_up = flags.production.set_up_file(&flags.init).is_some();
         let witness_steps = appointed.map(|one| witness::next_steps(one, plan, &flags.init, has_set_up));
         format!(
@@ -251,7 +255,7 @@ fn print_result(
                  1. distribute the new certificates in {dir}/operators, front-ends and \
                  back-ends; the old ones are no longer trusted\n\
                  2. start each node: {start}\n\
-                 3. check the cluster: tidemark status --profile {profile}\n\
+                 3. check the cluster: {check}\n\
                  4. move {dir}/ca/*.key to offline storage; no node needs them{}{}{}",
             plan.nodes.len(),
             plan.centres(),

@@ -122,7 +122,8 @@ pub(super) fn run(flags: &Prepare, output: Output) -> Result<(), Failure> {
         (false, _) => None,
     };
     let other = InputFile::NodeConfig.read_text(&like.join("node.toml"));
-    let shared = SharedSettings::inherit(&flags.dir, &other.unwrap_or_default(), &node)?;
+    let other = other.unwrap_or_default();
+    let shared = SharedSettings::inherit(&flags.dir, &other, &node)?;
     let placement = Placement::from_folder(&flags.dir, &like);
     let config = shared.configuration(&node, unwrap_with, placement);
     let mut written = fill(&folder, &like, &keys, &config, &issued);
@@ -140,10 +141,26 @@ pub(super) fn run(flags: &Prepare, output: Output) -> Result<(), Failure> {
     if let Some(advice) = advice {
         output.note(advice);
     }
+    if let Some(missing) = missing_settings(&config, &other) {
+        output.note(&format!(
+            "warning: the new node.toml lacks {missing}, which {} has\n  next: copy what this \
+             node needs before you start it",
+            like.join("node.toml").display()
+        ));
+    }
     let document = serde_json::json!({
         "node": flags.node, "folder": folder, "peer_address": node.listen[3].to_string(),
     });
     output.data(&document, || next_steps(flags, &node, &folder, placement))
+}
+
+/// The top-level keys and tables that only the other node's configuration has.
+fn missing_settings(own: &str, other: &str) -> Option<String> {
+    let (own, mut other): (toml::Table, toml::Table) = (own.parse().ok()?, other.parse().ok()?);
+    // A missing key source has its own advice.
+    other.retain(|key, _| key != "unwrap_with" && !own.contains_key(key));
+    let keys = Vec::from_iter(other.keys().map(String::as_str));
+    (!keys.is_empty()).then(|| keys.join(", "))
 }
 
 fn next_steps(flags: &Prepare, node: &PlannedNode, folder: &Path, placement: Placement) -> String {

@@ -242,12 +242,12 @@ pub(crate) fn start_command(plan: &Plan, dir: &Path) -> String {
 fn next_steps(plan: &Plan, cluster: domain::ClusterId, flags: &Init) -> String {
     let (dir, count) = (flags.dir.display(), plan.nodes.len());
     let profile = flags.sources.profile_hint(&flags.dir);
-    let start = start_command(plan, &flags.dir);
+    let (start, forward) = (start_command(plan, &flags.dir), kubernetes::forward(plan));
     let mut text = format!(
         "created cluster {cluster}: {count} nodes in {}\n\
          start each node:  {start}\n\
          use the profile:  export TIDEMARK_PROFILE={profile}\n\
-         check the nodes:  tidemark status\n\
+         check the nodes:  {forward}tidemark status\n\
          Store {dir}/ca/*.key offline. Nodes do not need these keys.",
         plan.centres(),
     );

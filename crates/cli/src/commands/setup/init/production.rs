@@ -11,7 +11,7 @@ use domain::auth::authenticator::passkey::PasskeySettings;
 
 use super::wraps::PlannedWraps;
 use crate::bootstrap::certificates::shell_word;
-use crate::bootstrap::kubernetes::Releases;
+use crate::bootstrap::kubernetes::{self, Releases};
 use crate::bootstrap::node_config::SharedSettings;
 use crate::bootstrap::placement::Placement;
 use crate::bootstrap::scripts::{SET_UP_FILE, ScriptRole};
@@ -179,7 +179,8 @@ impl Production {
         if let Some(file) = self.set_up_file(dir) {
             text.push_str(&format!(
                 "\nOnce the cluster runs, two operators approve its unattended operations:\n  \
-                 tidemark script approve --set-up {} --reason \"new cluster\"",
+                 {}tidemark script approve --set-up {} --reason \"new cluster\"",
+                kubernetes::forward(plan),
                 shell_word(&file)
             ));
         }
