@@ -22,10 +22,12 @@ const RETRY_DEADLINE: Duration = Duration::from_secs(30);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// The maximum number of runs of a `@repeat-until-snapshot` command.
 const FILL_ROUNDS_MAX: usize = 200;
-/// The commands that create or rebuild a node's state, and so need the nodes' own version.
-const NODE_COMMANDS: [&[&str]; 5] = [
+/// The commands that create or rebuild a node's state, or decode its log, and so need the nodes' own
+/// version.
+const NODE_COMMANDS: [&[&str]; 6] = [
     &["init"],
     &["serve"],
+    &["log", "list"],
     &["log", "replay"],
     &["backup", "verify"],
     &["backup", "restore"],
