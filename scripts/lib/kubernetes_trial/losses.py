@@ -59,8 +59,8 @@ def restore(manual: Manual) -> None:
     require("another tidemark cluster" in refusal, "the old cluster's Secrets are not overwritten")
     Path("sites.yaml").write_text(manual.block("external-dns").replace("10.1.0.0", "198.18.0.0"))
     shell(
-        "install-site restored/kubernetes/* --values values.yaml --values sites.yaml "
-        "--set jobs.archive.storage=1Gi --kube-context trial"
+        "for site in restored/kubernetes/*; do install-site $site --values values.yaml --values sites.yaml "
+        "--set jobs.archive.storage=1Gi --kube-context trial; done"
     )
     # The work of a provider's controller, and of ExternalDNS.
     for number, (path, service) in enumerate(resources("services").items(), 1):
