@@ -203,6 +203,8 @@ class Events:
         strict = policy.replace('protection = "sync"', 'protection = "strict"')
         (self.cluster.folder / "strict.toml").write_text(strict)
         await self._both("policy", "set", "strict.toml")
+        # The mode rules out a loss only once the secondary knows that it is committed.
+        await asyncio.sleep(CALM_S)
         await self._lose_primary_and_promote("0")
 
     async def promotion_in_sync_mode(self) -> None:
