@@ -122,7 +122,7 @@ fn validate_address(
     hosts: &mut BTreeSet<Host>,
 ) -> Result<(), Failure> {
     let host = address.host();
-    if is_service(&host) && !host.to_string().starts_with(service) {
+    if is_service(&host) && host.to_string() != service {
         let what = format!("{host} is not the name of this pod's Service");
         return Err(Failure::usage(what).next(format!("write {service}")));
     }
@@ -283,13 +283,15 @@ pub(crate) fn append_node(
     mut hosts: BTreeSet<Host>,
 ) -> Result<(), Failure> {
     let site = dir.join(FOLDER).join(node.centre.as_str());
-    let values = read_input(InputFile::Profile, &site.join(VALUES))?;
+    let values = read_input(InputFile::Profile, &site.join(VALUES))
+        .map_err(|failure| failure.next("pass --centre with one of the cluster's centres"))?;
     let namespace = values
         .lines()
         .find_map(|line| line.strip_prefix("namespace:"));
     let namespace = namespace.filter(|_| values.contains("\nnodes:"));
     let namespace = namespace.ok_or_else(|| unusable(&site, "it is not a centre's folder"))?;
     validate_node(node, namespace.trim_matches([' ', '"']), &mut hosts)?;
+    refuse_listed_node(dir, node)?;
     let mut files = SiteFiles::default();
     files.add_node(node);
     for (name, text) in [(VALUES, files.values), (SECRETS, files.secrets)] {
@@ -298,6 +300,22 @@ pub(crate) fn append_node(
         // An editor may have dropped the last line's end.
         file.and_then(|mut file| write!(file, "\n{text}"))
             .map_err(|error| file_failure("append to", &path, &error))?;
+    }
+    Ok(())
+}
+
+/// A site's entries outlive a deleted node folder, and would give the new key to that site too.
+fn refuse_listed_node(dir: &Path, node: &PlannedNode) -> Result<(), Failure> {
+    let folder = dir.join(FOLDER);
+    let sites = folder.read_dir();
+    let sites = sites.map_err(|error| file_failure("list", &folder, &error))?;
+    let files = sites.flatten().map(|site| site.path().join(SECRETS));
+    for path in files.filter(|path| path.is_file()) {
+        if read_input(InputFile::Profile, &path)?.contains(&format!("/nodes/{}/", node.id)) {
+            let failure = unusable(&path, format!("it already lists node {}", node.id));
+            let next = "choose another --node, or delete its entries there and in values.yaml";
+            return Err(failure.next(next));
+        }
     }
     Ok(())
 }

@@ -101,6 +101,20 @@ fn first_and_added_nodes_bind_any_address_and_keep_their_data_on_the_volume() {
 }
 
 #[test]
+fn node_that_one_site_lists_is_not_added_to_another() {
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    expect(folder, INIT, DONE, "6 nodes");
+    let prepare = "node prepare --dir cluster --node 7 --host n7.example --centre";
+    expect(folder, &format!("{prepare} east"), DONE, "kubernetes/east");
+    fs::remove_dir_all(folder.join("cluster/nodes/7")).unwrap();
+    let again = format!("{prepare} west");
+    expect(folder, &again, PRE_CHECK, "already lists node 7");
+    assert!(!folder.join("cluster/nodes/7").exists());
+    assert!(!private_keys(folder, "west").contains_key("node-7"));
+}
+
+#[test]
 fn cluster_that_the_chart_cannot_run_is_refused_and_nothing_is_written() {
     let folder = tempfile::tempdir().unwrap();
     for (flags, cause) in [
@@ -109,6 +123,10 @@ fn cluster_that_the_chart_cannot_run_is_refused_and_nothing_is_written() {
         ("--secondary witness", "third site"),
         ("--host all.example", "one pod's Service"),
         ("--nodes 1 --host a.example,localhost", "localhost"),
+        (
+            "--nodes 1 --host node-1.tidemark-east.svc.cluster.local,b.example",
+            "write node-1.tidemark-east.svc",
+        ),
         ("--port 443", "from 1024"),
         (
             "--nodes 1 --host a.example,b.example --witness manual",

@@ -199,7 +199,12 @@ pub(crate) async fn poll(
         };
         let before = Instant::now();
         let response = tokio::time::timeout(STATUS_TIMEOUT, client.get_node_status(request)).await;
-        let status = match response.ok()? {
+        let Ok(response) = response else {
+            // The name may resolve by now, to an address that drops packets.
+            statuses.record_unresolved(peer.node, None);
+            return None;
+        };
+        let status = match response {
             Ok(status) => status.into_inner(),
             Err(refused) => {
                 statuses.record_refusal(peer.node, &refused);

@@ -43,7 +43,7 @@ impl Failover {
             line,
             claim,
         };
-        let frozen = async move { this.freeze_inner(request).await };
+        let frozen = async move { this.store_freeze(request).await };
         let mut report = run_to_completion(frozen).await?;
         report.may_miss_override = self.standing().can_be_fenced && !self.local.has_followed();
         if is_claimed {
@@ -53,7 +53,8 @@ impl Failover {
         Ok(report)
     }
 
-    async fn freeze_inner(&self, request: FreezeRequest) -> Result<FreezeReport, Error> {
+    /// Does the I/O of the step that [`promise::freeze`] decides, and reports this node's log.
+    async fn store_freeze(&self, request: FreezeRequest) -> Result<FreezeReport, Error> {
         let _one_at_a_time = self.change().await?;
         let (main, mut standing) = (self.local.main(), self.standing());
         let tenure = witness::tenure(&main.state());
