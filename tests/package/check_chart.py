@@ -115,6 +115,21 @@ class Chart(unittest.TestCase):
             budget = self.render("east", f"--set-json nodes=[{nodes}]")["PodDisruptionBudget/nodes"]
             self.assertEqual(budget["spec"]["minAvailable"], available)
 
+    def test_pods_spread_over_machines_and_zones(self):
+        machine, zone = "kubernetes.io/hostname", "topology.kubernetes.io/zone"
+        for spread, keys in (("required", [machine]), ("zones", [zone]), ("preferred", [])):
+            east = self.render("east", f"--set spread={spread}")
+            for name, demanded in (("node-1", keys), ("portal", [])):
+                pod = east[f"StatefulSet/{name}"]["spec"]["template"]
+                rules = pod["spec"]["affinity"]["podAntiAffinity"]
+                required = rules.get("requiredDuringSchedulingIgnoredDuringExecution", [])
+                weighted = rules["preferredDuringSchedulingIgnoredDuringExecution"]
+                terms = required + [one["podAffinityTerm"] for one in weighted]
+                self.assertEqual([term["topologyKey"] for term in terms], [*demanded, machine, zone])
+                for term in terms:
+                    selector = term["labelSelector"]["matchLabels"]
+                    self.assertLessEqual(selector.items(), pod["metadata"]["labels"].items())
+
     def test_each_port_is_open_only_to_its_callers(self):
         east = self.render("east")
         ends = {"portal", "job"}
@@ -124,6 +139,8 @@ class Chart(unittest.TestCase):
         self.assertNotIn("NetworkPolicy/portal", east)
         expected = {"pages": {"proxy"}, "health": {"proxy", "prom"}, "metrics": {"prom"}}
         self.assertEqual(sources(self.render("east", OPTIONAL)["NetworkPolicy/portal"]), expected)
+        node = self.render("east", OPTIONAL)["NetworkPolicy/node"]
+        self.assertEqual(sources(node)["metrics"], {"prom", "192.0.2.0/24"})
         witness = self.render("witness", OPTIONAL)["NetworkPolicy/witness"]
         self.assertEqual(sources(witness)["peer"], {"node", "192.0.2.0/24"})
 

@@ -116,6 +116,8 @@ class Clients:
                 try:
                     self.visit()
                     times.append(time.monotonic())
+                    latest = dict(list(self.is_logged_in.items())[-4:])
+                    require(not self.contradicted(latest), "the latest logins and logouts hold")
                 except grpc.RpcError as error:
                     failures.append(reason(error) or error.code().name)
 

@@ -27,11 +27,12 @@ def lost_witness(manual: Manual) -> None:
 
 def lost_primary(_: Manual) -> None:
     # A frozen process hands nothing over, and the kubelet then kills it.
-    shell(
+    frozen = shell(
         "for pid in $(pgrep -f '^/usr/bin/tidemark serve'); do\n"
-        "  if grep -qz '^HOSTNAME=node-[123]-0' /proc/$pid/environ; then kill -STOP $pid; fi\n"
+        "  if grep -qz '^HOSTNAME=node-[123]-0' /proc/$pid/environ; then kill -STOP $pid; echo $pid; fi\n"
         "done"
     )
+    require(len(frozen.split()) == 3, "the primary's three processes are frozen")
     kubectl("east", "scale statefulset node-1 node-2 node-3 --replicas 0")
     kubectl("east", "delete pods --selector app.kubernetes.io/component=node --grace-period 1")
     status_with("Yes, at west")
@@ -70,7 +71,7 @@ def restore(manual: Manual) -> None:
         shell(f"kubectl -n {namespace} patch service {name} --subresource status --patch '{patch}'")
         host = service["metadata"]["annotations"]["external-dns.alpha.kubernetes.io/hostname"]
         shell(f"echo {address} {host} >>/etc/hosts")
-    shell("tar -C restored -cf operators.tar ca/peer.pem operators")
+    manual.follow("tar -C restored")
     manual.follow("-xf operators.tar")
     status_with("has every acknowledged write")
     manual.follow("script approve")

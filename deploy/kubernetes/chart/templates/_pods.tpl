@@ -53,16 +53,26 @@ imagePullSecrets:
 {{- end }}
 {{- end }}
 
-{{/* (root, component): prefers another machine and another zone for each pod. */}}
+{{/* (root, component, spread): prefers another machine and another zone for each pod, and may demand
+     one. Spread constraints would do nothing on machines without a zone label. */}}
 {{- define "tidemark.spread" -}}
-topologySpreadConstraints:
-  {{- range $key := list "kubernetes.io/hostname" "topology.kubernetes.io/zone" }}
-  - topologyKey: {{ $key }}
-    maxSkew: 1
-    whenUnsatisfiable: ScheduleAnyway
-    labelSelector:
-      matchLabels: {{- include "tidemark.labels" $ | nindent 8 }}
-  {{- end }}
+{{- $keys := dict "required" "kubernetes.io/hostname" "zones" "topology.kubernetes.io/zone" -}}
+affinity:
+  podAntiAffinity:
+    preferredDuringSchedulingIgnoredDuringExecution:
+      {{- range $key := $keys }}
+      - weight: 100
+        podAffinityTerm:
+          topologyKey: {{ $key }}
+          labelSelector:
+            matchLabels: {{- include "tidemark.labels" $ | nindent 14 }}
+      {{- end }}
+    {{- with get $keys (index . 2) }}
+    requiredDuringSchedulingIgnoredDuringExecution:
+      - topologyKey: {{ . }}
+        labelSelector:
+          matchLabels: {{- include "tidemark.labels" $ | nindent 12 }}
+    {{- end }}
 {{- end }}
 
 {{/* (root, component, name): the start of a StatefulSet's spec, up to its pod's spec. */}}

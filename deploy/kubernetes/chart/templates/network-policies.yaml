@@ -32,6 +32,8 @@ spec:
     {{- include "tidemark.allow" (list $ (list "front" "back") (list "portal" "job") (concat $policy.sites $policy.clients $policy.operators)) }}
     {{- include "tidemark.allow" (list $ (list "operator") (list "job") (concat $policy.sites $policy.operators)) }}
     {{- include "tidemark.allow" (list $ (list "health") list $policy.clients) }}
+    {{- /* The other centre's Prometheus scrapes these nodes too. */}}
+    {{- include "tidemark.allow" (list $ (list "metrics") list $policy.sites) }}
     {{- end }}
     {{- include "tidemark.allow" (list $ (list "health" "metrics") list $policy.monitoring) }}
 {{- end }}

@@ -19,15 +19,7 @@ spec:
   {{- include "tidemark.statefulSet" (list $ "node" $name) | nindent 2 }}
     spec:
       {{- include "tidemark.pod" (list $) | nindent 6 }}
-      {{- include "tidemark.spread" (list $ "node") | nindent 6 }}
-      {{- if ne $.Values.spread "preferred" }}
-      affinity:
-        podAntiAffinity:
-          requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: {{ eq $.Values.spread "zones" | ternary "topology.kubernetes.io/zone" "kubernetes.io/hostname" }}
-              labelSelector:
-                matchLabels: {{- include "tidemark.labels" (list $ "node") | nindent 18 }}
-      {{- end }}
+      {{- include "tidemark.spread" (list $ "node" $.Values.spread) | nindent 6 }}
       {{- if $.Values.restored }}
       initContainers:
         - name: restore

@@ -12,7 +12,7 @@ spec:
   {{- include "tidemark.statefulSet" (list $ "portal" "portal") | nindent 2 }}
     spec:
       {{- include "tidemark.pod" (list $) | nindent 6 }}
-      {{- include "tidemark.spread" (list $ "portal") | nindent 6 }}
+      {{- include "tidemark.spread" (list $ "portal" "preferred") | nindent 6 }}
       containers:
         - name: portal
           {{- include "tidemark.container" (list $ "small" .resources) | nindent 10 }}
