@@ -133,7 +133,7 @@ catalogue! {
         "docs/rules/removed-access.md#gaps";
     /// An earlier release did not repeat some removals of access.
     ResetsSkipped = "RESETS_SKIPPED", "skipped-resets",
-        "docs/rules/removed-access.md#records-of-earlier-releases";
+        "docs/runbooks/upgrade.md#records-from-030";
     /// An approved recovery from a backup has not finished.
     RecoveryUnfinished = "RECOVERY_UNFINISHED", "status",
         "docs/runbooks/recover.md#what-can-go-wrong";
