@@ -4,7 +4,7 @@ import sys
 
 from . import losses, routine
 from .clients import Clients
-from .cluster import leader, pods, status, tidemark, wait_until_whole
+from .cluster import incarnations, leader, pods, status, wait_until_whole
 from .manual import Manual, TrialError, require, shell, until
 
 WITHOUT_PROMOTION = (
@@ -35,9 +35,15 @@ def main() -> None:
         with clients.working(event.__name__.replace("_", " ")):
             event(manual)
 
+    with clients.working("shadow drill and restart, with the roles swapped"):
+        routine.shadow_drill(manual)
+        routine.restart(manual, incarnations())
+        wait_until_whole()
+    require(leader()["line"] == "main, epoch 2", "there was no second promotion")
+
     # The page's loop names the secondary first, which east now is.
-    with clients.working("switchover"):
-        tidemark("centre switchover --to east --reason trial --confirm east")
+    with clients.working("switchover during a restart"):
+        routine.switchover_during_restart()
         wait_until_whole()
     manual.follow("helm uninstall")
     require(not pods(), "no pod remains")

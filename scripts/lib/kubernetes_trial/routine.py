@@ -3,9 +3,20 @@
 import base64
 import os
 import re
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from .cluster import approve, evict, incarnations, kubectl, leader, pods, resources, tidemark
+from .cluster import (
+    approve,
+    evict,
+    incarnations,
+    kubectl,
+    leader,
+    pods,
+    resources,
+    tidemark,
+    wait_until_whole,
+)
 from .manual import OPERATORS, Manual, home, require, shell, until
 
 RESTART = "restart tidemark-east"
@@ -58,6 +69,21 @@ def restart(manual: Manual, before: set[str]) -> None:
     require([role.split(",")[0] for role in order] == expected, f"the order is {expected}")
     require("primary, leader" not in order[:5], "the leader is the last node")
     require(not incarnations() & before, "every pod is replaced")
+
+
+def switchover_during_restart() -> None:
+    """Moves the primary role to east, once `restart` has begun."""
+    before = incarnations()
+    with ThreadPoolExecutor() as pool:
+        stopped = pool.submit(shell, f"{RESTART} tidemark-west tidemark-witness", "alice", 1)
+        until("a pod is replaced", lambda: before - incarnations())
+        shell("pkill -STOP -f 'kubernetes/[r]estart '")
+        try:
+            wait_until_whole()
+            tidemark("centre switchover --to east --reason trial --confirm east")
+        finally:
+            shell("pkill -CONT -f 'kubernetes/[r]estart '")
+        require("east has become the primary" in stopped.result(), "the restart stops")
 
 
 def upgrade_to_a_missing_image(_: Manual) -> None:

@@ -11,8 +11,8 @@ use zeroize::Zeroizing;
 use crate::exit::Failure;
 use crate::profile::{Identity, Profile};
 
-/// Returns the next step for a failed call, if its message shows a rejected certificate. tonic
-/// reports the TLS error only as text.
+/// Returns the next step for a failed call, if its message shows a rejected certificate or an
+/// unknown name. tonic reports both only as text. Any further line of the message is one node's.
 #[must_use]
 pub fn next_step(message: &str) -> Option<&'static str> {
     let has = |part: &str| message.contains(part);
@@ -44,6 +44,11 @@ pub fn next_step(message: &str) -> Option<&'static str> {
         Some(
             "check that the node runs. If it rejected your certificate, its log gives the reason \
              after \"a TLS handshake failed\"",
+        )
+    } else if has("dns error") && message.lines().skip(1).all(|it| it.contains("dns error")) {
+        Some(
+            "check this machine's DNS, and the names in the profile. If they end in .svc, put \
+             /usr/share/tidemark/kubernetes/forward before each command",
         )
     } else {
         None
@@ -82,4 +87,17 @@ pub(super) fn check_files(profile: &Profile, identity: &Identity) -> Result<(), 
             .next("install this key's certificate, followed by any intermediate certificates"));
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::next_step;
+
+    #[test]
+    fn names_are_blamed_only_if_none_resolves() {
+        let failures = "no node answers:\n  node 1: dns error: unknown\n  node 2:";
+        let next = next_step(&format!("{failures} dns error: unknown"));
+        assert!(next.is_some_and(|next| next.contains("kubernetes/forward")));
+        assert_eq!(next_step(&format!("{failures} connection refused")), None);
+    }
 }
