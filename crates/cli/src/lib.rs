@@ -15,13 +15,21 @@ pub mod parser;
 
 pub use toolkit::{args, exit, import, logging, operator, poll, profile, render, stream, value};
 
+use std::pin::Pin;
+
 use exit::{Exit, Failure};
 use parser::Tidemark;
 use render::{Output, document, stdout};
 
 /// Runs the parsed command and reports its result.
-#[consensus::boxed(?Send)]
-pub async fn run(flags: Tidemark) -> Exit {
+///
+/// The future is boxed, so that its code is generated in this crate and not in each caller's.
+#[must_use]
+pub fn run(flags: Tidemark) -> Pin<Box<dyn Future<Output = Exit>>> {
+    Box::pin(run_and_report(flags))
+}
+
+async fn run_and_report(flags: Tidemark) -> Exit {
     let output = Output::new(flags.output);
     let is_watch = flags.command.is_watch();
     let result = tokio::select! {

@@ -10,12 +10,7 @@ pub mod runtime;
 pub mod simulated;
 pub mod storage;
 
-/// Makes an `async fn` return a boxed future.
-///
-/// The compiler generates a future's code in every crate that awaits it, along with everything that
-/// the future awaits or spawns. Unboxed, the public functions of this crate would put a copy of
-/// openraft into each dependent crate. A boxed future is compiled once, where it is defined.
-pub use async_recursion::async_recursion as boxed;
+pub use boxed::boxed;
 pub use cluster::node::Node;
 pub use replication::line::Line;
 pub use replication::line::proposal::Proposal;

@@ -147,5 +147,7 @@ impl ServiceGenerator for Clients {
 
     fn finalize(&mut self, code: &mut String) {
         self.0.finalize(code);
+        // See the crate `boxed` for the cost of `async_trait`.
+        *code = code.replace("#[async_trait]", "#[boxed::boxed]");
     }
 }

@@ -103,7 +103,7 @@ fn cycles(mut graph: Graph) -> Graph {
 #[test]
 fn top_level_modules_import_in_one_direction() {
     let mut problems = Vec::new();
-    for (name, _) in LAYERS {
+    for &(name, _) in LAYERS {
         let graph = imports(&crate_code(name));
         if name == "domain" {
             // `domain` has cycles: every rule uses `State`, which holds every rule's records.
@@ -156,7 +156,7 @@ fn implemented_type(line: &str) -> Option<&str> {
 #[test]
 fn no_type_has_methods_in_more_than_three_files() {
     let mut scattered = Vec::new();
-    for (name, _) in LAYERS {
+    for &(name, _) in LAYERS {
         let files = crate_code(name);
         let mut elsewhere: BTreeMap<&str, BTreeSet<&PathBuf>> = BTreeMap::new();
         for (path, code) in &files {

@@ -28,11 +28,12 @@ const HEAVY_DEPENDENCIES: [(&str, &[&str]); 13] = [
 ];
 
 /// The workspace crates on which each crate may depend.
-const LAYERS: [(&str, &[&str]); 21] = [
+const LAYERS: &[(&str, &[&str])] = &[
     ("domain", &["witness"]),
     ("credential", &["domain"]),
     ("custody", &["credential"]),
-    ("proto", &[]),
+    ("boxed", &[]),
+    ("proto", &["boxed"]),
     ("paxos", &[]),
     ("failover-rules", &["domain"]),
     ("witness", &[]),
@@ -47,7 +48,10 @@ const LAYERS: [(&str, &[&str]); 21] = [
         "portal",
         &["client", "listen", "proto", "spreadsheet", "texts"],
     ),
-    ("consensus", &["domain", "failover-rules", "paxos", "proto"]),
+    (
+        "consensus",
+        &["boxed", "domain", "failover-rules", "paxos", "proto"],
+    ),
     ("evidence", &["domain", "credential"]),
     (
         "server",
@@ -157,7 +161,7 @@ fn crates_depend_only_on_lower_layers() {
         .map(|(name, _)| *name)
         .chain(["tidemark"])
         .collect();
-    for (name, below) in LAYERS {
+    for &(name, below) in LAYERS {
         for dependency in dependencies(name) {
             let wrong = ours.contains(dependency.as_str()) && !below.contains(&dependency.as_str());
             assert!(!wrong, "{name} must not use {dependency}");
@@ -167,7 +171,7 @@ fn crates_depend_only_on_lower_layers() {
 
 #[test]
 fn heavy_dependencies_are_used_only_by_their_allowed_crates() {
-    for (name, _) in LAYERS {
+    for &(name, _) in LAYERS {
         let used = dependencies(name);
         for (heavy, homes) in HEAVY_DEPENDENCIES {
             let strayed = used.contains(heavy) && !homes.contains(&name);
@@ -251,7 +255,7 @@ fn names_in_suites() -> BTreeSet<String> {
 /// Every ignored test must name its script, and `scripts/check` or `scripts/soak` must call it.
 #[test]
 fn every_ignored_test_names_the_script_that_runs_it() {
-    let runners = read("scripts/check") + &read("scripts/soak") + &read("scripts/lib/steps");
+    let runners = read("scripts/check") + &read("scripts/soak") + &read("scripts/lib/suites");
     let listed = names_in_suites();
     let ignored = concat!("#[ign", "ore");
     for (path, text) in sources() {
@@ -284,7 +288,7 @@ fn every_name_in_the_test_suites_config_file_is_an_existing_test_or_module() {
     }
 }
 
-/// See `consensus::boxed` for the reason.
+/// See the crate `boxed` for the reason.
 #[test]
 fn public_async_functions_in_the_consensus_crate_return_boxed_futures() {
     for (path, text) in sources() {

@@ -124,7 +124,7 @@ fn note_forwarder(line: &Line, caller: Option<Caller>) {
     }
 }
 
-#[tonic::async_trait]
+#[crate::boxed]
 impl PeerService for Service {
     type AppendStream = Replies<peer::AppendResponse>;
     type ProposeStream = Replies<peer::ProposeResponse>;

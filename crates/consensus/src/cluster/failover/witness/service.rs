@@ -260,7 +260,7 @@ fn clear_unasked(arbiter: &mut Arbiter, request: &Request, uptime_ms: u64) {
     }
 }
 
-#[tonic::async_trait]
+#[crate::boxed]
 impl WitnessService for Witness {
     async fn decide(
         &self,
