@@ -16,6 +16,7 @@ from .load import CLIENTS, Load, Operation, Sample
 from .processes import BenchError
 from .provider import Provider
 from .tidemark import Tidemark
+from .warmth import measured_problem, warm_up_problem
 
 # Logins come first, because the other two use them.
 WORKLOADS: dict[str, Operation] = {
@@ -36,11 +37,15 @@ TITLES = {
 PEOPLE_PER_CORE_SECOND = 40
 PEOPLE_MAX = 1_000
 WARM_UP_ROUND_SECONDS = 5
-# A rate has stopped rising once the median of this many rounds is within 3 % of the one before.
-PLATEAU_ROUNDS = 3
-PLATEAU_GAIN = 1.03
-# Noise can look like a plateau, so the compiler must be nearly idle too.
-JIT_SHARE_MAX = 0.05
+# HotSpot optimises a method after about 5,000 calls, and later while its compiler has a backlog.
+PRIMING_LOGINS = 10_000
+# Few clients, so that the compiler gets most of a core.
+PRIMING_CLIENTS = 2
+
+# For each measurement, tidemark's values and Keycloak's.
+Results = dict[str, list[list[float]]]
+# Keycloak's rounds of each workload.
+Samples = dict[str, list[Sample]]
 
 
 @dataclass
@@ -48,42 +53,101 @@ class Plan:
     rounds: int
     seconds: int
     warm_up_seconds_max: int
+    # Only checks that everything works, and reports no result.
+    is_quick: bool = False
+
+
+class NotWarmError(BenchError):
+    def __init__(self, when: str, problems: dict[str, str], plan: Plan) -> None:
+        reasons = "".join(f"  {name}: {problem}\n" for name, problem in problems.items())
+        super().__init__(
+            f"no ratio, because Keycloak was not warm {when}:\n{reasons}"
+            f"Stop other work on this machine, or run again with --warm-up above {plan.warm_up_seconds_max}."
+        )
 
 
 def progress(text: str) -> None:
     print(f"  {text}", file=sys.stderr)
 
 
-async def measure(load: Load, workload: str, seconds: int) -> Sample:
+async def measure(load: Load, workload: str, seconds: int, clients: int = CLIENTS) -> Sample:
     try:
-        return await load.measure(WORKLOADS[workload], seconds)
+        return await load.measure(WORKLOADS[workload], seconds, clients)
     except (BenchError, KeyError, ValueError) as error:
         problem = error if isinstance(error, BenchError) else f"malformed response ({error})"
         provider = load.provider
         raise BenchError(f"{provider.name}, {workload}: {problem}; see {provider.folder}") from None
 
 
-def is_warm(samples: list[Sample]) -> bool:
-    if len(samples) < 2 * PLATEAU_ROUNDS:
-        return False
-    latest, earlier = samples[-PLATEAU_ROUNDS:], samples[-2 * PLATEAU_ROUNDS : -PLATEAU_ROUNDS]
-    gain = median(one.rate for one in latest) / median(one.rate for one in earlier)
-    return gain <= PLATEAU_GAIN and median(one.jit_share for one in latest) <= JIT_SHARE_MAX
+async def prime(keycloak: Keycloak, deadline: float) -> None:
+    """Gets the code of a login compiled. With real hashes, that many logins would take too long."""
+    load = Load(await keycloak.add_priming_realm())
+    await load.discover()
+    count = 0
+    while count == 0 or (count < PRIMING_LOGINS and time.monotonic() < deadline):
+        seconds = WARM_UP_ROUND_SECONDS if count else 1
+        sample = await measure(load, "logins", seconds, PRIMING_CLIENTS)
+        count += sample.operations
+        progress(f"priming Keycloak: {count} of {PRIMING_LOGINS} logins, {describe(sample)}")
 
 
-async def warm_up(load: Load, seconds_max: int) -> list[str]:
-    """Repeats all workloads until each is warm. Returns those that were not when time ran out."""
-    deadline = time.monotonic() + seconds_max
-    samples: dict[str, list[Sample]] = {name: [] for name in WORKLOADS}
-    while (cold := [name for name in samples if not is_warm(samples[name])]) and time.monotonic() < deadline:
+def describe(sample: Sample) -> str:
+    return f"{sample.rate:.1f} (JIT {sample.jit_share:.0%}, busy {sample.jit_busy:.0%})"
+
+
+async def warm_up(load: Load, samples: Samples, deadline: float) -> dict[str, str]:
+    """Adds rounds until every workload is warm. Returns the problems that remain at the deadline."""
+    while True:
+        cold = {name: problem for name in samples if (problem := warm_up_problem(samples[name]))}
+        if not cold or time.monotonic() >= deadline:
+            return cold
         for name in samples:
             samples[name].append(await measure(load, name, WARM_UP_ROUND_SECONDS if name in cold else 2))
-        latest = (f"{name} {s[-1].rate:.1f} (JIT {s[-1].jit_share:.0%})" for name, s in samples.items())
-        progress(f"warming {load.provider.name} up: {', '.join(latest)}")
-    return cold
+        latest = (f"{name} {describe(rounds[-1])}" for name, rounds in samples.items())
+        progress(f"warming Keycloak up: {', '.join(latest)}")
 
 
-def report(out: Path, results: dict[str, list[list[float]]]) -> None:
+async def alternate(loads: list[Load], plan: Plan) -> tuple[Results, Samples]:
+    """Runs the measured rounds."""
+    results: Results = defaultdict(lambda: [[], []])
+    samples: Samples = defaultdict(list)
+    for name in WORKLOADS:
+        await measure(loads[0], name, 1)
+    for number in range(1, plan.rounds + 1):
+        for name in WORKLOADS:
+            # The order changes, so that neither side always inherits the other's clean-up.
+            for side in (0, 1) if number % 2 else (1, 0):
+                sample = await measure(loads[side], name, plan.seconds)
+                results[name][side].append(sample.rate)
+                if side == 1:
+                    samples[name].append(sample)
+                if number == plan.rounds:
+                    results["memory-loaded"][side].append(loads[side].provider.servers.memory_mib())
+            # tidemark's rate is left out, because these rounds may yet prove to be cold.
+            progress(f"round {number}, {name}: Keycloak {describe(samples[name][-1])}")
+    results["memory-loaded"] = [[max(values)] for values in results["memory-loaded"]]
+    return results, samples
+
+
+async def measure_warm(loads: list[Load], plan: Plan, deadline: float) -> tuple[Results, Samples]:
+    """Returns the first series of rounds before and during which Keycloak is warm."""
+    earlier: Samples = {name: [] for name in WORKLOADS}
+    while True:
+        if cold := await warm_up(loads[1], earlier, deadline):
+            raise NotWarmError("at the end of the warm-up", cold, plan)
+        results, samples = await alternate(loads, plan)
+        cold = {name: why for name in samples if (why := measured_problem(earlier[name], samples[name]))}
+        if not cold:
+            return results, samples
+        if time.monotonic() >= deadline:
+            raise NotWarmError("during the measured rounds", cold, plan)
+        for name, problem in cold.items():
+            progress(f"these rounds only count as warm-up, because in {name} {problem}")
+        for name in earlier:
+            earlier[name] += samples[name]
+
+
+def report(out: Path, results: Results, samples: Samples) -> None:
     print(f"{'MEDIANS':<30} {'TIDEMARK':>9} {'KEYCLOAK':>9} {'RATIO':>7} {'RANGE':>16}  TARGET")
     for name, title in TITLES.items():
         ours, theirs = results[name]
@@ -96,6 +160,8 @@ def report(out: Path, results: dict[str, list[list[float]]]) -> None:
         print(
             f"{title:<30} {median(ours):>9.2f} {median(theirs):>9.2f} {ratio:>7.2f} {spread:>16}  {verdict}"
         )
+    shares = (f"{name} {median(one.jit_share for one in rounds):.0%}" for name, rounds in samples.items())
+    print(f"The JIT compiler's share of Keycloak's CPU time: {', '.join(shares)}")
 
 
 async def compare(binary: Path, out: Path, port: int, plan: Plan) -> None:
@@ -105,13 +171,9 @@ async def compare(binary: Path, out: Path, port: int, plan: Plan) -> None:
         (out / f"identity-{name}.rounds").unlink(missing_ok=True)
     cores = len(os.sched_getaffinity(0))
     people = min(2 * CLIENTS + PEOPLE_PER_CORE_SECOND * cores * plan.seconds, PEOPLE_MAX)
-    providers: list[Provider] = [
-        Tidemark(work / "tidemark", port, people, binary),
-        Keycloak(work / "keycloak", port + 8, people),
-    ]
-    # For each measurement, tidemark's values and Keycloak's.
-    results: dict[str, list[list[float]]] = defaultdict(lambda: [[], []])
-    jit_shares: dict[str, list[float]] = defaultdict(list)
+    keycloak = Keycloak(work / "keycloak", port + 8, people)
+    providers: list[Provider] = [Tidemark(work / "tidemark", port, people, binary), keycloak]
+    results: Results = defaultdict(lambda: [[], []])
     loads = []
     with ExitStack() as stack:
         for side, provider in enumerate(providers):
@@ -126,24 +188,12 @@ async def compare(binary: Path, out: Path, port: int, plan: Plan) -> None:
             await asyncio.sleep(plan.seconds)
             results["memory-idle"][side].append(provider.servers.memory_mib())
             await loads[side].verify_refusals()
-        cold = await warm_up(loads[1], plan.warm_up_seconds_max)
-        for name in WORKLOADS:
-            await measure(loads[0], name, 1)
-        for number in range(1, plan.rounds + 1):
-            for name in WORKLOADS:
-                # The order changes, so that neither side always inherits the other's clean-up.
-                for side in (0, 1) if number % 2 else (1, 0):
-                    sample = await measure(loads[side], name, plan.seconds)
-                    results[name][side].append(sample.rate)
-                    if side == 1:
-                        jit_shares[name].append(sample.jit_share)
-                    if number == plan.rounds:
-                        results["memory-loaded"][side].append(providers[side].servers.memory_mib())
-                ours, theirs = (values[-1] for values in results[name])
-                progress(f"round {number}, {name} per CPU second: tidemark {ours:.1f}, Keycloak {theirs:.1f}")
-    results["memory-loaded"] = [[max(values)] for values in results["memory-loaded"]]
-    report(out, results)
-    shares = ", ".join(f"{name} {median(values):.0%}" for name, values in jit_shares.items())
-    print(f"The JIT compiler's share of Keycloak's CPU time: {shares}")
-    if cold:
-        print(f"Keycloak was not fully warm for {', '.join(cold)}, which favours tidemark: raise --warm-up")
+        keycloak.verify_compiler_is_visible()
+        deadline = time.monotonic() + plan.warm_up_seconds_max
+        await prime(keycloak, deadline)
+        if plan.is_quick:
+            await alternate(loads, plan)
+            print("Both providers pass every workload. --quick gives no ratio, because Keycloak is not warm.")
+            return
+        measured, samples = await measure_warm(loads, plan, deadline)
+    report(out, results | measured, samples)

@@ -1,6 +1,7 @@
 """Keycloak in production mode: one node on PostgreSQL."""
 
 import asyncio
+import copy
 import json
 import os
 import pwd
@@ -21,6 +22,17 @@ ARGON2 = {"type": "id", "version": "1.3", "memory": "19456", "iterations": "2", 
 # The default of 512 MiB would make the JVM collect the hashes' memory more often.
 HEAP = "-Xms64m -Xmx1g"
 IMPORT_BATCH = 50
+# Logins in this realm run the same code, but wait neither for Argon2 nor for the next one-time code.
+PRIMING_REALM = {
+    "realm": "priming",
+    "passwordPolicy": "hashAlgorithm(pbkdf2-sha256) and hashIterations(1)",
+    "otpPolicyType": "totp",
+    "otpPolicyAlgorithm": "HmacSHA1",
+    "otpPolicyDigits": 6,
+    "otpPolicyPeriod": 30,
+    "otpPolicyLookAheadWindow": 1,
+    "otpPolicyCodeReusable": True,
+}
 
 
 def database_user() -> dict[str, Any]:
@@ -47,6 +59,15 @@ def user_record(person: Person) -> dict[str, object]:
     }
 
 
+class PrimingPerson(Person):
+    """A person whose one-time code can be used again."""
+
+    def code(self) -> str:
+        code = super().code()
+        self.used_step = 0
+        return code
+
+
 class Keycloak(Provider):
     """Serves HTTP on `port`. PostgreSQL has the next port."""
 
@@ -71,6 +92,21 @@ class Keycloak(Provider):
             users = [user_record(person) for person in self.people[first : first + IMPORT_BATCH]]
             await self.administer(f"realms/{REALM}/partialImport", {"users": users})
         self.verify_settings()
+
+    async def add_priming_realm(self) -> Provider:
+        """Returns a provider for that realm, on the same servers."""
+        realm = copy.copy(self)
+        realm.issuer = f"{ORIGIN}/realms/{PRIMING_REALM['realm']}"
+        realm.people = [PrimingPerson(one.number, one.seed) for one in self.people[:IMPORT_BATCH]]
+        await self.administer("realms", self.realm_record() | PRIMING_REALM)
+        users = [user_record(person) for person in realm.people]
+        await self.administer(f"realms/{PRIMING_REALM['realm']}/partialImport", {"users": users})
+        return realm
+
+    def verify_compiler_is_visible(self) -> None:
+        """Without this, a kernel or JVM that hides the compiler would make every run look warm."""
+        if not all(self.servers.jit_seconds()):
+            raise BenchError("/proc has no schedstat for the JVM's compiler threads, so warmth is unknown")
 
     def create_database(self) -> None:
         user, password_file = database_user(), self.database / "password"

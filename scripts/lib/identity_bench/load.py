@@ -52,6 +52,9 @@ class Sample:
     rate: float
     # The JIT compiler's share of that time.
     jit_share: float
+    # The time that its threads ran or waited for a core, as a share of the elapsed time.
+    jit_busy: float
+    operations: int
 
 
 class Load:
@@ -181,14 +184,15 @@ class Load:
             if (response := await self.call(connection, "token", form)).status != 400:
                 raise BenchError(f"a used authorization code got {response.status}, not 400")
 
-    async def measure(self, operation: Operation, seconds: float) -> Sample:
+    async def measure(self, operation: Operation, seconds: float, clients: int = CLIENTS) -> Sample:
         """Repeats an operation on every connection."""
         servers = self.provider.servers
         if operation is Load.log_in:
             # Waiting for new codes is not part of the round.
             self.people.appendleft(await self.next_person())
-        jit_before, cpu_before = servers.jit_seconds(), servers.cpu_seconds()
-        deadline = time.monotonic() + seconds
+        (ran_before, waited_before), cpu_before = servers.jit_seconds(), servers.cpu_seconds()
+        began = time.monotonic()
+        deadline = began + seconds
 
         async def client() -> int:
             count = 0
@@ -200,7 +204,9 @@ class Load:
                     count += 1
             return count
 
-        counts = await asyncio.gather(*(client() for _ in range(CLIENTS)))
+        counts = await asyncio.gather(*(client() for _ in range(clients)))
         await asyncio.sleep(SETTLE_SECONDS)
         cpu = servers.cpu_seconds() - cpu_before
-        return Sample(sum(counts) / cpu, (servers.jit_seconds() - jit_before) / cpu)
+        ran, waited = servers.jit_seconds()
+        busy = (ran - ran_before + waited - waited_before) / (time.monotonic() - began)
+        return Sample(sum(counts) / cpu, (ran - ran_before) / cpu, busy, sum(counts))

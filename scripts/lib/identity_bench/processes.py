@@ -121,11 +121,11 @@ class Servers:
         """Returns the user and system time of all processes, including those that have ended."""
         return seconds_in(self.read("stat"), slice(11, 15))
 
-    def jit_seconds(self) -> float:
-        """Returns the part of that time that a JVM's compiler threads took."""
-        return seconds_in(
-            [stat for stat in self.read("task/*/stat") if "CompilerThre" in stat], slice(11, 13)
-        )
+    def jit_seconds(self) -> tuple[float, float]:
+        """Returns how long a JVM's compiler threads have run, and how long they have waited for a core."""
+        threads = [stat.split()[0] for stat in self.read("task/*/stat") if "CompilerThre" in stat]
+        times = [text.split() for id_ in threads for text in read_files(int(id_), f"task/{id_}/schedstat")]
+        return sum(int(one[0]) for one in times) / 1e9, sum(int(one[1]) for one in times) / 1e9
 
     def memory_mib(self) -> float:
         """Returns the proportional set size, in which a shared page counts once."""
