@@ -26,6 +26,7 @@ Report = dict[str, Any]
 
 
 def check_history(cluster: Cluster, history: History) -> Report:
+    cluster.check_alive()
     cluster.stop()
     command = [os.environ["TIDEMARK_PORCUPINE"], str(cluster.folder / "history.json")]
     checked = subprocess.run(command, capture_output=True, text=True, timeout=CHECK_S, check=False)
@@ -48,6 +49,7 @@ def check_drill(cluster: Cluster, case: str) -> Report:
 def check_replaced_leader(cluster: Cluster, line: str) -> Report:
     if replaced_leader.confirms_ended_token(cluster, line):
         return {"verdict": "violated", "detail": "the replaced leader confirmed a token that had ended"}
+    cluster.check_alive()
     return {"verdict": "holds"}
 
 

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from identity_bench.processes import run
+from identity_bench.processes import BenchError, run
 from tidemark.account.v1 import account_pb2
 from year.cli import Cli
 from year.clock import ZONE, Clock, local
@@ -128,6 +128,12 @@ class Cluster:
         self.import_accounts()
         # A takeover needs a line that has not degraded. Other histories are shorter if it does so soon.
         self.set_protection(protection, degrade_after_ms=4000 if has_witness else 1000)
+
+    def check_alive(self) -> None:
+        """The others serve on after a crash, so a history alone would not show it."""
+        for name, process in self.machines.processes.items():
+            if (code := process.poll()) is not None:
+                raise BenchError(f"process {name} exited with {code}: see {self.machines.log(name)}")
 
     def stop(self) -> None:
         self.machines.cut_power(*self.machines.processes)

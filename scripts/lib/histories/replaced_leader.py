@@ -67,7 +67,7 @@ def attempt(run: Run, account: Account, voters: tuple[str, ...], line: str) -> b
         # 1. Both followers store one write, and their acknowledgements are delayed. It is another
         # person's logout, because most other writes begin with a read, which would wait too.
         faults.hold(acknowledgements)
-        pool.submit(calls.log_out, old, cluster.administrators[0], 0, CALL_S)
+        write = pool.submit(calls.log_out, old, cluster.administrators[0], 0, CALL_S)
         time.sleep(2 * STEP_S)
         write_index = min(cluster.metric(node, last_index) for node in followers)
 
@@ -87,4 +87,5 @@ def attempt(run: Run, account: Account, voters: tuple[str, ...], line: str) -> b
         has_accepted = was_waiting and cluster.metric(old, applied_index) >= write_index
         faults.release(other_lanes)
         is_active = bool(check.result().get("active"))
+        write.result()
     return is_active if is_active or has_accepted else None
