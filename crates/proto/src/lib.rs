@@ -7,6 +7,7 @@ pub mod codec;
 pub mod header;
 pub mod health;
 mod method;
+mod reason;
 mod table;
 
 #[allow(
@@ -24,6 +25,7 @@ mod generated {
 
 pub use generated::tidemark::*;
 pub use method::{ApprovedRpc, Method, Rpc, Target, Wire};
+pub use reason::{ErrorReason, RequestField};
 pub use table::METHODS;
 
 /// `Debug` for messages that hold a secret. It prints only the message's name (R52).
