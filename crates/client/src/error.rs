@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use proto::ErrorReason;
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
 
@@ -21,17 +22,24 @@ impl Error {
         self.status.code()
     }
 
-    /// Returns the stable reason, such as `SESSION_CLOSED`. A transport failure has none.
+    /// Returns the stable reason, such as `SESSION_CLOSED`, as it was received. A transport failure
+    /// has none. Show or store this, and match on [`Self::known_reason`].
     #[must_use]
     pub fn reason(&self) -> Option<&str> {
         let reason = self.details.error_info()?.reason.as_str();
         (!reason.is_empty()).then_some(reason)
     }
 
+    /// Returns the reason, unless there is none or only a newer version knows it.
+    #[must_use]
+    pub fn known_reason(&self) -> Option<ErrorReason> {
+        self.reason().and_then(ErrorReason::parse)
+    }
+
     /// Whether the error has this reason.
     #[must_use]
-    pub fn is(&self, reason: &str) -> bool {
-        self.reason() == Some(reason)
+    pub fn is(&self, reason: ErrorReason) -> bool {
+        self.known_reason() == Some(reason)
     }
 
     /// Returns a metadata value. Every rejection has `reference`, `support` and `support_zh_hant`;
@@ -67,7 +75,8 @@ impl Error {
     /// was not checked, nothing was counted, and the login or step-up is still open.
     #[must_use]
     pub fn codes_paused_for(&self) -> Option<Duration> {
-        self.retry_delay().filter(|_| self.is("CODES_PAUSED"))
+        self.retry_delay()
+            .filter(|_| self.is(ErrorReason::CodesPaused))
     }
 
     /// Returns each invalid field or failed precondition, with its description.
@@ -105,7 +114,7 @@ impl Error {
 
     /// Records that an earlier attempt may have been applied. `ALREADY_DONE` confirms that it was.
     pub(crate) fn after_unknown_outcome(mut self) -> Self {
-        self.outcome_unknown = !self.is("ALREADY_DONE");
+        self.outcome_unknown = !self.is(ErrorReason::AlreadyDone);
         self
     }
 }
@@ -113,7 +122,7 @@ impl Error {
 /// Whether the request may have reached a node that never reported its result.
 fn response_lost(status: &Status, reason: Option<&str>) -> bool {
     if let Some(reason) = reason {
-        return reason == "OUTCOME_UNKNOWN";
+        return ErrorReason::parse(reason) == Some(ErrorReason::OutcomeUnknown);
     }
     let mut causes = std::iter::successors(std::error::Error::source(status), |e| e.source());
     let never_sent = causes.any(|cause| cause.is::<tonic::ConnectError>());
@@ -159,9 +168,19 @@ impl From<Error> for Status {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::HashMap;
     use std::sync::Arc;
 
     use super::*;
+
+    #[test]
+    fn reason_of_a_newer_node_keeps_its_name_and_is_not_a_lost_response() {
+        let details = ErrorDetails::with_error_info("NEW_REASON", "tidemark", HashMap::new());
+        let error = Error::from(Status::with_error_details(Code::Unknown, "no", details));
+        assert_eq!(error.reason(), Some("NEW_REASON"));
+        assert_eq!(error.known_reason(), None);
+        assert!(!error.outcome_unknown());
+    }
 
     #[test]
     fn http2_error_is_retried_and_a_nodes_internal_error_is_not() {

@@ -5,7 +5,7 @@
 //! 1. Connect to the nodes of both centres with mutual TLS ([`Tls`]).
 //! 2. Give every change one UUIDv7 request id, and keep it for every retry ([`RequestIds`]).
 //! 3. Retry at another node, and follow the serving centre ([`Pool`]; the rules are in `retry.rs`).
-//! 4. Match on an error's reason, never on its text ([`Error`]).
+//! 4. Match on an error's reason, never on its text ([`Error`], [`proto::ErrorReason`]).
 //!
 //! ```no_run
 //! use client::{Pool, RequestIds, Tls, rpc};

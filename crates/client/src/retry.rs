@@ -8,6 +8,8 @@
 //! | `LINE_CHANGED` | Stop. A new request id would carry a drill's change into production. |
 //! | Anything else, including rate limits | Stop, and report it. |
 
+use proto::ErrorReason;
+
 use crate::error::Error;
 
 /// The action to take after a failed attempt.
@@ -23,7 +25,7 @@ pub(crate) enum Decision<'a> {
 
 /// Applies the rules. With `at_most_once`, a message that may have been applied is not sent again.
 pub(crate) fn decide(error: &Error, at_most_once: bool) -> Decision<'_> {
-    if error.is("CENTRE_NOT_SERVING") {
+    if error.is(ErrorReason::CentreNotServing) {
         error
             .metadata("centre")
             .map_or(Decision::Stop, Decision::Redirect)

@@ -4,6 +4,7 @@ use std::fmt;
 use std::process::ExitCode;
 
 use evidence::Severity;
+use proto::ErrorReason;
 use serde_json::{Map, Value};
 
 /// The next step when replicas disagree.
@@ -48,14 +49,14 @@ impl Exit {
     pub fn reason(self) -> &'static str {
         match self {
             Self::Done => "DONE",
-            Self::Internal => "INTERNAL",
+            Self::Internal => ErrorReason::Internal.as_str(),
             Self::Usage => "USAGE",
             Self::PreCheck => "PRECONDITION_FAILED",
             Self::Refused => "REFUSED",
-            Self::Unknown => "OUTCOME_UNKNOWN",
+            Self::Unknown => ErrorReason::OutcomeUnknown.as_str(),
             Self::Loss => "LOSS",
             Self::Mismatch => "MISMATCH",
-            Self::Already => "ALREADY_SO",
+            Self::Already => ErrorReason::AlreadySo.as_str(),
             Self::PinRejected => "PIN_REJECTED",
         }
     }
@@ -76,6 +77,9 @@ impl From<Exit> for ExitCode {
         Self::from(exit.code())
     }
 }
+
+/// The reason of a command to which no node responded.
+pub const UNREACHABLE: &str = "UNREACHABLE";
 
 /// A command's error: what failed, and what to do next.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -148,6 +152,18 @@ impl Failure {
     pub fn with_reason(mut self, reason: &str) -> Self {
         self.reason = Some(reason.to_owned());
         self
+    }
+
+    /// Returns the reason, if it is one of the API that this binary knows.
+    #[must_use]
+    pub fn known_reason(&self) -> Option<ErrorReason> {
+        self.reason.as_deref().and_then(ErrorReason::parse)
+    }
+
+    /// Whether the failure has this reason.
+    #[must_use]
+    pub fn is(&self, reason: ErrorReason) -> bool {
+        self.known_reason() == Some(reason)
     }
 
     /// Adds a key to the details.

@@ -50,7 +50,7 @@ where
 
 fn settles(status: &Status) -> bool {
     let error = client::Error::from(status);
-    SETTLING_REASONS.iter().any(|reason| error.is(reason))
+    SETTLING_REASONS.iter().any(|reason| error.is(*reason))
 }
 
 /// Returns the error reason of a rejected call.

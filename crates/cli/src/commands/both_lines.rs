@@ -5,6 +5,7 @@
 
 use clap::Args;
 use domain::apply::rules;
+use proto::ErrorReason;
 use proto::header;
 use proto::line::v1::CarryForward;
 use proto::operator::v1::{CentreRole, GetStatusResponse};
@@ -52,9 +53,11 @@ impl LineOutcome {
         let Err(failure) = result else {
             return Self::Done;
         };
-        match failure.reason.as_deref() {
-            Some("BRANCH_ONLY") => Self::NoBranch,
-            Some("NO_SUCH_ACCOUNT" | "NO_SUCH_AUTHENTICATOR") => Self::Absent(failure),
+        match failure.known_reason() {
+            Some(ErrorReason::BranchOnly) => Self::NoBranch,
+            Some(ErrorReason::NoSuchAccount | ErrorReason::NoSuchAuthenticator) => {
+                Self::Absent(failure)
+            }
             _ if failure.exit == Exit::Already => Self::Already(failure),
             _ => Self::Failed(failure),
         }

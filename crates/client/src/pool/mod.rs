@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use proto::ErrorReason;
 use tokio::time::{Instant, sleep, timeout_at};
 use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::Channel;
@@ -279,7 +280,7 @@ impl<'a> Retries<'a> {
         if error.is_transient() {
             // An election is slow too, but it ends in the same centre.
             let is_slow = Instant::now() >= limit.min(began + SLOW_FAILURE);
-            let leave_centre = is_slow && pool.follow_redirects && !error.is("NO_LEADER");
+            let leave_centre = is_slow && pool.follow_redirects && !error.is(ErrorReason::NoLeader);
             // Later calls skip a node that failed, even if this call ends here.
             pool.avoid(endpoint, leave_centre);
             if leave_centre {

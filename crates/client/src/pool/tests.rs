@@ -66,7 +66,7 @@ async fn redirect_is_followed_only_to_a_centre_in_the_pool() {
     assert_eq!(first_node(&pool), 4);
     for pool in [pool.in_centre("east"), pool.without_redirects()] {
         let (result, attempts) = run(&pool, moved()).await;
-        assert!(result.unwrap_err().is("CENTRE_NOT_SERVING"));
+        assert_eq!(result.unwrap_err().reason(), Some("CENTRE_NOT_SERVING"));
         assert_eq!(attempts, 1);
     }
 }
@@ -215,5 +215,5 @@ async fn last_rejection_is_reported_when_time_is_up() {
     let no_leader = Status::with_error_details(Code::Unavailable, "rejected", details);
     let failures = vec![no_leader, refused_connection(), refused_connection()];
     let error = run(&pool, failures).await.0.unwrap_err();
-    assert!(error.is("NO_LEADER") && !error.outcome_unknown());
+    assert!(error.reason() == Some("NO_LEADER") && !error.outcome_unknown());
 }

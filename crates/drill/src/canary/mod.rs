@@ -18,6 +18,7 @@ use domain::access::canary::ACCOUNTS;
 use domain::auth::totp::step;
 use domain::{AccountId, UnixMs};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use proto::ErrorReason;
 use proto::operator::v1::{GetCanariesResponse, LogInCanaryResponse};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
@@ -39,16 +40,16 @@ const IN_USE_WATCH: Duration = Duration::from_secs(3);
 const SET_UP_CONCURRENCY: usize = 4;
 const MAY_HAVE_EXPIRED: &str = "the token may have expired by then";
 /// Refusals that end when the serving line has settled, or that a new request id avoids.
-const TEMPORARY_REASONS: [&str; 9] = [
-    "ALREADY_DONE",
-    "BRANCH_OPEN",
-    "CENTRE_NOT_SERVING",
-    "CODES_PAUSED",
-    "HASHING_QUEUE_FULL",
-    "LINE_CHANGED",
-    "PROCEDURE_ENDED",
-    "SESSION_CLOSED",
-    "TOKEN_EXPIRED",
+const TEMPORARY_REASONS: [ErrorReason; 9] = [
+    ErrorReason::AlreadyDone,
+    ErrorReason::BranchOpen,
+    ErrorReason::CentreNotServing,
+    ErrorReason::CodesPaused,
+    ErrorReason::HashingQueueFull,
+    ErrorReason::LineChanged,
+    ErrorReason::ProcedureEnded,
+    ErrorReason::SessionClosed,
+    ErrorReason::TokenExpired,
 ];
 
 /// The result of one check. It holds no secret.
@@ -108,7 +109,7 @@ impl From<Failure> for StepError {
 impl From<client::Error> for StepError {
     fn from(error: client::Error) -> Self {
         let failure = refusal::failure(error.status(), RequestKind::Act);
-        match error.is_transient() || TEMPORARY_REASONS.iter().any(|it| error.is(it)) {
+        match error.is_transient() || TEMPORARY_REASONS.iter().any(|it| error.is(*it)) {
             true => Self::Retry(failure),
             false => Self::Fatal(failure),
         }
@@ -370,7 +371,7 @@ impl Canary {
     ) -> Result<Option<LogInCanaryResponse>, StepError> {
         match self.client.log_in(account, password, step).await {
             Ok(login) => Ok(Some(login)),
-            Err(error) if error.is("CREDENTIALS_REJECTED") => {
+            Err(error) if error.is(ErrorReason::CredentialsRejected) => {
                 // The read updates the clock.
                 let floor = self.client.status(None).await?.totp_floor;
                 require_usable(step, floor, self.client.now())?;

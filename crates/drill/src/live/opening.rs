@@ -9,6 +9,7 @@ use std::time::Duration;
 use domain::UnixMs;
 use domain::drill::DrillKind;
 use evidence::run::CheckStage;
+use proto::ErrorReason;
 use proto::operator::v1::{DeferResumeRequest, Session};
 
 use super::grants::{self, WAIT_MS_MAX};
@@ -33,8 +34,6 @@ const DEFER_INTERVAL: Duration = Duration::from_secs(15);
 const DEFER_RETRY: Duration = Duration::from_secs(3);
 /// The limit for one deferral. A primary that is switched off never responds.
 const DEFER_LIMIT: Duration = Duration::from_secs(10);
-
-const EARLIER_SESSION_OPEN: &str = "EARLIER_SESSION_OPEN";
 
 /// When a runner prepares and opens.
 #[derive(Debug, Clone, Copy)]
@@ -62,9 +61,9 @@ impl Schedule {
         refusal: Failure,
     ) -> Result<Self, Failure> {
         let (id, (opens, closes)) = (&runner.session, window(session));
-        let granted = if is_for(&refusal, EARLIER_SESSION_OPEN) {
+        let granted = if refusal.is(ErrorReason::EarlierSessionOpen) {
             Some(UnixMs(0))
-        } else if is_for(&refusal, "OUTSIDE_WINDOW") {
+        } else if refusal.is(ErrorReason::OutsideWindow) {
             grants::next_start(&runner.flags.connection, id).await?
         } else {
             None
@@ -93,12 +92,8 @@ impl Schedule {
     }
 }
 
-fn is_for(failure: &Failure, reason: &str) -> bool {
-    failure.reason.as_deref() == Some(reason)
-}
-
 fn is_primary_on(failure: &Failure) -> bool {
-    is_for(failure, "PRIMARY_ANSWERS")
+    failure.is(ErrorReason::PrimaryAnswers)
 }
 
 /// Prepares the drill, waits for its time, and opens the session.
@@ -175,9 +170,9 @@ async fn until_accepted(runner: &Runner<'_>, open: Operation<'_>) -> Result<(), 
     let (mut poller, mut last) = (Poller::new(runner.flags.settle, OPEN_RETRY), None);
     while poller.tick().await {
         match open.validate(runner).await {
-            Err(failure) if is_for(&failure, EARLIER_SESSION_OPEN) => last = Some(failure),
+            Err(failure) if failure.is(ErrorReason::EarlierSessionOpen) => last = Some(failure),
             // An election at this moment must not cost the whole drill.
-            Err(failure) if failure.exit == Exit::Unknown || is_for(&failure, "NO_LEADER") => {
+            Err(failure) if failure.exit == Exit::Unknown || failure.is(ErrorReason::NoLeader) => {
                 last = Some(failure);
             }
             result => return result,
@@ -201,7 +196,7 @@ async fn open_unplanned(
     let mut poller = runner.poller(flags.settle);
     while let Err(failure) = (Operation::OpenUnplanned { centre }).perform(runner).await {
         // The centre's nodes notice that the primary is off at slightly different times.
-        let is_early = is_primary_on(&failure) || is_for(&failure, "NOT_OPENED");
+        let is_early = is_primary_on(&failure) || failure.is(ErrorReason::NotOpened);
         if !(is_early && flags.wait_for_off.is_some() && poller.tick().await) {
             return Err(failure);
         }

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use domain::UnixMs;
 use domain::drill::DrillKind;
 use evidence::run::CheckStage;
+use proto::ErrorReason;
 use proto::operator::v1::{
     Answer, BoundaryFinding, ListHoldsRequest, MustRepeat, PlanStage, PreviewRolloverRequest,
     Session,
@@ -403,8 +404,7 @@ async fn roll_over(runner: &mut Runner<'_>, centre: &str) -> Result<(), Failure>
             return runner.end(step, true, "it was already done");
         }
         // The main line records the close a moment after the branch.
-        let is_early = failure.reason.as_deref() == Some("SESSION_NOT_CLOSED")
-            || failure.reason.as_deref() == Some("WRONG_PHASE");
+        let is_early = failure.is(ErrorReason::SessionNotClosed);
         if failure.exit == Exit::Refused && !is_early {
             return Err(failure);
         }

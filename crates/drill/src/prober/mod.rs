@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use domain::UnixMs;
 use domain::auth::totp;
+use proto::ErrorReason;
 use proto::operator::v1::{GetCanariesResponse, ServedBy};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
@@ -143,7 +144,9 @@ impl<T> Timed<T> {
         let served_by = self.result.as_ref().ok().and_then(served_by);
         let error = match &self.result {
             Err(error) => Some(error.reason().unwrap_or("UNREACHABLE")),
-            Ok(_) if served_by.is_some_and(|it| it.session_due) => Some("SESSION_CLOSED"),
+            Ok(_) if served_by.is_some_and(|it| it.session_due) => {
+                Some(ErrorReason::SessionClosed.as_str())
+            }
             Ok(_) => None,
         };
         let served_by = served_by.filter(|_| error.is_none());
@@ -204,7 +207,7 @@ impl ProbeTask {
         if self.token.is_some() {
             let mut sample = check.sample(Probe::TokenCheck, |it| it.served_by.as_ref());
             if check.result.as_ref().is_ok_and(|it| !it.token_active) {
-                sample.error = Some("TOKEN_EXPIRED".to_owned());
+                sample.error = Some(ErrorReason::TokenExpired.to_string());
             }
             self.journal.append(&Entry::Sample(sample))?;
         }

@@ -4,6 +4,7 @@ use std::time::Instant;
 
 use client::rpc;
 use domain::OperatorId;
+use proto::ErrorReason;
 use proto::admin::v1::account_service_client::AccountServiceClient;
 use proto::admin::v1::change_request_service_client::ChangeRequestServiceClient;
 use proto::admin::v1::import_service_client::ImportServiceClient;
@@ -292,11 +293,7 @@ impl<'a> Operators<'a> {
                 let entry = response.closed_log_id.as_ref().map(wire::log_id);
                 format!("closed at entry {}", entry.unwrap_or_default())
             }
-            Err(error)
-                if error
-                    .reason()
-                    .is_some_and(|reason| reason.starts_with("ALREADY_")) =>
-            {
+            Err(error) if error.is(ErrorReason::AlreadySo) => {
                 "already closed by the timetable".to_owned()
             }
             Err(error) => return Err(error.into()),

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::file::{Carry, Step};
 use super::words;
+use proto::ErrorReason;
 use toolkit::exit::Failure;
 use toolkit::render::refusal::{self, RequestKind};
 
@@ -11,20 +12,20 @@ use toolkit::render::refusal::{self, RequestKind};
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Error reasons that clear once every node has caught up with the clock and the timetable.
-pub const SETTLING_REASONS: [&str; 11] = [
-    "SESSION_CLOSED",
-    "CENTRE_NOT_SERVING",
-    "CENTRE_CHANGING",
-    "NO_LEADER",
-    "LINE_CHANGED",
-    "CLOCK_OFF",
-    "CLOCK_JUMP",
-    "EARLIER_SESSION_OPEN",
-    "OUTSIDE_SESSION",
+pub const SETTLING_REASONS: [ErrorReason; 11] = [
+    ErrorReason::SessionClosed,
+    ErrorReason::CentreNotServing,
+    ErrorReason::CentreChanging,
+    ErrorReason::NoLeader,
+    ErrorReason::LineChanged,
+    ErrorReason::ClockOff,
+    ErrorReason::ClockJump,
+    ErrorReason::EarlierSessionOpen,
+    ErrorReason::OutsideSession,
     // The branch's audit records are still being copied between the centres.
-    "NO_EVIDENCE",
+    ErrorReason::NoEvidence,
     // A response that held a secret was lost, so the person starts again.
-    "ALREADY_DONE",
+    ErrorReason::AlreadyDone,
 ];
 
 /// Why a step did not complete.
@@ -39,7 +40,8 @@ impl StepError {
     /// Whether the step may succeed once the cluster has caught up.
     #[must_use]
     pub fn is_settling(&self) -> bool {
-        matches!(self, Self::Rejected(error) if SETTLING_REASONS.iter().any(|reason| error.is(reason)))
+        matches!(self, Self::Rejected(error)
+            if SETTLING_REASONS.iter().any(|reason| error.is(*reason)))
     }
 }
 

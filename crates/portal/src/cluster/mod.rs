@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use client::{Error, Pool, RequestIds, Timeouts};
+use proto::ErrorReason;
 use proto::Rpc;
 use proto::account::v1::Portal;
 use proto::audit::v1::audit_service_client::AuditServiceClient;
@@ -312,7 +313,10 @@ where
 
 /// Whether the error means that no session is open.
 pub(crate) fn is_closed(error: &Error) -> bool {
-    matches!(error.reason(), Some("SESSION_CLOSED" | "BRANCH_OPEN"))
+    matches!(
+        error.known_reason(),
+        Some(ErrorReason::SessionClosed | ErrorReason::BranchOpen)
+    )
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use proto::admin::v1::{
     GetAccountRequest, NewAccount, Plain, RemoveRoleRequest, ReportAccountStolenRequest,
     RevokeAuthenticatorRequest, RevokeCardRequest, SuspendAccountRequest, UpdateAccountRequest,
 };
+use proto::{ErrorReason, RequestField};
 
 use super::accounts::{account_name, firm_roles, user_url};
 use super::authenticators::{self, AuthenticatorRow};
@@ -348,7 +349,7 @@ async fn revoke_authenticator(v: &Visit, login: &Login, id: &str, reason: String
             Ok(v.redirect_with(&url, Notice::new(Tone::Warning, &text)))
         }
         Ok(_) => Ok(v.done(&url, t.done)),
-        Err(failure) if failure.is("NO_SUCH_AUTHENTICATOR") => {
+        Err(failure) if failure.is(ErrorReason::NoSuchAuthenticator) => {
             Ok(v.failed(&url, &Failure::Invalid(t.authenticator_gone), None))
         }
         Err(failure) => Err(failure),
@@ -372,7 +373,8 @@ pub(super) async fn create(v: Visit) -> Reply {
     let user_id = form.required("user_id");
     let name = account_name(&login, user_id.trim());
     let existing = v.call_as(&login.token, GetAccountRequest { name }).await;
-    let is_malformed = matches!(&existing, Err(failure) if failure.is("MALFORMED_NAME"));
+    let is_malformed =
+        matches!(&existing, Err(failure) if failure.is(ErrorReason::Malformed(RequestField::Name)));
     form.ensure(!is_malformed, "user_id", texts.bad_user_id);
     form.ensure(existing.is_err(), "user_id", texts.id_taken);
     let roles = firm_roles(&v, &login)
@@ -419,17 +421,17 @@ pub(super) async fn create(v: Visit) -> Reply {
     let is_over = ConsoleTexts::get(v.language()).leaving_date_over;
     reply.map_err(|failure| {
         failure
-            .beside("OTHER_PARTICIPANT", "user_id", texts.id_taken)
-            .beside("BAD_VALUES", "leaving_date", is_over)
+            .beside(ErrorReason::OtherParticipant, "user_id", texts.id_taken)
+            .beside(ErrorReason::BadValues, "leaving_date", is_over)
     })
 }
 
 async fn create_request(v: &Visit, login: &Login, request: CreateChangeRequestRequest) -> Reply {
     let name = match v.call_as(&login.token, request).await {
-        Err(failure) if failure.is("DUPLICATE_REQUEST") => {
+        Err(failure) if failure.is(ErrorReason::DuplicateRequest) => {
             return Err(Failure::Invalid(ConsoleTexts::get(v.language()).duplicate));
         }
-        Err(failure) if failure.is("ROLE_REFUSED") => {
+        Err(failure) if failure.is(ErrorReason::RoleRefused) => {
             return Err(Failure::Invalid(
                 ConsoleTexts::get(v.language()).role_refused,
             ));

@@ -2,6 +2,7 @@
 
 use askama::Template;
 use proto::admin::v1::GetAccountRequest;
+use proto::{ErrorReason, RequestField};
 
 use super::accounts::{Tag, account_name};
 use super::actions::Action;
@@ -61,7 +62,10 @@ async fn check(v: &Visit, login: &Login, ids: &[String]) -> Result<Vec<CheckedUs
     let t = ConsoleTexts::get(v.language());
     let checks = match codes::call(v, login, ids, true).await {
         // A node of an earlier release ignores the list, and misses the single name.
-        Err(failure) if failure.needs_upgrade() || failure.is("MALFORMED_NAME") => {
+        Err(failure)
+            if failure.needs_upgrade()
+                || failure.is(ErrorReason::Malformed(RequestField::Name)) =>
+        {
             return Err(Failure::Invalid(ListTexts::get(v.language()).after_upgrade));
         }
         checked => checked?.codes,

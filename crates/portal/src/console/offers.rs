@@ -2,6 +2,7 @@
 //!
 //! This only spares administrators a refusal. The cluster decides what is allowed.
 
+use proto::ErrorReason;
 use proto::account::v1::{
     Account, AccountStatus, Channel, HeldAccess, Method, MethodState, Reset, Stage, Suspension,
     SuspensionCause,
@@ -169,9 +170,15 @@ impl Offers {
 
     /// The requested changes that could still be approved.
     fn waiting(&self) -> impl Iterator<Item = &Act> {
-        let outdated = ["CHANGE_REQUEST_OUTDATED", "MAKER_NOT_ACTIVE"];
+        let outdated = [
+            ErrorReason::ChangeRequestOutdated,
+            ErrorReason::MakerNotActive,
+        ];
         let pending = self.pending.iter();
-        let waiting = pending.filter(move |it| !outdated.contains(&it.approval_refusal.as_str()));
+        let waiting = pending.filter(move |it| {
+            !ErrorReason::parse(&it.approval_refusal)
+                .is_some_and(|reason| outdated.contains(&reason))
+        });
         waiting.filter_map(|it| it.act.as_ref()?.act.as_ref())
     }
 

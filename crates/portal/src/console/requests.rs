@@ -2,6 +2,7 @@
 
 use askama::Template;
 use axum::extract::Path;
+use proto::ErrorReason;
 use proto::account::v1::{Account, ChangeReason, Channel, Method};
 use proto::admin::v1::change_act::Act;
 use proto::admin::v1::{
@@ -208,11 +209,12 @@ pub(super) fn describe_joiner(t: &ConsoleTexts, new: &NewAccount) -> String {
 }
 
 fn obstacle(t: &ConsoleTexts, request: &ChangeRequest) -> Option<&'static str> {
-    match request.approval_refusal.as_str() {
-        "" | "MAKER_IS_CHECKER" => None,
-        "MAKER_NOT_ACTIVE" => Some(t.obstacle_maker),
-        "EMAIL_JUST_CHANGED" => Some(t.obstacle_email),
-        "ROLE_REFUSED" => Some(t.role_refused),
+    match ErrorReason::parse(&request.approval_refusal) {
+        None if request.approval_refusal.is_empty() => None,
+        Some(ErrorReason::MakerIsChecker) => None,
+        Some(ErrorReason::MakerNotActive) => Some(t.obstacle_maker),
+        Some(ErrorReason::EmailJustChanged) => Some(t.obstacle_email),
+        Some(ErrorReason::RoleRefused) => Some(t.role_refused),
         _ => Some(t.obstacle_outdated),
     }
 }

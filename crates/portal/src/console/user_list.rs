@@ -1,6 +1,7 @@
 //! The list of the firm's users, with its search, filters, sorting and selection.
 
 use askama::Template;
+use proto::ErrorReason;
 use proto::account::v1::{AccountStatus, Stage};
 use proto::admin::v1::{AccountOrder, SearchAccountsRequest, SearchAccountsResponse};
 
@@ -159,7 +160,7 @@ pub(super) async fn list(v: Visit) -> Reply {
     );
     let roles = match firm_roles(&v, &login).await {
         // This is the console's start page, but help-desk staff administer nobody.
-        Err(failure) if failure.is("NOT_ALLOWED") => return Ok(v.redirect("/dms/help")),
+        Err(failure) if failure.is(ErrorReason::NotAllowed) => return Ok(v.redirect("/dms/help")),
         roles => roles?,
     };
     let (sort, order) = match v.query("sort").trim_start_matches('-') {

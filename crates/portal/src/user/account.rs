@@ -2,6 +2,7 @@
 
 use askama::Template;
 use axum::response::Response;
+use proto::ErrorReason;
 use proto::account::v1::ChangeReason;
 use proto::auth::v1::{
     ChangePasswordRequest, EndOwnTokensRequest, ListOwnTokensRequest, LogoutRequest,
@@ -175,7 +176,7 @@ pub(super) async fn change_password(v: Visit) -> Reply {
     };
     let changed = v.call_as(&login.token, request).await.map_err(|failure| {
         let failure = failure.beside(REJECTED, "current_password", t.password_wrong);
-        failure.beside("LAST_AUTHENTICATOR", "kept", p.confirm_one)
+        failure.beside(ErrorReason::LastAuthenticator, "kept", p.confirm_one)
     })?;
     if login.on_branch && reason == ChangeReason::LostOrCompromised {
         return Ok(changed_lost_on_branch(

@@ -13,6 +13,7 @@ use proto::auth::v1::{
     LogoutRequest, ResendCodeRequest, VerifyFactorRequest, VerifyFactorResponse,
 };
 use proto::oidc::v1::ContinueLoginRequest;
+use proto::{ErrorReason, RequestField};
 
 use super::REJECTED;
 use super::authenticators::Features;
@@ -143,7 +144,11 @@ pub(super) fn typed_name(v: &Visit, form: &mut FormCheck<'_>) -> String {
 /// Replaces the rules for a user id, which do not hold for a login name.
 pub(super) fn beside_typed_name(v: &Visit, failure: Failure) -> Failure {
     let text = UserTexts::get(v.language()).bad_login_name;
-    failure.beside("MALFORMED_USER_ID", "user_id", text)
+    failure.beside(
+        ErrorReason::Malformed(RequestField::UserId),
+        "user_id",
+        text,
+    )
 }
 
 /// Lets a form that completes a login end at an application.
@@ -167,11 +172,11 @@ async fn log_in_with_passkey(v: &Visit, option: &LandingOption) -> Reply {
         Err(failure) if failure.lost_response() => {
             return Ok(log_in_again(v, &sibling_url(v, "login", option), &failure));
         }
-        Err(failure) if failure.is("PASSWORD_REQUIRED") => {
+        Err(failure) if failure.is(ErrorReason::PasswordRequired) => {
             let failure = Failure::Invalid(p.needs_password);
             return Ok(v.failed(&password_url(v, option), &failure, None));
         }
-        Err(failure) if failure.is("APPLICATION_DENIED") => {
+        Err(failure) if failure.is(ErrorReason::ApplicationDenied) => {
             return Ok(v.failed(&v.landing_url(), &failure, None));
         }
         Err(failure) if failure.is(REJECTED) => {
@@ -312,13 +317,13 @@ pub(super) async fn verify(
         // The factor was right, but the account may not log in here. Another code would not help.
         Err(failure) if is_final(&failure) => return Ok(flow.abort(v, &failure, None)),
         // The login page offers a passkey, and the way to add one.
-        Err(failure) if failure.is("PHISHING_RESISTANT_REQUIRED") => {
+        Err(failure) if failure.is(ErrorReason::PhishingResistantRequired) => {
             flow.finish(v);
             let page = format::url(&flow.sibling_url("login", pending), &[("needs", "passkey")]);
             return Ok(v.failed(&page, &failure, None));
         }
         // The landing page has the other methods.
-        Err(failure) if failure.is("APPLICATION_DENIED") => {
+        Err(failure) if failure.is(ErrorReason::ApplicationDenied) => {
             flow.finish(v);
             return Ok(v.failed(&v.landing_url(), &failure, None));
         }
@@ -410,15 +415,15 @@ async fn replace(v: &Visit, earlier: &str, new: &str) -> Result<(), Failure> {
 
 fn is_final(failure: &Failure) -> bool {
     [
-        "WRONG_PORTAL",
-        "NOT_ENROLLED",
-        "METHOD_OFF",
-        "ACCESS_ON_HOLD",
-        "PARTICIPANT_SUSPENDED",
-        "SESSION_CLOSED",
+        ErrorReason::WrongPortal,
+        ErrorReason::NotEnrolled,
+        ErrorReason::MethodOff,
+        ErrorReason::AccessOnHold,
+        ErrorReason::ParticipantSuspended,
+        ErrorReason::SessionClosed,
     ]
     .iter()
-    .any(|reason| failure.is(reason))
+    .any(|reason| failure.is(*reason))
 }
 
 /// Returns the URL of the `login`, `setup` or `recover` page, without a destination. Long values are left out,

@@ -19,6 +19,7 @@ mod step_up;
 
 use axum::Router;
 use axum::routing::{get, post};
+use proto::ErrorReason;
 
 pub(crate) use account::{change_reason, end_browser_login};
 pub(crate) use authenticators::holds::HoldNote;
@@ -32,7 +33,7 @@ use self::authenticators::{forgotten, passkey, recovery};
 use crate::web::{Area, Visit};
 
 /// The cluster's reason for any wrong password, code, passkey or card.
-const REJECTED: &str = "CREDENTIALS_REJECTED";
+const REJECTED: ErrorReason = ErrorReason::CredentialsRejected;
 
 pub(crate) fn routes() -> Router {
     let mut router = Router::new()

@@ -5,6 +5,7 @@
 //! cluster say what the account needs.
 
 use askama::Template;
+use proto::ErrorReason;
 use proto::account::v1::Channel;
 use proto::auth::v1::begin_initiation_request::Proof;
 use proto::auth::v1::{BeginInitiationRequest, RequestActivationRequest, SecondProof, SetUp};
@@ -261,7 +262,7 @@ async fn begin(
     let by_mail = request.channel() == Channel::Email;
     let begun = match v.call(request).await {
         // The mailed code is still good, so return to the choice of an authenticator.
-        Err(failure) if failure.is("PHISHING_RESISTANT_REQUIRED") => {
+        Err(failure) if failure.is(ErrorReason::PhishingResistantRequired) => {
             let accepted = Some(AcceptedCode {
                 channel: None,
                 ..accepted.clone()

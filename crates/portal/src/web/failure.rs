@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use proto::{ErrorReason, RequestField};
 use tonic::Code;
 
 use super::fields::FieldErrors;
@@ -40,7 +41,7 @@ impl Failure {
     }
 
     /// Turns the cluster's rejection with this reason into the error of a form field.
-    pub(crate) fn beside(self, reason: &str, field: &str, text: &str) -> Self {
+    pub(crate) fn beside(self, reason: ErrorReason, field: &str, text: &str) -> Self {
         let Self::Cluster(error) = &self else {
             return self;
         };
@@ -56,20 +57,20 @@ impl Failure {
     }
 
     /// Whether the cluster rejected the call with this reason.
-    pub(crate) fn is(&self, reason: &str) -> bool {
+    pub(crate) fn is(&self, reason: ErrorReason) -> bool {
         matches!(self, Self::Cluster(error) if error.is(reason))
     }
 
     /// Whether the call needs a later release than some node runs.
     pub(crate) fn needs_upgrade(&self) -> bool {
-        self.is("UPGRADE_INCOMPLETE")
+        self.is(ErrorReason::UpgradeIncomplete)
             || matches!(self, Self::Cluster(error) if error.code() == tonic::Code::Unimplemented)
     }
 
     /// Whether the call may have been executed, although its response is lost. A pause of codes is
     /// left out, because its own advice still holds.
     pub(crate) fn lost_response(&self) -> bool {
-        matches!(self, Self::Cluster(error) if error.is("ALREADY_DONE")
+        matches!(self, Self::Cluster(error) if error.is(ErrorReason::AlreadyDone)
             || (error.outcome_unknown() && error.codes_paused_for().is_none()))
     }
 
@@ -120,11 +121,13 @@ impl Failure {
         }
         match self {
             Self::Cluster(error) => {
-                let wait = error.retry_delay().filter(|_| error.is("RATE_LIMITED"));
+                let wait = error
+                    .retry_delay()
+                    .filter(|_| error.is(ErrorReason::RateLimited));
                 let text = wait.map(|wait| rate_limited(texts, wait));
                 let held = error
                     .metadata("change_kind")
-                    .filter(|_| error.is("ACCESS_ON_HOLD"));
+                    .filter(|_| error.is(ErrorReason::AccessOnHold));
                 let held = held.map(|kind| i18n::holds::refusal(HoldTexts::get(language), kind));
                 let text = text.or(held.map(|sentences| language.sentences(&sentences)));
                 let text = text.unwrap_or_else(|| explain(error, language, submitted));
@@ -148,7 +151,7 @@ impl Failure {
 
 impl From<client::Error> for Failure {
     fn from(error: client::Error) -> Self {
-        if error.is("TOKEN_EXPIRED") {
+        if error.is(ErrorReason::TokenExpired) {
             Self::LoginRequired
         } else {
             Self::Cluster(Box::new(error))
@@ -164,27 +167,41 @@ impl IntoResponse for Failure {
 }
 
 fn is_unavailable(error: &client::Error) -> bool {
-    error.is_transient() || error.is("CENTRE_NOT_SERVING") || error.is("HASHING_QUEUE_FULL")
+    error.is_transient()
+        || error.is(ErrorReason::CentreNotServing)
+        || error.is(ErrorReason::HashingQueueFull)
 }
 
 /// Whether the cause is a bug or the portal's configuration, not the person's input.
 fn is_fault(error: &client::Error) -> bool {
-    let misconfigured = |reason: &str| {
-        let prefixes = ["CALLER_", "CERTIFICATE_", "PORTAL_", "REQUEST_"];
-        prefixes.iter().any(|prefix| reason.starts_with(prefix))
-    };
-    error.code() == Code::Internal || error.reason().is_none_or(misconfigured)
+    let is_misconfigured = matches!(
+        error.known_reason(),
+        Some(
+            ErrorReason::CallerUnknown
+                | ErrorReason::CallerNotRegistered
+                | ErrorReason::PortalNotRegistered
+                | ErrorReason::RequestBodyDiffers
+                | ErrorReason::RequestFromTheFuture
+                | ErrorReason::RequestTooOld
+        )
+    );
+    error.code() == Code::Internal || error.reason().is_none() || is_misconfigured
 }
 
 /// The cluster reports an unknown account and another firm's account alike.
 fn is_not_found(error: &client::Error) -> bool {
-    error.code() == Code::NotFound || error.is("OTHER_PARTICIPANT")
+    error.code() == Code::NotFound || error.is(ErrorReason::OtherParticipant)
 }
 
 fn is_flow_over(error: &client::Error) -> bool {
     matches!(
-        error.reason(),
-        Some("PROCEDURE_ENDED" | "ALREADY_DONE" | "LINE_CHANGED" | "STEP_UP_REQUIRED")
+        error.known_reason(),
+        Some(
+            ErrorReason::ProcedureEnded
+                | ErrorReason::AlreadyDone
+                | ErrorReason::LineChanged
+                | ErrorReason::StepUpRequired
+        )
     )
 }
 
@@ -201,41 +218,49 @@ fn rate_limited(texts: &CommonTexts, wait: Duration) -> String {
 fn explain(error: &client::Error, language: Language, submitted: bool) -> String {
     let texts = CommonTexts::get(language);
     let p = AuthenticatorTexts::get(language);
-    let text = match error.reason().unwrap_or_default() {
+    let text = match error.known_reason() {
         _ if error.outcome_unknown() && submitted => texts.outcome_unknown,
         _ if is_unavailable(error) => texts.unavailable,
         _ if is_closed(error) => texts.session_closed,
         _ if is_fault(error) => texts.internal,
         _ if is_flow_over(error) => texts.start_again,
         _ if is_not_found(error) => texts.not_found,
-        "CREDENTIALS_REJECTED" => texts.credentials_rejected,
-        "RATE_LIMITED" => texts.rate_limited,
-        "TOO_MANY" => texts.too_many,
-        "WRONG_PORTAL" => texts.wrong_portal,
-        "APPLICATION_DENIED" => texts.application_denied,
-        "MALFORMED_USER_ID" => texts.bad_user_id,
-        "MAKER_IS_CHECKER" => texts.maker_is_checker,
-        "ISSUER_CHOSE_EMAIL" => texts.issuer_chose_email,
-        "CHANGE_REQUEST_DECIDED" | "CHANGE_REQUEST_EXPIRED" => texts.request_decided,
-        "CHANGE_REQUEST_OUTDATED" | "ETAG_MISMATCH" => texts.account_changed,
-        "ACCOUNT_EXISTS" | "ID_USED_BEFORE" => texts.id_taken,
-        "ALREADY_SO" => texts.already_so,
-        "NO_EMAIL" => texts.no_email,
-        "INITIATION_REQUIRED" => texts.not_set_up,
-        "NOT_ALLOWED" => texts.not_allowed,
-        "PASSKEYS_OFF" => p.passkeys_off,
-        "PASSKEY_ON_BRANCH" => p.passkey_on_branch,
-        "PASSKEY_NOT_ALLOWED" => p.not_allowed,
-        "PASSKEY_NEEDS_SECOND_HALF" => p.half_wrong,
-        "MALFORMED_PASSKEY" => p.failed,
-        "PHISHING_RESISTANT_REQUIRED" => p.required_refusal,
-        "AUTHENTICATOR_EXISTS" => p.exists,
-        "AUTHENTICATOR_LIMIT" => p.limit,
-        "LAST_AUTHENTICATOR" => p.last,
-        "PASSWORD_RESET_REFUSED" => p.reset_refused,
-        "RECOVERY_CODES_OFF" => p.codes_off,
-        "RECOVERY_ON_BRANCH" => p.codes_on_branch,
-        reason if reason.starts_with("MALFORMED_") => texts.bad_value,
+        Some(ErrorReason::CredentialsRejected) => texts.credentials_rejected,
+        Some(ErrorReason::RateLimited) => texts.rate_limited,
+        Some(ErrorReason::TooMany) => texts.too_many,
+        Some(ErrorReason::WrongPortal) => texts.wrong_portal,
+        Some(ErrorReason::ApplicationDenied) => texts.application_denied,
+        Some(ErrorReason::Malformed(RequestField::UserId)) => texts.bad_user_id,
+        Some(ErrorReason::MakerIsChecker) => texts.maker_is_checker,
+        Some(ErrorReason::IssuerChoseEmail) => texts.issuer_chose_email,
+        Some(ErrorReason::ChangeRequestDecided | ErrorReason::ChangeRequestExpired) => {
+            texts.request_decided
+        }
+        Some(ErrorReason::ChangeRequestOutdated | ErrorReason::EtagMismatch) => {
+            texts.account_changed
+        }
+        Some(ErrorReason::AccountExists | ErrorReason::IdUsedBefore) => texts.id_taken,
+        Some(ErrorReason::AlreadySo) => texts.already_so,
+        Some(ErrorReason::NoEmail) => texts.no_email,
+        Some(ErrorReason::InitiationRequired) => texts.not_set_up,
+        Some(ErrorReason::NotAllowed) => texts.not_allowed,
+        Some(ErrorReason::PasskeysOff) => p.passkeys_off,
+        Some(ErrorReason::PasskeyOnBranch) => p.passkey_on_branch,
+        Some(ErrorReason::PasskeyNotAllowed) => p.not_allowed,
+        Some(ErrorReason::PasskeyNeedsSecondHalf) => p.half_wrong,
+        Some(ErrorReason::Malformed(RequestField::Passkey)) => p.failed,
+        Some(ErrorReason::PhishingResistantRequired) => p.required_refusal,
+        Some(ErrorReason::AuthenticatorExists) => p.exists,
+        Some(ErrorReason::AuthenticatorLimit) => p.limit,
+        Some(ErrorReason::LastAuthenticator) => p.last,
+        Some(ErrorReason::PasswordResetRefused) => p.reset_refused,
+        Some(ErrorReason::RecoveryCodesOff) => p.codes_off,
+        Some(ErrorReason::RecoveryOnBranch) => p.codes_on_branch,
+        Some(
+            ErrorReason::Malformed(_)
+            | ErrorReason::MalformedMessage
+            | ErrorReason::MalformedRequestId,
+        ) => texts.bad_value,
         _ => return i18n::cluster_refusal(language, error),
     };
     text.to_owned()

@@ -3,6 +3,7 @@
 //! Each appears once. The macros of `forms.html` show it beside its field, and focus the first such
 //! field. The layout shows it at the top only if the page does not have the field.
 
+use proto::{ErrorReason, RequestField};
 use serde::{Deserialize, Serialize};
 
 use crate::i18n::{CommonTexts, Language};
@@ -69,18 +70,28 @@ pub(super) fn missing(texts: &CommonTexts, field: &str) -> &'static str {
 /// Returns the form field that the cluster rejected, and a text that says what is allowed.
 pub(super) fn rejected(error: &client::Error, language: Language) -> Option<(&str, String)> {
     let texts = CommonTexts::get(language);
-    let (field, text) = match error.reason()? {
+    let (field, text) = match error.known_reason() {
         // A form's user id becomes part of the account's resource name.
-        "MALFORMED_USER_ID" | "MALFORMED_NAME" => ("user_id", texts.bad_user_id),
-        "ACCOUNT_EXISTS" | "ID_USED_BEFORE" => ("user_id", texts.id_taken),
-        "MALFORMED_EMAIL" => ("email", texts.bad_email),
-        "MALFORMED_LEAVING_DATE" => ("leaving_date", texts.bad_leaving_date),
-        "MALFORMED_TITLE" => ("title", texts.bad_name),
-        "MALFORMED_REASON" => ("reason", texts.bad_reason),
-        "MALFORMED_PASSWORD" => ("password", texts.password_too_long),
-        "MALFORMED_CARD_PASSWORD" => ("card_password", texts.password_too_long),
-        "MALFORMED_CURRENT_PASSWORD" => ("current_password", texts.password_too_long),
-        "PASSWORD_TOO_SHORT" | "PASSWORD_TOO_LONG" | "PASSWORD_BLOCKED" | "PASSWORD_BREACHED" => {
+        Some(ErrorReason::Malformed(RequestField::UserId | RequestField::Name)) => {
+            ("user_id", texts.bad_user_id)
+        }
+        Some(ErrorReason::AccountExists | ErrorReason::IdUsedBefore) => ("user_id", texts.id_taken),
+        Some(ErrorReason::Malformed(RequestField::Email)) => ("email", texts.bad_email),
+        Some(ErrorReason::Malformed(RequestField::LeavingDate)) => {
+            ("leaving_date", texts.bad_leaving_date)
+        }
+        Some(ErrorReason::Malformed(RequestField::Title)) => ("title", texts.bad_name),
+        Some(ErrorReason::Malformed(RequestField::Reason)) => ("reason", texts.bad_reason),
+        Some(ErrorReason::Malformed(RequestField::Password)) => {
+            ("password", texts.password_too_long)
+        }
+        Some(ErrorReason::Malformed(RequestField::CardPassword)) => {
+            ("card_password", texts.password_too_long)
+        }
+        Some(ErrorReason::Malformed(RequestField::CurrentPassword)) => {
+            ("current_password", texts.password_too_long)
+        }
+        Some(reason) if reason.is_weak_password() => {
             return Some((
                 "new_password",
                 crate::i18n::cluster_refusal(language, error),

@@ -9,6 +9,7 @@ use axum::http::header::USER_AGENT;
 use axum::http::request::Parts;
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use jiff::tz::TimeZone;
+use proto::ErrorReason;
 use proto::Rpc;
 use proto::auth::v1::Institution;
 use proto::line::v1::CarryForward;
@@ -331,7 +332,7 @@ impl Visit {
             ..Default::default()
         };
         match self.call_as(&cookie.token, request).await {
-            Err(failure) if failure.is("NOT_ALLOWED") => None,
+            Err(failure) if failure.is(ErrorReason::NotAllowed) => None,
             found => Some(found.map_or(0, |found| found.approvable_count)),
         }
     }
@@ -471,13 +472,13 @@ impl Visit {
         if let Failure::Cluster(error) = failure
             && let Some((field, text)) = fields::rejected(error, self.language())
             && self.0.form.get(field).is_some()
+            && let Some(reason) = error.known_reason()
         {
-            let reason = error.reason().unwrap_or_default();
             let failure = failure.clone().beside(reason, field, &text);
             return self.redirect_with(url, failure.notice(self.language(), true));
         }
         let mut notice = failure.notice(self.language(), true);
-        if let Some(text) = text.filter(|_| failure.is("CREDENTIALS_REJECTED")) {
+        if let Some(text) = text.filter(|_| failure.is(ErrorReason::CredentialsRejected)) {
             text.clone_into(&mut notice.text);
         }
         self.redirect_with(url, notice)

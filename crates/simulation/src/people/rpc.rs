@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use consensus::simulated::dice;
+use proto::ErrorReason;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Response, Status};
 use tonic_types::StatusExt as _;
@@ -19,16 +20,16 @@ const TRIES_MAX: u32 = 4;
 const PAUSE_MS: (u64, u64) = (100, 600);
 /// The error reasons that cause a retry: the request may have executed, or may succeed at another
 /// node.
-const RETRYABLE_REASONS: [&str; 9] = [
-    "CENTRE_CHANGING",
-    "CLOCK_OFF",
-    "INTERNAL",
-    "LINE_CHANGED",
-    "LOG_DAMAGED",
-    "NODE_STOPPING",
-    "NO_LEADER",
-    "OUTCOME_UNKNOWN",
-    "SECONDARY_UNREACHABLE",
+const RETRYABLE_REASONS: [ErrorReason; 9] = [
+    ErrorReason::CentreChanging,
+    ErrorReason::ClockOff,
+    ErrorReason::Internal,
+    ErrorReason::LineChanged,
+    ErrorReason::LogDamaged,
+    ErrorReason::NodeStopping,
+    ErrorReason::NoLeader,
+    ErrorReason::OutcomeUnknown,
+    ErrorReason::SecondaryUnreachable,
 ];
 
 /// The result of a call, after retries.
@@ -36,7 +37,7 @@ pub(super) enum CallResult<T> {
     /// The responding node and its response.
     Responded(u64, T),
     /// The request was rejected without effect, for this reason.
-    Refused(String),
+    Refused(ErrorReason),
     /// The outcome is unknown.
     Unknown,
 }
@@ -88,8 +89,8 @@ where
             Ok(Ok(response)) => return CallResult::Responded(node, response.into_inner()),
             Ok(Err(status)) => {
                 let info = status.get_details_error_info();
-                let reason = info.map(|info| info.reason);
-                let refused = reason.filter(|reason| !RETRYABLE_REASONS.contains(&reason.as_str()));
+                let reason = info.and_then(|info| ErrorReason::parse(&info.reason));
+                let refused = reason.filter(|reason| !RETRYABLE_REASONS.contains(reason));
                 match refused {
                     Some(reason) if surely_not_executed => return CallResult::Refused(reason),
                     Some(_) => return CallResult::Unknown,
@@ -112,7 +113,7 @@ pub(super) fn better_of<T>(results: (CallResult<T>, CallResult<T>)) -> CallResul
         (CallResult::Unknown, _) | (_, CallResult::Unknown) => CallResult::Unknown,
         // This request may have been rejected only because the other one used up the value. So
         // return the other request's refusal, which gives the real reason.
-        (CallResult::Refused(reason), other) if reason == super::person::REJECTED => other,
+        (CallResult::Refused(ErrorReason::CredentialsRejected), other) => other,
         (refused @ CallResult::Refused(_), CallResult::Refused(_)) => refused,
     }
 }

@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use client::{RequestIds, Tls};
+use proto::ErrorReason;
 use proto::header;
 use proto::operator::v1::{self as operator, GetStatusRequest, GetStatusResponse};
 use proto::{admin::v1 as admin, audit::v1 as audit};
@@ -104,7 +105,8 @@ pub fn is_outside(status: &GetStatusResponse) -> bool {
 
 /// The failure for a node that runs, but does not accept the caller.
 fn unregistered_failure(status: &Status) -> Option<Failure> {
-    let reason = refusal::reason(status).filter(|reason| reason == "CALLER_NOT_REGISTERED")?;
+    let reason = refusal::reason(status)
+        .filter(|name| ErrorReason::parse(name) == Some(ErrorReason::CallerNotRegistered))?;
     let what = format!("the cluster refuses you: {}", refusal::describe(status));
     let next = "ask another operator to run tidemark caller list, and tidemark session \
                 answer-holds --list for a hold; see docs/rules/certificates.md#callers";
@@ -202,7 +204,7 @@ impl Operator {
              failed\"",
         );
         Err(Failure::new(Exit::PreCheck, what)
-            .with_reason("UNREACHABLE")
+            .with_reason(crate::exit::UNREACHABLE)
             .next(next))
     }
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use proto::ErrorReason;
 use proto::operator::v1::{
     ClientLogouts, Evidence, GetEvidenceRequest, Grant, ListDrillsRequest, ListDrillsResponse,
     ListGrantsRequest, ListSessionsRequest, SessionEntry,
@@ -59,7 +60,7 @@ pub async fn entry(node: &Operator, session: &str) -> Result<SessionEntry, Failu
     });
     found.ok_or_else(|| {
         Failure::pre_check(format!("the calendar has no session {session}"))
-            .with_reason("NO_SUCH_SESSION")
+            .with_reason(ErrorReason::NoSuchSession.as_str())
             .next("tidemark session list")
     })
 }

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use proto::ErrorReason;
 use serde_json::json;
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
@@ -78,7 +79,8 @@ pub fn describe(status: &Status) -> String {
 #[must_use]
 pub fn failure(status: &Status, kind: RequestKind) -> Failure {
     let reason = reason(status);
-    let (exit, advice) = match reason.as_deref().and_then(known) {
+    let known_reason = reason.as_deref().and_then(ErrorReason::parse);
+    let (exit, advice) = match known_reason.and_then(known) {
         Some((exit, advice)) => (exit, (!advice.is_empty()).then(|| advice.to_owned())),
         None => by_code(status, kind),
     };
@@ -104,8 +106,8 @@ pub fn failure(status: &Status, kind: RequestKind) -> Failure {
         .chain(states.map(|violation| (violation.subject, violation.description)))
         .collect();
     let what = with_violations(what, violations.iter().cloned());
-    let next = match reason.as_deref() {
-        Some("BAD_VALUES") if what.contains("a reason has") => {
+    let next = match known_reason {
+        Some(ErrorReason::BadValues) if what.contains("a reason has") => {
             Some("correct the values above; give the reason with --reason TEXT".to_owned())
         }
         Some(_) | None => next,
@@ -170,150 +172,174 @@ fn with_violations(message: String, violations: impl Iterator<Item = (String, St
 }
 
 /// The exit code and the advice for a known reason.
-fn known(reason: &str) -> Option<(Exit, &'static str)> {
+#[allow(
+    clippy::wildcard_enum_match_arm,
+    reason = "most reasons are handled by their gRPC code"
+)]
+fn known(reason: ErrorReason) -> Option<(Exit, &'static str)> {
     let refused = |next| (Exit::Refused, next);
     let pre_check = |next| (Exit::PreCheck, next);
     Some(match reason {
-        "UNANSWERED" | "MUST_REPEAT_UNANSWERED" => pre_check(DECIDE_ITEMS),
-        "NOT_REPEATED" => {
+        ErrorReason::MustRepeatUnanswered => pre_check(DECIDE_ITEMS),
+        ErrorReason::NotRepeated => {
             pre_check("repeat the change on the main line first, or --waive the item")
         }
-        "BAD_VALUES" | "BAD_TIMETABLE" | "BAD_ROWS" | "IMPORT_CONFLICTS" => {
+        ErrorReason::BadValues
+        | ErrorReason::BadTimetable
+        | ErrorReason::BadRows
+        | ErrorReason::ImportConflicts => {
             pre_check("correct the values above, then run the command again")
         }
-        "SESSION_NOT_CLOSED" => refused("close the session first: tidemark session close"),
-        "NO_EVIDENCE" => pre_check(
+        ErrorReason::SessionNotClosed => refused("close the session first: tidemark session close"),
+        ErrorReason::NoEvidence => pre_check(
             "start the unreachable nodes (tidemark status) and try again, or continue \
                  without the audit records with --accept-gap REASON",
         ),
-        "WRONG_PHASE" => refused("check the session's stage: tidemark session list"),
-        "ALREADY_SO" | "ALREADY_OPEN" | "ALREADY_CLOSED" | "ALREADY_DONE" | "ALREADY_FOUNDED" => {
-            (Exit::Already, "")
-        }
-        "NOT_APPROVED" => refused(
+        ErrorReason::AlreadySo
+        | ErrorReason::AlreadyOpen
+        | ErrorReason::AlreadyDone
+        | ErrorReason::AlreadyFounded => (Exit::Already, ""),
+        ErrorReason::NotApproved => refused(
             "two operators must first run tidemark session approve SESSION --as OPERATOR; \
                  for an import, both run the import command",
         ),
-        "APPROVAL_EXPIRED" | "APPROVAL_DIFFERS" => refused(
+        ErrorReason::ApprovalExpired | ErrorReason::ApprovalDiffers => refused(
             "the approval expired or its subject changed; review it, then run the command again",
         ),
-        "APPROVAL_OTHER_KEY" => refused("see which key is registered: tidemark caller list"),
-        "KEY_PINNED" => refused("issue a certificate with a new key: tidemark certificate issue"),
-        "LAST_OPERATORS" => refused("register another operator first: tidemark caller register"),
-        "CALLER_ID_USED" | "RETIRED_WITH_ANOTHER_KEY" => {
+        ErrorReason::ApprovalOtherKey => {
+            refused("see which key is registered: tidemark caller list")
+        }
+        ErrorReason::KeyPinned => {
+            refused("issue a certificate with a new key: tidemark certificate issue")
+        }
+        ErrorReason::LastOperators => {
+            refused("register another operator first: tidemark caller register")
+        }
+        ErrorReason::CallerIdUsed | ErrorReason::RetiredWithAnotherKey => {
             refused("issue a certificate with another id: tidemark certificate issue")
         }
-        "CALLER_NOT_RETIRED" => refused("retire the caller first: tidemark caller retire"),
-        "NOT_GRANTED" | "OUTSIDE_WINDOW" | "RUNS_USED" => {
+        ErrorReason::CallerNotRetired => refused("retire the caller first: tidemark caller retire"),
+        ErrorReason::NotGranted | ErrorReason::OutsideWindow | ErrorReason::RunsUsed => {
             refused("check the script's grants: tidemark script list")
         }
-        "SCRIPT_MAY_NOT" => refused("run this as an operator: --as OPERATOR"),
-        "PLAN_DIFFERS" => refused(
+        ErrorReason::ScriptMayNot => refused("run this as an operator: --as OPERATOR"),
+        ErrorReason::PlanDiffers => refused(
             "the plan changed after approval; check tidemark session show SESSION, then run \
                  tidemark session approve SESSION",
         ),
-        "EARLIER_SESSION_OPEN" => {
+        ErrorReason::EarlierSessionOpen => {
             refused("close the earlier session first: tidemark session close SESSION")
         }
-        "ROLLOVER_PENDING" => {
+        ErrorReason::RolloverPending => {
             refused("roll the earlier session over first: tidemark session rollover")
         }
-        "BRANCH_OPEN" => {
+        ErrorReason::BranchOpen => {
             refused("wait for the session's rollover; tidemark status shows when it is due")
         }
-        "BRANCH_RUNS" => refused("close the session: tidemark session close SESSION"),
-        "NO_GO_LIVE" => refused("schedule a go-live first: tidemark method go-live schedule DAY"),
-        "GO_LIVE_SCHEDULED" => refused(
+        ErrorReason::BranchRuns => refused("close the session: tidemark session close SESSION"),
+        ErrorReason::NoGoLive => {
+            refused("schedule a go-live first: tidemark method go-live schedule DAY")
+        }
+        ErrorReason::GoLiveScheduled => refused(
             "check the scheduled go-live with tidemark method show, then postpone or withdraw it",
         ),
-        "ENROLMENT_CLOSED" => {
+        ErrorReason::EnrolmentClosed => {
             refused("give the session a later enrol_by first: tidemark calendar set")
         }
-        "REVOCATION_LIST_OLDER" => refused("check the loaded list: tidemark revocation show"),
-        "NO_SUCH_KEY" => pre_check("announce it first: tidemark key announce ID"),
-        "KEY_NOT_PROVED" => pre_check(
+        ErrorReason::RevocationListOlder => {
+            refused("check the loaded list: tidemark revocation show")
+        }
+        ErrorReason::NoSuchKey => pre_check("announce it first: tidemark key announce ID"),
+        ErrorReason::KeyNotProved => pre_check(
             "copy the key file to the nodes that lack the key; tidemark key list names them",
         ),
-        "PARTICIPANT_ID_USED" => {
+        ErrorReason::ParticipantIdUsed => {
             refused("choose another id; a deleted participant's id is never used again")
         }
         // The id belonged to another account, so this is not a repeat.
-        "ID_USED_BEFORE" => {
+        ErrorReason::IdUsedBefore => {
             refused("choose another id; a deleted account's id is never used again")
         }
-        "CHANGE_REQUEST_OUTDATED" => {
+        ErrorReason::ChangeRequestOutdated => {
             refused("check the account with tidemark account show, then submit a new request")
         }
-        "ISSUER_CHOSE_EMAIL" => refused(
+        ErrorReason::IssuerChoseEmail => refused(
             "another operator must issue it (--as OPERATOR); if there is none, run tidemark \
                  caller register",
         ),
         // Not `Already`: with --ok-if-done, a mistyped id would pass for a revocation.
-        "NO_SUCH_AUTHENTICATOR" => {
+        ErrorReason::NoSuchAuthenticator => {
             pre_check("list the remaining ones: tidemark account authenticators USER")
         }
-        "CARD_IN_USE" => refused("check the card number; a card can belong to only one account"),
-        "KEY_ID_USED" => {
+        ErrorReason::CardInUse => {
+            refused("check the card number; a card can belong to only one account")
+        }
+        ErrorReason::KeyIdUsed => {
             refused("add a key with an id that was never used: tidemark key add --id ID")
         }
-        "KEY_IN_USE" => {
+        ErrorReason::KeyInUse => {
             refused("check its use with tidemark key list, and wait for tidemark key reseal")
         }
-        "KEY_RETIRED" => refused("create a new key: tidemark key add FILE"),
-        "BAD_REVOCATION_LIST" => pre_check(
+        ErrorReason::KeyRetired => refused("create a new key: tidemark key add FILE"),
+        ErrorReason::BadRevocationList => pre_check(
             "get the complete, signed CRL from the card issuer. Append its signer's certificates \
              to it, or add them to revocation_lists.intermediates. Then run tidemark revocation set",
         ),
-        "SESSION_CLOSED" | "OUTSIDE_SESSION" => {
+        ErrorReason::SessionClosed | ErrorReason::OutsideSession => {
             refused("see when a session opens: tidemark calendar show")
         }
-        "CODES_PAUSED" => refused("wait that long, then run the command again with a new code"),
-        "DRILL_LOGIN_ONLY" => {
+        ErrorReason::CodesPaused => {
+            refused("wait that long, then run the command again with a new code")
+        }
+        ErrorReason::DrillLoginOnly => {
             refused("use a caller that is not registered for drills; see tidemark caller list")
         }
-        "CENTRE_NOT_SERVING" => refused(
+        ErrorReason::CentreNotServing => refused(
             "find the serving centre with tidemark status, and choose one of its nodes with --node",
         ),
-        "NO_LEADER" | "CENTRE_CHANGING" | "CLOCK_OFF" | "NODE_STOPPING" => {
+        ErrorReason::NoLeader
+        | ErrorReason::CentreChanging
+        | ErrorReason::ClockOff
+        | ErrorReason::NodeStopping => {
             pre_check("try again shortly; if this persists, run tidemark status")
         }
-        "SECONDARY_UNREACHABLE" => {
+        ErrorReason::SecondaryUnreachable => {
             pre_check("restore the secondary's nodes or the link to them; see tidemark status")
         }
-        "CHECK_FAILED" | "SWITCHOVER_GIVEN_UP" | "DEGRADED" => {
+        ErrorReason::CheckFailed | ErrorReason::SwitchoverGivenUp | ErrorReason::Degraded => {
             pre_check("list the checks: tidemark centre switchover --to CENTRE --dry-run")
         }
-        "NOT_PROMOTED" => pre_check(
+        ErrorReason::NotPromoted => pre_check(
             "run tidemark centre promote again, or unfreeze the nodes: tidemark centre \
                  release --centre CENTRE",
         ),
-        "NOT_REINSTATED" => pre_check(
+        ErrorReason::NotReinstated => pre_check(
             "start the old primary's nodes and try again, or replace them: tidemark node add",
         ),
-        "NOT_OPENED" => {
+        ErrorReason::NotOpened => {
             pre_check("check which nodes are reachable with tidemark status, then try again")
         }
-        "PRIMARY_ANSWERS" => {
+        ErrorReason::PrimaryAnswers => {
             pre_check("open it without --unplanned: tidemark session open SESSION")
         }
-        "NOT_FENCED" => refused(
+        ErrorReason::NotFenced => refused(
             "stop the old primary's nodes, then add --accept-split-brain; or configure \
                  fence_hook and try again",
         ),
-        "CENTRE_WITHOUT_NODES" => pre_check(
+        ErrorReason::CentreWithoutNodes => pre_check(
             "move the sessions with tidemark calendar move, or add nodes with tidemark node add",
         ),
-        "NO_SUCH_CENTRE" => (Exit::Usage, "see the centres: tidemark status"),
-        "OUTCOME_UNKNOWN" => (Exit::Unknown, ""),
-        "LINE_CHANGED" => refused(
+        ErrorReason::NoSuchCentre => (Exit::Usage, "see the centres: tidemark status"),
+        ErrorReason::OutcomeUnknown => (Exit::Unknown, ""),
+        ErrorReason::LineChanged => refused(
             "nothing was changed; check tidemark status, then run the command with a new \
                  request id",
         ),
-        "REQUEST_TOO_OLD" => refused(
+        ErrorReason::RequestTooOld => refused(
             "check whether the change took effect (tidemark audit list); if not, run the \
                  command without --request-id",
         ),
-        "DIGEST_MISMATCH" | "LOG_DAMAGED" => (
+        ErrorReason::DigestMismatch | ErrorReason::LogDamaged => (
             Exit::Mismatch,
             "change nothing, preserve the data directories, and escalate; tidemark doctor \
                  shows the affected nodes",
@@ -387,7 +413,10 @@ mod tests {
 
     #[test]
     fn an_unanswered_must_repeat_item_is_exit_3() {
-        let failure = failure(&refused(Code::FailedPrecondition, "UNANSWERED"), change());
+        let failure = failure(
+            &refused(Code::FailedPrecondition, "MUST_REPEAT_UNANSWERED"),
+            change(),
+        );
         assert_eq!(failure.exit, Exit::PreCheck);
         assert!(failure.next.unwrap().contains("--waive"));
     }

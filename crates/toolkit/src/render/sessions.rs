@@ -1,6 +1,7 @@
 //! Converts sessions and discarded changes from API messages to report rows.
 
 use evidence::rows::{Answered, Change, ClientLogouts, SessionRow};
+use proto::ErrorReason;
 use proto::operator::v1::{Answer, Evidence, MustRepeat, Session, SessionEntry};
 use serde_json::{Value, json};
 
@@ -13,7 +14,7 @@ pub fn unanswered_failure<'a>(
     items: impl IntoIterator<Item = &'a MustRepeat>,
 ) -> Failure {
     Failure::pre_check(what)
-        .with_reason("MUST_REPEAT_UNANSWERED")
+        .with_reason(ErrorReason::MustRepeatUnanswered.as_str())
         .with_detail("items", items.into_iter().map(item_document).collect())
 }
 

@@ -1,15 +1,13 @@
-//! The error reasons in the API reference, checked against the server's source.
+//! The error reasons in the API reference, written from `proto::ErrorReason`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs;
 use std::path::Path;
 
-use super::files_below;
-use super::pages::{ERRORS, href};
+use proto::ErrorReason;
 
-/// One line per reason: the reason, its gRPC code and its meaning.
-const TABLE: &str = include_str!("reasons.txt");
+use super::pages::{ERRORS, href};
 
 const HEAD: &str = "# Error reasons
 
@@ -29,18 +27,22 @@ Methods do not repeat these reasons.
 |---|---|
 ";
 
-fn rows() -> impl Iterator<Item = (&'static str, &'static str, &'static str)> {
-    TABLE.lines().map(|line| {
-        let (reason, rest) = line.split_once(' ').unwrap();
-        let (code, meaning) = rest.split_once(' ').unwrap();
-        (reason, code, meaning)
-    })
+/// The name of a reason's gRPC code in the specification, such as `NOT_FOUND`.
+fn code_name(reason: ErrorReason) -> String {
+    let mut name = String::new();
+    for letter in format!("{:?}", reason.code()).chars() {
+        if letter.is_ascii_uppercase() && !name.is_empty() {
+            name.push('_');
+        }
+        name.push(letter.to_ascii_uppercase());
+    }
+    name
 }
 
 /// Links to a reason's meaning from the page `from`.
 pub(super) fn link(from: &str, reason: &str) -> String {
-    let is_known = rows().any(|row| row.0 == reason);
-    assert!(is_known, "api/reasons.txt lacks {reason}");
+    let is_known = ErrorReason::ALL.iter().any(|it| it.as_str() == reason);
+    assert!(is_known, "ErrorReason lacks {reason}");
     let anchor = reason.replace(['<', '>'], "");
     format!("[`{reason}`]({})", href(from, ERRORS, &anchor))
 }
@@ -73,56 +75,11 @@ pub(super) fn page() -> String {
         writeln!(text, "| {cause} | {} |", links.join(", ")).unwrap();
     }
     text.push_str("\n## All reasons\n");
-    for (reason, code, meaning) in rows() {
+    let mut reasons = ErrorReason::ALL.to_vec();
+    reasons.sort_by_key(|reason| reason.as_str());
+    for reason in reasons {
+        let (meaning, code) = (reason.meaning(), code_name(reason));
         writeln!(text, "\n### `{reason}`\n\n{meaning} Code: {code}.").unwrap();
     }
     text
-}
-
-/// Extracts the gRPC code from the source text before a reason, in capitals without underscores.
-fn code_before(source: &str) -> Option<String> {
-    let code = match source.trim_end().rsplit_once("::")? {
-        (_, "precondition(") => "FailedPrecondition",
-        (_, "invalid(" | "problems(") => "InvalidArgument",
-        (before, code) if before.ends_with("Code") => code.strip_suffix(',')?,
-        _ => return None,
-    };
-    Some(code.to_uppercase())
-}
-
-/// Each reason in the server's source, with its code where that is written next to it.
-fn defined() -> Vec<(String, Option<String>)> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates/server/src");
-    let mut found = Vec::new();
-    let mut sources = files_below(root.clone());
-    sources.retain(|path| !path.ends_with("tests.rs") && !path.ends_with("words.rs"));
-    for path in sources {
-        let builds_statuses = path.starts_with(root.join("convert/status"));
-        let source = fs::read_to_string(&path).unwrap();
-        let parts: Vec<&str> = source.split('"').collect();
-        for (before, text) in parts.iter().zip(parts.iter().skip(1)) {
-            let is_reason = text.starts_with(|c: char| c.is_ascii_uppercase())
-                && text.chars().all(|c| c.is_ascii_uppercase() || c == '_');
-            if is_reason && (builds_statuses || before.ends_with("reason: ")) {
-                found.push(((*text).to_owned(), code_before(before)));
-            }
-        }
-    }
-    found
-}
-
-#[test]
-fn every_error_reason_is_documented_with_its_code() {
-    let defined = defined();
-    for (reason, code) in &defined {
-        let row = rows().find(|row| row.0 == reason);
-        let (_, documented, _) = row.unwrap_or_else(|| panic!("add {reason} to api/reasons.txt"));
-        if let Some(code) = code {
-            assert_eq!(&documented.replace('_', ""), code, "{reason}");
-        }
-    }
-    let defined: BTreeSet<&str> = defined.iter().map(|(reason, _)| reason.as_str()).collect();
-    let unused = rows().map(|row| row.0).filter(|row| !defined.contains(row));
-    // The server builds this family of reasons from field names.
-    assert_eq!(unused.collect::<Vec<_>>(), ["MALFORMED_<FIELD>"]);
 }

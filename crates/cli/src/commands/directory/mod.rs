@@ -10,6 +10,8 @@ mod suspension;
 pub mod token;
 pub(super) mod wording;
 
+use proto::ErrorReason;
+
 use crate::exit::Failure;
 
 /// The parent resource of a list: one participant, or all of them.
@@ -31,15 +33,15 @@ fn warning(notice: &str) -> &str {
 
 /// Adds the next step to a rejection that is about who may change an account.
 fn with_next_step(failure: Failure) -> Failure {
-    let next = match failure.reason.as_deref() {
-        Some("LOOKED_AFTER_BY_ADMINS") => {
+    let next = match failure.known_reason() {
+        Some(ErrorReason::LookedAfterByAdmins) => {
             "one of the firm's delegated administrators must do this, in the console\n    \
              list them:      tidemark account list --class da --participant ID\n    \
              create one:     tidemark account create participants/ID/delegatedAdmins/USER\n    \
              or load users:  tidemark account import FILE\n    \
              or load roles:  tidemark account import-roles FILE"
         }
-        Some("ISSUER_CHOSE_EMAIL") => {
+        Some(ErrorReason::IssuerChoseEmail) => {
             "an operator who neither entered nor approved the address must issue the code: add \
              --as OPERATOR. If there is none, register a third operator:\n    \
              tidemark certificate issue operator/NAME --dir DIR\n    \
@@ -47,8 +49,10 @@ fn with_next_step(failure: Failure) -> Failure {
              two operators)\n    \
              tidemark account issue-code USER --profile DIR/operators/NAME.profile.toml"
         }
-        Some("MAKER_IS_CHECKER") => "another operator must approve it: add --as OPERATOR",
-        Some("NO_EMAIL") => "register an address: tidemark account set-email USER ADDRESS",
+        Some(ErrorReason::MakerIsChecker) => "another operator must approve it: add --as OPERATOR",
+        Some(ErrorReason::NoEmail) => {
+            "register an address: tidemark account set-email USER ADDRESS"
+        }
         Some(_) | None => return failure,
     };
     failure.next(next)

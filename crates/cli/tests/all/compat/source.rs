@@ -8,8 +8,10 @@ use std::path::Path;
 use super::{assert_all_exist, file_name, files_below, read};
 use crate::cluster::repository;
 
-/// The folders that define error reasons, switchover check names and calendar findings.
-const REASON_SOURCES: [&str; 3] = [
+/// The folders that define error reasons, switchover check names and calendar findings. A tree need
+/// not have them all: up to release 0.5.0, the reasons were literals in the server.
+const REASON_SOURCES: [&str; 4] = [
+    "crates/proto/src/reason",
     "crates/input/src/holidays",
     "crates/server/src",
     "crates/domain/src/schedule/calendar",
@@ -19,7 +21,7 @@ const IGNORED_FILES: [&str; 2] = ["tests.rs", "words.rs"];
 /// Source text before a field name from which the server builds a `MALFORMED_<FIELD>` reason.
 const FIELD_PREFIXES: [&str; 3] = ["Field::Other(", "Field::Required(", "malformed("];
 /// Upper-case literals in those sources that are not reasons.
-const NOT_REASONS: [&str; 3] = ["CENTRE", "POST", "UPPERCASE"];
+const NOT_REASONS: [&str; 4] = ["CENTRE", "MALFORMED_", "POST", "UPPERCASE"];
 
 #[test]
 fn released_error_reasons_are_still_defined() {
@@ -82,9 +84,11 @@ struct Literal {
 
 /// The string literals of `REASON_SOURCES`, without comments and test modules.
 fn literals(root: &Path) -> Vec<Literal> {
-    let files = REASON_SOURCES.map(|folder| files_below(&root.join(folder)));
+    let folders = REASON_SOURCES.map(|folder| root.join(folder));
+    let present = folders.iter().filter(|folder| folder.is_dir());
+    let files: Vec<_> = present.flat_map(|folder| files_below(folder)).collect();
     let mut literals = Vec::new();
-    for path in files.iter().flatten() {
+    for path in &files {
         if IGNORED_FILES.contains(&file_name(path)) {
             continue;
         }

@@ -135,12 +135,18 @@ fn a_change_with_a_lost_response_is_applied_once_and_never_leaves_its_drill() {
     // Executed again, it would fail, because the current password has changed.
     send(&pool, &message).unwrap();
     dev.post("/drill/begin");
-    assert!(send(&pool, &message).unwrap_err().is("LINE_CHANGED"));
+    assert_eq!(
+        send(&pool, &message).unwrap_err().reason(),
+        Some("LINE_CHANGED")
+    );
     person["password"] = json!(message.new_password);
 
     let (pool, message) = lose_change(&person, "a teapot on the island");
     dev.post("/drill/end");
-    assert!(send(&pool, &message).unwrap_err().is("LINE_CHANGED"));
+    assert_eq!(
+        send(&pool, &message).unwrap_err().reason(),
+        Some("LINE_CHANGED")
+    );
     assert!(dev.is_active(&dev.log_in(&person)));
 }
 

@@ -10,6 +10,7 @@ use client::{Endpoint, Error, Pool, request_as, rpc};
 use domain::UnixMs;
 use futures::future::join_all;
 use prost_reflect::{DynamicMessage, MethodDescriptor};
+use proto::ErrorReason;
 use proto::auth::v1::ListOwnTokensRequest;
 use proto::auth::v1::auth_service_client::AuthServiceClient;
 use proto::token::v1::token_service_client::TokenServiceClient;
@@ -31,7 +32,7 @@ use toolkit::exit::Failure;
 use toolkit::render::wire;
 
 /// The reason for every token that the server does not know or accept.
-const TOKEN_REFUSED: &str = "TOKEN_EXPIRED";
+const TOKEN_REFUSED: ErrorReason = ErrorReason::TokenExpired;
 /// How long a stream may stay open without a message before it counts as accepted.
 const STREAM_WAIT: Duration = Duration::from_secs(5);
 
@@ -113,12 +114,15 @@ enum CallOutcome {
 
 impl CallOutcome {
     fn from_error(error: Error) -> Self {
-        match error.reason() {
+        match error.known_reason() {
             Some(TOKEN_REFUSED) => Self::TokenRefused,
-            Some("SESSION_CLOSED" | "CENTRE_NOT_SERVING" | "BRANCH_OPEN" | "NOT_ALLOWED") => {
-                Self::CallRefused
-            }
-            Some("UNKNOWN_RPC") => Self::NotServed,
+            Some(
+                ErrorReason::SessionClosed
+                | ErrorReason::CentreNotServing
+                | ErrorReason::BranchOpen
+                | ErrorReason::NotAllowed,
+            ) => Self::CallRefused,
+            Some(ErrorReason::UnknownRpc) => Self::NotServed,
             Some(_) | None => Self::Inconclusive(error),
         }
     }

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use client::{Error, request, rpc};
+use proto::ErrorReason;
 use proto::token::v1::token_service_client::TokenServiceClient;
 use proto::token::v1::{IntrospectTokenRequest, IntrospectTokenResponse};
 
@@ -19,11 +20,11 @@ use toolkit::exit::Failure;
 /// How soon every node must reject a revoked token (S32).
 const REVOCATION_LIMIT: Duration = Duration::from_secs(1);
 /// The error reasons of a node that does not serve, and so accepts no token.
-const NOT_SERVING: [&str; 4] = [
-    "CENTRE_NOT_SERVING",
-    "CENTRE_CHANGING",
-    "SESSION_CLOSED",
-    "BRANCH_OPEN",
+const NOT_SERVING: [ErrorReason; 4] = [
+    ErrorReason::CentreNotServing,
+    ErrorReason::CentreChanging,
+    ErrorReason::SessionClosed,
+    ErrorReason::BranchOpen,
 ];
 
 pub(in crate::scenario) async fn introspect(
@@ -78,7 +79,7 @@ async fn rejected_everywhere(
                     let text = format!("node {} still accepts the token after 1 s", endpoint.node);
                     return Err(Failure::mismatch(text).into());
                 }
-                Err(error) if NOT_SERVING.iter().any(|reason| error.is(reason)) => {
+                Err(error) if NOT_SERVING.iter().any(|reason| error.is(*reason)) => {
                     not_serving += 1;
                     break;
                 }

@@ -5,6 +5,7 @@ use proto::account::v1::AccountClass;
 use proto::admin::v1::SearchAccountsRequest;
 use proto::audit::v1::ExportAccessReportRequest;
 use proto::audit::v1::export_access_report_request::When;
+use proto::{ErrorReason, RequestField};
 
 use crate::console::lists::{self, FilterErrors, Pager};
 use crate::console::users::UserRow;
@@ -103,7 +104,7 @@ pub(in crate::console) async fn download(v: Visit) -> Reply {
         .access_report(request, &login.token)
         .await
     {
-        Err(error) if error.reason() == Some("MALFORMED_DATE") => {
+        Err(error) if error.is(ErrorReason::Malformed(RequestField::Date)) => {
             return page(
                 &v,
                 &login,
@@ -114,7 +115,7 @@ pub(in crate::console) async fn download(v: Visit) -> Reply {
         }
         Err(error)
             if error.code() == tonic::Code::Unimplemented
-                || error.reason() == Some("UPGRADE_INCOMPLETE") =>
+                || error.is(ErrorReason::UpgradeIncomplete) =>
         {
             return Err(Failure::Invalid(l.after_upgrade));
         }

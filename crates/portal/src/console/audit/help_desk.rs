@@ -5,6 +5,7 @@ use proto::account::v1::{AccountHold, DropCause, HeldAccess, Method};
 use proto::audit::v1::{
     ExplainLoginRequest, ExplainLoginResponse, Finding, Helper, LoginAttempt, MissingChange,
 };
+use proto::{ErrorReason, RequestField};
 use texts::DeskTexts;
 
 use crate::console::accounts::user_url;
@@ -161,8 +162,12 @@ pub(in crate::console) async fn show(v: Visit) -> Reply {
     if !query.is_empty() {
         match v.call_as(&login.token, ExplainLoginRequest { query }).await {
             Ok(response) => found = Some(response),
-            Err(failure) if failure.is("MALFORMED_QUERY") => errors.0.push(("q", d.bad_query)),
-            Err(failure) if failure.is("RATE_LIMITED") => errors.0.push(("q", d.too_many)),
+            Err(failure) if failure.is(ErrorReason::Malformed(RequestField::Query)) => {
+                errors.0.push(("q", d.bad_query))
+            }
+            Err(failure) if failure.is(ErrorReason::RateLimited) => {
+                errors.0.push(("q", d.too_many))
+            }
             Err(failure) if failure.needs_upgrade() => errors.0.push(("q", d.needs_upgrade)),
             Err(failure) => return Err(failure),
         }

@@ -17,6 +17,7 @@ use proto::admin::v1::AccountFilter;
 use proto::audit::v1::{
     AuditCoverage, AuditEvent, AuditFilter, AuditGapKind, ListAuditEventsRequest, SecondarySession,
 };
+use proto::{ErrorReason, RequestField};
 
 use self::topic::Topic;
 use super::lists::{self, Csv, FilterErrors, PAGE_ROWS};
@@ -154,10 +155,16 @@ async fn read_events(
         let bad_id = |field| Ok(Err(FilterErrors(vec![(field, l.bad_user_id)])));
         let mut page = match v.call_as(&login.token, request).await {
             Ok(page) => page,
-            Err(failure) if failure.is("MALFORMED_FILTER_ACCOUNT") => return bad_id("user"),
-            Err(failure) if failure.is("MALFORMED_FILTER_BY") => return bad_id("by"),
+            Err(failure) if failure.is(ErrorReason::Malformed(RequestField::FilterAccount)) => {
+                return bad_id("user");
+            }
+            Err(failure) if failure.is(ErrorReason::Malformed(RequestField::FilterBy)) => {
+                return bad_id("by");
+            }
             // The node has not copied this session's trail yet, or the trail was lost.
-            Err(failure) if failure.is("NO_EVIDENCE") || failure.is("NOT_FOUND") => {
+            Err(failure)
+                if failure.is(ErrorReason::NoEvidence) || failure.is(ErrorReason::NotFound) =>
+            {
                 events.incomplete = true;
                 break;
             }

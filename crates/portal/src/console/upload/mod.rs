@@ -4,6 +4,7 @@ mod blank;
 mod subject;
 
 use askama::Template;
+use proto::{ErrorReason, RequestField};
 use spreadsheet::{Layout, Note, NoteKind, ReadError, ReadErrorKind};
 
 pub(super) use self::blank::BlankRows;
@@ -101,27 +102,30 @@ impl PreviewRow {
     fn new(t: &ConsoleTexts, subject: Subject, record: &FileRow, check: RowCheck) -> Self {
         let problem = |text| (RowOutcome::Problem, Tag::new(text, Tone::Bad));
         let fault = record.problem.as_deref().unwrap_or_default();
-        let (outcome, result) = match check.refusal.as_str() {
+        let is_valid = check.refusal.is_empty();
+        let (outcome, result) = match ErrorReason::parse(&check.refusal) {
             _ if fault.ends_with(spreadsheet::UNCALCULATED) => problem(t.row_uncalculated),
             _ if record.problem.is_some() => problem(t.row_unreadable),
-            "" if check.address_shared => {
+            _ if is_valid && check.address_shared => {
                 (RowOutcome::Shared, Tag::new(t.row_shared, Tone::Warning))
             }
-            "" => (RowOutcome::Valid, Tag::new(t.row_valid, Tone::Good)),
-            "ALREADY_SO" => (
+            _ if is_valid => (RowOutcome::Valid, Tag::new(t.row_valid, Tone::Good)),
+            Some(ErrorReason::AlreadySo) => (
                 RowOutcome::Unchanged,
                 Tag::new(subject.texts(t).unchanged, Tone::Neutral),
             ),
-            "MALFORMED_EMAIL" => problem(t.row_bad_email),
-            "MALFORMED_ROLE" => problem(t.row_bad_role),
-            "ROLE_REFUSED" => problem(t.row_no_role),
-            "DUPLICATE_REQUEST" => problem(t.row_duplicate),
-            "MALFORMED_LEAVING_DATE" => problem(t.row_bad_date),
-            "BAD_VALUES" => problem(t.leaving_date_over),
-            "MALFORMED_TITLE" => problem(t.row_bad_name),
-            "MALFORMED_USER_ID" if subject == Subject::Joiners => problem(t.row_bad_id),
-            "ACCOUNT_EXISTS" | "ID_USED_BEFORE" => problem(t.row_id_taken),
-            "TOO_MANY" => problem(t.row_no_room),
+            Some(ErrorReason::Malformed(RequestField::Email)) => problem(t.row_bad_email),
+            Some(ErrorReason::Malformed(RequestField::Role)) => problem(t.row_bad_role),
+            Some(ErrorReason::RoleRefused) => problem(t.row_no_role),
+            Some(ErrorReason::DuplicateRequest) => problem(t.row_duplicate),
+            Some(ErrorReason::Malformed(RequestField::LeavingDate)) => problem(t.row_bad_date),
+            Some(ErrorReason::BadValues) => problem(t.leaving_date_over),
+            Some(ErrorReason::Malformed(RequestField::Title)) => problem(t.row_bad_name),
+            Some(ErrorReason::Malformed(RequestField::UserId)) if subject == Subject::Joiners => {
+                problem(t.row_bad_id)
+            }
+            Some(ErrorReason::AccountExists | ErrorReason::IdUsedBefore) => problem(t.row_id_taken),
+            Some(ErrorReason::TooMany) => problem(t.row_no_room),
             _ => problem(t.row_no_user),
         };
         let (user, values) = (check.user, record.values.clone());
@@ -184,15 +188,15 @@ pub(super) async fn submit(v: Visit) -> Reply {
     let rows: Vec<Row> = serde_json::from_str(v.field("rows"))
         .map_err(|_| Failure::Invalid(v.common().incomplete))?;
     let changed = [
-        "DUPLICATE_REQUEST",
-        "ALREADY_SO",
-        "NO_SUCH_ACCOUNT",
-        "ACCOUNT_EXISTS",
-        "BAD_VALUES",
-        "ROLE_REFUSED",
+        ErrorReason::DuplicateRequest,
+        ErrorReason::AlreadySo,
+        ErrorReason::NoSuchAccount,
+        ErrorReason::AccountExists,
+        ErrorReason::BadValues,
+        ErrorReason::RoleRefused,
     ];
     let (name, _) = match subject.send((&v, &login), rows, reason, false).await {
-        Err(failure) if changed.iter().any(|reason| failure.is(reason)) => {
+        Err(failure) if changed.iter().any(|reason| failure.is(*reason)) => {
             return Err(Failure::Invalid(subject.texts(t).changed));
         }
         made => made?,

@@ -1,6 +1,7 @@
 //! Adds or removes an authenticator, or creates recovery codes, once the step-up is done.
 
 use askama::Template;
+use proto::ErrorReason;
 use proto::account::v1::Channel;
 use proto::auth::v1::{
     BeginAddAuthenticatorRequest, CreateRecoveryCodesRequest, RemoveAuthenticatorRequest,
@@ -65,7 +66,11 @@ pub(in crate::user) async fn submit(v: &Visit, flow: &Flow, pending: &PendingCha
     reply.map_err(|failure| {
         let failure = failure.beside(REJECTED, "current_password", t.password_wrong);
         match pending.needs_half {
-            true => failure.beside("PASSKEY_NEEDS_SECOND_HALF", "second_half", p.half_wrong),
+            true => failure.beside(
+                ErrorReason::PasskeyNeedsSecondHalf,
+                "second_half",
+                p.half_wrong,
+            ),
             false => failure,
         }
     })

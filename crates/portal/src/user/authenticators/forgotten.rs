@@ -3,6 +3,7 @@
 //! They are the same for every user id until the proof is right.
 
 use askama::Template;
+use proto::ErrorReason;
 use proto::auth::v1::begin_password_reset_request::Proof;
 use proto::auth::v1::{
     BeginPasswordResetRequest, ConfirmPasswordResetRequest, RequestPasswordResetRequest,
@@ -70,7 +71,7 @@ pub(in crate::user) async fn start(v: Visit) -> Reply {
         let p = AuthenticatorTexts::get(v.language());
         return match begin(&v, ("", ""), Proof::Passkey(passkey::assertion(&v)?)).await {
             Ok(reset) => Flow::start(&v, restart(&reset.user_id), FlowStage::ResetPassword(reset)),
-            Err(failure) if failure.is("PASSWORD_REQUIRED") => {
+            Err(failure) if failure.is(ErrorReason::PasswordRequired) => {
                 Err(Failure::Invalid(p.reset_unverified))
             }
             Err(failure) => {
@@ -172,14 +173,14 @@ pub(in crate::user) async fn accept_card(
 async fn prove(v: &Visit, flow: &Flow, pending: &PendingProof, proof: Proof) -> Reply {
     // These follow a right proof, which is then used up.
     let final_reasons = [
-        "PASSWORD_RESET_REFUSED",
-        "PHISHING_RESISTANT_REQUIRED",
-        "METHOD_OFF",
-        "NOT_ENROLLED",
+        ErrorReason::PasswordResetRefused,
+        ErrorReason::PhishingResistantRequired,
+        ErrorReason::MethodOff,
+        ErrorReason::NotEnrolled,
     ];
     match begin(v, (&pending.user_id, &pending.code), proof).await {
         Ok(reset) => flow.advance(v, FlowStage::ResetPassword(reset)),
-        Err(failure) if failure.ends_flow() || final_reasons.iter().any(|one| failure.is(one)) => {
+        Err(failure) if failure.ends_flow() || final_reasons.iter().any(|one| failure.is(*one)) => {
             Ok(flow.abort(v, &failure, None))
         }
         Err(failure) => {

@@ -15,6 +15,7 @@ use proto::auth::v1::{
     ListOwnAuthenticatorsRequest, ListOwnAuthenticatorsResponse, RenameAuthenticatorRequest,
 };
 use proto::line::v1::CarryForward;
+use proto::{ErrorReason, RequestField};
 
 use super::flow::{AuthenticatorChange, Operation};
 use super::setup::chosen_channel;
@@ -316,8 +317,8 @@ pub(super) fn beside_name(v: &Visit, failure: Failure) -> Failure {
         return failure;
     }
     let text = AuthenticatorTexts::get(v.language()).bad_name;
-    let failure = failure.beside("MALFORMED_TITLE", "title", text);
-    failure.beside("BAD_VALUES", "title", text)
+    let failure = failure.beside(ErrorReason::Malformed(RequestField::Title), "title", text);
+    failure.beside(ErrorReason::BadValues, "title", text)
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ use proto::auth::v1::{
     GetPasskeyChallengeRequest, PasskeyAssertion, PasskeyAttestation, PasskeyChallenge,
     PasskeyCreation,
 };
+use proto::{ErrorReason, RequestField};
 use serde_json::{Value, json};
 
 use super::Features;
@@ -27,13 +28,13 @@ const REFUSED_COOKIE: &str = "refused-passkey";
 const REFUSED_SECONDS: i64 = 60;
 /// The reasons which prove that a new passkey was not stored. `PROCEDURE_ENDED` does not: it is also
 /// the response to a form that is sent again after its first response was lost.
-const DEFINITE_REFUSALS: [&str; 6] = [
-    "CREDENTIALS_REJECTED",
-    "PASSKEY_INVALID",
-    "PASSKEY_NOT_ALLOWED",
-    "PASSKEY_ORIGIN_REFUSED",
-    "MALFORMED_PASSKEY",
-    "AUTHENTICATOR_LIMIT",
+const DEFINITE_REFUSALS: [ErrorReason; 6] = [
+    ErrorReason::CredentialsRejected,
+    ErrorReason::PasskeyInvalid,
+    ErrorReason::PasskeyNotAllowed,
+    ErrorReason::PasskeyOriginRefused,
+    ErrorReason::Malformed(RequestField::Passkey),
+    ErrorReason::AuthenticatorLimit,
 ];
 
 /// The notice that only a passkey or a card will do.
@@ -208,7 +209,7 @@ pub(in crate::user) fn attestation(v: &Visit) -> Result<PasskeyAttestation, Fail
 pub(in crate::user) fn note_refusal(v: &Visit, failure: &Failure) {
     let is_certain = matches!(failure, Failure::Cluster(error) if !error.outcome_unknown());
     if is_certain
-        && DEFINITE_REFUSALS.iter().any(|reason| failure.is(reason))
+        && DEFINITE_REFUSALS.iter().any(|reason| failure.is(*reason))
         && let Err(failure) = v.store(
             REFUSED_COOKIE,
             &v.field("credential_id"),

@@ -5,6 +5,7 @@
 use askama::Template;
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::IntoResponse;
+use proto::ErrorReason;
 use proto::account::v1::{Authenticator, Channel};
 use proto::auth::v1::BeginRecoveryRequest;
 
@@ -90,7 +91,11 @@ pub(in crate::user) async fn begin(v: Visit) -> Reply {
     let begun = v.call(request).await.map_err(|failure| {
         let failure = beside_typed_name(&v, failure);
         let failure = failure.beside(REJECTED, "recovery_code", p.recover_rejected);
-        failure.beside("PASSKEY_NEEDS_SECOND_HALF", "second_half", p.recover_half)
+        failure.beside(
+            ErrorReason::PasskeyNeedsSecondHalf,
+            "second_half",
+            p.recover_half,
+        )
     })?;
     let missing = Failure::Internal("BeginRecovery returned no set-up");
     let initiation = begun.initiation.ok_or(missing)?;

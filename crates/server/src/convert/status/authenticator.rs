@@ -2,7 +2,7 @@
 
 use domain::audit::RepeatReason;
 use domain::auth::authenticator::AUTHENTICATORS_MAX;
-use tonic::Code;
+use proto::ErrorReason;
 
 use super::spec::ErrorSpec;
 use crate::convert::account_hold::change_kind;
@@ -12,7 +12,7 @@ const ORIGIN_CHARS_MAX: usize = 128;
 
 pub(super) fn on_hold(reason: RepeatReason) -> ErrorSpec {
     ErrorSpec::precondition(
-        "ACCESS_ON_HOLD",
+        ErrorReason::AccessOnHold,
         "this access was removed, and is on hold until the institution's operators decide; \
          contact your administrator, or if only one authenticator was removed, use another",
     )
@@ -22,7 +22,7 @@ pub(super) fn on_hold(reason: RepeatReason) -> ErrorSpec {
 
 pub(super) fn passkeys_off() -> ErrorSpec {
     ErrorSpec::precondition(
-        "PASSKEYS_OFF",
+        ErrorReason::PasskeysOff,
         "this service does not offer passkeys; use an authenticator app or e-mailed codes. \
          Operators can offer them with a [passkeys] table in the policy",
     )
@@ -30,7 +30,7 @@ pub(super) fn passkeys_off() -> ErrorSpec {
 
 pub(super) fn passkey_on_branch() -> ErrorSpec {
     ErrorSpec::precondition(
-        "PASSKEY_ON_BRANCH",
+        ErrorReason::PasskeyOnBranch,
         "a passkey cannot be added in this session: its changes are discarded at the rollover, so \
          your device would keep a passkey that no longer works. Add it once the primary data \
          centre serves again, usually on the next business day. Existing passkeys work now",
@@ -40,7 +40,7 @@ pub(super) fn passkey_on_branch() -> ErrorSpec {
 
 pub(super) fn passkey_not_allowed() -> ErrorSpec {
     ErrorSpec::precondition(
-        "PASSKEY_NOT_ALLOWED",
+        ErrorReason::PasskeyNotAllowed,
         "this device is not an approved model, or did not prove its model; use an approved \
          security key, and let the browser share its make and model. Delete the unused passkey \
          from the device",
@@ -49,7 +49,7 @@ pub(super) fn passkey_not_allowed() -> ErrorSpec {
 
 pub(super) fn needs_second_half() -> ErrorSpec {
     ErrorSpec::precondition(
-        "PASSKEY_NEEDS_SECOND_HALF",
+        ErrorReason::PasskeyNeedsSecondHalf,
         "your account requires a passkey or a smartcard, so a password or a code is not enough to \
          add a passkey; enter a current spoken code from your administrator or support, or \
          confirm with an existing passkey or smartcard",
@@ -59,7 +59,7 @@ pub(super) fn needs_second_half() -> ErrorSpec {
 
 pub(super) fn phishing_resistant_required() -> ErrorSpec {
     ErrorSpec::precondition(
-        "PHISHING_RESISTANT_REQUIRED",
+        ErrorReason::PhishingResistantRequired,
         "a passkey or a smartcard is required here, because a code can be phished; \
          use one of those, or ask your administrator or support for a spoken code to add a passkey",
     )
@@ -68,7 +68,7 @@ pub(super) fn phishing_resistant_required() -> ErrorSpec {
 
 pub(super) fn password_required() -> ErrorSpec {
     ErrorSpec::precondition(
-        "PASSWORD_REQUIRED",
+        ErrorReason::PasswordRequired,
         "your password is needed too: only a passkey that checks your PIN, fingerprint or face can \
          replace it. Try again with your password",
     )
@@ -76,8 +76,7 @@ pub(super) fn password_required() -> ErrorSpec {
 
 pub(super) fn exists() -> ErrorSpec {
     ErrorSpec::new(
-        Code::AlreadyExists,
-        "AUTHENTICATOR_EXISTS",
+        ErrorReason::AuthenticatorExists,
         "this passkey is already registered, or the account already receives codes by e-mail; use \
          it, or add a different authenticator",
     )
@@ -86,7 +85,7 @@ pub(super) fn exists() -> ErrorSpec {
 pub(super) fn limit() -> ErrorSpec {
     let message =
         format!("an account holds at most {AUTHENTICATORS_MAX} authenticators; remove one first");
-    ErrorSpec::precondition("AUTHENTICATOR_LIMIT", message)
+    ErrorSpec::precondition(ErrorReason::AuthenticatorLimit, message)
         .about("account")
         .in_chinese(Some(format!(
             "每個帳戶最多可有 {AUTHENTICATORS_MAX} 個驗證器，請先移除其中一個"
@@ -95,7 +94,7 @@ pub(super) fn limit() -> ErrorSpec {
 
 pub(super) fn last() -> ErrorSpec {
     ErrorSpec::precondition(
-        "LAST_AUTHENTICATOR",
+        ErrorReason::LastAuthenticator,
         "you could not log in without this authenticator; add its replacement first. One that is \
          added during a session at the secondary data centre does not count, because it is \
          discarded afterwards. If the device was stolen, ask your administrator to revoke it",
@@ -105,8 +104,7 @@ pub(super) fn last() -> ErrorSpec {
 
 pub(super) fn absent() -> ErrorSpec {
     ErrorSpec::new(
-        Code::NotFound,
-        "NO_SUCH_AUTHENTICATOR",
+        ErrorReason::NoSuchAuthenticator,
         "the account has no authenticator with this id, and nothing was changed; list its \
          authenticators to check the id, or whether it was already removed",
     )
@@ -114,7 +112,7 @@ pub(super) fn absent() -> ErrorSpec {
 
 pub(super) fn recovery_codes_off() -> ErrorSpec {
     ErrorSpec::precondition(
-        "RECOVERY_CODES_OFF",
+        ErrorReason::RecoveryCodesOff,
         "this service does not offer recovery codes; if you have lost an authenticator, use \
          another one, or ask your administrator for a reset",
     )
@@ -122,7 +120,7 @@ pub(super) fn recovery_codes_off() -> ErrorSpec {
 
 pub(super) fn recovery_on_branch() -> ErrorSpec {
     ErrorSpec::precondition(
-        "RECOVERY_ON_BRANCH",
+        ErrorReason::RecoveryOnBranch,
         "recovery codes cannot be used or created in this session: its changes are discarded at \
          the rollover, so a spent code would work again. No code was spent. Try again once the \
          primary data centre serves again, usually on the next business day; until then, use \
@@ -133,7 +131,7 @@ pub(super) fn recovery_on_branch() -> ErrorSpec {
 
 pub(super) fn password_reset_refused() -> ErrorSpec {
     ErrorSpec::precondition(
-        "PASSWORD_RESET_REFUSED",
+        ErrorReason::PasswordResetRefused,
         "you cannot reset your own password now: the service or this session does not offer it, \
          your account is suspended, on hold or being reset, or its e-mail address has just \
          changed; ask your administrator for a reset",
@@ -149,7 +147,7 @@ pub(super) fn origin_refused(origin: &str) -> ErrorSpec {
          service's portals, operators must add it to passkeys.origins in the policy, and it must \
          be at or below passkeys.rp_id"
     );
-    ErrorSpec::precondition("PASSKEY_ORIGIN_REFUSED", message)
+    ErrorSpec::precondition(ErrorReason::PasskeyOriginRefused, message)
         .in_chinese(Some(format!(
             "通行密鑰不能在 {origin} 使用，請使用正式登入頁面。如這是本服務的入口，操作員須將其加入政策的 passkeys.origins"
         )))
@@ -159,5 +157,5 @@ pub(super) fn origin_refused(origin: &str) -> ErrorSpec {
 pub(super) fn passkey_invalid(why: &str) -> ErrorSpec {
     let message =
         format!("the new passkey could not be verified: {why}; try again, or use another device");
-    ErrorSpec::invalid("PASSKEY_INVALID", "new_passkey", message)
+    ErrorSpec::invalid(ErrorReason::PasskeyInvalid, "new_passkey", message)
 }

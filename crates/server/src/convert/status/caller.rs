@@ -1,14 +1,13 @@
 //! Builds the gRPC errors that concern operators' approvals, registered callers and scripts.
 
 use domain::UnixMs;
-use tonic::Code;
+use proto::ErrorReason;
 
 use super::spec::ErrorSpec;
 
 pub(super) fn approval_unsigned() -> ErrorSpec {
     ErrorSpec::new(
-        Code::PermissionDenied,
-        "APPROVAL_UNSIGNED",
+        ErrorReason::ApprovalUnsigned,
         "this operation needs an operator's signed approval; nothing was changed. Run it with \
          `tidemark`, which signs with the operator's key",
     )
@@ -16,7 +15,7 @@ pub(super) fn approval_unsigned() -> ErrorSpec {
 
 pub(super) fn approval_expired() -> ErrorSpec {
     ErrorSpec::precondition(
-        "APPROVAL_EXPIRED",
+        ErrorReason::ApprovalExpired,
         "the approval has expired; nothing was changed. Review the operation and approve it again",
     )
     .about("approval")
@@ -24,7 +23,7 @@ pub(super) fn approval_expired() -> ErrorSpec {
 
 pub(super) fn approval_too_long() -> ErrorSpec {
     ErrorSpec::invalid(
-        "APPROVAL_TOO_LONG",
+        ErrorReason::ApprovalTooLong,
         "approval",
         "an approval is valid for at most 30 minutes; nothing was changed. Sign it with an \
          earlier expiry time",
@@ -33,8 +32,7 @@ pub(super) fn approval_too_long() -> ErrorSpec {
 
 pub(super) fn approval_other_key() -> ErrorSpec {
     ErrorSpec::new(
-        Code::PermissionDenied,
-        "APPROVAL_OTHER_KEY",
+        ErrorReason::ApprovalOtherKey,
         "the approval was not signed with the operator's registered key; nothing was changed. \
          Compare the keys with `tidemark caller list`",
     )
@@ -42,7 +40,7 @@ pub(super) fn approval_other_key() -> ErrorSpec {
 
 pub(super) fn approval_differs() -> ErrorSpec {
     ErrorSpec::precondition(
-        "APPROVAL_DIFFERS",
+        ErrorReason::ApprovalDiffers,
         "the approval was signed for a different operation, arguments or state; nothing was \
          changed. Review the current state and approve again",
     )
@@ -51,16 +49,14 @@ pub(super) fn approval_differs() -> ErrorSpec {
 
 pub(super) fn retired() -> ErrorSpec {
     ErrorSpec::new(
-        Code::PermissionDenied,
-        "CALLER_NOT_REGISTERED",
+        ErrorReason::CallerNotRegistered,
         "this caller has been retired; ask the operators to register it again",
     )
 }
 
 pub(super) fn absent() -> ErrorSpec {
     ErrorSpec::new(
-        Code::NotFound,
-        "NO_SUCH_CALLER",
+        ErrorReason::NoSuchCaller,
         "no such caller is registered; a new one first needs two operators' approvals. List the \
          callers with `tidemark caller list`",
     )
@@ -68,15 +64,14 @@ pub(super) fn absent() -> ErrorSpec {
 
 pub(super) fn id_used() -> ErrorSpec {
     ErrorSpec::new(
-        Code::AlreadyExists,
-        "CALLER_ID_USED",
+        ErrorReason::CallerIdUsed,
         "this id belonged to a deleted caller and cannot be reused; choose another",
     )
 }
 
 pub(super) fn retired_with_another_key() -> ErrorSpec {
     ErrorSpec::precondition(
-        "RETIRED_WITH_ANOTHER_KEY",
+        ErrorReason::RetiredWithAnotherKey,
         "a retired operator can be registered again only with the same key; use a new id for a \
          new key",
     )
@@ -84,7 +79,7 @@ pub(super) fn retired_with_another_key() -> ErrorSpec {
 
 pub(super) fn not_retired() -> ErrorSpec {
     ErrorSpec::precondition(
-        "CALLER_NOT_RETIRED",
+        ErrorReason::CallerNotRetired,
         "the caller is still active; retire it first with `tidemark caller retire`",
     )
 }
@@ -92,20 +87,19 @@ pub(super) fn not_retired() -> ErrorSpec {
 pub(super) fn key_pinned(holder: &str) -> ErrorSpec {
     let message =
         format!("this key is already registered to {holder}; issue a certificate with a new key");
-    ErrorSpec::new(Code::AlreadyExists, "KEY_PINNED", message).with("caller", holder)
+    ErrorSpec::new(ErrorReason::KeyPinned, message).with("caller", holder)
 }
 
 pub(super) fn last_operators(need: u32) -> ErrorSpec {
     let message = format!(
         "at least {need} operators must remain to approve changes; register another one first"
     );
-    ErrorSpec::precondition("LAST_OPERATORS", message).with("need", need)
+    ErrorSpec::precondition(ErrorReason::LastOperators, message).with("need", need)
 }
 
 pub(super) fn script_may_not() -> ErrorSpec {
     ErrorSpec::new(
-        Code::PermissionDenied,
-        "SCRIPT_MAY_NOT",
+        ErrorReason::ScriptMayNot,
         "a script may run only the operations in its grants, and a limited one reads only what \
          those need; use an operator's profile",
     )
@@ -113,8 +107,7 @@ pub(super) fn script_may_not() -> ErrorSpec {
 
 pub(super) fn not_granted() -> ErrorSpec {
     ErrorSpec::new(
-        Code::PermissionDenied,
-        "NOT_GRANTED",
+        ErrorReason::NotGranted,
         "no active grant covers this operation; nothing was changed. See `tidemark script list`",
     )
 }
@@ -124,7 +117,7 @@ pub(super) fn outside_window(from: UnixMs, until: UnixMs) -> ErrorSpec {
         "the grant is valid only from {from} to {until}; run the script then, or create a new \
          grant with `tidemark script grant`"
     );
-    ErrorSpec::precondition("OUTSIDE_WINDOW", message)
+    ErrorSpec::precondition(ErrorReason::OutsideWindow, message)
         .about("grant")
         .with("from", from)
         .with("until", until)
@@ -134,7 +127,7 @@ pub(super) fn runs_used(runs: u32) -> ErrorSpec {
     let message = format!(
         "the grant's {runs} runs are used up; create a new grant with `tidemark script grant`"
     );
-    ErrorSpec::precondition("RUNS_USED", message)
+    ErrorSpec::precondition(ErrorReason::RunsUsed, message)
         .about("grant")
         .with("runs", runs)
 }

@@ -1,7 +1,7 @@
 //! Builds the gRPC errors that concern the two data centres.
 
 use domain::{CentreName, UnixMs};
-use tonic::Code;
+use proto::ErrorReason;
 
 use super::RETRY_SOON;
 use super::spec::ErrorSpec;
@@ -10,8 +10,7 @@ use super::spec::ErrorSpec;
 /// name the cause, which may be a switchover or a promotion.
 pub(super) fn switching(to: &CentreName) -> ErrorSpec {
     ErrorSpec::retry(
-        Code::Unavailable,
-        "CENTRE_CHANGING",
+        ErrorReason::CentreChanging,
         RETRY_SOON,
         "the data centres are changing roles; nothing was changed. Try again shortly",
     )
@@ -20,8 +19,7 @@ pub(super) fn switching(to: &CentreName) -> ErrorSpec {
 
 pub(super) fn absent() -> ErrorSpec {
     ErrorSpec::new(
-        Code::NotFound,
-        "NO_SUCH_CENTRE",
+        ErrorReason::NoSuchCentre,
         "the centre does not exist or has no nodes; `tidemark status` lists the centres",
     )
     .about("centre")
@@ -29,7 +27,7 @@ pub(super) fn absent() -> ErrorSpec {
 
 pub(super) fn empty(centre: &CentreName) -> ErrorSpec {
     ErrorSpec::precondition(
-        "CENTRE_WITHOUT_NODES",
+        ErrorReason::CentreWithoutNodes,
         format!(
             "{centre} has no nodes to serve the session; nothing was changed. Move the session \
              with `tidemark calendar move`"
@@ -41,7 +39,7 @@ pub(super) fn empty(centre: &CentreName) -> ErrorSpec {
 
 pub(super) fn degraded(since: UnixMs) -> ErrorSpec {
     ErrorSpec::precondition(
-        "DEGRADED",
+        ErrorReason::Degraded,
         format!(
             "replication to the secondary has been degraded since {since}, so it lacks recent \
              writes; nothing was changed. Bring its nodes back first"

@@ -1,13 +1,13 @@
 //! Builds the gRPC errors that concern the rotation of the cluster's keys.
 
 use domain::{NodeId, UnixMs};
-use tonic::Code;
+use proto::ErrorReason;
 
 use super::spec::ErrorSpec;
 
 pub(super) fn absent(key: u32) -> ErrorSpec {
     let text = format!("key {key} has not been announced; run `tidemark key announce` first");
-    ErrorSpec::new(Code::NotFound, "NO_SUCH_KEY", text).with("key", key)
+    ErrorSpec::new(ErrorReason::NoSuchKey, text).with("key", key)
 }
 
 pub(super) fn id_used(key: u32) -> ErrorSpec {
@@ -15,21 +15,21 @@ pub(super) fn id_used(key: u32) -> ErrorSpec {
         "the cluster already has a different key {key}; create one with a new id with `tidemark \
          key add`"
     );
-    ErrorSpec::precondition("KEY_ID_USED", text).with("key", key)
+    ErrorSpec::precondition(ErrorReason::KeyIdUsed, text).with("key", key)
 }
 
 pub(super) fn retired(key: u32) -> ErrorSpec {
     let text = format!(
         "key {key} is retired and cannot be used again; create a new one with `tidemark key add`"
     );
-    ErrorSpec::precondition("KEY_RETIRED", text).with("key", key)
+    ErrorSpec::precondition(ErrorReason::KeyRetired, text).with("key", key)
 }
 
 pub(super) fn not_proved(key: u32, nodes: &[NodeId]) -> ErrorSpec {
     let names: Vec<String> = nodes.iter().map(ToString::to_string).collect();
     let names = names.join(", ");
     ErrorSpec::precondition(
-        "KEY_NOT_PROVED",
+        ErrorReason::KeyNotProved,
         format!("key {key} cannot be used yet: no proof of holding it from node {names}"),
     )
     .about("key")
@@ -55,10 +55,13 @@ pub(super) fn in_use(key: u32, values: u64, until: Option<UnixMs>) -> ErrorSpec 
              `tidemark key list`"
         ),
     };
-    let spec = ErrorSpec::precondition("KEY_IN_USE", format!("key {key} cannot be retired: {why}"))
-        .about("key")
-        .with("key", key)
-        .with("values", values);
+    let spec = ErrorSpec::precondition(
+        ErrorReason::KeyInUse,
+        format!("key {key} cannot be retired: {why}"),
+    )
+    .about("key")
+    .with("key", key)
+    .with("values", values);
     match until {
         Some(until) => spec.with("until", until),
         None => spec,

@@ -5,6 +5,7 @@ use domain::UnixMs;
 use domain::auth::factor::Method;
 use domain::primitives::id::SessionId;
 use domain::schedule::calendar::Day;
+use proto::ErrorReason;
 
 use super::spec::ErrorSpec;
 
@@ -15,7 +16,7 @@ pub(super) fn revocation_list_older(number: u64) -> ErrorSpec {
         _ => format!("list {number}"),
     };
     ErrorSpec::precondition(
-        "REVOCATION_LIST_OLDER",
+        ErrorReason::RevocationListOlder,
         format!(
             "{held} from the same authority is already installed; set a list with a greater number"
         ),
@@ -26,7 +27,7 @@ pub(super) fn revocation_list_older(number: u64) -> ErrorSpec {
 
 pub(super) fn no_go_live() -> ErrorSpec {
     ErrorSpec::precondition(
-        "NO_GO_LIVE",
+        ErrorReason::NoGoLive,
         "no go-live is scheduled; schedule one with `tidemark method go-live`",
     )
     .about("go_live")
@@ -34,7 +35,7 @@ pub(super) fn no_go_live() -> ErrorSpec {
 
 pub(super) fn go_live_scheduled(date: Day) -> ErrorSpec {
     ErrorSpec::precondition(
-        "GO_LIVE_SCHEDULED",
+        ErrorReason::GoLiveScheduled,
         format!(
             "go-live is already scheduled for {}; postpone or withdraw it with `tidemark method \
              go-live`",
@@ -47,7 +48,7 @@ pub(super) fn go_live_scheduled(date: Day) -> ErrorSpec {
 
 pub(super) fn enrolment_closed(session: &SessionId, last: Day) -> ErrorSpec {
     ErrorSpec::precondition(
-        "ENROLMENT_CLOSED",
+        ErrorReason::EnrolmentClosed,
         format!(
             "enrolment for {session} has closed: its last day was {}",
             last.long()
@@ -72,7 +73,7 @@ pub(super) fn method_off(method: Method, from: Option<UnixMs>, until: Option<Uni
     let since = from.map_or_else(String::new, |from| format!(" since {from}"));
     let back = until.map_or_else(String::new, |until| format!(" until {until}"));
     let mut spec = ErrorSpec::precondition(
-        "METHOD_OFF",
+        ErrorReason::MethodOff,
         format!("{name} login is disabled{since}{back}: {instead}"),
     )
     .about("method")
@@ -93,7 +94,7 @@ pub(super) fn overdue(since: Option<UnixMs>) -> ErrorSpec {
         |since| format!("its issuer's next revocation list was due at {since}"),
     );
     ErrorSpec::precondition(
-        "REVOCATION_LIST_OVERDUE",
+        ErrorReason::RevocationListOverdue,
         format!("the smartcard cannot be verified because {why}; use two-factor login"),
     )
     .about("revocation_list")

@@ -2,7 +2,7 @@
 //!
 //! Each status has an `ErrorInfo` with a stable reason, the support contact and a reference id
 //! (R11). Errors for end users also have a Traditional Chinese text (R12). None quotes a secret.
-//! Add each new reason to `tests/tests/all/api/reasons.txt`.
+//! The reasons and their gRPC codes are those of [`ErrorReason`].
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -13,6 +13,7 @@ use domain::audit::help_desk::{Cause, Reference};
 use domain::primitives::id::{CentreName, NodeId, SessionId};
 use domain::schedule::calendar::Zone;
 use domain::{Rejection, UnixMs};
+use proto::ErrorReason;
 use tonic::Status;
 use tonic_types::{ErrorDetails, StatusExt};
 use uuid::Uuid;
@@ -98,7 +99,7 @@ pub enum Refusal {
     /// A file or a list of rows has one or more errors.
     Problems {
         /// The stable `ErrorInfo` reason.
-        reason: &'static str,
+        reason: ErrorReason,
         /// The location and description of each error.
         problems: Vec<(String, String)>,
     },
@@ -277,7 +278,7 @@ impl Refusal {
 
     /// The stable reason that the caller would get in the status.
     pub(crate) fn reason(self) -> String {
-        spec::from_refusal(self).reason
+        spec::from_refusal(self).reason_name().to_owned()
     }
 
     /// The message that the caller would get in the status.
@@ -332,30 +333,38 @@ pub fn from_refusal(refusal: Refusal, support: &SupportText) -> Status {
 
 /// Creates the reference of a refusal that has no audit record. Unless it holds a cause that the
 /// response reveals anyway, it looks like a recorded one (S23).
-fn unrecorded_reference(reason: &str, code: tonic::Code, now: UnixMs) -> Reference {
+fn unrecorded_reference(reason: ErrorReason, now: UnixMs) -> Reference {
     #[cfg(not(feature = "simulation"))]
     let seed = Uuid::new_v4();
     // A random id would make two simulation runs with the same seed differ.
     #[cfg(feature = "simulation")]
     let seed = Uuid::nil();
-    let cause = match reason {
-        "RATE_LIMITED" => Cause::TooManyAttempts,
-        "SESSION_CLOSED" => Cause::SessionClosed,
-        "CENTRE_NOT_SERVING" | "HASHING_QUEUE_FULL" => Cause::Unavailable,
-        "PROCEDURE_ENDED" => Cause::Expired,
-        "METHOD_OFF" => Cause::MethodOff,
-        "PASSWORD_BLOCKED" | "PASSWORD_BREACHED" | "PASSWORD_TOO_LONG" | "PASSWORD_TOO_SHORT" => {
-            Cause::WeakPassword
-        }
-        "RECOVERY_CODES_OFF" | "RECOVERY_ON_BRANCH" => Cause::RecoveryNotOffered,
-        "PASSWORD_RESET_REFUSED" => Cause::ResetNotOffered,
-        "PASSKEY_ON_BRANCH" => Cause::PasskeyNotInSession,
-        _ if code == tonic::Code::Unavailable => Cause::Unavailable,
-        _ if code == tonic::Code::InvalidArgument => Cause::InvalidInput,
-        _ if code == tonic::Code::FailedPrecondition => Cause::Other,
-        _ => return Reference::new(now, seed.as_bytes()),
-    };
-    Reference::unrecorded(now, cause).unwrap_or_else(|| Reference::new(now, seed.as_bytes()))
+    revealed_cause(reason)
+        .and_then(|cause| Reference::unrecorded(now, cause))
+        .unwrap_or_else(|| Reference::new(now, seed.as_bytes()))
+}
+
+/// The help desk's cause for a reason, if the reason reveals one.
+#[allow(
+    clippy::wildcard_enum_match_arm,
+    reason = "most reasons have the cause of their gRPC code"
+)]
+fn revealed_cause(reason: ErrorReason) -> Option<Cause> {
+    Some(match reason {
+        ErrorReason::RateLimited => Cause::TooManyAttempts,
+        ErrorReason::SessionClosed => Cause::SessionClosed,
+        ErrorReason::CentreNotServing | ErrorReason::HashingQueueFull => Cause::Unavailable,
+        ErrorReason::ProcedureEnded => Cause::Expired,
+        ErrorReason::MethodOff => Cause::MethodOff,
+        ErrorReason::RecoveryCodesOff | ErrorReason::RecoveryOnBranch => Cause::RecoveryNotOffered,
+        ErrorReason::PasswordResetRefused => Cause::ResetNotOffered,
+        ErrorReason::PasskeyOnBranch => Cause::PasskeyNotInSession,
+        _ if reason.is_weak_password() => Cause::WeakPassword,
+        _ if reason.code() == tonic::Code::Unavailable => Cause::Unavailable,
+        _ if reason.code() == tonic::Code::InvalidArgument => Cause::InvalidInput,
+        _ if reason.code() == tonic::Code::FailedPrecondition => Cause::Other,
+        _ => return None,
+    })
 }
 
 /// As [`from_refusal`], but shows the times in the message in the time zone `zone`. `recorded` is
@@ -373,7 +382,7 @@ pub fn from_refusal_at(
         None
     };
     let mut spec = spec::from_refusal(refusal);
-    let reference = recorded.unwrap_or_else(|| unrecorded_reference(&spec.reason, spec.code, now));
+    let reference = recorded.unwrap_or_else(|| unrecorded_reference(spec.reason, now));
     match fault {
         Some(fault) if consensus::storage::full::is_cause_of(&fault) => {
             tracing::error!(%reference, fault, "the disk is full, so a request was refused");
@@ -382,6 +391,7 @@ pub fn from_refusal_at(
         None => {}
     }
     spec.message = zone.localise(&spec.message);
+    let name = spec.reason_name().to_owned();
     let mut details = ErrorDetails::new();
     let mut metadata = HashMap::from([
         ("reference".to_owned(), reference.to_string()),
@@ -391,8 +401,8 @@ pub fn from_refusal_at(
     for (key, value) in spec.metadata {
         metadata.insert(key.to_owned(), value);
     }
-    details.set_error_info(spec.reason.clone(), DOMAIN, metadata);
-    let built_in = || words::chinese(&spec.reason).map(str::to_owned);
+    details.set_error_info(name.clone(), DOMAIN, metadata);
+    let built_in = || words::chinese(spec.reason).map(str::to_owned);
     if let Some(text) = spec.chinese.clone().or_else(built_in) {
         details.set_localized_message("zh-Hant", text);
     }
@@ -402,11 +412,7 @@ pub fn from_refusal_at(
             details.set_retry_info(Some(after));
         }
         ErrorDetail::Precondition(subject) => {
-            details.add_precondition_failure_violation(
-                spec.reason.clone(),
-                subject,
-                spec.message.clone(),
-            );
+            details.add_precondition_failure_violation(name, subject, spec.message.clone());
         }
         ErrorDetail::Fields(fields) => {
             for (field, what) in fields {
@@ -417,7 +423,7 @@ pub fn from_refusal_at(
             details.set_request_info(request_id, "");
         }
     }
-    Status::with_error_details(spec.code, spec.message, details)
+    Status::with_error_details(spec.reason.code(), spec.message, details)
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use domain::schedule::session::Phase;
 use domain::{Rejection, UnixMs};
-use tonic::Code;
+use proto::ErrorReason;
 
 use super::spec::{self, ErrorSpec, LIST_ITEMS_MAX};
 use super::{RETRY_LATER, RETRY_SOON, Refusal};
@@ -22,62 +22,61 @@ fn error_spec(rejection: Rejection, clock: UnixMs) -> ErrorSpec {
     use Rejection as R;
     match rejection {
         R::NotFounded => ErrorSpec::retry(
-            Code::Unavailable,
-            "NOT_FOUNDED",
+            ErrorReason::NotFounded,
             RETRY_SOON,
             "the cluster is still initialising; try again shortly",
         ),
-        R::AlreadyFounded => {
-            ErrorSpec::precondition("ALREADY_FOUNDED", "the cluster is already initialised")
-        }
+        R::AlreadyFounded => ErrorSpec::precondition(
+            ErrorReason::AlreadyFounded,
+            "the cluster is already initialised",
+        ),
         R::LineChanged => ErrorSpec::new(
-            Code::Aborted,
-            "LINE_CHANGED",
+            ErrorReason::LineChanged,
             "the service changed over while the request was in progress. This attempt changed \
              nothing, but an earlier one may have. Start again",
         ),
         R::LineEnded => {
-            ErrorSpec::precondition("SESSION_CLOSED", "the session has closed").about("session")
+            ErrorSpec::precondition(ErrorReason::SessionClosed, "the session has closed")
+                .about("session")
         }
         R::RequestIdMalformed => ErrorSpec::invalid(
-            "MALFORMED_REQUEST_ID",
+            ErrorReason::MalformedRequestId,
             "request_id",
             "request_id must be a new UUIDv7",
         ),
         R::RequestTooOld => ErrorSpec::new(
-            Code::Aborted,
-            "REQUEST_TOO_OLD",
-            "the request_id is too old to tell whether it was executed: check the result, and use a \
+            ErrorReason::RequestTooOld,
+            "the request_id is too old to tell whether it was executed: check the \
+             result, and use a \
              new id; if new ids fail too, run `tidemark doctor` to check the clocks",
         ),
         R::RequestFromTheFuture => ErrorSpec::invalid(
-            "REQUEST_FROM_THE_FUTURE",
+            ErrorReason::RequestFromTheFuture,
             "request_id",
             "the timestamp in request_id is in the future; correct the client's clock",
         ),
         R::RequestBodyDiffers => ErrorSpec::invalid(
-            "REQUEST_BODY_DIFFERS",
+            ErrorReason::RequestBodyDiffers,
             "request_id",
             "this request_id was used for a different request; generate a new one",
         ),
         R::AlreadyDone => ErrorSpec::new(
-            Code::Aborted,
-            "ALREADY_DONE",
+            ErrorReason::AlreadyDone,
             "the request already succeeded, but its response held a secret and cannot be \
              repeated; start again",
         ),
         R::ClockJump => ErrorSpec::precondition(
-            "CLOCK_JUMP",
+            ErrorReason::ClockJump,
             "the node's clock jumped further ahead than the policy allows; check the clocks with \
              `tidemark doctor`",
         ),
         R::ClockNotSimulated => ErrorSpec::precondition(
-            "CLOCK_NOT_SIMULATED",
+            ErrorReason::ClockNotSimulated,
             "this cluster uses the real clock, which cannot be advanced",
         ),
         R::SessionClosed { next } => session_closed(next, clock),
         R::CentreNotServing { serving } => ErrorSpec::precondition(
-            "CENTRE_NOT_SERVING",
+            ErrorReason::CentreNotServing,
             format!("this data centre does not serve logins; {serving} has that role now"),
         )
         .about("centre")
@@ -88,7 +87,7 @@ fn error_spec(rejection: Rejection, clock: UnixMs) -> ErrorSpec {
         R::CentreWithoutNodes { centre } => centre::empty(&centre),
         R::Degraded { since } => centre::degraded(since),
         R::BranchOpen { session } => ErrorSpec::precondition(
-            "BRANCH_OPEN",
+            ErrorReason::BranchOpen,
             format!(
                 "session {session} is on a branch at the secondary; try again after its rollover"
             ),
@@ -96,38 +95,36 @@ fn error_spec(rejection: Rejection, clock: UnixMs) -> ErrorSpec {
         .about("session")
         .with("session", session),
         R::MainLineOnly => ErrorSpec::precondition(
-            "MAIN_LINE_ONLY",
+            ErrorReason::MainLineOnly,
             "this operation is available only on the main line; try again after the rollover",
         ),
         R::BranchOnly => ErrorSpec::precondition(
-            "BRANCH_ONLY",
+            ErrorReason::BranchOnly,
             "this operation is available only on a branch, during a session at the secondary",
         ),
         R::TooMany => ErrorSpec::retry(
-            Code::ResourceExhausted,
-            "TOO_MANY",
+            ErrorReason::TooMany,
             RETRY_LATER,
             "too many operations are pending; try again later",
         ),
         R::RateLimited { until } => ErrorSpec::retry(
-            Code::ResourceExhausted,
-            "RATE_LIMITED",
+            ErrorReason::RateLimited,
             Duration::from_millis(until.since(clock)),
             format!("too many attempts; try again after {until}"),
         ),
         R::CodesPaused { until } => codes_paused(until, clock),
         R::InitiationDenied => ErrorSpec::precondition(
-            "INITIATION_DENIED",
+            ErrorReason::InitiationDenied,
             "two-factor authentication cannot be set up in this session; try again in a later one",
         )
         .about("session"),
         R::WrongPortal => ErrorSpec::precondition(
-            "WRONG_PORTAL",
+            ErrorReason::WrongPortal,
             "this account belongs to the other portal; log in there",
         )
         .about("account"),
         R::NotEnrolled { text, text_zh_hant } => ErrorSpec::precondition(
-            "NOT_ENROLLED",
+            ErrorReason::NotEnrolled,
             text.unwrap_or_else(|| "the participant is not enrolled for this session".to_owned()),
         )
         .about("participant")
@@ -148,134 +145,122 @@ fn error_spec(rejection: Rejection, clock: UnixMs) -> ErrorSpec {
         R::KeyInUse { key, values, until } => keys::in_use(key, values, until),
         R::KeyRetired { key } => keys::retired(key),
         R::PortalNotRegistered => ErrorSpec::new(
-            Code::PermissionDenied,
-            "PORTAL_NOT_REGISTERED",
+            ErrorReason::PortalNotRegistered,
             "this front end is not registered for the portal; an operator can add it with \
              `tidemark caller register`",
         ),
         R::TokenEnded => ErrorSpec::new(
-            Code::Unauthenticated,
-            "TOKEN_EXPIRED",
+            ErrorReason::TokenExpired,
             "your login has expired or was ended; log in again",
         ),
         R::ProcedureEnded => ErrorSpec::precondition(
-            "PROCEDURE_ENDED",
+            ErrorReason::ProcedureEnded,
             "this step has expired or was never started; start again",
         ),
         R::StepUpRequired => ErrorSpec::new(
-            Code::PermissionDenied,
-            "STEP_UP_REQUIRED",
+            ErrorReason::StepUpRequired,
             "this operation needs a step-up; confirm with a current code, your passkey or your \
              smartcard first",
         ),
         R::InitiationRequired => ErrorSpec::precondition(
-            "INITIATION_REQUIRED",
+            ErrorReason::InitiationRequired,
             "set up your password and an authenticator first",
         )
         .about("account"),
         R::AlreadyInitiated => ErrorSpec::precondition(
-            "ALREADY_INITIATED",
+            ErrorReason::AlreadyInitiated,
             "two-factor authentication is already set up; log in with your password and \
              authenticator",
         )
         .about("account"),
         R::NoEmail => ErrorSpec::precondition(
-            "NO_EMAIL",
+            ErrorReason::NoEmail,
             "the account has no e-mail address; an administrator must register one first",
         )
         .about("account"),
         R::ParticipantSuspended => ErrorSpec::precondition(
-            "PARTICIPANT_SUSPENDED",
+            ErrorReason::ParticipantSuspended,
             "your participant is suspended, so none of its accounts can log in; contact support",
         )
         .about("participant"),
         R::OnHold(reason) => authenticator::on_hold(reason),
-R::ParticipantIdUsed => ErrorSpec::new(
-            Code::AlreadyExists,
-            "PARTICIPANT_ID_USED",
+        R::ParticipantIdUsed => ErrorSpec::new(
+            ErrorReason::ParticipantIdUsed,
             "this id belonged to a deleted participant and cannot be reused; choose another",
         ),
         R::OtherParticipant => ErrorSpec::new(
-            Code::PermissionDenied,
-            "OTHER_PARTICIPANT",
+            ErrorReason::OtherParticipant,
             "the account or participant does not exist, or is outside your participant; check the \
              name",
         ),
         R::LookedAfterByAdmins => ErrorSpec::new(
-            Code::PermissionDenied,
-            "LOOKED_AFTER_BY_ADMINS",
+            ErrorReason::LookedAfterByAdmins,
             "this user is managed by the participant's delegated administrators; ask one of them \
-             to do this in the administrators' console. If there is none, create one with `tidemark account \
+             to do this in the administrators' console. If there is none, create \
+             one with `tidemark account \
              create`",
         ),
         R::NoSuchChangeRequest => ErrorSpec::new(
-            Code::NotFound,
-            "NO_SUCH_CHANGE_REQUEST",
+            ErrorReason::NoSuchChangeRequest,
             "the change request does not exist or belongs to another participant; list the \
              requests to check its name",
         ),
         R::UpgradeIncomplete { needed } => ErrorSpec::precondition(
-            "UPGRADE_INCOMPLETE",
+            ErrorReason::UpgradeIncomplete,
             format!(
                 "this needs rules version {needed}, which starts once every node of both centres \
                  runs this release, and on a branch with the next session; see `tidemark status`"
             ),
         ),
         R::NoSuchReview => ErrorSpec::new(
-            Code::NotFound,
-            "NO_SUCH_ACT_REVIEW",
+            ErrorReason::NoSuchActReview,
             "the review does not exist or belongs to another participant; list the reviews to \
              check its name",
         ),
         R::ChangeRequestDecided => ErrorSpec::precondition(
-            "CHANGE_REQUEST_DECIDED",
+            ErrorReason::ChangeRequestDecided,
             "the change request was already approved, rejected or withdrawn; nothing was changed",
         )
         .about("change_request"),
         R::ChangeRequestExpired => ErrorSpec::precondition(
-            "CHANGE_REQUEST_EXPIRED",
+            ErrorReason::ChangeRequestExpired,
             "the change request has expired; create a new one",
         )
         .about("change_request"),
         R::MakerIsChecker => ErrorSpec::new(
-            Code::PermissionDenied,
-            "MAKER_IS_CHECKER",
+            ErrorReason::MakerIsChecker,
             "you cannot approve or review your own change; ask a second person",
         ),
         R::MakerNotActive => ErrorSpec::precondition(
-            "MAKER_NOT_ACTIVE",
+            ErrorReason::MakerNotActive,
             "the request's maker has lost access or was registered again since; create a new \
              request",
         )
         .about("change_request"),
         R::ChangeRequestOutdated => ErrorSpec::precondition(
-            "CHANGE_REQUEST_OUTDATED",
+            ErrorReason::ChangeRequestOutdated,
             "the account has changed since the request was made; review it, and create a new \
              request if the change is still needed",
         )
         .about("change_request"),
         R::DuplicateRequest => ErrorSpec::new(
-            Code::AlreadyExists,
-            "DUPLICATE_REQUEST",
+            ErrorReason::DuplicateRequest,
             "a request for this change is already waiting; have it approved, or withdraw it first",
         ),
         R::AccountExists => ErrorSpec::new(
-            Code::AlreadyExists,
-            "ACCOUNT_EXISTS",
+            ErrorReason::AccountExists,
             "an account with this user id already exists; choose another id",
         ),
         R::IdUsedBefore => ErrorSpec::new(
-            Code::AlreadyExists,
-            "ID_USED_BEFORE",
+            ErrorReason::IdUsedBefore,
             "this user id belonged to a deleted account and cannot be reused; choose another",
         ),
         R::CardInUse => ErrorSpec::new(
-            Code::AlreadyExists,
-            "CARD_IN_USE",
+            ErrorReason::CardInUse,
             "the card belongs to another account; revoke it there first",
         ),
         R::EmailJustChanged { until } => ErrorSpec::precondition(
-            "EMAIL_JUST_CHANGED",
+            ErrorReason::EmailJustChanged,
             format!(
                 "the e-mail address was changed recently; until {until} no codes are sent to it, \
                  and the person who changed it cannot reset the account"
@@ -284,41 +269,41 @@ R::ParticipantIdUsed => ErrorSpec::new(
         .about("account")
         .with("until", until),
         R::IssuerChoseEmail => ErrorSpec::new(
-            Code::PermissionDenied,
-            "ISSUER_CHOSE_EMAIL",
+            ErrorReason::IssuerChoseEmail,
             "you entered or approved this account's first e-mail address, so you cannot issue its \
              spoken code; ask another administrator of the participant, or another operator \
              if it has none",
         ),
         R::NoSuchAccount => ErrorSpec::new(
-            Code::NotFound,
-            "NO_SUCH_ACCOUNT",
+            ErrorReason::NoSuchAccount,
             "there is no such account; check the user id",
         ),
         R::NotAllowed => ErrorSpec::new(
-            Code::PermissionDenied,
-            "NOT_ALLOWED",
+            ErrorReason::NotAllowed,
             "the caller is not permitted to do this; check its role and the account's status",
         ),
         R::AlreadySo => ErrorSpec::precondition(
-            "ALREADY_SO",
+            ErrorReason::AlreadySo,
             "already in the requested state; nothing was changed",
         ),
-        R::ImportConflicts(rows) => ErrorSpec::problems("IMPORT_CONFLICTS", listed("rows", rows)),
-        R::BadValues(values) => ErrorSpec::problems("BAD_VALUES", listed("values", values)),
-        R::RoleRefused(problem) => ErrorSpec::precondition("ROLE_REFUSED", problem),
+        R::ImportConflicts(rows) => {
+            ErrorSpec::problems(ErrorReason::ImportConflicts, listed("rows", rows))
+        }
+        R::BadValues(values) => {
+            ErrorSpec::problems(ErrorReason::BadValues, listed("values", values))
+        }
+        R::RoleRefused(problem) => ErrorSpec::precondition(ErrorReason::RoleRefused, problem),
         R::NoSuchSession => ErrorSpec::new(
-            Code::NotFound,
-            "NO_SUCH_SESSION",
+            ErrorReason::NoSuchSession,
             "the calendar has no such session; see `tidemark session list`",
         ),
         R::NotAtSecondary => ErrorSpec::precondition(
-            "NOT_AT_SECONDARY",
+            ErrorReason::NotAtSecondary,
             "the session is held at the primary and opens automatically by the timetable",
         )
         .about("session"),
         R::EarlierSessionOpen { session } => ErrorSpec::precondition(
-            "EARLIER_SESSION_OPEN",
+            ErrorReason::EarlierSessionOpen,
             format!(
                 "session {session} is still open; close it with `tidemark session close`, or wait \
                  for its end"
@@ -327,7 +312,7 @@ R::ParticipantIdUsed => ErrorSpec::new(
         .about("session")
         .with("session", session),
         R::RolloverPending { session } => ErrorSpec::precondition(
-            "ROLLOVER_PENDING",
+            ErrorReason::RolloverPending,
             format!(
                 "session {session} has not been rolled over; run `tidemark session rollover \
                  {session}` first"
@@ -335,11 +320,11 @@ R::ParticipantIdUsed => ErrorSpec::new(
         )
         .with("session", session),
         R::OutsideSession { opens, closes } => ErrorSpec::precondition(
-            "OUTSIDE_SESSION",
+            ErrorReason::OutsideSession,
             format!("the session runs from {opens} to {closes}; try again within those times"),
         ),
         R::NotApproved { have, need } => ErrorSpec::precondition(
-            "NOT_APPROVED",
+            ErrorReason::NotApproved,
             format!(
                 "{}; each must run `tidemark session approve`",
                 domain::access::approval::tally(have, need)
@@ -355,17 +340,17 @@ R::ParticipantIdUsed => ErrorSpec::new(
         R::CallerRetired => caller::retired(),
         R::NoSuchCaller => caller::absent(),
         R::NoSuchApplication => ErrorSpec::new(
-            Code::NotFound,
-            "NO_SUCH_APPLICATION",
+            ErrorReason::NoSuchApplication,
             "no such application or client is registered; see `tidemark application list`",
         ),
         R::ApplicationDenied => ErrorSpec::precondition(
-            "APPLICATION_DENIED",
-            "this application does not admit your account, or not with this login method; ask your firm's administrator",
+            ErrorReason::ApplicationDenied,
+            "this application does not admit your account, or not with this login \
+             method; ask your firm's administrator",
         )
         .about("account"),
         R::InvalidGrant => ErrorSpec::precondition(
-            "INVALID_GRANT",
+            ErrorReason::InvalidGrant,
             "the code or token is unknown, used or expired; log in again",
         ),
         R::PasskeysOff => authenticator::passkeys_off(),
@@ -380,7 +365,7 @@ R::ParticipantIdUsed => ErrorSpec::new(
         R::NoSuchAuthenticator => authenticator::absent(),
         R::RecoveryCodesOff => authenticator::recovery_codes_off(),
         R::PasswordResetRefused => authenticator::password_reset_refused(),
-R::RecoveryOnBranch => authenticator::recovery_on_branch(),
+        R::RecoveryOnBranch => authenticator::recovery_on_branch(),
         R::CallerIdUsed => caller::id_used(),
         R::RetiredWithAnotherKey => caller::retired_with_another_key(),
         R::CallerNotRetired => caller::not_retired(),
@@ -392,25 +377,24 @@ R::RecoveryOnBranch => authenticator::recovery_on_branch(),
         R::RunsUsed { runs } => caller::runs_used(runs),
         R::ChangedSince => spec::from_refusal(Refusal::EtagMismatch),
         R::PlanDiffers => ErrorSpec::precondition(
-            "PLAN_DIFFERS",
+            ErrorReason::PlanDiffers,
             "the session's plan changed after it was approved; review it and approve it again",
         ),
         R::WrongPhase { phase } => wrong_phase(phase),
         R::EvidenceDiffers => ErrorSpec::new(
-            Code::DataLoss,
-            "DIGEST_MISMATCH",
+            ErrorReason::DigestMismatch,
             "the branch's evidence does not match the session's boundary; change nothing and run \
              `tidemark doctor`",
         ),
         R::Unanswered(items) => {
             let items = joined(&items);
             let message = format!("items {items} need a decision; repeat or waive each");
-            ErrorSpec::precondition("MUST_REPEAT_UNANSWERED", message)
+            ErrorSpec::precondition(ErrorReason::MustRepeatUnanswered, message)
                 .with("items", items)
                 .with("next", "answer each item with --repeat or --waive")
         }
         R::NotRepeated { item } => ErrorSpec::precondition(
-            "NOT_REPEATED",
+            ErrorReason::NotRepeated,
             format!(
                 "item {item} is marked as repeated, but the main line does not have the change; \
                  make it there, or waive the item"
@@ -425,8 +409,7 @@ R::RecoveryOnBranch => authenticator::recovery_on_branch(),
 fn codes_paused(until: UnixMs, clock: UnixMs) -> ErrorSpec {
     let seconds = until.since(clock).div_ceil(1_000);
     ErrorSpec::retry(
-        Code::FailedPrecondition,
-        "CODES_PAUSED",
+        ErrorReason::CodesPaused,
         Duration::from_secs(seconds),
         format!(
             "codes are paused after a change of data centre, and this attempt was not \
@@ -444,16 +427,19 @@ fn codes_paused(until: UnixMs, clock: UnixMs) -> ErrorSpec {
 fn wrong_phase(phase: Phase) -> ErrorSpec {
     let (reason, message) = match phase {
         Phase::Opening => (
-            "SESSION_OPENING",
+            ErrorReason::SessionOpening,
             "the session is still opening; try again shortly",
         ),
         Phase::Open => (
-            "SESSION_NOT_CLOSED",
+            ErrorReason::SessionNotClosed,
             "the session is open; close it first with `tidemark session close`",
         ),
-        Phase::Closed => ("SESSION_CLOSED", "the session has closed"),
-        Phase::RolledOver => ("ROLLED_OVER", "the session was already rolled over"),
-        Phase::Abandoned => ("ABANDONED", "the session was already abandoned"),
+        Phase::Closed => (ErrorReason::SessionClosed, "the session has closed"),
+        Phase::RolledOver => (
+            ErrorReason::RolledOver,
+            "the session was already rolled over",
+        ),
+        Phase::Abandoned => (ErrorReason::Abandoned, "the session was already abandoned"),
     };
     ErrorSpec::precondition(reason, message)
         .about("session")
@@ -463,7 +449,7 @@ fn wrong_phase(phase: Phase) -> ErrorSpec {
 fn session_closed(next: Option<(domain::SessionId, UnixMs)>, clock: UnixMs) -> ErrorSpec {
     match next {
         Some((session, opens)) => ErrorSpec::precondition(
-            "SESSION_CLOSED",
+            ErrorReason::SessionClosed,
             match opens <= clock {
                 true => "the service is interrupted; try again shortly".to_owned(),
                 false => format!("the service is closed; it opens at {opens}"),
@@ -480,7 +466,7 @@ fn session_closed(next: Option<(domain::SessionId, UnixMs)>, clock: UnixMs) -> E
             },
         ),
         None => ErrorSpec::precondition(
-            "SESSION_CLOSED",
+            ErrorReason::SessionClosed,
             "the service is closed; no session is planned",
         )
         .about("session"),

@@ -7,6 +7,7 @@ use consensus::replication::line;
 use consensus::storage::full;
 use domain::primitives::id::NodeId;
 use domain::{Rejection, UnixMs};
+use proto::ErrorReason;
 use tonic::Code;
 
 use super::{Field, RETRY_SOON, Refusal, TransportRejection, authenticator, rejection, words};
@@ -41,8 +42,9 @@ pub(super) enum ErrorDetail {
 }
 
 pub(super) struct ErrorSpec {
-    pub(super) code: Code,
-    pub(super) reason: String,
+    pub(super) reason: ErrorReason,
+    /// The reason's wire name. Private, so that only a member of the enum can set it.
+    name: String,
     pub(super) message: String,
     pub(super) extra: ErrorDetail,
     pub(super) metadata: Vec<(&'static str, String)>,
@@ -51,10 +53,10 @@ pub(super) struct ErrorSpec {
 }
 
 impl ErrorSpec {
-    pub(super) fn new(code: Code, reason: &str, message: impl Into<String>) -> Self {
+    pub(super) fn new(reason: ErrorReason, message: impl Into<String>) -> Self {
         Self {
-            code,
-            reason: reason.to_owned(),
+            reason,
+            name: reason.as_str().to_owned(),
             message: message.into(),
             extra: ErrorDetail::None,
             metadata: Vec::new(),
@@ -62,16 +64,28 @@ impl ErrorSpec {
         }
     }
 
-    pub(super) fn invalid(reason: &str, field: &str, message: impl Into<String>) -> Self {
+    pub(super) fn invalid(reason: ErrorReason, field: &str, message: impl Into<String>) -> Self {
         let message = message.into();
         Self {
             extra: ErrorDetail::Fields(vec![(field.to_owned(), message.clone())]),
-            ..Self::new(Code::InvalidArgument, reason, message)
+            ..Self::new(reason, message)
         }
     }
 
+    fn malformed(field: &str, should_be: &str) -> Self {
+        let (reason, name) = ErrorReason::for_field(field);
+        Self {
+            name,
+            ..Self::invalid(reason, field, format!("{field} must be {should_be}"))
+        }
+    }
+
+    pub(super) fn reason_name(&self) -> &str {
+        &self.name
+    }
+
     /// An error that lists the first problems and counts the rest, so that it fits in the headers.
-    pub(super) fn problems(reason: &str, mut problems: Vec<(String, String)>) -> Self {
+    pub(super) fn problems(reason: ErrorReason, mut problems: Vec<(String, String)>) -> Self {
         let more = problems.len().saturating_sub(LIST_ITEMS_MAX);
         problems.truncate(LIST_ITEMS_MAX);
         // The items of a short list share the room of a full one.
@@ -97,33 +111,28 @@ impl ErrorSpec {
         }
         Self {
             extra: ErrorDetail::Fields(problems),
-            ..Self::new(Code::InvalidArgument, reason, message)
+            ..Self::new(reason, message)
         }
     }
 
-    pub(super) fn precondition(reason: &str, message: impl Into<String>) -> Self {
+    pub(super) fn precondition(reason: ErrorReason, message: impl Into<String>) -> Self {
         Self {
             extra: ErrorDetail::Precondition(String::new()),
-            ..Self::new(Code::FailedPrecondition, reason, message)
+            ..Self::new(reason, message)
         }
     }
 
     /// Whether the API tells a caller to send the same message again after this error.
     pub(super) fn invites_retry(&self) -> bool {
-        self.code == Code::Unavailable
-            || self.reason == "CENTRE_NOT_SERVING"
+        self.reason.code() == Code::Unavailable
+            || self.reason == ErrorReason::CentreNotServing
             || matches!(self.extra, ErrorDetail::Retry(_))
     }
 
-    pub(super) fn retry(
-        code: Code,
-        reason: &str,
-        after: Duration,
-        message: impl Into<String>,
-    ) -> Self {
+    pub(super) fn retry(reason: ErrorReason, after: Duration, message: impl Into<String>) -> Self {
         Self {
             extra: ErrorDetail::Retry(after),
-            ..Self::new(code, reason, message)
+            ..Self::new(reason, message)
         }
     }
 
@@ -131,8 +140,7 @@ impl ErrorSpec {
         Self {
             extra: ErrorDetail::Repeat(request_id),
             ..Self::new(
-                Code::DeadlineExceeded,
-                "OUTCOME_UNKNOWN",
+                ErrorReason::OutcomeUnknown,
                 "the request may or may not have been executed; repeat it with the same request_id",
             )
         }
@@ -158,8 +166,7 @@ pub(super) fn from_refusal(refusal: Refusal) -> ErrorSpec {
     match refusal {
         Refusal::Rejected { rejection, clock } => rejection::from_rejection(rejection, clock),
         Refusal::CredentialsRejected => ErrorSpec::new(
-            Code::Unauthenticated,
-            "CREDENTIALS_REJECTED",
+            ErrorReason::CredentialsRejected,
             "the user id, password or code is incorrect. Each code works only once: if you have \
              just used one, wait for the next",
         ),
@@ -171,24 +178,23 @@ pub(super) fn from_refusal(refusal: Refusal) -> ErrorSpec {
         Refusal::TransportRejection(why) => from_transport_rejection(why),
         Refusal::Malformed { field, should_be } => {
             let (Field::Required(name) | Field::Other(name)) = field;
-            let reason = format!("MALFORMED_{}", name.replace('.', "_").to_ascii_uppercase());
-            ErrorSpec::invalid(&reason, name, format!("{name} must be {should_be}"))
+            ErrorSpec::malformed(name, &should_be)
         }
         Refusal::Problems { reason, problems } => ErrorSpec::problems(reason, problems),
         Refusal::Password(refusal) => {
             use credential::password::rules::Refusal as Rule;
             let reason = match refusal {
-                Rule::TooShort { .. } => "PASSWORD_TOO_SHORT",
-                Rule::Breached => "PASSWORD_BREACHED",
+                Rule::TooShort { .. } => ErrorReason::PasswordTooShort,
+                Rule::Breached => ErrorReason::PasswordBreached,
                 Rule::Common | Rule::UserId | Rule::ParticipantId | Rule::Email => {
-                    "PASSWORD_BLOCKED"
+                    ErrorReason::PasswordBlocked
                 }
             };
             ErrorSpec::invalid(reason, "new_password", refusal.to_string())
                 .in_chinese(Some(words::password_rule(refusal)))
         }
         Refusal::PasswordTooLong => ErrorSpec::invalid(
-            "PASSWORD_TOO_LONG",
+            ErrorReason::PasswordTooLong,
             "new_password",
             format!(
                 "the password is too long: use at most {} characters",
@@ -202,64 +208,74 @@ pub(super) fn from_refusal(refusal: Refusal) -> ErrorSpec {
         Refusal::PasskeyOriginRefused { origin } => authenticator::origin_refused(&origin),
         Refusal::PasskeyInvalid { why } => authenticator::passkey_invalid(&why),
         Refusal::AlreadyOpen { session } => ErrorSpec::precondition(
-            "ALREADY_OPEN",
+            ErrorReason::AlreadyOpen,
             format!("session {session} was already opened; nothing was changed"),
         )
         .about("session")
         .with("session", session),
         Refusal::CentreChanging { session } => ErrorSpec::retry(
-            Code::Unavailable,
-            "CENTRE_CHANGING",
+            ErrorReason::CentreChanging,
             RETRY_SOON,
-            format!("session {session} is starting at this centre; nothing was changed. Try again \
-                 shortly"),
+            format!(
+                "session {session} is starting at this centre; nothing was changed. Try again \
+                 shortly"
+            ),
         )
         .with("session", session),
         Refusal::Changeover { centre } => {
             let message = "logins are moving between the data centres, or the serving one does not \
                            respond; nothing was changed. Try again shortly";
-            let spec = ErrorSpec::retry(Code::Unavailable, "CENTRE_CHANGING", RETRY_SOON, message);
+            let spec = ErrorSpec::retry(ErrorReason::CentreChanging, RETRY_SOON, message);
             centre.iter().fold(spec, |spec, at| spec.with("centre", at))
         }
         Refusal::ShadowClosed { why } => ErrorSpec::precondition(
-            "SESSION_CLOSED",
+            ErrorReason::SessionClosed,
             format!("the drill site is closed: {why}; see `tidemark session list`"),
         )
         .about("session"),
         Refusal::ShadowElsewhere { centre } => ErrorSpec::precondition(
-            "CENTRE_NOT_SERVING",
+            ErrorReason::CentreNotServing,
             format!("shadow drills run at data centre {centre}"),
         )
         .about("centre")
         .with("centre", centre)
         .with("next", "send the request to a node of that centre"),
         Refusal::DrillLoginOnly => ErrorSpec::new(
-            Code::PermissionDenied,
-            "DRILL_LOGIN_ONLY",
+            ErrorReason::DrillLoginOnly,
             "this is a drill site, where you can only log in and out; use the usual site for \
              everything else",
         ),
-        Refusal::NoEvidence { why } => ErrorSpec::precondition("NO_EVIDENCE", why).about("session"),
-        Refusal::AuditUnavailable { why } => ErrorSpec::precondition("NO_EVIDENCE", why)
+        Refusal::NoEvidence { why } => {
+            ErrorSpec::precondition(ErrorReason::NoEvidence, why).about("session")
+        }
+        Refusal::AuditUnavailable { why } => ErrorSpec::precondition(ErrorReason::NoEvidence, why)
             .about("session")
-            .with("next", "try again, or use another node with --node; tidemark doctor shows which nodes lack a trail"),
-        Refusal::CheckFailed { check, text } => {
-            ErrorSpec::precondition("CHECK_FAILED", format!("{text}; nothing was changed"))
-                .with("check", check)
-        }
-        Refusal::NotPromoted { why } => {
-            ErrorSpec::precondition("NOT_PROMOTED", format!("{why}; nothing was promoted"))
-        }
-        Refusal::NotReinstated { why } => {
-            ErrorSpec::precondition("NOT_REINSTATED", format!("{why}; nothing was changed"))
-        }
+            .with(
+                "next",
+                "try again, or use another node with --node; tidemark \
+             doctor shows which nodes lack a trail",
+            ),
+        Refusal::CheckFailed { check, text } => ErrorSpec::precondition(
+            ErrorReason::CheckFailed,
+            format!("{text}; nothing was changed"),
+        )
+        .with("check", check),
+        Refusal::NotPromoted { why } => ErrorSpec::precondition(
+            ErrorReason::NotPromoted,
+            format!("{why}; nothing was promoted"),
+        ),
+        Refusal::NotReinstated { why } => ErrorSpec::precondition(
+            ErrorReason::NotReinstated,
+            format!("{why}; nothing was changed"),
+        ),
         Refusal::NotOpened { why } => {
-            ErrorSpec::precondition("NOT_OPENED", format!("{why}; nothing was opened")).about("session")
+            ErrorSpec::precondition(ErrorReason::NotOpened, format!("{why}; nothing was opened"))
+                .about("session")
         }
         Refusal::PrimaryReachable { centre, nodes } => {
             let nodes: Vec<String> = nodes.iter().map(ToString::to_string).collect();
             ErrorSpec::precondition(
-                "PRIMARY_ANSWERS",
+                ErrorReason::PrimaryAnswers,
                 format!(
                     "the primary is reachable (node {} of {centre}); nothing was opened. Open the \
                      session normally with `tidemark session open`",
@@ -270,22 +286,26 @@ pub(super) fn from_refusal(refusal: Refusal) -> ErrorSpec {
             .with("centre", centre)
         }
         Refusal::NotFenced { centre, stopped } => ErrorSpec::precondition(
-            "NOT_FENCED",
+            ErrorReason::NotFenced,
             format!(
-                "{centre} is not fenced: no majority of its nodes could be stopped ({stopped} confirmed \
+                "{centre} is not fenced: no majority of its nodes could be stopped \
+                 ({stopped} confirmed \
                  a stop), and no fence hook stopped it. Nothing was promoted, and this centre's \
                  nodes stay frozen. Fence it and retry, or run `tidemark centre release`"
             ),
         )
         .with("centre", centre),
         Refusal::SwitchoverCancelled { to } => ErrorSpec::precondition(
-            "SWITCHOVER_GIVEN_UP",
-            format!("the switchover was cancelled because {to} did not catch up in time; the primary \
-                 is unchanged. Check `tidemark status` and try again"),
+            ErrorReason::SwitchoverGivenUp,
+            format!(
+                "the switchover was cancelled because {to} did not catch up in \
+            time; the primary \
+                 is unchanged. Check `tidemark status` and try again"
+            ),
         )
         .with("to", to),
         Refusal::BranchRunning { session, nodes } => ErrorSpec::precondition(
-            "BRANCH_RUNS",
+            ErrorReason::BranchRuns,
             format!(
                 "the branch of {session} is running on node {}; close the session, or wait for \
                  its end",
@@ -298,7 +318,7 @@ pub(super) fn from_refusal(refusal: Refusal) -> ErrorSpec {
             nodes,
             until,
         } => ErrorSpec::precondition(
-            "OUTSIDE_SESSION",
+            ErrorReason::OutsideSession,
             format!(
                 "{session} cannot be abandoned before {until} unless a majority of its nodes \
                  agree not to start its branch; agreed so far: node {}",
@@ -318,21 +338,22 @@ pub(super) fn from_refusal(refusal: Refusal) -> ErrorSpec {
             spec
         }
         Refusal::EtagMismatch => ErrorSpec::new(
-            Code::Aborted,
-            "ETAG_MISMATCH",
+            ErrorReason::EtagMismatch,
             "the resource changed since it was read; read it again and retry",
         ),
         Refusal::NotFound { what } => {
-            ErrorSpec::new(Code::NotFound, "NOT_FOUND", format!("there is no {what}"))
+            ErrorSpec::new(ErrorReason::NotFound, format!("there is no {what}"))
         }
-        Refusal::NotAllowed { why } => ErrorSpec::new(Code::PermissionDenied, "NOT_ALLOWED", why),
+        Refusal::NotAllowed { why } => ErrorSpec::new(ErrorReason::NotAllowed, why),
         Refusal::DataLoss { what, .. } | Refusal::Internal(what) if full::is_cause_of(&what) => {
             disk_full()
         }
-        Refusal::DataLoss { reason, what } => ErrorSpec::new(Code::DataLoss, reason, what),
+        Refusal::DataLoss { reason, what } => ErrorSpec::new(
+            ErrorReason::parse(reason).unwrap_or(ErrorReason::LogDamaged),
+            what,
+        ),
         Refusal::Internal(_) => ErrorSpec::new(
-            Code::Internal,
-            "INTERNAL",
+            ErrorReason::Internal,
             "internal error; give the reference to an operator, who can find the cause in the \
              node's log",
         ),
@@ -343,7 +364,7 @@ pub(super) fn from_refusal(refusal: Refusal) -> ErrorSpec {
 fn disk_full() -> ErrorSpec {
     let message = "this node's disk is full; nothing is damaged. Use another node";
     let next = "free space on the node's data disk; see docs/runbooks/alerts.md#disk-space";
-    ErrorSpec::retry(Code::Unavailable, "NODE_STOPPING", RETRY_SOON, message).with("next", next)
+    ErrorSpec::retry(ErrorReason::NodeStopping, RETRY_SOON, message).with("next", next)
 }
 
 fn listed_nodes(nodes: &[NodeId]) -> String {
@@ -357,36 +378,32 @@ fn listed_nodes(nodes: &[NodeId]) -> String {
 fn from_line_error(error: line::Error) -> ErrorSpec {
     match error {
         line::Error::NoLeader => ErrorSpec::retry(
-            Code::Unavailable,
-            "NO_LEADER",
+            ErrorReason::NoLeader,
             RETRY_SOON,
             "the cluster has no leader at the moment; nothing was changed. Try again shortly",
         ),
         line::Error::SecondaryUnreachable => ErrorSpec::retry(
-            Code::Unavailable,
-            "SECONDARY_UNREACHABLE",
+            ErrorReason::SecondaryUnreachable,
             RETRY_SOON,
             "the secondary centre is not acknowledging writes, and the replication mode requires \
              it; nothing was changed. Try again shortly",
         ),
         line::Error::OutcomeUnknown => ErrorSpec::unknown_outcome(String::new()),
-        line::Error::WrongLine { detail } => ErrorSpec::new(Code::Aborted, "LINE_CHANGED", detail),
+        line::Error::WrongLine { detail } => ErrorSpec::new(ErrorReason::LineChanged, detail),
         line::Error::ClockOff => ErrorSpec::retry(
-            Code::Unavailable,
-            "CLOCK_OFF",
+            ErrorReason::ClockOff,
             RETRY_SOON,
             "this node's clock differs from its peers'; use another node",
         ),
         line::Error::Stopped => ErrorSpec::retry(
-            Code::Unavailable,
-            "CENTRE_CHANGING",
+            ErrorReason::CentreChanging,
             RETRY_SOON,
             "this node has stopped serving the line; try again, or use another node",
         ),
         line::Error::Storage(detail) if full::is_cause_of(&detail) => disk_full(),
-        line::Error::Storage(detail) => ErrorSpec::new(Code::DataLoss, "LOG_DAMAGED", detail),
+        line::Error::Storage(detail) => ErrorSpec::new(ErrorReason::LogDamaged, detail),
         line::Error::TooLarge { .. } => ErrorSpec::invalid(
-            "TOO_LARGE",
+            ErrorReason::TooLarge,
             "",
             "the request is too large; split it into smaller ones",
         ),
@@ -396,14 +413,12 @@ fn from_line_error(error: line::Error) -> ErrorSpec {
 fn from_transport_rejection(why: TransportRejection) -> ErrorSpec {
     match why {
         TransportRejection::Malformed => ErrorSpec::new(
-            Code::InvalidArgument,
-            "MALFORMED_MESSAGE",
+            ErrorReason::MalformedMessage,
             "the message is not a valid request for this RPC; nothing was changed. Compare the \
              client's protos with the service's (gRPC reflection describes them)",
         ),
         TransportRejection::TooLarge => ErrorSpec::new(
-            Code::InvalidArgument,
-            "MESSAGE_TOO_LARGE",
+            ErrorReason::MessageTooLarge,
             format!(
                 "the message exceeds {MESSAGE_BYTES_MAX} bytes; nothing was changed. Split it \
                  into smaller requests"
@@ -411,13 +426,11 @@ fn from_transport_rejection(why: TransportRejection) -> ErrorSpec {
         )
         .with("bytes_max", MESSAGE_BYTES_MAX),
         TransportRejection::Compression => ErrorSpec::new(
-            Code::Unimplemented,
-            "UNSUPPORTED_COMPRESSION",
+            ErrorReason::UnsupportedCompression,
             "the call's grpc-encoding is not supported; use gzip or no compression",
         ),
         TransportRejection::UnknownRpc => ErrorSpec::new(
-            Code::Unimplemented,
-            "UNKNOWN_RPC",
+            ErrorReason::UnknownRpc,
             "this listener has no such RPC; check the port, because each listener offers \
              different services",
         ),
@@ -426,15 +439,11 @@ fn from_transport_rejection(why: TransportRejection) -> ErrorSpec {
 
 fn from_hashing_error(error: hashing::Error) -> ErrorSpec {
     match error {
-        hashing::Error::QueueFull => ErrorSpec::retry(
-            Code::ResourceExhausted,
-            "HASHING_QUEUE_FULL",
-            RETRY_SOON,
-            error.to_string(),
-        ),
+        hashing::Error::QueueFull => {
+            ErrorSpec::retry(ErrorReason::HashingQueueFull, RETRY_SOON, error.to_string())
+        }
         hashing::Error::Stopped => ErrorSpec::retry(
-            Code::Unavailable,
-            "NODE_STOPPING",
+            ErrorReason::NodeStopping,
             RETRY_SOON,
             "this node is shutting down; use another node",
         ),
@@ -449,16 +458,12 @@ fn from_identity_error(error: &identity::Error) -> ErrorSpec {
     use identity::Error as E;
     match error {
         E::NoCertificate | E::Certificate(_) | E::OtherCluster => {
-            ErrorSpec::new(Code::Unauthenticated, "CALLER_UNKNOWN", error.to_string())
+            ErrorSpec::new(ErrorReason::CallerUnknown, error.to_string())
         }
         E::WrongListener { .. }
         | E::NotRegistered { .. }
         | E::OtherKey { .. }
-        | E::FormerNode(_) => ErrorSpec::new(
-            Code::PermissionDenied,
-            "CALLER_NOT_REGISTERED",
-            error.to_string(),
-        ),
+        | E::FormerNode(_) => ErrorSpec::new(ErrorReason::CallerNotRegistered, error.to_string()),
         E::NotFounded => rejection::from_rejection(Rejection::NotFounded, UnixMs(0)),
     }
 }

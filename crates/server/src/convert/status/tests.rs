@@ -264,7 +264,7 @@ fn long_list_of_errors_is_truncated_to_fit_in_grpc_headers() {
     let items: Vec<u64> = (0..10_000).collect();
     for status in [
         status(Refusal::Problems {
-            reason: "BAD_ROWS",
+            reason: ErrorReason::BadRows,
             problems,
         }),
         rejected(Rejection::ImportConflicts(rows.clone())),
@@ -285,7 +285,7 @@ fn long_list_of_errors_is_truncated_to_fit_in_grpc_headers() {
     }
     let cause = "a long cause ".repeat(30);
     let single = status(Refusal::Problems {
-        reason: "BAD_POLICY",
+        reason: ErrorReason::BadPolicy,
         problems: vec![("policy".to_owned(), cause.clone())],
     });
     assert!(single.message().contains(&cause), "{single:?}");

@@ -6,6 +6,7 @@ use domain::schedule::calendar::{
 use domain::schedule::session::{Phase, resume};
 use domain::{State, UnixMs};
 use input::holidays::Holidays;
+use proto::ErrorReason;
 use proto::operator::v1 as operator;
 
 use super::centre::read_centre;
@@ -237,7 +238,7 @@ async fn set(
     let now = edge.now(&state);
     let (calendar, holiday_notes) =
         requested_calendar(&state, &call.body, now).map_err(|problems| Refusal::Problems {
-            reason: "BAD_TIMETABLE",
+            reason: ErrorReason::BadTimetable,
             problems: problems
                 .into_iter()
                 .map(|problem| (problem.at, problem.what))

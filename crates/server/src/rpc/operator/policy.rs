@@ -5,6 +5,7 @@ use domain::access::policy::Policy;
 use domain::access::update::ClientRules;
 use domain::auth::authenticator::allow_list::AllowList;
 use domain::{ClusterId, Rejection, State};
+use proto::ErrorReason;
 use proto::operator::v1 as operator;
 
 use crate::convert;
@@ -140,7 +141,7 @@ async fn set(
     let approval_request = approval_request(edge, &call)?;
     let seen = convert::read_etag(&body.etag)?;
     let problems = |problems: Vec<String>| Refusal::Problems {
-        reason: "BAD_POLICY",
+        reason: ErrorReason::BadPolicy,
         problems: problems
             .into_iter()
             .map(|what| ("policy".to_owned(), what))

@@ -8,6 +8,7 @@ use credential::pki::card::Anchors;
 use credential::pki::revocation::{LIST_BYTES_MAX, read_at};
 use domain::auth::revocation::{Issuer, IssuerId, List, ListSet};
 use domain::{Carry, LineId, Rejection, State, UnixMs};
+use proto::ErrorReason;
 use proto::operator::v1 as operator;
 
 use crate::convert;
@@ -225,7 +226,7 @@ async fn read(edge: &Edge, file: &[u8], now: UnixMs) -> Result<List, Refusal> {
         .await
         .map_err(Refusal::internal)?;
     read.map_err(|error| Refusal::Problems {
-        reason: "BAD_REVOCATION_LIST",
+        reason: ErrorReason::BadRevocationList,
         problems: vec![("list".to_owned(), error.to_string())],
     })
 }

@@ -11,6 +11,7 @@ use domain::UnixMs;
 use domain::auth::login::MAILS_PER_HOUR_MAX;
 use domain::schedule::session::{Phase, shadow};
 use futures::future::join;
+use proto::ErrorReason;
 use proto::auth::v1::auth_service_client::AuthServiceClient;
 use proto::auth::v1::verify_factor_request::Factor;
 use proto::auth::v1::{
@@ -53,8 +54,6 @@ const HOUR_MS: u64 = 3_600_000;
 const TOKENS_MAX: usize = 6;
 /// A login that finishes within this time had no timed-out attempt that could still reach a node.
 const PROMPT_MS: u64 = 1_000;
-/// The error reason for a wrong or used credential.
-pub(super) const REJECTED: &str = "CREDENTIALS_REJECTED";
 
 struct Token {
     text: String,
@@ -505,7 +504,7 @@ impl Person {
                     self.log_out().await;
                 }
             }
-            CallResult::Refused(reason) if reason == "CODES_PAUSED" => {
+            CallResult::Refused(ErrorReason::CodesPaused) => {
                 self.trace(&format!("must wait for the next code on {on:?}"));
                 self.shared.count("people:codes-paused");
                 self.paused = step;
@@ -517,7 +516,7 @@ impl Person {
                 // credentials, if they changed on the main line after the drill opened.
                 self.refused += usize::from(!is_wrong && !is_used && !on.is_shadow());
                 self.trace(&format!("is not logged in on {on:?}: {reason}"));
-                if reason != REJECTED {
+                if reason != ErrorReason::CredentialsRejected {
                     return;
                 }
                 if let Some(code) = self.accepted_code.as_mut().filter(|_| replayed.is_some()) {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use consensus::simulated::dice;
 use domain::UnixMs;
 use domain::directory::account::Class;
+use proto::ErrorReason;
 use proto::account::v1::ChangeReason;
 use proto::auth::v1::auth_service_client::AuthServiceClient;
 use proto::auth::v1::{ChangePasswordRequest, EndOwnTokensRequest, LogoutRequest};
@@ -13,7 +14,7 @@ use proto::token::v1::token_service_client::TokenServiceClient;
 use tonic::Request;
 use tonic::transport::Channel;
 
-use super::{CallResult, Person, REJECTED, Secrets, ServingLine, Token, call_with_retry, next};
+use super::{CallResult, Person, Secrets, ServingLine, Token, call_with_retry, next};
 use crate::edge::{BACK, DRILL_BACK};
 use crate::people::expect::has_served_throughout;
 use crate::people::record::InheritedToken;
@@ -83,7 +84,7 @@ impl Person {
                 // A retry must return the first result, without checking the old password again.
                 if let CallResult::Refused(reason) =
                     self.send_with_token(&token.text, &message, change).await
-                    && reason == REJECTED
+                    && reason == ErrorReason::CredentialsRejected
                 {
                     self.report_violation(
                         "a retried password change checked the old password again",

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use evidence::counted;
 use evidence::export::{ExportVerifier, Fault};
+use proto::ErrorReason;
 use proto::audit::v1::{
     AuditGapKind, ExportArchiveRequest, ListAuditTrailsRequest, PruneAuditRequest,
 };
@@ -169,7 +170,7 @@ impl Archiver<'_> {
         };
         // Only the node can check the signatures, and that the records are due.
         let is_bad = |failure: &Failure| {
-            failure.exit == Exit::Mismatch || failure.reason.as_deref() == Some("BAD_VALUES")
+            failure.exit == Exit::Mismatch || failure.is(ErrorReason::BadValues)
         };
         match self.prune(&earlier.name).await {
             Err(failure) if is_bad(&failure) && earlier.count < COPIES_MAX => {

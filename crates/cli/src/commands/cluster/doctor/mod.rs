@@ -9,6 +9,7 @@
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
+use proto::ErrorReason;
 use proto::operator::v1::{
     GetStatusRequest, GetStatusResponse, HealthFinding, NodeStatus, Verdict,
 };
@@ -123,8 +124,8 @@ impl Check {
     /// invite the operators to widen its rights.
     fn is_beyond_grants(failure: &Failure) -> bool {
         matches!(
-            failure.reason.as_deref(),
-            Some("SCRIPT_MAY_NOT" | "NOT_GRANTED")
+            failure.known_reason(),
+            Some(ErrorReason::ScriptMayNot | ErrorReason::NotGranted)
         )
     }
 

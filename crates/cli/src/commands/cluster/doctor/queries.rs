@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use domain::UnixMs;
 use domain::apply::rules::Rules;
 use domain::sso::client::Client;
+use proto::ErrorReason;
 use proto::admin::v1::{
     ActReviewState, ChangeRequestState, ListActReviewsRequest, ListChangeRequestsRequest,
 };
@@ -43,7 +44,7 @@ pub(super) async fn of(
         match asked {
             Ok(checks) => checks,
             // A limited script runs `doctor` before each drill, and may read no person.
-            Err(failure) if failure.reason.as_deref() == Some("SCRIPT_MAY_NOT") => Vec::new(),
+            Err(failure) if failure.is(ErrorReason::ScriptMayNot) => Vec::new(),
             Err(failure) => vec![Check::not_run(name, &failure)],
         }
     };
@@ -66,7 +67,7 @@ pub(super) async fn of(
 async fn clients(node: &Operator, rules: Rules) -> Result<Vec<Check>, Failure> {
     let request = node.request(ListApplicationsRequest {}, None);
     let all = match read_response(node.application().list_applications(request).await) {
-        Err(failure) if failure.reason.as_deref() == Some("SCRIPT_MAY_NOT") => Vec::new(),
+        Err(failure) if failure.is(ErrorReason::ScriptMayNot) => Vec::new(),
         response => response?.applications,
     };
     let working = all.into_iter().filter(|one| one.retire_time.is_none());

@@ -1,6 +1,7 @@
 //! Suggests the policy's `two_operator_waivers`, and checks that it has enough operators.
 
 use domain::access::policy::Policy;
+use proto::ErrorReason;
 use proto::operator::v1::{GetPolicyRequest, ListRegistrationsRequest};
 
 use super::{Check, Level};
@@ -14,7 +15,7 @@ pub(super) async fn check(node: &Operator) -> Result<Vec<Check>, Failure> {
     match read(node).await {
         Ok((policy, operators)) => Ok(vec![assess(&policy, operators)]),
         // A script may lack the right to read these, and could not follow the advice.
-        Err(failure) if failure.reason.as_deref() == Some("SCRIPT_MAY_NOT") => Ok(Vec::new()),
+        Err(failure) if failure.is(ErrorReason::ScriptMayNot) => Ok(Vec::new()),
         Err(failure) => Err(failure),
     }
 }

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use proto::ErrorReason;
 use proto::admin::v1::{SendRemindersRequest, SendRemindersResponse};
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -102,7 +103,7 @@ impl Pages<'_> {
             let answer = self.node.change(self.id, change, message.clone()).await;
             match answer {
                 Err(failure)
-                    if failure.reason.as_deref() == Some("TOO_MANY")
+                    if failure.is(ErrorReason::TooMany)
                         && Instant::now() + ROOM_WAIT < deadline =>
                 {
                     self.output.note("waiting for earlier mail to be sent");

@@ -1,5 +1,6 @@
 //! `account show`, `account authenticators` and `account list`.
 
+use proto::ErrorReason;
 use proto::account::v1::{Account, AccountClass, AccountStatus, Reset, Stage};
 use proto::admin::v1::{
     AccountFilter, GetAccountRequest, ListAccountsRequest, ListAccountsResponse,
@@ -169,7 +170,7 @@ pub(in crate::commands) async fn find(node: &Operator, named: &str) -> Result<Ac
     let found = page(node, "participants/-", filter, String::new()).await?;
     found.accounts.into_iter().next().ok_or_else(|| {
         let mut failure = Failure::pre_check(format!("there is no account {named}"));
-        failure.reason = Some("NO_SUCH_ACCOUNT".to_owned());
+        failure.reason = Some(ErrorReason::NoSuchAccount.to_string());
         failure.next("list the accounts: tidemark account list")
     })
 }

@@ -8,6 +8,7 @@ use std::io::IsTerminal as _;
 use std::time::Duration;
 
 use client::{Endpoint, Pool, RequestIds, rpc};
+use proto::ErrorReason;
 use proto::auth::v1::auth_service_client::AuthServiceClient;
 use proto::auth::v1::verify_factor_request::Factor;
 use proto::auth::v1::{BeginLoginRequest, VerifyFactorRequest, VerifyFactorResponse};
@@ -223,18 +224,18 @@ impl<'a> FrontEnd<'a> {
 /// what to check.
 fn failure(error: &client::Error, if_rejected: &str) -> Failure {
     let failure = refusal::failure(error.status(), RequestKind::Read);
-    if error.is("CREDENTIALS_REJECTED") || error.is("PROCEDURE_ENDED") {
+    if error.is(ErrorReason::CredentialsRejected) || error.is(ErrorReason::ProcedureEnded) {
         failure.next(if_rejected)
-    } else if error.is("WRONG_PORTAL") {
+    } else if error.is(ErrorReason::WrongPortal) {
         failure.next(
             "pass --portal administrators for a delegated administrator, or --portal users for \
              anyone else",
         )
-    } else if error.is("PHISHING_RESISTANT_REQUIRED") {
+    } else if error.is(ErrorReason::PhishingResistantRequired) {
         failure.next("log in at the portal with a passkey or a card; this command uses only codes")
     } else if let Some(next) = operator::tls::next_step(error.message()) {
         failure.next(next)
-    } else if error.is("LINE_CHANGED") {
+    } else if error.is(ErrorReason::LineChanged) {
         failure.next("the service changed sessions during this login; log in again")
     } else if error.is_transient() {
         failure.next("check the cluster with `tidemark status`, then try again")

@@ -1,6 +1,7 @@
 //! `login --set-up`: sets a person's password and the channel of their one-time codes.
 
 use client::rpc;
+use proto::ErrorReason;
 use proto::account::v1 as account;
 use proto::auth::v1::auth_service_client::AuthServiceClient;
 use proto::auth::v1::{
@@ -143,6 +144,6 @@ async fn new_password(front: &FrontEnd<'_>) -> Result<Zeroizing<String>, Failure
 
 fn is_weak_password(error: &client::Error) -> bool {
     error
-        .reason()
-        .is_some_and(|reason| reason.starts_with("PASSWORD_"))
+        .known_reason()
+        .is_some_and(ErrorReason::is_weak_password)
 }

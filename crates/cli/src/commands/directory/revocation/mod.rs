@@ -4,6 +4,7 @@
 pub mod args;
 
 use input::file::InputFile;
+use proto::ErrorReason;
 use proto::operator::v1::{
     GetRevocationListRequest, RevocationList, SetRevocationListOnBranchRequest,
     SetRevocationListRequest,
@@ -189,7 +190,7 @@ async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
         output.note("dry run: nothing was changed");
     }
     let on_branch = match on_branch {
-        Err(failure) if failure.reason.as_deref() == Some("BRANCH_ONLY") => None,
+        Err(failure) if failure.is(ErrorReason::BranchOnly) => None,
         result => Some(result),
     };
     if let Some(result) = &on_branch {

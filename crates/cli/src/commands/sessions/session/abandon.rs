@@ -7,6 +7,7 @@
 use domain::UnixMs;
 use domain::access::approval::Act;
 use domain::schedule::session;
+use proto::ErrorReason;
 use proto::operator::v1::{
     AbandonSessionRequest, AbandonSessionResponse, ApprovePlanRequest, CentreRole, PlanAct,
     Session, SessionEntry,
@@ -68,8 +69,8 @@ pub(super) async fn run(flags: &Abandon, output: Output) -> Result<(), Failure> 
         return Ok(());
     }
     let with_approval = complete_command(flags, &message.reason, true);
-    let advise = |failure: Failure| match failure.reason.as_deref() {
-        Some("NOT_APPROVED") => failure.next(with_approval),
+    let advise = |failure: Failure| match failure.known_reason() {
+        Some(ErrorReason::NotApproved) => failure.next(with_approval),
         Some(_) | None => failure,
     };
     let answer = node.submit(message, &flags.change).await.map_err(advise)?;
@@ -116,7 +117,7 @@ async fn lacks_approvals(
     };
     match node.submit(message, &dry_run).await {
         Ok(_) => Ok(false),
-        Err(failure) if failure.reason.as_deref() == Some("NOT_APPROVED") => Ok(true),
+        Err(failure) if failure.is(ErrorReason::NotApproved) => Ok(true),
         // Only the request itself can show that a retry has already succeeded.
         Err(_) if change.request_id.is_some() => Ok(false),
         Err(failure) => Err(failure),

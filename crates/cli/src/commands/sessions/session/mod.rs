@@ -2,6 +2,7 @@
 //! the session id as confirmation.
 
 use domain::schedule::session::Fencing;
+use proto::ErrorReason;
 use proto::operator::v1::{
     ApprovePlanRequest, CentreRole, CloseSessionRequest, DeferResumeRequest, OpenSessionRequest,
     PlanAct, PlanStage, SessionEntry,
@@ -184,8 +185,8 @@ async fn open(flags: &Open, output: Output) -> Result<(), Failure> {
         ..Default::default()
     };
     let answer = node.submit(message, &flags.change).await;
-    let answer = answer.map_err(|failure| match failure.reason.as_deref() {
-        Some("NO_LEADER") => failure.next(format!(
+    let answer = answer.map_err(|failure| match failure.known_reason() {
+        Some(ErrorReason::NoLeader) => failure.next(format!(
             "if the primary cannot be restored in time: tidemark session open {} --unplanned \
                  --reason TEXT",
             flags.session

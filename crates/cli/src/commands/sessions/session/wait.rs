@@ -64,7 +64,8 @@ pub(super) async fn until(
                 }
                 // Nodes restart and fail over during a drill. A wrong id or profile stays wrong.
                 Err(failure)
-                    if latest.is_some() || failure.reason.as_deref() == Some("UNREACHABLE") =>
+                    if latest.is_some()
+                        || failure.reason.as_deref() == Some(toolkit::exit::UNREACHABLE) =>
                 {
                     last_error = Some(failure);
                 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use client::{Endpoint, Pool, rpc};
 use domain::access::approval::Act;
 use domain::schedule::session;
+use proto::ErrorReason;
 use proto::admin::v1::ImportAccountsResponse;
 use proto::approval::v1::Approval;
 use proto::operator::v1::calendar_service_client::CalendarServiceClient;
@@ -120,13 +121,7 @@ impl Operators {
         };
         let nodes = self.nodes.in_centre(&session.centre);
         match Box::pin(nodes.send(message, rpc!(SessionServiceClient::close_session))).await {
-            Err(error)
-                if !error
-                    .reason()
-                    .is_some_and(|reason| reason.starts_with("ALREADY_")) =>
-            {
-                Err(StepError::from(error).into())
-            }
+            Err(error) if !error.is(ErrorReason::AlreadySo) => Err(StepError::from(error).into()),
             Ok(_) | Err(_) => Ok(()),
         }
     }

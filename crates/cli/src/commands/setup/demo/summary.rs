@@ -4,6 +4,7 @@ use drill::scenario::Drill;
 use drill::scenario::file::action::Action;
 use evidence::summary::Report;
 use evidence::{Proof, Verdict, counted};
+use proto::ErrorReason;
 
 /// Lists each claim beside the verdict of the proofs or steps that test it.
 pub(super) fn render(drill: &Drill, report: &Report) -> String {
@@ -78,7 +79,7 @@ fn removals_verdict(drill: &Drill, report: &Report) -> Verdict {
     let mut verdicts = Vec::new();
     for ((_, step), row) in drill.steps().zip(&report.steps) {
         let is_done = row.result == Verdict::Pass && step.refused.is_none();
-        let must_fail = step.refused.as_deref() == Some("CREDENTIALS_REJECTED");
+        let must_fail = step.refused.as_deref() == Some(ErrorReason::CredentialsRejected.as_str());
         rolled_over |= is_done && matches!(step.action, Action::Rollover(_));
         if let Action::ReportStolen(args) = &step.action
             && is_done

@@ -14,6 +14,7 @@ use domain::directory::participant::Participant;
 use domain::primitives::id::{AccountId, CardNumber, ParticipantId};
 use domain::sso::role::Role;
 use domain::{Answer, Digest, State};
+use proto::ErrorReason;
 use proto::account::v1::AccountClass;
 use proto::admin::v1 as admin;
 
@@ -478,7 +479,7 @@ async fn import(
 
 fn refusal(problems: Vec<admin::RowProblem>) -> Refusal {
     Refusal::Problems {
-        reason: "BAD_ROWS",
+        reason: ErrorReason::BadRows,
         problems: problems
             .into_iter()
             .map(|problem| {

@@ -14,6 +14,7 @@ use domain::audit::{Head, Row};
 use domain::{LineId, LineRef};
 use evidence::export as form;
 use futures::{StreamExt, stream};
+use proto::ErrorReason;
 use proto::audit::v1::{self as wire, AuditGap, AuditGapKind};
 
 use super::{
@@ -125,7 +126,7 @@ impl Section {
         };
         let signed = checkpoints::read(folder.clone()).await;
         let mut signed = signed.map_err(|error| Refusal::DataLoss {
-            reason: "LOG_DAMAGED",
+            reason: ErrorReason::LogDamaged.as_str(),
             what: error.to_string(),
         })?;
         // Skip checkpoints that were signed before the section's first row.
@@ -349,7 +350,7 @@ impl Export {
 
     fn damaged(&self, what: &str) -> Refusal {
         Refusal::DataLoss {
-            reason: "LOG_DAMAGED",
+            reason: ErrorReason::LogDamaged.as_str(),
             what: format!(
                 "the audit trail {} in {}, after {} records: {what}",
                 self.section.trail.name(),

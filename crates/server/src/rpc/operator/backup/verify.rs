@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use credential::backup::{BackupReader, Error};
 use domain::topology::{backup, cluster};
+use proto::ErrorReason;
 use proto::operator::v1::{VerifyBackupRequest, VerifyBackupResponse};
 use tokio::sync::mpsc;
 use tonic::Streaming;
@@ -101,7 +102,7 @@ fn refusal(error: impl Into<OpenError>) -> Refusal {
 
 fn unusable(what: String) -> Refusal {
     Refusal::DataLoss {
-        reason: "BACKUP_UNUSABLE",
+        reason: ErrorReason::BackupUnusable.as_str(),
         what,
     }
 }

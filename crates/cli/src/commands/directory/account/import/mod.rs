@@ -11,6 +11,7 @@ use domain::access::approval::Act;
 use domain::directory::account::import::{PARTS_MAX, Terms};
 use futures::{StreamExt as _, stream};
 use indicatif::ProgressBar;
+use proto::ErrorReason;
 use proto::admin::v1::{
     AccountRow, ApproveImportRequest, ApproveImportResponse, ImportAccountsRequest,
     ImportAccountsResponse, ParticipantRow,
@@ -431,7 +432,7 @@ impl Importer<'_> {
 
 /// A promotion ends the approvals. The same request id cannot resume the import after that.
 fn approvals_ended(failure: &Failure, done: usize) -> Option<Failure> {
-    (failure.reason.as_deref() == Some("NOT_APPROVED")).then(|| Failure {
+    failure.is(ErrorReason::NotApproved).then(|| Failure {
         exit: if done == 0 { failure.exit } else { Exit::Loss },
         what: format!("{done} accounts were imported; the approvals for the rest have ended"),
         next: Some(

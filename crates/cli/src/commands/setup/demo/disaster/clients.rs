@@ -8,6 +8,7 @@ use client::{Pool, rpc};
 use credential::pki::software_card::SoftwareCard;
 use drill::scenario::{self, Clock, Connections, Drill, StepError};
 use evidence::Proof;
+use proto::ErrorReason;
 use proto::admin::v1::{self as admin, participant_service_client::ParticipantServiceClient};
 use proto::auth::v1::{self as auth, auth_service_client::AuthServiceClient};
 use proto::token::v1::{IntrospectTokenRequest, token_service_client::TokenServiceClient};
@@ -172,7 +173,7 @@ impl Clients {
             let message = admin::GetParticipantRequest { name: name.clone() };
             let get = rpc!(ParticipantServiceClient::get_participant);
             match nodes.send(message, get).await {
-                Err(error) if error.is("OTHER_PARTICIPANT") => lost += 1,
+                Err(error) if error.is(ErrorReason::OtherParticipant) => lost += 1,
                 found => drop(found?),
             }
         }
