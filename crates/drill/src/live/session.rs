@@ -403,12 +403,34 @@ async fn roll_over(runner: &mut Runner<'_>, centre: &str) -> Result<(), Failure>
         if stage == Some(PlanStage::RolledOver) {
             return runner.end(step, true, "it was already done");
         }
-        // The main line records the close a moment after the branch.
-        let is_early = failure.is(ErrorReason::SessionNotClosed);
-        if failure.exit == Exit::Refused && !is_early {
+        if failure.exit == Exit::Refused && !is_before_close(&failure) {
             return Err(failure);
         }
         last = Some(failure);
     }
     Err(timed_out("the rollover", last))
+}
+
+/// Whether the main line has yet to record the close, which it does a moment after the branch. It
+/// may not even have the secondary's confirmation of the boundary, and then reports an opening.
+fn is_before_close(failure: &Failure) -> bool {
+    failure.is(ErrorReason::SessionNotClosed) || failure.is(ErrorReason::SessionOpening)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rollover_waits_while_the_main_line_shows_the_session_as_opening_or_open() {
+        for (reason, waits) in [
+            ("SESSION_OPENING", true),
+            ("SESSION_NOT_CLOSED", true),
+            ("ABANDONED", false),
+            ("NOT_GRANTED", false),
+        ] {
+            let failure = Failure::new(Exit::Refused, "no").with_reason(reason);
+            assert_eq!(is_before_close(&failure), waits, "{reason}");
+        }
+    }
 }
