@@ -10,12 +10,13 @@ const IMPL_FILES_MAX: usize = 3;
 type Graph = BTreeMap<String, BTreeSet<String>>;
 
 /// A crate's product code, without comments and unit tests, by path below `src/`.
-fn crate_code(name: &str) -> Vec<(PathBuf, String)> {
+pub(super) fn crate_code(name: &str) -> Vec<(PathBuf, String)> {
     let src = root().join("crates").join(name).join("src");
     let files = sources().into_iter().filter_map(|(path, text)| {
         let path = path.strip_prefix(&src).ok()?.to_owned();
         let mut product = text.as_str();
-        if let Some(at) = text.find("\nmod tests {") {
+        let starts = ["\nmod tests {", "\npub(crate) mod tests {"];
+        if let Some(at) = starts.iter().find_map(|start| text.find(start)) {
             product = &text[..at];
         }
         let lines = product

@@ -2,6 +2,7 @@
 
 mod catalogues;
 mod layout;
+mod reasons;
 
 use std::collections::BTreeSet;
 use std::fs;
