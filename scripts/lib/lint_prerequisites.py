@@ -120,7 +120,7 @@ def runs(path: Path, program: str) -> bool:
         return False
     else:
         # A configuration file names a program in quotes.
-        pattern = rf'(?m){SHELL_START}\s*(?:! )?(?:\w+=\S* )*{name} (?![=+<%]|- |on )|\w = "{name}"'
+        pattern = rf'(?m){SHELL_START}\s*(?:! )?(?:\w+=[^\s(]* )*{name} (?![=+<%]|- |on )|\w = "{name}"'
     return bool(re.search(pattern, code(path)))
 
 
