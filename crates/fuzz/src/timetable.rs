@@ -14,7 +14,7 @@ pub(crate) fn read(bytes: &[u8]) -> bool {
     let Ok(text) = std::str::from_utf8(bytes) else {
         return false;
     };
-    let days = match input::holidays::parse(text) {
+    let days = match holidays::parse(text) {
         Ok(days) => days,
         Err(problems) => {
             assert!(!problems.is_empty(), "a refusal says why");

@@ -132,8 +132,7 @@ impl InputFile {
 
     fn decode_utf8(self, bytes: &[u8]) -> io::Result<String> {
         // An iCalendar file may fold a line inside a character.
-        let joined =
-            (self == Self::Calendar).then(|| crate::holidays::join_split_characters(bytes));
+        let joined = (self == Self::Calendar).then(|| holidays::join_split_characters(bytes));
         let bytes = joined.as_deref().unwrap_or(bytes);
         match str::from_utf8(bytes) {
             Ok(text) => Ok(text.to_owned()),

@@ -1,6 +1,5 @@
-//! Reads and validates what people supply: files, e-mail addresses and holiday calendars.
+//! Reads and validates what people supply: files and e-mail addresses.
 
 pub mod email;
 pub mod file;
-pub mod holidays;
 pub mod key_permissions;

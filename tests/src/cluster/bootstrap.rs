@@ -100,7 +100,7 @@ pub fn found(folder: &Path, timetable: &str) -> Profile {
 }
 
 pub(super) fn found_with(folder: &Path, timetable: &str, nodes_per_centre: u64) -> Profile {
-    let holidays = input::holidays::parse(HOLIDAYS).unwrap();
+    let holidays = holidays::parse(HOLIDAYS).unwrap();
     let calendar = Calendar::new(Timetable::parse(timetable).unwrap(), holidays);
     write_files(
         folder,

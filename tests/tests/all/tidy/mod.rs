@@ -34,6 +34,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("credential", &["domain"]),
     ("custody", &["credential"]),
     ("boxed", &[]),
+    ("holidays", &["domain"]),
     ("proto", &["boxed"]),
     ("paxos", &[]),
     ("failover-rules", &["domain"]),
@@ -42,7 +43,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("texts", &[]),
     ("testkit", &[]),
     ("outbound", &[]),
-    ("input", &["domain", "credential", "custody"]),
+    ("input", &["holidays", "domain", "credential", "custody"]),
     ("client", &["proto"]),
     ("spreadsheet", &["domain", "credential"]),
     (
@@ -57,6 +58,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "server",
         &[
+            "holidays",
             "domain",
             "credential",
             "custody",
@@ -101,6 +103,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "cli",
         &[
+            "holidays",
             "domain",
             "credential",
             "custody",

@@ -10,8 +10,9 @@ use crate::cluster::repository;
 
 /// The folders that define error reasons, switchover check names and calendar findings. A tree need
 /// not have them all: up to release 0.5.0, the reasons were literals in the server.
-const REASON_SOURCES: [&str; 4] = [
+const REASON_SOURCES: [&str; 5] = [
     "crates/proto/src/reason",
+    "crates/holidays/src",
     "crates/input/src/holidays",
     "crates/server/src",
     "crates/domain/src/schedule/calendar",

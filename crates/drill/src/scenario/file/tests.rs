@@ -50,7 +50,7 @@ fn annex_sessions_are_in_its_timetable() {
         assert_eq!(session.unwrap().source.as_deref(), Some(&*drill.source));
     }
     let holidays = fs::read_to_string(folder.join(&drill.data.holidays)).unwrap();
-    assert_eq!(input::holidays::parse(&holidays).unwrap().len(), 14);
+    assert_eq!(holidays::parse(&holidays).unwrap().len(), 14);
 }
 
 #[test]

@@ -5,7 +5,7 @@ use domain::schedule::calendar::{
 };
 use domain::schedule::session::{Phase, resume};
 use domain::{State, UnixMs};
-use input::holidays::Holidays;
+use holidays::Holidays;
 use proto::ErrorReason;
 use proto::operator::v1 as operator;
 

@@ -1,7 +1,7 @@
 //! Shows which sessions a timetable change adds, moves and removes.
 
 use domain::schedule::calendar::Day;
-use input::holidays::Holidays;
+use holidays::Holidays;
 use proto::operator::v1::{Session, SessionChange};
 use serde::Serialize;
 

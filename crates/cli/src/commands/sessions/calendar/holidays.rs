@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use domain::schedule::calendar::{Day, Problem, Zone};
-use input::holidays::Holidays;
+use holidays::Holidays;
 use serde::Serialize;
 
 use crate::exit::Failure;

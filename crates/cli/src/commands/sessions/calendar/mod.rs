@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
+use ::holidays::Holidays;
 use domain::schedule::calendar::{Day, Problem, Timetable, Zone};
 use input::file::InputFile;
-use input::holidays::Holidays;
 use proto::operator::v1::{
     CentreMove, GetCalendarRequest, LintCalendarRequest, Session, SetTimetableRequest, Verdict,
 };
