@@ -13,7 +13,7 @@ pub mod bootstrap;
 pub mod commands;
 pub mod parser;
 
-pub use toolkit::{args, exit, import, logging, operator, poll, profile, render, stream, value};
+pub use toolkit::{args, exit, logging, operator, poll, profile, render, stream, value};
 
 use std::pin::Pin;
 

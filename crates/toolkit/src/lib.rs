@@ -1,5 +1,5 @@
-//! The parts that operators' commands and drills share: the profile, connections to nodes, output,
-//! exit codes and import files.
+//! The parts that operators' commands and drills share: the profile, connections to nodes, output
+//! and exit codes.
 
 #![allow(
     missing_docs,
@@ -8,7 +8,6 @@
 
 pub mod args;
 pub mod exit;
-pub mod import;
 pub mod logging;
 pub mod operator;
 pub mod poll;

@@ -6,7 +6,7 @@ from pathlib import Path
 from .site import EAST, WEST, Site
 from .stage import Follow, create_cluster, register_script, scene
 
-REALM = Path(__file__).parents[3] / "crates/toolkit/tests/fixtures/import/keycloak-26.json"
+REALM = Path(__file__).parents[3] / "crates/import-files/tests/fixtures/keycloak-26.json"
 
 
 @scene("backup", at="2030-06-08 09:00")

@@ -26,7 +26,7 @@ pub(crate) fn fuzz_csv(run: &mut Run) {
 }
 
 fn read(accounts: &Path, participants: &Path) -> bool {
-    match tidemark::import::read(accounts, Some(participants)) {
+    match import_files::read(accounts, Some(participants)) {
         Ok(_) => true,
         Err(failure) => {
             assert!(

@@ -5,15 +5,15 @@ use std::path::Path;
 
 use domain::UnixMs;
 use domain::schedule::calendar::Zone;
-use tidemark::import::spreadsheet::Source;
-use tidemark::import::{AccountOptions, ImportFiles, RoleSummary};
+use import_files::spreadsheet::Source;
+use import_files::{AccountOptions, ImportFiles, RoleSummary};
 
 use crate::Run;
 
 /// The files of one export, each with its name. A single file is read itself, and several as a folder.
 type Sample = &'static [(&'static str, &'static str)];
 
-const REALM: &str = include_str!("../../../crates/toolkit/tests/fixtures/import/keycloak-26.json");
+const REALM: &str = include_str!("../../../crates/import-files/tests/fixtures/keycloak-26.json");
 const DEFINITIONS: &str = r#"{"realm":"firm","loginWithEmailAllowed":true,
 "organizations":[{"enabled":false,"members":[{"username":"bo","membershipType":"MANAGED"}]}],
 "roles":{"realm":[{"name":"staff","composites":{"realm":["staff"],"client":{"books":["orders:read"]}}}],

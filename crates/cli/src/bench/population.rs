@@ -29,13 +29,13 @@ use tonic::Status;
 use tonic::transport::Channel;
 
 use crate::exit::{Exit, Failure};
-use crate::import::{ROWS_MAX, Rows};
 use crate::operator::mailbox::Mailbox;
 use crate::poll::Poller;
 use crate::profile::Profile;
 use crate::render::Output;
 use crate::render::refusal;
 use drill::scenario::{Clock, Connections, at, import_rows, pool};
+use import_files::{ROWS_MAX, Rows};
 
 /// Every user's card password, which authorises the 2FA set-up.
 const CARD: &str = "buoys along the fairway";

@@ -34,8 +34,8 @@ use super::journal::Journal;
 use super::records::{self, PAGE_SIZE};
 use super::step::{StepError, StepOutput, StepResult};
 use evidence::counted;
+use import_files::Rows;
 use toolkit::exit::Failure;
-use toolkit::import::{self, Rows};
 use toolkit::render::wire;
 
 /// Performs steps as the profile's operators.
@@ -56,7 +56,7 @@ impl<'a> Operators<'a> {
             clock,
             ..
         } = self.context;
-        let rows = import::read(
+        let rows = import_files::read(
             &setting.folder.join(&drill.data.accounts),
             Some(&setting.folder.join(&drill.data.participants)),
         )?;

@@ -197,7 +197,7 @@ fn every_timetable_key_is_documented() {
 
 #[test]
 fn every_import_column_is_documented() {
-    let source = code("toolkit/src/import/mod.rs") + &code("toolkit/src/import/columns.rs");
+    let source = code("import-files/src/lib.rs") + &code("import-files/src/columns.rs");
     let calls = source.split("column(\"").skip(1);
     let columns = calls.map(|rest| rest.split('"').next().unwrap().to_owned());
     assert_documented(

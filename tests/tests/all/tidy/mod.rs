@@ -34,6 +34,17 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("credential", &["domain"]),
     ("custody", &["credential"]),
     ("boxed", &[]),
+    (
+        "import-files",
+        &[
+            "credential",
+            "domain",
+            "input",
+            "proto",
+            "spreadsheet",
+            "toolkit",
+        ],
+    ),
     ("holidays", &["domain"]),
     ("proto", &["boxed"]),
     ("paxos", &[]),
@@ -89,6 +100,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "drill",
         &[
+            "import-files",
             "domain",
             "credential",
             "evidence",
@@ -103,6 +115,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "cli",
         &[
+            "import-files",
             "holidays",
             "domain",
             "credential",

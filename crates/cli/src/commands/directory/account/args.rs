@@ -52,8 +52,8 @@ pub struct Import {
     #[arg(long, value_name = "ID", value_parser = crate::value::participant)]
     pub participant: Option<String>,
     /// Read a column from under another header, or ignore it if HEADER is empty. Can be repeated.
-    #[arg(long, value_name = "COLUMN=HEADER", value_parser = crate::import::parse_mapping)]
-    pub column: Vec<crate::import::spreadsheet::Mapping>,
+    #[arg(long, value_name = "COLUMN=HEADER", value_parser = import_files::parse_mapping)]
+    pub column: Vec<import_files::spreadsheet::Mapping>,
     /// The host of Keycloak's login page, if the realm names no RP ID for its passkeys.
     #[arg(long, value_name = "HOST")]
     pub passkey_rp_id: Option<String>,
@@ -63,7 +63,7 @@ pub struct Import {
     /// Rename one of Keycloak's roles, as in orders:read=shop/orders.read, or drop it if TO is
     /// empty. FROM is ROLE, CLIENT/ROLE, realm:ROLE or group:PATH. Can be repeated.
     #[arg(long, value_name = "FROM=TO")]
-    pub map_role: Vec<crate::import::RoleMapping>,
+    pub map_role: Vec<import_files::RoleMapping>,
     /// Leave out the row with this login name or id. Can be repeated.
     #[arg(long, value_name = "NAME")]
     pub exclude: Vec<String>,
@@ -72,7 +72,7 @@ pub struct Import {
     pub participants: Option<PathBuf>,
     /// The encoding of text files that are not UTF-8 or UTF-16: big5, gb18030, windows-1252 and
     /// others.
-    #[arg(long, value_name = "NAME", value_parser = crate::import::spreadsheet::parse_encoding)]
+    #[arg(long, value_name = "NAME", value_parser = import_files::spreadsheet::parse_encoding)]
     pub encoding: Option<&'static encoding_rs::Encoding>,
     /// The sheet with the accounts, if the workbook has several candidates.
     #[arg(long, value_name = "NAME")]
@@ -95,7 +95,7 @@ pub struct ImportRoles {
     /// The roles, as CSV or .xlsx. Columns: user_id,role. A role is APPLICATION/ROLE.
     pub file: PathBuf,
     /// The encoding of a text file that is not UTF-8 or UTF-16.
-    #[arg(long, value_name = "NAME", value_parser = crate::import::spreadsheet::parse_encoding)]
+    #[arg(long, value_name = "NAME", value_parser = import_files::spreadsheet::parse_encoding)]
     pub encoding: Option<&'static encoding_rs::Encoding>,
     /// The sheet with the roles, if the workbook has several candidates.
     #[arg(long, value_name = "NAME")]

@@ -19,10 +19,10 @@ use proto::operator::v1::{
 
 use super::cluster::PRIMARY;
 use crate::exit::Failure;
-use crate::import::Rows;
 use crate::poll::Poller;
 use crate::profile::Profile;
 use drill::scenario::{self, Clock, Connections, StepError};
+use import_files::Rows;
 
 pub(super) const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);

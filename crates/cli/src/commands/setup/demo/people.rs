@@ -13,9 +13,9 @@ use crate::bootstrap;
 use crate::commands::setup::certificate::not_made;
 use crate::commands::setup::init;
 use crate::exit::Failure;
-use crate::import::{self, Rows};
 use crate::profile::Profile;
 use drill::scenario::Drill;
+use import_files::Rows;
 
 pub(super) const CARDS_FOLDER: &str = "cards";
 const DAY_MS: u64 = 86_400_000;
@@ -42,7 +42,7 @@ impl SamplePerson {
 /// that it has a maker and a checker. The two have the same card password.
 pub(super) fn accounts(drill: &Drill, file: &Path) -> Result<Rows, Failure> {
     let data = |path| file.with_file_name("").join(path);
-    let mut rows = import::read(
+    let mut rows = import_files::read(
         &data(&drill.data.accounts),
         Some(&data(&drill.data.participants)),
     )?;

@@ -18,9 +18,9 @@ use super::cluster::{PRIMARY, SECONDARY};
 use super::operators::{Operators, POLL_INTERVAL, SETTLE_TIMEOUT, settled};
 use super::recorder::Recorder;
 use crate::exit::Failure;
-use crate::import::Rows;
 use crate::poll::Poller;
 use crate::profile::Profile;
+use import_files::Rows;
 
 /// The demo's stages, in order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

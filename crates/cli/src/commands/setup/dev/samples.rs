@@ -28,12 +28,12 @@ use server::convert::status::{self, Refusal};
 use crate::bench::verifier;
 use crate::commands::setup::demo::operators::{Operators, settled};
 use crate::exit::Failure;
-use crate::import::spreadsheet::Source;
-use crate::import::{self, AccountOptions, ImportFiles, ROWS_MAX, Rows};
 use crate::operator::mailbox::Mailbox;
 use crate::profile::Profile;
 use crate::render::Output;
 use drill::scenario;
+use import_files::spreadsheet::Source;
+use import_files::{AccountOptions, ImportFiles, ROWS_MAX, Rows};
 
 /// The participant of the built-in people, and of imported ones whose file names none.
 const FIRM: &str = "DEV";
@@ -273,7 +273,7 @@ fn read_import(
 ) -> Result<Vec<AccountRow>, Failure> {
     // Another system's export names no participant. Keycloak's passkeys work only at its own host.
     let is_keycloak = path.is_dir() || path.extension().is_some_and(|ending| ending == "json");
-    let no_passkeys = import::parse_mapping("passkeys=").ok();
+    let no_passkeys = import_files::parse_mapping("passkeys=").ok();
     let options = AccountOptions {
         participant: Some(FIRM.to_owned()),
         columns: no_passkeys.into_iter().filter(|_| is_keycloak).collect(),
@@ -284,7 +284,7 @@ fn read_import(
     let now = u64::try_from(jiff::Timestamp::now().as_millisecond()).unwrap_or_default();
     files.set_leaving_dates(path, &Zone::default(), domain::UnixMs(now));
     if !files.problems.is_empty() {
-        return Err(import::refused(&files.problems));
+        return Err(import_files::refused(&files.problems));
     }
     let mut rows = files.rows.accounts;
     if rows.len() > IMPORTED_MAX {

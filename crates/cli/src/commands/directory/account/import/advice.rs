@@ -7,8 +7,8 @@ use server::convert::import::IN_ANOTHER_FIRM;
 
 use super::administrators::HELP_DESK_ROLE;
 use crate::exit::Failure;
-use crate::import::{self, Problem, Rows};
 use crate::operator::{Operator, read_response};
+use import_files::{Problem, Rows};
 
 pub(super) const CORRECT_OR_EXCLUDE: &str =
     "correct the rows, or leave each out with --exclude NAME; the whole file can be imported again";
@@ -85,7 +85,7 @@ pub(super) async fn refuse(node: &Operator, problems: &[Problem], rows: &Rows) -
     let roles = rows.accounts.iter().flat_map(|row| &row.roles);
     let roles: BTreeSet<String> = roles.cloned().collect();
     let commands = declare_roles(node, problems, &roles).await;
-    import::refused(problems).next(for_accounts(problems, commands))
+    import_files::refused(problems).next(for_accounts(problems, commands))
 }
 
 fn for_accounts(problems: &[Problem], declare_roles: Option<String>) -> String {

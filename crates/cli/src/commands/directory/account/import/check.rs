@@ -11,7 +11,7 @@ use server::convert::import::{has_transfer, needs_rules_v7};
 
 use super::{IN_FLIGHT, Importer, Part, parts};
 use crate::exit::Failure;
-use crate::import::{ImportFiles, PROBLEMS_MAX, Problem, ROWS_MAX, derived_id};
+use import_files::{ImportFiles, PROBLEMS_MAX, Problem, ROWS_MAX, derived_id};
 
 /// The result of the check.
 #[derive(Default)]

@@ -28,10 +28,10 @@ pub(super) mod roles;
 use crate::args::Change;
 use crate::commands::directory::account::args::Import;
 use crate::exit::{Exit, Failure};
-use crate::import::spreadsheet::Source;
-use crate::import::{self, AccountOptions, ImportFiles, Problem, ROWS_MAX, Rows};
 use crate::operator::Operator;
 use crate::render::{Output, progress};
+use import_files::spreadsheet::Source;
+use import_files::{AccountOptions, ImportFiles, Problem, ROWS_MAX, Rows};
 
 /// Parts in flight at once, so that a node validates one while another waits for fsync.
 const IN_FLIGHT: usize = 8;
@@ -92,7 +92,7 @@ fn fit_into_one_import(rows: &mut Rows, parts_max: usize) -> Result<(), Failure>
 
 /// The failure that lists bad rows.
 fn refused(problems: &[Problem]) -> Failure {
-    import::refused(problems).next(advice::CORRECT_OR_EXCLUDE)
+    import_files::refused(problems).next(advice::CORRECT_OR_EXCLUDE)
 }
 
 pub(super) async fn run(flags: &Import, output: Output) -> Result<(), Failure> {

@@ -9,8 +9,8 @@ use serde::Serialize;
 
 use super::check::Checked;
 use crate::exit::Failure;
-use crate::import::{Finding, FindingKind, ImportFiles, RoleSummary, first_names};
 use crate::render::Output;
+use import_files::{Finding, FindingKind, ImportFiles, RoleSummary, first_names};
 
 /// Most people who are listed with the same finding.
 const SAME_FINDING_MAX: usize = 20;

@@ -10,10 +10,10 @@ use super::{advice, approve, part_id, pending};
 use crate::args::{Change, Connection};
 use crate::commands::directory::account::args::ImportRoles;
 use crate::exit::{Exit, Failure};
-use crate::import::spreadsheet::Source;
-use crate::import::{self, Problem, ROWS_MAX, RoleFile};
 use crate::operator::Operator;
 use crate::render::Output;
+use import_files::spreadsheet::Source;
+use import_files::{Problem, ROWS_MAX, RoleFile};
 
 /// A line of the file, a user id or a login name, and a role.
 type Grant = (u32, LoginName, Role);
@@ -136,7 +136,7 @@ pub(in super::super) async fn run(flags: &ImportRoles, output: Output) -> Result
         problems.sort();
         let roles = grants.iter().map(|(.., role)| role.to_string()).collect();
         let commands = advice::declare_roles(&node, &problems, &roles).await;
-        let mut failure = import::refused(&problems);
+        let mut failure = import_files::refused(&problems);
         failure.next = commands.or(failure.next);
         return Err(failure);
     }

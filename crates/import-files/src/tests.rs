@@ -12,12 +12,12 @@ use zip::write::SimpleFileOptions;
 use proto::account::v1::AccountClass;
 
 use super::*;
-use crate::import::spreadsheet::{FILE_BYTES_MAX, parse_encoding};
+use crate::spreadsheet::{FILE_BYTES_MAX, parse_encoding};
 
 const HEADER: &str = "participant,id,class,name,email,card,card_password_phc";
 
 pub(super) fn fixture(name: &str) -> PathBuf {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/import");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures");
     folder.join(name)
 }
 

@@ -14,9 +14,9 @@ use serde::Deserialize;
 use zeroize::Zeroizing;
 
 use super::{Realm, User};
-use crate::import::AccountOptions;
-use crate::import::person::{Person, printable};
-use crate::import::spreadsheet::ReadError;
+use crate::AccountOptions;
+use crate::person::{Person, printable};
+use crate::spreadsheet::ReadError;
 
 const DATA_BYTES_MAX: usize = 64 * 1024;
 const DAMAGED: &str = "its data is missing or damaged";

@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use domain::sso::role::Role;
 
-use crate::import::person::printable;
+use crate::person::printable;
 
 /// The operators' choice for one of Keycloak's roles or groups.
 #[derive(Debug, Clone, PartialEq, Eq)]

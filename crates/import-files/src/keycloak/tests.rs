@@ -2,10 +2,10 @@
 
 use serde_json::{Value, json};
 
-use crate::exit::Failure;
-use crate::import::export_tests::{assert_findings, options, read_with, suspended};
-use crate::import::spreadsheet::Source;
-use crate::import::{AccountOptions, ImportFiles, RoleSummary};
+use crate::export_tests::{assert_findings, options, read_with, suspended};
+use crate::spreadsheet::Source;
+use crate::{AccountOptions, ImportFiles, RoleSummary};
+use toolkit::exit::Failure;
 
 fn realm(users: Value) -> Value {
     let names =

@@ -2,13 +2,13 @@
 
 use std::path::Path;
 
-use encoding_rs::Encoding;
-pub use spreadsheet::{
+pub use ::spreadsheet::{
     Column, FILE_BYTES_MAX, Layout, Mapping, Note, NoteKind, OpenFile, ReadError, ReadErrorKind,
     Record, parse_encoding, read_file,
 };
+use encoding_rs::Encoding;
 
-use crate::exit::Failure;
+use toolkit::exit::Failure;
 
 /// A file and the user's choices for reading it.
 #[derive(Debug, Clone, Copy)]
@@ -44,7 +44,7 @@ impl<'a> Source<'a> {
     }
 
     pub(super) fn open(&self) -> Result<OpenFile, ReadError> {
-        OpenFile::new(crate::stream::open(self.path)?)
+        OpenFile::new(toolkit::stream::open(self.path)?)
     }
 
     pub(super) fn failure(&self, error: ReadError) -> Failure {

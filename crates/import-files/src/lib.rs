@@ -25,14 +25,14 @@ use domain::sso::role::Role;
 use domain::{ParticipantId, UnixMs};
 use proto::admin::v1::{AccountRow, ParticipantRow};
 
-use crate::exit::Failure;
-use crate::import::spreadsheet::{Column, Layout, Note, NoteKind, ReadError, Source};
+use crate::spreadsheet::{Column, Layout, Note, NoteKind, ReadError, Source};
 pub use columns::{AccountOptions, parse_mapping};
 use expiry::Expiry;
 pub use keycloak::RoleMapping;
 use people::People;
 pub use person::{Finding, FindingKind, derived_id};
 pub use summary::{RoleSummary, first_names};
+use toolkit::exit::Failure;
 
 #[cfg(test)]
 mod directory_tests;

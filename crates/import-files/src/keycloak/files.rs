@@ -8,9 +8,9 @@ use serde_json::error::Category;
 use zeroize::Zeroizing;
 
 use super::{EXPORT_AGAIN, Realm};
-use crate::import::person::printable;
-use crate::import::spreadsheet::{OpenFile, ReadError, Source};
-use crate::import::summary::first_names;
+use crate::person::printable;
+use crate::spreadsheet::{OpenFile, ReadError, Source};
+use crate::summary::first_names;
 
 /// Deepest nesting. Each level of groups takes two.
 const DEPTH_MAX: usize = 64;

@@ -11,10 +11,10 @@ use serde::Deserialize;
 use super::ignored::Holders;
 use super::mapping::Grant;
 use super::{BUILT_IN_CLIENTS, Realm, User};
-use crate::import::AccountOptions;
-use crate::import::person::{Person, printable};
-use crate::import::spreadsheet::ReadError;
-use crate::import::summary::{NAMES_LISTED_MAX, first_names};
+use crate::AccountOptions;
+use crate::person::{Person, printable};
+use crate::spreadsheet::ReadError;
+use crate::summary::{NAMES_LISTED_MAX, first_names};
 
 /// Most memberships and grants that are followed for one person.
 const STEPS_MAX: usize = 10_000;

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use super::{BUILT_IN_CLIENTS, Realm, User};
-use crate::import::person::printable;
-use crate::import::summary::{NAMES_LISTED_MAX, first_names};
+use crate::person::printable;
+use crate::summary::{NAMES_LISTED_MAX, first_names};
 
 /// Most settings that are named in one line. Keycloak 26 has fewer than 100.
 const SETTINGS_PER_LINE: usize = 200;
