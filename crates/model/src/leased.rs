@@ -1,5 +1,5 @@
 //! A model of a leased branch, and of the primary that resumes without it. It runs the production
-//! `witness` code, and starts just after the primary has committed the opening entry.
+//! `witness-rules` code, and starts just after the primary has committed the opening entry.
 //!
 //! The primary is one committed log, and the secondary has applied some prefix of it. Each node of
 //! the branch holds its own lease, and each lease rests on one request. So the model needs only one
@@ -10,7 +10,7 @@
 
 use domain::primitives::encoding;
 use stateright::{Model, Property};
-use witness::{
+use witness_rules::{
     BRANCH_LEASE_MS, BRANCH_SILENCE_MS, BRANCH_WAIT_MS, Opening, Operation, Request, Tenure,
     Witness,
 };

@@ -1,13 +1,13 @@
 //! A model of a race over a scheduled session that nobody opened on time. The primary tries to
 //! resume service, while the secondary tries to open the session late.
 //!
-//! `UnplannedOpenModel` models the late opening, with the production `paxos` code. Meanwhile the
+//! `UnplannedOpenModel` models the late opening, with the production `paxos-rules` code. Meanwhile the
 //! primary asks the secondary's nodes to promise not to open the session. Unless a majority
 //! promises, the primary waits for the session's end.
 
 use std::collections::BTreeSet;
 
-use paxos::{NodeId, Request};
+use paxos_rules::{NodeId, Request};
 use stateright::{Model, Property};
 
 use crate::unplanned::{NODES, OpenAction, OpenState, UnplannedOpenModel};

@@ -1,12 +1,12 @@
 //! A model of one scheduled drill while the centres may be cut off from each other. The primary
-//! tries to skip it, and the secondary to open it alone. It runs the production `witness` code.
+//! tries to skip it, and the secondary to open it alone. It runs the production `witness-rules` code.
 //!
 //! The secondary has some prefix of the primary's log. Operators may at any time sign the standing
 //! order, replace the witness, approve the drill, or announce that it switches the primary off. An
 //! approval may lapse at the primary while the secondary still counts it.
 
 use stateright::{Model, Property};
-use witness::{Operation, Request, Tenure, Witness};
+use witness_rules::{Operation, Request, Tenure, Witness};
 
 /// The primary never serves through a session that the secondary has opened.
 pub const NEVER_BOTH: &str = "R18: a session is skipped or opened alone, never both";

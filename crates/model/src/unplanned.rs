@@ -1,4 +1,4 @@
-//! A model of opening a session without the primary. It runs the production `paxos` code.
+//! A model of opening a session without the primary. It runs the production `paxos-rules` code.
 //!
 //! Three Paxos acceptors handle several concurrent attempts to open the session. Any request can be
 //! lost, an `Accept` request can arrive after its timeout, and a proposer can stop at any point. In
@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use paxos::{Acceptor, Ballot, NodeId, Promise, Proposer, Refusal, Reply, Request, Step};
+use paxos_rules::{Acceptor, Ballot, NodeId, Promise, Proposer, Refusal, Reply, Request, Step};
 use stateright::{Model, Property};
 
 pub(crate) const NODES: [NodeId; 3] = [0, 1, 2];
@@ -41,7 +41,7 @@ pub struct ModelOrder {
     boundary: u8,
 }
 
-impl paxos::Value for ModelOrder {
+impl paxos_rules::Value for ModelOrder {
     type Position = u8;
 
     fn boundary(&self) -> u8 {

@@ -1,10 +1,10 @@
 //! A model of a switchover in which either centre may claim the witness at any step. It runs the
-//! production `witness` code. Each centre acts as one node; `witness` covers the majorities.
+//! production `witness-rules` code. Each centre acts as one node; `witness` covers the majorities.
 
 use std::collections::BTreeSet;
 
 use stateright::{Model, Property};
-use witness::{
+use witness_rules::{
     Grant, Ledger, Operation, Record, Replication, Request, Step, Tenure, Voter, Witness,
     release_request,
 };

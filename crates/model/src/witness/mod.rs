@@ -1,4 +1,4 @@
-//! A model of the witness and both of its clients. It runs the production `witness` code.
+//! A model of the witness and both of its clients. It runs the production `witness-rules` code.
 //!
 //! The primary is one committed log, and the secondary has three nodes. Every request, response and
 //! proposal can arrive at any later time, any number of times, or never. That also covers changes of
@@ -11,7 +11,7 @@ pub mod protected;
 use std::collections::BTreeSet;
 
 use stateright::{Model, Property};
-use witness::{
+use witness_rules::{
     Entry, Grant, Ledger, Operation, Record, Replication, Request, Step, Tenure, Voter, Witness,
     release_request,
 };

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use stateright::{Model, Property};
-use witness::{Operation, Position, Request, Tenure, Witness};
+use witness_rules::{Operation, Position, Request, Tenure, Witness};
 
 /// The safety property.
 pub const HAS_REPORTED: &str =

@@ -30,7 +30,7 @@ const HEAVY_DEPENDENCIES: [(&str, &[&str]); 13] = [
 
 /// The workspace crates on which each crate may depend.
 const LAYERS: &[(&str, &[&str])] = &[
-    ("domain", &["witness"]),
+    ("domain", &["witness-rules"]),
     ("credential", &["domain"]),
     ("custody", &["credential"]),
     ("boxed", &[]),
@@ -47,9 +47,9 @@ const LAYERS: &[(&str, &[&str])] = &[
     ),
     ("holidays", &["domain"]),
     ("proto", &["boxed"]),
-    ("paxos", &[]),
+    ("paxos-rules", &[]),
     ("failover-rules", &["domain"]),
-    ("witness", &[]),
+    ("witness-rules", &[]),
     ("listen", &[]),
     ("texts", &[]),
     ("testkit", &[]),
@@ -63,7 +63,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ),
     (
         "consensus",
-        &["boxed", "domain", "failover-rules", "paxos", "proto"],
+        &["boxed", "domain", "failover-rules", "paxos-rules", "proto"],
     ),
     ("evidence", &["domain", "credential"]),
     (
@@ -214,7 +214,7 @@ fn the_pure_crates_read_no_clock_no_randomness_and_do_no_io() {
     for (path, text) in sources() {
         let inside = path
             .iter()
-            .any(|part| part == "domain" || part == "failover-rules")
+            .any(|part| part == "domain" || part.to_string_lossy().ends_with("-rules"))
             && path.components().any(|part| part.as_os_str() == "src");
         let code = text
             .lines()

@@ -12,10 +12,12 @@ use super::{files_below, read};
 
 /// Has a line for each type: its name, and then its members.
 pub(super) const FILE: &str = "stored-names.txt";
-const SOURCES: [&str; 3] = [
+/// Up to release 0.5.0, `witness-rules` was named `witness`.
+const SOURCES: [&str; 4] = [
     "crates/credential/src/keys",
     "crates/domain/src",
     "crates/witness/src",
+    "crates/witness-rules/src",
 ];
 
 /// The enums that a macro declares: the start of its call, and the enum's name.
@@ -24,7 +26,11 @@ const MACROS: [(&str, &str); 1] = [("\ncauses! {", "Cause")];
 /// Lists the serialisable types of a source tree, which must be formatted by rustfmt.
 pub(super) fn record(root: &Path) -> Vec<String> {
     let mut types = vec!["IpAddr V4 V6".to_owned()];
-    for file in SOURCES.iter().flat_map(|one| files_below(&root.join(one))) {
+    let folders = SOURCES.iter().map(|one| root.join(one));
+    for file in folders
+        .filter(|one| one.exists())
+        .flat_map(|one| files_below(&one))
+    {
         let source = read(&file);
         for (call, name) in MACROS {
             types.extend(

@@ -16,7 +16,7 @@ const CONTEXT: &[u8] = b"unplanned";
 const EXTENSION: &str = "unplanned";
 
 /// A node's durable Paxos votes on opening one session without the primary.
-pub(crate) type Record = paxos::Acceptor<Order>;
+pub(crate) type Record = paxos_rules::Acceptor<Order>;
 
 /// Stores this node's Paxos votes and decisions on opening a session without the primary.
 pub struct OrderStore {

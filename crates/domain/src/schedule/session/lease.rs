@@ -1,5 +1,5 @@
 //! The lease under which a drill's branch serves, so that the primary can resume before the window
-//! ends (I14). The `witness` crate has the protocol.
+//! ends (I14). The `witness-rules` crate has the protocol.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,6 +1,6 @@
 //! The witness, as the main line records it: its identity, its mode and its last signed record.
 //!
-//! The `witness` crate has the protocol's rules. `change` has the operators' commands, and `ledger`
+//! The `witness-rules` crate has the protocol's rules. `change` has the operators' commands, and `ledger`
 //! the leader's.
 
 mod change;
@@ -11,11 +11,11 @@ mod roster;
 use std::fmt;
 use std::sync::Arc;
 
-pub use ::witness::{
+use serde::{Deserialize, Serialize};
+pub use witness_rules::{
     BRANCH_LEASE_MS, BRANCH_SILENCE_MS, BRANCH_WAIT_MS, Error as RecordError, Grant,
     LEADER_SILENCE_MS, Opening, Operation, Position, Refusal, Replication, release_request,
 };
-use serde::{Deserialize, Serialize};
 
 pub use self::change::{Change, check_change};
 pub use self::ledger::RecordUse;
@@ -36,21 +36,21 @@ use crate::state::State;
 use crate::topology::centre::{PendingSwitchover, nodes};
 
 /// The state machine of the witness itself.
-pub type Arbiter = ::witness::Witness<CentreName>;
+pub type Arbiter = witness_rules::Witness<CentreName>;
 /// A log entry that uses a record.
-pub type Entry = ::witness::Entry<CentreName>;
+pub type Entry = witness_rules::Entry<CentreName>;
 /// The main line's memory of the witness's record.
-pub type Ledger = ::witness::Ledger<CentreName>;
+pub type Ledger = witness_rules::Ledger<CentreName>;
 /// The witness's decision.
-pub type Record = ::witness::Record<CentreName>;
+pub type Record = witness_rules::Record<CentreName>;
 /// A request to the witness.
-pub type Request = ::witness::Request<CentreName>;
+pub type Request = witness_rules::Request<CentreName>;
 /// The leader's next action.
-pub type Step = ::witness::Step<CentreName>;
+pub type Step = witness_rules::Step<CentreName>;
 /// A period in which one centre is the primary.
-pub type Tenure = ::witness::Tenure<CentreName>;
+pub type Tenure = witness_rules::Tenure<CentreName>;
 /// A node's promises about a claim.
-pub type Voter = ::witness::Voter<CentreName>;
+pub type Voter = witness_rules::Voter<CentreName>;
 
 /// A witness's identity: its Ed25519 public key, written in hexadecimal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

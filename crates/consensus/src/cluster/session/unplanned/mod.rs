@@ -1,7 +1,7 @@
 //! Opens a session at the secondary while the primary is unreachable (replication.md, "Opening,
 //! unplanned"; R41).
 //!
-//! The centre's nodes use single-decree Paxos (the `paxos` crate) to agree on one order, which
+//! The centre's nodes use single-decree Paxos (the `paxos-rules` crate) to agree on one order, which
 //! names the session and its genesis. This module is the acceptor's I/O: it makes each vote
 //! durable, and stores the genesis before it accepts an order. `proposer` is the proposer's I/O,
 //! and `reconcile` runs the branch once it is open.
@@ -16,7 +16,7 @@ use domain::schedule::session::unattended;
 use domain::schedule::session::unplanned::Order;
 use domain::topology::witness;
 use domain::{Actor, LineId, LogId, NodeId, SessionId, UnixMs};
-use paxos::Refusal;
+use paxos_rules::Refusal;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::failover::promotion::{self, ReplayedLog};
@@ -47,9 +47,9 @@ pub struct OpenRequest {
 }
 
 /// A node's reply to a Paxos prepare request.
-pub(crate) type Promise = paxos::Promise<Order, LogId>;
+pub(crate) type Promise = paxos_rules::Promise<Order, LogId>;
 
-pub(crate) use paxos::Ballot;
+pub(crate) use paxos_rules::Ballot;
 
 fn refused(why: impl Into<String>) -> Error {
     Error::OpeningRefused(why.into())

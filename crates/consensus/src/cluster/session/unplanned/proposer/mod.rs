@@ -1,4 +1,4 @@
-//! The proposer's I/O: sends the requests of a `paxos::Proposer` to the centre's nodes.
+//! The proposer's I/O: sends the requests of a `paxos_rules::Proposer` to the centre's nodes.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use domain::schedule::session::unplanned::{Order, UNCOMMITTED_LISTED_MAX};
 use domain::topology::cluster::Centre;
 use domain::{LogId, NodeId, SessionId};
 use futures::future::join_all;
-use paxos::{Failure, Proposer, Reply, Request, Step};
+use paxos_rules::{Failure, Proposer, Reply, Request, Step};
 use proto::peer::v1 as peer;
 
 use super::{Ballot, OpenRequest, Promise, refused};
@@ -25,7 +25,7 @@ const ACCEPT_TIMEOUT: Duration = Duration::from_secs(60);
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Proposed(Order);
 
-impl paxos::Value for Proposed {
+impl paxos_rules::Value for Proposed {
     type Position = LogId;
 
     fn boundary(&self) -> LogId {

@@ -12,7 +12,7 @@ use super::Proposed;
 fn chosen(promises: Vec<(NodeId, Promise)>, nodes: usize) -> Result<(NodeId, Order), String> {
     let promises = promises.into_iter();
     let promises = promises.map(|(node, promise)| (node.0, promise.map(Proposed)));
-    let (node, Proposed(order)) = paxos::choose(promises.collect(), nodes)?;
+    let (node, Proposed(order)) = paxos_rules::choose(promises.collect(), nodes)?;
     Ok((NodeId(node), order))
 }
 
