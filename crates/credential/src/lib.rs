@@ -13,7 +13,6 @@ pub mod otp;
 pub mod password;
 pub mod pki;
 pub mod secret;
-pub mod typed;
 pub mod webauthn;
 pub mod witness;
 

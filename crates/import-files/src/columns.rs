@@ -2,7 +2,6 @@
 
 use credential::otp::app::{App, AppError};
 use credential::secret::{Malformed, Seed};
-use credential::typed;
 use data_encoding::HEXLOWER_PERMISSIVE;
 use domain::ParticipantId;
 use domain::sso::subject::SubjectId;
@@ -289,7 +288,7 @@ fn decode_hex(column: &str, cell: &mut String) -> Result<(), String> {
         }
     });
     let text = text.ok_or_else(|| format!("{column}: the hexadecimal value cannot be decoded"))?;
-    typed::trim(&text).clone_into(cell);
+    typed_text::trim(&text).clone_into(cell);
     Ok(())
 }
 
@@ -382,7 +381,7 @@ fn read_person(mut record: Record<COLUMNS>, options: &AccountOptions) -> Person 
     }
     let Person { row, problems, .. } = &mut person;
     let class = class.as_deref().unwrap_or("user");
-    match typed::identifier(class).to_ascii_lowercase().as_str() {
+    match typed_text::identifier(class).to_ascii_lowercase().as_str() {
         "user" => row.set_account_class(AccountClass::User),
         "da" => row.set_account_class(AccountClass::DelegatedAdmin),
         _ => problems.push(format!("class: \"{class}\" is neither user nor da")),

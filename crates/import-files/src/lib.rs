@@ -18,7 +18,6 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
-use credential::typed;
 use domain::directory::account::login_name::LoginName;
 use domain::schedule::calendar::Zone;
 use domain::sso::role::Role;
@@ -45,6 +44,11 @@ mod warning_tests;
 
 /// Most rows in one log entry of an import.
 pub const ROWS_MAX: usize = domain::directory::account::IMPORT_ROWS_MAX;
+// `spreadsheet` repeats these limits, so that the portal does not depend on `domain`.
+const _: () = assert!(
+    ::spreadsheet::DATA_ROWS_MAX == ROWS_MAX * domain::directory::account::import::PARTS_MAX
+        && ::spreadsheet::PADDED_DIGITS_MAX == domain::primitives::id::NAME_BYTES_MAX
+);
 /// Most problems that are listed.
 pub const PROBLEMS_MAX: usize = 10_000;
 
@@ -288,7 +292,7 @@ impl ImportFiles {
                 Ok(id) => self.rows.participants.push(ParticipantRow {
                     line,
                     participant_id: id.to_string(),
-                    title: typed::name(&name),
+                    title: typed_text::name(&name),
                 }),
                 Err(error) => self.report(source.path, line, format!("participant: {error}")),
             }
@@ -482,7 +486,9 @@ fn parse_id<T: FromStr<Err: fmt::Display>>(text: &str) -> Result<T, String> {
     }
     // `participant list --output csv` writes resource names.
     let text = text.strip_prefix("participants/").unwrap_or(text);
-    let parsed = text.parse().or_else(|_| typed::identifier(text).parse());
+    let parsed = text
+        .parse()
+        .or_else(|_| typed_text::identifier(text).parse());
     parsed.map_err(|error: T::Err| error.to_string())
 }
 

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use credential::typed;
 use domain::Digest;
 use domain::directory::account::login_name::{self, LoginName};
 
@@ -13,7 +12,7 @@ use super::{ImportFiles, PendingExpiry};
 
 /// Identifies a name as a login would.
 fn key(name: &str) -> Digest {
-    login_name::digest(&typed::identifier(name))
+    login_name::digest(&typed_text::identifier(name))
 }
 
 pub(super) struct People<'a> {
@@ -184,7 +183,7 @@ impl<'a> People<'a> {
                 continue;
             }
             let key = key(name);
-            if LoginName::parse(&typed::identifier(name)).is_err() {
+            if LoginName::parse(&typed_text::identifier(name)).is_err() {
                 dropped.insert(row.line, "it is not a valid login name");
             } else if self.claims.get(&key) > Some(&1) || self.validator.has_name(&key) {
                 dropped.insert(row.line, "somebody else in the export has it too");

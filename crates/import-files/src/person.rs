@@ -5,7 +5,6 @@ use std::fmt;
 
 use credential::password::Verifier;
 use credential::password::foreign::shorten_pbkdf2;
-use credential::typed;
 use domain::directory::account::TITLE_BYTES_MAX;
 use domain::directory::account::login_name::{self, LoginName};
 use domain::primitives::text::is_misleading;
@@ -125,7 +124,7 @@ impl Person {
         let mut names = [&row.login_name, &row.user_id].into_iter();
         let is_odd = names
             .find(|name| !name.is_empty())
-            .is_some_and(|name| LoginName::parse(&typed::identifier(name)).is_err());
+            .is_some_and(|name| LoginName::parse(&typed_text::identifier(name)).is_err());
         if self.is_foreign && is_odd {
             row.second_login_name.clone_from(&row.email);
         }
@@ -145,7 +144,7 @@ impl Person {
                 row.login_name = id;
             }
         }
-        let is_valid = LoginName::parse(&typed::identifier(&row.login_name)).is_ok();
+        let is_valid = LoginName::parse(&typed_text::identifier(&row.login_name)).is_ok();
         if !row.login_name.is_empty() && (!is_valid || self.is_name_shared) {
             let name = std::mem::take(&mut row.login_name);
             if row.user_id.is_empty() {
@@ -160,7 +159,7 @@ impl Person {
         let Some(reason) = reason else {
             return;
         };
-        let name = typed::identifier(&row.login_name);
+        let name = typed_text::identifier(&row.login_name);
         let mut text = if name.is_empty() {
             let id = printable(&row.user_id).to_uppercase();
             format!("{reason}; logs in with the user ID {id}")
@@ -295,7 +294,7 @@ impl AccountValidator {
         if person.is_unreadable {
             return Err(person.into_problems(name.as_deref()));
         }
-        person.row.title = typed::name(&person.row.title);
+        person.row.title = typed_text::name(&person.row.title);
         if person.is_foreign {
             person.fit_names();
             person.fit_details(name.as_deref().unwrap_or_default());
@@ -364,7 +363,7 @@ impl AccountValidator {
     }
 
     fn check_names(&mut self, row: &mut AccountRow) -> Result<(), String> {
-        row.login_name = typed::identifier(&row.login_name);
+        row.login_name = typed_text::identifier(&row.login_name);
         let name = (!row.login_name.is_empty()).then(|| login_name::digest(&row.login_name));
         if let Some(name) = name {
             LoginName::parse(&row.login_name).map_err(|error| format!("login_name: {error}"))?;

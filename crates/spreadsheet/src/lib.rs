@@ -18,7 +18,7 @@ mod write;
 
 pub use lines::parse_encoding;
 pub use note::{Note, NoteKind};
-pub use table::{Column, Layout, Mapping, Record};
+pub use table::{Column, DATA_ROWS_MAX, Layout, Mapping, Record};
 pub use write::{id_cell, text_cell};
 
 const MIB: u64 = 1024 * 1024;
@@ -27,6 +27,8 @@ pub const FILE_BYTES_MAX: u64 = 512 * MIB;
 /// Largest size of a workbook's unpacked parts.
 const FILE_UNPACKED_BYTES_MAX: u64 = 1024 * MIB;
 const UPLOAD_UNPACKED_BYTES_MAX: u64 = 16 * MIB;
+/// Most digits to which a number format such as `00000` may pad: the longest id.
+pub const PADDED_DIGITS_MAX: usize = 48;
 /// Most text in one row, which includes the columns that are ignored.
 const ROW_BYTES_MAX: usize = 256 * 1024;
 /// The header must be among this many lines, or non-empty rows of a sheet.
@@ -249,7 +251,7 @@ struct RawRow {
 
 impl RawRow {
     fn push_text(&mut self, column: usize, text: &str) {
-        let text = credential::typed::trim(text);
+        let text = typed_text::trim(text);
         if !text.is_empty() {
             self.cells.push((column, Ok(text.to_owned())));
         }

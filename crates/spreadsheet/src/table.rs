@@ -7,8 +7,7 @@ use super::note::{LISTED_MAX, Note, NoteKind};
 use super::{FILE_BYTES_MAX, HEADER_SEARCH_ROWS, RawRow, ReadError, ReadErrorKind};
 
 /// Most data rows: all that one import can hold.
-const DATA_ROWS_MAX: usize =
-    domain::directory::account::import::PARTS_MAX * domain::directory::account::IMPORT_ROWS_MAX;
+pub const DATA_ROWS_MAX: usize = 1_024_000;
 /// Highest line number. It stops an endless stream of empty lines.
 const LINES_MAX: u32 = 4_000_000;
 /// Longest value in an expected column. No valid value comes close.
@@ -97,7 +96,7 @@ impl Column {
 
 /// Reduces `Card Password (PHC)` and `card_password_phc` to the same text.
 fn key(text: &str) -> String {
-    let mut key = credential::typed::identifier(text).to_lowercase();
+    let mut key = typed_text::identifier(text).to_lowercase();
     key.retain(char::is_alphanumeric);
     key
 }

@@ -7,7 +7,7 @@ use zeroize::Zeroizing;
 
 use crate::entropy::{Entropy, below};
 use crate::secret::Malformed;
-use crate::typed::code_symbols;
+use typed_text::code_symbols;
 
 /// The number of digits in an e-mailed code.
 pub const CODE_DIGITS: usize = 8;

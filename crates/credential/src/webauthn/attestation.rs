@@ -153,7 +153,7 @@ fn read_anchor(pem: &str) -> Result<Vec<ParsedCertificate>, &'static str> {
         return Err("contains a private key; paste only the certificate");
     }
     // Text that is pasted into TOML is often indented.
-    let lines: Vec<&str> = pem.lines().map(crate::typed::trim).collect();
+    let lines: Vec<&str> = pem.lines().map(typed_text::trim).collect();
     let all = certificate::from_pem(&lines.join("\n"))
         .map_err(|_| "is not a PEM certificate; paste its text, from the BEGIN to the END line")?;
     let mut anchors = Vec::new();

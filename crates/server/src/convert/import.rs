@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use credential::otp::app::App;
 use credential::password::Verifier;
-use credential::{typed, webauthn};
+use credential::webauthn;
 use domain::auth::authenticator::passkey::Passkey;
 use domain::directory::account::Class;
 use domain::directory::account::import::{Row, Terms, part_digest, verifiers_digest};
@@ -143,7 +143,7 @@ impl ParsedTransfer {
             (!text.is_empty()).then_some(text)
         }
         let name = |column, text| {
-            let name = given(text).map(|text| LoginName::parse(&typed::identifier(text)));
+            let name = given(text).map(|text| LoginName::parse(&typed_text::identifier(text)));
             name.transpose()
                 .map_err(|error| (column, error.to_string()))
         };

@@ -12,7 +12,6 @@ pub(crate) mod suspension;
 pub(crate) mod text;
 pub mod witness;
 
-use credential::typed::identifier;
 use domain::apply::outcome::BusinessFunctions;
 use domain::auth::change::Reason;
 use domain::auth::factor::{ChannelKind, Method, Otp, Reset};
@@ -28,6 +27,7 @@ use prost_types::{Duration, Timestamp};
 use proto::account::v1 as account;
 use proto::auth::v1 as auth;
 use proto::line::v1 as line;
+use typed_text::identifier;
 
 use crate::convert::status::{Field, Refusal};
 

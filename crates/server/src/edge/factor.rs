@@ -58,7 +58,7 @@ impl ClaimedUser {
     pub fn look_up(edge: &Edge, state: &State, typed: &str) -> Result<Self, Refusal> {
         let typed = typed.trim();
         let fits = |text: &str| (1..=USER_ID_BYTES_MAX).contains(&text.len());
-        let normalised = fits(typed).then(|| credential::typed::identifier(typed));
+        let normalised = fits(typed).then(|| typed_text::identifier(typed));
         let Some(typed) = normalised.as_deref().filter(|text| fits(text)) else {
             let should_be = format!("1 to {USER_ID_BYTES_MAX} bytes");
             return Err(Refusal::malformed(Field::Other("user_id"), &should_be));

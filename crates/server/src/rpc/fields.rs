@@ -13,7 +13,7 @@ use crate::rpc::scope::AdminScope;
 /// Parses a field that names an existing account, by its user id or a login name. Returns `None` if
 /// the text can be neither.
 pub(crate) fn read_user(text: &str) -> Option<LoginName> {
-    LoginName::parse(&credential::typed::identifier(text)).ok()
+    LoginName::parse(&typed_text::identifier(text)).ok()
 }
 
 /// The resource name of an existing account, which may end in a login name in place of the user id.

@@ -253,8 +253,7 @@ fn formatted(digits: String, style: Option<&Style>) -> Result<String, &'static s
     if code.eq_ignore_ascii_case("general") || code == "@" {
         return Ok(digits);
     }
-    if code.len() <= domain::primitives::id::NAME_BYTES_MAX && code.bytes().all(|byte| byte == b'0')
-    {
+    if code.len() <= crate::PADDED_DIGITS_MAX && code.bytes().all(|byte| byte == b'0') {
         return Ok(format!("{digits:0>width$}", width = code.len()));
     }
     Err(

@@ -31,12 +31,14 @@ const HEAVY_DEPENDENCIES: [(&str, &[&str]); 13] = [
 /// The workspace crates on which each crate may depend.
 const LAYERS: &[(&str, &[&str])] = &[
     ("domain", &["witness-rules"]),
-    ("credential", &["domain"]),
+    ("credential", &["typed-text", "domain"]),
     ("custody", &["credential"]),
     ("boxed", &[]),
+    ("typed-text", &[]),
     (
         "import-files",
         &[
+            "typed-text",
             "credential",
             "domain",
             "input",
@@ -56,7 +58,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("outbound", &[]),
     ("input", &["holidays", "domain", "credential", "custody"]),
     ("client", &["proto"]),
-    ("spreadsheet", &["domain", "credential"]),
+    ("spreadsheet", &["typed-text"]),
     (
         "portal",
         &["client", "listen", "proto", "spreadsheet", "texts"],
@@ -69,6 +71,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "server",
         &[
+            "typed-text",
             "holidays",
             "domain",
             "credential",
@@ -115,6 +118,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "cli",
         &[
+            "typed-text",
             "import-files",
             "holidays",
             "domain",

@@ -4,7 +4,6 @@ use std::cmp::Ordering;
 use std::ops::Range;
 use std::sync::Arc;
 
-use credential::typed::search_key;
 use domain::auth::factor::Method;
 use domain::auth::migration::Switch;
 use domain::directory::account::{Account, Class};
@@ -13,6 +12,7 @@ use domain::sso::role::Role;
 use domain::{AccountId, ParticipantId, State, UnixMs};
 use proto::account::v1::{AccountStatus, Stage};
 use proto::admin::v1::AccountOrder;
+use typed_text::search_key;
 
 use crate::convert;
 

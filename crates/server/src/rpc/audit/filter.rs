@@ -4,12 +4,12 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use consensus::storage::audit::Selector;
-use credential::typed::identifier;
 use domain::audit::help_desk::firm_view;
 use domain::audit::{Kind, Row, Verdict};
 use domain::primitives::id::{AccountId, ParticipantId, SessionId};
 use domain::{State, UnixMs};
 use proto::audit::v1 as wire;
+use typed_text::identifier;
 
 use super::{Source, not_allowed};
 use crate::convert::status::{Field, Refusal};

@@ -3,7 +3,6 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use credential::typed::identifier;
 use domain::UnixMs;
 use domain::access::approval::Act;
 use domain::directory::account::login_name::LoginName;
@@ -14,6 +13,7 @@ use proto::operator::v1::{
     BackupSelection, DiffBackupRequest, LoadTrailRequest, RecoverBackupRequest,
     RecoverBackupResponse,
 };
+use typed_text::identifier;
 
 use super::args::{Diff, Recover};
 use super::upload::{self, Purpose, WORK_TIME};

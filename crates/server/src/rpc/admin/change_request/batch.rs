@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use consensus::Line;
-use credential::typed;
 use domain::apply::request::Key;
 use domain::apply::rules::Rules;
 use domain::auth::token::Token;
@@ -256,7 +255,7 @@ fn read_staff_change(
 ) -> Result<StaffChange, Refusal> {
     let request = request_id(edge, key, index);
     let id = if matches!(row.change, Some(Change::Joiner(_))) {
-        AccountId::parse(&typed::identifier(&row.user_id)).map_err(|_| malformed_user())?
+        AccountId::parse(&typed_text::identifier(&row.user_id)).map_err(|_| malformed_user())?
     } else {
         read_user_id(state, maker, &row.user_id)?
     };

@@ -6,9 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use credential::typed::search_key;
 use domain::directory::change_request::{Act, ChangeRequest};
 use domain::{AccountId, ParticipantId, State, UnixMs};
+use typed_text::search_key;
 
 use crate::convert::status::Refusal;
 use crate::edge::Edge;

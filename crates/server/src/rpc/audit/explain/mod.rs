@@ -6,7 +6,6 @@ mod response;
 
 use std::collections::BTreeMap;
 
-use credential::typed::identifier;
 use domain::apply::rules::Rules;
 use domain::audit::help_desk::discards::{self, MissingChange};
 use domain::audit::help_desk::history::{self, AttemptSummary};
@@ -17,6 +16,7 @@ use domain::directory::account::Account;
 use domain::directory::account::login_name::LoginName;
 use domain::{AccountId, Command, UnixMs};
 use proto::audit::v1 as wire;
+use typed_text::identifier;
 
 use self::changes::{AGE_MS_MAX, AccountChanges, DroppedTrails};
 use self::records::AttemptSearch;

@@ -2,13 +2,13 @@
 
 use std::ops::Range;
 
-use credential::typed::identifier;
 use domain::audit::{Kind, Row, Verdict};
 use domain::{AccountId, ParticipantId, SessionId, UnixMs};
 use evidence::export::joined::{LinearTrail, MAIN, PartReader as _, RowSink, TrailJoiner};
 use proto::account::v1::AccountStatus;
 use proto::admin::v1::{AccountFilter, ListAccountsRequest};
 use proto::audit::v1::AuditEvent;
+use typed_text::identifier;
 
 use super::{UNSIGNED, live_start, print_warnings};
 use crate::commands::access::audit::args::List;

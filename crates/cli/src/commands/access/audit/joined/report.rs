@@ -5,7 +5,6 @@ use std::io::{BufWriter, Write as _};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use credential::typed::identifier;
 use domain::audit::Row;
 use domain::audit::access::{AccessReport, TrailAccess};
 use domain::schedule::calendar::Zone;
@@ -14,6 +13,7 @@ use evidence::counted;
 use evidence::export::joined::{LinearTrail, MAIN, RowSink, RowSpool, TrailJoiner};
 use proto::audit::v1::LoadArchivesRequest;
 use server::convert::access_report;
+use typed_text::identifier;
 
 use super::{UNSIGNED, print_warnings};
 use crate::commands::access::audit::args::Access;

@@ -1,7 +1,7 @@
 //! Normalises ids, codes and names that were typed or pasted.
 //!
 //! Passwords are not trimmed or cleaned here, because all their characters are significant. See
-//! `secret::Password`.
+//! `credential::secret::Password`.
 
 use unicode_normalization::UnicodeNormalization;
 use unicode_normalization::char::is_combining_mark;
@@ -77,7 +77,7 @@ pub fn trim(text: &str) -> &str {
 }
 
 /// Returns the characters of a typed code, without white space and hyphens.
-pub(crate) fn code_symbols(text: &str) -> impl Iterator<Item = char> {
+pub fn code_symbols(text: &str) -> impl Iterator<Item = char> {
     plain_characters(text).filter(|c| !c.is_whitespace() && *c != '-')
 }
 
