@@ -100,7 +100,7 @@ fn check(mut files: ImportFiles, path: &Path) -> bool {
         assert!(!line.contains(char::is_control));
     }
     // A node parses the rows again to hash them.
-    std::hint::black_box(server::convert::import::part(&[], &files.rows.accounts));
+    std::hint::black_box(import_terms::part(&[], &files.rows.accounts));
     files.problems.is_empty()
 }
 

@@ -30,7 +30,7 @@ pub fn verifier(password: &str, params: Params) -> String {
 /// The terms that operators approve for a single-part import.
 #[must_use]
 pub fn terms(participants: &[ParticipantRow], accounts: &[AccountRow]) -> Terms {
-    server::convert::import::terms(participants.len(), [(participants, accounts)])
+    import_terms::terms(participants.len(), [(participants, accounts)])
 }
 
 impl Cluster {

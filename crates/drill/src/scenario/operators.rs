@@ -380,7 +380,7 @@ pub async fn import_rows(
     rows: Rows,
 ) -> Result<ImportAccountsResponse, StepError> {
     let parts = [(rows.participants.as_slice(), rows.accounts.as_slice())];
-    let terms = server::convert::import::terms(rows.participants.len(), parts);
+    let terms = import_terms::terms(rows.participants.len(), parts);
     // Ends with an error when the profile runs out of operators.
     for number in 1.. {
         let message = ApproveImportRequest {

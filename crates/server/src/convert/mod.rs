@@ -5,7 +5,6 @@ pub(crate) mod account_hold;
 pub mod application;
 pub mod approval;
 pub mod authenticator;
-pub mod import;
 pub(crate) mod plan;
 pub mod status;
 pub(crate) mod suspension;

@@ -34,6 +34,10 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("credential", &["typed-text", "domain"]),
     ("custody", &["credential"]),
     ("boxed", &[]),
+    (
+        "import-terms",
+        &["credential", "domain", "proto", "typed-text"],
+    ),
     ("typed-text", &[]),
     (
         "import-files",
@@ -71,6 +75,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "server",
         &[
+            "import-terms",
             "typed-text",
             "holidays",
             "domain",
@@ -103,13 +108,13 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "drill",
         &[
+            "import-terms",
             "import-files",
             "domain",
             "credential",
             "evidence",
             "proto",
             "client",
-            "server",
             "toolkit",
             "input",
             "outbound",
@@ -118,6 +123,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "cli",
         &[
+            "import-terms",
             "typed-text",
             "import-files",
             "holidays",

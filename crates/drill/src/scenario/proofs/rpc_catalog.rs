@@ -152,7 +152,7 @@ mod tests {
     #[test]
     fn the_catalog_has_every_rpc_that_the_server_routes() {
         let rpcs = all_rpcs().unwrap();
-        for routed in server::transport::method_table::MethodTable::default().rpcs() {
+        for routed in proto::METHODS {
             let name = routed.path.trim_start_matches('/').replace('/', ".");
             assert!(rpcs.iter().any(|rpc| rpc.full_name() == name), "{name}");
         }

@@ -19,13 +19,13 @@ use proto::account::v1::AccountClass;
 use proto::admin::v1 as admin;
 
 use crate::convert;
-use crate::convert::import::{IN_ANOTHER_FIRM, ParsedTransfer, verifiers};
 use crate::convert::status::{Field, Refusal};
 use crate::edge::approvals::{self, approval_request};
 use crate::edge::factor;
 use crate::edge::request::RpcCall;
 use crate::edge::{self, Edge};
 use crate::rpc::service;
+use import_terms::{IN_ANOTHER_FIRM, ParsedTransfer, verifiers};
 
 mod roles;
 

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use import_terms::IN_ANOTHER_FIRM;
 use proto::operator::v1::{ApplicationSettings, ListApplicationsRequest};
-use server::convert::import::IN_ANOTHER_FIRM;
 
 use super::administrators::HELP_DESK_ROLE;
 use crate::exit::Failure;

@@ -6,8 +6,8 @@ use std::path::Path;
 use domain::apply::rules;
 use domain::schedule::calendar::Zone;
 use futures::{StreamExt as _, stream};
+use import_terms::{has_transfer, needs_rules_v7};
 use proto::admin::v1::{AccountRow, RowProblem};
-use server::convert::import::{has_transfer, needs_rules_v7};
 
 use super::{IN_FLIGHT, Importer, Part, parts};
 use crate::exit::Failure;

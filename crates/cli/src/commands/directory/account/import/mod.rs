@@ -152,7 +152,7 @@ pub(super) async fn run(flags: &Import, output: Output) -> Result<(), Failure> {
     }
     let rows = files.rows;
     let parts = parts(&rows);
-    let terms = server::convert::import::terms(
+    let terms = import_terms::terms(
         rows.participants.len(),
         parts
             .iter()

@@ -130,15 +130,18 @@ pub fn needs_rules_v7(row: &AccountRow) -> bool {
 }
 
 /// The data that a row brings from another system, before its secrets are encrypted.
-pub(crate) struct ParsedTransfer {
-    pub(crate) details: TransferDetails,
-    pub(crate) verifier: Option<Verifier>,
-    pub(crate) apps: Vec<App>,
+pub struct ParsedTransfer {
+    /// The values that are not secret.
+    pub details: TransferDetails,
+    /// The password's hash.
+    pub verifier: Option<Verifier>,
+    /// The authenticator apps, with their secrets.
+    pub apps: Vec<App>,
 }
 
 impl ParsedTransfer {
     /// Returns `None` if the row has no such data. An error has its column, and quotes no value.
-    pub(crate) fn read(row: &AccountRow) -> Result<Option<Self>, (&'static str, String)> {
+    pub fn read(row: &AccountRow) -> Result<Option<Self>, (&'static str, String)> {
         fn given(text: &str) -> Option<&str> {
             (!text.is_empty()).then_some(text)
         }
