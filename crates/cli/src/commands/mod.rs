@@ -8,9 +8,10 @@ pub mod directory;
 pub(crate) mod interrupt;
 pub mod sessions;
 pub mod setup;
+pub mod signing;
 pub(crate) mod trail_files;
 
-use self::approval::approved;
+use self::signing::approved;
 use crate::args::{Change, Confirm, accept_if_done};
 use crate::exit::Failure;
 use crate::render::Output;

@@ -140,6 +140,19 @@ fn only_the_node_and_simulation_modules_import_the_rpc_handlers() {
     assert_eq!(importers, ["node", "simulated"]);
 }
 
+/// `approval sign` runs the other commands, so any of them that imported it would close a cycle.
+#[test]
+fn only_the_parser_imports_the_approval_command() {
+    let imports_it = |code: &str| {
+        let paths = code.split("commands::").skip(1);
+        paths.flat_map(heads).any(|name| name == "approval") || code.contains("self::approval")
+    };
+    let files = crate_code("cli");
+    let importers = files.iter().filter(|(_, code)| imports_it(code));
+    let importers: Vec<&Path> = importers.map(|(path, _)| path.as_path()).collect();
+    assert_eq!(importers, [Path::new("parser/mod.rs")]);
+}
+
 /// The type of an inherent `impl` block that starts at this line.
 fn implemented_type(line: &str) -> Option<&str> {
     let rest = line

@@ -12,8 +12,8 @@ use proto::operator::v1::{ListApprovalsRequest, ListApprovalsResponse, WaitingAp
 use server::convert::approval::describe;
 use tonic::{Code, Status};
 
-use super::flags::Requirements;
 use crate::args::Connection;
+use crate::commands::signing::flags::Requirements;
 use crate::exit::Failure;
 use crate::operator::Operator;
 use crate::profile::Profile;

@@ -7,9 +7,7 @@
 pub mod args;
 mod content;
 mod entry;
-mod flags;
 mod original;
-mod progress;
 
 use std::io::Write as _;
 use std::path::Path;
@@ -20,16 +18,15 @@ use domain::sso::exception::ClientException;
 use serde_json::{Value, json};
 use server::convert::approval::describe;
 
-use self::args::{Approval, Sign};
+use self::args::Approval;
 use self::entry::{Entry, Listing, row};
-use self::flags::Requirements;
-pub(crate) use self::flags::{file_flag, quoted};
 use self::original::Circumstances;
-pub(crate) use self::progress::{approved, approved_with, progress};
 use crate::args::Connection;
 use crate::commands::access::application;
 use crate::commands::cluster::format::listed;
 use crate::commands::directory::account;
+use crate::commands::signing::args::Sign;
+use crate::commands::signing::flags::Requirements;
 use crate::exit::{Exit, Failure};
 use crate::operator::{Operator, UNCONFIRMED_WARNING, approval};
 use crate::profile::Profile;

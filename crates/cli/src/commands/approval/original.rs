@@ -22,12 +22,12 @@ use domain::topology::centre::nodes;
 use domain::topology::promotion::Loss;
 use domain::topology::witness::Change as WitnessChange;
 
-use super::args::Sign;
-use super::flags::typed;
 use crate::commands::access::{application, audit, caller, canary, policy, script};
 use crate::commands::cluster::{backup, centre, node, witness};
 use crate::commands::directory::{account, method, participant, request};
 use crate::commands::sessions::session;
+use crate::commands::signing::args::Sign;
+use crate::commands::signing::flags::typed;
 use crate::exit::Failure;
 use crate::render::{Output, local_time};
 

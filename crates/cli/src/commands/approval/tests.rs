@@ -30,6 +30,7 @@ use domain::{CentreName, ChangeRequestId, Digest, LogId, NodeId, UnixMs};
 use proto::operator::v1::{ListApprovalsResponse, WaitingApproval};
 
 use super::*;
+use crate::commands::signing::quoted;
 
 #[derive(Parser)]
 struct CommandLine {

@@ -6,7 +6,7 @@ use proto::operator::v1::{AdmitClientRequest, EndSecretOverlapRequest};
 use serde_json::json;
 
 use super::args::{Admit, Retire};
-use crate::commands::approval::progress;
+use crate::commands::signing::progress;
 use crate::commands::{both_lines, would};
 use crate::exit::Failure;
 use crate::operator::Operator;

@@ -14,7 +14,7 @@ use super::paste::ClientConfig;
 use super::registry::{Entry, Registry};
 use super::{edit, not_registered};
 use crate::args::{Change, Connection};
-use crate::commands::approval::progress;
+use crate::commands::signing::progress;
 use crate::commands::would;
 use crate::exit::{Exit, Failure};
 use crate::operator::Operator;

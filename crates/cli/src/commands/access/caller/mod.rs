@@ -21,7 +21,7 @@ use crate::args::read_input;
 use crate::commands::access::caller::args::{
     Caller, Delete, List, Portal as Named, Register, Retire, Role, Show,
 };
-use crate::commands::approval::{approved_with, file_flag};
+use crate::commands::signing::{approved_with, file_flag};
 use crate::commands::{already, approved, both_lines, confirmed, would};
 use crate::exit::Failure;
 use crate::operator::{Operator, read_response};

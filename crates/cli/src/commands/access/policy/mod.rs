@@ -14,7 +14,7 @@ use proto::operator::v1::{GetPolicyRequest, SetPolicyRequest};
 use crate::args::{Change, Connection, read_input};
 use crate::commands::access::policy::args::{Policy, Set};
 use crate::commands::already;
-use crate::commands::approval::progress;
+use crate::commands::signing::progress;
 use crate::exit::Failure;
 use crate::operator::{Operator, read_response};
 use crate::render::Output;

@@ -17,7 +17,7 @@ use typed_text::identifier;
 
 use super::args::{Diff, Recover};
 use super::upload::{self, Purpose, WORK_TIME};
-use crate::commands::approval::{file_flag, progress};
+use crate::commands::signing::{file_flag, progress};
 use crate::commands::trail_files::{FileKinds, TrailFiles};
 use crate::exit::{Exit, Failure};
 use crate::operator::{Operator, read_response};

@@ -19,12 +19,12 @@ use proto::operator::v1::{
 use super::args::Promote;
 use super::former_primary;
 use super::release::{release_command, unfreeze};
-use crate::commands::approval::progress;
 use crate::commands::cluster::centre::terms;
 use crate::commands::cluster::format::{duration, listed, millis};
 use crate::commands::confirmed;
 use crate::commands::interrupt::Interrupts;
 use crate::commands::sessions::{calendar, session::held};
+use crate::commands::signing::progress;
 use crate::exit::{Exit, Failure};
 use crate::operator::approval::LinePosition;
 use crate::operator::{Operator, read_response, write_response};

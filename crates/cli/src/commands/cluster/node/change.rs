@@ -9,7 +9,7 @@ use proto::line::v1 as line;
 use proto::operator::v1::{ChangeNodesRequest, DroppedTail, NodePlace, NodesChange};
 
 use crate::args;
-use crate::commands::approval::progress;
+use crate::commands::signing::progress;
 use crate::exit::Failure;
 use crate::operator::Operator;
 use crate::render::Output;

@@ -16,12 +16,12 @@ use proto::admin::v1::{
 use super::account::person::allow_method;
 use super::account::shown::find;
 use crate::args::{Change, Connection};
-use crate::commands::approval::progress;
 use crate::commands::both_lines;
 use crate::commands::directory::method::args::{
     Approve, GoLive, Method, OnDay, Set, State, Which, Withdraw,
 };
 use crate::commands::directory::warning;
+use crate::commands::signing::progress;
 use crate::exit::Failure;
 use crate::operator::{Operator, read_response};
 use crate::render::local_time::LocalTime;

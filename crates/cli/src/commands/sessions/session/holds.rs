@@ -13,7 +13,7 @@ use serde_json::json;
 use super::answers::{DecisionFlags, answers};
 use super::args::AnswerHolds;
 use super::held::{self, HeldItems};
-use crate::commands::approval::progress;
+use crate::commands::signing::progress;
 use crate::exit::{Exit, Failure};
 use crate::operator::{Operator, approval};
 use crate::render::refusal::{DECIDE_ITEMS, malformed};

@@ -11,8 +11,8 @@ use server::convert::approval::abandon_step;
 
 use self::args::{Approve, ApprovedOperation, Close, List, Open, Session};
 use crate::args::Connection;
-use crate::commands::approval::progress;
 use crate::commands::cluster::format::log_position;
+use crate::commands::signing::progress;
 use crate::commands::{already, confirmed, would};
 use crate::exit::{Exit, Failure};
 use crate::operator::Operator;

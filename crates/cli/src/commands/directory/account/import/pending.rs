@@ -2,8 +2,8 @@
 
 use domain::access::approval::{Act, tally};
 
-use crate::commands::approval::{file_flag, progress};
 use crate::commands::directory::account::args::{Import, ImportRoles};
+use crate::commands::signing::{file_flag, progress};
 
 pub(super) fn for_accounts(flags: &Import, act: &Act, count: (u32, u32)) -> String {
     let has_options = flags.participant.is_some()

@@ -18,7 +18,7 @@ const GAP: &str = "--accept-gap";
 
 /// The parts of `approval sign` that depend on the operation.
 #[derive(Debug, Default)]
-pub(super) struct Requirements {
+pub(crate) struct Requirements {
     /// The flags that accept a risk, in the form that `typed` returns.
     flags: Vec<String>,
     /// The starts of further flags that it takes.
@@ -30,13 +30,13 @@ pub(super) struct Requirements {
     /// The most files that may be given.
     files_max: usize,
     /// The value of `--confirm`.
-    pub(super) confirmation: Option<String>,
+    pub(crate) confirmation: Option<String>,
     /// The fact that makes the flags safe.
-    pub(super) check_first: Option<String>,
+    pub(crate) check_first: Option<String>,
 }
 
 impl Requirements {
-    pub(super) fn for_act(act: &Act) -> Self {
+    pub(crate) fn for_act(act: &Act) -> Self {
         let mut needs = Self::default();
         match act {
             Act::Session(session::Act::Abandon(id), _) => {
@@ -132,7 +132,7 @@ impl Requirements {
 
     /// Returns the command that signs the operation. `known` has the further flags that the caller
     /// knows, such as a file's path; placeholders stand for the rest.
-    pub(super) fn command(&self, id: &str, known: &[String]) -> String {
+    pub(crate) fn command(&self, id: &str, known: &[String]) -> String {
         let has = |start: &str| known.iter().any(|flag| flag.starts_with(start));
         let mut words = self.flags.clone();
         words.extend(known.iter().map(|flag| quoted(flag)));
@@ -149,7 +149,7 @@ impl Requirements {
     }
 
     /// Refuses the command unless it has exactly the operation's flags. Names every fault at once.
-    pub(super) fn check_flags(
+    pub(crate) fn check_flags(
         &self,
         flags: &Sign,
         known: &[String],
@@ -199,7 +199,7 @@ impl Requirements {
 }
 
 /// Returns the typed flags that the operation's own command takes too, each as one word.
-pub(super) fn typed(flags: &Sign) -> Vec<String> {
+pub(crate) fn typed(flags: &Sign) -> Vec<String> {
     let switches = [
         (flags.fence, FENCE),
         (flags.accept_split_brain, SPLIT_BRAIN),

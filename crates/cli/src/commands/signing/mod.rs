@@ -1,8 +1,15 @@
 //! Reports a count of approvals, and the command with which the next operator signs.
+//!
+//! Every command that takes two operators uses this module, and `approval` runs those commands. So
+//! this module must not import `approval`.
+
+pub mod args;
+pub(crate) mod flags;
 
 use domain::access::approval::{Act, tally};
 
-use super::flags::Requirements;
+use self::flags::Requirements;
+pub(crate) use self::flags::{file_flag, quoted};
 use crate::exit::Failure;
 use crate::render::Output;
 
