@@ -1,26 +1,15 @@
-//! Returns the typed facts of an audit record.
-//!
-//! Records from before rules version 5 have only English `detail` text. That text is part of the
-//! record's hash and so never changes. No other module parses it.
+//! Answers the verifier's questions about one audit record, from its typed facts.
 
 use domain::access::approval::is_executed_as;
 use domain::audit::{Facts, Kind, Row, Verdict};
 use domain::schedule::session::shadow;
-use domain::topology::cluster::KeyPin;
 use domain::topology::promotion::Loss;
 use domain::topology::witness::{Claim, Settings};
-use domain::{CentreName, Digest, SessionId};
-
-pub(crate) fn facts(row: &Row) -> Option<Facts> {
-    match &row.facts {
-        Some(facts) => Some(Facts::clone(facts)),
-        None => parse_released(row.kind, row.detail.as_deref()?),
-    }
-}
+use domain::{CentreName, SessionId};
 
 /// The centre that a promotion or a completed switchover made the primary.
 pub(crate) fn new_primary(row: &Row) -> String {
-    match facts(row) {
+    match row.read_facts() {
         Some(Facts::Switchover { primary } | Facts::Promotion { primary, .. }) => primary,
         Some(_) | None => String::new(),
     }
@@ -85,189 +74,57 @@ pub fn ended_epoch(change: &Row) -> Option<u64> {
     }
 }
 
-/// The caller that the record retires, such as `operator/alice`. Its detail starts with that name.
-pub(crate) fn retired_caller(row: &Row) -> Option<&str> {
-    let is_retirement = row.kind == Kind::CallerRetired && row.verdict == Verdict::Done;
-    let detail = row.detail.as_deref().filter(|_| is_retirement)?;
-    Some(detail.split_once(": ")?.0)
-}
-
-/// The session that a session command's record is about. Its detail starts with the id.
-fn session_named(row: &Row) -> &str {
-    let detail = row.detail.as_deref().unwrap_or_default();
-    detail.split(':').next().unwrap_or_default()
+/// The caller that the record retires, such as `operator/alice`.
+pub(crate) fn retired_caller(row: &Row) -> Option<String> {
+    let Facts::CallerRetirement { holder } = row.read_facts()? else {
+        return None;
+    };
+    (row.verdict == Verdict::Done).then_some(holder)
 }
 
 /// Whether the record is a step of this session.
 pub(crate) fn is_step_of(row: &Row, session: &SessionId) -> bool {
-    session_named(row) == session.as_str()
+    row.subject_session().as_ref() == Some(session)
 }
 
 /// Whether the record is a step of a shadow drill.
 pub(crate) fn is_shadow_step(row: &Row) -> bool {
-    session_named(row).starts_with(shadow::ID_PREFIX)
-}
-
-/// The session that the record approves, opens, ends or reports on. The main line writes most such
-/// records while no session is open, so their `session` field is empty.
-#[allow(
-    clippy::wildcard_enum_match_arm,
-    reason = "no other kind's detail names a session"
-)]
-pub(crate) fn subject_session(row: &Row) -> Option<&str> {
-    let detail = row.detail.as_deref()?;
-    let mut words = detail.split([':', ' ']);
-    match row.kind {
-        Kind::SessionOpened
-        | Kind::SessionConfirmed
-        | Kind::SessionAdopted
-        | Kind::BranchStarted
-        | Kind::SessionStarted
-        | Kind::SessionClosed
-        | Kind::RolledOver
-        | Kind::SessionAbandoned
-        | Kind::SessionMissed
-        | Kind::ShadowCancelled
-        | Kind::ResumeDeferred
-        | Kind::LeaseEnded
-        | Kind::PrimaryOffAnnounced
-        | Kind::HoldsAnswered => words.next(),
-        // The detail of a session's approval is its id alone.
-        Kind::ActApproved => words.next().filter(|id| *id == detail),
-        Kind::DrillRecorded => words.nth(1).filter(|id| *id != "-"),
-        _ => None,
-    }
+    row.subject_session()
+        .is_some_and(|id| id.as_str().starts_with(shadow::ID_PREFIX))
 }
 
 /// Whether the record was written during the session, or is about it.
 #[must_use]
 pub fn concerns_session(row: &Row, session: &SessionId) -> bool {
-    row.session.as_ref() == Some(session) || subject_session(row) == Some(session.as_str())
+    row.session.as_ref() == Some(session) || is_step_of(row, session)
 }
 
 /// Whether a `DrillRecorded` record reports a pass.
 pub(crate) fn is_drill_passed(row: &Row) -> bool {
-    let detail = row.detail.as_deref().unwrap_or_default();
-    between(detail, ": ", ",") == Some("PASS")
+    matches!(row.read_facts(), Some(Facts::Drill { passed: true, .. }))
 }
 
 /// Whether a `ProtectionDegraded` record is the result of an override of the witness.
 pub(crate) fn is_override(row: &Row) -> bool {
-    row.detail.as_deref() == Some("operators overrode the witness")
+    row.read_facts() == Some(Facts::WitnessOverride {})
 }
 
 /// Whether a `SessionAbandoned` record resumed the primary without a fence.
 pub(crate) fn accepts_split_brain(row: &Row) -> bool {
-    let detail = row.detail.as_deref().unwrap_or_default();
-    detail.split(": ").nth(1) == Some("split brain accepted")
+    row.read_facts()
+        .and_then(Facts::into_session_step)
+        .is_some_and(|step| step.accepts_split_brain)
 }
 
 /// The centre that a `SwitchStarted` record moves the primary role to.
-pub(crate) fn switchover_target(row: &Row) -> Option<&str> {
-    between(row.detail.as_deref()?, "to ", ":")
-}
-
-/// The centre and the change of a `NodesChanged` record, without the operators' reason.
-pub(crate) fn node_change(row: &Row) -> Option<(&str, &str)> {
-    let mut parts = row.detail.as_deref()?.split(": ");
-    parts.next().zip(parts.next())
+pub(crate) fn switchover_target(row: &Row) -> Option<CentreName> {
+    let Facts::SwitchoverStart { to } = row.read_facts()? else {
+        return None;
+    };
+    Some(to)
 }
 
 /// The length of the degraded period that a `ProtectionRecovered` record ends, in whole seconds.
 pub(crate) fn degraded_seconds(row: &Row) -> Option<u64> {
-    between(row.detail.as_deref()?, "after ", " s")?
-        .parse()
-        .ok()
-}
-
-#[allow(
-    clippy::wildcard_enum_match_arm,
-    reason = "the released kinds are fixed"
-)]
-fn parse_released(kind: Kind, text: &str) -> Option<Facts> {
-    let primary = || text.split(' ').next().map(str::to_owned);
-    Some(match kind {
-        Kind::SwitchDone => Facts::Switchover {
-            primary: primary()?,
-        },
-        Kind::Promoted => {
-            let loss = text.split("; ").nth(1).unwrap_or_default();
-            let at_most = || between(loss, "at most ", " ")?.parse().ok();
-            Facts::Promotion {
-                primary: primary()?,
-                loss: match loss {
-                    "loss accepted: 0" => Loss::None,
-                    _ => at_most().map_or(Loss::Unknown, Loss::AtMost),
-                },
-                disruption: None,
-                claim: None,
-            }
-        }
-        Kind::NodesChanged => {
-            let (_, tail) = text.rsplit_once("; dropped, and kept apart: ")?;
-            let (before_count, _) = tail.split_once(" audit records ")?;
-            Facts::Reinstatement {
-                standing_order: None,
-                epoch: between(tail, "epoch ", ",")?.parse().ok()?,
-                records: before_count.rsplit(' ').next()?.parse().ok()?,
-                head: between(tail, " head ", ",")?.parse().ok()?,
-                complete: !tail.contains("and not what"),
-            }
-        }
-        Kind::ChangeRequested | Kind::ChangeApproved => Facts::ChangeRequest {
-            id: between(text, " (", "): ")?.to_owned(),
-        },
-        Kind::CallerRegistered => {
-            let (holder, rest) = text.split_once(", key ")?;
-            let key = rest.split(':').next()?.parse().ok();
-            Facts::Registration {
-                holder: holder.to_owned(),
-                key: key.map(|Digest(key)| KeyPin(key)),
-            }
-        }
-        _ => return None,
-    })
-}
-
-fn between<'t>(text: &'t str, start: &str, end: &str) -> Option<&'t str> {
-    Some(text.split_once(start)?.1.split_once(end)?.0)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn released_texts_give_the_same_facts_as_typed_records() {
-        let head = Digest([7; 32]);
-        let tail = format!(
-            "east: add 1001 at a:1: back; dropped, and kept apart: epoch 1, entries to 2-1-9, 3 \
-             audit records from 40 on, head {head}, of node 1"
-        );
-        let reinstatement = |complete| Facts::Reinstatement {
-            standing_order: None,
-            epoch: 1,
-            records: 3,
-            head,
-            complete,
-        };
-        let partial = format!("{tail}, and not what node 2, 3 had");
-        for (text, complete) in [(&tail, true), (&partial, false)] {
-            let found = parse_released(Kind::NodesChanged, text);
-            assert_eq!(found, Some(reinstatement(complete)));
-        }
-        for loss in [Loss::None, Loss::AtMost(12), Loss::Unknown] {
-            let text =
-                format!("west in epoch 2; loss accepted: {loss}; signed by a, b: at most 1 ");
-            let primary = "west".to_owned();
-            let found = parse_released(Kind::Promoted, &text);
-            let expected = Facts::Promotion {
-                primary,
-                loss,
-                disruption: None,
-                claim: None,
-            };
-            assert_eq!(found, Some(expected));
-        }
-    }
+    row.read_facts()?.degraded_seconds()
 }

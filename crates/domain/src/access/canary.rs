@@ -13,7 +13,7 @@ use crate::access::script::{self, Grant, ScriptOperation};
 use crate::apply::envelope::{Actor, Command};
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
-use crate::audit::{Event, Kind};
+use crate::audit::{Event, Facts, Kind};
 use crate::auth::factor::{Ciphertext, Method};
 use crate::auth::initiation::Activation;
 use crate::auth::token::{Token, TokenId};
@@ -200,7 +200,8 @@ pub(crate) fn reset(
         }
     };
     account.revoke_otp();
-    let event = Event::for_account(kind, &account).detail("canary reset");
+    let mut event = Event::for_account(kind, &account).detail("canary reset");
+    event.facts = (kind == Kind::OtpRevoked).then_some(Facts::Revocation { is_repeat: false });
     state.short_lived.tokens.end_for_account(id);
     state.put_account(account);
     let ends_at = context.now.plus(state.policy.activation_life_ms);

@@ -20,7 +20,7 @@ use crate::apply::descriptor::{
 };
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
-use crate::apply::rules::{V1, V3, V5, V6, needed_if};
+use crate::apply::rules::{V1, V3, V5, V6, V8, needed_if};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Kind};
 use crate::auth::factor::Ciphertext;
@@ -281,10 +281,10 @@ impl Command {
                 declare("ResetCanary", Kind::OtpRevoked, V3, Nothing).encrypted([mailed, issued])
             }
             Self::RecordDrill(result) => {
-                let rules = V3.max(needed_if(
-                    result.kind == crate::drill::DrillKind::Shadow,
-                    V5,
-                ));
+                let is_shadow = result.kind == drill::DrillKind::Shadow;
+                let rules = V3
+                    .max(needed_if(is_shadow, V5))
+                    .max(needed_if(result.not_tested.is_some(), V8));
                 declare("RecordDrill", Kind::DrillRecorded, rules, Nothing).plain()
             }
         }

@@ -164,7 +164,7 @@ impl CompletedUpdate {
         }))
     }
 
-    /// Names the kept fields in the audit records. A typed fact would stop earlier verifiers.
+    /// Names the kept fields in the audit records. The note is for auditors; no program reads it.
     pub(crate) fn annotate(&self, effect: &mut Effect) {
         if self.kept.is_empty() || !matches!(effect.result, outcome::Result::Done(_)) {
             return;

@@ -410,6 +410,7 @@ fn record(
     let mut approval = context.approval.filter(|_| verdict == Verdict::Done);
     let done = verdict == Verdict::Done;
     let has_facts = state.rules().records_facts();
+    let has_all_facts = state.rules().records_all_facts();
     // Only a front end sees the person. Any other caller could name an address of its choice.
     let address = envelope
         .address
@@ -438,8 +439,12 @@ fn record(
             false => (&verdict, address),
         };
         let mut detail = event.detail;
-        if has_attempt {
-            later_causes::store(&mut attempt, verdict, &mut detail);
+        let mut facts = event.facts.filter(|_| has_facts);
+        if !has_all_facts {
+            facts = facts.and_then(audit::Facts::before_v8);
+            if has_attempt {
+                later_causes::store(&mut attempt, verdict, &mut detail);
+            }
         }
         let row = audit::Row {
             sequence: state.header.audit.sequence,
@@ -461,7 +466,7 @@ fn record(
             access: event.access.map(Box::new),
             approval: approval.take().cloned().map(Box::new),
             approved: event.approved.filter(|_| done).map(Box::new),
-            facts: event.facts.filter(|_| has_facts).map(Box::new),
+            facts: facts.map(Box::new),
             address,
             attempt: has_attempt.then(|| Box::new(attempt)),
             removed: event.removed.map(Box::new),

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Event, Facts};
+use super::{DisruptionFacts, Event, Facts};
 use crate::apply::envelope::Command;
 use crate::auth::token::Tokens;
 use crate::auth::used_steps;
@@ -59,8 +59,12 @@ impl ServiceBefore {
             Some(
                 Facts::Promotion { disruption, .. } | Facts::RestoredWitness { disruption, .. },
             ) => *disruption = Some(found),
+            // The record's other released facts take precedence.
+            Some(own) if own.clone().before_v8().is_some() => {}
             facts => {
-                facts.get_or_insert(Facts::Disruption(found));
+                let mut entry = DisruptionFacts::from(found);
+                entry.session = facts.take().and_then(Facts::into_session_step);
+                *facts = Some(Facts::Disruption(entry));
             }
         }
     }

@@ -7,13 +7,14 @@ mod facts;
 pub mod help_desk;
 mod kind;
 pub mod retention;
+pub mod sentence;
 
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
 pub use disruption::Disruption;
-pub use facts::Facts;
+pub use facts::{DisruptionFacts, Facts, NodeChange, SessionStep, WitnessRecordFacts};
 pub use kind::Kind;
 
 use crate::access::approval::{self, Approval};
@@ -205,6 +206,18 @@ impl Event {
         self
     }
 
+    /// Marks a failed attempt that no wrong credential caused.
+    pub(crate) fn refused(mut self, code: impl Into<String>) -> Self {
+        let code = code.into();
+        self.detail = Some(format!("refused: {code}"));
+        if let Some(Facts::Authenticator { refusal, .. }) = &mut self.facts {
+            *refusal = Some(code);
+        } else {
+            self.facts = Some(Facts::Refusal { code });
+        }
+        self
+    }
+
     pub(crate) fn cause(mut self, cause: impl Into<Option<Cause>>) -> Self {
         self.attempt.cause = cause.into();
         self
@@ -265,7 +278,7 @@ pub struct Row {
     pub method: Option<Method>,
     /// Set if the change removed access. Before rules version 6, it is set only on a branch.
     pub repeat: Option<RepeatReason>,
-    /// Further details, as human-readable text.
+    /// Further details, for people. Only [`sentence`] may parse them.
     pub detail: Option<String>,
     /// The operator's signed approval, if the command had one and succeeded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -276,8 +289,8 @@ pub struct Row {
     /// The entry's effect on access. Written on the main line from rules version 6 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access: Option<Box<access::AccessRecord>>,
-    /// Structured data for verification tools. Written from rules version 5 on (see
-    /// `apply::rules`).
+    /// Structured data for programs, as stored. It is written from rules version 5 on, and in full
+    /// from version 8 on, so use [`Row::read_facts`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub facts: Option<Box<Facts>>,
     /// The person's IP address, as a front end reported it. Written from rules version 5 on.
@@ -363,6 +376,21 @@ impl Row {
         self.verdict == Verdict::Done && (self.kind.changes_account() || takes_away)
     }
 
+    /// Returns the record's facts. What its rules version did not store comes from its sentence.
+    #[must_use]
+    pub fn read_facts(&self) -> Option<Facts> {
+        match self.facts.as_deref() {
+            Some(stored) => Some(sentence::complete(stored.clone(), self)),
+            None => sentence::facts(self),
+        }
+    }
+
+    /// Returns the session that the record approves, opens, ends or reports on.
+    #[must_use]
+    pub fn subject_session(&self) -> Option<SessionId> {
+        self.read_facts()?.into_session()
+    }
+
     /// Returns how the record's log entry disrupted users, if it did.
     #[must_use]
     pub fn disruption(&self) -> Option<Disruption> {
@@ -382,7 +410,7 @@ impl Row {
     /// Returns the authenticator that the record is about, if any.
     #[must_use]
     pub fn authenticator(&self) -> Option<(AuthenticatorId, ChannelKind)> {
-        if let Facts::Authenticator { id, kind } = self.facts.as_deref()? {
+        if let Facts::Authenticator { id, kind, .. } = self.facts.as_deref()? {
             Some((*id, *kind))
         } else {
             None

@@ -13,7 +13,7 @@ use crate::access::script::{self, ScriptOperation};
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
-use crate::audit::{Event, Kind};
+use crate::audit::{Event, Facts, Kind, sentence};
 use crate::line::LineId;
 use crate::primitives::digest::Digest;
 use crate::primitives::id::SessionId;
@@ -85,9 +85,22 @@ pub struct DrillResult {
     pub bundle: Digest,
     /// Why the drill failed, or what a drill that passed did not test.
     pub detail: String,
+    /// Whether the drill did not pass only because it tested nothing, if the runner states that. It
+    /// needs rules version 8.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub not_tested: Option<bool>,
 }
 
 impl DrillResult {
+    /// Whether the drill neither passed nor failed, because it tested nothing.
+    #[must_use]
+    pub fn is_untested(&self) -> bool {
+        !self.passed
+            && self
+                .not_tested
+                .unwrap_or_else(|| sentence::says_not_tested(&self.detail))
+    }
+
     /// Whether the drill was refused before it began, and so has neither a plan nor a bundle. A
     /// scheduled drill counts as missed instead.
     #[must_use]
@@ -160,7 +173,11 @@ pub fn never_opened(state: &State, now: UnixMs) -> impl Iterator<Item = (&Sessio
 
 /// Applies [`script::Command::RecordDrill`].
 pub(crate) fn record(state: &mut State, context: &Context<'_>, result: &DrillResult) -> Effect {
-    let event = Event::new(Kind::DrillRecorded).detail(format!(
+    let facts = Facts::Drill {
+        session: result.session.clone(),
+        passed: result.passed,
+    };
+    let event = Event::new(Kind::DrillRecorded).facts(facts).detail(format!(
         "{} {}: {}, bundle {}",
         result.kind.name(),
         result.session.as_ref().map_or("-", SessionId::as_str),
@@ -188,6 +205,7 @@ pub(crate) fn record_missed(
         passed: false,
         bundle: Digest::ZERO,
         detail: why.to_owned(),
+        not_tested: None,
     };
     append(state, context, at, result, Some(session.opens));
 }

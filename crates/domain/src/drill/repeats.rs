@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::access::remains;
 use super::statement::LISTED_MAX;
-use crate::audit::{Kind, Row, Verdict};
+use crate::audit::{Facts, Kind, Row, Verdict};
 use crate::line::LogId;
 use crate::primitives::id::SessionId;
 use crate::removal::ledger::{self, Gap};
@@ -53,8 +53,7 @@ pub struct RepeatCheck {
     findings: RepeatFindings,
     suspects: BTreeMap<AccessTarget, Vec<SuspectRepeat>>,
     targets: BTreeMap<u64, AccessTarget>,
-    /// The start of the text of an audit record that lists repeats of this history.
-    repeat_prefix: String,
+    history: Option<SessionId>,
     repeat_entry: Option<LogId>,
 }
 
@@ -63,7 +62,7 @@ impl RepeatCheck {
     #[must_use]
     pub fn new(state: &State, id: &SessionId) -> Self {
         let mut check = Self {
-            repeat_prefix: format!("{id}: repeated "),
+            history: Some(id.clone()),
             ..Self::default()
         };
         if let Some(history) = ledger::history(state, id) {
@@ -136,14 +135,12 @@ impl RepeatCheck {
         if row.verdict != Verdict::Done || self.repeat_entry == Some(row.log) {
             return;
         }
-        let detail = row
-            .detail
-            .as_deref()
-            .filter(|_| row.kind == Kind::HoldsAnswered);
-        if let Some(numbers) = detail.and_then(|text| text.strip_prefix(&self.repeat_prefix)) {
+        if let Some(Facts::Repeats { history, items }) = row.read_facts()
+            && self.history == Some(history)
+        {
             self.repeat_entry = Some(row.log);
             // The repeat had to remove whatever was granted before it.
-            for number in numbers.split(' ').filter_map(|one| one.parse::<u64>().ok()) {
+            for number in items {
                 let suspects = self
                     .targets
                     .get(&number)

@@ -14,6 +14,10 @@ use crate::primitives::encoding::encode;
 use crate::primitives::table::Record;
 use crate::state::State;
 
+/// The entries of a recovery's `details` that a summary counts. Operators sign them, so they are fixed.
+const SUSPENDED: &str = "SUSPENDED";
+const WITHOUT: &str = "WITHOUT ";
+
 /// One object that differs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Difference {
@@ -35,6 +39,18 @@ impl Difference {
             change: change.to_owned(),
             details,
         }
+    }
+
+    /// Whether a recovery brings the object back suspended.
+    #[must_use]
+    pub fn returns_suspended(&self) -> bool {
+        self.details.iter().any(|one| one == SUSPENDED)
+    }
+
+    /// Whether a recovery brings the account back without something that the backup has.
+    #[must_use]
+    pub fn returns_with_less(&self) -> bool {
+        self.details.iter().any(|one| one.starts_with(WITHOUT))
     }
 }
 
@@ -227,7 +243,7 @@ pub(super) fn recovered(state: &State, saved: &Account, account: &Account) -> Ve
     details.extend(
         had.keys()
             .filter(|name| !has.contains_key(*name))
-            .map(|name| format!("WITHOUT {name}")),
+            .map(|name| format!("{WITHOUT}{name}")),
     );
     let mut kept = has.into_keys();
     details.extend(kept.next().map(|first| format!("with {first}")));
@@ -236,7 +252,7 @@ pub(super) fn recovered(state: &State, saved: &Account, account: &Account) -> Ve
 }
 
 pub(super) fn restrictions(state: &State, status: &Status, methods: &Methods) -> Vec<String> {
-    let mut details = Vec::from_iter((*status != Status::Active).then(|| "SUSPENDED".to_owned()));
+    let mut details = Vec::from_iter((*status != Status::Active).then(|| SUSPENDED.to_owned()));
     for (name, switch) in [("card", methods.smartcard), ("2FA", methods.otp)] {
         let when = match switch {
             Switch::On => continue,

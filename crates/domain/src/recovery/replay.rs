@@ -10,7 +10,7 @@ use super::{RecoveryPlan, Scope, batch, check_no_branch};
 use crate::apply::outcome::Rejection;
 use crate::apply::rules::Rules;
 use crate::audit::help_desk::{self, right};
-use crate::audit::{Facts, Head, Kind, Row, Verdict};
+use crate::audit::{Facts, Head, Kind, Row, Verdict, sentence};
 use crate::auth::factor::{Channel, ChannelKind, Method, Reset};
 use crate::auth::migration::ParticipantTerms;
 use crate::directory::account::suspension::{self, Suspension, SuspensionCause, author};
@@ -259,17 +259,21 @@ impl TrailReplay {
 
     fn change_firm(&mut self, row: &Row) {
         let (status, terms) = &mut self.firm;
-        match (
-            row.kind,
-            row.detail.as_deref().and_then(|text| text.split_once(": ")),
-        ) {
+        match (row.kind, row.read_facts()) {
             (Kind::ParticipantDeleted, _) => self.firm_deletions.push(row.at),
             (Kind::ParticipantResumed, _) => *status = Status::Active,
-            (Kind::EnrolmentSet, Some((session, "enrolled"))) => {
-                terms.enrolled.extend(session.parse().ok())
-            }
-            (Kind::EnrolmentSet, Some((session, _))) => {
-                terms.enrolled.retain(|id| id.as_str() != session)
+            (
+                _,
+                Some(Facts::Enrolment {
+                    session,
+                    is_enrolled,
+                }),
+            ) => {
+                if is_enrolled {
+                    terms.enrolled.extend([session]);
+                } else {
+                    terms.enrolled.retain(|id| *id != session);
+                }
             }
             _ => {}
         }
@@ -321,14 +325,14 @@ fn known_gap(backup: &State, live: &State) -> Option<String> {
 
 /// Returns the reason that a record gives for a suspension, if it is one.
 fn suspension_in(row: &Row, unnamed: &OperatorId) -> Option<Suspension> {
-    let detail = row.detail.as_deref().unwrap_or_default();
+    let given = sentence::reason(row).unwrap_or_default();
     let (cause, reason) = match (row.kind, row.facts.as_deref()) {
-        (Kind::AccountReportedStolen, _) => (SuspensionCause::Theft, detail),
+        (Kind::AccountReportedStolen, _) => (SuspensionCause::Theft, given),
         (Kind::AccountSuspended, Some(Facts::LeavingDate(Some(date)))) => {
             let cause = SuspensionCause::LeavingDate;
             return Some(Suspension::new(cause, row.at, &date.by, ""));
         }
-        (Kind::AccountSuspended, _) => (SuspensionCause::Decision, detail),
+        (Kind::AccountSuspended, _) => (SuspensionCause::Decision, given),
         _ => return None,
     };
     let by = author(&row.by).unwrap_or_else(|| By::Operator(unnamed.clone()));

@@ -13,7 +13,7 @@ use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::rules::V6;
 use crate::apply::{Context, Effect};
-use crate::audit::{Event, Kind, RepeatReason};
+use crate::audit::{Event, Facts, Kind, RepeatReason};
 use crate::line::LineId;
 use crate::primitives::digest::Digest;
 use crate::primitives::encoding;
@@ -238,11 +238,17 @@ fn record(
         coverage.into_iter().for_each(|read| history.cover(read));
         (count, gap) = (history.unanswered.saturating_sub(before), history.gap);
     });
+    let facts = Facts::DroppedRecords {
+        history: id.clone(),
+        has_gap: gap.is_some(),
+    };
     let gap = gap.map(|gap| format!("; gap {}", gap.describe(&state.calendar.zone)));
     let detail = format!("{id}: {count} new items{}", gap.unwrap_or_default());
     let mut effect = Effect::done(
         Answer::Nothing,
-        Event::new(Kind::DroppedRecordsRead).detail(detail),
+        Event::new(Kind::DroppedRecordsRead)
+            .facts(facts)
+            .detail(detail),
     );
     effect.events.extend(events);
     Ok(effect)
@@ -360,9 +366,13 @@ fn repeat_all(
         return Err(rejection);
     }
     let detail = format!("{id}: repeated {}", numbers(&items));
+    let facts = Facts::Repeats {
+        history: id.clone(),
+        items: items.iter().map(|item| item.change.sequence).collect(),
+    };
     let mut effect = Effect::done(
         Answer::Nothing,
-        Event::new(Kind::HoldsAnswered).detail(detail),
+        Event::new(Kind::HoldsAnswered).facts(facts).detail(detail),
     );
     let mut release = HoldRelease::default();
     for item in items {
@@ -425,9 +435,8 @@ fn waive(
     let items: Vec<Item> = items.cloned().collect();
     for batch in items.chunks(BATCH_MAX) {
         let detail = format!("{id}: waived {}", numbers(batch));
-        effect
-            .events
-            .push(Event::new(Kind::HoldsAnswered).detail(detail));
+        let event = Event::new(Kind::HoldsAnswered).facts(Facts::for_session(id));
+        effect.events.push(event.detail(detail));
     }
     let mut release = HoldRelease::default();
     for item in items {

@@ -10,7 +10,7 @@ use crate::access::registration::CallerId;
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::Rejection;
 use crate::apply::{Context, Effect};
-use crate::audit::{Event, Kind};
+use crate::audit::{Event, Facts, Kind};
 use crate::directory::account::{By, review};
 use crate::primitives::id::SessionId;
 use crate::schedule::session::Evidence;
@@ -200,8 +200,9 @@ fn store_reply(
         Reply::Waived { reason } => Some(format!("{id}: waived {number} ({of}): {reason}")),
         Reply::Repeated | Reply::Held => None,
     };
+    let event = Event::new(Kind::HoldsAnswered).facts(Facts::for_session(id));
     release.answer(state, item, reply.clone(), Vec::new());
-    detail.map(|detail| Event::new(Kind::HoldsAnswered).detail(detail))
+    detail.map(|detail| event.detail(detail))
 }
 
 /// Puts each waiver of a session command on the review list. `effect` has the command's own event,

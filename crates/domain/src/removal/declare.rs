@@ -280,7 +280,7 @@ fn from_account(
                 .chain(alone)
                 .collect()
         }
-        (Reason::AuthenticatorRemoval, Some(Facts::Authenticator { id, kind })) => {
+        (Reason::AuthenticatorRemoval, Some(Facts::Authenticator { id, kind, .. })) => {
             // A set-up replaces every authenticator, and a replacement all but the passkeys. So only
             // the oldest of those can have predecessors, which another line may still have.
             let is_rival = |other| *kind == ChannelKind::Passkey || other != ChannelKind::Passkey;

@@ -9,18 +9,19 @@ use std::collections::BTreeSet;
 
 use super::{AccessTarget, MustRepeat, Removal, RemovedAccess, Reply, hold};
 use crate::access::keys::{self, DIGEST_LEAD_MS, Key, Purpose, Stage};
-use crate::audit::{Event, Kind, RepeatReason, Row};
+use crate::audit::{Event, Facts, Kind, RepeatReason, Row};
 use crate::state::State;
 use crate::topology::backup::Backup;
 use crate::topology::cluster::KeyProof;
 
-/// Reads a retirement from its record. The detail is hashed, so its format is fixed: `key ID`.
+/// Reads a retirement from its record.
 pub(super) fn classify(row: &Row) -> Option<(RepeatReason, RemovedAccess)> {
-    let is_retirement = row.kind == Kind::KeyRetired;
-    let detail = row.detail.as_deref().filter(|_| is_retirement)?;
+    let Facts::KeyRetirement { id } = row.read_facts()? else {
+        return None;
+    };
     let removed = RemovedAccess {
         of: AccessTarget::Service,
-        removals: vec![Removal::Key(detail.strip_prefix("key ")?.parse().ok()?)],
+        removals: vec![Removal::Key(id)],
         at: None,
     };
     Some((RepeatReason::KeyRetirement, removed))
@@ -135,7 +136,7 @@ pub(crate) fn begin_restore(state: &mut State, backup: &Backup) -> Vec<Event> {
     }
     for id in backup.keys.iter().filter(|id| retired.contains(*id)) {
         if !is_present(state, &AccessTarget::Service, *id) {
-            events.push(event(Kind::KeyRetired, *id));
+            events.push(event(Kind::KeyRetired, *id).facts(Facts::KeyRetirement { id: *id }));
         }
     }
     events

@@ -2,7 +2,7 @@
 
 use super::ledger::{self, Cause, Gap};
 use super::{AccessTarget, MustRepeat, Removal, RemovedAccess, Reply, bind};
-use crate::audit::{Event, Facts, Kind, RepeatReason, Row};
+use crate::audit::{Event, Facts, Kind, RepeatReason, Row, sentence};
 use crate::auth::factor::Method;
 use crate::auth::migration::Switch;
 use crate::primitives::id::SessionId;
@@ -64,27 +64,20 @@ pub(super) fn classify(row: &Row) -> Option<(RepeatReason, RemovedAccess)> {
     {
         return None;
     }
-    let detail = row.detail.as_deref().unwrap_or_default();
-    let name = |prefix| detail.strip_prefix(prefix)?.split([':', ';', ',']).next();
-    let application = |prefix| Some(AccessTarget::Application(name(prefix)?.parse().ok()?));
-    let caller = || Some(AccessTarget::Caller(name("")?.parse().ok()?));
+    let named = sentence::removal_target(row, reason);
     let unknown = (Reason::Unclassified, vec![Removal::Unknown(row.kind)]);
     let (of, (reason, removals)) = match (reason, row.facts.as_deref()) {
-        (Reason::CallerRetirement, _) => (caller(), (reason, vec![Removal::Caller(None)])),
+        (Reason::CallerRetirement, _) => (named, (reason, vec![Removal::Caller(None)])),
         (Reason::CallerReplacement, Some(Facts::Registration { key: Some(key), .. })) => {
-            (caller(), (reason, vec![Removal::CallerExcept(*key)]))
+            (named, (reason, vec![Removal::CallerExcept(*key)]))
         }
-        (Reason::CallerReplacement, _) => (caller(), unknown),
-        (Reason::ClientRetirement, _) => (application(""), (reason, vec![Removal::Client(None)])),
-        (Reason::ApplicationRestriction, _) if detail.ends_with("; new secret") => (
-            application("application "),
-            (reason, vec![Removal::ClientSecret(None)]),
-        ),
-        (Reason::ApplicationRestriction, _) => (application("application "), unknown),
-        (Reason::GrantWithdrawal, _) => {
-            let id = name("grant ").and_then(|id| id.parse().ok());
-            (id.map(AccessTarget::Grant), (reason, vec![Removal::Grant]))
+        (Reason::CallerReplacement, _) => (named, unknown),
+        (Reason::ClientRetirement, _) => (named, (reason, vec![Removal::Client(None)])),
+        (Reason::ApplicationRestriction, _) if sentence::has_new_secret(row) => {
+            (named, (reason, vec![Removal::ClientSecret(None)]))
         }
+        (Reason::ApplicationRestriction, _) => (named, unknown),
+        (Reason::GrantWithdrawal, _) => (named, (reason, vec![Removal::Grant])),
         _ if enables || reason == Reason::Unclassified => (AccessTarget::of(row), unknown),
         _ => (AccessTarget::of(row), (reason, Vec::new())),
     };

@@ -74,12 +74,20 @@ pub(super) fn repeat(
             (Removal::Role(role), _) => event.facts = Some(Facts::Role(role)),
             (Removal::Leaving(date), _) => event.facts = Some(Facts::LeavingDate(Some(date))),
             (Removal::Authenticator(id, kind), _) => {
-                event.facts = Some(Facts::Authenticator { id, kind })
+                event.facts = Some(Facts::Authenticator {
+                    id,
+                    kind,
+                    refusal: None,
+                })
             }
-            // Audit verification reads a retired caller's name from the start of the text.
+            // Verifiers before release 0.6.0 read a retired caller's name from the start of the text.
             (_, AccessTarget::Caller(id)) => {
-                event = event.detail(format!("{id}: {}", retired.reason))
+                event = event.detail(format!("{id}: {}", retired.reason));
+                let holder = id.to_string();
+                event.facts =
+                    (kind == Kind::CallerRetired).then_some(Facts::CallerRetirement { holder });
             }
+            (Removal::TwoFactor(_), _) => event.facts = Some(Facts::Revocation { is_repeat: true }),
             _ => {}
         }
         events.push(event.by(By::Operator(by.clone())));

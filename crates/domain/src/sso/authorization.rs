@@ -13,7 +13,7 @@ use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::planted::{self, Fault};
 use crate::apply::{Context, Effect};
 use crate::audit::help_desk::{Reference, diagnose};
-use crate::audit::{Event, Kind};
+use crate::audit::{Event, Facts, Kind};
 use crate::auth::login::front_end;
 use crate::auth::token::{self, ACTIVITY_MS_MIN, Token, TokenId};
 use crate::directory::account::Account;
@@ -268,7 +268,7 @@ pub(super) fn authorize(
     let application = state.sso.application(id);
     let application = application.ok_or(Rejection::NoSuchApplication)?;
     let client = application.client().ok_or(Rejection::NoSuchApplication)?;
-    let event = event(Kind::ClientAuthorized, &token).detail(id.as_str());
+    let event = client_event(Kind::ClientAuthorized, &token, id);
     let is_admitted = application.settings.admit_login(state, &token, now).is_ok();
     let account = state.account(&token.account);
     let Some(account) = account.filter(|_| is_admitted && access::serves_client(state, id, client))
@@ -353,11 +353,17 @@ fn own(
     Ok((found.authorization.clone(), found.token.clone(), is_public))
 }
 
+fn client_event(kind: Kind, token: &Token, client: &ApplicationId) -> Event {
+    let facts = Facts::Client { id: client.clone() };
+    event(kind, token).facts(facts).detail(client.as_str())
+}
+
 /// Ends an authorization whose code or refresh token was used twice, and so may have been stolen.
 fn end_reused(state: &mut State, reused: &Authorization, token: &Token, secret: &str) -> Effect {
     state.sso.authorizations.remove(&reused.id);
     let detail = format!("{}: {secret} used again", reused.request.client);
-    let event = event(Kind::ClientTokenRevoked, token).detail(detail);
+    let event =
+        client_event(Kind::ClientTokenRevoked, token, &reused.request.client).detail(detail);
     Effect::failed(Answer::CredentialsRejected, event)
 }
 
@@ -370,7 +376,7 @@ pub(super) fn redeem(
     if found.code != given.code {
         return Err(Rejection::InvalidGrant);
     }
-    let event = event(Kind::ClientTokenIssued, &token).detail(given.client.as_str());
+    let event = client_event(Kind::ClientTokenIssued, &token, &given.client);
     let done = Effect::done(Answer::Nothing, event);
     // The same entry, proposed again after a change of leader, is no reuse.
     if found.refresh_expiry(given.refresh).is_some() {
@@ -421,7 +427,8 @@ pub(super) fn refresh(
     let (mut found, token, is_public) = own(state, context, (id, client))?;
     let expiry = found.refresh_expiry(presented);
     let expiry = expiry.ok_or(Rejection::InvalidGrant)?;
-    let event = event(Kind::ClientTokenIssued, &token).detail(format!("{client}: refreshed"));
+    let event = client_event(Kind::ClientTokenIssued, &token, client)
+        .detail(format!("{client}: refreshed"));
     let done = Effect::done(Answer::Nothing, event);
     if found.access_expiry(access).is_some() {
         return Ok(done);
@@ -470,6 +477,6 @@ pub(super) fn revoke(
         found.access.retain(|(hash, _)| *hash != presented);
         state.sso.authorizations.set(found);
     }
-    let event = event(Kind::ClientTokenRevoked, &token).detail(client.as_str());
+    let event = client_event(Kind::ClientTokenRevoked, &token, client);
     Ok(Effect::done(Answer::Nothing, event))
 }

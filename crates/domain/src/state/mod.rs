@@ -61,7 +61,7 @@ use crate::topology::witness::Witnessing;
 
 /// The newest rules version (the version of `apply`'s behaviour) that this binary supports. The
 /// leader moves a line to it once every node supports it.
-pub const RULES_VERSION: u32 = rules::V7;
+pub const RULES_VERSION: u32 = rules::V8;
 
 /// A line's metadata: identity, clock, log position and similar small values.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -387,10 +387,15 @@ fn end_sessions(state: &mut State, context: &Context<'_>) -> Vec<Event> {
     let mut events = Vec::new();
     for plan in open {
         let id = plan.session.id.clone();
+        let event = |kind, why: &str| {
+            Event::new(kind)
+                .facts(Facts::for_session(&id))
+                .detail(format!("{id}: {why}"))
+        };
         if plan.boundary.is_some() {
             let why = "open in the backup that this cluster began with; its branch is in none";
             session::close_and_abandon(state, context, plan, why);
-            events.push(Event::new(Kind::SessionAbandoned).detail(format!("{id}: {why}")));
+            events.push(event(Kind::SessionAbandoned, why));
         } else if !plan.session.holds(context.now) {
             state.plans.change(&id, |plan| {
                 plan.phase = Phase::Closed;
@@ -398,7 +403,7 @@ fn end_sessions(state: &mut State, context: &Context<'_>) -> Vec<Event> {
             });
             state.header.current = None;
             let why = "open in the backup that this cluster began with";
-            events.push(Event::new(Kind::SessionClosed).detail(format!("{id}: {why}")));
+            events.push(event(Kind::SessionClosed, why));
         }
     }
     events

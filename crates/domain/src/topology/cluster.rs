@@ -351,7 +351,9 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
 
 fn raise_rules(state: &mut State, context: &Context<'_>, to: u32) -> Effect {
     let from = state.header.rules_version;
-    let event = Event::new(Kind::RulesRaised).detail(format!("from {from} to {to}"));
+    let event = Event::new(Kind::RulesRaised)
+        .facts(Facts::RulesRaise { to })
+        .detail(format!("from {from} to {to}"));
     if !matches!(context.actor, Actor::Node(_)) {
         return Effect::rejected(Rejection::NotAllowed, event);
     }

@@ -13,7 +13,7 @@ use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::planted::{self, Fault};
 use crate::apply::rules::{V1, V5};
 use crate::apply::{Context, Effect};
-use crate::audit::{Event, Kind};
+use crate::audit::{Event, Facts, Kind};
 use crate::line::LineId;
 use crate::primitives::time::UnixMs;
 use crate::state::State;
@@ -109,8 +109,10 @@ impl Protection {
     pub(crate) fn recover(&mut self, now: UnixMs) -> Option<Event> {
         let period_ms = now.since(self.degraded_since.take()?);
         self.degraded_ms = self.degraded_ms.saturating_add(period_ms);
-        let detail = format!("after {} s without the secondary", period_ms / 1_000);
-        Some(Event::new(Kind::ProtectionRecovered).detail(detail))
+        let degraded_s = period_ms / 1_000;
+        let event =
+            Event::new(Kind::ProtectionRecovered).facts(Facts::ProtectionRecovery { degraded_s });
+        Some(event.detail(format!("after {degraded_s} s without the secondary")))
     }
 
     /// Records that the entry at `index` changes the replication mode.

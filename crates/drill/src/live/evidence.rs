@@ -120,7 +120,7 @@ fn outcome(runner: &Runner<'_>, assessment: &Assessment) -> Outcome {
     let mut checks = runner.journal.record.checks.iter();
     let lacks_check = checks.any(|check| check.result == Verdict::NotTested);
     let detail = match (failed, assessment.failed().next()) {
-        // `drill list` recognises this start.
+        // Nodes and CLIs before release 0.6.0 recognise this start.
         (_, None) if is_untested => format!("{}: nobody logged in", Verdict::NotTested.word()),
         (_, None) if lacks_check => "a check of the institution was not tested".to_owned(),
         (_, None) => String::new(),
@@ -161,6 +161,7 @@ pub(super) async fn record_refusal(runner: &Runner<'_>, failure: &Failure) {
         passed: false,
         bundle_digest: Digest::ZERO.to_string(),
         detail: storable(&format!("refused: {}", failure.what)),
+        not_tested: Some(false),
     };
     match tokio::time::timeout(REFUSAL_LIMIT, Box::pin(send(runner, result))).await {
         Ok(Ok(())) => {}
@@ -178,6 +179,7 @@ pub(super) async fn record(runner: &mut Runner<'_>, outcome: &Outcome) -> Result
         passed: outcome.passed && !outcome.is_untested,
         bundle_digest: outcome.bundle_digest.clone(),
         detail: outcome.detail.clone(),
+        not_tested: Some(outcome.is_untested),
     };
     // After a failed proof with the primary off, there is no main line to wait for.
     let limit = match outcome.passed {

@@ -158,9 +158,7 @@ pub(super) async fn read_by_id(
 fn abandoned(session: &Session) -> Failure {
     let (id, why) = (&session.session, session.ending_reason.as_str());
     let what = match session.ending.as_str() {
-        "missed" if why.starts_with("skipped") => format!("{id} was {why}"),
-        "missed" => format!("{id} was missed: it did not open in time, so the primary resumed"),
-        "cancelled" if why.starts_with("cancelled by") => format!("{id} was {why}"),
+        "missed" => format!("{id} was missed, and never opened ({why})"),
         "cancelled" => format!("{id} was cancelled: {why}"),
         _ if why.is_empty() => format!("{id} was abandoned"),
         _ => format!("{id} was abandoned: {why}"),

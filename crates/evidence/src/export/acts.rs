@@ -96,8 +96,8 @@ impl TwoPersonVerifier {
         row: &Row,
         last: Option<(LogId, Kind)>,
     ) -> Result<(), &'static str> {
-        let request = match crate::detail::facts(row) {
-            Some(domain::audit::Facts::ChangeRequest { id }) => Some(id),
+        let request = match row.read_facts() {
+            Some(domain::audit::Facts::ChangeRequest { id, .. }) => Some(id),
             Some(_) | None => None,
         };
         match (row.kind, request) {

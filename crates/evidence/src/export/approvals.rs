@@ -154,9 +154,8 @@ impl ApprovalVerifier {
 
     /// If the row registers an operator, expects the registered key in their later approvals.
     fn note_registration(&mut self, row: &Row) {
-        let retired = detail::retired_caller(row);
-        self.retired.extend(retired.map(str::to_owned));
-        if let Some(Facts::Registration { holder, key }) = detail::facts(row) {
+        self.retired.extend(detail::retired_caller(row));
+        if let Some(Facts::Registration { holder, key }) = row.read_facts() {
             if row.kind == Kind::CallerRegistered && row.verdict == Verdict::Done {
                 self.retired.remove(&holder);
             }

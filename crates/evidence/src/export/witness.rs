@@ -109,8 +109,8 @@ impl WitnessVerifier {
             }
             (
                 Kind::WitnessRecorded | Kind::ProtectionDegraded | Kind::ProtectionRecovered,
-                Some(Facts::WitnessRecord(signed)),
-            ) => self.verify_record(row, signed)?,
+                Some(Facts::WitnessRecord(used)),
+            ) => self.verify_record(row, &used.signed())?,
             (Kind::WitnessChanged | Kind::WitnessRecorded, _)
             | (
                 _,

@@ -27,7 +27,7 @@ fn with_facts(row: Row, facts: Facts) -> Row {
 }
 
 fn closed(second: u64, paused_until: Option<u64>) -> Row {
-    let facts = Facts::Disruption(disruption(second, 0, paused_until));
+    let facts = Facts::Disruption(disruption(second, 0, paused_until).into());
     with_facts(row(second, Kind::SessionClosed, None), facts)
 }
 
@@ -38,6 +38,7 @@ fn reinstated(records: u64, complete: bool) -> Row {
         head: Digest::ZERO,
         complete,
         standing_order: None,
+        nodes: None,
     };
     let detail = "east: add 1 at a:1: private reason";
     with_facts(step(50, Kind::NodesChanged, detail), facts)

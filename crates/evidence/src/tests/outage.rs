@@ -32,7 +32,7 @@ pub(super) fn disruption(since: u64, tokens_ended: u64, paused_until: Option<u64
 
 fn disrupting(second: u64, kind: Kind, disruption: Disruption) -> Row {
     Row {
-        facts: Some(Box::new(Facts::Disruption(disruption))),
+        facts: Some(Box::new(Facts::Disruption(disruption.into()))),
         ..row(second, kind, None)
     }
 }

@@ -122,7 +122,11 @@ fn passkeys_are_counted_apart_from_one_time_passwords() {
     let code = |account| row(80, Kind::LoginVerified, Some(account));
     let (id, kind) = (AuthenticatorId(1), ChannelKind::Passkey);
     let passkey = |account| Row {
-        facts: Some(Box::new(Facts::Authenticator { id, kind })),
+        facts: Some(Box::new(Facts::Authenticator {
+            id,
+            kind,
+            refusal: None,
+        })),
         ..code(account)
     };
     let branch = vec![code(1), passkey(1), passkey(2), passkey(2)];

@@ -140,10 +140,12 @@ fn each_claim_of_a_shadow_drill_fails_on_its_fault() {
     }
     let cases: [(&str, Fault); 15] = [
         ("primary-undisturbed", |parts| {
-            parts.main[0].facts = Some(Box::new(Facts::Disruption(disruption(10, 4, None))));
+            parts.main[0].facts = Some(Box::new(Facts::Disruption(disruption(10, 4, None).into())));
         }),
         ("primary-undisturbed", |parts| {
-            parts.main[4].facts = Some(Box::new(Facts::Disruption(disruption(21, 0, Some(22)))));
+            parts.main[4].facts = Some(Box::new(Facts::Disruption(
+                disruption(21, 0, Some(22)).into(),
+            )));
         }),
         ("readiness-secrets", |parts| {
             readiness(parts).secrets = tally(Err("U1"))
@@ -193,7 +195,7 @@ fn the_primarys_own_scheduled_close_is_not_blamed_on_a_shadow_drill() {
     let drill = shadow_drill(|parts| {
         parts.main[2] = Row {
             detail: Some("day".to_owned()),
-            facts: Some(Box::new(Facts::Disruption(disruption(15, 9, None)))),
+            facts: Some(Box::new(Facts::Disruption(disruption(15, 9, None).into()))),
             ..row(15, Kind::SessionClosed, None)
         };
     });

@@ -221,6 +221,7 @@ fn old_primary_that_degraded_despite_the_grant_withdraws_the_claim_of_no_loss() 
 
     let mut reinstated = row(50, Kind::NodesChanged, None);
     reinstated.facts = Some(Box::new(Facts::Reinstatement {
+        nodes: None,
         standing_order: None,
         epoch: 3,
         records: 2,

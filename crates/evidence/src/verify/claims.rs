@@ -471,7 +471,7 @@ impl LossList {
     /// Assesses a promotion's audit record.
     pub(crate) fn of_promotion(promoted: &Row, is_listed: bool, audit: &AuditSummary) -> Self {
         let epoch = detail::ended_epoch(promoted);
-        let confirms = |row: &Row| match detail::facts(row) {
+        let confirms = |row: &Row| match row.read_facts() {
             Some(Facts::Reinstatement {
                 epoch: signed,
                 records,
@@ -485,9 +485,9 @@ impl LossList {
             }
             Some(_) | None => false,
         };
-        let disproves = |row: &Row| detail::facts(row) == epoch.map(|epoch| Facts::Loss { epoch });
+        let disproves = |row: &Row| row.read_facts() == epoch.map(|epoch| Facts::Loss { epoch });
         let is_disproved = audit.dropped_degrade || audit.on_main(Kind::LossFound).any(disproves);
-        let is_lossless = match detail::facts(promoted) {
+        let is_lossless = match promoted.read_facts() {
             // A grant proves this, even if the operators would have accepted a loss. The proof fails
             // if the old primary degraded anyway, as after an override, or the secondary had lost data.
             Some(Facts::Promotion { claim: Some(_), .. }) => !is_disproved,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::bundle::{BundleSubject, ClusterFacts};
 use domain::access::approval::Approval;
-use domain::audit::{Kind, Row};
+use domain::audit::{Kind, Row, sentence};
 use domain::auth::factor::Method;
 use domain::directory::account::Class;
 use domain::primitives::text::is_misleading;
@@ -331,10 +331,10 @@ impl Contents {
         let mut starts = audit.on_main(Kind::SwitchStarted);
         let start = starts.rfind(|start| start.sequence < change.sequence);
         if let Some(start) = start.filter(|_| change.kind == Kind::SwitchDone) {
-            let detail = start.detail.as_deref().unwrap_or_default();
-            self.describe("Ordered", format!("by {}, {detail}", start.actor));
+            let order = sentence::quote(start);
+            self.describe("Ordered", format!("by {}, {order}", start.actor));
         } else {
-            self.describe("Order", change.detail.as_deref().unwrap_or_default());
+            self.describe("Order", sentence::quote(change));
         }
     }
 

@@ -5,10 +5,10 @@
 //! due, so an outage is often an upper bound, or unknown. A signed report has the timetable too.
 
 use domain::UnixMs;
-use domain::audit::{Facts, Kind, Row, Verdict};
+use domain::audit::{Facts, Kind, Row, Verdict, sentence};
 use domain::topology::promotion::Loss;
 
-use crate::detail::{self, is_shadow_step, subject_session};
+use crate::detail::{self, is_shadow_step};
 use crate::periods::Periods;
 
 /// Longer handovers consist mostly of closed hours, and would only mislead.
@@ -138,8 +138,8 @@ impl HistoryEvent {
 
     /// A drill's session, if it has one.
     #[must_use]
-    pub fn session(&self) -> Option<&str> {
-        subject_session(&self.first)
+    pub fn session(&self) -> Option<domain::SessionId> {
+        self.first.subject_session()
     }
 
     /// The sequence number of the event's last record.
@@ -252,7 +252,8 @@ impl HistoryBuilder {
             Kind::LossFound => self.add_found_loss(row),
             Kind::NodesChanged => self.add_node_change(row),
             Kind::SwitchStarted => {
-                let to = detail::switchover_target(row).unwrap_or("the other centre");
+                let to = detail::switchover_target(row);
+                let to = to.as_ref().map_or("the other centre", |it| it.as_str());
                 let event = HistoryEvent::new(EventKind::Switchover, row, format!("to {to}"));
                 let event = event.with_effect(EventOutage::Unknown, EventLoss::Nothing);
                 self.events.push(event.ongoing());
@@ -306,9 +307,9 @@ impl HistoryBuilder {
 
     /// The latest drill of the session that the record is about.
     fn drill(&mut self, row: &Row) -> Option<&mut HistoryEvent> {
-        let session = subject_session(row)?;
+        let session = row.subject_session()?;
         let mut events = self.events.iter_mut();
-        events.rfind(|event| event.session() == Some(session))
+        events.rfind(|event| event.session().as_ref() == Some(&session))
     }
 
     fn add_takeover(&mut self, row: &Row) {
@@ -316,7 +317,7 @@ impl HistoryBuilder {
         if !self.has_policy_changed {
             self.end_degraded(row, "; ended by a takeover");
         }
-        let loss = match detail::facts(row) {
+        let loss = match row.read_facts() {
             // The witness's grant proves this, even if the operators would have accepted a loss.
             Some(Facts::Promotion { claim: Some(_), .. }) => EventLoss::Nothing,
             Some(Facts::Promotion { loss, .. }) => match loss {
@@ -338,7 +339,7 @@ impl HistoryBuilder {
     }
 
     fn add_found_loss(&mut self, row: &Row) {
-        if let Some(Facts::Loss { epoch }) = detail::facts(row)
+        if let Some(Facts::Loss { epoch }) = row.read_facts()
             && let Some(takeover) = self.takeover(epoch)
         {
             takeover.loss = EventLoss::Unknown;
@@ -348,16 +349,17 @@ impl HistoryBuilder {
     }
 
     fn add_node_change(&mut self, row: &Row) {
-        let (centre, change) = detail::node_change(row).unwrap_or_default();
-        let mut summary = format!("{centre}: {change}");
+        let mut summary = sentence::node_change_text(row);
         if let Some(Facts::Reinstatement {
             epoch,
             records,
             complete,
             standing_order,
+            nodes,
             ..
-        }) = detail::facts(row)
+        }) = row.read_facts()
         {
+            let centre = nodes.as_ref().map_or("", |it| it.centre.as_str());
             summary = format!("{centre} was reinstated");
             if let Some(takeover) = self.takeover(epoch).filter(|_| complete) {
                 // An override of the witness voids its proof, and only the dropped records show
@@ -451,7 +453,7 @@ impl HistoryBuilder {
         };
         if let Some(drill) = self.drill(row) {
             drill.summary.push_str(result);
-        } else if subject_session(row).is_none() {
+        } else if row.subject_session().is_none() {
             // Its two switchovers have the figures.
             let summary = format!("failover and return{result}");
             let event = HistoryEvent::new(EventKind::Drill, row, summary);
@@ -461,7 +463,8 @@ impl HistoryBuilder {
 }
 
 fn drill_event(row: &Row) -> HistoryEvent {
-    let session = subject_session(row).unwrap_or_default();
+    let session = row.subject_session();
+    let session = session.as_ref().map_or("", |id| id.as_str());
     if is_shadow_step(row) {
         let event = HistoryEvent::new(EventKind::Drill, row, session.to_owned());
         return event.with_effect(EventOutage::Exactly(0), EventLoss::Nothing);

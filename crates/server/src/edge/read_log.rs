@@ -11,15 +11,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use consensus::storage::audit::{self, Candidates, Selector, Trail};
 use credential::keys::checkpoint;
-use domain::audit::{Head, Kind, Row, Verdict};
+use domain::audit::{Facts, Head, Kind, Row, Verdict};
 use domain::primitives::id::{AccountId, ApplicationId, ParticipantId};
 use domain::{Actor, LogId, State, UnixMs};
 
 use crate::convert::status::Refusal;
 use crate::edge::request::CallHead;
 use crate::identity::Caller;
-
-const OUTSIDE_SESSION: &str = "outside a session: ";
 
 /// The read log of one node. Clones share it.
 #[derive(Debug, Clone)]
@@ -106,14 +104,10 @@ fn row(kind: Kind, actor: &str, detail: String) -> Row {
 /// Returns the number of refused attempts that the row records. It is 0 unless
 /// `ReadLog::record_refused` wrote the row.
 pub(crate) fn refused_count(row: &Row) -> u64 {
-    let detail = row
-        .detail
-        .as_deref()
-        .filter(|_| row.kind == Kind::AttemptsUnheard);
-    let counts = detail.and_then(|detail| detail.strip_prefix(OUTSIDE_SESSION));
-    let each = counts.into_iter().flat_map(|counts| counts.split(", "));
-    each.filter_map(|one| one.split(' ').next()?.parse::<u64>().ok())
-        .sum()
+    match row.read_facts() {
+        Some(Facts::RefusedAttempts { count }) => count,
+        Some(_) | None => 0,
+    }
 }
 
 /// Tracks a running watch stream. Dropping it records the end of the watch in the read log.
@@ -302,9 +296,14 @@ impl ReadLog {
             format!("{count} from {from}")
         });
         let per_address: Vec<String> = per_address.collect();
-        let detail = format!("{OUTSIDE_SESSION}{}", per_address.join(", "));
+        let detail = format!("outside a session: {}", per_address.join(", "));
         let node = Actor::Node(self.0.node.id()).to_string();
-        let row = row(Kind::AttemptsUnheard, &node, detail);
+        let mut row = row(Kind::AttemptsUnheard, &node, detail);
+        // Until the upgrade is complete, a node of the previous release may have to read this.
+        if self.0.node.main().state().rules().records_all_facts() {
+            let count = counts.iter().map(|(_, count)| u64::from(*count)).sum();
+            row.facts = Some(Box::new(Facts::RefusedAttempts { count }));
+        }
         self.append(row)
     }
 

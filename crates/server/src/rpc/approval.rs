@@ -8,7 +8,7 @@ use consensus::Line;
 use consensus::storage::audit::Selector;
 use domain::access::approval::{self, Act, ApprovalMap, ApprovedAct};
 use domain::access::update::ClientRules;
-use domain::audit::Row;
+use domain::audit::{Row, sentence};
 use domain::directory::account::By;
 use domain::directory::participant::ParticipantChange;
 use domain::primitives::encoding::encode;
@@ -355,8 +355,7 @@ async fn recorded_reason(
         let approval = row.approval.as_ref();
         approval.is_some_and(|approval| approval.statement.arguments == digest)
     })?;
-    let (detail, name) = (row.detail?, format!("{}: ", act.name()));
-    Some(detail.strip_prefix(&name).unwrap_or(&detail).to_owned())
+    sentence::approval_text(&row, act.name()).map(str::to_owned)
 }
 
 async fn read_rows(edge: &Edge, line: &Line, from: u64, rows_max: usize) -> Option<Vec<Row>> {

@@ -301,7 +301,7 @@ async fn shadow_grant_alone_opens_closes_rolls_over_records_and_cancels_shadow_d
             session: first.to_owned(),
             passed: true,
             bundle_digest: "1".repeat(64),
-            detail: String::new(),
+            ..DrillResult::default()
         }),
         validate_only: false,
     };

@@ -21,7 +21,7 @@ use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::rules::{V1, V5};
 use crate::apply::{Context, Effect};
-use crate::audit::{Event, Kind};
+use crate::audit::{Event, Facts, Kind};
 use crate::auth::attempts::FORGOTTEN_AFTER_MS;
 use crate::line::LineId;
 use crate::primitives::digest::Digest;
@@ -285,7 +285,10 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
             endorsement,
         } => node::register(state, context, *public, endorsement.as_ref()),
     };
-    let event = Event::new(command.descriptor().kind).detail(detail(command));
+    let mut event = Event::new(command.descriptor().kind).detail(detail(command));
+    if let Command::Retire { key } = command {
+        event = event.facts(Facts::KeyRetirement { id: *key });
+    }
     match result {
         Ok(()) => Effect::done(Answer::Nothing, event),
         Err(rejection) => Effect::rejected(rejection, event),

@@ -494,7 +494,11 @@ fn validate_registration(state: &State, registering: &RegistrationTerms) -> Resu
 
 /// Removes a caller's access. A paused main line and a branch accept this command too.
 fn retire(state: &mut State, context: &Context<'_>, holder: &CallerId, reason: &str) -> Effect {
-    let event = Event::new(Kind::CallerRetired).detail(format!("{holder}: {reason}"));
+    let event = Event::new(Kind::CallerRetired)
+        .facts(Facts::CallerRetirement {
+            holder: holder.to_string(),
+        })
+        .detail(format!("{holder}: {reason}"));
     let by = match may_retire(state, context, holder, reason) {
         Ok(by) => by,
         Err(rejection) => return Effect::rejected(rejection, event),

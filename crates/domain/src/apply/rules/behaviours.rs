@@ -3,7 +3,7 @@
 //! Code asks for a behaviour by its name, as in `state.rules().holds_removals()`, and never compares
 //! version numbers. A released row must not move, because old entries replay under it.
 
-use super::{V1, V2, V3, V4, V5, V6, V7};
+use super::{V1, V2, V3, V4, V5, V6, V7, V8};
 use crate::apply::outcome::Rejection;
 use crate::state::RULES_VERSION;
 
@@ -235,6 +235,10 @@ behaviours! {
         issues_codes_in_batches,
         /// An import can carry a second login name, a leaving date, and apps with other parameters.
         imports_more_details,
+    }
+    V8 {
+        /// Audit records and drill results have in typed fields all that programs read from them.
+        records_all_facts,
     }
 }
 

@@ -28,6 +28,8 @@ pub const V5: u32 = 5;
 pub const V6: u32 = 6;
 /// The rules of release 0.5.0.
 pub const V7: u32 = 7;
+/// The rules of release 0.6.0.
+pub const V8: u32 = 8;
 
 pub(crate) fn needed_if(is_needed: bool, version: u32) -> u32 {
     if is_needed { version } else { V1 }

@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{
     AccessChange, AccessFact, AccessRecord, AccessReplay, facts, is_reinstatement, is_relevant,
 };
-use crate::audit::{Kind, Row, Verdict};
+use crate::audit::{Facts, Kind, Row, Verdict};
 use crate::directory::account::Imported;
-use crate::primitives::id::ParticipantId;
+use crate::primitives::id::{ParticipantId, SessionId};
 use crate::primitives::time::UnixMs;
 use crate::removal::AccessTarget;
 use crate::schedule::calendar::{Calendar, Zone};
@@ -115,9 +115,13 @@ impl TrailAccess {
 
     /// Follows what a node reads from its state: the open branch, and the open gap of a promotion.
     fn track_periods(&mut self, row: &Row, before: UnixMs) {
-        let detail = row.detail.as_deref().unwrap_or_default();
-        let id = detail.split([':', ';', ',', ' ']).next();
-        let id = id.unwrap_or_default();
+        let facts = row.read_facts();
+        if let Some(Facts::DroppedRecords { history, has_gap }) = &facts {
+            self.promotion
+                .take_if(|open| !has_gap && open.history == history.as_str());
+        }
+        let session = facts.and_then(Facts::into_session);
+        let id = session.as_ref().map_or("", SessionId::as_str);
         let period = |history: &str, from| {
             let history = history.to_owned();
             Some(OpenPeriod { history, from })
@@ -130,9 +134,6 @@ impl TrailAccess {
             }
             _ if is_reinstatement(row) => self.promotion = None,
             _ if id.starts_with(shadow::ID_PREFIX) => {}
-            (Kind::DroppedRecordsRead, _) if !detail.contains("; gap") => {
-                self.promotion.take_if(|open| open.history == id);
-            }
             (Kind::SessionOpened, _) => self.session = period(id, row.at),
             // The secondary opened it some time before the main line learnt of it.
             (Kind::SessionAdopted, _) => self.session = period(id, before),

@@ -289,7 +289,7 @@ impl ChangeWriter {
             .take_while(|one| one.account == event.account);
         let mut approvals = same_account.filter(|one| one.kind == Kind::ChangeApproved);
         if let Some(approval) = approvals.next()
-            && let Some(Facts::ChangeRequest { id }) = &approval.facts
+            && let Some(Facts::ChangeRequest { id, .. }) = &approval.facts
         {
             let request = state
                 .change_requests

@@ -24,7 +24,7 @@ pub enum Helper {
 macro_rules! causes {
     ($($name:ident => $helper:ident,)*) => {
         /// The outcome of an attempt or its mail, or an obstacle. Audit records store the names.
-        /// Those after `Other` need rules version 7, and `later_causes` stores them.
+        /// Those after `Other` need rules version 7, under which `later_causes` stores them.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
         #[allow(missing_docs, reason = "the catalogues explain each, as `why-NAME` and `fix-NAME`")]
         pub enum Cause {

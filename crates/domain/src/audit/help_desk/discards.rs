@@ -8,14 +8,14 @@ use std::cmp::Reverse;
 
 use super::history::AttemptSummary;
 use super::{Cause, obstacles, remedy};
-use crate::audit::{Kind, Row};
+use crate::audit::{Facts, Kind, Row};
 use crate::auth::factor::{ChannelKind, Method};
 use crate::directory::account::suspension::{self, SuspensionCause};
 use crate::directory::account::{Account, SetUp, leaving};
 use crate::primitives::id::SessionId;
 use crate::primitives::time::UnixMs;
 use crate::removal::hold::{self, Credential};
-use crate::removal::{REPEATED, ledger};
+use crate::removal::ledger;
 use crate::state::State;
 
 pub(super) const PASSWORD_FAILURES: [Cause; 3] = [
@@ -137,9 +137,17 @@ pub fn is_undecided(request: &MissingChange, missing: &[MissingChange]) -> bool 
     let ends = |other: &MissingChange| {
         other.history == request.history
             && other.row.sequence > request.row.sequence
-            && (Some(other.row.kind) == wanted || other.row.facts == request.row.facts)
+            && (Some(other.row.kind) == wanted
+                || request_id(&other.row) == request_id(&request.row))
     };
     wanted.is_some() && !missing.iter().any(ends)
+}
+
+fn request_id(row: &Row) -> Option<String> {
+    let Facts::ChangeRequest { id, .. } = row.read_facts()? else {
+        return None;
+    };
+    Some(id)
 }
 
 /// Whether a dropped request would still be waiting, and nobody has made it again.
@@ -176,8 +184,7 @@ fn is_repeated_loss(row: &Row, kept: &[Row]) -> bool {
             && !is_about_card(row));
     is_credential
         && kept.iter().any(|later| {
-            let detail = later.detail.as_deref().unwrap_or_default();
-            later.kind == Kind::OtpRevoked && later.at >= row.at && detail.starts_with(REPEATED)
+            later.at >= row.at && later.read_facts() == Some(Facts::Revocation { is_repeat: true })
         })
 }
 

@@ -3,10 +3,10 @@
 //! An administrator could otherwise try a colleague's password, and read whether it was right. The
 //! help desk gives that verdict instead, because its look-up notifies the owner.
 
-use super::later_causes::ExactCauses;
+use super::later_causes::{self, ExactCauses};
 use super::set_up::is_set_up_step;
 use super::{Attempt, Cause};
-use crate::audit::{Kind, Row, Verdict};
+use crate::audit::{Facts, Kind, Row, Verdict};
 use crate::primitives::digest::Digest;
 
 /// Returns a record as a firm's administrators may read it, or `None` if only a right password
@@ -20,6 +20,9 @@ pub fn firm_view(row: &Row) -> Option<Row> {
     // A reader could hash the previous record with each verdict, and compare.
     view.previous = Digest::ZERO;
     view.detail = ExactCauses::from_row(row).detail.map(str::to_owned);
+    if let Some(attempt) = &mut view.attempt {
+        later_causes::generalise(attempt, &row.verdict);
+    }
     if row.kind == Kind::LoginLookedUp && row.account.is_some() {
         view.detail = None;
     }
@@ -44,11 +47,10 @@ pub fn firm_view(row: &Row) -> Option<Row> {
 
 fn needs_right_password(row: &Row) -> bool {
     let is_in_login = row.attempt.as_ref().is_some_and(|it| it.login.is_some());
-    let is_notice = matches!(row.kind, Kind::NoticeSent | Kind::NoticeGivenUp);
-    let subject = row.detail.as_deref().and_then(|it| it.split(' ').next());
     row.kind == Kind::PasswordRehashed
         || (row.kind == Kind::CodeMailed && is_in_login)
-        || (is_notice && matches!(subject, Some("password-confirmed" | "login-next-step")))
+        || matches!(row.read_facts(), Some(Facts::Notice { subject })
+            if subject == "password-confirmed" || subject == "login-next-step")
 }
 
 /// Only the help desk, whose look-ups are counted, learns which proof of a set-up was wrong.

@@ -1,11 +1,12 @@
-//! Stores the causes that release 0.4.0 does not know, in a form that its verifier accepts.
+//! Stores the causes that release 0.4.0 does not know, under rules version 7.
 //!
-//! That verifier calls a record with an unknown name broken, and one mistyped activation code must
+//! That release's verifier calls a record with an unknown name broken, and one mistyped activation code must
 //! not do that to a trail. So `attempt` gets the cause that 0.4.0 would record, and the free text of
-//! `detail` ends with the exact one, as in `cause: WrongActivationCode`.
+//! `detail` ends with the exact one, as in `cause: WrongActivationCode`. From version 8 on,
+//! `attempt` has the exact cause.
 
 use super::{Attempt, Cause};
-use crate::audit::{Row, Verdict};
+use crate::audit::{Row, Verdict, sentence};
 
 const CAUSE: &str = "cause: ";
 const MAIL: &str = "mail: ";
@@ -18,8 +19,10 @@ fn later() -> impl Iterator<Item = Cause> {
     from_other.skip(1).copied()
 }
 
-/// Moves the attempt's later causes to the end of `detail`.
-pub(crate) fn store(attempt: &mut Attempt, verdict: &Verdict, detail: &mut Option<String>) {
+/// Replaces the attempt's later causes by those that release 0.4.0 would record. Returns the exact
+/// ones, with their labels.
+pub(super) fn generalise(attempt: &mut Attempt, verdict: &Verdict) -> Vec<(&'static str, Cause)> {
+    let mut replaced = Vec::new();
     for (label, field) in [(CAUSE, &mut attempt.cause), (MAIL, &mut attempt.mail)] {
         let Some(exact) = field.filter(|cause| later().any(|one| one == *cause)) else {
             continue;
@@ -31,20 +34,18 @@ pub(crate) fn store(attempt: &mut Attempt, verdict: &Verdict, detail: &mut Optio
         } else {
             Cause::Other
         });
+        replaced.push((label, exact));
+    }
+    replaced
+}
+
+/// Moves the attempt's later causes to the end of `detail`.
+pub(crate) fn store(attempt: &mut Attempt, verdict: &Verdict, detail: &mut Option<String>) {
+    for (label, exact) in generalise(attempt, verdict) {
         let before = detail.take().map(|text| text + SEPARATOR);
         let before = before.unwrap_or_default();
         *detail = Some(format!("{before}{label}{}", exact.name()));
     }
-}
-
-/// Splits the cause with this label off the end of a detail.
-fn split<'a>(detail: Option<&'a str>, label: &str) -> (Option<&'a str>, Option<Cause>) {
-    let found = detail.and_then(|text| {
-        let (before, name) = text.rsplit_once(label)?;
-        let exact = later().find(|one| one.name() == name)?;
-        Some((before.strip_suffix(SEPARATOR), Some(exact)))
-    });
-    found.unwrap_or((detail, None))
 }
 
 /// A record's detail and causes, as they were before [`store`].
@@ -61,9 +62,12 @@ impl<'a> ExactCauses<'a> {
             if !stored.is_some_and(|cause| STAND_INS.contains(&cause)) {
                 return stored;
             }
-            let exact;
-            (detail, exact) = split(detail, label);
-            exact.or(stored)
+            let found = detail.and_then(|it| sentence::split_cause(row.kind, it, label, later()));
+            let Some((before, exact)) = found else {
+                return stored;
+            };
+            detail = before;
+            Some(exact)
         };
         let attempt = row.attempt.as_deref();
         let mail = restore(MAIL, attempt.and_then(|facts| facts.mail));

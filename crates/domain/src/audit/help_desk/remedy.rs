@@ -5,7 +5,7 @@
 
 use super::discards::{AUTHENTICATOR_FAILURES, CARD_FAILURES, PASSWORD_FAILURES};
 use super::{Advice, Cause, Helper};
-use crate::audit::{Kind, Row};
+use crate::audit::{Facts, Kind, Row};
 use crate::auth::authenticator::recovery;
 use crate::auth::factor::ChannelKind;
 use crate::auth::initiation::RequiredProof;
@@ -148,13 +148,10 @@ pub fn request_advice(change: Kind) -> Option<Advice> {
 /// The change that the record requests, if that change can let a person in.
 #[must_use]
 pub fn requested_change(row: &Row) -> Option<Kind> {
-    let detail = row
-        .detail
-        .as_deref()
-        .filter(|_| row.kind == Kind::ChangeRequested);
-    let (name, _) = detail?.split_once(" (")?;
-    let mut kinds = REQUESTS.iter().map(|(kind, _)| *kind);
-    kinds.find(|kind| kind.to_string() == name)
+    let Facts::ChangeRequest { change, .. } = row.read_facts()? else {
+        return None;
+    };
+    change.filter(|kind| row.kind == Kind::ChangeRequested && request_advice(*kind).is_some())
 }
 
 /// Whether this change is a remedy for the cause.

@@ -362,7 +362,11 @@ pub(crate) fn confirm_new(
 
 /// Adds an authenticator's id and kind to an audit event.
 pub(crate) fn with_facts(event: Event, id: AuthenticatorId, kind: ChannelKind) -> Event {
-    event.facts(Facts::Authenticator { id, kind })
+    event.facts(Facts::Authenticator {
+        id,
+        kind,
+        refusal: None,
+    })
 }
 
 /// Removes one authenticator from the account, and returns the audit event.

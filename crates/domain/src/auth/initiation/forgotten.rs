@@ -388,7 +388,7 @@ fn begin(
         .or(refusal)
     {
         let event = event
-            .detail(format!("refused: {}", refusal.code()))
+            .refused(refusal.code())
             .cause(proved_cause(state, account, &refusal));
         return Ok(Effect::failed(Answer::Refused(Box::new(refusal)), event));
     }

@@ -375,7 +375,7 @@ fn begin(
         .cause
         .filter(|cause| cause.is_lock() && state.rules().records_attempts());
     if let Some(lock) = lock {
-        event = event.detail(format!("refused: {}", lock.name()));
+        event = event.refused(lock.name());
     }
     let right = login.password_right.is_some() && lock.is_none();
     state.short_lived.logins.set(login);

@@ -97,11 +97,11 @@ pub(super) fn log_in(state: &mut State, context: &Context<'_>, login: &PasskeyLo
     };
     if allow_list::refuses(&state.policy, passkey) {
         let refusal = Answer::Refused(Box::new(Rejection::PasskeyNotAllowed));
-        return Effect::failed(refusal, event.detail("refused: PasskeyNotAllowed"));
+        return Effect::failed(refusal, event.refused("PasskeyNotAllowed"));
     }
     if !assertion.suffices(passkey) {
         let refusal = Answer::Refused(Box::new(Rejection::PasswordRequired));
-        return Effect::failed(refusal, event.detail("refused: PasswordRequired"));
+        return Effect::failed(refusal, event.refused("PasswordRequired"));
     }
     otp.use_passkey(assertion, false, now);
     let person = Authenticated {

@@ -208,7 +208,7 @@ pub(super) fn finish(
     match refusal {
         Some(refusal) => {
             let event = with_cause(state, event, &person, &refusal);
-            let event = event.detail(format!("refused: {}", refusal.code()));
+            let event = event.refused(refusal.code());
             Effect::failed(Answer::Refused(Box::new(refusal)), event)
         }
         // In a shadow drill, both lines check the login, but only the branch issues a token. The

@@ -8,7 +8,7 @@ use super::{
 use crate::access::approval;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
-use crate::audit::{Event, Kind};
+use crate::audit::{Event, Facts, Kind};
 use crate::auth::factor::Method;
 use crate::primitives::id::{ParticipantId, SessionId};
 use crate::primitives::time::UnixMs;
@@ -255,7 +255,12 @@ fn enrol(
         Enrolment::Enrolled => "enrolled",
         Enrolment::Withdrawn => "withdrawn",
     };
-    let mut event = Event::new(Kind::EnrolmentSet).detail(format!("{session}: {what}"));
+    let mut event = Event::new(Kind::EnrolmentSet)
+        .facts(Facts::Enrolment {
+            session: session.clone(),
+            is_enrolled: matches!(wanted, Enrolment::Enrolled),
+        })
+        .detail(format!("{session}: {what}"));
     event.participant = Some(participant.clone());
     if let Err(rejection) = may_enrol(state, context, participant, session, wanted) {
         return Effect::rejected(rejection, event);

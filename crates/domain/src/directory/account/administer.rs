@@ -11,8 +11,8 @@ use super::{
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
-use crate::audit::help_desk;
 use crate::audit::{Event, Kind, RepeatReason};
+use crate::audit::{Facts, help_desk};
 use crate::auth::authenticator::{self, AuthenticatorId};
 use crate::auth::factor::Method;
 use crate::auth::migration::Switch;
@@ -284,7 +284,9 @@ fn revoke_otp(
         Ok(found) => found,
         Err(rejection) => return reject_for_account(rejection, event, account),
     };
-    let event = Event::for_account(Kind::OtpRevoked, &account).detail(reason);
+    let event = Event::for_account(Kind::OtpRevoked, &account)
+        .facts(Facts::Revocation { is_repeat: false })
+        .detail(reason);
     if account.otp.is_none() && !lost::is_unreported(state, &account, &Resettable::TWO_FACTOR) {
         return Effect::rejected(Rejection::AlreadySo, event);
     }

@@ -16,8 +16,8 @@ use super::{By, Class};
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{self, Answer, Rejection};
 use crate::apply::{Context, Effect};
-use crate::audit::help_desk;
 use crate::audit::{Event, Kind};
+use crate::audit::{Facts, help_desk};
 use crate::auth::token::{self, TokenId};
 use crate::primitives::id::{AccountId, ParticipantId};
 use crate::primitives::table::{Expires, Record};
@@ -90,7 +90,9 @@ impl Review {
             "{} ({}) by {}: {}{more}",
             self.kind, self.id, self.by, self.reason
         );
-        let mut event = Event::new(kind).detail(detail);
+        let mut event = Event::new(kind)
+            .facts(Facts::Review { change: self.kind })
+            .detail(detail);
         event.account.clone_from(&self.account);
         event.participant.clone_from(&self.participant);
         event.class = self.class;

@@ -97,12 +97,11 @@ pub(crate) fn reject_requests(
         let mut event = Event::for_account(Kind::ChangeRejected, account);
         event.account = Some(request.account.clone());
         event.class = Some(request.class);
-        events.push(
-            event
-                .by(by)
-                .detail(detail)
-                .facts(Facts::ChangeRequest { id }),
-        );
+        events.push(event.by(by).detail(detail).facts(Facts::ChangeRequest {
+            id,
+            change: Some(request.act.kind()),
+            role: None,
+        }));
         state.change_requests.set(ChangeRequest {
             decided: Some((Decision::Rejected { reason }, by.clone(), now)),
             ..request

@@ -2,7 +2,7 @@
 
 use super::{Act, ChangeRequest};
 use crate::apply::outcome::Rejection;
-use crate::audit::{Event, RepeatReason};
+use crate::audit::{Event, Facts, Kind, RepeatReason};
 use crate::auth::attempts::Attempts;
 use crate::auth::change::{Reason, compromise};
 use crate::auth::factor::{Card, Method, Reset};
@@ -201,6 +201,9 @@ pub(super) fn carry_out(
     let mut event = Event::for_account(request.act.kind(), &account)
         .repeat(repeat)
         .detail(request.reason.clone());
+    if event.kind == Kind::OtpRevoked {
+        event = event.facts(Facts::Revocation { is_repeat: false });
+    }
     match &request.act {
         _ if only_reports_loss(state, request, &account) => {
             account.invalidate_procedures();

@@ -528,9 +528,17 @@ pub(super) fn describe_request(mut event: Event, request: &ChangeRequest) -> Eve
     event.account = Some(request.account.clone());
     event.participant = Some(request.participant.clone());
     event.class = Some(request.class);
-    let id = request.id.to_string();
+    let role = if let Act::GrantRole(role) = &request.act {
+        Some(role.clone())
+    } else {
+        None
+    };
     event
-        .facts(crate::audit::Facts::ChangeRequest { id })
+        .facts(crate::audit::Facts::ChangeRequest {
+            id: request.id.to_string(),
+            change: Some(request.act.kind()),
+            role,
+        })
         .detail(request_detail(request, &request.reason))
 }
 

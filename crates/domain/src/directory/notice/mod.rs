@@ -571,11 +571,13 @@ fn settle(
     for (id, kind) in outcomes {
         // Another leader may already have reported this notice.
         if let Some(notice) = state.outbox.notices.remove(id) {
-            let detail = format!("{} ({id})", notice.kind.name());
-            events.push(match state.account(&notice.account) {
-                Some(account) => Event::for_account(kind, account).detail(detail),
-                None => Event::new(kind).detail(detail),
-            });
+            let subject = notice.kind.name().to_owned();
+            let event = match state.account(&notice.account) {
+                Some(account) => Event::for_account(kind, account),
+                None => Event::new(kind),
+            };
+            let detail = format!("{subject} ({id})");
+            events.push(event.facts(audit::Facts::Notice { subject }).detail(detail));
         }
     }
     if events.is_empty() {

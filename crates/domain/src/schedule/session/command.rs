@@ -268,4 +268,18 @@ impl Command {
             Self::BeginUnplanned { order } | Self::Adopt { order, .. } => &order.session.id,
         }
     }
+
+    /// The facts of the command's own audit record.
+    pub(super) fn facts(&self) -> audit::Facts {
+        audit::Facts::Session(audit::SessionStep {
+            id: self.session().clone(),
+            accepts_split_brain: matches!(
+                self,
+                Self::Resume {
+                    fencing: Fencing::SplitBrainAccepted,
+                    ..
+                }
+            ),
+        })
+    }
 }

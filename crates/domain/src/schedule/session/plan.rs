@@ -96,7 +96,7 @@ pub(crate) fn apply(
             reason,
         } => resume::force(state, context, session, (*fencing, reason)),
     });
-    let event = event.detail(detail(command));
+    let event = event.facts(command.facts()).detail(detail(command));
     if result.is_ok()
         && let Some(operation) = script_operation(command)
     {

@@ -17,7 +17,7 @@ use crate::apply::envelope::{Actor, Command};
 use crate::apply::outcome::{self, Rejection};
 use crate::apply::planted::{self, Fault};
 use crate::apply::{Context, Effect};
-use crate::audit::{Event, Kind};
+use crate::audit::{Event, Facts, Kind};
 use crate::auth::factor::Method;
 use crate::auth::{login, migration};
 use crate::directory::account::Account;
@@ -328,7 +328,9 @@ pub(crate) fn cancel_for_real_work(state: &mut State, context: &Context<'_>, eff
     };
     let why = format!("cancelled by {work}");
     if let Some(id) = end_cancelled(state, context, &why) {
-        let event = Event::new(Kind::ShadowCancelled).detail(format!("{id}: {why}"));
+        let event = Event::new(Kind::ShadowCancelled)
+            .facts(Facts::for_session(&id))
+            .detail(format!("{id}: {why}"));
         effect.events.push(event);
     }
 }

@@ -227,7 +227,13 @@ impl Command {
 pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command) -> Effect {
     let mut event = Event::new(command.descriptor().kind);
     let detail = match command {
-        Command::SwitchStart { to, reason } => start(state, context, to, reason),
+        Command::SwitchStart { to, reason } => {
+            let started = start(state, context, to, reason);
+            event.facts = started
+                .is_ok()
+                .then(|| Facts::SwitchoverStart { to: to.clone() });
+            started
+        }
         Command::SwitchDone { to } => {
             let primary = to.to_string();
             event = event.facts(Facts::Switchover { primary });

@@ -16,7 +16,7 @@ use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::rules::Rules;
 use crate::apply::{Context, Effect};
-use crate::audit::{Event, Facts, Head, Kind};
+use crate::audit::{Event, Facts, Head, Kind, NodeChange};
 use crate::line::LogId;
 use crate::primitives::id::{CentreName, NodeId};
 use crate::state::{Digested, State};
@@ -398,15 +398,25 @@ pub(crate) fn execute(
     let dropped = change.tail.as_ref().map_or_else(String::new, |tail| {
         format!("; dropped, and kept apart: {}", tail.describe())
     });
-    let mut done = Event::new(Kind::NodesChanged).detail(format!("{detail}{dropped}"));
-    done.facts = change.tail.as_ref().map(|tail| Facts::Reinstatement {
-        epoch: tail.epoch,
-        records: tail.records(),
-        head: tail.head.hash,
-        complete: tail.lost.is_empty(),
-        standing_order,
-    });
-    done
+    let nodes = NodeChange {
+        centre: change.centre.clone(),
+        added: change.add.iter().map(|node| node.id).collect(),
+        removed: change.remove.iter().copied().collect(),
+    };
+    let facts = match &change.tail {
+        Some(tail) => Facts::Reinstatement {
+            epoch: tail.epoch,
+            records: tail.records(),
+            head: tail.head.hash,
+            complete: tail.lost.is_empty(),
+            standing_order,
+            nodes: Some(Box::new(nodes)),
+        },
+        None => Facts::NodeChange(nodes),
+    };
+    Event::new(Kind::NodesChanged)
+        .facts(facts)
+        .detail(format!("{detail}{dropped}"))
 }
 
 /// Completes a membership change at the secondary, once its old and new members both have the

@@ -454,8 +454,9 @@ fn apply_promotion(
     let mut effect = Effect::done(Answer::Nothing, event);
     while let Some(plan) = unfinished_branch_plan(state) {
         let id = &plan.session.id;
-        let event =
-            Event::new(Kind::SessionAbandoned).detail(format!("{id}: {}", session::DROPPED));
+        let event = Event::new(Kind::SessionAbandoned)
+            .facts(Facts::for_session(id))
+            .detail(format!("{id}: {}", session::DROPPED));
         effect.events.push(event);
         // Nobody is there to close the drill, and business must not wait for its end.
         let is_test = plan.session.purpose != Purpose::Business;

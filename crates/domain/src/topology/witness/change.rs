@@ -254,6 +254,8 @@ fn override_grant(state: &mut State, context: &Context<'_>) -> Option<Event> {
     }
     let protection = &mut state.header.protection;
     protection.witnessed_until = 0;
-    let event = Event::new(Kind::ProtectionDegraded).detail("operators overrode the witness");
+    let event = Event::new(Kind::ProtectionDegraded)
+        .facts(Facts::WitnessOverride {})
+        .detail("operators overrode the witness");
     protection.degrade(context.now).then_some(event)
 }

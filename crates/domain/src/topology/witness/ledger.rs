@@ -8,7 +8,7 @@ use super::{Entry, Grant, SignedRecord, Witnessing, invalid, tenure};
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::{Context, Effect};
-use crate::audit::{Event, Facts, Kind};
+use crate::audit::{Event, Facts, Kind, WitnessRecordFacts};
 use crate::line::LineId;
 use crate::primitives::time::UnixMs;
 use crate::state::State;
@@ -94,7 +94,9 @@ pub(super) fn record(
         }
     };
     state.header.witness = Some(Arc::new(witness));
-    let facts = Facts::WitnessRecord(signed.clone());
+    let mut used = WitnessRecordFacts::from(signed.clone());
+    used.degraded_s = event.facts.as_ref().and_then(Facts::degraded_seconds);
+    let facts = Facts::WitnessRecord(used);
     Ok(Effect::done(Answer::Nothing, event.facts(facts)))
 }
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod clock_repair;
 pub(crate) mod encoding;
+mod facts;
 pub(crate) mod request;
 pub(crate) mod request_limits;
 mod retries;

@@ -19,6 +19,7 @@ fn record(kind: DrillKind, passed: bool, bundle: usize) -> Command {
         passed,
         bundle: Digest::of("test", &[&bundle.to_be_bytes()]),
         detail: String::new(),
+        not_tested: None,
     }))
 }
 
@@ -61,6 +62,7 @@ fn script_without_a_grant_records_a_limited_number_of_refusals_and_no_pass() {
             passed,
             bundle: Digest::ZERO,
             detail: String::new(),
+            not_tested: None,
         }))
     };
     let mut world = scripted();

@@ -4,6 +4,7 @@
 
 mod cards;
 mod drill;
+mod facts;
 mod giving;
 mod logins;
 mod people;
@@ -11,6 +12,7 @@ mod seed;
 
 pub use cards::{card_proof, revocation_list};
 pub use drill::{AFTER_DRILL, abandon, always_open, close_both, drill, drill_under, roll_over};
+pub use facts::under_v7;
 pub use giving::{entry, terms};
 pub use seed::runner;
 
@@ -164,6 +166,8 @@ pub struct World {
     pub tokens: Vec<TokenId>,
     /// Each entry's effect on access is checked from this rules version on.
     pub checked_from: u32,
+    /// Whether each record's facts must agree with its sentence.
+    pub compares_facts: bool,
     counter: u64,
 }
 
@@ -178,6 +182,7 @@ impl World {
             rows: Vec::new(),
             tokens: Vec::new(),
             checked_from: domain::apply::rules::V7,
+            compares_facts: true,
             counter: 0,
         }
     }
@@ -288,6 +293,9 @@ impl World {
             before.map(|one| effect::check(&one, &self.state, &applied.audit))
         {
             std::panic::panic_any(violation);
+        }
+        for row in applied.audit.iter().filter(|_| self.compares_facts) {
+            facts::check(&self.state, row);
         }
         self.log.push((at, envelope));
         self.rows.extend(applied.audit.iter().cloned());
@@ -477,6 +485,7 @@ impl World {
             log: Vec::new(),
             rows: Vec::new(),
             tokens: Vec::new(),
+            compares_facts: self.compares_facts,
             checked_from: self.checked_from,
             counter: 1 << 32,
         }

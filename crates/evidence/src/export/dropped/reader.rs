@@ -8,7 +8,7 @@ use credential::keys::checkpoint::PublicKey;
 use credential::keys::keyring::Keyring;
 use domain::State;
 use domain::access::keys::Stage;
-use domain::audit::{Kind, Row, Verdict};
+use domain::audit::{Kind, Row, Verdict, sentence};
 use domain::removal::MustRepeat;
 use domain::removal::ledger::Cause;
 
@@ -223,7 +223,8 @@ impl TrailReader {
         let is_dropped =
             row.sequence >= self.known.head.sequence && self.known.cause != Cause::Branch;
         if is_dropped && row.kind == Kind::LegalHoldPlaced && row.verdict == Verdict::Done {
-            let matter = row.detail.as_deref().unwrap_or_default().escape_debug();
+            let matter = sentence::quote(row).to_string();
+            let matter = matter.escape_debug();
             self.warn(format!(
                 "the dropped records placed a legal hold for \"{matter}\"; unless that matter has \
                  ended, place it again with tidemark audit retention --hold"

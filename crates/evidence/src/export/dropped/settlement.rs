@@ -2,13 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use domain::UnixMs;
 use domain::apply::rules;
 use domain::audit::{Facts, Kind, Row, Verdict};
 use domain::schedule::session::shadow;
 use domain::topology::promotion::Loss;
-
-use crate::export::joined::subject;
+use domain::{SessionId, UnixMs};
 
 #[derive(Default)]
 pub(super) struct SettlementTracker {
@@ -23,16 +21,15 @@ pub(super) struct SettlementTracker {
 impl SettlementTracker {
     /// Takes any record of the main line, dropped or not.
     pub(super) fn note_rules(&mut self, row: &Row) {
-        let raised_to = || row.detail.as_ref()?.rsplit(' ').next()?.parse::<u32>().ok();
         self.lists_holds |= row.removed.is_some()
-            || (row.kind == Kind::RulesRaised && raised_to() >= Some(rules::V6));
+            || matches!(row.read_facts(), Some(Facts::RulesRaise { to }) if to >= rules::V6);
     }
 
     /// Takes the next dropped record of the main line.
     pub(super) fn add(&mut self, row: &Row) {
         let before = std::mem::replace(&mut self.last_at, row.at);
-        let detail = row.detail.as_deref().unwrap_or_default();
-        let id = subject(row);
+        let session = row.subject_session();
+        let id = session.as_ref().map_or("", SessionId::as_str);
         if row.verdict != Verdict::Done || id.starts_with(shadow::ID_PREFIX) {
             return;
         }
@@ -59,10 +56,15 @@ impl SettlementTracker {
                 self.open.remove(id);
                 self.rolled_over.insert(id.to_owned());
             }
-            (Kind::DroppedRecordsRead, _)
-                if id.starts_with("promotion-") && !detail.contains("; gap") =>
-            {
-                self.open.remove(id);
+            (Kind::DroppedRecordsRead, _) => {
+                if let Some(Facts::DroppedRecords {
+                    history,
+                    has_gap: false,
+                }) = row.read_facts()
+                    && history.as_str().starts_with("promotion-")
+                {
+                    self.open.remove(history.as_str());
+                }
             }
             _ => {}
         }

@@ -57,24 +57,17 @@ pub fn is_export(beginning: &[u8]) -> bool {
     beginning.starts_with(PREFIX)
 }
 
-/// Returns the session or the history with which the record's text starts.
-pub(super) fn subject(row: &Row) -> &str {
-    let mut words = row
-        .detail
-        .as_deref()
-        .unwrap_or_default()
-        .split([':', ';', ',', ' ']);
-    words.next().unwrap_or_default()
-}
-
 /// The line of a part that starts with this record. A checkpoint confirms it later.
-fn line_of(first: &Row) -> &str {
+fn line_of(first: &Row) -> String {
     if first.kind == Kind::BranchStarted {
-        subject(first)
+        first
+            .subject_session()
+            .map(|id| id.to_string())
+            .unwrap_or_default()
     } else if is_read(first) {
-        READS
+        READS.to_owned()
     } else {
-        MAIN
+        MAIN.to_owned()
     }
 }
 
@@ -255,7 +248,7 @@ impl TrailJoiner {
         match &record {
             Record::Row(row) => {
                 if self.part.first.is_none() && self.part.line.is_none() {
-                    self.part.line = Some(line_of(row).to_owned());
+                    self.part.line = Some(line_of(row));
                 }
                 let before = Head {
                     sequence: row.sequence,

@@ -61,7 +61,7 @@ fn event(kind: Kind, facts: Option<Facts>) -> Row {
 }
 
 fn using(kind: Kind, signed: SignedRecord) -> Row {
-    event(kind, Some(Facts::WitnessRecord(signed)))
+    event(kind, Some(Facts::WitnessRecord(signed.into())))
 }
 
 fn founded(first: Settings) -> Row {

@@ -156,7 +156,7 @@ async fn nearby_rows(
         after: main.page(edge, next, NEARBY_ROWS).await?,
         branch: Vec::new(),
     };
-    if let Some(session) = event.session().and_then(|id| SessionId::parse(id).ok()) {
+    if let Some(session) = event.session() {
         // Without the branch's trail, the outage stays unknown.
         nearby.branch = branch_ends(edge, &session).await.unwrap_or_default();
     }
@@ -210,7 +210,7 @@ fn message(event: &HistoryEvent, backup_time: Option<UnixMs>) -> wire::HistoryEv
         end_time: end.map(convert::time),
         ongoing: event.end == EventEnd::Ongoing,
         summary: event.summary.clone(),
-        session: event.session().unwrap_or_default().to_owned(),
+        session: convert::text_or_empty(event.session().as_ref()),
         outage: outage.into(),
         outage_ms,
         loss: loss.into(),

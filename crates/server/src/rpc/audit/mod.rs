@@ -6,7 +6,7 @@ use std::ops::Range;
 use consensus::cluster::audit::TrailCatalog;
 use consensus::storage::audit::{Candidates, Selector};
 use consensus::storage::layout;
-use domain::audit::{Row, Verdict};
+use domain::audit::{Row, Verdict, sentence};
 use domain::primitives::id::SessionId;
 use domain::{LineId, LineRef, Rejection, State, UnixMs};
 use proto::audit::v1 as wire;
@@ -226,15 +226,15 @@ pub(super) fn event(row: &Row) -> wire::AuditEvent {
             .as_deref()
             .map(crate::edge::approvals::statement),
         client_address: convert::text_or_empty(row.address.as_ref()),
-        reason: detail::reason(row).unwrap_or_default().to_owned(),
-        related_kind: detail::related_kind(row).unwrap_or_default().to_owned(),
+        reason: sentence::reason(row).unwrap_or_default().to_owned(),
+        related_kind: detail::related_kind(row).unwrap_or_default(),
         method: row.method.map(convert::method).unwrap_or_default().into(),
-        refusal: detail::refusal(row).unwrap_or_default().to_owned(),
+        refusal: detail::refusal(row).unwrap_or_default(),
         reference: convert::text_or_empty(
             row.attempt.as_ref().and_then(|it| it.reference.as_ref()),
         ),
         role: detail::role(row).unwrap_or_default(),
-        application: detail::application(row).unwrap_or_default().to_owned(),
+        application: detail::application(row).unwrap_or_default(),
         channel: convert::channel(row.authenticator().map(|(_, kind)| kind)).into(),
     }
 }

@@ -123,16 +123,11 @@ impl Comparison {
     fn summary(&self) -> String {
         let accounts = self.lines.iter().filter(|one| one.kind == "account");
         let (back, gone): (Vec<_>, Vec<_>) = accounts.partition(|one| one.change == "returns");
-        let count = |word: &str| {
-            back.iter()
-                .filter(|one| one.details.iter().any(|detail| detail.starts_with(word)))
-                .count()
-        };
         format!(
             "accounts that return: {} (suspended: {}; without something that was removed or replaced since the backup: {}); that stay deleted: {}",
             back.len(),
-            count("SUSPENDED"),
-            count("WITHOUT"),
+            back.iter().filter(|one| one.returns_suspended()).count(),
+            back.iter().filter(|one| one.returns_with_less()).count(),
             gone.len()
         )
     }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use domain::apply::outcome;
-use domain::audit::{Head, Kind, Row, Verdict};
+use domain::audit::{Facts, Head, Row, Verdict};
 use domain::removal::ledger::{self, Cause, Coverage, DroppedHistory};
 use domain::removal::{self, ItemCollector, MustRepeat};
 use domain::topology::centre::Centres;
@@ -40,10 +40,8 @@ pub fn unread(state: &State) -> impl Iterator<Item = (&DroppedHistory, u64)> {
 /// Whether this audit record is of a change to the centre's nodes.
 #[must_use]
 pub fn changes_nodes(row: &Row, centre: &CentreName) -> bool {
-    let names_centre = |text: &str| text.starts_with(&format!("{centre}:"));
-    row.kind == Kind::NodesChanged
-        && row.verdict == Verdict::Done
-        && row.detail.as_deref().is_some_and(names_centre)
+    let change = row.read_facts().and_then(Facts::into_node_change);
+    row.verdict == Verdict::Done && change.is_some_and(|change| change.centre == *centre)
 }
 
 /// Background task. The leader reads the retired nodes, and a wiped node its own former trail.

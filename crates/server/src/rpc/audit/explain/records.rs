@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use consensus::storage::audit::Selector;
 use domain::audit::help_desk::Cause;
-use domain::audit::{Kind, Row, Verdict};
+use domain::audit::{Facts, Kind, Row, Verdict};
 use domain::schedule::session::Plan;
 use domain::{AccountId, LineRef, State, UnixMs};
 use proto::audit::v1::AuditGapKind;
@@ -146,13 +146,11 @@ fn own_refusals(mut rows: Vec<Row>, on_main: &[Row]) -> Vec<Row> {
                 .all(|other| reference(other) != reference(row))
     });
     for row in &mut rows {
+        let refusal = row.read_facts().and_then(Facts::into_refusal);
         if let Some(facts) = &mut row.attempt
             && row.kind == Kind::LoginVerified
             && row.verdict == Verdict::Failed
-            && row
-                .detail
-                .as_deref()
-                .is_none_or(|text| !text.starts_with("refused: "))
+            && refusal.is_none()
         {
             facts.cause = Some(Cause::ShadowCopyOutdated);
         }

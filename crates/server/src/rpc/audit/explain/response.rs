@@ -1,9 +1,9 @@
 //! Builds the parts of an `ExplainLoginResponse`.
 
-use domain::audit::Kind;
 use domain::audit::help_desk::discards::Discard;
 use domain::audit::help_desk::history::AttemptSummary;
 use domain::audit::help_desk::{Advice, Cause, Helper, Reader, Reference, obstacles, remedy};
+use domain::audit::{Kind, sentence};
 use domain::directory::account::{Account, Class};
 use domain::{AccountId, State, UnixMs};
 use proto::account::v1::HeldAccess;
@@ -223,10 +223,8 @@ fn attempt(
         .application
         .as_ref()
         .and_then(|id| state.sso().application(id));
-    let card = row
-        .detail
-        .as_deref()
-        .filter(|_| cause == Cause::CardInvalid);
+    let card = (cause == Cause::CardInvalid && row.detail.is_some())
+        .then(|| sentence::quote(row).to_string());
     let code = detail::refusal(row).filter(|_| cause == Cause::Other);
     let described = fitted(state, account, cause, class);
     wire::LoginAttempt {
@@ -236,7 +234,7 @@ fn attempt(
         result: Some(wire::Finding {
             method: row.method.map(convert::method).unwrap_or_default().into(),
             application: convert::text_or_empty(application.map(|one| &one.settings.label)),
-            detail: card.or(code).unwrap_or(&described.detail).to_owned(),
+            detail: card.or(code).unwrap_or_else(|| described.detail.clone()),
             ..described
         }),
         mail: summary.mail.map(|fate| finding(fate, class)),

@@ -108,14 +108,19 @@ pub(super) async fn record(
     })?;
     check_display_text("detail", &submitted.detail)?;
     let session = (!submitted.session.is_empty()).then(|| read_session(&submitted.session));
-    let result = DrillResult {
+    let mut result = DrillResult {
         kind,
         session: session.transpose()?,
         passed: submitted.passed,
         bundle: convert::read_digest(&submitted.bundle_digest, "bundle_digest")?,
         detail: submitted.detail,
+        not_tested: submitted.not_tested,
     };
     let line = edge.router().line(&call)?;
+    // During an upgrade the result is still recorded, and its detail stands in for this field.
+    if !line.state().rules().records_all_facts() {
+        result.not_tested = None;
+    }
     let command = domain::Command::Script(script::Command::RecordDrill(result));
     let request = (Some(key), WriteMode::from_flag(body.validate_only));
     edge.propose_or_validate(&call, &line, request, command)
@@ -276,8 +281,9 @@ fn ended_without_record(state: &State, plan: &Plan) -> Option<(UnixMs, operator:
         .gap_accepted
         .as_deref()
         .unwrap_or("no reason given");
-    let mut detail = if plan.phase == Phase::RolledOver {
-        // `drill list` of every release takes its verdict from this start.
+    let is_untested = plan.phase == Phase::RolledOver;
+    let mut detail = if is_untested {
+        // Before release 0.6.0, `drill list` takes its verdict from this start.
         let untested = Verdict::NotTested.word();
         format!("{untested}: rolled over without a runner's result")
     } else if final_record.ending == Some(Ending::Cancelled) {
@@ -289,7 +295,10 @@ fn ended_without_record(state: &State, plan: &Plan) -> Option<(UnixMs, operator:
     if !approvers.is_empty() {
         detail = format!("{detail}; opening approved by {}", approvers.join(", "));
     }
-    let drill = without_bundle(kind, &plan.session.id, final_record.at, detail);
+    let mut drill = without_bundle(kind, &plan.session.id, final_record.at, detail);
+    if let Some(result) = &mut drill.result {
+        result.not_tested = Some(is_untested);
+    }
     Some((final_record.at, drill))
 }
 
@@ -307,6 +316,7 @@ fn without_bundle(
             passed: false,
             bundle_digest: String::new(),
             detail,
+            not_tested: Some(false),
         }),
         end_time: Some(convert::time(at)),
         actor: String::new(),
@@ -324,6 +334,7 @@ fn message(record: &DrillRecord) -> operator::Drill {
             passed: result.passed,
             bundle_digest: convert::text_or_empty(has_bundle.then_some(result.bundle)),
             detail: result.detail.clone(),
+            not_tested: Some(result.is_untested()),
         }),
         end_time: Some(convert::time(record.at)),
         actor: record.by.clone(),

@@ -25,10 +25,6 @@ fn enter(world: &mut World, code_matched: bool, second: SecondProof) -> Cause {
     let outcome = world.submit(&front(), Command::Initiation(begin));
     assert_eq!(outcome.result, WRONG);
     let stored = world.rows.last().unwrap();
-    // Release 0.4.0's verifier knows only the causes up to `Other`.
-    let cause = stored.attempt.as_ref().unwrap().cause.unwrap();
-    let mut released = Cause::ALL.iter().take_while(|one| **one != Cause::Other);
-    assert!(released.any(|one| *one == cause), "{cause:?}");
     let seen = firm_view(stored).unwrap();
     assert_eq!(seen.detail, None);
     assert_eq!(seen.attempt.unwrap().cause, Some(Cause::ProofRejected));
