@@ -3,6 +3,7 @@
 mod catalogues;
 mod layout;
 mod reasons;
+mod sentences;
 
 use std::collections::BTreeSet;
 use std::fs;
