@@ -12,7 +12,7 @@ fn released_commands_keep_their_exit_codes_json_keys_and_metrics() {
     for release in releases() {
         let mut runner = Runner::new(Path::new(TIDEMARK), &release.join("inputs"));
         runner.run(&release.join("commands.txt"));
-        // The scenario uses only the release's features, so its verifier must be able to pass it.
+        // The scenario uses only the release's features, so its records may add only facts.
         if release.join(serde_names::FILE).exists() {
             for file in ["main.audit", "branch.audit", "reads.audit"] {
                 older_clients::assert_readable(&runner.folder().join(file), &release);

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use consensus::storage::export::read_log;
 use domain::access::approval::Act;
 use domain::access::update::keepable_fields;
-use domain::audit::Kind;
+use domain::audit::{Facts, Kind};
 use domain::state::RULES_VERSION;
 use domain::{Command, LineId, State};
 use evidence::export::{Reader, Record};
@@ -19,12 +19,17 @@ use super::stored::{NODES, unpack};
 use super::{entries, file_name, releases, releases_with};
 use crate::cluster::{Cluster, TIDEMARK, code_and_text, repository, run, until, with};
 
-/// Returns the names that an export's records use.
+/// Returns the names that an export's records use, apart from the facts that rules version 8 added.
+/// Every trail has those, so earlier verifiers stop at the raise of the rules version.
 fn names_in(export: &Path) -> UsedNames {
     let mut used = UsedNames::default();
     for record in Reader::default().take(&fs::read(export).unwrap()).unwrap() {
         match record {
-            Record::Row(row) => used.add(&row),
+            Record::Row(mut row) => {
+                let facts = row.facts.take().and_then(|facts| Facts::before_v8(*facts));
+                row.facts = facts.map(Box::new);
+                used.add(&row);
+            }
             Record::Checkpoint(checkpoint) => used.add(&checkpoint),
             Record::UnknownRow(link) => panic!("unreadable: {link:?}"),
         }
@@ -32,15 +37,15 @@ fn names_in(export: &Path) -> UsedNames {
     used
 }
 
-/// Fails if the export has a field or a variant that the release's verifier could not decode.
+/// Fails if the export has any other field or variant that the release's verifier could not decode.
 pub(super) fn assert_readable(export: &Path, release: &Path) {
     let (used, mut known) = (names_in(export), KnownNames::read(release));
     let unknown = known.unknown(&used.written);
     assert!(
         unknown.is_empty(),
-        "no new feature was used, but release {} cannot verify {}: it lacks {unknown:?}",
-        file_name(release),
-        file_name(export)
+        "no new feature was used, but {} has names that release {} lacks: {unknown:?}",
+        file_name(export),
+        file_name(release)
     );
     // The check can fail.
     known.forget("Row.verdict");
@@ -167,7 +172,7 @@ fn previous_binary() -> PathBuf {
     path.expect("TIDEMARK_PREVIOUS_BIN").into()
 }
 
-/// The scenario includes the release's updates, and it verifies each trail.
+/// The scenario includes the release's updates. The nodes' binary verifies the trails.
 #[test]
 #[ignore = "needs the previous release's binary: scripts/upgrade"]
 fn previous_cli_runs_all_its_commands_on_a_new_cluster() {
@@ -216,5 +221,16 @@ fn previous_cli_updates_and_verifies_across_the_raise_of_the_rules_version() {
     cluster.expect(&["policy", "show"], 0, &settings);
 
     assert!(old("audit list --kind RulesRaised").contains(&format!("to {RULES_VERSION}")));
-    assert_eq!(old("audit verify --all-nodes").matches("whole").count(), 2);
+
+    // The raise's own record has facts that the previous release does not know.
+    let export = cluster.path("raised.audit");
+    for command in [
+        ["audit", "verify", "--all-nodes"],
+        ["audit", "export", export.to_str().unwrap()],
+    ] {
+        let output = run(&previous, &with(&command, &["--profile", &profile]));
+        let (code, text) = code_and_text(&output);
+        assert!(code == 3 && text.contains("newer"), "{code}: {text}");
+    }
+    cluster.expect(&["audit", "verify", "--all-nodes"], 0, &["whole"]);
 }

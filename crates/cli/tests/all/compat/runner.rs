@@ -22,15 +22,20 @@ const RETRY_DEADLINE: Duration = Duration::from_secs(30);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// The maximum number of runs of a `@repeat-until-snapshot` command.
 const FILL_ROUNDS_MAX: usize = 200;
-/// The commands that create or rebuild a node's state, or decode its log, and so need the nodes' own
-/// version.
-const NODE_COMMANDS: [&[&str]; 6] = [
+/// The commands that create or rebuild a node's state, or decode its log or its audit records, and so
+/// need the nodes' own version.
+const NODE_COMMANDS: [&[&str]; 11] = [
     &["init"],
     &["serve"],
     &["log", "list"],
     &["log", "replay"],
     &["backup", "verify"],
     &["backup", "restore"],
+    &["audit", "export"],
+    &["audit", "verify"],
+    &["centre", "report"],
+    &["drill", "start"],
+    &["drill", "verify"],
 ];
 
 /// A cluster folder, its processes and clients, and the variables that steps have set.
