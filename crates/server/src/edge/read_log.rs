@@ -208,7 +208,7 @@ impl ReadLog {
         .await
         .map_err(Refusal::internal)?
         .map_err(|error| Refusal::DataLoss {
-            reason: "LOG_DAMAGED",
+            reason: proto::ErrorReason::LogDamaged,
             what: error.to_string(),
         })
     }

@@ -242,7 +242,7 @@ pub enum Refusal {
     /// The node's store is damaged, or digests differ.
     DataLoss {
         /// The stable `ErrorInfo` reason.
-        reason: &'static str,
+        reason: ErrorReason,
         /// A description of the damage.
         what: String,
     },

@@ -348,10 +348,7 @@ pub(super) fn from_refusal(refusal: Refusal) -> ErrorSpec {
         Refusal::DataLoss { what, .. } | Refusal::Internal(what) if full::is_cause_of(&what) => {
             disk_full()
         }
-        Refusal::DataLoss { reason, what } => ErrorSpec::new(
-            ErrorReason::parse(reason).unwrap_or(ErrorReason::LogDamaged),
-            what,
-        ),
+        Refusal::DataLoss { reason, what } => ErrorSpec::new(reason, what),
         Refusal::Internal(_) => ErrorSpec::new(
             ErrorReason::Internal,
             "internal error; give the reference to an operator, who can find the cause in the \

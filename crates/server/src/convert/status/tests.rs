@@ -296,7 +296,7 @@ fn full_disk_sends_the_caller_to_another_node_and_is_not_damage() {
     let cause = |code| format!("/data/wal: {}", std::io::Error::from_raw_os_error(code));
     for text in [cause(28), cause(122)] {
         let data_loss = Refusal::DataLoss {
-            reason: "LOG_DAMAGED",
+            reason: proto::ErrorReason::LogDamaged,
             what: text.clone(),
         };
         let log = Refusal::Line(line::Error::Storage(text.clone()));

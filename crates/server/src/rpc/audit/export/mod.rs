@@ -126,7 +126,7 @@ impl Section {
         };
         let signed = checkpoints::read(folder.clone()).await;
         let mut signed = signed.map_err(|error| Refusal::DataLoss {
-            reason: ErrorReason::LogDamaged.as_str(),
+            reason: ErrorReason::LogDamaged,
             what: error.to_string(),
         })?;
         // Skip checkpoints that were signed before the section's first row.
@@ -350,7 +350,7 @@ impl Export {
 
     fn damaged(&self, what: &str) -> Refusal {
         Refusal::DataLoss {
-            reason: ErrorReason::LogDamaged.as_str(),
+            reason: ErrorReason::LogDamaged,
             what: format!(
                 "the audit trail {} in {}, after {} records: {what}",
                 self.section.trail.name(),

@@ -102,7 +102,7 @@ fn refusal(error: impl Into<OpenError>) -> Refusal {
 
 fn unusable(what: String) -> Refusal {
     Refusal::DataLoss {
-        reason: ErrorReason::BackupUnusable.as_str(),
+        reason: ErrorReason::BackupUnusable,
         what,
     }
 }
