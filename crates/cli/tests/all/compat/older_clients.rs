@@ -59,8 +59,18 @@ pub(super) fn assert_raised_trail_is_readable(runner: &Runner, release: &Path) {
     let command = ["audit", "export", export.to_str().unwrap()];
     runner.cluster.expect(&command, 0, &[]);
     let raise = format!("Kind.{:?}", Kind::RulesRaised);
-    assert!(names_in(&export).written.contains(&raise));
+    assert_eq!(
+        names_in(&export).written.contains(&raise),
+        began_under_older_rules(&runner.cluster)
+    );
     assert_readable(&export, release);
+}
+
+/// False for the latest release's cluster, until a later rules version is added.
+fn began_under_older_rules(cluster: &Cluster) -> bool {
+    let founding = super::read(&cluster.path("nodes/1/founding.json"));
+    let founding: serde_json::Value = serde_json::from_str(&founding).unwrap();
+    founding["rules_version"] != RULES_VERSION
 }
 
 fn await_current_rules(cluster: &Cluster) {
