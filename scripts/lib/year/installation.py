@@ -2,8 +2,11 @@
 
 import base64
 import hashlib
+import json
 import re
+import tempfile
 from functools import partial
+from pathlib import Path
 
 from identity_bench.processes import run
 from identity_bench.web import ORIGIN
@@ -90,6 +93,14 @@ def import_firms(world: World, count: int) -> None:
     world.cli.approve(f"account import {world.write('accounts.csv', rows)} --participants={names}")
 
 
+def newest_rules(world: World) -> int:
+    """The rules version with which the current binary starts a new cluster."""
+    with tempfile.TemporaryDirectory() as parent:
+        folder = Path(parent) / "cluster"
+        run(world.current_binary, "init", f"--dir={folder}", "--nodes=1", "--always-open")
+        return int(json.loads((folder / "nodes/1/founding.json").read_text())["rules_version"])
+
+
 def upgrade(world: World) -> None:
     """Follows the upgrade runbook while people work, and then turns the new release's features on."""
     machines, cli = world.machines, world.cli
@@ -108,10 +119,9 @@ def upgrade(world: World) -> None:
         machines.stop("witness", "portal")
         machines.start("witness", "portal")
     world.journal.require(world.front.is_active(token), Check.SERVICE, "the upgrade ended a login")
-    until("the new rules version", lambda: cli.status()["rules_version"] >= 7)
+    rules = newest_rules(world)
+    until("the new rules version", lambda: cli.status()["rules_version"] >= rules)
     world.is_upgraded = True
-    if not cli.run("config").json()["witness.protects_drills"]:
-        cli.approve("witness mode automatic")
     policy = run(cli.binary, "policy", "show", env=machines.environment("operator"))
     policy = re.sub(r"(?m)^self_service_reset = .*\n", "", policy)
     policy = f"self_service_reset = true\ndrill_rpo_ms = 0\n{policy}"
