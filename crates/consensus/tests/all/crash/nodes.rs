@@ -10,6 +10,7 @@ use crate::harness::{Cluster, mark_proposal, snapshot_and_purge, until};
 use crate::membership::nodes::{
     address_of, change, dropped_tail, ids, submit_change, wait_for_members,
 };
+use consensus::cluster::failover::dropped::removals;
 use domain::NodeId;
 use domain::apply::outcome::Result as ApplyResult;
 use domain::topology::centre::nodes::Change;
@@ -157,6 +158,13 @@ async fn copying_the_lost_writes_of_the_old_primary_resumes_after_a_crash() {
     .await;
     let tail = dropped_tail(&cluster, 6).await;
     assert!((PAGE + 1..2 * PAGE).contains(&tail.records()));
+
+    // The new leader fetches the same records, to hold their removals. The fault below counts every
+    // caller's requests, so the leader must finish first, or it may take the one page that is allowed.
+    until("the leader has read the dropped records", async || {
+        (4..=6).all(|id| removals::unread(&cluster.main(id).state()).next().is_none())
+    })
+    .await;
 
     let kept = async |cluster: &Cluster| {
         let rows = cluster
