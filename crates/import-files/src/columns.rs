@@ -9,9 +9,9 @@ use proto::account::v1::AccountClass;
 use proto::admin::v1::AccountRow;
 use uuid::Uuid;
 
-use super::keycloak::RoleMapping;
 use super::people::People;
 use super::person::Person;
+use super::role_mapping::RoleMapping;
 use super::spreadsheet::{
     Column, Layout, Mapping, Note, OpenFile, ReadError, ReadErrorKind, Record, Source, read_file,
 };

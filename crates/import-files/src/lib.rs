@@ -8,6 +8,7 @@ mod expiry;
 mod keycloak;
 mod people;
 mod person;
+mod role_mapping;
 pub mod spreadsheet;
 mod status;
 mod summary;
@@ -27,9 +28,9 @@ use proto::admin::v1::{AccountRow, ParticipantRow};
 use crate::spreadsheet::{Column, Layout, Note, NoteKind, ReadError, Source};
 pub use columns::{AccountOptions, parse_mapping};
 use expiry::Expiry;
-pub use keycloak::RoleMapping;
 use people::People;
 pub use person::{Finding, FindingKind, derived_id};
+pub use role_mapping::RoleMapping;
 pub use summary::{RoleSummary, first_names};
 use toolkit::exit::Failure;
 

@@ -5,7 +5,6 @@
 mod credentials;
 mod files;
 mod ignored;
-mod mapping;
 mod roles;
 #[cfg(test)]
 mod tests;
@@ -25,7 +24,6 @@ use serde_json::Value;
 use self::credentials::Credential;
 use self::files::Export;
 use self::ignored::IgnoredData;
-pub use self::mapping::RoleMapping;
 use self::roles::{DeclaredRoles, Group, RoleGraph};
 use super::people::People;
 use super::person::Person;

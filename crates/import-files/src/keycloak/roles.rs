@@ -9,10 +9,10 @@ use domain::sso::role::Role;
 use serde::Deserialize;
 
 use super::ignored::Holders;
-use super::mapping::Grant;
 use super::{BUILT_IN_CLIENTS, Realm, User};
 use crate::AccountOptions;
 use crate::person::{Person, printable};
+use crate::role_mapping::Grant;
 use crate::spreadsheet::ReadError;
 use crate::summary::{NAMES_LISTED_MAX, first_names};
 

@@ -33,7 +33,7 @@ impl FromStr for RoleMapping {
 
 /// A role or a group, as the export refers to it.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Grant {
+pub(crate) enum Grant {
     RealmRole(String),
     ClientRole { client: String, name: String },
     Group(String),
@@ -41,7 +41,7 @@ pub(super) enum Grant {
 
 impl Grant {
     /// The name that includes its kind.
-    pub(super) fn full_name(&self) -> String {
+    pub(crate) fn full_name(&self) -> String {
         match self {
             Self::RealmRole(name) => format!("realm:{name}"),
             Self::ClientRole { client, name } => format!("client:{client}/{name}"),
@@ -50,7 +50,7 @@ impl Grant {
     }
 
     /// Every name by which a mapping can refer to it.
-    pub(super) fn names(&self) -> Vec<String> {
+    pub(crate) fn names(&self) -> Vec<String> {
         let mut names = match self {
             Self::RealmRole(name) => vec![name.clone()],
             Self::ClientRole { client, name } => vec![format!("{client}/{name}"), name.clone()],
@@ -61,7 +61,7 @@ impl Grant {
     }
 
     /// The flag that maps it to `to`, quoted for a shell.
-    pub(super) fn flag(&self, to: &str) -> String {
+    pub(crate) fn flag(&self, to: &str) -> String {
         let value = format!("{}={to}", printable(&self.full_name()));
         let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=@+".contains(c);
         if value.chars().all(is_plain) {
