@@ -4,7 +4,6 @@ pub(crate) mod card_number;
 pub mod digest;
 pub mod encoding;
 pub mod id;
-mod set_hash;
 pub mod table;
 pub mod text;
 pub mod time;

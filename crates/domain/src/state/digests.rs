@@ -174,13 +174,15 @@ impl DigestInputs {
             endings,
             notices,
         } = self;
-        let account = SetHash::digest_of_union(account);
-        let revocations = revocations.as_ref().map_or(Digest::ZERO, SetHash::digest);
+        let account = Digest(SetHash::digest_of_union(&mut account.iter()));
+        let revocations = revocations
+            .as_ref()
+            .map_or(Digest::ZERO, |hash| Digest(hash.digest()));
         let full = Digest::of(
             "tidemark full",
             &[
                 &account.0,
-                &SetHash::digest_of_union(rest.iter().chain(requests)).0,
+                &SetHash::digest_of_union(&mut rest.iter().chain(requests)),
                 &encoding::encode(header),
                 &founding.0,
                 &centres.0,

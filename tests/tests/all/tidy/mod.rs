@@ -26,15 +26,16 @@ const HEAVY_DEPENDENCIES: [(&str, &[&str]); 13] = [
     ("tonic-reflection", &["server"]),
     ("clap", &["cli", "drill", "toolkit"]),
     ("imbl", &["domain"]),
-    ("blake3", &["domain"]),
+    ("blake3", &["domain", "set-hash"]),
 ];
 
 /// The workspace crates on which each crate may depend.
 const LAYERS: &[(&str, &[&str])] = &[
-    ("domain", &["witness-rules"]),
+    ("domain", &["set-hash", "witness-rules"]),
     ("credential", &["typed-text", "domain"]),
     ("custody", &["credential"]),
     ("boxed", &[]),
+    ("set-hash", &[]),
     (
         "import-terms",
         &["credential", "domain", "proto", "typed-text"],
@@ -223,10 +224,9 @@ fn the_pure_crates_read_no_clock_no_randomness_and_do_no_io() {
         "f64",
     ];
     for (path, text) in sources() {
-        let inside = path
-            .iter()
-            .any(|part| part == "domain" || part.to_string_lossy().ends_with("-rules"))
-            && path.components().any(|part| part.as_os_str() == "src");
+        let inside = path.iter().any(|part| {
+            part == "domain" || part == "set-hash" || part.to_string_lossy().ends_with("-rules")
+        }) && path.components().any(|part| part.as_os_str() == "src");
         let code = text
             .lines()
             .filter(|line| !line.trim_start().starts_with("//"));

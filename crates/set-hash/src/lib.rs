@@ -4,11 +4,11 @@
 //! 1997; Lewi et al., 2019). Adding or removing a record is one vector addition. Finding a
 //! collision is as hard as a lattice short-vector problem, which is not true of a plain sum of
 //! short hashes.
+//!
+//! It is a crate of its own so that debug builds can optimise it, although `domain` is not.
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};
-
-use super::digest::Digest;
 
 const LANES: usize = 1024;
 /// The number of changes in a `Run`.
@@ -83,7 +83,11 @@ impl Eq for SetHash {}
 
 impl fmt::Debug for SetHash {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "SetHash({})", self.digest().short())
+        write!(
+            f,
+            "SetHash({:.8})",
+            blake3::Hash::from(self.digest()).to_hex()
+        )
     }
 }
 
@@ -148,26 +152,28 @@ impl SetHash {
     }
 
     /// Whether both are clones of one value. Unlike `==`, this computes nothing.
-    pub(crate) fn is_clone_of(&self, other: &Self) -> bool {
+    #[must_use]
+    pub fn is_clone_of(&self, other: &Self) -> bool {
         self.length == other.length
             && self.run.as_ref().map(Arc::as_ptr) == other.run.as_ref().map(Arc::as_ptr)
     }
 
     /// Returns the digest of the current set.
     #[must_use]
-    pub fn digest(&self) -> Digest {
-        Self::digest_of_union([self])
+    pub fn digest(&self) -> [u8; 32] {
+        Self::digest_of_union(&mut [self].into_iter())
     }
 
     /// Returns the digest of all these sets' records together.
-    pub(crate) fn digest_of_union<'a>(sets: impl IntoIterator<Item = &'a Self>) -> Digest {
+    // A generic function would be compiled with its caller's settings.
+    pub fn digest_of_union(sets: &mut dyn Iterator<Item = &Self>) -> [u8; 32] {
         let mut sum = [0_u16; LANES];
         for set in sets {
             for (lane, value) in sum.iter_mut().zip(set.lanes()) {
                 *lane = lane.wrapping_add(*value);
             }
         }
-        Digest(*blake3::hash(sum.map(u16::to_le_bytes).as_flattened()).as_bytes())
+        blake3::hash(sum.map(u16::to_le_bytes).as_flattened()).into()
     }
 }
 
@@ -210,7 +216,7 @@ mod tests {
                 .update(&[record])
                 .finalize_xof()
                 .fill(&mut lanes);
-            let expected = Digest(*blake3::hash(&lanes).as_bytes());
+            let expected = *blake3::hash(&lanes).as_bytes();
             if record % 23 == 0 {
                 assert_eq!(hash.digest(), expected);
             }
