@@ -1,5 +1,7 @@
 //! Reminders to set up 2FA: their recipients, frequency and limits.
 
+use std::collections::BTreeSet;
+
 use crate::world::*;
 use domain::apply::outcome::Result as ApplyResult;
 use domain::apply::rules;
@@ -24,7 +26,7 @@ fn remind(accounts: &[&str]) -> Command {
 
 /// Sends reminders. Returns the accounts that got one, and the count in the response.
 fn reminded(world: &mut World, accounts: &[&str]) -> (Vec<String>, u32) {
-    let before: Vec<NoticeId> = world.state.outbox().iter().map(|one| one.id).collect();
+    let before: BTreeSet<NoticeId> = world.state.outbox().iter().map(|one| one.id).collect();
     let answer = world.done(&operator("ann"), remind(accounts));
     let Answer::Reminded { count, through } = answer else {
         panic!("{answer:?}");
