@@ -164,7 +164,8 @@ impl Runner {
 
     /// Runs the binary in the folder that holds `cluster/` and `inputs/`.
     fn execute(&mut self, arguments: &[&str]) -> Output {
-        let is_for_nodes = NODE_COMMANDS.iter().any(|one| arguments.starts_with(one));
+        let is_for_nodes = NODE_COMMANDS.iter().any(|one| arguments.starts_with(one))
+            || arguments.contains(&"--archives");
         let client = self.client.as_deref().filter(|_| !is_for_nodes);
         let mut command = Command::new(client.unwrap_or(self.cluster.binary()));
         command.args(arguments);
