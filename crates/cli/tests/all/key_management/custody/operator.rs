@@ -4,6 +4,7 @@ use std::fs;
 use std::io::Write as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use super::softhsm::{MODULE, PIN, SoftHsm};
 use crate::cluster::{Cluster, TIDEMARK, code_and_text, free_ports, until_ok};
@@ -293,6 +294,8 @@ fn the_pin_can_be_typed_at_a_terminal() {
         let screen = fs::read_to_string(site.cluster.parent().join("screen")).unwrap_or_default();
         if screen.contains("PIN of token \"alice\": ") {
             let _has_ended = writeln!(child.stdin.as_mut().unwrap(), "{PIN}");
+            // `script` outlives its command until the terminal has been silent for a moment.
+            std::thread::sleep(Duration::from_millis(200));
         }
         child.try_wait().unwrap().map(drop).ok_or(screen)
     });
