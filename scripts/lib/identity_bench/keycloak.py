@@ -21,6 +21,13 @@ REALM = "bench"
 ARGON2 = {"type": "id", "version": "1.3", "memory": "19456", "iterations": "2", "parallelism": "1"}
 # The default of 512 MiB would make the JVM collect the hashes' memory more often.
 HEAP = "-Xms64m -Xmx1g"
+ARGON2_CLASS = "org.bouncycastle.crypto.generators.Argon2BytesGenerator"
+JVM_OPTIONS = (
+    # A compiler thread that ended would drop out of `jit_seconds`.
+    "-XX:-UseDynamicNumberOfCompilerThreads",
+    # HotSpot inlines these in only some runs. In the others, hashing stays twice as slow, and looks warm.
+    *(f"-XX:CompileCommand=inline,{ARGON2_CLASS}::{method}" for method in ("quarterRound", "F")),
+)
 IMPORT_BATCH = 50
 # Logins in this realm run the same code, but wait neither for Argon2 nor for the next one-time code.
 PRIMING_REALM = {
@@ -147,8 +154,7 @@ class Keycloak(Provider):
         await self.servers.wait_until(lambda: asyncio.to_thread(self.query, "SELECT 1"))
         settings = {
             "JAVA_OPTS_KC_HEAP": HEAP,
-            # A compiler thread that ended would drop out of `jit_seconds`.
-            "JAVA_OPTS_APPEND": "-XX:-UseDynamicNumberOfCompilerThreads",
+            "JAVA_OPTS_APPEND": " ".join(JVM_OPTIONS),
             "KC_DB_PASSWORD": self.password,
             "KC_BOOTSTRAP_ADMIN_USERNAME": "admin",
             "KC_BOOTSTRAP_ADMIN_PASSWORD": self.password,
