@@ -94,7 +94,7 @@ suite("proxies", MONDAY, ({ deployment, visit }) => {
     [user, holder] = [await visit(wong), await visit(chan, { card: chan.card })];
     await user.tab.goto(APPLICATION + LONG_PATH);
     await user.tab.click('main a[href^="/setup"]');
-    await user.tab.click('main form a[href^="/?"]');
+    await user.tab.click('#trouble a[href^="/?"]');
     await user.tab.click('main a[href^="/setup"]');
     await user.setUp({ channel: "email", here: true });
     await user.tab.submit({ code: await user.enterPassword() });
