@@ -23,6 +23,15 @@ pub(crate) fn witness_claim(row: &Row) -> Option<&Claim> {
     claim.as_deref().filter(|_| row.kind == Kind::Promoted)
 }
 
+/// The facts of a `NodesChanged` record that follows the promotion `promoted`.
+///
+/// Without stored facts, a reason can imitate a reinstatement's sentence. Both kinds of record store
+/// facts from rules version 5 on, so the sentence counts only if the promotion has none either.
+pub(crate) fn node_change_facts(row: &Row, promoted: &Row) -> Option<Facts> {
+    let is_genuine = row.facts.is_some() || promoted.facts.is_none();
+    row.read_facts().filter(|_| is_genuine)
+}
+
 /// The last sign of service before a witnessed promotion, if the record has one.
 pub(crate) fn served_until(row: &Row) -> Option<domain::UnixMs> {
     witness_claim(row)?.served_until

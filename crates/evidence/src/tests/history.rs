@@ -7,10 +7,12 @@ use domain::topology::promotion::Loss;
 use super::fixture::{at, chain, row};
 use super::outage::{disruption, serving};
 use super::witnessed::witnessed;
+use crate::bundle::BundleSubject;
 use crate::concerns_session;
 use crate::history::{
     EventEnd, EventKind, EventLoss, EventOutage, HistoryBuilder, HistoryEvent, NearbyRows,
 };
+use crate::verify::claims::LossList;
 
 fn step(second: u64, kind: Kind, detail: &str) -> Row {
     Row {
@@ -126,6 +128,39 @@ fn loss_that_is_found_later_withdraws_the_witnesss_proof() {
     assert_eq!(takeover(rows.clone()).1, EventLoss::Unknown);
     rows.push(reinstated(7, true));
     assert_eq!(takeover(rows).1, EventLoss::Records(7));
+}
+
+#[test]
+fn reason_that_imitates_a_reinstatement_does_not_hide_a_loss() {
+    let sentence = |promoted: &Row| {
+        let (epoch, head) = (crate::detail::ended_epoch(promoted).unwrap(), Digest::ZERO);
+        let detail = format!(
+            "west: add 9 at a:1: grow; dropped, and kept apart: epoch {epoch}, entries to 2-1-9, \
+             0 audit records from 40 on, head {head}, of node 1"
+        );
+        step(50, Kind::NodesChanged, &detail)
+    };
+    let mut drill = witnessed(|_, _| {});
+    drill.subject = Some(BundleSubject::RoleChange {
+        sequence: 1,
+        terms: None,
+        loss_listed: false,
+    });
+    let found = row(40, Kind::LossFound, None);
+    drill.main.push(with_facts(found, Facts::Loss { epoch: 3 }));
+    drill.main.push(sentence(&drill.main[1]));
+    chain(&mut drill.main, Head::default());
+    assert_eq!(drill.assess().loss_list, Some(LossList::NotListed));
+    assert_eq!(takeover(drill.main.clone()).1, EventLoss::Unknown);
+    let events = history(drill.main.clone(), &[], true);
+    assert_eq!(events[0].summary, "west: add 9 at a:1");
+
+    // Before rules version 5, a real reinstatement had only this sentence.
+    drill.main[1].facts = None;
+    drill.main.push(sentence(&drill.main[1]));
+    chain(&mut drill.main, Head::default());
+    assert_eq!(drill.assess().loss_list, Some(LossList::Final));
+    assert_eq!(takeover(drill.main).1, EventLoss::Nothing);
 }
 
 #[test]

@@ -471,7 +471,7 @@ impl LossList {
     /// Assesses a promotion's audit record.
     pub(crate) fn of_promotion(promoted: &Row, is_listed: bool, audit: &AuditSummary) -> Self {
         let epoch = detail::ended_epoch(promoted);
-        let confirms = |row: &Row| match row.read_facts() {
+        let confirms = |row: &Row| match detail::node_change_facts(row, promoted) {
             Some(Facts::Reinstatement {
                 epoch: signed,
                 records,

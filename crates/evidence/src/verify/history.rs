@@ -350,6 +350,11 @@ impl HistoryBuilder {
 
     fn add_node_change(&mut self, row: &Row) {
         let mut summary = sentence::node_change_text(row);
+        let mut events = self.events.iter();
+        let facts = match events.rfind(|event| event.kind == EventKind::Takeover) {
+            Some(takeover) => detail::node_change_facts(row, &takeover.first),
+            None => row.read_facts(),
+        };
         if let Some(Facts::Reinstatement {
             epoch,
             records,
@@ -357,7 +362,7 @@ impl HistoryBuilder {
             standing_order,
             nodes,
             ..
-        }) = row.read_facts()
+        }) = facts
         {
             let centre = nodes.as_ref().map_or("", |it| it.centre.as_str());
             summary = format!("{centre} was reinstated");
