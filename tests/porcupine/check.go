@@ -39,7 +39,7 @@ var (
 type Report struct {
 	Verdict Verdict `json:"verdict"`
 	Detail  string  `json:"detail,omitempty"`
-	// The fewest writes that the promotion must have lost.
+	// The fewest writes that the promotion must have lost, or an unplanned branch must have lacked.
 	LostWrites int `json:"lost_writes"`
 	// Porcupine's drawing of the account that failed.
 	draw func(path string) error
@@ -183,11 +183,12 @@ func (history History) accountNames() (names []string) {
 }
 
 // lossMax returns how many writes the history may lose. Each write is at least one log entry.
+// A branch that is opened without the primary may lack any number.
 func (history History) lossMax() int {
 	for _, op := range history.Operations {
 		if op.Kind == Promotion && op.Loss != nil {
 			return *op.Loss
-		} else if op.Kind == Promotion {
+		} else if op.Kind == Promotion || op.Unplanned {
 			return len(history.Operations)
 		}
 	}

@@ -166,17 +166,51 @@ func TestBranchesAndSwitchovers(t *testing.T) {
 	})
 }
 
+func TestMainLineBesideABranch(t *testing.T) {
+	open, alone := step(OpenBranch), Operation{Kind: OpenBranch, Unplanned: true}
+	atPrimary := func(op Operation) Operation { op.OnMain = true; return op }
+	directed := atPrimary(remove(0))
+	directed.Directed = true
+	expect(t, Holds, histories{
+		"the branch holds its removal": {open, login(), directed, active(0, 1), active(1), read(0, 1)},
+		"its removal stays":            {open, directed, step(Rollover), read(1)},
+		"a copy lacks a flagged write": {remove(0).unprotected(), alone, read(0, 1), atPrimary(read(1))},
+		"operators work on both":       {alone, atPrimary(remove(0)), read(0, 1), step(Rollover), read(1)},
+	})
+	expect(t, Violated, histories{
+		"its removal is lost":            {open, directed, step(Rollover), read(0, 1)},
+		"its removal changes the branch": {open, directed, read(1)},
+		"a paused line takes a write":    {open, atPrimary(remove(0))},
+		"a copy lacks a protected write": {remove(0), alone, read(0, 1)},
+		"both centres log people in":     {alone, atPrimary(login())},
+		"the primary confirms a token":   {login(), alone, atPrimary(active(0, 1))},
+	})
+}
+
+func TestLostRemovalIsHeldOnceTheOldPrimaryIsRead(t *testing.T) {
+	lost, readLost := remove(0).unprotected(), step(ReadLostSide)
+	expect(t, Holds, histories{"held": {lost, promote(1), read(0, 1), readLost, login(), active(1)}})
+	expect(t, Violated, histories{"usable": {lost, promote(1), read(0, 1), readLost, login(), active(0, 1)}})
+}
+
 func TestLostBranches(t *testing.T) {
 	open, grant := step(OpenBranch), Operation{Kind: GrantRole, Role: 2}
 	for _, end := range []Operation{step(Abandon), takeover()} {
 		t.Run(string(end.Kind), func(t *testing.T) {
 			expect(t, Holds, histories{
-				"the boundary returns":       {remove(0), open, grant, remove(1), end, read(1)},
-				"a removal is a gap":         {open, remove(0), end, login(), active(0, 1), active(1)},
-				"a suspension is held later": {open, suspend(), end, login(), inactive(), login().with(Rejected)},
+				"the boundary returns":         {remove(0), open, grant, remove(1), end, read(1)},
+				"a flagged removal is a gap":   {open, remove(0).unprotected(), end, login(), active(0, 1), active(1)},
+				"a suspension is held later":   {open, suspend().unprotected(), end, login(), inactive(), login().with(Rejected)},
+				"a removal is held at once":    {open, remove(0), end, login(), active(1)},
+				"a read gap is held":           {open, remove(0).unprotected(), end, login(), active(0, 1), step(ReadLostSide), active(1)},
+				"an unknown removal never ran": {open, remove(0).with(Unknown), end, step(ReadLostSide), login(), active(0, 1)},
 			})
 			expect(t, Violated, histories{
 				"the boundary lacks a write": {remove(0), open, end, read(0, 1)},
+				"a removed role returns":     {open, remove(0), end, login(), active(0, 1)},
+				"a suspended person logs in": {open, suspend(), end, login()},
+				"a read gap is not held":     {open, suspend().unprotected(), end, step(ReadLostSide), login()},
+				"a token outlives its hold":  {open, suspend().unprotected(), end, login(), step(ReadLostSide), active(0, 1)},
 				"a grant survives":           {open, grant, end, read(0, 1, 2)},
 				"a branch's token survives":  {open, login(), end, active(0, 1)},
 				"an earlier token returns":   {login(), open, end, active(0, 1)},

@@ -32,6 +32,8 @@ const (
 	Abandon    Kind = "abandon"
 	Switchover Kind = "switchover"
 	Promotion  Kind = "promotion"
+	// The main line reports no gap any more.
+	ReadLostSide Kind = "read-lost-side"
 )
 
 func (kind Kind) isWrite() bool {
@@ -41,7 +43,7 @@ func (kind Kind) isWrite() bool {
 func (kind Kind) isRead() bool { return kind == CheckToken || kind == ReadAccount }
 
 func (kind Kind) isLineChange() bool {
-	return slices.Contains([]Kind{EndSession, OpenBranch, Rollover, Abandon, Switchover, Promotion}, kind)
+	return slices.Contains([]Kind{EndSession, OpenBranch, Rollover, Abandon, Switchover, Promotion, ReadLostSide}, kind)
 }
 
 // Outcome is what the client learnt.
@@ -76,6 +78,13 @@ type Operation struct {
 	Role  int `json:"role"`
 	// Whether a token check asked for FRESHNESS_LOCAL.
 	Local bool `json:"local,omitempty"`
+	// Whether only the main line can have taken the call: it named that line, or went to its centre.
+	OnMain   bool `json:"on_main,omitempty"`
+	Directed bool `json:"directed,omitempty"`
+	// How often the client sent the same message again.
+	Retries int `json:"retries,omitempty"`
+	// Whether a branch is opened without the primary.
+	Unplanned bool `json:"unplanned,omitempty"`
 
 	// Whether the response had the header `tidemark-protection`.
 	Unprotected bool  `json:"unprotected,omitempty"`

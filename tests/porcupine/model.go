@@ -36,18 +36,32 @@ type removals struct {
 	roles   bits
 }
 
+func (r removals) and(other removals) removals {
+	return removals{account: r.account || other.account, roles: r.roles | other.roles}
+}
+
+// removalsBetween returns the access that `before` has, and `after` lacks.
+func removalsBetween(before, after access) removals {
+	return removals{account: after.suspended && !before.suspended, roles: before.roles &^ after.roles}
+}
+
 // position is the comparable part of a state.
 type position struct {
 	access
 	epoch    int
 	onBranch bool
-	// While a branch serves: the account at the boundary, and what the branch has removed.
-	boundary access
-	removed  removals
-	// The holds from a rollover, which are in force at once.
+	// Whether the branch was opened without the primary, whose main line is therefore not paused.
+	isUnplanned bool
+	// While a branch serves: the account on the main line, what the branch has removed, and the part
+	// of that which it has acknowledged without a flag.
+	boundary  access
+	removed   removals
+	confirmed removals
+	// The holds that are in force.
 	held removals
-	// The holds from a promotion or an abandoned branch, which begin whenever its nodes are read.
+	// The holds that may begin at any time, and those of them that must once the lost side has been read.
 	mayBeHeld removals
+	unread    removals
 	// Whether every response has been explained. Only writes that never took effect come later.
 	isOver bool
 }
@@ -94,6 +108,9 @@ func (s state) step(op Operation, lossMax int) []state {
 	if op.Kind.isLineChange() {
 		return s.changeLine(op)
 	}
+	if s.onBranch && op.OnMain {
+		return s.stepBesideBranch(op)
+	}
 	if !s.isLineOf(op) {
 		return nil
 	}
@@ -120,6 +137,22 @@ func (s state) step(op Operation, lossMax int) []state {
 		s.fallbacks = nil
 	}
 	return []state{s}
+}
+
+// stepBesideBranch applies an operation to the main line while a branch serves. That line has no
+// token and issues none. A paused one takes only the removals that name it.
+func (s state) stepBesideBranch(op Operation) (after []state) {
+	if op.Kind == Login || op.Active || !(s.isUnplanned || op.Directed) {
+		return nil
+	}
+	main := state{position: position{access: s.boundary, epoch: s.epoch}}
+	for _, next := range main.step(op, 0) {
+		// The branch holds the main line's removals as soon as it has read them.
+		s.mayBeHeld = s.mayBeHeld.and(removalsBetween(s.boundary, next.access))
+		s.boundary = next.access
+		after = append(after, s)
+	}
+	return after
 }
 
 // mayBeCached reports whether the result may be outdated. A local check that finds no active token
@@ -173,16 +206,25 @@ func (s state) apply(op Operation, lossMax int) state {
 		s.tokens &^= bitsOf(op.Token)
 	case Suspend:
 		s.suspended, s.tokens = true, 0
-		s.removed.account = s.onBranch
+		s = s.remove(removals{account: true}, op)
 	case Resume:
 		s.suspended = false
 	case GrantRole:
 		s.roles |= bitsOf(op.Role)
 	case RemoveRole:
 		s.roles &^= bitsOf(op.Role)
-		if s.onBranch {
-			s.removed.roles |= bitsOf(op.Role)
-		}
+		s = s.remove(removals{roles: bitsOf(op.Role)}, op)
+	}
+	return s
+}
+
+// remove notes a removal that a branch makes.
+func (s state) remove(lost removals, op Operation) state {
+	if s.onBranch {
+		s.removed = s.removed.and(lost)
+	}
+	if s.onBranch && op.Outcome == Done && !op.Unprotected {
+		s.confirmed = s.confirmed.and(lost)
 	}
 	return s
 }
@@ -192,14 +234,18 @@ func (s state) changeLine(op Operation) []state {
 	case EndSession:
 		s.tokens = 0
 	case OpenBranch:
-		s.tokens = 0
-		s.onBranch, s.boundary = true, s.access
+		return s.openBranch(op)
 	case Rollover:
 		// The branch's changes are discarded, but the access that it removed stays blocked.
-		s.onBranch, s.access, s.boundary = false, s.boundary, access{}
-		s.held, s.removed = s.removed, removals{}
+		s.confirmed = s.removed
+		s = s.abandon()
 	case Abandon:
 		s = s.abandon()
+	case ReadLostSide:
+		s.held, s.unread = s.held.and(s.unread), removals{}
+		if s.held.account {
+			s.tokens = 0
+		}
 	case Switchover:
 		// The same line continues, so nothing may change.
 	case Promotion:
@@ -211,30 +257,46 @@ func (s state) changeLine(op Operation) []state {
 	return []state{s}
 }
 
-// abandon returns to the boundary without the branch's evidence. Its removals are a gap at first.
+// openBranch returns one state for each copy from which the branch may start. Without the primary,
+// that copy may lack the writes that were not protected.
+func (s state) openBranch(op Operation) (after []state) {
+	s.tokens = 0
+	s.onBranch, s.isUnplanned, s.boundary = true, op.Unplanned, s.access
+	after = append(after, s)
+	newer := s.access
+	for index := len(s.fallbacks) - 1; op.Unplanned && index >= 0; index-- {
+		s.access = s.fallbacks[index]
+		s.mayBeHeld = s.mayBeHeld.and(removalsBetween(s.access, newer))
+		s.tokens, newer = 0, s.access
+		after = append(after, s)
+	}
+	return after
+}
+
+// abandon returns to the main line. Only the removals that were acknowledged without a flag are
+// certain to be held at once.
 func (s state) abandon() state {
-	return state{position: position{access: s.boundary, epoch: s.epoch, held: s.held, mayBeHeld: s.removed}}
+	return state{position: position{
+		access: s.boundary, epoch: s.epoch,
+		held: s.held.and(s.confirmed), mayBeHeld: s.mayBeHeld.and(s.removed), unread: s.removed,
+	}}
 }
 
 // promote returns one state for each point at which the new line may have left the old one.
 func (s state) promote(op Operation) (after []state) {
 	versions := append(slices.Clip(s.fallbacks), s.access)
 	// Even a promotion without loss can drop a removal that was never acknowledged, and holds it.
-	lost := op.unanswered
-	lost.account = lost.account || s.mayBeHeld.account
-	lost.roles |= s.mayBeHeld.roles
+	possible, lost := op.unanswered.and(s.mayBeHeld), s.unread
 	for index := len(versions) - 1; index >= 0; index-- {
 		kept := versions[index]
 		if index+1 < len(versions) {
-			next := versions[index+1]
-			lost.account = lost.account || (next.suspended && !kept.suspended)
-			lost.roles |= kept.roles &^ next.roles
+			lost = lost.and(removalsBetween(kept, versions[index+1]))
 		}
 		if !op.KeepsTokens {
 			kept.tokens = 0
 		}
 		after = append(after, state{position: position{
-			access: kept, epoch: s.epoch + 1, held: s.held, mayBeHeld: lost,
+			access: kept, epoch: s.epoch + 1, held: s.held, mayBeHeld: possible.and(lost), unread: lost,
 		}})
 	}
 	return after

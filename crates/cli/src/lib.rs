@@ -57,7 +57,19 @@ fn report(result: Result<(), Failure>, output: Output) -> Option<Failure> {
     if let Some(warning) = operator::protection::take_warning() {
         output.note(&warning);
     }
+    let secondary_only = operator::protection::secondary_only();
+    if secondary_only.is_some() {
+        output.note(operator::protection::SECONDARY_ONLY_WARNING);
+    }
     match result {
+        Ok(()) if secondary_only == Some(true) => {
+            let failure = Failure::new(Exit::Loss, "only the secondary has this removal");
+            Some(
+                failure
+                    .with_reason("DONE_UNPROTECTED")
+                    .next("tidemark status"),
+            )
+        }
         Ok(()) if operator::was_degraded() => {
             let text = operator::protection::degraded_result();
             output.note(text);

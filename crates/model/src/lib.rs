@@ -18,6 +18,7 @@
 use domain::topology::protection::Mode;
 use stateright::{Model, Property};
 
+mod fixtures;
 pub mod leased;
 mod line;
 pub mod logins;
@@ -29,6 +30,7 @@ mod session;
 pub mod shadow;
 pub mod skipped;
 pub mod state;
+pub mod timetables;
 pub mod unplanned;
 pub mod witness;
 

@@ -128,6 +128,7 @@ pub async fn call_as<M: proto::Rpc>(
         is_shadow: false,
         read_consistency: Arc::default(),
         lowered: Arc::default(),
+        secondary_only: Arc::default(),
     });
     let handler = rpc::handlers(Listener::Operator)
         .into_iter()

@@ -17,7 +17,7 @@ from typing import Any
 
 from year.waiting import FAILURES
 
-from . import drills, replaced_leader, scenarios
+from . import drills, half_upgraded, replaced_leader, scenarios
 from .cluster import Cluster
 from .history import History
 
@@ -59,6 +59,12 @@ def run_case(case: str, folder: Path) -> Report:
     try:
         if case.isdigit():
             return check_history(cluster, scenarios.record(cluster, int(case)).history)
+        if case in half_upgraded.HISTORIES:
+            return check_history(cluster, half_upgraded.record(cluster, case))
+        if case == half_upgraded.BOTH_SERVE:
+            half_upgraded.first_contact_closes_branch(cluster)
+            cluster.check_alive()
+            return {"verdict": "holds"}
         return check_drill(cluster, case) if case in drills.CASES else check_replaced_leader(cluster, case)
     except FAILURES as error:
         return {"verdict": "failed", "detail": str(error)}
@@ -69,6 +75,8 @@ def run_case(case: str, folder: Path) -> Report:
 def title(case: str) -> str:
     if case in drills.CASES:
         return f"drill, {case}"
+    if case.startswith("mixed-"):
+        return f"half-upgraded, {case.removeprefix('mixed-')}"
     if not case.isdigit():
         return f"replaced leader, {case}"
     scenario, protection = scenarios.scenario_of(int(case))
@@ -154,6 +162,7 @@ def main() -> int:
     parser.add_argument("--rounds", type=int, default=1)
     parser.add_argument("--until-violation", action="store_true")
     parser.add_argument("--keep", action="store_true")
+    parser.add_argument("--scenario", action="store_true")
     parser.add_argument("--in", dest="folder", type=Path, help=argparse.SUPPRESS)
     flags = parser.parse_args()
     # Without a handler, SIGTERM would leave the servers running.
@@ -163,6 +172,8 @@ def main() -> int:
         return 0
 
     cases = list(drills.CASES) if flags.cases == ["drills"] else flags.cases
+    if flags.scenario:
+        cases = [str(scenarios.seed_of(name)) for name in cases]
     reports = Batch(flags.keep, flags.until_violation).run_all(cases * flags.rounds, flags.jobs)
     outcomes: defaultdict[str, Counter[str]] = defaultdict(Counter)
     for report in reports:

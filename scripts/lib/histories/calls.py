@@ -1,6 +1,7 @@
-"""The calls of a history. Each goes to one node, is never retried, and is recorded with its result."""
+"""The calls of a history. Each is recorded with its result, and some are sent again with the same request id."""
 
 import hmac
+import random
 import threading
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
@@ -20,10 +21,13 @@ from tidemark.token.v1.token_service_pb2_grpc import TokenServiceStub
 from year.cli import ANY, DEGRADED, DONE, Result
 from year.machines import NODES
 
-from .cluster import PASSWORD, Account, Cluster
+from .cluster import EAST, PASSWORD, WEST, Account, Cluster
 from .history import History, Operation
 
 PROTECTION_HEADER = "tidemark-protection"
+MAIN_LINE = ("tidemark-line", "main")
+# The chance that a client sends a write again if its outcome is unknown, and how often it does.
+RETRY_CHANCE, RETRIES_MAX = 0.6, 2
 # The reasons that reveal an account's state. The model checks these rejections like reads.
 REJECTIONS = {
     "login": ("ACCESS_ON_HOLD",),
@@ -46,6 +50,7 @@ def send(method: Any, request: object, seconds: float, result: Operation, token:
     response = None
     try:
         metadata = [("authorization", f"Bearer {token}")] if token else []
+        metadata += [MAIN_LINE] if result.get("directed") else []
         response, call = method.with_call(request, timeout=seconds, metadata=metadata)
         headers = dict(call.initial_metadata())
         result["outcome"] = "done"
@@ -59,6 +64,23 @@ def send(method: Any, request: object, seconds: float, result: Operation, token:
         else:
             result["outcome"] = "unknown" if error.outcome_unknown or not error.reason else "refused"
     result["unprotected"] = PROTECTION_HEADER in headers
+    return response
+
+
+def write(
+    method_at: Callable[[str], Any], request: object, seconds: float, result: Operation, token: str = ""
+) -> Any:
+    """Like `send`, but may repeat the message at the same centre. A refusal then leaves the outcome unknown."""
+    node = str(result["node"])
+    response = send(method_at(node), request, seconds, result, token)
+    for retries in range(1, RETRIES_MAX + 1):
+        if result["outcome"] != "unknown" or random.random() > RETRY_CHANCE:
+            break
+        result["retries"] = retries
+        other = random.choice(EAST if node in EAST else WEST)
+        response = send(method_at(other), request, seconds, result, token)
+        if result["outcome"] == "refused":
+            result["outcome"] = "unknown"
     return response
 
 
@@ -102,7 +124,7 @@ class Calls:
         code = f"{(int.from_bytes(digest[digest[-1] & 15 :][:4]) & 0x7FFFFFFF) % 10**6:06}"
         verify = auth.VerifyFactorRequest(**self.header(), login_id=begun.login_id, code=code)
         with self.history.record(operation):
-            if response := send(self.auth[node].VerifyFactor, verify, seconds, operation):
+            if response := write(lambda at: self.auth[at].VerifyFactor, verify, seconds, operation):
                 with self.lock:
                     operation.update(token=len(self.tokens[account.id]), line=LINES[response.carry_forward])
                     self.tokens[account.id].append(response.access_token)
@@ -112,24 +134,28 @@ class Calls:
         operation: Operation = {"kind": "logout", "account": account.id, "node": int(node), "token": token}
         request = auth.LogoutRequest(**self.header())
         with self.history.record(operation):
-            send(self.auth[node].Logout, request, seconds, operation, self.tokens[account.id][token])
+            secret = self.tokens[account.id][token]
+            write(lambda at: self.auth[at].Logout, request, seconds, operation, secret)
         return operation
 
     def suspend(self, node: str, account: Account, seconds: float) -> Operation:
         operation: Operation = {"kind": "suspend", "account": account.id, "node": int(node)}
         request = admin.SuspendAccountRequest(**self.header(), name=account.name, reason="history")
         with self.history.record(operation):
-            if response := send(self.operator[node].SuspendAccount, request, seconds, operation):
+            if response := write(lambda at: self.operator[at].SuspendAccount, request, seconds, operation):
                 operation["line"] = LINES[response.carry_forward]
         return operation
 
-    def remove_role(self, node: str, account: Account, role: int, seconds: float) -> Operation:
+    def remove_role(
+        self, node: str, account: Account, role: int, seconds: float, on_main: bool = False
+    ) -> Operation:
         operation: Operation = {"kind": "remove-role", "account": account.id, "node": int(node), "role": role}
+        operation["directed"] = on_main
         request = admin.RemoveRoleRequest(
             **self.header(), name=account.name, role=account.role(role), reason="history"
         )
         with self.history.record(operation):
-            if response := send(self.operator[node].RemoveRole, request, seconds, operation):
+            if response := write(lambda at: self.operator[at].RemoveRole, request, seconds, operation):
                 operation["line"] = LINES[response.carry_forward]
         return operation
 

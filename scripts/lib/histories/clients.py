@@ -47,6 +47,8 @@ class Clients:
         self.is_starved = False
         # Where no call may fail, none must give up early.
         self.is_patient = False
+        # Whether some removals name the main line, which takes them beside a branch.
+        self.names_main_line = False
 
     def spare(self, account: Account) -> None:
         """From now on, the clients check this user's tokens, but neither log it in nor out."""
@@ -98,7 +100,7 @@ class Clients:
         is_new = dice.random() < 0.9 and node in self.serving_centre()
         user = dice.choice(self.users)
         role = next(self.removable[user.id], 0) if is_new else 0
-        return calls.remove_role(node, user, role, seconds)
+        return calls.remove_role(node, user, role, seconds, self.names_main_line and dice.random() < 0.15)
 
     def serving_centre(self) -> tuple[str, ...]:
         return EAST if self.serving_node in EAST else WEST
@@ -116,7 +118,7 @@ class Clients:
         if operation["outcome"] != "done" or "account" not in operation:
             return
         kind, account = operation["kind"], operation["account"]
-        if not operation.get("local"):
+        if not operation.get("local") and not operation.get("directed"):
             self.serving_node = str(operation["node"])
             self.has_response.set()
         is_latest = operation.get("token") == len(self.calls.tokens[account]) - 1

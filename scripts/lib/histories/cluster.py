@@ -1,6 +1,7 @@
 """A new cluster of six processes and perhaps a witness, whose peers reach each other only through relays."""
 
 import base64
+import os
 import re
 import secrets
 from collections.abc import Iterable
@@ -89,15 +90,21 @@ def lanes_between(some: Iterable[str], others: Iterable[str]) -> list[Lane]:
 
 class Cluster:
     def __init__(self, folder: Path, binary: Path) -> None:
-        self.folder, self.binary = folder, binary
+        self.folder, self.binary, self.creator = folder, binary, binary
         self.machines, self.journal = Machines(folder, binary), Journal(folder)
         self.cli = Cli(self.machines, self.journal, binary)
+        self.machines.planted_fault = os.environ.get("TIDEMARK_PLANTED_FAULT", "")
         self.channels = Channels(self.machines)
         self.clock = Clock(self.machines, self.channels)
         self.relays = Relays(lambda: {name: one.pid for name, one in self.machines.processes.copy().items()})
         self.users = [Account(f"U{n}", USERS) for n in range(USER_COUNT)]
         self.administrators = [Account(f"A{n}", ADMINISTRATORS) for n in range(ADMINISTRATOR_COUNT)]
         self.accounts = self.users + self.administrators
+
+    def use_previous_release(self, nodes: Iterable[str]) -> None:
+        """Makes the cluster half-upgraded: that release creates it, and these nodes keep running it."""
+        self.creator = Path(os.environ["TIDEMARK_PREVIOUS_BIN"])
+        self.machines.binaries.update(dict.fromkeys(nodes, self.creator))
 
     def start(self, protection: str, has_witness: bool = False, has_drill: bool = False) -> None:
         self.protection = protection
@@ -110,7 +117,7 @@ class Cluster:
             flags += f" --simulated-clock={FIRST_DAY}T13:52"
         else:
             flags += " --always-open"
-        self.cli.run(f"init --dir=cluster {flags}")
+        Cli(machines, self.journal, self.creator).run(f"init --dir=cluster {flags}")
         for name in members:
             host, file = machines.host(name), next(machines.home(name).glob("[nw]*.toml"))
             file.write_text(file.read_text().replace(f'{host}:{PEER}"', f'{host}:{BEHIND_RELAY}"'))
@@ -169,6 +176,11 @@ class Cluster:
         """Returns the one of these nodes that leads in the latest term."""
         leaders = [node for node in nodes if self.metric(node, f'line_leader{{line="{line}"}}')]
         return max(leaders, key=lambda node: self.metric(node, f'line_term{{line="{line}"}}'), default=None)
+
+    def has_gap(self, node: str) -> bool:
+        """Whether the main line may still lack removals of a dropped history."""
+        listed = self.cli.run(f"session answer-holds --list --node={node}").json()
+        return any(history["gap"] for history in listed["histories"])
 
     def is_degraded(self, nodes: Iterable[str]) -> bool:
         return any(self.metric(node, "protection_degraded") for node in nodes)

@@ -7,6 +7,10 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+from year.machines import CENTRES
+
+EAST = CENTRES["east"]
+
 Operation = dict[str, Any]
 READS = ("check-token", "read-account")
 
@@ -32,6 +36,8 @@ class History:
         finally:
             for operation in operations:
                 operation["return"] = self.now()
+                # Every branch of these histories runs at west.
+                operation["on_main"] = operation.get("directed") or str(operation.get("node")) in EAST
             self.operations.extend(operations)
 
     @contextmanager

@@ -99,9 +99,12 @@ def secondary_is_lost_in_its_session(site: Site, follow: Follow) -> None:
     site.write("settings.toml", f'fence_hook = "{hook}"\n')
     create_cluster(site, timetable=ALWAYS_OPEN + SATURDAY_DRILL, flags="--node-settings settings.toml")
     open_drill(site)
-    site.cli("account suspend ADA --reason 'phone stolen'")
+    # The primary must miss the suspension.
+    site.power_off(*EAST)
+    site.cli("account suspend ADA --reason 'phone stolen' --node 4")
     site.cli(f"audit export branch.audit --line {DRILL} --node 4")
     site.power_off(*WEST)
+    site.start(*EAST)
     site.wait_for("session abandon")
     follow("Symptom")
     follow("Steps", through="--audit")

@@ -53,6 +53,7 @@ pub(super) fn session_event(command: &session::Command) -> Option<(&SessionId, &
         C::Skip { session, .. } => (session, "session skipped"),
         C::AnnouncePrimaryOff { session } => (session, "the primary will be off for a session"),
         C::EndLease { session, .. } => (session, "the branch's lease was ended"),
+        C::ReleaseWindow { session, .. } => (session, "a withdrawn window was released"),
         C::Resume { session, .. } | C::AbandonLost { session, .. } => {
             (session, "session abandoned without the secondary")
         }

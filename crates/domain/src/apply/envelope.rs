@@ -138,6 +138,12 @@ impl Command {
         self.descriptor().rules
     }
 
+    /// Whether the command can take access away.
+    #[must_use]
+    pub fn may_remove_access(&self) -> bool {
+        !matches!(self.descriptor().removes, Removes::Nothing)
+    }
+
     pub(crate) fn descriptor(&self) -> Descriptor<'_> {
         match self {
             Self::SetCalendar(calendar) => {

@@ -182,6 +182,7 @@ pub fn apply(state: &mut State, line: &LineId, at: LogId, envelope: &Envelope) -
         let endings = EndingsCursor::new(state);
         remove_ended(state, now);
         let before = ServiceBefore::capture(state, command);
+        let windows = state.header.withdrawn.clone();
         let mut effect = declare::recording(state, descriptor.removes, |state| {
             let mut effect = execute(state, line, &context, envelope, command, &descriptor);
             if let Some(update) = &update {
@@ -192,6 +193,8 @@ pub fn apply(state: &mut State, line: &LineId, at: LogId, envelope: &Envelope) -
         if let Some(before) = before {
             before.compare(state, &mut effect.events);
         }
+        let withdrawals = session::withdrawn::events(windows.as_ref(), state);
+        effect.events.extend(withdrawals);
         session::shadow::cancel_for_real_work(state, &context, &mut effect);
         state.erase_some();
         endings.end_client_logins(state);

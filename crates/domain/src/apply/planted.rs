@@ -117,6 +117,8 @@ pub enum Fault {
     OldAckConfirmsRead = 48,
     /// A leased branch serves without its lease.
     BranchWithoutLease = 49,
+    /// A branch acknowledges a removal of access without sending its item to the main line.
+    RemovalStaysOnBranch = 50,
 }
 
 /// Turns on a fault by name, for tests that run a node as a separate process. In a release
@@ -131,6 +133,7 @@ pub fn plant_named(name: impl FnOnce() -> Option<String>) {
             Fault::ShadowEndsTokens,
             Fault::RepeatSkipsSuspended,
             Fault::HungDisk,
+            Fault::RemovalStaysOnBranch,
         ];
         plant(faults.into_iter().find(|one| format!("{one:?}") == name));
     }

@@ -9,6 +9,7 @@ use crate::directory::account::leaving::LeavingDate;
 use crate::primitives::digest::Digest;
 use crate::primitives::id::{ApplicationId, CentreName, NodeId, SessionId};
 use crate::primitives::time::UnixMs;
+use crate::schedule::session::withdrawn::WindowFacts;
 use crate::sso::role::Role;
 use crate::topology::cluster::KeyPin;
 use crate::topology::promotion::Loss;
@@ -201,6 +202,8 @@ pub enum Facts {
         /// Their number.
         count: u64,
     },
+    /// The old window of a changed session at the secondary.
+    Withdrawal(WindowFacts),
 }
 
 /// The session that a record is about. The main line writes most such records while no session is
@@ -212,6 +215,9 @@ pub struct SessionStep {
     /// Whether the primary resumed without fencing the secondary.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub accepts_split_brain: bool,
+    /// For an adoption, the period so far in which both centres were open for logins, if there was one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub both_served: Option<(UnixMs, UnixMs)>,
 }
 
 /// The nodes that joined and left a centre. A node that only moved is in neither list.
@@ -288,6 +294,7 @@ impl Facts {
         Self::Session(SessionStep {
             id: id.clone(),
             accepts_split_brain: false,
+            both_served: None,
         })
     }
 
@@ -325,7 +332,8 @@ impl Facts {
             | Self::Notice { .. }
             | Self::Client { .. }
             | Self::Refusal { .. }
-            | Self::RefusedAttempts { .. } => return None,
+            | Self::RefusedAttempts { .. }
+            | Self::Withdrawal(_) => return None,
         }
         Some(self)
     }

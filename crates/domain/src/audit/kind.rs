@@ -311,6 +311,10 @@ pub enum Kind {
     AuditArchived,
     /// The primary ended the lease of a silent branch, in order to resume.
     LeaseEnded,
+    /// The old window of a changed session at the secondary was kept, released or settled.
+    SessionWithdrawn,
+    /// The leader showed that the secondary cannot serve in such a window any more.
+    WindowReleased,
 }
 
 impl fmt::Display for Kind {
@@ -446,6 +450,8 @@ impl Kind {
             | Self::SessionMissed
             | Self::ResumeDeferred
             | Self::LeaseEnded
+            | Self::SessionWithdrawn
+            | Self::WindowReleased
             | Self::KeyAnnounced
             | Self::KeyProved
             | Self::KeyUsed

@@ -277,6 +277,7 @@ fn session_step(row: &Row) -> Option<SessionStep> {
     Some(SessionStep {
         id: id.parse().ok()?,
         accepts_split_brain: is_forced && row.kind == Kind::SessionAbandoned,
+        both_served: None,
     })
 }
 

@@ -182,6 +182,8 @@ const NOT_CHANGES: &[Kind] = &[
     Kind::SessionMissed,
     Kind::ResumeDeferred,
     Kind::LeaseEnded,
+    Kind::SessionWithdrawn,
+    Kind::WindowReleased,
     Kind::KeyAnnounced,
     Kind::KeyProved,
     Kind::KeyUsed,

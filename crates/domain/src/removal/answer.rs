@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::ledger::{self, Coverage, Gap, HoldRelease, ITEMS_MAX, Item};
-use super::{AccessTarget, MustRepeat, Removal, Reply, branch, legacy, mirror, node, repeat};
+use super::{
+    AccessTarget, MustRepeat, Removal, Reply, branch, early, legacy, mirror, node, repeat,
+};
 use crate::access::approval::{self, Act};
 use crate::access::registration::{CallerId, OPERATORS_MIN, validate_reason};
 use crate::apply::descriptor::{Descriptor, Removes::Nothing, declare};
@@ -232,7 +234,10 @@ fn record(
     let before = ledger::history(state, id)
         .ok_or(Rejection::NoSuchSession)?
         .unanswered;
-    let events = ledger::record(state, id, items);
+    let events = match context.actor {
+        Actor::Node(_) => early::record(state, id, items),
+        _ => ledger::record(state, id, items),
+    };
     let (mut count, mut gap) = (0, None);
     state.dropped.change(id, |history| {
         coverage.into_iter().for_each(|read| history.cover(read));

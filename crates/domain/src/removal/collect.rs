@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::ledger::Coverage;
-use super::{AccessTarget, BATCH_MAX, Command, MustRepeat, legacy, node};
+use super::{AccessTarget, BATCH_MAX, Command, MustRepeat, Removal, legacy, node};
 use crate::audit::help_desk::right;
 use crate::audit::{Kind, RepeatReason, Row, Verdict};
 use crate::auth::factor::Method;
@@ -58,20 +58,16 @@ impl ItemCollector {
             item.removals = removed.removals;
         }
         crate::access::registration::restore::mark_drill_limit(row, &mut item);
-        let is_own = matches!(
-            kind,
-            RepeatReason::PasswordCompromised | RepeatReason::ChannelCompromised
-        );
+        let is_own = is_own_change(kind);
         if is_list || (is_own && matches!(row.kind, Kind::PasswordChanged | Kind::ChannelReplaced))
         {
             let key = (item.of.clone(), kind, item.method);
             let earlier = self.shared.insert(key, item.sequence);
             let earlier = earlier.and_then(|sequence| self.items.remove(&sequence));
-            // A later removal covers an earlier one of its own type.
-            let types: Vec<_> = item.removals.iter().map(std::mem::discriminant).collect();
-            let earlier = earlier.into_iter().flat_map(|earlier| earlier.removals);
-            item.removals
-                .extend(earlier.filter(|one| !types.contains(&std::mem::discriminant(one))));
+            absorb(
+                &mut item,
+                earlier.map_or_else(Vec::new, |earlier| earlier.removals),
+            );
         }
         self.items.insert(item.sequence, item);
     }
@@ -87,6 +83,23 @@ impl ItemCollector {
     pub fn finish(self) -> Vec<MustRepeat> {
         self.items.into_values().collect()
     }
+}
+
+/// Whether people make this removal themselves, and so can repeat it without limit.
+pub(super) fn is_own_change(kind: RepeatReason) -> bool {
+    matches!(
+        kind,
+        RepeatReason::PasswordCompromised | RepeatReason::ChannelCompromised
+    )
+}
+
+/// Adds an earlier item's removals. A later removal covers an earlier one of its own type.
+pub(super) fn absorb(item: &mut MustRepeat, earlier: Vec<Removal>) {
+    let types: Vec<_> = item.removals.iter().map(std::mem::discriminant).collect();
+    let others = earlier
+        .into_iter()
+        .filter(|one| !types.contains(&std::mem::discriminant(one)));
+    item.removals.extend(others);
 }
 
 /// Returns the removal that a main-line record shows, if any.

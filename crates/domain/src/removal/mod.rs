@@ -2,7 +2,7 @@
 //!
 //! 1. `declare` writes into each audit record exactly what its command removed.
 //! 2. A rollover, a promotion or a restore drops records. `collect` turns them into must-repeat
-//!    items, which `item` defines.
+//!    items, which `item` defines. `early` does so for a branch that is still open.
 //! 3. `ledger` stores the items, and `bind` finds what the main line still has of each. The ledger
 //!    adds what a thief may have gained meanwhile.
 //! 4. `hold` blocks that access, without changing any account. `mirror` extends it to an open branch.
@@ -14,6 +14,7 @@ mod bind;
 pub(crate) mod branch;
 mod collect;
 pub(crate) mod declare;
+pub mod early;
 pub mod hold;
 mod item;
 pub mod key;

@@ -50,6 +50,7 @@ use crate::primitives::table::{Expiring, Table};
 use crate::primitives::time::UnixMs;
 use crate::removal::{Hold, hold, ledger};
 use crate::schedule::calendar::{Calendar, Day};
+use crate::schedule::session::withdrawn::{self, WithdrawnWindow};
 use crate::schedule::session::{Approvals, Plan};
 use crate::sso::{SingleSignOn, subject::SubjectIndex};
 use crate::topology::centre::Centres;
@@ -153,6 +154,9 @@ pub struct Header {
     /// After a restore, the parts of the backup's cluster that are not back yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub awaited_shape: Option<Shape>,
+    /// The old windows of sessions at the secondary. Read them with `withdrawn::windows`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub withdrawn: Option<Arc<Vec<WithdrawnWindow>>>,
 }
 
 /// The replicated state of a line.
@@ -245,6 +249,7 @@ impl State {
                 verified_backup: None,
                 job_backups: Vec::new(),
                 awaited_shape: None,
+                withdrawn: None,
                 retention: None,
                 kept_tokens: None,
                 first_cluster: None,
@@ -475,9 +480,12 @@ impl State {
         self.approvals.get(act)
     }
 
-    /// Iterates over the holds that wait for an operator to answer an item.
+    /// Iterates over the holds that wait for an operator. An open branch's wait for its rollover.
     pub fn holds(&self) -> impl Iterator<Item = &Hold> {
-        let is_open = |key| self.items.get(key).is_none_or(|item| item.reply.is_none());
+        let open_branch = self.active_branch();
+        let is_open = move |key: &(SessionId, u64)| {
+            Some(&key.0) != open_branch && self.items.get(key).is_none_or(|it| it.reply.is_none())
+        };
         self.holds
             .iter()
             .filter(move |hold| hold.items.iter().any(is_open))
@@ -548,7 +556,7 @@ impl State {
     /// Returns the session that is serving logins on this line at `now`.
     ///
     /// # Errors
-    /// `CentreNotServing` on a paused line, and `CentreSwitching` during a switchover.
+    /// `CentreNotServing` on a paused line or in a withdrawn window, and `CentreSwitching` during a switchover.
     /// `SessionClosed` if no session is open, or if its closing time has passed, even though no log
     /// entry has closed it yet.
     pub fn open_session(&self, now: UnixMs) -> Result<&Plan, Rejection> {
@@ -564,14 +572,17 @@ impl State {
             });
         }
         let now = now.max(self.header.clock);
-        self.header
-            .current
-            .as_ref()
-            .and_then(|id| self.plan(id))
-            .filter(|plan| plan.session.holds(now))
-            .ok_or_else(|| Rejection::SessionClosed {
-                next: self.next_opening(now),
-            })
+        let plan = self.header.current.as_ref().and_then(|id| self.plan(id));
+        let plan = plan.filter(|plan| plan.session.holds(now));
+        let plan = plan.ok_or_else(|| Rejection::SessionClosed {
+            next: self.next_opening(now),
+        })?;
+        match withdrawn::pausing(self, now) {
+            Some(window) => Err(Rejection::CentreNotServing {
+                serving: window.session.centre.clone(),
+            }),
+            None => Ok(plan),
+        }
     }
 
     fn next_opening(&self, now: UnixMs) -> Option<(SessionId, UnixMs)> {

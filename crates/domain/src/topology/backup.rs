@@ -327,6 +327,7 @@ pub(crate) fn begin(
     }
     let mut effect = Effect::done(Answer::Nothing, event);
     effect.events.extend(end_sessions(state, context));
+    crate::schedule::session::withdrawn::note_restore(state, context.now);
     line::end_with_floor(state, context.now);
     crate::auth::authenticator::recovery::void_all(state);
     state.sso.drop_copied_logins();

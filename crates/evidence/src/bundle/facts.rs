@@ -94,6 +94,9 @@ pub struct ServiceFacts {
     pub refused_calls: u64,
     /// The latest scheduled drills that never ran, with their opening times.
     pub missed_drills: Vec<(SessionId, UnixMs)>,
+    /// The times in which the main line stayed out of a withdrawn window, although its session was open.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub paused: Vec<(UnixMs, UnixMs)>,
 }
 
 /// The event or period that a bundle documents.

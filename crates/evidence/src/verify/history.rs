@@ -14,6 +14,9 @@ use crate::periods::Periods;
 /// Longer handovers consist mostly of closed hours, and would only mislead.
 const HANDOVERS_MS_MAX: u64 = 3_600_000;
 
+/// A shorter pause for a withdrawn window is an ordinary change-over, and no event.
+const PAUSE_MS_MIN: u64 = 3_000;
+
 /// The type of an event in the history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum EventKind {
@@ -29,6 +32,8 @@ pub enum EventKind {
     Restore,
     /// A change of a centre's nodes, which includes a reinstatement.
     NodeChange,
+    /// A period in which both centres were open for logins.
+    BothServed,
 }
 
 /// The end of an event.
@@ -269,7 +274,11 @@ impl HistoryBuilder {
                 let event = event.with_effect(EventOutage::Unknown, EventLoss::AfterBackup);
                 self.events.push(event);
             }
-            Kind::SessionOpened | Kind::SessionAdopted => self.start_drill(row),
+            Kind::SessionOpened | Kind::SessionAdopted => {
+                self.events.extend(both_served_event(row));
+                self.events.push(drill_event(row).ongoing());
+            }
+            Kind::SessionWithdrawn => self.events.extend(pause_event(row)),
             Kind::RolledOver => self.end_drill(row, "", EventLoss::Discarded),
             Kind::ShadowCancelled => self.end_drill(row, "; cancelled", EventLoss::Nothing),
             Kind::SessionAbandoned if detail::accepts_split_brain(row) => {
@@ -309,7 +318,9 @@ impl HistoryBuilder {
     fn drill(&mut self, row: &Row) -> Option<&mut HistoryEvent> {
         let session = row.subject_session()?;
         let mut events = self.events.iter_mut();
-        events.rfind(|event| event.session().as_ref() == Some(&session))
+        events.rfind(|event| {
+            event.kind == EventKind::Drill && event.session().as_ref() == Some(&session)
+        })
     }
 
     fn add_takeover(&mut self, row: &Row) {
@@ -430,10 +441,6 @@ impl HistoryBuilder {
         self.events.push(event.ongoing());
     }
 
-    fn start_drill(&mut self, row: &Row) {
-        self.events.push(drill_event(row).ongoing());
-    }
-
     fn end_drill(&mut self, row: &Row, how: &str, loss: EventLoss) {
         let open = self.drill(row);
         if let Some(drill) = open.filter(|drill| drill.end == EventEnd::Ongoing) {
@@ -465,6 +472,32 @@ impl HistoryBuilder {
             self.events.push(event);
         }
     }
+}
+
+/// Returns the event for an adoption that found both centres serving.
+fn both_served_event(row: &Row) -> Option<HistoryEvent> {
+    let step = row.read_facts()?.into_session_step()?;
+    let (from, until) = step.both_served?;
+    let summary = format!(
+        "both centres were open for logins from {from} to {until}: the secondary had opened {}",
+        step.id
+    );
+    Some(HistoryEvent::new(EventKind::BothServed, row, summary))
+}
+
+/// Returns the event for a record that ends the primary's pause for a withdrawn window.
+fn pause_event(row: &Row) -> Option<HistoryEvent> {
+    let Facts::Withdrawal(window) = row.read_facts()? else {
+        return None;
+    };
+    let ms = row.at.since(window.paused_since?);
+    let summary = format!(
+        "the primary stayed out of the old window of {}",
+        window.session
+    );
+    let event = HistoryEvent::new(EventKind::Drill, row, summary);
+    let event = event.with_effect(EventOutage::AtMost(ms), EventLoss::NotApplicable);
+    (ms >= PAUSE_MS_MIN).then_some(event)
 }
 
 fn drill_event(row: &Row) -> HistoryEvent {

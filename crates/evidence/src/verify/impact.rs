@@ -255,7 +255,9 @@ impl<'a> Event<'a> {
                 .map(|(_, row)| row)
         };
         let at_first = self.audit.served_at_first.then_some(UnixMs(0));
-        let mut served = service_periods(rows(Extract::Main), at_first, self.last_contact());
+        let open = service_periods(rows(Extract::Main), at_first, self.last_contact());
+        let unpaused = Periods::from_iter(self.service.paused.iter().copied()).gaps();
+        let mut served = Vec::from_iter(Periods::from_iter(open).within(&unpaused).iter());
         match self.plan {
             Some(plan) if plan.phase == Phase::RolledOver => {
                 served.extend(service_periods(rows(Extract::Branch), None, None));

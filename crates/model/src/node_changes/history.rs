@@ -1,29 +1,22 @@
 //! Generates the old main line's logs, with the real state after each entry.
 
-use std::collections::BTreeSet;
 use std::fmt;
 use std::rc::Rc;
 
-use domain::access::approval::{Act, Approval, ApprovalMap, Signed, TTL_MS_MAX};
-use domain::access::policy::Policy;
-use domain::apply::outcome;
+use domain::access::approval::{Act, Signed};
 use domain::audit::Row;
-use domain::schedule::calendar::{Calendar, Timetable};
 use domain::topology::centre::nodes::Change;
 use domain::topology::centre::{self, Centres};
-use domain::topology::cluster::{self, Founding, KeyPin, Node, Operator};
+use domain::topology::cluster;
 use domain::topology::protection;
-use domain::{
-    Actor, CentreName, ClusterId, Command, Digest, Envelope, LineId, LogId, NodeId, OperatorId,
-    State, UnixMs,
-};
+use domain::{Actor, Command, Digest, NodeId, State};
 use failover_rules::membership::{Voters, keeps_quorum_during};
 
 use super::{Bounds, Nodes};
+use crate::fixtures::founding;
+pub(super) use crate::fixtures::{NOW, approvals, name, node, submit};
 use crate::state::Centre;
 
-/// The time of every entry.
-pub(super) const NOW: UnixMs = UnixMs(1_686_390_900_000);
 const TIMETABLE: &str = r#"
 [[weekly]]
 id = "day"
@@ -242,88 +235,9 @@ impl fmt::Display for History {
     }
 }
 
-pub(super) fn name(centre: Centre) -> CentreName {
-    let name = match centre {
-        Centre::East => "east",
-        Centre::West => "west",
-    };
-    CentreName::parse(name).expect("the name is valid")
-}
-
-pub(super) fn node(id: NodeId) -> Node {
-    let address = format!("host:{}", id.slot());
-    Node { id, address }
-}
-
-fn operators() -> [Operator; 2] {
-    [("ann", 1), ("ben", 2)].map(|(id, key)| Operator {
-        id: OperatorId::parse(id).expect("the id is valid"),
-        key: KeyPin([key; 32]),
-    })
-}
-
-/// Both operators' approvals. The state machine does not verify their signatures.
-pub(super) fn approvals(state: &State, act: &Act) -> ApprovalMap {
-    let header = state.header();
-    let place = (
-        state.cluster().expect("the cluster is bootstrapped"),
-        header.epoch,
-    );
-    let approvals = operators().map(|operator| {
-        let approval = Approval {
-            statement: act.statement(place, header.applied.index, NOW.plus(TTL_MS_MAX / 2)),
-            key: operator.key,
-            certificate: b"certificate".to_vec(),
-            signature: b"signature".to_vec(),
-        };
-        (operator.id, approval)
-    });
-    approvals.into()
-}
-
-/// Applies a command, and returns its audit records unless it is rejected.
-pub(super) fn submit(state: &mut State, actor: Actor, command: Command) -> Option<Vec<Row>> {
-    let at = LogId {
-        term: 1,
-        node: 1,
-        index: state.header().applied.index + 1,
-    };
-    let envelope = Envelope {
-        at: NOW,
-        actor,
-        line: LineId::Main,
-        request: None,
-        command,
-        address: None,
-    };
-    let applied = domain::apply(state, &LineId::Main, at, &envelope);
-    matches!(applied.outcome.result, outcome::Result::Done(_)).then_some(applied.audit)
-}
-
 /// The east's nodes are numbered from 1, and the west's from 11.
 fn bootstrap(bounds: &Bounds) -> Position {
-    let centre = |centre, first: u64, count: u64| cluster::Centre {
-        name: name(centre),
-        nodes: (first..first + count).map(NodeId).map(node).collect(),
-    };
-    let timetable = Timetable::parse(TIMETABLE).expect("the timetable is valid");
-    let founding = Founding {
-        cluster: ClusterId([9; 16]),
-        title: "model".to_owned(),
-        primary: centre(Centre::East, 1, bounds.nodes[0]),
-        secondary: Some(centre(Centre::West, 11, bounds.nodes[1])),
-        operators: operators().into(),
-        front_ends: Vec::new(),
-        back_ends: Vec::new(),
-        policy: Policy::default(),
-        calendar: Calendar::new(timetable, BTreeSet::new()),
-        simulated_clock: false,
-        clock_offset_ms: 0,
-        keys: Vec::new(),
-        restored: None,
-        rules_version: Some(domain::state::RULES_VERSION),
-        witness: None,
-    };
+    let founding = founding(bounds.nodes, TIMETABLE);
     let voters = founding.primary.nodes.iter().map(|node| node.id).collect();
     let mut state = State::unfounded();
     let found = Command::Cluster(cluster::Command::Found(Box::new(founding)));

@@ -7,6 +7,7 @@ use domain::topology::protection::Mode;
 use model::logins::{self, LoginFault, LoginModel};
 use model::missed::{self, MissedFault, MissedSessionModel};
 use model::shadow::{self, ShadowDrillModel, ShadowFault};
+use model::timetables::{self, TimetableFault, TimetableModel};
 use stateright::{Checker, Model};
 
 /// Asserts that every `always` property holds in every state, and that each `sometimes` is reached.
@@ -108,5 +109,59 @@ fn each_fault_in_carrying_tokens_and_codes_is_detected() {
     ] {
         let (mode, fault) = (Mode::Sync, Some(fault));
         assert_violates(LoginModel { mode, fault }, property);
+    }
+}
+
+const TIMETABLES: TimetableModel = TimetableModel {
+    rules: domain::state::RULES_VERSION,
+    changes_max: 1,
+    fault: None,
+};
+
+#[test]
+fn one_centre_serves_whatever_each_has_in_its_timetable_r18() {
+    assert_holds(TIMETABLES);
+}
+
+#[test]
+fn one_centre_serves_after_two_changes_of_the_timetable_r18() {
+    assert_holds(TimetableModel {
+        changes_max: 2,
+        ..TIMETABLES
+    });
+}
+
+#[test]
+fn both_centres_serve_under_rules_version_7() {
+    let model = TimetableModel {
+        rules: domain::apply::rules::V7,
+        ..TIMETABLES
+    };
+    assert_violates(model, timetables::ONE_CENTRE_SERVES);
+}
+
+#[test]
+fn each_fault_in_a_promise_about_a_window_is_detected() {
+    for (fault, property) in [
+        (
+            TimetableFault::PromiseAfterOpening,
+            timetables::ONE_CENTRE_SERVES,
+        ),
+        (
+            TimetableFault::OpeningAfterPromise,
+            timetables::ONE_CENTRE_SERVES,
+        ),
+        (
+            TimetableFault::PromiseBySession,
+            timetables::POSTPONED_OPENS,
+        ),
+    ] {
+        assert_violates(
+            TimetableModel {
+                fault: Some(fault),
+                ..TIMETABLES
+            },
+            property,
+        );
     }
 }

@@ -1,5 +1,6 @@
 //! The portal's connection to the cluster.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use proto::audit::v1::audit_service_client::AuditServiceClient;
 use proto::audit::v1::{AccessReportSummary, ExportAccessReportRequest};
 use proto::auth::v1::{ListLandingOptionsRequest, ListLandingOptionsResponse};
 use proto::call::{Connection, Pending};
+use proto::header::{PROTECTION, SECONDARY_ONLY, UNPLANNED};
 use proto::token::v1::{
     BatchIntrospectTokensRequest, Denial, IntrospectTokenRequest, Introspection,
 };
@@ -111,11 +113,14 @@ impl Cluster {
     ///
     /// The id never comes from the browser: a form that was sent twice would repeat it, and a
     /// repeated id revokes the token that the first call issued.
+    ///
+    /// Sets `secondary_only` if the call removed access, and the primary has not recorded that.
     pub(crate) async fn call<M: Rpc>(
         &self,
         mut message: M,
         token: Option<&str>,
         client_address: &str,
+        secondary_only: &AtomicBool,
     ) -> Result<M::Response, Error> {
         if let Some(id) = message.request_id_mut() {
             *id = self.ids.mint().to_string();
@@ -127,7 +132,18 @@ impl Cluster {
         if M::METHOD.at_most_once {
             pool = pool.at_most_once().with_timeouts(SINGLE_ATTEMPT_TIMEOUTS);
         }
-        Box::pin(pool.send(message, send::<M>)).await
+        let attempt = |channel, request| async move {
+            let response = send::<M>(channel, request).await;
+            let headers = response
+                .as_ref()
+                .map_or_else(|status| status.metadata(), |it| it.metadata());
+            let value = headers.get(PROTECTION);
+            if value.is_some_and(|value| value == SECONDARY_ONLY || value == UNPLANNED) {
+                secondary_only.store(true, Ordering::Relaxed);
+            }
+            response
+        };
+        Box::pin(pool.send(message, attempt)).await
     }
 
     /// Downloads a whole access report. Returns `None` if it is too large.

@@ -4,6 +4,7 @@
 //! a reload and the language switch therefore never send a form again.
 
 mod assets;
+mod calls;
 mod check;
 mod cookies;
 mod duplicates;

@@ -1,6 +1,7 @@
 //! One request as a handler sees it: language, cookies, form, login and calls to the cluster.
 
 use std::net::IpAddr;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
 use askama::Template;
@@ -25,7 +26,7 @@ use super::format;
 use super::layout::{HeaderUser, Layout, Notice, Tone, Width, console_sections};
 use super::session::{Area, LOGIN_SCOPE, Login, LoginCookie};
 use super::site::Site;
-use crate::cluster::{Deadline, ServiceInfo, is_closed};
+use crate::cluster::{Deadline, ServiceInfo};
 use crate::config::Config;
 use crate::i18n::{CommonTexts, Language, translation};
 use crate::keys::random_id;
@@ -68,6 +69,8 @@ struct Context {
     submitted: Option<FormToken>,
     /// The token for the forms of the response.
     issued: OnceLock<String>,
+    /// Whether a call removed access that the primary has not recorded.
+    secondary_only: AtomicBool,
     /// Whether the login lives on a branch. Set once the cluster has confirmed the login.
     on_branch: OnceLock<bool>,
     user_agent: String,
@@ -151,6 +154,7 @@ impl Visit {
                 .or(restored),
             submitted: submitted.filter(|token: &FormToken| token.browser == browser),
             issued: OnceLock::new(),
+            secondary_only: AtomicBool::new(false),
             on_branch: OnceLock::new(),
             user_agent: user_agent
                 .unwrap_or_default()
@@ -219,19 +223,26 @@ impl Visit {
     /// Redirects with 303 See Other.
     #[must_use]
     pub fn redirect(&self, url: &str) -> Response {
-        Redirect::to(url).into_response()
+        self.redirect_and_notify(url, None)
     }
 
     /// Redirects, and shows a notice on the next page. After an error its form is refilled.
     #[must_use]
     pub fn redirect_with(&self, url: &str, notice: Notice) -> Response {
+        self.redirect_and_notify(url, Some(notice))
+    }
+
+    fn redirect_and_notify(&self, url: &str, notice: Option<Notice>) -> Response {
+        let Some(notice) = self.with_removal_warning(notice) else {
+            return Redirect::to(url).into_response();
+        };
         let kept = (notice.tone == Tone::Bad).then(|| self.0.form.kept());
         let kept = kept.unwrap_or_default();
         if let Err(failure) = self.store(FLASH_COOKIE, &Flash { notice, kept }, Some(FLASH_SECONDS))
         {
             failure.log();
         }
-        self.redirect(url)
+        Redirect::to(url).into_response()
     }
 
     /// Renders `body` inside the layout.
@@ -550,32 +561,9 @@ impl Visit {
         Ok(checked.await?)
     }
 
-    /// Calls the cluster for somebody who is not logged in.
-    pub(crate) async fn call<M: Rpc>(&self, message: M) -> Result<M::Response, Failure> {
-        let address = self.0.address.to_string();
-        Ok(self.config().cluster.call(message, None, &address).await?)
-    }
-
-    /// Calls the cluster with an access token.
-    pub(crate) async fn call_as<M: Rpc>(
-        &self,
-        token: &str,
-        message: M,
-    ) -> Result<M::Response, Failure> {
-        let address = self.0.address.to_string();
-        match self
-            .config()
-            .cluster
-            .call(message, Some(token), &address)
-            .await
-        {
-            // `LoginRequired` would claim that nothing was changed.
-            Err(error) if M::METHOD.writes && error.outcome_unknown() => {
-                Err(Failure::Cluster(Box::new(error)))
-            }
-            Err(error) if is_closed(&error) => Err(Failure::LoginRequired),
-            result => Ok(result?),
-        }
+    /// The person's address, and the flag that a removal of access has reached only the secondary.
+    pub(super) fn call_context(&self) -> (String, &AtomicBool) {
+        (self.0.address.to_string(), &self.0.secondary_only)
     }
 }
 

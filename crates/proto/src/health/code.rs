@@ -47,6 +47,9 @@ catalogue! {
     /// A session is due, and no reachable node serves it.
     ServiceDown = "SERVICE_DOWN", "status",
         "docs/runbooks/alerts.md#nobody-serves";
+    /// The secondary opened a session alone while the primary was serving.
+    BothCentresServed = "BOTH_CENTRES_SERVED", "status",
+        "docs/runbooks/unplanned.md#both-centres-served";
     /// There are two promotion orders for one epoch.
     PromotionConflict = "PROMOTION_CONFLICT", "status",
         "docs/runbooks/promotion.md#two-promotion-orders-for-one-epoch";
@@ -107,6 +110,9 @@ catalogue! {
     /// The secondary is not acknowledging writes.
     ReplicationDegraded = "REPLICATION_DEGRADED", "protection",
         "docs/runbooks/protection.md#restore-protection";
+    /// The secondary has not given up the old window of a changed session.
+    WindowKept = "WINDOW_KEPT", "status",
+        "docs/runbooks/abandon.md#a-withdrawn-session";
     /// A branch's rollover is overdue, or needs decisions.
     RolloverPending = "ROLLOVER_PENDING", "rollover",
         "docs/runbooks/alerts.md#the-rollover-is-overdue";

@@ -19,7 +19,7 @@ pub(crate) fn stage(phase: Phase) -> operator::PlanStage {
     }
 }
 
-fn ending(ending: Ending) -> &'static str {
+pub(crate) fn ending(ending: Ending) -> &'static str {
     match ending {
         Ending::Missed => "missed",
         Ending::Lost => "lost",
@@ -97,6 +97,20 @@ pub(crate) fn session(
         shadow,
         ending: convert::text_or_empty(abandoned.and_then(Plan::ending).map(ending)),
         ending_reason: ending_reason.unwrap_or_default(),
+    }
+}
+
+/// Converts the old window of a changed session to a message.
+pub(crate) fn withdrawn(old: &Session, main: &Line, now: UnixMs) -> operator::Session {
+    operator::Session {
+        centre: old.centre.to_string(),
+        centre_role: operator::CentreRole::Secondary.into(),
+        stage: operator::PlanStage::Unspecified.into(),
+        boundary: None,
+        serving: false,
+        ending: "withdrawn".to_owned(),
+        ending_reason: String::new(),
+        ..session(old, main, &main.state(), None, now)
     }
 }
 

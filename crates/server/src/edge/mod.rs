@@ -6,6 +6,7 @@
 use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 
+use consensus::cluster::session::reconcile::confirm_removal;
 use consensus::replication::line;
 use consensus::{Line, Node, Proposal};
 use credential::Entropy;
@@ -15,12 +16,11 @@ use credential::keys::node_key::NodeSigner;
 use credential::password::breached::BreachedPasswords;
 use credential::pki::card::Anchors;
 use domain::access::policy::SupportText;
-use domain::apply::outcome;
 use domain::apply::request::Key;
 use domain::audit::help_desk::{Observation, Reference};
 use domain::directory::account::Email;
 use domain::topology::cluster;
-use domain::{Actor, Answer, Command, Digest, Envelope, LogId, Outcome, Rejection, State, UnixMs};
+use domain::{Actor, Command, Digest, Envelope, LogId, Rejection, State, UnixMs};
 use texts::{ApiTexts, Languages};
 use tokio::sync::{Mutex, watch};
 use tonic::Status;
@@ -46,6 +46,7 @@ use crate::transport::dev_hooks::DevHooks;
 use crate::transport::method_table::MethodTable;
 
 pub(crate) mod account_index;
+mod applied;
 pub mod approvals;
 pub mod backup_file;
 pub mod browser_card;
@@ -60,6 +61,8 @@ mod router;
 mod throttle;
 pub(crate) mod veto;
 
+use applied::into_applied;
+pub use applied::{AppliedCommand, rejected_or_unexpected, unexpected};
 pub use consensus::cluster::monitor::clock_check::STATUS_AGE_MAX;
 use key_status::KeyStatus;
 pub use router::{LineRouter, fault};
@@ -135,17 +138,6 @@ impl std::fmt::Debug for Edge {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Edge").finish_non_exhaustive()
     }
-}
-
-/// The result of a committed command.
-#[derive(Debug)]
-pub struct AppliedCommand {
-    /// The state machine's result. A failed attempt, such as a wrong password, also has a result.
-    pub answer: Answer,
-    /// The id of the command's log entry.
-    pub at: LogId,
-    /// The line's clock after that entry.
-    pub clock: UnixMs,
 }
 
 impl Edge {
@@ -417,6 +409,8 @@ impl Edge {
         command: Command,
     ) -> Result<AppliedCommand, Refusal> {
         let comparison = Comparison::begin(call, || line.state(), &command);
+        let trail_from =
+            (command.may_remove_access()).then(|| line.state().header().audit.sequence);
         let proposal = Proposal {
             actor: call.caller.actor(),
             request,
@@ -440,6 +434,11 @@ impl Edge {
         // The caller must repeat it on the branch, so that both lines have the change.
         if LineRouter::missed_branch(call, line, &outcome) {
             return Err(unknown());
+        }
+        if let Some(from) = trail_from
+            && let Some(why) = confirm_removal(self.node(), line, from, &outcome).await
+        {
+            call.secondary_only.get_or_init(|| why);
         }
         if let Some(comparison) = comparison {
             comparison.report(&line.state(), &outcome);
@@ -558,36 +557,4 @@ impl WriteMode {
             false => Self::Commit,
         }
     }
-}
-
-/// Converts a command's outcome to a handler's result. Rejections become refusals.
-fn into_applied(outcome: Outcome) -> Result<AppliedCommand, Refusal> {
-    let Outcome { at, clock, result } = outcome;
-    match result {
-        outcome::Result::FailedAttempt(Answer::Refused(rejection)) => {
-            Err(Refusal::rejected(*rejection, clock))
-        }
-        outcome::Result::Done(answer) | outcome::Result::FailedAttempt(answer) => {
-            Ok(AppliedCommand { answer, at, clock })
-        }
-        outcome::Result::Rejected(rejection) => Err(Refusal::Rejected { rejection, clock }),
-    }
-}
-
-/// Builds the internal error for a result that the proposed command should never return.
-#[must_use]
-pub fn unexpected(answer: &Answer) -> Refusal {
-    Refusal::Internal(format!(
-        "the command returned an unexpected result: {answer:?}"
-    ))
-}
-
-/// Converts an `Answer::CredentialsRejected` to its refusal, and any other result to an internal
-/// error.
-#[must_use]
-pub fn rejected_or_unexpected(answer: &Answer) -> Refusal {
-    if *answer == Answer::CredentialsRejected {
-        return Refusal::CredentialsRejected;
-    }
-    unexpected(answer)
 }

@@ -8,6 +8,7 @@ use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use consensus::cluster::session::reconcile::SecondaryOnly;
 use credential::keys::keyring::Keyring;
 use credential::secret::Token;
 use domain::access::update::ClientRules;
@@ -91,6 +92,8 @@ pub struct CallHead {
     pub(crate) read_consistency: Arc<OnceLock<ReadConsistency>>,
     /// The safeguards that the call's change weakens. The `gate` middleware reports them.
     pub(crate) lowered: Arc<OnceLock<Vec<String>>>,
+    /// Set if only the secondary has the call's removal of access. The `gate` middleware reports it.
+    pub(crate) secondary_only: Arc<OnceLock<SecondaryOnly>>,
 }
 
 impl CallHead {
@@ -107,6 +110,7 @@ impl CallHead {
             is_shadow,
             read_consistency,
             lowered,
+            secondary_only,
         } = call_context(extensions)?;
         Ok(Self {
             caller,
@@ -128,6 +132,7 @@ impl CallHead {
             reference: Arc::default(),
             read_consistency,
             lowered,
+            secondary_only,
         })
     }
 

@@ -11,7 +11,7 @@ use consensus::replication::line;
 use consensus::{Line, Node};
 use domain::apply::outcome::{self, Outcome};
 use domain::apply::planted::{self, Fault};
-use domain::schedule::session::{Phase, Plan, shadow};
+use domain::schedule::session::{Phase, Plan, shadow, withdrawn};
 use domain::{CentreName, LineId, NodeId, Rejection, SessionId, State, UnixMs};
 use futures::FutureExt;
 
@@ -493,6 +493,12 @@ impl LineRouter {
         let header = state.header();
         if let (LineId::Main, Some(session)) = (&header.line, &header.paused_for) {
             return Err(self.paused_refusal(state, session, call));
+        }
+        // As between sessions: operators must be able to remove access here meanwhile.
+        if matches!(call.caller, Caller::Operator(_))
+            && withdrawn::pausing(state, self.now(state)).is_some()
+        {
+            return Ok(());
         }
         match (state.open_session(self.now(state)), &call.caller) {
             (Ok(_), _) => self

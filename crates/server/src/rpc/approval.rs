@@ -19,7 +19,7 @@ use domain::sso::exception::ClientException;
 use domain::{AccountId, LineId, State, UnixMs};
 use proto::operator::v1 as operator;
 
-use super::operator::session::{find_session, must_be_forced};
+use super::operator::session::{find_session, must_be_forced, session_to_abandon};
 use super::service;
 use crate::convert;
 use crate::convert::approval::describe;
@@ -153,8 +153,10 @@ fn session_of(state: &State, act: &Act) -> Option<Session> {
     let Act::Session(operation, _) = act else {
         return None;
     };
-    let (session::Act::Open(id) | session::Act::Abandon(id) | session::Act::Resume(id)) = operation;
-    find_session(state, id)
+    match operation {
+        session::Act::Open(id) => find_session(state, id),
+        session::Act::Abandon(id) | session::Act::Resume(id) => session_to_abandon(state, id),
+    }
 }
 
 /// Returns the promotion that was signed at this node, if it can still be completed.

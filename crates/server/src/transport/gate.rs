@@ -10,6 +10,7 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use consensus::Node;
+use consensus::cluster::session::reconcile::SecondaryOnly;
 use domain::access::registration::{self, CallerId};
 use domain::access::script_limit::ScriptLimit;
 use domain::schedule::session::shadow;
@@ -20,7 +21,9 @@ use futures::StreamExt as _;
 use futures::future::{self, Either, Ready};
 use http::{HeaderMap, HeaderValue, Request, Response};
 use pin_project_lite::pin_project;
-use proto::header::{BRANCH, LINE, LOWERS, MAIN, PROTECTION, SHADOW, UNCONFIRMED};
+use proto::header::{
+    BRANCH, LINE, LOWERS, MAIN, PROTECTION, SECONDARY_ONLY, SHADOW, UNCONFIRMED, UNPLANNED,
+};
 use tonic::body::Body;
 #[cfg(not(feature = "simulation"))]
 use tonic::transport::server::{TcpConnectInfo, TlsConnectInfo};
@@ -90,6 +93,8 @@ pub struct CallContext {
     pub(crate) read_consistency: Arc<OnceLock<ReadConsistency>>,
     /// The safeguards that this call's change weakens. It is set once they are known.
     pub(crate) lowered: Arc<OnceLock<Vec<String>>>,
+    /// Set if only the secondary has the call's removal of access.
+    pub(crate) secondary_only: Arc<OnceLock<SecondaryOnly>>,
 }
 
 /// The layer that authenticates the callers of one listener.
@@ -261,6 +266,7 @@ impl Gate {
             is_shadow,
             read_consistency: Arc::default(),
             lowered: Arc::default(),
+            secondary_only: Arc::default(),
         })
     }
 }
@@ -421,6 +427,7 @@ pin_project! {
         rpc: Option<Arc<Rpc>>,
         read_consistency: Arc<OnceLock<ReadConsistency>>,
         lowered: Arc<OnceLock<Vec<String>>>,
+        secondary_only: Arc<OnceLock<SecondaryOnly>>,
         began: Instant,
     }
 }
@@ -480,7 +487,12 @@ where
             this.gate.rpc_metrics.record(rpc, response.headers(), took);
         }
         let read_consistency = this.read_consistency.get().copied();
-        if let Some(value) = rpc.and_then(|rpc| protection_header(&state, rpc, read_consistency)) {
+        let protection = match this.secondary_only.get() {
+            Some(SecondaryOnly::PrimaryLost) => Some(SECONDARY_ONLY),
+            Some(SecondaryOnly::Unplanned) => Some(UNPLANNED),
+            None => rpc.and_then(|rpc| protection_header(&state, rpc, read_consistency)),
+        };
+        if let Some(value) = protection {
             let value = HeaderValue::from_static(value);
             response.headers_mut().insert(PROTECTION, value);
         }
@@ -524,6 +536,7 @@ where
                 let rpc = call.rpc.clone().filter(|_| !call.is_shadow);
                 let read_consistency = call.read_consistency.clone();
                 let lowered = Arc::clone(&call.lowered);
+                let secondary_only = Arc::clone(&call.secondary_only);
                 request.extensions_mut().insert(call);
                 Either::Left(GatedResponse {
                     response: self.inner.call(request),
@@ -531,6 +544,7 @@ where
                     rpc,
                     read_consistency,
                     lowered,
+                    secondary_only,
                     began: Instant::now(),
                 })
             }

@@ -24,6 +24,7 @@ common-times-note-other = All times are in the time zone { $zone }.
 common-banner-title = Session at the secondary data centre.
 common-banner-drill = This is a drill. You can only log in and out here; use your usual address for everything else.
 common-banner = Changes made now, including passwords and two-factor set-up, will not be carried forward to the next business day.
+common-secondary-only = Only the secondary data centre has this removal so far. If the service returns to the primary first, the access may work again. Tell your support contact.
 common-error = Error
 common-problem = There is a problem
 common-reference = Reference

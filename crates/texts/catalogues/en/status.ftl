@@ -98,6 +98,7 @@ status-history-drill = Drill
 status-history-degraded = Degraded period
 status-history-restore = Restore
 status-history-node-change = Node change
+status-history-both-served = Both centres served
 status-history-ongoing = Ongoing
 status-history-unknown = Unknown
 status-history-none = None

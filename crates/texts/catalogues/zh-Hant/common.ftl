@@ -22,6 +22,7 @@ common-times-note-other = 所有時間均以 { $zone } 時區顯示。
 common-banner-title = 現正使用後備數據中心。
 common-banner-drill = 現正進行演習。此處只可登入及登出，其他操作請使用平常的網址。
 common-banner = 現時所作的更改（包括密碼及雙重身份驗證設定）不會保留至下一個營業日。
+common-secondary-only = 目前只有後備數據中心記錄了這項撤銷。如服務先返回主數據中心，有關存取權可能再次生效。請通知支援人員。
 common-error = 錯誤
 common-problem = 未能完成
 common-reference = 參考編號

@@ -98,6 +98,7 @@ status-history-drill = 演習
 status-history-degraded = 降級期間
 status-history-restore = 從備份還原
 status-history-node-change = 節點變更
+status-history-both-served = 兩個數據中心同時提供服務
 status-history-ongoing = 仍在進行
 status-history-unknown = 不明
 status-history-none = 沒有

@@ -79,10 +79,21 @@ impl Operator {
                 Ok(response) => {
                     DEGRADED.fetch_or(!change.dry_run && is_degraded(&response), Ordering::Relaxed);
                     protection::note_lowered(response.metadata());
+                    self.note_secondary_only(response.metadata());
                     return Ok(response.into_inner());
                 }
-                Err(status) => wait_for_retry(status, id, deadline).await?,
+                Err(status) => {
+                    self.note_secondary_only(status.metadata());
+                    wait_for_retry(status, id, deadline).await?;
+                }
             }
+        }
+    }
+
+    /// A command that chooses its lines reports each line's result itself.
+    fn note_secondary_only(&self, headers: &tonic::metadata::MetadataMap) {
+        if self.line.is_none() {
+            protection::note_secondary_only(headers);
         }
     }
 }

@@ -1,5 +1,6 @@
 //! The closing lines of a command: the safeguards that it weakens, and whether it is protected.
 
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -64,6 +65,30 @@ pub async fn wait_for_recovery(node: &Operator) {
             return;
         }
     }
+}
+
+/// Set if only the secondary has a removal of access. It is true if the primary was expected to.
+static SECONDARY_ONLY: OnceLock<bool> = OnceLock::new();
+
+/// The warning for such a removal.
+pub const SECONDARY_ONLY_WARNING: &str = "only the secondary has this removal: if the primary \
+    resumes without it, the access works again\n  next: nothing, if the centres meet before then. \
+    If you can reach the primary, run the command again with --both-lines";
+
+pub(super) fn note_secondary_only(headers: &tonic::metadata::MetadataMap) {
+    let value = headers.get(proto::header::PROTECTION);
+    if let Some(Ok(value @ (proto::header::SECONDARY_ONLY | proto::header::UNPLANNED))) =
+        value.map(|value| value.to_str())
+    {
+        SECONDARY_ONLY.get_or_init(|| value == proto::header::SECONDARY_ONLY);
+    }
+}
+
+/// Returns `Some` if only the secondary has a removal that this process made. It holds whether that is
+/// a fault, which it is not in a session that was opened without the primary.
+#[must_use]
+pub fn secondary_only() -> Option<bool> {
+    SECONDARY_ONLY.get().copied()
 }
 
 /// The last line of a command that succeeded while replication was degraded.

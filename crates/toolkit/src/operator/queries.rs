@@ -53,10 +53,28 @@ pub async fn entries(node: &Operator) -> Result<Vec<SessionEntry>, Failure> {
     }
 }
 
+/// The `ending` of a changed session's old window, which is listed under the session's id.
+pub const WITHDRAWN: &str = "withdrawn";
+
 pub async fn entry(node: &Operator, session: &str) -> Result<SessionEntry, Failure> {
-    let found = entries(node).await?.into_iter().find(|entry| {
-        let listed = entry.session.as_ref();
-        listed.is_some_and(|listed| listed.session == session)
+    find_entry(node, session, false).await
+}
+
+/// Like `entry`, but prefers the session's old window, because an abandonment ends that.
+pub async fn entry_to_abandon(node: &Operator, session: &str) -> Result<SessionEntry, Failure> {
+    find_entry(node, session, true).await
+}
+
+async fn find_entry(
+    node: &Operator,
+    session: &str,
+    prefers_window: bool,
+) -> Result<SessionEntry, Failure> {
+    let mut own = entries(node).await?;
+    own.retain(|entry| (entry.session.as_ref()).is_some_and(|listed| listed.session == session));
+    let found = own.into_iter().min_by_key(|entry| {
+        let is_window = (entry.session.as_ref()).is_some_and(|listed| listed.ending == WITHDRAWN);
+        is_window != prefers_window
     });
     found.ok_or_else(|| {
         Failure::pre_check(format!("the calendar has no session {session}"))

@@ -44,6 +44,7 @@ pub fn session_row(entry: &SessionEntry) -> Option<SessionRow> {
 pub fn stage_text(session: &Session) -> String {
     let stage = match session.ending.as_str() {
         "missed" => "missed",
+        "withdrawn" => "withdrawn, but not given up",
         "cancelled" => "cancelled",
         "fenced" => "abandoned (secondary fenced)",
         "lost" => "abandoned (the secondary was lost)",

@@ -7,6 +7,7 @@ mod outages;
 pub(crate) mod reader;
 mod removals;
 mod upkeep;
+mod withdrawals;
 
 use std::fs;
 

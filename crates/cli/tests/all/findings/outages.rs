@@ -17,7 +17,7 @@ pub(super) const AT_EAST: Reader = Reader::at(EAST);
 pub(super) const AT_WEST: Reader = Reader::at(WEST);
 
 /// The drill is long, so that its automatic rollover is not due when a test closes it early.
-const LONG_DRILL: &str = "zone = 'Europe/London'\nalways_open = true\n[[day]]\ndate = 2023-06-10\n\
+pub(super) const LONG_DRILL: &str = "zone = 'Europe/London'\nalways_open = true\n[[day]]\ndate = 2023-06-10\n\
     [[day.session]]\nid = 'D'\ncentre = 'west'\npurpose = 'drill'\n\
     opens = '19:00'\ncloses = '23:00'\n";
 const CLOSED_UNTIL_EVENING: &str = "zone = 'Europe/London'\n[[day]]\ndate = 2023-06-10\n\
@@ -51,7 +51,7 @@ pub(super) fn wait_for_prediction(cluster: &Cluster, part: &str, centre: &str, o
 }
 
 /// Has two operators approve the drill, and advances the clock to its start.
-fn approve_drill(cluster: &Cluster) {
+pub(super) fn approve_drill(cluster: &Cluster) {
     set_timetable(cluster, LONG_DRILL);
     advance(cluster, EAST, "18:55");
     let approve = ["session", "approve", DRILL];
@@ -60,7 +60,7 @@ fn approve_drill(cluster: &Cluster) {
     advance(cluster, EAST, "19:00");
 }
 
-fn open_drill(cluster: &Cluster) {
+pub(super) fn open_drill(cluster: &Cluster) {
     approve_drill(cluster);
     let open = ["session", "open", DRILL, "--confirm", DRILL];
     until_done(cluster, EAST, &open);

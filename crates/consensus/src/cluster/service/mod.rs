@@ -353,7 +353,11 @@ impl PeerService for Service {
         self.check_cluster(&request.cluster)?;
         let session = SessionId::parse(&request.session)
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let refused = self.node.branches().refuse_branch(&session).await;
+        let refused = self
+            .node
+            .branches()
+            .refuse_window(&session, request.revision)
+            .await;
         refused.map_err(precondition_failed)?;
         Ok(Response::new(peer::RefuseBranchResponse {}))
     }

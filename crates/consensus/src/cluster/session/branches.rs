@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
+use domain::schedule::session::withdrawn;
 use domain::state::State;
 use domain::{Digest, LineId, LineRef, LogId, NodeId, SessionId};
 
@@ -243,7 +244,7 @@ impl Branches {
                 )))
             };
         }
-        if self.has_refused(session) {
+        if self.has_refused_window(session, withdrawn::revision(&genesis, session)) {
             return Err(Error::BranchConflict(format!(
                 "this node refused to start the branch of {session}"
             )));
@@ -338,21 +339,33 @@ impl Branches {
         Ok(true)
     }
 
-    /// Durably promises never to start the session's branch on this node, so that the session can
-    /// be abandoned (replication.md, Abandon).
+    /// Like `refuse_window`, for the session as this node knows it.
     ///
     /// # Errors
-    /// `Branch` when the branch has already started on this node. Also disk errors.
+    /// As `refuse_window`.
     #[crate::boxed]
     pub async fn refuse_branch(&self, session: &SessionId) -> Result<(), Error> {
-        let (this, session) = (self.clone(), session.clone());
-        run_to_completion(async move { this.refuse_inner(&session).await }).await
+        self.refuse_window(session, self.revision(session)).await
     }
 
-    async fn refuse_inner(&self, session: &SessionId) -> Result<(), Error> {
+    /// Durably promises never to start the branch of this revision of the session, so that the primary
+    /// can serve in its window (replication.md, Abandon).
+    ///
+    /// # Errors
+    /// `Branch` when that branch has already started on this node. Also disk errors.
+    #[crate::boxed]
+    pub async fn refuse_window(&self, session: &SessionId, revision: u64) -> Result<(), Error> {
+        let (this, session) = (self.clone(), session.clone());
+        run_to_completion(async move { this.refuse_inner(&session, revision).await }).await
+    }
+
+    async fn refuse_inner(&self, session: &SessionId, revision: u64) -> Result<(), Error> {
         let _one_at_a_time = self.change.lock().await;
         let lines = self.local.disk.lines();
-        if lines.iter().any(|line| is_branch_of(line, session)) {
+        // The branch is of another window only if the main line shows that.
+        let is_known = self.local.main().state().plan(session).is_some();
+        let is_other = is_known && self.revision(session) != revision;
+        if !is_other && lines.iter().any(|line| is_branch_of(line, session)) {
             return Err(Error::BranchConflict(format!(
                 "the branch of {session} has already started on this node"
             )));
@@ -361,13 +374,24 @@ impl Branches {
         // it. So a majority of promises rules out such an opening. Once the main line knows the
         // session, the node may promise despite its vote.
         let _no_order_meanwhile = self.orders.change.lock().await;
-        if self.orders.may_be_ordered(session) && self.local.main().state().plan(session).is_none()
+        if self.orders.may_be_ordered(session)
+            && self.orders.voted_revision(session) == Some(revision)
+            && self.local.main().state().plan(session).is_none()
         {
             return Err(Error::BranchConflict(format!(
                 "{session} is being opened without the primary"
             )));
         }
-        let path = self.refusal(session);
+        self.write_refusal(session, revision).await
+    }
+
+    /// Stores the promise. The caller holds the lock of the Paxos records.
+    pub(super) async fn write_refusal(
+        &self,
+        session: &SessionId,
+        revision: u64,
+    ) -> Result<(), Error> {
+        let path = self.refusal(session, revision);
         blocking(move || {
             layout::create_parent(&path)?;
             files::File::create(&path)?.sync_all()?;
@@ -379,14 +403,32 @@ impl Branches {
         .await
     }
 
+    /// The revision of the session that this node would run.
+    fn revision(&self, session: &SessionId) -> u64 {
+        match self.orders.order(session) {
+            Some(order) => order.revision,
+            None => withdrawn::revision(&self.local.main().state(), session),
+        }
+    }
+
     /// Whether this node promised never to start the session's branch.
     #[must_use]
     pub fn has_refused(&self, session: &SessionId) -> bool {
-        files::exists(&self.refusal(session))
+        self.has_refused_window(session, self.revision(session))
     }
 
-    fn refusal(&self, session: &SessionId) -> PathBuf {
-        layout::genesis(self.local.data(), session).with_extension(REFUSED)
+    /// Whether this node promised never to start the branch of this revision of the session.
+    #[must_use]
+    pub fn has_refused_window(&self, session: &SessionId, revision: u64) -> bool {
+        files::exists(&self.refusal(session, revision))
+    }
+
+    fn refusal(&self, session: &SessionId, revision: u64) -> PathBuf {
+        let genesis = layout::genesis(self.local.data(), session);
+        match revision {
+            0 => genesis.with_extension(REFUSED),
+            _ => genesis.with_extension(format!("{REFUSED}-{revision}")),
+        }
     }
 
     /// Fsyncs a line's audit trail, if this node has one.

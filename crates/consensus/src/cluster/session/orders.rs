@@ -60,6 +60,13 @@ impl OrderStore {
         })
     }
 
+    /// The revision of the session that this node has voted to open, if any.
+    pub(crate) fn voted_revision(&self, session: &SessionId) -> Option<u64> {
+        let records = lock(&self.records);
+        let (_, order) = records.get(session)?.accepted()?;
+        Some(order.revision)
+    }
+
     /// Every agreed order to open a session without the primary.
     #[must_use]
     pub fn orders(&self) -> Vec<Order> {

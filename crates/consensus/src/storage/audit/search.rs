@@ -69,6 +69,7 @@ pub fn is_cluster_event(row: &Row) -> bool {
                 | Kind::RolledOver
                 | Kind::SessionAbandoned
                 | Kind::SessionMissed
+                | Kind::SessionWithdrawn
                 | Kind::ShadowCancelled
                 | Kind::DrillRecorded
         )

@@ -123,8 +123,15 @@ impl Target<'_> {
         let ends_at = now.plus(TTL_MS_MAX);
         match self {
             Self::Session(act, plan) => {
-                let act = act.clone();
-                state.approvals.set(session::Approvals { act, plan, by });
+                let earlier = state.approvals.get(act).filter(|old| old.plan == plan);
+                let was_complete = state.rules().keeps_withdrawn_windows()
+                    && (is_enough || earlier.is_some_and(|old| old.were_enough(state)));
+                state.approvals.set(session::Approvals {
+                    act: act.clone(),
+                    plan,
+                    by,
+                    was_complete,
+                });
             }
             Self::Migration(change) if is_enough => {
                 state.proposals.remove(&change.topic());

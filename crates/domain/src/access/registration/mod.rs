@@ -331,6 +331,7 @@ fn is_grantable(command: &AnyCommand) -> bool {
             | session::Command::BranchStart { .. }
             | session::Command::BeginUnplanned { .. }
             | session::Command::Adopt { .. }
+            | session::Command::ReleaseWindow { .. }
             | session::Command::Start { .. }
             | session::Command::Abandon { .. }
             | session::Command::Miss { .. }

@@ -239,6 +239,10 @@ behaviours! {
     V8 {
         /// Audit records and drill results have in typed fields all that programs read from them.
         records_all_facts,
+        /// The primary stays out of a withdrawn session's window until the secondary has given it up.
+        keeps_withdrawn_windows,
+        /// A person's repeated changes on an open branch share one item on the main line.
+        merges_early_items,
     }
 }
 

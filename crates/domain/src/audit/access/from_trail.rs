@@ -13,6 +13,7 @@ use crate::primitives::time::UnixMs;
 use crate::removal::AccessTarget;
 use crate::schedule::calendar::{Calendar, Zone};
 use crate::schedule::session::shadow;
+use crate::schedule::session::withdrawn::WindowFacts;
 use crate::state::{Digested, State};
 
 /// A session or a promotion whose dropped changes the records so far do not bound.
@@ -37,6 +38,8 @@ pub struct TrailAccess {
     has_changes: bool,
     session: Option<OpenPeriod>,
     promotion: Option<OpenPeriod>,
+    /// The withdrawn windows that the secondary has not given up.
+    windows: Vec<WindowFacts>,
 }
 
 impl TrailAccess {
@@ -62,6 +65,7 @@ impl TrailAccess {
             has_changes: false,
             session: None,
             promotion: None,
+            windows: Vec::new(),
         }
     }
 
@@ -120,6 +124,14 @@ impl TrailAccess {
             self.promotion
                 .take_if(|open| !has_gap && open.history == history.as_str());
         }
+        if let Some(Facts::Withdrawal(window)) = &facts {
+            let is_other = |old: &WindowFacts| {
+                (&old.session, old.revision) != (&window.session, window.revision)
+            };
+            self.windows.retain(is_other);
+            self.windows
+                .extend((!window.is_settled).then(|| window.clone()));
+        }
         let session = facts.and_then(Facts::into_session);
         let id = session.as_ref().map_or("", SessionId::as_str);
         let period = |history: &str, from| {
@@ -170,6 +182,11 @@ impl TrailAccess {
                 "the records do not show how {id} ended; another line may have given other access"
             )
         }));
+        let unknown = self
+            .windows
+            .iter()
+            .filter(|one| (one.opens..one.closes).contains(&at));
+        gaps.extend(unknown.map(|window| super::replay::withdrawn_gap(&window.session)));
         if let Some(last) = self.last_at.filter(|last| *last < at) {
             let last = self.state.calendar.zone.format(last);
             gaps.push(format!(

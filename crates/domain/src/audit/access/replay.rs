@@ -9,9 +9,10 @@ use super::{
     is_reinstatement, is_relevant,
 };
 use crate::audit::{Kind, Row};
-use crate::primitives::id::{AccountId, ParticipantId};
+use crate::primitives::id::{AccountId, ParticipantId, SessionId};
 use crate::primitives::time::UnixMs;
 use crate::removal::{AccessTarget, ledger};
+use crate::schedule::session::withdrawn;
 use crate::state::State;
 
 /// The audit record with which a fact began to hold.
@@ -136,7 +137,14 @@ fn unfinished_sessions(state: &State, at: UnixMs) -> Vec<String> {
             format!("session {id} may have been opened without the primary; {MAY_HAVE_WORKED}")
         }));
     }
+    let unknown = withdrawn::windows(state).filter(|one| !one.is_settled && one.session.holds(at));
+    gaps.extend(unknown.map(|window| withdrawn_gap(&window.session.id)));
     gaps
+}
+
+/// Describes a withdrawn window that the secondary has not given up.
+pub(super) fn withdrawn_gap(id: &SessionId) -> String {
+    format!("session {id} was withdrawn, but the secondary may have opened it; {MAY_HAVE_WORKED}")
 }
 
 impl AccessReplay {

@@ -502,6 +502,15 @@ impl HoldRelease {
         state.items.set(item);
     }
 
+    /// Deletes an unanswered item that a later one replaces.
+    pub(super) fn remove(&mut self, state: &mut State, item: &Item) {
+        state.items.remove(&item.key());
+        state.dropped.change(&item.history, |history| {
+            history.unanswered = history.unanswered.saturating_sub(1);
+        });
+        self.keys(item).push(item.key());
+    }
+
     /// Updates the holds, and the settings that they tighten.
     pub(super) fn finish(self, state: &mut State) {
         for (of, keys) in self.0 {

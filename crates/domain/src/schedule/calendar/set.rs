@@ -64,11 +64,16 @@ pub(crate) fn set(state: &mut State, context: &Context<'_>, calendar: &Calendar)
     if let Some(problem) = go_live_refusal(state, calendar, context.now) {
         return Effect::rejected(Rejection::BadValues(vec![problem]), event);
     }
+    let withdrawn = match session::withdrawn::after_change(state, calendar, context.now) {
+        Ok(withdrawn) => withdrawn,
+        Err(rejection) => return Effect::rejected(rejection, event),
+    };
     if state.rules().reschedules_open_sessions()
         && let Err(problems) = session::reschedule(state, calendar, context.now)
     {
         return Effect::rejected(Rejection::BadValues(problems), event);
     }
+    state.header.withdrawn = withdrawn;
     state.calendar = Digested::new(Calendar {
         reopen: false,
         roles_undecided: false,

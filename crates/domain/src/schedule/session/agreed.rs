@@ -1,7 +1,7 @@
 //! Authorises session operations and counts their approvals (S34).
 
 use super::plan::{TransitionResult, may_open, plan_of};
-use super::{Act, Plan};
+use super::{Act, Plan, withdrawn};
 use crate::access::approval;
 use crate::access::script::{self, ScriptOperation};
 use crate::apply::Context;
@@ -54,12 +54,18 @@ pub(super) fn approve(
     operator(context)?;
     let session = match act {
         Act::Open(session) => may_open(state, context, session)?,
-        Act::Abandon(session) | Act::Resume(session) => match plan_of(state, session) {
-            Err(_) if state.rules().resumes_after_unopened_sessions() => {
-                super::resume::never_opened(state, session)?
+        Act::Abandon(session) | Act::Resume(session) => {
+            match (
+                withdrawn::to_abandon(state, session),
+                plan_of(state, session),
+            ) {
+                (Some(window), _) => window.session.clone(),
+                (None, Err(_)) if state.rules().resumes_after_unopened_sessions() => {
+                    super::resume::never_opened(state, session)?
+                }
+                (None, plan) => plan?.session.clone(),
             }
-            plan => plan?.session.clone(),
-        },
+        }
     };
     if Plan::digest_of(&session) != digest {
         return Err(Rejection::PlanDiffers);

@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Act, Evidence, Fencing, unplanned};
+use super::withdrawn::ReleaseGrounds;
+use super::{Act, Evidence, Fencing, rival, unplanned};
 use crate::apply::descriptor::{Descriptor, Removes::Nothing, declare};
-use crate::apply::rules::{V1, V5, V6, V7, needed_if};
+use crate::apply::rules::{V1, V5, V6, V7, V8, needed_if};
 use crate::audit;
 use crate::primitives::digest::Digest;
 use crate::primitives::id::{NodeId, SessionId};
 use crate::removal::Reply;
+use crate::state::State;
 use crate::topology::witness::WitnessKey;
 
 /// A command that takes a session to the next step of its life cycle.
@@ -166,6 +168,15 @@ pub enum Command {
         /// The witness that has stopped its own.
         granted_by: WitnessKey,
     },
+    /// Lets the primary serve in a withdrawn session's window. Sent by the leader.
+    ReleaseWindow {
+        /// The session's id.
+        session: SessionId,
+        /// The window's revision.
+        revision: u64,
+        /// Why the secondary cannot serve in it any more.
+        grounds: ReleaseGrounds,
+    },
 }
 
 impl Command {
@@ -233,6 +244,9 @@ impl Command {
             Self::EndLease { .. } => {
                 declare("EndLease", audit::Kind::LeaseEnded, V7, Nothing).plain()
             }
+            Self::ReleaseWindow { .. } => {
+                declare("ReleaseWindow", audit::Kind::WindowReleased, V8, Nothing).plain()
+            }
             Self::Miss { .. } => {
                 declare("MissSession", audit::Kind::SessionMissed, V5, Nothing).plain()
             }
@@ -262,6 +276,7 @@ impl Command {
             | Self::Skip { session, .. }
             | Self::AbandonLost { session, .. }
             | Self::EndLease { session, .. }
+            | Self::ReleaseWindow { session, .. }
             | Self::Resume { session, .. }
             | Self::DeferResume { session }
             | Self::AnswerHolds { session, .. } => session,
@@ -270,9 +285,14 @@ impl Command {
     }
 
     /// The facts of the command's own audit record.
-    pub(super) fn facts(&self) -> audit::Facts {
+    pub(super) fn facts(&self, state: &State) -> audit::Facts {
+        let adopted = matches!(self, Self::Adopt { .. }).then(|| state.plan(self.session()));
+        let overlap = adopted
+            .flatten()
+            .and_then(|plan| rival::overlap(state, plan, state.header.clock));
         audit::Facts::Session(audit::SessionStep {
             id: self.session().clone(),
+            both_served: overlap,
             accepts_split_brain: matches!(
                 self,
                 Self::Resume {

@@ -11,12 +11,15 @@ pub mod lease;
 mod listed;
 mod older_holds;
 mod plan;
+mod record;
 mod reschedule;
 pub mod resume;
+pub mod rival;
 mod rollover;
 pub mod shadow;
 pub mod unattended;
 pub mod unplanned;
+pub mod withdrawn;
 
 pub(crate) use agreed::operator;
 pub use agreed::valid_approvals;
@@ -242,6 +245,16 @@ pub enum Act {
     Resume(SessionId),
 }
 
+impl Act {
+    /// The session that the operation is about.
+    #[must_use]
+    pub fn session(&self) -> &SessionId {
+        match self {
+            Self::Open(id) | Self::Abandon(id) | Self::Resume(id) => id,
+        }
+    }
+}
+
 /// Drops the approvals of all operations on a session that has ended.
 fn remove_approvals(state: &mut State, id: &SessionId) {
     for act in [Act::Open, Act::Abandon, Act::Resume] {
@@ -282,6 +295,16 @@ pub struct Approvals {
     pub plan: Digest,
     /// The approvers and their signed statements.
     pub by: approval::ApprovalMap,
+    /// Whether an earlier state had enough approvals of this entry. The secondary may have only that state.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub was_complete: bool,
+}
+
+impl Approvals {
+    /// Whether there are, or once were, enough approvals, even if they have expired since.
+    pub(crate) fn were_enough(&self, state: &State) -> bool {
+        self.was_complete || approval::require_enough(state, &self.by).is_ok()
+    }
 }
 
 impl Record for Approvals {

@@ -3,11 +3,10 @@
 use std::collections::BTreeSet;
 
 use super::agreed::{approve, approved, authorise, operator, operator_or_node};
+use super::record::{detail, with_approvals};
 use super::rollover::{abandon, answer_holds, refuse_unrecorded_codes, roll_over};
-use super::unplanned::{self, BoundaryOutcome};
-use super::{Act, Boundary, Command, Fencing, PLANS_MAX, Phase, Plan};
-use super::{lease, resume, shadow, unattended};
-use crate::access::approval;
+use super::{Act, Boundary, Command, PLANS_MAX, Phase, Plan};
+use super::{lease, resume, shadow, unattended, unplanned, withdrawn};
 use crate::access::script::{self, ScriptOperation};
 use crate::apply::envelope::Actor;
 use crate::apply::outcome::{Answer, Rejection};
@@ -29,6 +28,7 @@ pub(crate) fn apply(
     command: &Command,
 ) -> Effect {
     let event = Event::new(command.descriptor().kind);
+    let window = withdrawn::to_abandon(state, command.session()).map(|one| one.session.clone());
     let mut further = Vec::new();
     let result = check_line(line, command).and_then(|()| match command {
         Command::Approve { act, plan } => approve(state, context, act, *plan),
@@ -90,13 +90,18 @@ pub(crate) fn apply(
             session,
             granted_by,
         } => lease::end(state, context, session, *granted_by),
+        Command::ReleaseWindow {
+            session,
+            revision,
+            grounds,
+        } => withdrawn::release(state, context, (session, *revision), grounds),
         Command::Resume {
             session,
             fencing,
             reason,
         } => resume::force(state, context, session, (*fencing, reason)),
     });
-    let event = event.facts(command.facts()).detail(detail(command));
+    let event = event.facts(command.facts(state)).detail(detail(command));
     if result.is_ok()
         && let Some(operation) = script_operation(command)
     {
@@ -110,58 +115,12 @@ pub(crate) fn apply(
     }
     match result {
         Ok(answer) => {
-            let mut effect = Effect::done(answer, with_approvals(state, command, event));
+            let mut effect = Effect::done(answer, with_approvals(state, command, window, event));
             effect.events.extend(further);
             branch::add_waivers_for_review(state, context, &mut effect);
             effect
         }
         Err(rejection) => Effect::rejected(rejection, event),
-    }
-}
-
-/// Links the audit event to the approvals that authorised the command.
-fn with_approvals(state: &State, command: &Command, event: Event) -> Event {
-    let plan = state.plan(command.session());
-    match command {
-        // If a script opened the session, these are the approvals that authorised the script.
-        Command::Open { .. } | Command::OpenShadow { .. } => {
-            let by = plan.and_then(|plan| plan.approved_by.values().next());
-            match by {
-                Some(approval) => event.approved(approval.statement.arguments),
-                None => event,
-            }
-        }
-        Command::BeginUnplanned { order } | Command::Adopt { order, .. } => {
-            match order.approved_by.values().next() {
-                Some(first) => event.approved_by(first.statement.arguments, &order.approved_by),
-                None => event,
-            }
-        }
-        Command::Abandon { session, .. } | Command::Resume { session, .. } => match plan {
-            Some(plan) => {
-                let act = match plan.ending() {
-                    Some(super::Ending::Forced(fencing)) => fencing.act(session.clone()),
-                    Some(_) | None => Act::Abandon(session.clone()),
-                };
-                let signed = approval::Act::Session(act, Plan::digest_of(&plan.session));
-                event.approved(signed.digest())
-            }
-            None => event,
-        },
-        Command::Approve { .. }
-        | Command::ConfirmOpen { .. }
-        | Command::BranchStart { .. }
-        | Command::Start { .. }
-        | Command::Close { .. }
-        | Command::RollOver { .. }
-        | Command::CancelShadow { .. }
-        | Command::DeferResume { .. }
-        | Command::Miss { .. }
-        | Command::AnnouncePrimaryOff { .. }
-        | Command::Skip { .. }
-        | Command::AbandonLost { .. }
-        | Command::EndLease { .. }
-        | Command::AnswerHolds { .. } => event,
     }
 }
 
@@ -186,56 +145,9 @@ fn script_operation(command: &Command) -> Option<ScriptOperation> {
         | Command::Skip { .. }
         | Command::AbandonLost { .. }
         | Command::EndLease { .. }
+        | Command::ReleaseWindow { .. }
         | Command::Resume { .. }
         | Command::AnswerHolds { .. } => None,
-    }
-}
-
-/// Builds the audit event's detail text. For a rollover, it includes the evidence's digests, so
-/// that they survive after the session's record is evicted.
-fn detail(command: &Command) -> String {
-    let session = command.session();
-    match command {
-        Command::RollOver { evidence, .. } => format!(
-            "{session}: branch from {} closed at {}; audit {} records, head {}; digests account {}, \
-             full {}",
-            evidence.genesis,
-            evidence.closed,
-            evidence.audit.sequence,
-            evidence.audit.hash,
-            evidence.account,
-            evidence.full,
-        ),
-        Command::Abandon { reason, .. } | Command::CancelShadow { reason, .. } => {
-            format!("{session}: {reason}")
-        }
-        Command::Resume {
-            fencing, reason, ..
-        } => match fencing {
-            Fencing::Hook => format!("{session}: the secondary was fenced: {reason}"),
-            Fencing::SplitBrainAccepted => format!("{session}: split brain accepted: {reason}"),
-        },
-        Command::BeginUnplanned { order } => order.to_string(),
-        Command::Adopt { order, found } => match found {
-            BoundaryOutcome::OnMainLine => format!("{order}; boundary on the main line"),
-            BoundaryOutcome::NotOnMainLine { from } => {
-                format!("{order}; boundary not on the main line, from entry {from} on")
-            }
-        },
-        Command::Approve { .. }
-        | Command::Open { .. }
-        | Command::ConfirmOpen { .. }
-        | Command::BranchStart { .. }
-        | Command::Start { .. }
-        | Command::Close { .. }
-        | Command::OpenShadow { .. }
-        | Command::DeferResume { .. }
-        | Command::Miss { .. }
-        | Command::AnnouncePrimaryOff { .. }
-        | Command::Skip { .. }
-        | Command::AbandonLost { .. }
-        | Command::EndLease { .. }
-        | Command::AnswerHolds { .. } => session.to_string(),
     }
 }
 

@@ -4,7 +4,7 @@
 use super::agreed::{approved, authorise, operator};
 use super::plan::{TransitionResult, evict_finished_plans, is_majority, plan_answer, planned};
 use super::plan::{primary, require_phase};
-use super::{Act, BranchRecord, Ending, Fencing, Phase, Plan, rollover};
+use super::{Act, BranchRecord, Ending, Fencing, Phase, Plan, rollover, withdrawn};
 use crate::access::registration::validate_reason;
 use crate::access::script::ScriptOperation;
 use crate::apply::Context;
@@ -161,6 +161,21 @@ pub(super) fn force(
     operator(context)?;
     validate_reason(reason)?;
     let (act, ending) = (fencing.act(id.clone()), Ending::Forced(fencing));
+    if let Some(window) = withdrawn::to_abandon(state, id).cloned() {
+        let Session { opens, closes, .. } = window.session;
+        // A centre that is fenced now could be running again by then.
+        if fencing == Fencing::Hook && context.now < opens {
+            return Err(Rejection::OutsideSession { opens, closes });
+        }
+        approved(state, context, &act, &window.session)?;
+        state.approvals.remove(&act);
+        withdrawn::force(state, &window, context.now, fencing);
+        // The session's new window may overlap the old one, and pause the primary too.
+        if let Some(due) = unopened(state, context.now).filter(|due| due.id == *id) {
+            end_due_session(state, context, due, reason, ending);
+        }
+        return plan_answer(id, Phase::Abandoned);
+    }
     match state.plan(id).cloned() {
         Some(plan) if plan.phase == Phase::Abandoned => return Err(Rejection::AlreadySo),
         Some(plan) if plan.boundary.is_none() => return Err(Rejection::NotAtSecondary),
@@ -179,12 +194,23 @@ pub(super) fn force(
                 return Err(Rejection::OutsideSession { opens, closes });
             }
             approved(state, context, &act, &session)?;
-            rollover::open_gap(state, &session, session.closes);
-            end_unopened(state, context, session, reason, ending);
-            line::raise_totp_floor(state, context.now);
+            end_due_session(state, context, session, reason, ending);
         }
     }
     plan_answer(id, Phase::Abandoned)
+}
+
+/// Ends a session that the main line never opened, although the secondary may have.
+fn end_due_session(
+    state: &mut State,
+    context: &Context<'_>,
+    session: Session,
+    why: &str,
+    ending: Ending,
+) {
+    rollover::open_gap(state, &session, session.closes);
+    end_unopened(state, context, session, why, ending);
+    line::raise_totp_floor(state, context.now);
 }
 
 impl Fencing {

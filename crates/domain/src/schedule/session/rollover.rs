@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::agreed::{approved, authorise, operator};
 use super::plan::{TransitionResult, is_majority, plan_answer, plan_of, require_phase};
-use super::{Act, BranchRecord, Ending, Evidence, Phase, Plan, REASON_BYTES_MAX, older_holds};
+use super::{Act, BranchRecord, Ending, Evidence, Phase, Plan, REASON_BYTES_MAX};
+use super::{older_holds, withdrawn};
 use crate::access::script::ScriptOperation;
 use crate::apply::Context;
 use crate::apply::outcome::{Answer, Rejection};
@@ -187,7 +188,11 @@ fn may_have_served_within(state: &State, now: UnixMs, recent_ms: u64) -> bool {
         let is_forced = plan.was_never_opened() && plan.ending() != Some(Ending::Missed);
         is_recent(&plan.session) && (is_forced || plan.awaits_evidence(state))
     };
+    let is_unknown = |window: &withdrawn::WithdrawnWindow| {
+        !window.is_settled && window.session.opens < until && is_recent(&window.session)
+    };
     state.active_branch().is_some()
+        || withdrawn::windows(state).any(is_unknown)
         || state.plans().any(is_unsettled)
         || state
             .calendar
@@ -277,6 +282,7 @@ fn end_plan(
     };
     let id = plan.session.id.clone();
     super::remove_approvals(state, &id);
+    withdrawn::note_ending(state, &plan, context.now);
     plan.phase = phase;
     plan.final_record = Some(record);
     state.plans.set(plan);

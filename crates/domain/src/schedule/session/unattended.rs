@@ -21,12 +21,12 @@ use crate::topology::witness::{self, Operation, WitnessKey};
 
 /// How long before its opening a session is skipped. It is also the time after which a silent
 /// secondary counts as lost.
-const SKIP_LEAD_MS: u64 = 60_000;
+pub(super) const SKIP_LEAD_MS: u64 = 60_000;
 /// The lead if business would stop, and the session may yet get its secondary or its approval. It
 /// allows for a call to the witness and one retry.
 const LAST_MOMENT_MS: u64 = 5_000;
 /// A session that nobody opened matters to a promotion for this long.
-const RECENT_MS: u64 = 24 * 3_600_000;
+pub(super) const RECENT_MS: u64 = 24 * 3_600_000;
 const ANNOUNCEMENTS_MAX: usize = 16;
 
 /// The reason why the primary serves through a session.
@@ -62,10 +62,14 @@ impl SkipCause {
     }
 }
 
-/// Returns the request with which either centre reserves the session at the witness.
+/// Returns the request with which either centre reserves one revision of the session at the witness.
 #[must_use]
-pub fn reservation(id: &SessionId) -> Operation {
-    let digest = Digest::of("reserved session", &[id.as_str().as_bytes()]);
+pub fn reservation(id: &SessionId, revision: u64) -> Operation {
+    let name = match revision {
+        0 => id.to_string(),
+        _ => format!("{id} {revision}"),
+    };
+    let digest = Digest::of("reserved session", &[name.as_bytes()]);
     Operation::Reserve(
         digest
             .0

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::agreed::{approved_at, operator_or_node};
 use super::plan::{TransitionResult, evict_finished_plans, plan_answer, planned, primary};
 use super::rollover::{DROPPED, end_without_evidence};
-use super::{Act, Boundary, Phase, Plan, REASON_BYTES_MAX};
+use super::{Act, Boundary, Phase, Plan, REASON_BYTES_MAX, withdrawn};
 use crate::access::approval;
 use crate::access::script::{self, ScriptOperation};
 use crate::apply::Context;
@@ -61,6 +61,9 @@ pub struct Order {
     pub reason: String,
     /// The time of the order.
     pub at: UnixMs,
+    /// The session's revision at the boundary (see `withdrawn`).
+    #[serde(default, skip_serializing_if = "crate::access::policy::is_zero")]
+    pub revision: u64,
 }
 
 /// A change that the branch includes but that may not be committed. Contains no secrets.
@@ -332,7 +335,7 @@ pub(super) fn begin(
     }
     check_reason_length(&order.reason)?;
     let (session, _) = may_open_from(state, order.clock, order.at, &order.by, id)?;
-    if session != order.session {
+    if session != order.session || withdrawn::revision(state, id) != order.revision {
         return Err(Rejection::PlanDiffers);
     }
     line::start_branch(state, id.clone(), order.genesis);
@@ -362,6 +365,7 @@ pub(super) fn adopt(
 ) -> TransitionResult {
     let moved = take_over(state, context, order, found)?;
     crate::drill::forget_missed(state, &order.session);
+    withdrawn::note_opening(state, order);
     let session = Some(&order.session.id);
     script::use_run(
         state,

@@ -337,6 +337,7 @@ pub(crate) fn move_business_sessions(
         .moved(from, to, now, SessionsToMove::Business);
     crate::schedule::calendar::follow_roles(&mut calendar, state, (from, to), now);
     state.calendar = Digested::new(calendar);
+    crate::schedule::session::withdrawn::note_role_change(state, now);
     if changed == 0 {
         return String::new();
     }

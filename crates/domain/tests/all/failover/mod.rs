@@ -9,5 +9,5 @@ pub(crate) mod promotion_logins;
 mod restored_access;
 mod safeguards;
 mod shape;
-mod unattended;
+pub(crate) mod unattended;
 pub(crate) mod witness;

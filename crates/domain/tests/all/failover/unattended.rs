@@ -34,7 +34,7 @@ fn signed(mut world: World, unattended: bool) -> World {
 }
 
 /// Adds an unattended order that the secondary has.
-fn ordered(world: World) -> World {
+pub(crate) fn ordered(world: World) -> World {
     let mut world = signed(world, true);
     world.done(&node(), of_witness(witness::Command::OrderKnown(u64::MAX)));
     world
@@ -47,7 +47,7 @@ pub(super) fn skip(witness: Option<u8>) -> Command {
     })
 }
 
-pub(super) fn announce(world: &mut World) {
+pub(crate) fn announce(world: &mut World) {
     world.done(
         &operator("ann"),
         Command::Session(Step::AnnouncePrimaryOff {

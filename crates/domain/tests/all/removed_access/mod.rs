@@ -1,6 +1,7 @@
 //! Removing access, and keeping it removed when history is dropped (I13).
 
 pub(crate) mod by_one_person;
+mod early;
 pub(crate) mod effect;
 pub(crate) mod labels;
 pub(crate) mod must_repeat;

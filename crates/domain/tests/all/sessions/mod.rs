@@ -8,3 +8,4 @@ pub(crate) mod resume;
 pub(crate) mod rollover;
 pub(crate) mod shadow;
 pub(crate) mod unplanned;
+mod withdrawn;

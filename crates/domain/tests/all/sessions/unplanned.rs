@@ -19,7 +19,7 @@ pub(crate) fn order_by(by: Actor, state: &State, at: UnixMs) -> Result<Order, Re
         domain::schedule::session::may_open_unplanned(state, at, &by, &session("S2"))?;
     let header = state.header();
     Ok(Order {
-        session,
+        session: session.clone(),
         boundary: header.applied,
         epoch: header.epoch,
         genesis: state.digests().full,
@@ -27,6 +27,7 @@ pub(crate) fn order_by(by: Actor, state: &State, at: UnixMs) -> Result<Order, Re
         committed: header.applied,
         used: Vec::new(),
         used_count: 0,
+        revision: domain::schedule::session::withdrawn::revision(state, &session.id),
         degraded_since: None,
         approved_by,
         by,

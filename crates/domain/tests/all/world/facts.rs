@@ -1,7 +1,7 @@
 //! Compares each record's typed facts with what its sentence says.
 
 use domain::State;
-use domain::audit::{Facts, Row};
+use domain::audit::{Facts, Kind, Row};
 use domain::primitives::encoding::encode;
 
 /// Returns the record as rules version 7 would store its facts.
@@ -24,6 +24,13 @@ pub(super) fn check(after: &State, row: &Row) {
         _ => {}
     }
     if after.rules().records_all_facts() {
+        // No older record has these facts.
+        let step = row.read_facts().and_then(Facts::into_session_step);
+        if matches!(row.kind, Kind::SessionWithdrawn | Kind::WindowReleased)
+            || step.is_some_and(|step| step.both_served.is_some())
+        {
+            return;
+        }
         assert_eq!(row.facts.as_deref(), older.read_facts().as_ref(), "{row:?}");
     } else {
         assert_eq!(*row, older);

@@ -4,7 +4,7 @@
 //! so they cannot disagree. It ignores shadow drills, which run beside production.
 
 use domain::schedule::calendar::{self, Session};
-use domain::schedule::session::{PLANS_MAX, Plan};
+use domain::schedule::session::{PLANS_MAX, Plan, withdrawn};
 use domain::topology::protection::Mode;
 use domain::{LineId, LineRef, NodeId, SessionId, State, UnixMs};
 
@@ -42,6 +42,8 @@ pub(crate) enum OutageCause {
     /// The named session at the secondary has ended, but the main line stays paused until its
     /// rollover.
     AwaitsRollover(SessionId),
+    /// The session was withdrawn, but the primary stays out until the secondary has given it up.
+    Withdrawn,
     /// A switchover has stopped the primary.
     Switchover,
     /// The main line's leader has not started the session.
@@ -67,6 +69,20 @@ impl Service {
             return Self::Served(session);
         }
         let session = current_session(&serving, now).or_else(|| due(edge.router(), &main, now));
+        if let Some(window) = withdrawn::pausing(&serving, now) {
+            let old = window.session.clone();
+            if branch_outage(edge, &main, views, &old).is_none() && old.holds(now) {
+                return Self::Served(old);
+            }
+            // A session that is due at the secondary has an outage of its own.
+            if session.as_ref().is_some_and(|due| due.centre != old.centre) {
+                let is_brief = now.since(old.opens.max(window.at)) < CHANGE_OVER_MS;
+                return match session.filter(|_| is_brief) {
+                    Some(due) => Self::Changing(due),
+                    None => Self::Down(old, OutageCause::Withdrawn),
+                };
+            }
+        }
         let Some(session) = session else {
             return Self::Closed(next_session(&main, now));
         };

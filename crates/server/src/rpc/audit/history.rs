@@ -179,6 +179,7 @@ fn message(event: &HistoryEvent, backup_time: Option<UnixMs>) -> wire::HistoryEv
         EventKind::Switchover => HistoryKind::Switchover,
         EventKind::Drill => HistoryKind::Drill,
         EventKind::Degraded => HistoryKind::Degraded,
+        EventKind::BothServed => HistoryKind::BothServed,
         EventKind::Restore => HistoryKind::Restore,
         EventKind::NodeChange => HistoryKind::NodeChange,
     };

@@ -134,6 +134,7 @@ fn relayed<T>(call: &CallHead, body: T) -> RpcCall<T> {
         reference: Arc::clone(&call.reference),
         read_consistency: Arc::clone(&call.read_consistency),
         lowered: Arc::clone(&call.lowered),
+        secondary_only: Arc::clone(&call.secondary_only),
     };
     RpcCall { head, body }
 }

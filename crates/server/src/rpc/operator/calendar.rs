@@ -10,7 +10,7 @@ use proto::ErrorReason;
 use proto::operator::v1 as operator;
 
 use super::centre::read_centre;
-use super::session;
+use super::{session, withdrawal};
 use crate::convert::status::Refusal;
 use crate::convert::{plan, text_or_empty};
 use crate::edge::request::RpcCall;
@@ -251,9 +251,18 @@ async fn set(
         ..calendar.clone()
     }));
     let write_mode = WriteMode::from_flag(call.body.dry_run);
+    let exposed = Box::pin(withdrawal::check(edge, &state, &calendar)).await?;
     edge.propose_or_validate(&call, &line, (Some(key), write_mode), command)
         .await?;
+    let kept = match write_mode {
+        WriteMode::Commit => Box::pin(withdrawal::still_kept(edge, &line)).await,
+        WriteMode::ValidateOnly => exposed,
+    };
     Ok(operator::SetTimetableResponse {
+        kept_windows: kept
+            .iter()
+            .map(|old| plan::withdrawn(old, &line, now))
+            .collect(),
         zone: calendar.zone.name().to_owned(),
         changes: changes(edge, &calendar, &state, now),
         sessions: sessions(edge, &calendar, &line.state(), now),

@@ -14,3 +14,4 @@ pub(crate) mod registration;
 pub(crate) mod revocation_list;
 pub(crate) mod script;
 pub(crate) mod session;
+mod withdrawal;

@@ -85,6 +85,7 @@ fn kind_name(event: &HistoryEvent) -> &'static str {
         HistoryKind::Degraded => "degraded",
         HistoryKind::Restore => "restore",
         HistoryKind::NodeChange => "node-change",
+        HistoryKind::BothServed => "both-served",
         HistoryKind::Unspecified => "other",
     }
 }

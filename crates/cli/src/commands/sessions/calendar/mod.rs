@@ -366,6 +366,7 @@ async fn submit(
     let changes = ChangeList::new(&answer.changes, holidays);
     let document = serde_json::json!({
         "dry_run": change.dry_run, "sessions": sessions, "holidays": answer.holidays,
+        "kept_windows": rows(&answer.kept_windows),
         "changes": changes, "holiday_names": holidays.map(holidays::named).unwrap_or_default(),
         "notes": holidays.map(|it| it.notes.clone()).unwrap_or_default(),
     });
@@ -386,7 +387,19 @@ async fn submit(
             table(&sessions).text(),
             changes.text()
         )
-    })
+    })?;
+    for old in rows(&answer.kept_windows) {
+        output.note(&format!(
+            "warning: {centre} has not given up the old window of {id}, and could still open it. \
+             Until it does, the primary serves nobody from {} to {}\n  next: restore contact with \
+             {centre}; if it is lost, tidemark status prints the command that ends the pause",
+            old.opens,
+            old.closes,
+            centre = old.centre,
+            id = old.session,
+        ));
+    }
+    Ok(())
 }
 
 #[cfg(test)]

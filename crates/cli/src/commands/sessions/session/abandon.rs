@@ -15,13 +15,14 @@ use proto::operator::v1::{
 use serde_json::json;
 
 use super::args::Abandon;
-use super::{confirmed, entry, would};
+use super::{confirmed, would};
 use crate::args::{Change, Connection};
 use crate::commands::cluster::format::listed;
 use crate::commands::signing::{approved_with, quoted};
 use crate::exit::{Exit, Failure};
 use crate::operator::Operator;
 use crate::operator::approval::LinePosition;
+use crate::operator::queries::entry_to_abandon;
 use crate::render::refusal::malformed;
 use crate::render::sessions::stage_text;
 use crate::render::{Output, wire};
@@ -33,7 +34,7 @@ pub(super) async fn run(flags: &Abandon, output: Output) -> Result<(), Failure> 
         false => Operator::connect(&flags.connection).await?,
     };
     let seen = node.seen().await?;
-    let entry = entry(&node, &flags.session).await?;
+    let entry = entry_to_abandon(&node, &flags.session).await?;
     let session = entry.session.clone().unwrap_or_default();
     output.note(&format!(
         "{} at {}, {} to {}, {}",
@@ -92,9 +93,9 @@ pub(super) async fn run(flags: &Abandon, output: Output) -> Result<(), Failure> 
     output.data(&document, || text(id, &answer, node.now()))?;
     if is_forced {
         output.note(&format!(
-            "warning: suspensions made on the branch are unknown here, so those accounts can log \
-             in again\n  next: repeat the ones you know of with tidemark account suspend; the \
-             others are put on hold when {centre} returns"
+            "warning: access that the branch removed after its last contact with the primary works \
+             again\n  next: remove what you know of with tidemark account suspend; the rest is put \
+             on hold when {centre} returns"
         ));
     }
     Ok(())

@@ -106,7 +106,12 @@ pub(super) async fn holder(connection: &Connection, centre: &str) -> Result<Oper
 async fn approve(flags: &Approve, output: Output) -> Result<(), Failure> {
     let node = Operator::connect(&flags.connection).await?;
     let seen = node.seen().await?;
-    let entry = entry(&node, &flags.session).await?;
+    let entry = match flags.act {
+        ApprovedOperation::Open => entry(&node, &flags.session).await?,
+        ApprovedOperation::Abandon | ApprovedOperation::Resume => {
+            crate::operator::queries::entry_to_abandon(&node, &flags.session).await?
+        }
+    };
     show(&entry, output);
     let session = flags
         .session

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use domain::primitives::encoding;
+use domain::schedule::session::withdrawn;
 use domain::schedule::session::{Plan, unattended};
 use domain::topology::witness::{
     self, Grant, KeyReader, Opening, Operation, Position, Refusal, Request, Roster, Settings,
@@ -127,7 +128,19 @@ impl WitnessClient {
         state: &State,
         session: &SessionId,
     ) -> Result<WitnessKey, String> {
-        self.ask(state, unattended::reservation(session)).await
+        let revision = withdrawn::revision(state, session);
+        self.reserve_window(state, session, revision).await
+    }
+
+    /// Like `reserve`, for the given revision of the session.
+    pub(crate) async fn reserve_window(
+        &self,
+        state: &State,
+        session: &SessionId,
+        revision: u64,
+    ) -> Result<WitnessKey, String> {
+        self.ask(state, unattended::reservation(session, revision))
+            .await
     }
 
     async fn ask(&self, state: &State, operation: Operation) -> Result<WitnessKey, String> {

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use domain::apply::planted::{self, Fault};
-use domain::schedule::session::{Command, Phase, Plan};
+use domain::schedule::session::{Command, Phase, Plan, rival};
 use domain::{Digest, LineId, LineRef, NodeId, SessionId, State};
 
 use super::evidence;
@@ -395,7 +395,9 @@ async fn lead(node: &Node, branch: &Line, plan: &Plan) -> Result<(), Error> {
     // The branch also closes by the timetable, without the main line (replication.md, Close).
     let is_over = match plan.phase {
         Phase::Closed | Phase::Abandoned | Phase::RolledOver => true,
-        Phase::Opening | Phase::Open => false,
+        // The main line's leader closes such a branch too, unless it runs an older release.
+        Phase::Open => rival::must_close(&node.main().state(), plan),
+        Phase::Opening => false,
     };
     if is_over || plan.session.closes.plus(skew_ms) <= now {
         return step(node, branch, Command::Close { session }).await;

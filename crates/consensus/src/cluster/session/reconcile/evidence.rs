@@ -5,13 +5,15 @@ use std::time::Duration;
 
 use domain::apply::planted::{self, Fault};
 use domain::removal::{self, ItemCollector, MustRepeat};
-use domain::schedule::session::{Evidence, Phase, Plan};
+use domain::schedule::session::{Evidence, Phase, Plan, withdrawn};
 use domain::{LineRef, NodeId, SessionId};
-use futures::future::join_all;
+use futures::StreamExt;
+use futures::stream::{BoxStream, FuturesUnordered};
 use proto::peer::v1 as peer;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::early::SentItems;
 use super::{main_line, plans};
 use crate::cluster::{AuditTrails, Branches, Error, LocalNode, Node, PeerMonitor};
 use crate::replication::Proposal;
@@ -47,6 +49,7 @@ pub struct EvidenceCollector {
     branches: Branches,
     audit: Arc<AuditTrails>,
     copied: CopiedEvidence,
+    sent_items: SentItems,
 }
 
 impl EvidenceCollector {
@@ -62,6 +65,7 @@ impl EvidenceCollector {
             branches: branches.clone(),
             audit: Arc::clone(audit),
             copied: CopiedEvidence::default(),
+            sent_items: SentItems::default(),
         }
     }
 
@@ -132,18 +136,30 @@ impl EvidenceCollector {
             Some(centre) => state.nodes_of(centre).collect(),
             None => state.secondary_nodes().collect(),
         };
-        let requests = voters
-            .into_iter()
-            .map(|voter| async move {
-                match self.request_refusal(session, voter).await {
-                    Ok(()) => Some(voter),
-                    Err(error) => {
-                        tracing::info!(%session, %voter, %error, "a node did not confirm that it will never start the branch");
-                        None
-                    }
+        let revision = withdrawn::revision(&state, session);
+        let mut refused: Vec<NodeId> = self.refusals(session, revision, voters).collect().await;
+        refused.sort_unstable();
+        refused
+    }
+
+    /// Yields each of these voters as soon as it has promised never to open this revision of the session.
+    pub(super) fn refusals<'a>(
+        &'a self,
+        session: &'a SessionId,
+        revision: u64,
+        voters: Vec<NodeId>,
+    ) -> BoxStream<'a, NodeId> {
+        let requests = voters.into_iter().map(move |voter| async move {
+            match self.request_refusal(session, revision, voter).await {
+                Ok(()) => Some(voter),
+                Err(error) => {
+                    tracing::info!(%session, %voter, %error, "a node did not confirm that it will never start the branch");
+                    None
                 }
-            });
-        join_all(requests).await.into_iter().flatten().collect()
+            }
+        });
+        let requests: FuturesUnordered<_> = requests.collect();
+        requests.filter_map(std::future::ready).boxed()
     }
 
     /// Puts on hold the must-repeat items that the evidence has no room for. The rollover is
@@ -190,9 +206,14 @@ impl EvidenceCollector {
         Ok(())
     }
 
-    async fn request_refusal(&self, session: &SessionId, voter: NodeId) -> Result<(), Error> {
+    async fn request_refusal(
+        &self,
+        session: &SessionId,
+        revision: u64,
+        voter: NodeId,
+    ) -> Result<(), Error> {
         if voter == self.local.id() {
-            return self.branches.refuse_branch(session).await;
+            return self.branches.refuse_window(session, revision).await;
         }
         let failed = |why: &str| Error::PeerRequest(format!("node {voter}: {why}"));
         let client = self.local.peers().client(voter);
@@ -200,12 +221,17 @@ impl EvidenceCollector {
         let request = peer::RefuseBranchRequest {
             cluster: self.local.cluster().0.to_vec().into(),
             session: session.as_str().to_owned(),
+            revision,
         };
         tokio::time::timeout(REFUSAL_TIMEOUT, client.refuse_branch(request))
             .await
             .map_err(|_| failed("the request took too long"))?
             .map_err(|status| failed(status.message()))?;
         Ok(())
+    }
+
+    pub(super) fn sent_items(&self) -> &SentItems {
+        &self.sent_items
     }
 
     /// The evidence of the closed branch whose audit trail this node has copied.

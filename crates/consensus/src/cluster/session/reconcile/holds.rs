@@ -10,7 +10,7 @@ use crate::replication::line::propose::outcome_name;
 use crate::replication::{Line, Proposal};
 
 /// The number of audit records that are read at once.
-const PAGE: usize = 1_024;
+pub(super) const PAGE: usize = 1_024;
 
 /// Background task. It compares the lines only after the main line has changed.
 pub(super) async fn follow(node: &Node) {
@@ -116,15 +116,13 @@ async fn first_record(
     Ok(from)
 }
 
-async fn propose(node: &Node, branch: &Line, commands: Vec<Command>) -> Result<(), Error> {
+pub(super) async fn propose(node: &Node, line: &Line, commands: Vec<Command>) -> Result<(), Error> {
     for command in commands {
-        let outcome = branch
-            .propose(Proposal::by_node(node.id(), command))
-            .await?;
+        let outcome = line.propose(Proposal::by_node(node.id(), command)).await?;
         if !matches!(outcome.result, outcome::Result::Done(_)) {
             let why = outcome_name(&outcome);
             return Err(Error::StepRejected(format!(
-                "the branch did not store the items: {why}"
+                "the line did not store the items: {why}"
             )));
         }
     }

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use domain::schedule::calendar::Session;
-use domain::schedule::session::{Command, Phase, Plan, resume, shadow};
+use domain::schedule::session::{Command, Phase, Plan, resume, rival, shadow, withdrawn};
 use domain::topology::witness;
 use domain::{Digest, NodeId, SessionId, State, UnixMs};
 
@@ -15,7 +15,7 @@ use crate::cluster::{Error, Node};
 use crate::replication::Line;
 
 /// How long business waits for the holds of a branch that a takeover has dropped.
-const HOLDS_WAIT_MS: u64 = 8_000;
+pub(super) const HOLDS_WAIT_MS: u64 = 8_000;
 
 /// Returns the current time, if this node leads the main line and may propose session commands.
 pub(super) fn leading_at(node: &Node, main: &Line, state: &State) -> Option<UnixMs> {
@@ -123,7 +123,8 @@ async fn start_due_session(
         let plan = state.plan(&session.id);
         let is_due = plan.is_none_or(Plan::continues_without_branch)
             && !state.calendar().displaced.contains(&session.id)
-            && !awaits_holds(state, now);
+            && !awaits_holds(state, now)
+            && withdrawn::pausing(state, now).is_none();
         (session.centre == primary.name && is_due).then_some(session)
     });
     match due {
@@ -187,7 +188,9 @@ async fn advance_secondary_session(
         return Ok(());
     }
     match plan.phase {
-        Phase::Opening | Phase::Open if plan.session.closes <= now => {
+        Phase::Opening | Phase::Open
+            if plan.session.closes <= now || rival::must_close(state, plan) =>
+        {
             step(node, main, Command::Close { session }).await
         }
         Phase::Closed if rollover_due(plan, state).is_some_and(|due| due <= now) => {
@@ -207,6 +210,9 @@ pub fn rollover_due(plan: &Plan, state: &State) -> Option<UnixMs> {
     if plan.shadow.is_some() {
         let closed = plan.closed_at.unwrap_or(plan.session.closes);
         return Some(closed.plus(shadow::ROLLOVER_AFTER_MS));
+    }
+    if rival::is_unlisted(state, plan) {
+        return Some(plan.closed_at.unwrap_or(plan.session.closes));
     }
     let primary = &state.primary()?.name;
     let calendar = state.calendar();

@@ -12,6 +12,7 @@ use tokio::time::{Instant, Interval, MissedTickBehavior};
 use crate::cluster::{Node, node};
 
 mod branch;
+mod early;
 pub(crate) mod evidence;
 mod holds;
 mod lease;
@@ -20,7 +21,9 @@ pub(crate) mod notices;
 mod plans;
 mod step;
 mod unattended;
+mod withdrawn;
 
+pub use early::{SecondaryOnly, confirm_removal};
 pub use evidence::{EvidenceCollector, EvidenceGoal, GatheredEvidence};
 pub use main_line::rollover_due;
 pub(crate) use plans::has_ended;
@@ -49,6 +52,12 @@ enum ReconcileLoop {
     RenewLease(lease::Grantor),
     /// Ends a silent branch's lease, and waits for it to run out.
     EndLease,
+    /// Releases withdrawn windows that are over.
+    PassedWindows,
+    /// Gets promises for withdrawn windows. It waits for the secondary and the witness.
+    WithdrawnWindows,
+    /// Sends the open branch's must-repeat items to the main line.
+    EarlyItems,
 }
 
 impl ReconcileLoop {
@@ -86,6 +95,9 @@ impl ReconcileLoop {
             Self::Unattended => "lost sessions",
             Self::RenewLease(_) => "lease renewal",
             Self::EndLease => "silent branch",
+            Self::PassedWindows => "passed windows",
+            Self::EarlyItems => "early items",
+            Self::WithdrawnWindows => "withdrawn windows",
             Self::BesideService => "shadow drills and late evidence",
         }
     }
@@ -99,7 +111,10 @@ impl ReconcileLoop {
             | Self::Notices
             | Self::BesideService
             | Self::Unattended
-            | Self::EndLease => true,
+            | Self::EndLease
+            | Self::EarlyItems
+            | Self::PassedWindows
+            | Self::WithdrawnWindows => true,
         }
     }
 
@@ -116,6 +131,9 @@ impl ReconcileLoop {
             Self::Unattended => Box::pin(unattended::round(node)).await,
             Self::RenewLease(grantor) => Box::pin(lease::renew(node, grantor)).await,
             Self::EndLease => Box::pin(lease::end(node)).await,
+            Self::EarlyItems => Box::pin(early::round(node)).await,
+            Self::PassedWindows => Box::pin(withdrawn::release_passed(node)).await,
+            Self::WithdrawnWindows => Box::pin(withdrawn::settle(node)).await,
             Self::BesideService => main_line::round_beside_service(node).await,
         }
     }
@@ -134,6 +152,9 @@ pub(crate) async fn follow(node: Node) {
         ReconcileLoop::RenewLease(lease::Grantor::Witness),
         ReconcileLoop::RenewLease(lease::Grantor::Primary),
         ReconcileLoop::EndLease,
+        ReconcileLoop::PassedWindows,
+        ReconcileLoop::WithdrawnWindows,
+        ReconcileLoop::EarlyItems,
     ];
     let start = Instant::now();
     let loops = join_all(loops.map(|task| task.follow(&node, start)));

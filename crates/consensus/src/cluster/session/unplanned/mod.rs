@@ -12,8 +12,8 @@
 
 use std::sync::{Arc, Mutex};
 
-use domain::schedule::session::unattended;
 use domain::schedule::session::unplanned::Order;
+use domain::schedule::session::{unattended, withdrawn};
 use domain::topology::witness;
 use domain::{Actor, LineId, LogId, NodeId, SessionId, UnixMs};
 use paxos_rules::Refusal;
@@ -95,8 +95,8 @@ impl UnplannedOpen {
         ))
     }
 
-    /// Fails if this node must not take part in opening the session without the primary.
-    fn may_take_part(&self, session: &SessionId) -> Result<(), Error> {
+    /// Fails if this node must not take part in opening this revision of the session without the primary.
+    fn may_take_part(&self, session: &SessionId, revision: u64) -> Result<(), Error> {
         let (main, id) = (self.local.main(), self.local.id());
         if self.failover.standing().stops(main.reference().epoch) {
             return Err(refused(format!("node {id} is frozen for a promotion")));
@@ -110,7 +110,7 @@ impl UnplannedOpen {
             )));
         }
         main.running()?;
-        if self.branches.has_refused(session) {
+        if self.branches.has_refused_window(session, revision) {
             return Err(refused(format!(
                 "node {id} refused to start the branch of {session}"
             )));
@@ -154,10 +154,12 @@ impl UnplannedOpen {
     ) -> Result<Promise, Error> {
         let _one_at_a_time = self.orders.change.lock().await;
         let session = &request.session;
+        let revision = withdrawn::revision(&self.local.main().state(), session);
+        self.void_withdrawn_vote(session, revision).await?;
         let record = match self.orders.acceptor(session).prepare(ballot) {
             Err(Refusal::Decided(order)) => return Ok(Promise::Decided(Box::new(order))),
             promised => {
-                self.may_take_part(session)?;
+                self.may_take_part(session, revision)?;
                 promised.map_err(|_| self.stale_ballot(session))?
             }
         };
@@ -191,6 +193,20 @@ impl UnplannedOpen {
         Ok(Promise::Free(Box::new(order)))
     }
 
+    /// Turns an undecided vote for an earlier revision into a promise. Paxos would otherwise propose
+    /// that withdrawn window again, and the session could never open at its new time.
+    async fn void_withdrawn_vote(&self, session: &SessionId, revision: u64) -> Result<(), Error> {
+        let voted = self.orders.voted_revision(session);
+        let Some(voted) = voted.filter(|voted| *voted < revision) else {
+            return Ok(());
+        };
+        if self.orders.order(session).is_none() {
+            self.branches.write_refusal(session, voted).await?;
+            self.orders.forget_order(session).await?;
+        }
+        Ok(())
+    }
+
     /// Gets the witness's grant, if the primary may skip the session. An uncommitted entry can add
     /// that need, but cannot remove it.
     async fn reserve(&self, tail: &ReplayedLog, order: &Order) -> Result<(), Error> {
@@ -200,7 +216,7 @@ impl UnplannedOpen {
         }
         for state in [&*committed, &tail.state] {
             if witness::is_unattended(state)
-                && let Err(why) = self.witness.reserve(state, id).await
+                && let Err(why) = self.witness.reserve_window(state, id, order.revision).await
             {
                 return Err(refused(format!(
                     "{id} was not approved with --primary-off, so it needs the witness's grant: {why}"
@@ -257,6 +273,7 @@ impl UnplannedOpen {
             )));
         }
         Ok(Order {
+            revision: withdrawn::revision(&tail.state, &session.id),
             session,
             boundary: tail.last,
             epoch: header.epoch,
@@ -301,7 +318,7 @@ impl UnplannedOpen {
             Err(Refusal::Decided(decided)) if decided == order => return Ok(()),
             Err(Refusal::Decided(_)) => return Err(refused(format!("{session} is open already"))),
             accepted => {
-                self.may_take_part(&session)?;
+                self.may_take_part(&session, order.revision)?;
                 accepted.map_err(|_| self.stale_ballot(&session))?
             }
         };

@@ -32,6 +32,7 @@ impl Scene {
             committed: header.applied,
             used: Vec::new(),
             used_count: 0,
+            revision: 0,
             degraded_since: None,
             approved_by,
             by,

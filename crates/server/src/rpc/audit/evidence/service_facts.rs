@@ -3,6 +3,7 @@
 
 use consensus::storage::audit::Selector;
 use domain::schedule::calendar::{self, Session};
+use domain::schedule::session::withdrawn;
 use domain::schedule::session::{Phase, Plan};
 use domain::{State, UnixMs};
 use evidence::Periods;
@@ -35,7 +36,9 @@ pub(super) async fn collect(
     let end = until.plus(PAUSE_MS_MAX);
     let due = due(state, since.minus(refused_attempts::RECORDED_EVERY_MS), end);
     let mut missed = missed_drills(edge, state, until);
+    let pauses = withdrawn::windows(state).filter_map(|window| window.pause(until));
     Ok(ServiceFacts {
+        paused: pauses.filter(|(_, ends)| since < *ends).collect(),
         since,
         until,
         refused_calls: refused_calls(edge, &due, (since, until)).await?,

@@ -12,14 +12,14 @@ use domain::apply::request::Key;
 use domain::auth::used_steps;
 use domain::primitives::id::{NodeId, SessionId};
 use domain::schedule::calendar::Session;
-use domain::schedule::session::{Act, Command, Fencing, Phase};
+use domain::schedule::session::{Act, Command, Ending, Fencing, Phase, resume, withdrawn};
 use domain::{LineId, LineRef, Rejection, State};
 use proto::operator::v1 as operator;
 
-use super::{advice, find_session, is_shadow, read_session, session_message};
-use crate::convert;
+use super::{advice, is_shadow, read_session, session_message, session_to_abandon};
 use crate::convert::approval::abandon_command;
 use crate::convert::status::{Field, Refusal};
+use crate::convert::{self, plan};
 use crate::edge::request::RpcCall;
 use crate::edge::{Edge, WriteMode};
 use crate::rpc::operator::centre::fence;
@@ -40,8 +40,10 @@ pub(super) async fn abandon(
     };
     let id = &request.id;
     let is_shadow = is_shadow(&request.line.state(), id);
+    let window = withdrawn::to_abandon(&request.line.state(), id).map(|one| one.session.clone());
     let mut refused = Vec::new();
-    match read_fencing(body, is_shadow)? {
+    let fencing = read_fencing(body, is_shadow)?;
+    match fencing {
         Some(fencing) => Box::pin(request.force(fencing))
             .await
             .map_err(|refusal| advice::for_approvals(edge, &fencing.act(id.clone()), refusal))?,
@@ -60,8 +62,13 @@ pub(super) async fn abandon(
     }
     let state = request.line.state();
     let codes_resume = used_steps::paused_until(&state, edge.now(&state));
+    let window = window.zip(fencing).map(|(old, fencing)| operator::Session {
+        stage: operator::PlanStage::Abandoned.into(),
+        ending: plan::ending(Ending::Forced(fencing)).to_owned(),
+        ..plan::withdrawn(&old, &request.line, edge.now(&state))
+    });
     Ok(operator::AbandonSessionResponse {
-        session: session_message(edge, id),
+        session: window.or_else(|| session_message(edge, id)),
         refused_node_ids: refused.into_iter().map(|node| node.0).collect(),
         codes_resume_time: codes_resume.map(convert::time),
     })
@@ -174,8 +181,13 @@ impl Abandonment<'_> {
         self.validate(&state, command.clone())?;
         // A retry of a successful request also passes validation, but must not fence the centre
         // again.
-        let is_retry = state.plan(id).is_some_and(|plan| plan.branch_is_over());
-        if let Some(session) = find_session(&state, id).filter(|_| !is_retry) {
+        let now = self.edge.now(&state);
+        let is_waiting = match state.plan(id) {
+            Some(plan) => !plan.branch_is_over(),
+            None => resume::unopened(&state, now).is_some_and(|due| due.id == *id),
+        };
+        let is_retry = !is_waiting && withdrawn::to_abandon(&state, id).is_none();
+        if let Some(session) = session_to_abandon(&state, id).filter(|_| !is_retry) {
             self.check_branch_is_lost(&state, &session).await?;
             match fencing {
                 Fencing::Hook => self.fence(&session).await?,

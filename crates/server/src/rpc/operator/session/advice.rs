@@ -4,10 +4,10 @@
 use domain::access::approval::tally;
 use domain::primitives::id::{NodeId, SessionId};
 use domain::schedule::calendar::{Purpose, Session};
-use domain::schedule::session::{self, Act, Ending, Fencing, Phase, Plan, resume};
+use domain::schedule::session::{self, Act, Ending, Fencing, Phase, Plan, resume, withdrawn};
 use domain::{Rejection, State, UnixMs};
 
-use super::find_session;
+use super::{find_session, session_to_abandon};
 use crate::convert::approval::abandon_step;
 use crate::convert::status::Refusal;
 use crate::edge::Edge;
@@ -128,7 +128,11 @@ pub(super) fn for_approvals(edge: &Edge, act: &Act, refusal: Refusal) -> Refusal
     };
     let state = edge.node().main().state();
     let now = edge.now(&state);
-    let approvers = find_session(&state, id).map(|found| Approvers::at(&state, now, act, &found));
+    let session = match act {
+        Act::Open(_) => find_session(&state, id),
+        Act::Abandon(_) | Act::Resume(_) => session_to_abandon(&state, id),
+    };
+    let approvers = session.map(|found| Approvers::at(&state, now, act, &found));
     let lapsed = approvers.map(|found| found.lapsed).unwrap_or_default();
     let stored = state.approvals(act).into_iter();
     let mut stored = stored.flat_map(|approvals| approvals.by.values());
@@ -208,6 +212,9 @@ pub(super) async fn for_closing(edge: &Edge, id: &SessionId, refusal: Refusal) -
 pub(super) async fn for_ending(edge: &Edge, id: &SessionId, refusal: Refusal) -> Refusal {
     let main = edge.node().main();
     let state = main.state();
+    if let Some(window) = withdrawn::to_abandon(&state, id) {
+        return for_withdrawn(edge, &window.session, refusal);
+    }
     let awaited = match &state.header().paused_for {
         Some(paused_for) => find_session(&state, paused_for),
         None => resume::unopened(&state, edge.now(&state)),
@@ -240,6 +247,26 @@ pub(super) async fn for_ending(edge: &Edge, id: &SessionId, refusal: Refusal) ->
     };
     let message = is_unopened.then(|| format!("{id} is due, but has not been opened"));
     refusal.explained(message, next)
+}
+
+/// Explains a refusal about a session whose old window the secondary has not given up.
+fn for_withdrawn(edge: &Edge, old: &Session, refusal: Refusal) -> Refusal {
+    if !needs_secondary(&refusal, false) {
+        return refusal;
+    }
+    let (id, centre) = (&old.id, &old.centre);
+    let has_begun = old.opens <= edge.now(&edge.node().main().state());
+    let fencing = if has_begun && edge.parts().fence_hook.is_some() {
+        Fencing::Hook
+    } else {
+        Fencing::SplitBrainAccepted
+    };
+    let step = abandon_step(id.as_str(), centre.as_str(), Some(fencing));
+    let message = format!("{id} was changed, but {centre} has not given up its old window");
+    refusal.explained(
+        Some(message),
+        format!("restore contact with {centre}, or {step}"),
+    )
 }
 
 /// Whether the command cannot succeed while the secondary is down.

@@ -7,6 +7,7 @@ use domain::access::script;
 use domain::apply::request::Key;
 use domain::primitives::id::SessionId;
 use domain::schedule::calendar::Session;
+use domain::schedule::session::withdrawn;
 use domain::schedule::session::{Act, Command, Plan, shadow};
 use domain::{Actor, LineId, Rejection, State};
 use proto::operator::v1 as operator;
@@ -87,6 +88,14 @@ pub(in crate::rpc) fn find_session(state: &State, id: &SessionId) -> Option<Sess
         Some(plan) => Some(plan.session.clone()),
         None => state.calendar().session(id, &state.primary()?.name),
     }
+}
+
+/// Returns the session that an abandonment of this id ends: its kept old window, if it has one.
+pub(in crate::rpc) fn session_to_abandon(state: &State, id: &SessionId) -> Option<Session> {
+    let window = withdrawn::to_abandon(state, id);
+    window
+        .map(|window| window.session.clone())
+        .or_else(|| find_session(state, id))
 }
 
 /// Whether the id names a shadow drill (a drill beside production). If this node has not applied
@@ -344,7 +353,13 @@ async fn list(
         state
             .calendar()
             .sessions_between(now.minus(LISTED_MS), now.plus(LISTED_MS), &primary.name);
-    let sessions = listing::merge(timetable, &Vec::from_iter(state.plans()), now);
+    let mut sessions = listing::merge(timetable, &Vec::from_iter(state.plans()), now);
+    let kept: Vec<Session> = withdrawn::kept(&state)
+        .map(|window| window.session.clone())
+        .filter(|old| !sessions.contains(old))
+        .collect();
+    sessions.splice(..0, kept.iter().cloned());
+    sessions.sort_by_key(|session| session.opens);
     let later = sessions.into_iter().skip(after);
     let (page, next_page_token) =
         paging::take(later, size, |_| after.saturating_add(size).to_string());
@@ -352,6 +367,13 @@ async fn list(
         sessions: page
             .into_iter()
             .map(|session| {
+                if kept.contains(&session) {
+                    return operator::SessionEntry {
+                        plan_digest: Plan::digest_of(&session).to_string(),
+                        session: Some(plan::withdrawn(&session, &main, now)),
+                        ..operator::SessionEntry::default()
+                    };
+                }
                 let act = Act::Open(session.id.clone());
                 let branch = shown_branch_state(edge, &session.id);
                 let approvers = match state.plan(&session.id) {

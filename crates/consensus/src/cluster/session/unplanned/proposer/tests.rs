@@ -60,6 +60,7 @@ fn order(committed: LogId, beyond: &[LogId]) -> Order {
         committed,
         used: beyond.iter().copied().map(used).collect(),
         used_count: beyond.len() as u64,
+        revision: 0,
         degraded_since: None,
         approved_by: BTreeMap::new(),
         by: Actor::Operator("op1".parse().unwrap()),

@@ -56,6 +56,12 @@ pub(super) fn summary(survey: &Survey<'_>, worst: Option<&Finding>) -> String {
         (Service::Down(session, OutageCause::Unopened), _) => {
             format!("{} is due, but nobody has opened it", name(session))
         }
+        (Service::Down(session, OutageCause::Withdrawn), _) => {
+            format!(
+                "the primary is paused for the old window of {}",
+                name(session)
+            )
+        }
         (Service::Down(_, OutageCause::AwaitsRollover(id)), _) => {
             format!("nobody can log in; session {id} awaits rollover")
         }
@@ -164,6 +170,15 @@ pub(super) fn login(survey: &Survey<'_>) -> HealthAnswer {
             );
             return answer(AnswerState::Unknown, text);
         }
+        OutageCause::Withdrawn if !survey.reaches(centre) => {
+            let text = format!(
+                "Not here. {} stays out of the old window of {id}; this node cannot know whether \
+                 {centre} has opened it.",
+                survey.primary()
+            );
+            return answer(AnswerState::Unknown, text);
+        }
+        OutageCause::Withdrawn => format!("{centre} has not given up the old window of {id}"),
         OutageCause::NoLease => format!("the branch at {centre} has lost its lease"),
         OutageCause::NoLeader if !survey.reaches(centre) => unreachable_since(survey, centre),
         OutageCause::NoLeader => format!("{centre} has no working leader"),

@@ -26,6 +26,7 @@ mod removals;
 mod sessions;
 mod survey;
 mod upkeep;
+mod withdrawals;
 
 pub(super) use nodes::is_contested;
 pub(super) use survey::Survey;
@@ -62,6 +63,7 @@ pub(super) fn judge(survey: &Survey<'_>, rollover: Option<&RolloverStatus>) -> J
         protection::check(survey, &mut findings);
         sessions::check(survey, rollover, &mut findings);
         openings::check(survey, &mut findings);
+        withdrawals::check(survey, &mut findings);
         removals::check(survey, &mut findings);
         upkeep::check(survey, &mut findings);
         // This comes last, because an outage takes its step from the finding that causes it.

@@ -89,6 +89,7 @@ fn outage(
                 .step(step)
                 .runbook(runbook)
         }
+        OutageCause::Withdrawn => super::withdrawals::pause(survey, session),
         OutageCause::AwaitsRollover(closed) => {
             let observed = format!("{centre} is paused in business hours until the rollover");
             let mut finding = down(observed).runbook(Code::RolloverPending.runbook());

@@ -7,6 +7,7 @@ use domain::access::registration::OPERATORS_MIN;
 use domain::audit::retention::Retention;
 use domain::removal::ledger::{self, Cause, DroppedHistory, Item};
 use domain::removal::{AccessTarget, Hold, key, legacy, mirror, node};
+use domain::topology::protection::Mode;
 use domain::{SessionId, State};
 use proto::health::Code;
 use proto::operator::v1::FindingImpact as Impact;
@@ -286,11 +287,21 @@ fn gap(state: &State, history: &DroppedHistory) -> Option<Finding> {
 /// Warns while the branch at this node has not read the removals of the main line.
 fn branch_gap(survey: &Survey<'_>) -> Option<Finding> {
     let branch = survey.edge.router().pausing_branch()?.state();
-    let gap = mirror::gap(&branch).filter(|_| !branch.header().ended)?;
+    // A primary that is cut off continues alone, unless it needs the secondary for every response.
+    let main = survey.state;
+    let is_cut_off = !survey.edge.node().monitor().hears_leader()
+        && !survey.is_here(survey.primary())
+        && main.policy().protection != Mode::Strict;
+    let unread = is_cut_off.then_some(ledger::Gap {
+        from: main.header().clock,
+        until: None,
+    });
+    let gap = mirror::gap(&branch)
+        .or(unread)
+        .filter(|_| !branch.header().ended)?;
     let period = gap.describe(&branch.calendar().zone);
     let observed = format!("access that the main line removed {period} works in this session");
-    let step =
-        "start the primary, which closes this gap, or remove that access again with --both-lines";
+    let step = "start the primary or restore the link, which closes this gap, or remove that access again with --both-lines";
     let finding = Finding::new(Code::RemovalGap, Impact::Attention, observed);
     Some(
         finding
