@@ -86,6 +86,9 @@ pub enum Answer {
         participants: u32,
         /// The number of new accounts.
         accounts: u32,
+        /// The accounts that lack access of their rows, because it had been removed.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        withheld: Vec<(crate::AccountId, Vec<crate::removal::Removal>)>,
     },
     /// People will be reminded to set up 2FA.
     Reminded {
@@ -522,6 +525,8 @@ pub enum Rejection {
     PasswordResetRefused,
     /// A must-repeat item of this kind blocks the account, or the credential that was used.
     OnHold(crate::audit::RepeatReason),
+    /// The new password is one of the account's refused ones.
+    PasswordRefused,
 }
 
 impl Rejection {

@@ -10,6 +10,7 @@ pub mod institution;
 pub mod login;
 pub mod migration;
 pub mod portal;
+pub mod refused_passwords;
 pub mod revocation;
 pub mod token;
 pub mod totp;

@@ -13,11 +13,12 @@ use crate::audit::help_desk::{self, right};
 use crate::audit::{Facts, Head, Kind, Row, Verdict, sentence};
 use crate::auth::factor::{Channel, ChannelKind, Method, Reset};
 use crate::auth::migration::ParticipantTerms;
+use crate::auth::refused_passwords;
 use crate::directory::account::suspension::{self, Suspension, SuspensionCause, author};
 use crate::directory::account::{Account, By, Status};
 use crate::primitives::id::{AccountId, CardNumber, OperatorId};
 use crate::primitives::time::UnixMs;
-use crate::removal::{self, AccessTarget, MustRepeat, Removal, Reply, hold, ledger};
+use crate::removal::{self, AccessTarget, MustRepeat, Removal, Reply, hold, lasting, ledger};
 use crate::state::State;
 use crate::topology::backup::BackupId;
 
@@ -35,6 +36,8 @@ pub struct TrailReplay {
     pub(super) firm_deletions: Vec<UnixMs>,
     /// The first reason why a removal may be unknown.
     pub(super) gap: Option<String>,
+    /// Whether any record after the backup was not added.
+    has_unread: bool,
     /// Removals from dropped histories. They apply last, because a resume does not lift a hold.
     held: Vec<(MustRepeat, Vec<Removal>)>,
     /// A card may have passed to another account, and been revoked there.
@@ -89,6 +92,7 @@ impl TrailReplay {
             deleted: BTreeSet::new(),
             firm_deletions: Vec::new(),
             gap: known_gap(&backup, &live),
+            has_unread: false,
             revoked_cards: BTreeSet::new(),
             head: backup.header.audit,
             accounts,
@@ -158,6 +162,7 @@ impl TrailReplay {
     fn advance(&mut self, to: Head) -> Result<(), Rejection> {
         if to.sequence > self.head.sequence {
             let (first, last) = (self.head.sequence, to.sequence - 1);
+            self.has_unread = true;
             self.gap.get_or_insert(format!(
                 "this node cannot read the audit records {first} to {last}"
             ));
@@ -291,6 +296,13 @@ impl TrailReplay {
         for item in live.items.iter() {
             let key = (&item.change.of, item.change.kind, item.change.at);
             *waived.entry(key).or_insert(true) &= matches!(item.reply, Some(Reply::Waived { .. }));
+            // A backup under earlier rules has no hold on what an import had brought back.
+            if live.rules().keeps_lasting_removals() {
+                let imported = lasting::import::brought_back(&self.backup, &item.change);
+                if !imported.is_empty() {
+                    self.held.push((item.change.clone(), imported));
+                }
+            }
         }
         for (item, removals) in std::mem::take(&mut self.held) {
             if waived.get(&(&item.of, item.kind, item.at)) != Some(&true) {
@@ -305,6 +317,17 @@ impl TrailReplay {
                 .take_if(|card| self.revoked_cards.contains(&card.number));
             for one in batch::conflicts(&live, account) {
                 strip(account, &one, live.header.clock, &by);
+            }
+            // Without the records, only the kind of credential that was removed is known.
+            if self.has_unread {
+                let since = self.backup.header.audit.sequence;
+                for one in lasting::removed_since(&live, account, since) {
+                    strip(account, &one, live.header.clock, &by);
+                }
+            }
+            if let Some(saved) = self.backup.account(&account.id) {
+                let reported = lasting::reported_passwords(&live, saved);
+                refused_passwords::keep_ended(saved, account, &reported);
             }
         }
         RecoveryPlan::new(self, backup)

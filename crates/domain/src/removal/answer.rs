@@ -219,7 +219,8 @@ fn record(
         (Actor::Node(_), _) | (Actor::Operator(_), None | Some(Coverage::Until(_))) => {}
         _ => return Err(Rejection::NotAllowed),
     }
-    if items.len() > BATCH_MAX || state.items.len() + items.len() > ITEMS_MAX {
+    let is_full = state.items.len() + items.len() > ITEMS_MAX || super::lasting::is_full(state);
+    if items.len() > BATCH_MAX || is_full {
         return Err(Rejection::TooMany);
     }
     if matches!(context.actor, Actor::Operator(_)) {

@@ -50,6 +50,11 @@ pub(super) fn bind(state: &State, item: &MustRepeat) -> Vec<Removal> {
             }
         }
     }
+    if state.rules().keeps_lasting_removals() {
+        let mut imported = super::lasting::import::brought_back(state, item);
+        imported.retain(|one| !bound.contains(one));
+        bound.extend(imported);
+    }
     bound
 }
 

@@ -68,6 +68,11 @@ pub(crate) fn recording(
             }
         }
     }
+    if let Some((Removes::Accounts | Removes::Authenticators, before)) = &before {
+        for event in effect.events.iter().filter(|_| is_done) {
+            super::lasting::record_event(state, before, event);
+        }
+    }
     if before.is_some() && state.rules().declares_by_effect() {
         let removed = effect.events.iter().filter_map(|one| one.removed.as_ref());
         let suspended = removed.filter(|one| one.removals.contains(&Removal::Suspension));

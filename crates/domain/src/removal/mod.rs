@@ -7,6 +7,7 @@
 //!    adds what a thief may have gained meanwhile.
 //! 4. `hold` blocks that access, without changing any account. `mirror` extends it to an open branch.
 //! 5. `answer` repeats or waives the items.
+//! 6. `lasting` remembers a person's removals, for the credentials that arrive later.
 
 mod answer;
 mod application_rule;
@@ -18,6 +19,7 @@ pub mod early;
 pub mod hold;
 mod item;
 pub mod key;
+pub mod lasting;
 pub mod ledger;
 pub mod legacy;
 pub mod mirror;

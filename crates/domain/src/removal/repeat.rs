@@ -1,13 +1,14 @@
 //! Repeats a removal on the main line. A repeat only removes: it copies no secret or address.
 
 use super::ledger::{self, Baseline, Cause, HoldRelease, Item};
-use super::{AccessTarget, REPEATED, Removal, Reply, bind};
+use super::{AccessTarget, REPEATED, Removal, Reply, bind, lasting};
 use crate::access::registration::Retired;
 use crate::apply::planted::{self, Fault};
 use crate::audit::help_desk::right;
 use crate::audit::{Event, Facts, Kind, RepeatReason};
 use crate::auth::factor::{Channel, Method};
 use crate::auth::migration::{Migration, ParticipantTerms};
+use crate::auth::refused_passwords;
 use crate::directory::account::lost::{self, Resettable};
 use crate::directory::account::suspension::{self, Suspension, SuspensionCause};
 use crate::directory::account::{Account, By, Status};
@@ -234,7 +235,12 @@ fn from_account(
     repeat: &Retired,
 ) -> Option<Kind> {
     let (at, by) = (repeat.at, By::Operator(repeat.by.clone()));
+    let (former, reported) = (
+        account.clone(),
+        lasting::reported_passwords(state, &account),
+    );
     let kind = remove_from(&mut account, removal, at, by)?;
+    refused_passwords::keep_ended(&former, &mut account, &reported);
     if let Removal::Role(role) = removal {
         change_request::outdate_grants(state, at, &account, role);
     } else {

@@ -48,6 +48,7 @@ use crate::primitives::digest::Digest;
 use crate::primitives::id::{AccountId, CardNumber, ClusterId, ParticipantId, SessionId};
 use crate::primitives::table::{Expiring, Table};
 use crate::primitives::time::UnixMs;
+use crate::removal::lasting::LastingRemoval;
 use crate::removal::{Hold, hold, ledger};
 use crate::schedule::calendar::{Calendar, Day};
 use crate::schedule::session::withdrawn::{self, WithdrawnWindow};
@@ -202,6 +203,7 @@ pub struct State {
     pub(crate) holds: Table<Hold>,
     pub(crate) dropped: Table<ledger::DroppedHistory>,
     pub(crate) items: Table<ledger::Item>,
+    pub(crate) lasting: Table<LastingRemoval>,
     pub(crate) drills: Table<DrillRecord>,
     pub(crate) unknown: Expiring<Unknown>,
     pub(crate) used_steps: Expiring<UsedStep>,
@@ -290,6 +292,7 @@ impl State {
             holds: Table::default(),
             dropped: Table::default(),
             items: Table::default(),
+            lasting: Table::default(),
             drills: Table::default(),
             unknown: Expiring::default(),
             used_steps: Expiring::default(),

@@ -25,6 +25,7 @@ use crate::directory::notice::{Counts, Notice, NoticeHistory};
 use crate::directory::participant::Participant;
 use crate::drill::DrillRecord;
 use crate::removal::Hold;
+use crate::removal::lasting::LastingRemoval;
 use crate::removal::ledger::{DroppedHistory, Item};
 use crate::schedule::calendar::Calendar;
 use crate::schedule::session::{Approvals, Plan};
@@ -116,6 +117,8 @@ pub enum Row {
     Dropped(Box<DroppedHistory>),
     /// A must-repeat item.
     Item(Box<Item>),
+    /// Removals that stay facts about a person.
+    Lasting(Box<LastingRemoval>),
 }
 
 /// The reason why rows do not form a usable state.
@@ -174,6 +177,7 @@ impl State {
             holds,
             dropped,
             items,
+            lasting,
             drills,
             unknown,
             used_steps,
@@ -240,6 +244,7 @@ impl State {
             Box::new(node_keys.iter().cloned().map(Row::NodeKeys)),
             Box::new(boxed(dropped.iter(), Row::Dropped)),
             Box::new(boxed(items.iter(), Row::Item)),
+            Box::new(boxed(lasting.iter(), Row::Lasting)),
         ];
         tables.into_iter().flatten()
     }
@@ -293,6 +298,7 @@ impl State {
                 Row::NodeKeys(keys) => drop(state.node_keys.set(keys)),
                 Row::Dropped(history) => drop(state.dropped.set(*history)),
                 Row::Item(item) => drop(state.items.set(*item)),
+                Row::Lasting(record) => drop(state.lasting.set(*record)),
                 Row::Sso(row) => state.sso.restore(*row),
                 Row::Review(review) => state.reviews.set(*review),
             }

@@ -540,9 +540,14 @@ pub(crate) fn put_policy(state: &mut State, policy: &Policy) {
 /// Raises the rules version, and converts the state where the new rules need that.
 fn set_rules(state: &mut State, to: u32) -> Vec<Event> {
     let had_ledger = state.rules().holds_removals();
+    let had_facts = state.rules().keeps_lasting_removals();
     state.header.rules_version = state.header.rules_version.max(to);
+    let mut events = Vec::new();
     if !had_ledger && state.rules().holds_removals() {
-        return crate::removal::legacy::upgrade(state);
+        events = crate::removal::legacy::upgrade(state);
     }
-    Vec::new()
+    if !had_facts && state.rules().keeps_lasting_removals() {
+        events.extend(crate::removal::lasting::upgrade(state));
+    }
+    events
 }

@@ -167,6 +167,16 @@ pub(super) async fn confirm(v: &Visit, flow: &Flow, pending: &PendingEnrolment) 
             confirm_setup(v, flow, &pending).await
         }
     };
+    // Only the last step reveals that the password was reported as lost, so go back to its page.
+    if pending.password.is_some()
+        && reply
+            .as_ref()
+            .is_err_and(|one| one.is(proto::ErrorReason::PasswordBlocked))
+    {
+        pending.password = None;
+        flow.advance(v, FlowStage::Enrol(pending))?;
+        return reply;
+    }
     reply.map_err(|failure| {
         if pending.creates_passkey() {
             passkey::note_refusal(v, &failure);

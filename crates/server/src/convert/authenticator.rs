@@ -133,6 +133,8 @@ pub(crate) mod tests {
             last_counters: None,
             lost: Default::default(),
             suspensions: Vec::new(),
+            import: None,
+            refused_passwords: Vec::new(),
             transfer: None,
             methods: Default::default(),
             subject: None,

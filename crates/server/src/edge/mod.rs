@@ -56,6 +56,7 @@ mod key_status;
 pub(crate) mod monitor;
 pub(crate) mod passkey;
 pub mod read_log;
+pub mod refused_passwords;
 pub mod request;
 mod router;
 mod throttle;

@@ -20,7 +20,7 @@ use crate::state::{ShortLived, State};
 /// The location of an encrypted value in the state. It determines the AEAD associated data.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum SecretLocation {
-    /// The hash of one of an account's passwords, even if that password has been reset.
+    /// The hash of one of an account's passwords, even if it has been reset or is refused.
     Verifier {
         /// The account that owns the password.
         account: AccountId,
@@ -134,6 +134,7 @@ pub(crate) fn encrypted_values<'a>(
         holds: _,      // Descriptions of past operations.
         dropped: _,    // Descriptions of past operations.
         items: _,      // Descriptions of past operations.
+        lasting: _,    // Descriptions of past operations.
         drills: _,     // Descriptions of past operations.
         unknown: _,    // Failure counters.
         used_steps: _, // Times.
@@ -200,6 +201,8 @@ pub(crate) fn account_secrets(
         last_counters: _, // Counts.
         lost: _,          // Kinds of credentials.
         suspensions: _,   // Reasons.
+        import: _,        // A time.
+        refused_passwords,
     } = account;
 
     let verifier = |method, password| {
@@ -233,7 +236,13 @@ pub(crate) fn account_secrets(
         });
         verifier(Method::Otp, password).into_iter().chain(seed)
     });
-    card.into_iter().chain(otp.into_iter().flatten())
+    let refused = refused_passwords.iter().filter_map(move |one| {
+        let (account, method) = (id.clone(), one.method);
+        let ciphertext = if_key_matches(&one.verifier, by)?;
+        Some((SecretLocation::Verifier { account, method }, ciphertext))
+    });
+    let current = card.into_iter().chain(otp.into_iter().flatten());
+    current.chain(refused)
 }
 
 fn activation_secrets(
@@ -440,7 +449,12 @@ pub(super) fn replace(state: &mut State, value: &Reencrypted) -> bool {
     match &value.place {
         SecretLocation::Verifier { account, method } => {
             done = in_account(state, account, |found| {
-                with(password_mut(found, *method).map(|password| &mut password.verifier))
+                let mut done = with(password_mut(found, *method).map(|own| &mut own.verifier));
+                // A reset password is in both places until it is replaced.
+                for refused in &mut found.refused_passwords {
+                    done |= with(Some(&mut refused.verifier));
+                }
+                done
             });
         }
         SecretLocation::Seed { account } => {
@@ -561,5 +575,7 @@ pub fn account_secrets_mut(account: &mut Account) -> Vec<(SecretLocation, &mut C
         let seeds = spares.chain([&mut otp.channel]).filter_map(seed_mut);
         all.extend(seeds.map(|seed| (SecretLocation::Seed { account: id() }, seed)));
     }
+    let refused = account.refused_passwords.iter_mut();
+    all.extend(refused.map(|one| (place(one.method), &mut one.verifier)));
     all
 }

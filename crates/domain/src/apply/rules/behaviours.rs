@@ -243,6 +243,8 @@ behaviours! {
         keeps_withdrawn_windows,
         /// A person's repeated changes on an open branch share one item on the main line.
         merges_early_items,
+        /// A removal stays a fact about its person, so that no import, recovery or new password undoes it.
+        keeps_lasting_removals,
     }
 }
 

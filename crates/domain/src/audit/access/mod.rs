@@ -208,6 +208,8 @@ impl<'a> AccessFields<'a> {
             transfer: _,
             last_counters: _,
             lost: _,
+            import: _,
+            refused_passwords: _,
         } = account;
         Self {
             status,

@@ -71,9 +71,11 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
             password,
             reason,
             kept,
+            is_refused,
             ..
         } => {
             let cause = (*reason, kept.as_deref());
+            let password = (password, *is_refused);
             set_password(state, context.now, person, *verdict, password, cause)
         }
         Command::BeginStepUp {
@@ -185,12 +187,15 @@ fn set_password(
     now: UnixMs,
     mut person: Person,
     verdict: Verdict,
-    password: &Ciphertext,
+    (password, is_refused): (&Ciphertext, bool),
     (reason, kept): (Reason, Option<&[AuthenticatorId]>),
 ) -> Effect {
     let method = person.token.method();
     if let Err(effect) = check_password(state, &mut person, method, verdict, now) {
         return *effect;
+    }
+    if is_refused {
+        return Effect::rejected(Rejection::PasswordRefused, person.event);
     }
     let mut removals = Vec::new();
     if reason == Reason::LostOrCompromised {

@@ -18,7 +18,7 @@ use crate::apply::descriptor::{
     Removes::{self, Nothing},
     declare,
 };
-use crate::apply::rules::{V2, V5, V6, V7, for_card, for_code, needed_if};
+use crate::apply::rules::{V2, V5, V6, V7, V8, for_card, for_code, needed_if};
 use crate::audit::{self};
 use crate::auth::authenticator::AuthenticatorId;
 use crate::auth::authenticator::passkey::Assertion;
@@ -167,6 +167,10 @@ pub enum Command {
         /// front end did not ask. It needs rules version 6.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         kept: Option<Vec<AuthenticatorId>>,
+        /// Whether the server found the new password among the account's refused ones. It needs rules
+        /// version 8.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        is_refused: bool,
     },
     /// Starts a step-up.
     BeginStepUp {
@@ -243,8 +247,13 @@ pub enum StepUpProof {
 impl Command {
     pub(crate) fn descriptor(&self) -> Descriptor<'_> {
         match self {
-            Self::Password { password, kept, .. } => {
-                let rules = needed_if(kept.is_some(), V6);
+            Self::Password {
+                password,
+                kept,
+                is_refused,
+                ..
+            } => {
+                let rules = needed_if(kept.is_some(), V6).max(needed_if(*is_refused, V8));
                 declare(
                     "ChangePassword",
                     audit::Kind::PasswordChanged,

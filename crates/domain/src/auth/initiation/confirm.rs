@@ -23,6 +23,8 @@ pub(super) struct Confirmation<'a> {
     pub(super) proof: &'a FactorProof,
     pub(super) password: Option<&'a Ciphertext>,
     pub(super) additions: &'a Additions,
+    /// Whether the new password is one of the account's refused ones.
+    pub(super) is_refused: bool,
 }
 
 /// The new credentials and the authenticator that was proved; `None` for a wrong proof.
@@ -95,6 +97,10 @@ pub(super) fn confirm(
         }
         Err(rejection) => return Effect::rejected(rejection, event),
     };
+    // Nothing is stored, so the same code can confirm another password.
+    if input.is_refused {
+        return Effect::rejected(Rejection::PasswordRefused, event);
+    }
     let codes = &input.additions.recovery_codes;
     if !codes.is_empty()
         && let Err(rejection) = recovery::set(state, &mut otp, codes, now)

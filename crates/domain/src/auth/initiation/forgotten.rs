@@ -10,7 +10,7 @@ use super::{HOUR_MS, SetUpTarget, activation};
 use crate::access::canary;
 use crate::apply::descriptor::{Descriptor, Removes, declare};
 use crate::apply::outcome::{Answer, Rejection};
-use crate::apply::rules::V6;
+use crate::apply::rules::{V6, V8};
 use crate::apply::{Context, Effect};
 use crate::audit::help_desk::{Cause, diagnose, set_up};
 use crate::audit::{Event, Kind};
@@ -60,6 +60,10 @@ pub enum Command {
         procedure: ProcedureId,
         /// The encrypted hash; `None` if the server found no such reset.
         password: Option<Ciphertext>,
+        /// Whether the server found the new password among the account's refused ones. It needs rules
+        /// version 8.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        is_refused: bool,
     },
 }
 
@@ -128,10 +132,14 @@ impl Command {
                 Removes::Nothing,
             )
             .plain(),
-            Self::Confirm { password, .. } => declare(
+            Self::Confirm {
+                password,
+                is_refused,
+                ..
+            } => declare(
                 "ConfirmPasswordReset",
                 Kind::PasswordChanged,
-                V6,
+                if *is_refused { V8 } else { V6 },
                 Removes::Accounts,
             )
             .encrypted(password),
@@ -310,7 +318,14 @@ pub(super) fn apply(
         Command::Confirm {
             procedure,
             password,
-        } => confirm(state, context, (front_end, procedure), password.as_ref()),
+            is_refused,
+        } => confirm(
+            state,
+            context,
+            (front_end, procedure),
+            password.as_ref(),
+            *is_refused,
+        ),
     });
     applied.unwrap_or_else(|why| {
         let event = set_up::event(state, command.descriptor().kind, command.subject());
@@ -520,6 +535,7 @@ fn confirm(
     context: &Context<'_>,
     (front_end, id): (&FrontEndId, &ProcedureId),
     password: Option<&Ciphertext>,
+    is_refused: bool,
 ) -> Result<Effect, Rejection> {
     let found =
         change::own_procedure(state, context, front_end, id).and_then(|one| pending(state, one));
@@ -530,6 +546,9 @@ fn confirm(
     if let Err(rejection) = check_person(state, context, account, proved) {
         let event = set_up::with_cause(state, event, proved_cause(state, account, &rejection));
         return Ok(Effect::rejected(rejection, event));
+    }
+    if is_refused {
+        return Ok(Effect::rejected(Rejection::PasswordRefused, event));
     }
     let mut account = account.clone();
     let password = account.next_password(password.clone(), context.now);

@@ -25,7 +25,7 @@ use crate::apply::descriptor::{
     declare,
 };
 use crate::apply::outcome::{Answer, Rejection};
-use crate::apply::rules::{V1, V2, V5, V6, V7, for_card, for_code};
+use crate::apply::rules::{V1, V2, V5, V6, V7, V8, for_card, for_code, needed_if};
 use crate::apply::{Context, Effect};
 use crate::audit::Kind;
 use crate::audit::help_desk::{Cause, diagnose, set_up};
@@ -168,6 +168,10 @@ pub enum Command {
         password: Option<Ciphertext>,
         /// The name, the recovery codes and the authenticators to keep.
         additions: Additions,
+        /// Whether the server found the new password among the account's refused ones. It needs rules
+        /// version 8.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        is_refused: bool,
     },
     /// Presents the password and a recovery code, and starts a set-up. It needs rules version 5.
     Recover(Box<Recovery>),
@@ -227,9 +231,11 @@ impl Command {
             Self::ConfirmWith {
                 additions,
                 password,
+                is_refused,
                 ..
             } => {
                 let rules = if additions.is_confirmed { V6 } else { V5 };
+                let rules = rules.max(needed_if(*is_refused, V8));
                 declare(
                     "ConfirmInitiation",
                     Kind::Initiated,
@@ -313,6 +319,7 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
                 proof: &FactorProof::Code(*proof),
                 password: password.as_ref(),
                 additions: &Additions::default(),
+                is_refused: false,
             };
             confirm(state, context, &front_end, procedure, &confirmation)
         }
@@ -321,11 +328,13 @@ pub(crate) fn apply(state: &mut State, context: &Context<'_>, command: &Command)
             proof,
             password,
             additions,
+            is_refused,
         } => {
             let confirmation = Confirmation {
                 proof,
                 password: password.as_ref(),
                 additions,
+                is_refused: *is_refused,
             };
             confirm(state, context, &front_end, procedure, &confirmation)
         }

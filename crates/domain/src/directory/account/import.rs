@@ -18,6 +18,8 @@ use crate::directory::notice::{self, NOTICES_MAX};
 use crate::directory::participant::Participant;
 use crate::primitives::digest::Digest;
 use crate::primitives::id::AccountId;
+use crate::primitives::time::UnixMs;
+use crate::removal::lasting;
 use crate::sso::role::Role;
 use crate::state::State;
 use crate::topology::cluster;
@@ -75,6 +77,17 @@ pub struct Part {
     pub index: u32,
     /// The hash of this part's password hashes and app secrets, which the log entry holds only encrypted.
     pub verifiers: Digest,
+}
+
+/// The lasting record of an import in its account.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImportMark {
+    /// The time of the import. Its credentials are older than that, so a late item covers them.
+    pub at: UnixMs,
+    /// Whether the import withheld access that had been removed, so that the account differs from
+    /// its row.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_reduced: bool,
 }
 
 /// An account row as read from the import file.
@@ -316,12 +329,27 @@ pub(super) fn import_part(
             firms += 1;
         }
     }
+    let mut withheld = Vec::new();
     for row in accounts {
-        let mut account = row.clone().into_account(context.now, by.clone());
-        if let Some((transfer, operator)) = row.transfer.as_ref().zip(by.first()) {
+        let details = row.transfer.as_ref().map(|one| &one.details);
+        let removed = lasting::import::withheld(state, row, (row.card.is_some(), details));
+        let mut kept = lasting::import::without(row, &removed);
+        let transfer = kept.transfer.take();
+        let mut account = kept.into_account(context.now, by.clone());
+        if let Some((transfer, operator)) = transfer.zip(by.first()) {
             transfer.apply_to(state, &mut account, context.now, operator);
         }
         super::suspension::record_import(state, &mut account);
+        if let Some(operator) = by.first() {
+            lasting::import::restrict(state, &mut account, row, operator);
+        }
+        account.import = state
+            .rules()
+            .keeps_lasting_removals()
+            .then_some(ImportMark {
+                at: context.now,
+                is_reduced: !removed.is_empty(),
+            });
         if account.otp.is_some() {
             state
                 .outbox
@@ -332,13 +360,21 @@ pub(super) fn import_part(
         let is_other = |firm: Option<&_>| firm.is_some_and(|firm| *firm != account.participant);
         crate::removal::ledger::release_name(state, &account.id, is_other);
         crate::sso::subject::put_new_account(state, account);
+        if !removed.is_empty() {
+            lasting::import::hold_rights(state, &row.id);
+            withheld.push((row.id.clone(), removed));
+        }
     }
     let people = u32::try_from(accounts.len()).unwrap_or(u32::MAX);
-    let detail = format!("{firms} participants, {people} accounts");
+    let mut detail = format!("{firms} participants, {people} accounts");
+    if !withheld.is_empty() {
+        detail = format!("{detail}; {} without removed access", withheld.len());
+    }
     Effect::done(
         Answer::Imported {
             participants: firms,
             accounts: people,
+            withheld,
         },
         event.detail(detail).approved(act),
     )
@@ -457,6 +493,7 @@ pub(super) fn import_roles(
     let answer = Answer::Imported {
         participants: 0,
         accounts: count,
+        withheld: Vec::new(),
     };
     let event = event.detail(format!("{count} roles")).approved(act);
     let mut effect = Effect::done(answer, event);

@@ -25,6 +25,7 @@ pub use command::Command;
 use crate::auth::attempts::Attempts;
 use crate::auth::factor::{Card, Ciphertext, Method, Otp, Password, Reset};
 use crate::auth::migration::Methods;
+use crate::auth::refused_passwords::RefusedPassword;
 use crate::primitives::digest::Digest;
 use crate::primitives::encoding;
 use crate::primitives::id::{AccountId, CardNumber, OperatorId, ParticipantId};
@@ -227,6 +228,12 @@ pub struct Account {
     /// `suspension::explain`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub suspensions: Vec<suspension::Suspension>,
+    /// Set if an import created the account, from rules version 8 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub import: Option<import::ImportMark>,
+    /// The former passwords that cannot be chosen again, oldest first. It needs rules version 8.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub refused_passwords: Vec<RefusedPassword>,
 }
 
 impl Record for Account {
@@ -405,6 +412,7 @@ impl Account {
         self.leaving = None;
         self.lost = BTreeSet::new();
         self.suspensions = Vec::new();
+        self.refused_passwords = Vec::new();
         if let Some(record) = &mut self.transfer {
             record.name = None;
             record.second_name = None;
@@ -509,6 +517,8 @@ impl Imported {
             transfer: None,
             lost: BTreeSet::new(),
             suspensions: Vec::new(),
+            import: None,
+            refused_passwords: Vec::new(),
         };
         if let Some((number, verifier)) = self.card {
             account.card = Some(Box::new(Card {

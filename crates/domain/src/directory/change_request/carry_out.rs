@@ -10,10 +10,10 @@ use crate::auth::migration::Switch;
 use crate::directory::account::lost::{self, Resettable};
 use crate::directory::account::{Account, By, Email, leaving, roles, suspension};
 use crate::directory::notice;
-use crate::primitives::id::CardNumber;
+use crate::primitives::id::{AccountId, CardNumber, ParticipantId};
 use crate::primitives::time::UnixMs;
 use crate::removal::hold::{self, Credential};
-use crate::removal::ledger;
+use crate::removal::{lasting, ledger};
 use crate::schedule::calendar::Day;
 use crate::state::State;
 
@@ -64,7 +64,10 @@ pub(super) fn validate(
                     .is_some_and(|email| email.address == *address),
             )?;
         }
-        Act::RegisterCard { number, .. } => check_card_unused(state, number, Some(account))?,
+        Act::RegisterCard { number, .. } => {
+            check_card_unused(state, number, Some(account))?;
+            check_card_not_barred(state, (&account.id, &account.participant), number)?;
+        }
         Act::ResetPassword => may_reset(account, Reset::Password)?,
         Act::ResetChannel => may_reset(account, Reset::Channel)?,
         Act::AllowMethod(method) => {
@@ -141,7 +144,10 @@ fn validate_new_account(
     }
     check_leaving_date(state, account.leaves_on, state.header.clock)?;
     match &account.card {
-        Some((number, _)) => check_card_unused(state, number, None),
+        Some((number, _)) => {
+            check_card_unused(state, number, None)?;
+            check_card_not_barred(state, (&account.id, &account.participant), number)
+        }
         None => Ok(()),
     }
 }
@@ -166,6 +172,19 @@ fn check_card_unused(
         }
         Some(_) | None => Ok(()),
     }
+}
+
+fn check_card_not_barred(
+    state: &State,
+    person: (&AccountId, &ParticipantId),
+    number: &CardNumber,
+) -> Result<(), Rejection> {
+    if lasting::bars_card(state, person, number) {
+        return Err(Rejection::BadValues(vec![format!(
+            "the card {number} was reported stolen, or revoked in a dropped history; register a new card"
+        )]));
+    }
+    Ok(())
 }
 
 /// Checks that one factor (the password or the OTP channel) can be reset. The other factor will

@@ -5,15 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 pub(super) mod exposure;
+mod extend;
 mod logins;
 mod settings;
 
+pub(super) use self::extend::extend_hold;
 pub(super) use self::logins::end_set_ups;
 use self::logins::{end_logins, end_tokens};
 pub use self::settings::Baseline;
 pub(super) use self::settings::replace_settings;
 use self::settings::{current_settings, refresh_settings};
-use super::{Removal, RemovedAccess, bind, legacy};
+use super::{Removal, RemovedAccess, bind, lasting, legacy};
 use crate::audit::{Event, Head, Kind};
 use crate::auth::migration::Switch;
 use crate::line::LineId;
@@ -156,6 +158,11 @@ impl Record for Item {
 }
 
 impl Item {
+    /// Whether operators gave the access back.
+    pub(crate) fn is_waived(&self) -> bool {
+        matches!(self.reply, Some(Reply::Waived { .. }))
+    }
+
     /// Iterates over the access that the item blocks now.
     pub fn blocked<'a>(&'a self, state: &'a State) -> impl Iterator<Item = &'a Removal> {
         let known = self
@@ -424,6 +431,7 @@ pub(crate) fn record(state: &mut State, id: &SessionId, changes: &[MustRepeat]) 
         if end_logins(state, &item) {
             targets.insert(of.clone());
         }
+        lasting::record_item(state, &item);
         state.items.set(item);
         count += 1;
     }
@@ -499,6 +507,7 @@ impl HoldRelease {
         self.keys(&item)
             .extend(lasting.is_empty().then(|| item.key()));
         item.held = lasting;
+        super::lasting::record_answer(state, &item);
         state.items.set(item);
     }
 

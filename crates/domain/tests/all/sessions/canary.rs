@@ -159,6 +159,7 @@ fn change_password(token: TokenId, verdict: Verdict) -> Command {
         password: encrypted("new"),
         reason: change::Reason::Routine,
         kept: None,
+        is_refused: false,
     })
 }
 

@@ -253,6 +253,7 @@ impl World {
                 password: encrypted(new),
                 reason,
                 kept: None,
+                is_refused: false,
             }),
         )
     }

@@ -138,6 +138,15 @@ pub(super) fn password_reset_refused() -> ErrorSpec {
     )
 }
 
+pub(super) fn password_refused() -> ErrorSpec {
+    ErrorSpec::invalid(
+        ErrorReason::PasswordBlocked,
+        "new_password",
+        "the password was reported as lost or known to somebody else: choose another",
+    )
+    .in_chinese(Some(super::words::PASSWORD_REFUSED.to_owned()))
+}
+
 pub(super) fn origin_refused(origin: &str) -> ErrorSpec {
     let printable = |c: char| if c.is_ascii_graphic() { c } else { '?' };
     let shown = origin.chars().take(ORIGIN_CHARS_MAX);

@@ -365,6 +365,7 @@ fn error_spec(rejection: Rejection, clock: UnixMs) -> ErrorSpec {
         R::NoSuchAuthenticator => authenticator::absent(),
         R::RecoveryCodesOff => authenticator::recovery_codes_off(),
         R::PasswordResetRefused => authenticator::password_reset_refused(),
+        R::PasswordRefused => authenticator::password_refused(),
         R::RecoveryOnBranch => authenticator::recovery_on_branch(),
         R::CallerIdUsed => caller::id_used(),
         R::RetiredWithAnotherKey => caller::retired_with_another_key(),

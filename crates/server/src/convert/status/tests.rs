@@ -163,6 +163,7 @@ fn end_user_errors() -> Vec<Status> {
         Rejection::RecoveryCodesOff,
         Rejection::RecoveryOnBranch,
         Rejection::PasswordResetRefused,
+        Rejection::PasswordRefused,
         Rejection::OnHold(domain::audit::RepeatReason::Suspension),
     ];
     let refusals = [

@@ -33,6 +33,8 @@ fn state(variant: u64) -> State {
             last_counters: None,
             lost: Default::default(),
             suspensions: Vec::new(),
+            import: None,
+            refused_passwords: Vec::new(),
             transfer: None,
             methods: Default::default(),
             subject: None,

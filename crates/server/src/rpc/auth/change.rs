@@ -21,6 +21,7 @@ use crate::edge::Edge;
 use crate::edge::card::{self, CardEvidence, CardVerdict};
 use crate::edge::factor;
 use crate::edge::passkey::{self, PasskeyResponse, Purpose};
+use crate::edge::refused_passwords;
 use crate::edge::request::{CallHead, RpcCall};
 use crate::mail::Letter;
 use crate::rpc::admin::account::spoken_codes;
@@ -64,6 +65,9 @@ pub(super) async fn password(
     let verdict = factor::verify_password(edge, &lane, current, Some(account), method).await?;
     let new = &body.new_password;
     let password = factor::new_password(edge, &lane, new, Some(account), method).await?;
+    let reported = (reason == Reason::LostOrCompromised).then_some(method);
+    let is_refused =
+        refused_passwords::is_refused(edge, &lane, new, (&state, account), reported).await?;
     // An unfinished upgrade must not stop anybody from changing a compromised password.
     let evicts_thief =
         reason == Reason::LostOrCompromised && state.rules().confirms_authenticators_after_theft();
@@ -74,6 +78,7 @@ pub(super) async fn password(
         password,
         reason,
         kept: authenticators_confirmed.then_some(kept),
+        is_refused,
     };
     let command = domain::Command::Change(command);
     let applied = edge.propose(&call, &line, Some(key), command).await?;

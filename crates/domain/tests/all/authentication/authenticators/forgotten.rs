@@ -97,6 +97,7 @@ fn begin(proof: ResetProof, world: &mut World) -> (ApplyResult, Command) {
         step(Step::Confirm {
             procedure,
             password: Some(encrypted("new")),
+            is_refused: false,
         }),
     )
 }

@@ -461,6 +461,7 @@ fn confirm_set_up(
         proof,
         password: password.map(encrypted),
         additions,
+        is_refused: false,
     })
 }
 

@@ -36,6 +36,7 @@ fn password_change(world: &mut World, reason: Reason, kept: Option<&[Authenticat
         password: encrypted(PASSWORD),
         reason,
         kept: kept.map(<[_]>::to_vec),
+        is_refused: false,
     })
 }
 

@@ -24,7 +24,7 @@ fn missing(seen: &BTreeSet<String>) -> Option<&'static str> {
 
 #[test]
 fn access_report_equals_the_past_state_across_drills_promotions_and_restores() {
-    let (seed, start) = (setting("TIDEMARK_SEED", 0), Scene::new(V7));
+    let (seed, start) = (setting("TIDEMARK_SEED", 0), Scene::new(V8));
     let mut seen = BTreeSet::new();
     let reports = setting("TIDEMARK_REPORTS", 300);
     for number in 0..reports * EXTENSION {

@@ -29,6 +29,8 @@ pub(super) struct Loot {
     pub(super) revoked: u8,
     /// Each authenticator that took the place of others, with all of those.
     pub(super) chains: Vec<(AuthenticatorId, Vec<Access>)>,
+    /// Whether the first password's hash was ever gone before that password was reported.
+    pub(super) has_outlived_hash: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -427,7 +429,7 @@ impl Attempt {
                 send(world, &front(), Command::Initiation(begin))?;
                 confirm(world, procedure, FactorProof::Code(proof), None)
             }
-            Self::SetUp(proof, factor) => set_up(world, proof, factor.as_ref()),
+            Self::SetUp(proof, factor) => set_up(world, proof, factor.as_ref(), None),
             Self::Token(token) => send(
                 world,
                 &front(),
@@ -438,7 +440,13 @@ impl Attempt {
     }
 }
 
-fn set_up(world: &mut World, proof: &SetUpProof, factor: Option<&Factor>) -> Option<()> {
+/// Without `chosen`, the new password is one that nobody has had.
+pub(super) fn set_up(
+    world: &mut World,
+    proof: &SetUpProof,
+    factor: Option<&Factor>,
+    chosen: Option<&str>,
+) -> Option<()> {
     world.request_activation(VICTIM);
     let second = match proof {
         SetUpProof::Password(method @ Method::Otp, text) => {
@@ -475,7 +483,8 @@ fn set_up(world: &mut World, proof: &SetUpProof, factor: Option<&Factor>) -> Opt
         setting,
     };
     send(world, &front(), Command::Initiation(begin))?;
-    let password = (victim(world).set_up() != Some(SetUp::Channel)).then(|| fresh_secret(world));
+    let password = (victim(world).set_up() != Some(SetUp::Channel))
+        .then(|| chosen.map_or_else(|| fresh_secret(world), encrypted));
     confirm(world, procedure, proof, password)
 }
 
@@ -486,11 +495,16 @@ fn confirm(
     password: Option<Ciphertext>,
 ) -> Option<()> {
     let additions = Additions::default();
+    let text = password
+        .as_ref()
+        .map(|one| String::from_utf8_lossy(&one.bytes));
+    let is_refused = text.is_some_and(|text| returns::is_refused(world, &text, None));
     let command = initiation::Command::ConfirmWith {
         procedure,
         proof,
         password,
         additions,
+        is_refused,
     };
     send(world, &front(), Command::Initiation(command))
 }

@@ -7,7 +7,7 @@ use super::*;
 
 /// Plays a history in which every step is possible.
 fn played(history: &[Step]) -> Scene {
-    let mut scene = Scene::new(V7);
+    let mut scene = Scene::new(V8);
     for step in history {
         assert!(scene.play(*step, &mut Coverage::new()).unwrap(), "{step:?}");
     }

@@ -16,7 +16,7 @@ use super::attempt::{fresh_secret, new_app, stored, wiki};
 use super::*;
 use crate::operators::approval::{self, script_holder};
 
-const RP_ID: &str = "example.com";
+pub(super) const RP_ID: &str = "example.com";
 
 enum Intent {
     Removes(Vec<Access>),
@@ -26,6 +26,16 @@ enum Intent {
 impl Scene {
     /// The victim has a card, a mailbox, an app, a passkey, recovery codes, two roles and two logins.
     pub(super) fn new(version: u32) -> Self {
+        let mut scene = Self::without_credentials(version);
+        done(&scene.world.initiate(VICTIM, returns::FIRST, true)).unwrap();
+        let [app, passkey] = [ChannelKind::Authenticator, ChannelKind::Passkey].map(Change::Add);
+        scene.prepare(&[app, passkey, Change::NewCodes, Change::LogIn]);
+        scene.world.rows.clear();
+        scene.mark();
+        scene
+    }
+
+    pub(super) fn without_credentials(version: u32) -> Self {
         let mut world = World::serving(&lines::timetable(), version, ("H0", SATURDAY_1800));
         let mut policy = world.state.policy().clone();
         policy.passkeys = Some(Box::new(PasskeySettings {
@@ -46,32 +56,34 @@ impl Scene {
             ..approval::terms(&world)
         };
         approval::granted(&mut world, &terms);
-        done(&world.initiate(VICTIM, "first", true)).unwrap();
-        let mut scene = Self {
+        Self {
             admins: ["AD1", "AD2"].map(|admin| world.card_token(admin)),
             world,
             loot: Loot::default(),
             oracle: Oracle::default(),
             lines: lines::Lines::default(),
             last: None,
-        };
-        let additions = [ChannelKind::Authenticator, ChannelKind::Passkey].map(Change::Add);
-        for change in additions
-            .into_iter()
-            .chain([Change::NewCodes, Change::LogIn])
-        {
-            scene.loot.copy_from(&scene.world);
-            scene.world.at(scene.world.now.plus(MINUTE));
-            assert!(scene.change(change).is_some(), "{change:?}");
         }
-        scene.world.rows.clear();
-        scene.mark();
-        scene
+    }
+
+    pub(super) fn prepare(&mut self, changes: &[Change]) {
+        for change in changes {
+            self.loot.copy_from(&self.world);
+            self.world.at(self.world.now.plus(MINUTE));
+            assert!(self.change(*change).is_some(), "{change:?}");
+        }
     }
 
     /// Returns `None`, and changes nothing, if the line refuses the change.
     pub(super) fn change(&mut self, change: Change) -> Option<()> {
-        let intent = intent(&self.world, &self.loot, change);
+        let meant = match change {
+            Change::RegisterCardAgain => return self.register_card_again(),
+            Change::SetUpWithFirstPassword if !self.can_reuse_password() => return None,
+            Change::SetUpWithFirstPassword => Change::SetUp,
+            Change::KeepPassword(method) => Change::SetPassword(method, Lost),
+            other => other,
+        };
+        let intent = intent(&self.world, &self.loot, meant);
         let made = or_undo(&mut self.world, |world| {
             make(world, &mut self.loot, &mut self.admins, change)
         });
@@ -87,11 +99,11 @@ impl Scene {
             )
         );
         made.or(is_report.then_some(()))?;
-        if matches!(change, Change::ReplaceChannel(_) | Change::SetUp) {
-            self.note_chain(change);
+        if matches!(meant, Change::ReplaceChannel(_) | Change::SetUp) {
+            self.note_chain(meant);
         }
         match intent {
-            Intent::Removes(all) => self.oracle.remove(change, all, self.world.now),
+            Intent::Removes(all) => self.oracle.remove(meant, all, self.world.now),
             Intent::Grants(access) => self.oracle.grant(&access),
         }
         Some(())
@@ -223,7 +235,24 @@ fn make(
         C::SetAddress(why) => (Act::SetEmail(format!("{}@example.com", world.now.0)), why),
         C::Allow(method) => (Act::AllowMethod(method), Routine),
         C::GrantRole => (Act::GrantRole(ROLES[0].parse().unwrap()), Routine),
-        C::SetPassword(method, why) => return set_password(world, loot, method, why),
+        C::SetPassword(method, why) => {
+            let new = fresh_secret(world);
+            return set_password(world, loot, (method, why), new);
+        }
+        C::KeepPassword(method) => {
+            let (same, _) = loot.password(world, method)?;
+            return set_password(world, loot, (method, Lost), encrypted(&same));
+        }
+        C::SetUpWithFirstPassword => {
+            return loot.attempts(world).iter().find_map(|one| {
+                let Attempt::SetUp(proof, factor) = one else {
+                    return None;
+                };
+                or_undo(world, |world| {
+                    attempt::set_up(world, proof, factor.as_ref(), Some(returns::FIRST))
+                })
+            });
+        }
         C::ReplaceChannel(why) => return replace_channel(world, loot, why),
         C::Add(_) | C::RemoveOwn(_) | C::NewCodes => return manage(world, loot, change),
         C::MakeStaff | C::ForgeStaffRemoval | C::CreateAndSuspend | C::CreateNamesake => {
@@ -395,13 +424,21 @@ fn by_two_operators(world: &mut World, loot: &Loot, change: Change) -> Option<()
     by_two(world, command)
 }
 
-fn set_password(world: &mut World, loot: &Loot, method: Method, reason: Reason) -> Option<()> {
+fn set_password(
+    world: &mut World,
+    loot: &Loot,
+    (method, reason): (Method, Reason),
+    password: domain::Ciphertext,
+) -> Option<()> {
+    let text = String::from_utf8_lossy(&password.bytes);
+    let is_refused = returns::is_refused(world, &text, (reason == Lost).then_some(method));
     let command = change::Command::Password {
         token: loot.log_in(world, method)?.0,
         verdict: loot.password(world, method)?.1,
-        password: fresh_secret(world),
+        password,
         reason,
         kept: (reason == Lost).then(|| authenticators(world).take(1).map(|(_, id)| id).collect()),
+        is_refused,
     };
     send(world, &front(), Command::Change(command))
 }

@@ -150,6 +150,7 @@ fn unconfirmed_passkey_still_needs_the_password_if_the_card_passwords_change_is_
             password: fresh_secret(world),
             reason: Lost,
             kept: None,
+            is_refused: false,
         };
         world.done(&front(), Command::Change(command));
     });

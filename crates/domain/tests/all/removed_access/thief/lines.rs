@@ -14,7 +14,7 @@ use domain::topology::promotion::{FreezeId, Terms};
 use domain::{ClusterId, LineId, NodeId, SessionId, UnixMs};
 
 use super::oracle::RemovalInForce;
-use super::step::{Answers, Trail};
+use super::step::{Answers, ImportTime, Trail};
 use super::*;
 use crate::failover::centre;
 
@@ -56,10 +56,16 @@ pub(super) struct Lines {
     pub(super) paused: Option<(Mark, Vec<Row>)>,
     /// The secondary's copy of the main line, while it is cut off.
     pub(super) stale: Option<State>,
+    /// The main line without the victim, if an import brought them.
+    pub(super) before_import: Option<Mark>,
     hour: u64,
 }
 
 impl Lines {
+    pub(super) fn latest_backup(&self) -> &State {
+        &self.marks.last().unwrap().state
+    }
+
     pub(super) fn session(&self) -> SessionId {
         session(&format!("H{}", self.hour))
     }
@@ -103,6 +109,8 @@ impl Scene {
             Step::Branch => self.branch(),
             Step::Promote(mark) => self.go_back(mark, None, coverage),
             Step::Restore(mark, trail) => self.go_back(mark, Some(trail), coverage),
+            Step::Reimport(trail, time) => self.reimport(trail, time)?,
+            Step::RecoverFromBackup(has_trail) => self.recover_from_backup(has_trail)?,
             Step::Repeat(choice) => {
                 let (history, _, items) = self.unanswered(choice)?;
                 repeat(&mut self.world, history, items);
@@ -276,21 +284,15 @@ impl Scene {
         }
     }
 
-    /// Restores a mark, or without `trail`, promotes nodes that have nothing after it.
-    fn go_back(&mut self, choice: usize, trail: Option<Trail>, coverage: &mut Coverage) {
-        let (world, marks) = (&mut self.world, &mut self.lines.marks);
-        let is_usable =
-            |mark: &&Mark| trail.is_some() || mark.state.reference() == world.state.reference();
-        let usable = marks.iter().rev().take_while(is_usable).count();
-        marks.truncate(marks.len() - choice % usable);
-        let mark = marks.last().unwrap().clone();
-        let mut collector = ItemCollector::default();
+    /// Drops all that follows the mark. Returns the history, and the items that it has yet to get.
+    fn drop_after(&mut self, mark: &Mark, trail: Option<Trail>) -> (SessionId, Vec<MustRepeat>) {
+        let (world, mut collector) = (&mut self.world, ItemCollector::default());
         world
             .rows
             .drain(mark.rows..)
             .for_each(|row| collector.add(&row));
         let mut items = collector.finish();
-        let until = replace(&mut world.state, mark.state).header().clock;
+        world.state = mark.state.clone();
         let history = match trail {
             None => promote(world),
             Some(trail) => restore(world, (trail == Trail::AtOnce).then(|| take(&mut items))),
@@ -302,6 +304,53 @@ impl Scene {
                 .for_each(|over| world.close(over.as_str(), world.now));
             world.start(due.as_str(), world.now);
         }
+        (history, items)
+    }
+
+    /// Drops the victim's import, and runs it again.
+    fn reimport(&mut self, trail: Option<Trail>, time: ImportTime) -> Option<()> {
+        let mark = self.lines.before_import.clone()?;
+        let is_early = time == ImportTime::BeforeItems;
+        if (trail.is_none() && mark.state.reference() != self.world.state.reference())
+            || (is_early && trail == Some(Trail::AtOnce))
+        {
+            return None;
+        }
+        let read = ledger::Coverage::Until(self.world.state.header().clock);
+        let (history, items) = self.drop_after(&mark, trail);
+        let world = &mut self.world;
+        if is_early {
+            returns::import(world);
+            // The thief is quicker than the records.
+            world.at(world.now.plus(2 * MINUTE));
+            self.loot.take_tokens(world);
+        }
+        for command in removal::record_commands(&history, items, Some(read)) {
+            world.done(&operator("ann"), command);
+        }
+        if time == ImportTime::AfterRepeats {
+            repeat_open(world, &history);
+        }
+        if !is_early {
+            returns::import(world);
+        }
+        self.oracle.drop_history(mark.in_force, &history);
+        self.oracle.note_import();
+        self.lines.marks = vec![self.here()];
+        Some(())
+    }
+
+    /// Restores a mark, or without `trail`, promotes nodes that have nothing after it.
+    fn go_back(&mut self, choice: usize, trail: Option<Trail>, coverage: &mut Coverage) {
+        let (world, marks) = (&mut self.world, &mut self.lines.marks);
+        let is_usable =
+            |mark: &&Mark| trail.is_some() || mark.state.reference() == world.state.reference();
+        let usable = marks.iter().rev().take_while(is_usable).count();
+        marks.truncate(marks.len() - choice % usable);
+        let mark = marks.last().unwrap().clone();
+        let until = world.state.header().clock;
+        let (history, items) = self.drop_after(&mark, trail);
+        let world = &mut self.world;
         if trail != Some(Trail::AtOnce) {
             // The thief is quicker than the records.
             self.loot.take_tokens(world);
@@ -341,7 +390,7 @@ pub(crate) fn promote(world: &mut World) -> SessionId {
     history
 }
 
-fn restore(world: &mut World, items: Option<Vec<MustRepeat>>) -> SessionId {
+pub(super) fn restore(world: &mut World, items: Option<Vec<MustRepeat>>) -> SessionId {
     let (at, by) = (world.now, domain::OperatorId::parse("ann").unwrap());
     let origin = BackupOrigin {
         id: BackupId(world.next_id()),
@@ -372,6 +421,15 @@ fn restore(world: &mut World, items: Option<Vec<MustRepeat>>) -> SessionId {
 pub(super) fn repeat(world: &mut World, history: SessionId, items: BTreeSet<u64>) {
     let command = removal::Command::Repeat { history, items };
     world.done(&operator("ann"), Command::Removal(command));
+}
+
+/// Repeats all the items of a history that nobody has answered yet.
+pub(super) fn repeat_open(world: &mut World, history: &SessionId) {
+    let items = ledger::items(&world.state, history, 0);
+    let items: BTreeSet<_> = items.map(|item| item.change.sequence).collect();
+    if !items.is_empty() {
+        repeat(world, history.clone(), items);
+    }
 }
 
 pub(super) fn waive_by_two(world: &mut World, history: &SessionId, selection: Selection) {

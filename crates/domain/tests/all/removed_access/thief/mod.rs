@@ -8,11 +8,11 @@
 //! The oracle knows only which steps succeeded, and reads no audit record or hold. It also requires
 //! that a hold on one authenticator or role blocks no other. A run fails if any kind of event is
 //! too rare. Under rules version 5, the same generator finds the reset that release 0.3.0 skips
-//! after a suspension, and under version 6 the faults of release 0.4.0.
+//! after a suspension, under version 6 the faults of release 0.4.0, and under version 7 the ways
+//! in which a stolen credential returns.
 //!
-//! `step` generates histories, `changes`, `names`, `lines` and `two_lines` play them,
-//! `attempt` is the thief, and `oracle`
-//! decides which access is removed.
+//! `step` generates histories, `changes`, `names`, `lines`, `two_lines` and `returns` play them,
+//! `attempt` is the thief, and `oracle` decides which access is removed.
 #![allow(
     clippy::print_stdout,
     clippy::disallowed_methods,
@@ -24,10 +24,12 @@ mod attempt;
 mod cases;
 mod changes;
 mod gaps;
+mod lasting;
 mod lines;
 mod measure;
 mod names;
 mod oracle;
+mod returns;
 mod step;
 mod two_lines;
 
@@ -39,7 +41,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use crate::world::*;
 use attempt::{Attempt, Loot};
 use domain::apply::outcome::Result as ApplyResult;
-use domain::apply::rules::{V5, V6, V7};
+use domain::apply::rules::{V5, V6, V7, V8};
 use domain::auth::change::Reason::{LostOrCompromised as Lost, Routine};
 use domain::auth::factor::{ChannelKind, Method};
 use domain::auth::token::TokenId;
@@ -124,6 +126,7 @@ impl Scene {
             _ => None,
         };
         names::check(&self.world, coverage)?;
+        self.note_hash();
         // By then the apps show a code that is neither used nor paused.
         self.world.now = self.world.now.plus(3 * MINUTE / 2);
         self.loot.copy_from(&self.world);
@@ -204,6 +207,10 @@ fn required_events() -> impl Iterator<Item = String> {
     let groups = [
         ("", "Branch RollOver Promote Restore Repeat Waive nested"),
         ("", "CutOff StaleBranch OnMain namesake gained"),
+        (
+            "",
+            "Reimport RecoverFromBackup RegisterCardAgain SetUpWithFirstPassword",
+        ),
         ("dropped ", "Administers"),
         ("refused ", "Login Passwordless StepUp Recovery SetUp Token"),
         ("spared ", "Login Passwordless Right"),
@@ -225,7 +232,8 @@ fn required_events() -> impl Iterator<Item = String> {
 fn removed_access_never_comes_back_i13() {
     let seed = setting("TIDEMARK_SEED", 0);
     let histories = setting("TIDEMARK_HISTORIES", 10_000);
-    let (start, mut coverage) = (Scene::new(V7), Coverage::new());
+    let (usual, imported) = (Scene::new(V8), Scene::imported(V8));
+    let mut coverage = Coverage::new();
     let events: Vec<String> = required_events()
         .chain(step::CHANGES.iter().map(|(_, one)| variant(one)))
         .collect();
@@ -239,7 +247,11 @@ fn removed_access_never_comes_back_i13() {
         if failures.len() == 20 || (number >= histories && rare(&coverage).is_empty()) {
             break;
         }
-        let history = step::history(seed, number);
+        let (start, history) = if number % 4 == 3 {
+            (&imported, step::history_with_returns(seed, number))
+        } else {
+            (&usual, step::history(seed, number))
+        };
         if start.violation(&history, &mut coverage).is_some() {
             let (history, violation) = start.shrink(history);
             failures.push(format!("history {number}: {history:?}\n  {violation}"));
@@ -338,10 +350,54 @@ fn generator_finds_the_faults_of_rules_version_6_by_itself() {
     }
 }
 
+/// Each way in which a stolen credential returns in release 0.5.0, as the steps that its shortest
+/// history must have and the credential.
+const FAULTS_OF_VERSION_7: [(&[&str], &str); 8] = [
+    (&["RevokeOtp", "AfterItems"], "Otp"),
+    (&["RevokeOtp", "AfterRepeats"], "Otp"),
+    (&["RevokeOtp", "BeforeItems"], "Otp"),
+    (&["ReportStolen", "AfterRepeats"], "Card"),
+    (&["KeepPassword"], "Password"),
+    (
+        &["ResetPassword(Lost", "SetUpWithFirstPassword"],
+        "Password",
+    ),
+    (&["RecoverFromBackup(false)"], "Otp"),
+    (&["ReportStolen", "RegisterCardAgain"], "Card"),
+];
+
+#[test]
+fn generator_finds_the_faults_of_rules_version_7_by_itself() {
+    let (seed, start) = (setting("TIDEMARK_SEED", 0), Scene::imported(V7));
+    let fixed = Scene::imported(V8);
+    for (steps, credential) in FAULTS_OF_VERSION_7 {
+        let has_steps = |history: &[Step]| {
+            let text = format!("{history:?}");
+            steps.iter().all(|step| text.contains(step))
+        };
+        // An imported app and its password are removed together, and either can be reported first.
+        let is_back = |found: &str| {
+            let found = found.replace("Authenticator(", "Otp(");
+            let (access, _) = found.split_once(" is back").unwrap_or_default();
+            access.contains(credential)
+        };
+        // To save time, only the histories with those steps are played.
+        let found = (0..30_000)
+            .map(|number| step::history_with_returns(seed, number))
+            .filter(|history| has_steps(history))
+            .filter(|history| start.violation(history, &mut Coverage::new()).is_some())
+            .map(|history| start.shrink(history))
+            .find(|(history, found)| has_steps(history) && is_back(found));
+        let (history, found) = found.unwrap_or_else(|| panic!("not found: {steps:?}"));
+        println!("{history:?}\n  {found}");
+        assert_eq!(fixed.violation(&history, &mut Coverage::new()), None);
+    }
+}
+
 /// Otherwise a refusal would prove nothing.
 #[test]
 fn every_attempt_of_the_thief_works_while_nothing_is_removed() {
-    let (start, mut failed, mut kinds) = (Scene::new(V7), Vec::new(), BTreeSet::new());
+    let (start, mut failed, mut kinds) = (Scene::new(V8), Vec::new(), BTreeSet::new());
     for reset in [
         None,
         Some(Change::ResetPassword(Routine)),

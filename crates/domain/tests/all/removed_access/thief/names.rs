@@ -25,7 +25,7 @@ fn create(firm: &str, class: Class) -> Act {
     }))
 }
 
-fn by_operators(world: &mut World, who: &str, act: Act) -> Option<()> {
+pub(super) fn by_operators(world: &mut World, who: &str, act: Act) -> Option<()> {
     let (request, made) = world.make(&operator("ann"), None, who, act);
     done(&made)?;
     done(&world.approve_change(&operator("ben"), None, request))

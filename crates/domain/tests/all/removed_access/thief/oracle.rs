@@ -83,6 +83,17 @@ impl Oracle {
         self.in_force.iter().any(|one| one.access == *access)
     }
 
+    pub(super) fn is_removed_by(&self, access: &Access, change: Change) -> bool {
+        let mut all = self.in_force.iter();
+        all.any(|one| one.access == *access && one.change == change)
+    }
+
+    /// An import loses all its credentials with any one of them.
+    pub(super) fn note_import(&mut self) {
+        let mut removed = self.ever_removed.iter();
+        self.has_wide_removal |= removed.any(|one| matches!(one, Access::Authenticator(..)));
+    }
+
     /// The thief set `gained` with `used`, so each removal of `used` that is not `kept` covers it too.
     pub(super) fn extend(&mut self, kept: &[RemovalInForce], used: &Access, gained: &Access) {
         let is_dropped = |one: &&RemovalInForce| {

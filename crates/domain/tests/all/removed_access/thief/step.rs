@@ -54,6 +54,18 @@ pub(super) enum Change {
     CreateAndSuspend,
     /// Another firm takes that user's id, if it is free.
     CreateNamesake,
+    /// The password is changed as compromised, to itself.
+    KeepPassword(Method),
+    SetUpWithFirstPassword,
+    RegisterCardAgain,
+}
+
+/// When operators run a dropped import again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ImportTime {
+    BeforeItems,
+    AfterItems,
+    AfterRepeats,
 }
 
 /// The answers at a rollover.
@@ -91,6 +103,10 @@ pub(super) enum Step {
     RollOver(Answers),
     Promote(usize),
     Restore(usize, Trail),
+    /// A restore, or without a trail a promotion, drops the victim's import.
+    Reimport(Option<Trail>, ImportTime),
+    /// The victim is deleted, and recovered from the latest backup, with or without the later records.
+    RecoverFromBackup(bool),
     Repeat(usize),
     Waive(usize),
 }
@@ -240,6 +256,63 @@ pub(super) fn history(seed: u64, number: u64) -> Vec<Step> {
                 0 | 1 => Step::Repeat(dice.below(6)),
                 2 => Step::Waive(dice.below(6)),
                 3 => Step::Do(Change::Resume),
+                _ => dice.change(&steps),
+            });
+        }
+    }
+    steps
+}
+
+/// Removals, each round of which ends with a way to bring a credential in again. Play it from
+/// `Scene::imported`.
+pub(super) fn history_with_returns(seed: u64, number: u64) -> Vec<Step> {
+    use Change::*;
+    use ImportTime::{AfterItems, AfterRepeats, BeforeItems};
+    let mut dice = Dice(Digest::of(
+        "returns",
+        &[&seed.to_le_bytes(), &number.to_le_bytes()],
+    ));
+    let reports = [
+        ReportStolen,
+        RevokeOtp,
+        RevokeCard,
+        ResetPassword(Lost),
+        SetPassword(Method::Otp, Lost),
+    ];
+    let mut steps = Vec::new();
+    for _ in 0..=dice.below(2) {
+        let (first, last) = match dice.below(8) {
+            0 => (Some(Step::Branch), Some(Step::RollOver(Answers::Automatic))),
+            1 => (Some(Step::Branch), Some(Step::RollOver(Answers::RepeatAll))),
+            2 => (Some(Step::Mark), Some(Step::Promote(0))),
+            3 => (Some(Step::Mark), None),
+            _ => (None, None),
+        };
+        steps.extend(first);
+        for _ in 0..=dice.below(2) {
+            steps.push(match dice.below(2) {
+                0 => Step::Do(reports[dice.below(reports.len())]),
+                _ => dice.change(&steps),
+            });
+        }
+        steps.extend(last);
+        let time = [BeforeItems, AfterItems, AfterRepeats][dice.below(3)];
+        let trail = [None, Some(Trail::Later), Some(Trail::AtOnce)][dice.below(3)];
+        steps.push(match dice.below(10) {
+            0 => Step::Do(KeepPassword(
+                [Method::Otp, Method::Smartcard][dice.below(2)],
+            )),
+            1 | 2 => Step::Do(SetUpWithFirstPassword),
+            3 => Step::Do(RegisterCardAgain),
+            4 | 5 => Step::RecoverFromBackup(dice.below(2) == 0),
+            _ => Step::Reimport(trail, time),
+        });
+        for _ in 0..dice.below(4) {
+            steps.push(match dice.below(8) {
+                0 | 1 => Step::Repeat(dice.below(6)),
+                2 => Step::Waive(dice.below(6)),
+                3 | 4 => Step::Do(Resume),
+                5 => Step::Do(SetUpWithFirstPassword),
                 _ => dice.change(&steps),
             });
         }

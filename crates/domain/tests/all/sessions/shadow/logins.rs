@@ -87,6 +87,7 @@ fn people_only_log_in_and_out_on_a_shadow_branch() {
         password: encrypted("second"),
         reason: Reason::Routine,
         kept: None,
+        is_refused: false,
     });
     assert_eq!(branch.submit(&drill_front(), change).result, NOT_ALLOWED);
     let activation = branch.request_activation_at(&drill_front(), "AU3");

@@ -186,6 +186,7 @@ fn rollover_of_a_shadow_drill_places_no_hold_and_sends_no_notice() {
         password: encrypted("new"),
         reason: Reason::LostOrCompromised,
         kept: None,
+        is_refused: false,
     };
     branch.done(&script_actor(), Command::Change(change));
     finish(&mut main, &mut branch);

@@ -22,6 +22,7 @@ use crate::convert::{self, AccountName};
 use crate::edge::Edge;
 use crate::edge::approvals::{self, approval_request};
 use crate::edge::factor;
+use crate::edge::refused_passwords;
 use crate::edge::request::{CallHead, RpcCall};
 use crate::identity::Caller;
 use crate::rpc::carry_forward;
@@ -119,6 +120,9 @@ async fn create(
     }
     if let Some(Ok(verifier)) = card(requested).map(|card| Verifier::parse(&card.verifier)) {
         factor::require_verifiable(edge, &state, &verifier)?;
+        if let Some(account) = existing {
+            refused_passwords::check_card_hash(edge, (&state, account), &verifier)?;
+        }
     }
     let act = read_act(edge, requested, &name)?;
     let change_reason = match act.wants_change_reason() {

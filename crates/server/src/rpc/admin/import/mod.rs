@@ -1,6 +1,6 @@
 //! `ImportService`: imports participants, accounts and roles atomically, and reports invalid rows.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use credential::keys::associated::AssociatedData;
 use credential::password::Verifier;
@@ -12,6 +12,7 @@ use domain::directory::account::transfer::{Transfer, TransferCheck, TransferDeta
 use domain::directory::account::{Account, Class, IMPORT_ROWS_MAX, Imported, TITLE_BYTES_MAX};
 use domain::directory::participant::Participant;
 use domain::primitives::id::{AccountId, CardNumber, ParticipantId};
+use domain::removal::{Removal, lasting};
 use domain::sso::role::Role;
 use domain::{Answer, Digest, State};
 use proto::ErrorReason;
@@ -70,13 +71,17 @@ impl ParsedAccount {
     /// may have replaced it with a stronger one.
     fn matches(&self, existing: &Account) -> bool {
         let card = existing.card.as_ref().map(|card| &card.number);
+        // An import that withheld removed access could not create the whole row.
+        let is_reduced = existing.import.is_some_and(|mark| mark.is_reduced);
+        let email = existing.email.as_ref().map(|email| &email.address);
+        let has_access = email == self.email.as_ref()
+            && card == self.card.as_ref().map(|(number, _)| number)
+            && self.roles.is_subset(&existing.roles);
         !existing.deleted()
             && existing.participant == self.participant
             && existing.class == self.class
             && existing.title == self.title
-            && existing.email.as_ref().map(|email| &email.address) == self.email.as_ref()
-            && card == self.card.as_ref().map(|(number, _)| number)
-            && self.roles.is_subset(&existing.roles)
+            && (has_access || is_reduced)
             && self.details().is_none_or(|details| {
                 let imported_at = existing
                     .transfer
@@ -87,7 +92,7 @@ impl ParsedAccount {
                         .subject
                         .is_none_or(|sub| existing.subject == Some(sub))
                     && self.missing_removal(existing).is_none()
-                    && (imported_at.is_some() || !details.has_credentials())
+                    && (imported_at.is_some() || is_reduced || !details.has_credentials())
             })
     }
 
@@ -119,6 +124,14 @@ impl ParsedAccount {
     fn adds_second_name(&self, existing: &Account) -> bool {
         let name = self.details().and_then(|one| one.second_name.as_ref());
         name.is_some_and(|name| Some(name.as_str()) != existing.second_login_name())
+    }
+
+    /// Returns the access that an import of this row would leave out, if any.
+    fn withheld(&self, state: &State) -> Option<admin::WithheldAccess> {
+        let credentials = (self.card.is_some(), self.details());
+        let removed = lasting::import::withheld(state, &self.without_card(), credentials);
+        let is_withheld = !removed.is_empty() && state.account(&self.id).is_none();
+        is_withheld.then(|| withheld_access(self.line, &self.id, &removed))
     }
 
     fn details(&self) -> Option<&TransferDetails> {
@@ -436,6 +449,11 @@ async fn import(
         return Ok(admin::ImportAccountsResponse {
             participant_count: u32::try_from(participants).unwrap_or(u32::MAX),
             account_count: u32::try_from(rows.accounts.len()).unwrap_or(u32::MAX),
+            withheld: rows
+                .accounts
+                .iter()
+                .filter_map(|row| row.withheld(&state))
+                .collect(),
             problems: rows.problems,
         });
     }
@@ -453,7 +471,9 @@ async fn import(
         return Err(refusal(rows.problems));
     }
     let mut accounts = Vec::with_capacity(rows.accounts.len());
+    let mut lines = BTreeMap::new();
     for row in rows.accounts {
+        lines.insert(row.id.clone(), row.line);
         accounts.push(encrypt_row(edge, row)?);
     }
     let command = domain::directory::account::Command::Import {
@@ -466,6 +486,7 @@ async fn import(
     let Answer::Imported {
         participants,
         accounts,
+        withheld,
     } = applied.answer
     else {
         return Err(edge::unexpected(&applied.answer));
@@ -474,7 +495,19 @@ async fn import(
         participant_count: participants,
         account_count: accounts,
         problems: Vec::new(),
+        withheld: withheld
+            .iter()
+            .map(|(id, removed)| withheld_access(lines.get(id).copied().unwrap_or(0), id, removed))
+            .collect(),
     })
+}
+
+fn withheld_access(line: u32, id: &AccountId, removed: &[Removal]) -> admin::WithheldAccess {
+    admin::WithheldAccess {
+        line,
+        user_id: id.to_string(),
+        access: removed.iter().map(Removal::to_string).collect(),
+    }
 }
 
 fn refusal(problems: Vec<admin::RowProblem>) -> Refusal {

@@ -18,7 +18,7 @@ use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::passkey::{self, PasskeyResponse, Purpose};
 use crate::edge::request::RpcCall;
-use crate::edge::{Edge, factor};
+use crate::edge::{Edge, factor, refused_passwords};
 use crate::identity::Caller;
 use crate::rpc::auth::login::belongs_to_caller;
 use crate::rpc::carry_forward;
@@ -55,6 +55,7 @@ pub(in crate::rpc::auth) async fn confirm(
         edge.throttle().charge_step(&call, address, in_progress)?;
         let ended = || Refusal::rejected(Rejection::ProcedureEnded, now);
         let account = in_progress.and(account).ok_or_else(ended)?;
+        // The refused passwords are not checked here, because the last proof is still missing.
         factor::check_new_password(edge, &body.new_password, Some(account)).await?;
         return Ok(auth::ConfirmInitiationResponse::default());
     }
@@ -70,6 +71,7 @@ pub(in crate::rpc::auth) async fn confirm(
         true => Some(SetUp::Channel),
         false => account.and_then(Account::set_up),
     };
+    let mut is_refused = false;
     let password = match (account, set_up, body.new_password.as_str()) {
         // Skip password hashing if the initiation is unknown, or sets up only the channel.
         (None, _, _) | (Some(_), Some(SetUp::Channel), "") => None,
@@ -79,8 +81,10 @@ pub(in crate::rpc::auth) async fn confirm(
         }
         (Some(account), Some(SetUp::Both | SetUp::Password) | None, text) => {
             let lane = call.lane(address, account.id.as_str());
-            let set = factor::new_password(edge, &lane, text, Some(account), Method::Otp);
-            Some(set.await?)
+            let set = factor::new_password(edge, &lane, text, Some(account), Method::Otp).await?;
+            is_refused =
+                refused_passwords::is_refused(edge, &lane, text, (&state, account), None).await?;
+            Some(set)
         }
     };
     let with_codes = body.with_recovery_codes && recovery::check_available(&state).is_ok();
@@ -97,7 +101,7 @@ pub(in crate::rpc::auth) async fn confirm(
     // Older rules store no name. It is optional, so it must not block a set-up during an upgrade.
     let is_plain = additions == Additions::default() || !state.rules().has_several_authenticators();
     let command = match proof {
-        FactorProof::Code(proof) if is_plain => Command::Confirm {
+        FactorProof::Code(proof) if is_plain && !is_refused => Command::Confirm {
             procedure: id,
             proof,
             password,
@@ -108,6 +112,7 @@ pub(in crate::rpc::auth) async fn confirm(
                 proof,
                 password,
                 additions,
+                is_refused,
             }
         }
     };

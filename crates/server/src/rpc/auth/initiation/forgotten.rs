@@ -17,6 +17,7 @@ use crate::edge::Edge;
 use crate::edge::card::{CardEvidence, CardVerdict};
 use crate::edge::factor::{self, ClaimedUser};
 use crate::edge::passkey::PasskeyResponse;
+use crate::edge::refused_passwords;
 use crate::edge::request::RpcCall;
 use crate::rpc::auth::login::belongs_to_caller;
 use crate::rpc::auth::passwordless;
@@ -158,17 +159,21 @@ pub(in crate::rpc::auth) async fn confirm(
     edge.throttle()
         .charge_step(&call, address, found.map(|_| procedure.0))?;
     // Propose even if the reset is not found, so that a retry gets the first attempt's result.
-    let mut password = None;
+    let (mut password, mut is_refused) = (None, false);
     if let Some((account, _)) = found {
         let lane = call.lane(address, account.id.as_str());
         password = Some(
             factor::new_password(edge, &lane, &body.new_password, Some(account), Method::Otp)
                 .await?,
         );
+        let new = &body.new_password;
+        is_refused =
+            refused_passwords::is_refused(edge, &lane, new, (&state, account), None).await?;
     }
     let command = domain::Command::Initiation(wrap(Command::Confirm {
         procedure,
         password,
+        is_refused,
     }));
     carry_forward::carry(&edge.propose(&call, &line, Some(key), command).await?)?;
     Ok(auth::ConfirmPasswordResetResponse {})

@@ -9,6 +9,7 @@ use futures::{StreamExt as _, stream};
 use import_terms::{has_transfer, needs_rules_v7};
 use proto::admin::v1::{AccountRow, RowProblem};
 
+use super::withheld::WithheldList;
 use super::{IN_FLIGHT, Importer, Part, parts};
 use crate::exit::Failure;
 use import_files::{ImportFiles, PROBLEMS_MAX, Problem, ROWS_MAX, derived_id};
@@ -21,6 +22,7 @@ pub(super) struct Checked {
     pub(super) problems: Vec<Problem>,
     /// The lines that are skipped because their accounts already exist.
     pub(super) imported: BTreeSet<u32>,
+    pub(super) withheld: WithheldList,
     /// The lines whose second login name is not free, each with the reason to report.
     taken_names: BTreeMap<u32, &'static str>,
 }
@@ -82,6 +84,7 @@ impl Importer<'_> {
         while let Some((index, (part, answer))) = answers.next().await {
             let answer = answer?;
             checked.accounts = checked.accounts.saturating_add(answer.account_count);
+            checked.withheld.add(answer.withheld, part.accounts);
             for found in account_problems(part, answer.problems, &firms) {
                 if found.imported && self.flags.skip_imported {
                     checked.imported.insert(found.line);

@@ -24,6 +24,7 @@ mod check;
 mod pending;
 mod report;
 pub(super) mod roles;
+mod withheld;
 
 use crate::args::Change;
 use crate::commands::directory::account::args::Import;
@@ -331,7 +332,7 @@ impl Importer<'_> {
         let (mut participants, mut accounts, mut done) = (0_u32, 0_u32, 0);
         let (bar, mut answered) = (progress::items("importing", all), 0);
         let stop = AtomicBool::new(false);
-        let mut failed = None;
+        let (mut failed, mut withheld) = (None, withheld::WithheldList::default());
         let mut answers = stream::iter(parts.iter().enumerate())
             .map(|(index, part)| {
                 let stop = &stop;
@@ -345,14 +346,16 @@ impl Importer<'_> {
                     if answer.is_err() {
                         stop.store(true, Ordering::Relaxed);
                     }
-                    Some((part.accounts.len(), answer))
+                    Some((part.accounts, answer))
                 }
             })
             .buffer_unordered(IN_FLIGHT);
         while let Some(answer) = answers.next().await {
             match answer {
                 None => {}
-                Some((count, Ok(answer))) => {
+                Some((rows, Ok(answer))) => {
+                    let count = rows.len();
+                    withheld.add(answer.withheld, rows);
                     participants = participants.saturating_add(answer.participant_count);
                     accounts = accounts.saturating_add(answer.account_count);
                     done += count;
@@ -370,6 +373,10 @@ impl Importer<'_> {
         }
         bar.finish_and_clear();
         if let Some(failure) = failed {
+            withheld
+                .lines()
+                .iter()
+                .for_each(|line| self.output.note(line));
             return Err(self.cut_off(failure, done));
         }
         let firms = administrators::missing(self.node, rows, self.output).await;
@@ -382,12 +389,15 @@ impl Importer<'_> {
             "entries": parts.len(),
             "problems": [],
             "firms_without_administrator": firms,
+            "withheld": withheld,
             "warnings": self.warnings,
         });
         self.output.data(&document, || {
             let result = format!("{participants} participants and {accounts} accounts imported");
             let result = report::headline(&result, &self.warnings);
-            let lines = std::iter::once(result).chain(administrators::advice(&firms));
+            let lines = std::iter::once(result)
+                .chain(withheld.lines())
+                .chain(administrators::advice(&firms));
             lines.collect::<Vec<_>>().join("\n")
         })
     }

@@ -66,7 +66,7 @@ impl Totals {
     }
 }
 
-fn unlisted(label: &str, count: usize) -> Option<String> {
+pub(super) fn unlisted(label: &str, count: usize) -> Option<String> {
     (count > 0).then(|| format!("and {count} more ({label}); --output json lists all"))
 }
 
@@ -125,6 +125,7 @@ pub(super) fn print(files: &ImportFiles, checked: &Checked, output: Output) -> R
         "notes": files.notes,
         "warnings": files.warnings,
         "findings": files.findings,
+        "withheld": checked.withheld,
         "totals": totals,
         "roles": roles,
     });
@@ -142,6 +143,7 @@ pub(super) fn print(files: &ImportFiles, checked: &Checked, output: Output) -> R
             result = format!("{result}; {skipped} accounts already exist and are skipped");
         }
         let mut lines = vec![headline(&result, &files.warnings)];
+        lines.extend(checked.withheld.lines());
         if !roles.is_empty() || !files.findings.is_empty() {
             lines.extend(totals.lines());
         }
