@@ -212,7 +212,14 @@ async fn resetting_one_login_factor_requires_the_user_to_prove_the_other_factor_
     cluster
         .apply_change(admins, &WONG.resource(), Act::ResetBoth(PLAIN))
         .await;
-    cluster.sets_up_mail(&WONG).await;
+    let (proof, third) = (
+        Proof::CardPassword(CARD.to_owned()),
+        "harbour lights at noon",
+    );
+    cluster
+        .initiate(&WONG, proof, Channel::Email, third)
+        .await
+        .unwrap();
     cluster.end().await;
 }
 

@@ -3,14 +3,16 @@
 use client::{request, rpc};
 use domain::access::policy::Policy;
 use domain::auth::attempts::FREE_FAILURES;
-use proto::account::v1::Channel;
+use proto::account::v1::{ChangeReason, Channel};
+use proto::admin::v1::Plain;
+use proto::admin::v1::change_act::Act;
 use proto::auth::v1::auth_service_client::AuthServiceClient;
 use proto::auth::v1::begin_initiation_request::Proof;
 use proto::auth::v1::verify_factor_request::Factor;
-use proto::auth::v1::{BeginLoginRequest, ResendCodeRequest};
+use proto::auth::v1::{BeginLoginRequest, ChangePasswordRequest, ResendCodeRequest};
 use tests::administration::Admin;
-use tests::calls::send;
-use tests::cast::{APP, CARD, CARD_S2, CCMS_OTP, CHAN, LEE, OTP, OTP_S2, WONG};
+use tests::calls::{call, send};
+use tests::cast::{APP, CARD, CARD_S2, CCMS_OTP, CHAN, CHEUNG, LEE, OTP, OTP_S2, SIT, WONG};
 use tests::cluster::{refused, settled};
 use tests::{By, Cluster, Person, Token};
 use tonic::Status;
@@ -304,5 +306,74 @@ async fn otp_channel_defaults_to_the_authenticator_app_s40() {
         let channels: Vec<_> = tokens.iter().map(|one| one.channel()).collect();
         assert_eq!(channels, [channel]);
     }
+    cluster.end().await;
+}
+
+async fn change_as_lost(
+    cluster: &Cluster,
+    token: &Token,
+    current: &str,
+    new: &str,
+) -> Result<(), Status> {
+    let message = ChangePasswordRequest {
+        request_id: cluster.id(),
+        current_password: current.to_owned(),
+        new_password: new.to_owned(),
+        reason: ChangeReason::LostOrCompromised.into(),
+        client_address: "192.0.2.7".to_owned(),
+        ..ChangePasswordRequest::default()
+    };
+    let front = cluster.front();
+    let changed = call(&front, |channel| {
+        let message = client::request_as(message.clone(), &token.text);
+        async move {
+            AuthServiceClient::new(channel)
+                .change_password(message)
+                .await
+        }
+    });
+    changed.await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reported_password_cannot_be_chosen_again_and_only_a_full_proof_reveals_that_i13() {
+    let cluster = Box::pin(Cluster::start()).await;
+    cluster.serves_at("2023-06-10 18:00").await;
+    cluster.sets_up_app(&WONG).await;
+    let by_card = cluster.with_card(&WONG).await;
+    let same = change_as_lost(&cluster, &by_card, CARD, CARD).await;
+    assert_password_rejected(same, CARD, "PASSWORD_BLOCKED");
+    change_as_lost(&cluster, &by_card, CARD, CARD_S2)
+        .await
+        .unwrap();
+    let guess = cluster.change_password(&by_card, "a guess", CARD).await;
+    assert_eq!(refused(guess), "CREDENTIALS_REJECTED");
+    let back = cluster.change_password(&by_card, CARD_S2, CARD).await;
+    assert_password_rejected(back, CARD, "PASSWORD_BLOCKED");
+
+    let admins = [
+        &cluster.with_card(&CHEUNG).await,
+        &cluster.with_card(&SIT).await,
+    ];
+    let reset = Act::ResetPassword(Plain {});
+    cluster.apply_change(admins, &WONG.resource(), reset).await;
+    cluster.request_activation(&WONG).await.unwrap();
+    let mailed = cluster.mailed(&WONG, "activation-code").await;
+    let proof = Proof::CardPassword(CARD_S2.to_owned());
+    let begun = cluster.begin_initiation(&WONG, &mailed, proof, Channel::Unspecified);
+    let id = begun.await.unwrap().initiation_id;
+    let guess = cluster.confirm_initiation(&id, "12", OTP).await;
+    assert_eq!(refused(guess), "CREDENTIALS_REJECTED");
+    let code = cluster.app_code(&WONG, APP).await;
+    for reported in [OTP, CARD] {
+        let result = cluster.confirm_initiation(&id, &code, reported).await;
+        assert_password_rejected(result, reported, "PASSWORD_BLOCKED");
+    }
+    cluster
+        .confirm_initiation(&id, &code, OTP_S2)
+        .await
+        .unwrap();
+    let login = cluster.log_in(&WONG, CCMS_OTP, OTP_S2, By::App(APP)).await;
+    login.unwrap();
     cluster.end().await;
 }

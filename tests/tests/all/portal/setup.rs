@@ -156,6 +156,10 @@ async fn after_a_reset_the_page_and_the_mail_ask_for_the_proof_that_the_account_
     let form = enter_code(&browser, &form, &mailed).await;
     let form = prove(&browser, &form, "card_password", CARD).await;
     let code = site.cluster.mailed(&LEE, "channel-code").await;
+    // The password that was reset as lost is refused only after the last proof.
+    let form = choose_password(&browser, &form, OTP, OTP).await;
+    let form = finish(&browser, &form, &code).await;
+    form.assert_has("was reported as lost");
     let form = choose_password(&browser, &form, OTP_S2, OTP_S2).await;
     form.assert_has("the code from the newest e-mail");
     finish(&browser, &form, &code)

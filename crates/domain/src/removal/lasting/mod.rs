@@ -339,12 +339,15 @@ pub(crate) fn removed_since(state: &State, account: &Account, sequence: u64) -> 
 pub(crate) fn upgrade(state: &mut State) -> Vec<Event> {
     let (items, mut events) = (state.items.clone(), Vec::new());
     for item in items.iter().filter(|item| !item.is_waived()) {
-        record_item(state, item);
-        if item.reply.is_some() {
-            record_answer(state, item);
-        }
         let imported = import::brought_back(state, &item.change);
-        events.extend(ledger::extend_hold(state, item, imported));
+        let listed = ledger::extend_hold(state, item, imported);
+        // An item that blocks something again can be waived again, so it keeps a record of its own.
+        if item.reply.is_some() && listed.is_none() {
+            record_answer(state, item);
+        } else {
+            record_item(state, item);
+        }
+        events.extend(listed);
     }
     let accounts = state.accounts.clone();
     for account in accounts.iter() {

@@ -10,6 +10,7 @@ pub(crate) mod harness;
 mod node_changes;
 mod promoted;
 pub(crate) mod recovered;
+mod reimported;
 mod restored;
 mod stores;
 

@@ -1,6 +1,6 @@
 //! Drops history and answers its items, with the commands that the nodes propose.
 
-use std::mem::{replace, take};
+use std::mem::take;
 
 use domain::audit::{RepeatReason, Row};
 use domain::directory::{account, participant};

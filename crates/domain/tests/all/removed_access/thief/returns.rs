@@ -59,7 +59,10 @@ pub(super) fn row() -> Imported {
 
 pub(super) fn import(world: &mut World) {
     world.at(world.now.plus(MINUTE / 2));
-    let outcome = world.import(&[], &[row()]);
+    // A repeat may have withdrawn a role from the application.
+    let (mut row, declared) = (row(), &attempt::wiki(&world.state).settings.roles);
+    row.roles.retain(|role| declared.contains(&role.name));
+    let outcome = world.import(&[], &[row]);
     assert!(done(&outcome).is_some(), "{outcome:?}");
 }
 
