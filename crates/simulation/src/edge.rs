@@ -68,6 +68,7 @@ pub(crate) fn drill_registrations() -> Option<Vec<RegistrationTerms>> {
         portals: vec![Portal::Ccms, Portal::Dms],
         drill: true,
         limited: false,
+        lifts: [].into(),
     };
     let back_end = RegistrationTerms {
         holder: CallerId::BackEnd(BackEndId::parse("drill-ccms").ok()?),
@@ -75,6 +76,7 @@ pub(crate) fn drill_registrations() -> Option<Vec<RegistrationTerms>> {
         portals: Vec::new(),
         drill: true,
         limited: false,
+        lifts: [].into(),
     };
     Some(vec![front_end, back_end])
 }

@@ -122,6 +122,7 @@ impl Cluster {
                 portal: Vec::new(),
                 drill: role != "script",
                 limited: false,
+                lift: Vec::new(),
                 connection: Connection {
                     profile: self.profile_path(),
                     operator: Some(operator.to_owned()),

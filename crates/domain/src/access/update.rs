@@ -4,6 +4,9 @@
 //! update would reset it. A client therefore names the rules version that it knows, and `apply`
 //! takes every later field from the stored record. The audit record names those fields.
 //!
+//! A caller's restrictions are kept in the same way, but for every client: replacing a key must not
+//! widen its access by omission.
+//!
 //! A new field of a record that an update replaces needs a row in a table here. It must be left out
 //! of the encoding and of the signed arguments while it has its type's default.
 
@@ -11,11 +14,11 @@ use serde::{Deserialize, Serialize};
 
 use super::approval::Act;
 use super::policy::Policy;
-use super::registration::{self, RegistrationTerms};
+use super::registration::{self, RegistrationTerms, Restriction};
 use crate::apply::Effect;
 use crate::apply::envelope::Command;
-use crate::apply::outcome;
-use crate::apply::rules::{V5, V6, V7};
+use crate::apply::outcome::{self, Rejection};
+use crate::apply::rules::{Rules, V5, V6, V7, V8};
 use crate::audit::Kind;
 use crate::auth::authenticator::passkey::PasskeySettings;
 use crate::sso;
@@ -63,6 +66,27 @@ impl ClientRules {
         }
     }
 
+    /// Whether the client repeats a caller's restrictions itself, so that its operator signs them.
+    #[must_use]
+    pub fn signs_kept_restrictions(self) -> bool {
+        self.0 >= V8
+    }
+
+    /// Checks that a new key would not lose a restriction that the line's rules cannot keep yet.
+    ///
+    /// # Errors
+    /// `UpgradeIncomplete`.
+    pub fn check_new_key(self, state: &State, terms: &RegistrationTerms) -> Result<(), Rejection> {
+        let stored = state.registrations.get(&terms.holder);
+        let replaced = stored.filter(|stored| stored.key != terms.key);
+        let dropped = replaced.map(|stored| terms.clone().keep_restrictions(stored));
+        let is_lost = |one: &Restriction| *one != Restriction::Limited || self.0 >= V7;
+        if dropped.iter().flatten().any(is_lost) {
+            state.rules().require(Rules::keeps_caller_restrictions)?;
+        }
+        Ok(())
+    }
+
     fn unknown<T>(self, fields: &[Field<T>]) -> impl Iterator<Item = &Field<T>> {
         fields.iter().filter(move |field| field.since > self.0)
     }
@@ -90,14 +114,19 @@ impl ClientRules {
             reason,
         }) = command
         {
-            // The limit is a restriction, so even a retired script keeps it.
-            let limited = state.registrations.get(&registering.holder)?.limited;
+            // Even a retired caller keeps its restrictions.
+            let stored = state.registrations.get(&registering.holder)?;
             let (mut registering, reason) = (registering.clone(), reason.clone());
-            let stored = RegistrationTerms {
-                limited,
-                ..registering.clone()
+            let kept = if state.rules().keeps_caller_restrictions() {
+                let kept = registering.keep_restrictions(stored);
+                kept.into_iter().map(Restriction::name).collect()
+            } else {
+                let stored = RegistrationTerms {
+                    limited: stored.limited,
+                    ..registering.clone()
+                };
+                self.keep(REGISTRATION, &mut registering, &stored)
             };
-            let kept = self.keep(REGISTRATION, &mut registering, &stored);
             let update = registration::Command::Register {
                 registering,
                 reason,
@@ -152,14 +181,23 @@ pub(crate) struct CompletedUpdate {
 impl CompletedUpdate {
     /// Completes the command from the state, if it is a partial update.
     pub(crate) fn from_command(state: &State, command: &Command) -> Option<Box<Self>> {
-        let Command::Partial(update) = command else {
+        let (client, sent) = if let Command::Partial(update) = command {
+            (update.client, &update.command)
+        } else if matches!(
+            command,
+            Command::Registration(registration::Command::Register { .. })
+        ) && state.rules().keeps_caller_restrictions()
+        {
+            // The caller may have been restricted since the node decided not to mark the command.
+            (ClientRules(V8), command)
+        } else {
             return None;
         };
-        let completed = update.client.complete(state, &update.command);
-        let (command, kept) = completed.unwrap_or_else(|| (update.command.clone(), Vec::new()));
+        let completed = client.complete(state, sent);
+        let (command, kept) = completed.unwrap_or_else(|| (sent.clone(), Vec::new()));
         Some(Box::new(Self {
             command,
-            signed: Act::from_command(state, &update.command),
+            signed: Act::from_command(state, sent),
             kept,
         }))
     }

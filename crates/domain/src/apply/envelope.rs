@@ -110,6 +110,8 @@ pub enum Command {
     Removal(crate::removal::Command),
     /// An update that keeps the fields which its client does not know.
     Partial(Box<update::PartialUpdate>),
+    /// An operator takes back their own approval.
+    WithdrawApproval(approval::Withdrawal),
 }
 
 impl Command {
@@ -187,6 +189,7 @@ impl Command {
                 descriptor.rules = descriptor.rules.max(V7);
                 descriptor
             }
+            Self::WithdrawApproval(_) => approval::Withdrawal::descriptor(),
             Self::Cluster(command) => command.descriptor(),
             Self::Session(command) => command.descriptor(),
             Self::Account(command) => command.descriptor(),

@@ -1,6 +1,7 @@
 //! Applies a log entry to the state: validate, change, audit. It is deterministic and cannot fail.
 
 pub(crate) mod descriptor;
+pub mod early_requests;
 pub mod envelope;
 pub mod outcome;
 pub mod planted;
@@ -356,6 +357,7 @@ fn execute(
         Command::Notice(command) => notice::apply(state, context, command),
         Command::Registration(command) => registration::apply(state, context, command),
         Command::Script(command) => script::apply(state, context, command),
+        Command::WithdrawApproval(withdrawal) => withdrawal.apply(state, context),
         // An approval covers one operation, so these cannot be nested.
         Command::Signed(_) | Command::Partial(_) => {
             Effect::rejected(Rejection::NotAllowed, Event::new(descriptor.kind))

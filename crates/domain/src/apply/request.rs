@@ -38,8 +38,8 @@ pub const LIMITS: RecordLimits = RecordLimits {
     per_caller: 100_000,
     total: 1_000_000,
 };
-/// How far a request id's timestamp may be ahead of the line's clock. Keep it short: after logins
-/// move to another line, a future-dated id looks new there, although it may already have run.
+/// How far a request id's timestamp may be ahead of the line's clock. Keep it short: a
+/// future-dated id looks new on a line that lacks the evidence of the line on which it has run.
 pub const AHEAD_MS_MAX: u64 = 5_000;
 
 /// Identifies a request for deduplication.
@@ -181,6 +181,23 @@ fn evicts(header: &Header) -> bool {
 impl Requests {
     pub(crate) fn records(&self) -> &Expiring<ExecutedRequest> {
         &self.records
+    }
+
+    /// Iterates over a caller's records, from this id on.
+    pub(crate) fn records_from<'a>(
+        &'a self,
+        caller: &'a Arc<str>,
+        id: RequestId,
+    ) -> impl Iterator<Item = &'a ExecutedRequest> {
+        let first = (CallerKey(caller.clone()), id, "".into());
+        (self.records.iter_from(&first)).take_while(move |record| record.caller == *caller)
+    }
+
+    /// Iterates over the records whose ids are dated at or after this time.
+    pub(crate) fn dated_from(&self, from: UnixMs) -> impl Iterator<Item = &ExecutedRequest> {
+        let [_, _, a, b, c, d, e, f] = from.0.to_be_bytes();
+        let first = RequestId([a, b, c, d, e, f, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0]);
+        (self.counts.keys()).flat_map(move |caller| self.records_from(caller, first))
     }
 
     pub(crate) fn floors(&self) -> impl Iterator<Item = &RequestFloor> {
@@ -334,9 +351,15 @@ impl Requests {
         };
         if let Some(through) = record.id.minted_at()
             && evicts(header)
-            && through > self.floor(header, &caller)
             && !planted::is(Fault::EvictionWithoutFloor)
         {
+            self.raise_floor(header, caller, through);
+        }
+    }
+
+    /// Refuses the caller's ids that have no record and are dated at or before `through`.
+    pub(crate) fn raise_floor(&mut self, header: &Header, caller: Arc<str>, through: UnixMs) {
+        if through > self.floor(header, &caller) {
             self.floors.set(RequestFloor { caller, through });
         }
     }

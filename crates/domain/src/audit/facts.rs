@@ -150,6 +150,11 @@ pub enum Facts {
         /// Its length in whole seconds.
         degraded_s: u64,
     },
+    /// An operator withdrew an approval. No earlier rules version has such a record.
+    ApprovalWithdrawal {
+        /// The digest of the arguments that the operator had signed.
+        act: Digest,
+    },
     /// The rules version was raised.
     RulesRaise {
         /// The new version.
@@ -309,6 +314,7 @@ impl Facts {
             | Self::LeavingDate(_)
             | Self::Registration { .. }
             | Self::WitnessChange(_)
+            | Self::ApprovalWithdrawal { .. }
             | Self::RestoredWitness { .. } => {}
             Self::Reinstatement { nodes, .. } => *nodes = None,
             Self::ChangeRequest { change, role, .. } => (*change, *role) = (None, None),

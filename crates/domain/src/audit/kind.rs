@@ -315,6 +315,8 @@ pub enum Kind {
     SessionWithdrawn,
     /// The leader showed that the secondary cannot serve in such a window any more.
     WindowReleased,
+    /// An operator took back their approval of an operation.
+    ApprovalWithdrawn,
 }
 
 impl fmt::Display for Kind {
@@ -393,6 +395,7 @@ impl Kind {
             | Self::SwitchDone
             | Self::SwitchGivenUp
             | Self::ActApproved
+            | Self::ApprovalWithdrawn
             | Self::SessionOpened
             | Self::SessionConfirmed
             | Self::BranchStarted

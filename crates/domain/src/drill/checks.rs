@@ -125,6 +125,7 @@ const NOT_CHANGES: &[Kind] = &[
     Kind::SwitchDone,
     Kind::SwitchGivenUp,
     Kind::ActApproved,
+    Kind::ApprovalWithdrawn,
     Kind::SessionOpened,
     Kind::SessionConfirmed,
     Kind::BranchStarted,

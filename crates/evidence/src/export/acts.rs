@@ -77,6 +77,11 @@ impl TwoPersonVerifier {
         if requires_approvals(row) || row.approved.is_some() {
             self.approved(row, with)?;
         }
+        if let Some(domain::audit::Facts::ApprovalWithdrawal { act }) = row.facts.as_deref()
+            && let Some(operation) = self.approved_operations.get_mut(act)
+        {
+            operation.by.remove(&row.actor);
+        }
         if let Some(signed) = &row.approval
             && is_recorded_as(row.kind, &signed.statement.act) == Some(true)
         {

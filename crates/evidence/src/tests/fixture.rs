@@ -246,6 +246,7 @@ impl Drill {
             used_steps: None,
             unlisted: 0,
             logouts: None,
+            early_requests: None,
         };
         evidence.count(branch.iter());
         let waived = evidence.must_repeat.iter().map(|item| {

@@ -3,7 +3,7 @@
 use askama::Template;
 use axum::extract::Path;
 use proto::ErrorReason;
-use proto::account::v1::{Account, ChangeReason, Channel, Method};
+use proto::account::v1::{Account, ChangeReason, Channel, Method, MethodState};
 use proto::admin::v1::change_act::Act;
 use proto::admin::v1::{
     ChangeRequest, ChangeRequestState, GetChangeRequestRequest, ListChangeRequestsRequest,
@@ -45,6 +45,8 @@ pub(super) struct RequestView<'a> {
     /// The value that would be replaced. It is known only while the request is open.
     pub(super) old: String,
     pub(super) new: String,
+    /// For an open request, the account's restrictions and roles now and after an approval.
+    pub(super) access: Option<(String, String)>,
     pub(super) maker: &'a str,
     pub(super) created: String,
     pub(super) state: Tag,
@@ -109,6 +111,13 @@ impl<'a> RequestView<'a> {
                 format::NONE.to_owned()
             },
             new,
+            access: request.subject_after.as_ref().map(|after| {
+                let before = subject.map(|account| describe_access(v, t, account));
+                (
+                    before.unwrap_or_else(|| t.none.to_owned()),
+                    describe_access(v, t, after),
+                )
+            }),
             obstacle: obstacle(t, request),
             address_shared: request.address_shared,
             suspensions: SuspensionNote::list(v, &request.suspensions),
@@ -187,6 +196,34 @@ fn describe(
         }
         None => texts(t.request, "", ""),
     }
+}
+
+/// The account's status, roles and other restrictions, on one line.
+fn describe_access(v: &Visit, t: &ConsoleTexts, account: &Account) -> String {
+    let roles = account.roles.join(", ");
+    let mut parts = vec![
+        Tag::status(t, account.status()).text.to_owned(),
+        format!(
+            "{}: {}",
+            t.roles,
+            if roles.is_empty() { t.none } else { &roles }
+        ),
+    ];
+    if !account.leaving_date.is_empty() {
+        parts.push(format!("{}: {}", t.leaving_date, account.leaving_date));
+    }
+    for switch in &account.method_switches {
+        let name = format::method(v.common(), switch.method(), Channel::Unspecified);
+        let state = match switch.state() {
+            MethodState::Off => t.switched_off,
+            MethodState::On | MethodState::Unspecified => t.active,
+        };
+        parts.push(match switch.effective_time {
+            Some(from) => format!("{name}: {}", t.state_from(state, &v.time(Some(from)))),
+            None => format!("{name}: {state}"),
+        });
+    }
+    parts.join(" · ")
 }
 
 /// Everything that a new user would get, so that the checker of a batch sees it in one row.

@@ -69,6 +69,9 @@ catalogue! {
     AlreadyOpen = "ALREADY_OPEN", FailedPrecondition;
     /// The resource is already in the requested state.
     AlreadySo = "ALREADY_SO", FailedPrecondition;
+    /// The name is the login name of the account `owner`, and the e-mail address of the account
+    /// `addressee`. Use a user id.
+    AmbiguousName = "AMBIGUOUS_NAME", FailedPrecondition;
     /// The credentials are right, but the application requires a role, another participant or
     /// another login method.
     ApplicationDenied = "APPLICATION_DENIED", FailedPrecondition;

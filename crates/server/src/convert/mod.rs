@@ -1,5 +1,6 @@
 //! Conversions between domain values and protobuf messages.
 
+pub(crate) mod access_change;
 pub mod access_report;
 pub(crate) mod account_hold;
 pub mod application;

@@ -16,6 +16,7 @@ use credential::keys::node_key::NodeSigner;
 use credential::password::breached::BreachedPasswords;
 use credential::pki::card::Anchors;
 use domain::access::policy::SupportText;
+use domain::apply::early_requests::may_have_run_elsewhere;
 use domain::apply::request::Key;
 use domain::audit::help_desk::{Observation, Reference};
 use domain::directory::account::Email;
@@ -369,8 +370,8 @@ impl Edge {
         if call.token.is_some() && !call.is_shadow {
             let state = self.router().serving_line().state();
             let now = self.now(&state);
-            if key.id.minted_at() < Some(state.header().line_since)
-                && call.live_token(&state, now).is_err()
+            if call.live_token(&state, now).is_err()
+                && may_have_run_elsewhere(&state, &call.caller.actor(), key.id)
             {
                 return Err(Refusal::rejected(Rejection::LineChanged, now));
             }

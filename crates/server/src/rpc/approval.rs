@@ -1,4 +1,4 @@
-//! `ApprovalService`: lists the operations that wait for another operator.
+//! `ApprovalService`: lists the operations that wait for another operator, and withdraws approvals.
 //!
 //! They wait in four places: the state's tables of approvals, its change requests, the open branch,
 //! and, for a promotion, one node's memory. Limited scripts cannot call the service. They get only
@@ -6,12 +6,14 @@
 
 use consensus::Line;
 use consensus::storage::audit::Selector;
-use domain::access::approval::{self, Act, ApprovalMap, ApprovedAct};
+use domain::access::approval::{self, Act, ApprovalMap, ApprovedAct, ID_DIGITS, Withdrawal};
+use domain::access::registration::RegistrationTerms;
 use domain::access::update::ClientRules;
 use domain::audit::{Row, sentence};
+use domain::auth::portal::Portal;
 use domain::directory::account::By;
 use domain::directory::participant::ParticipantChange;
-use domain::primitives::encoding::encode;
+use domain::primitives::encoding::{decode, encode};
 use domain::removal::{Selection, Waiver, ledger};
 use domain::schedule::calendar::Session;
 use domain::schedule::session::{self, Plan};
@@ -22,10 +24,11 @@ use proto::operator::v1 as operator;
 use super::operator::session::{find_session, must_be_forced, session_to_abandon};
 use super::service;
 use crate::convert;
+use crate::convert::access_change::access_changes;
 use crate::convert::approval::describe;
-use crate::convert::status::Refusal;
-use crate::edge::Edge;
+use crate::convert::status::{Field, Refusal};
 use crate::edge::request::RpcCall;
+use crate::edge::{Edge, WriteMode};
 use crate::transport::gate::ReadConsistency;
 
 /// The most operations in one response.
@@ -36,7 +39,7 @@ const REASONS_MAX: usize = 50;
 const ROWS_MAX: usize = 1_024;
 
 service! {
-    unary: [list],
+    unary: [list, withdraw],
 }
 
 /// An operation that some operators have approved.
@@ -48,7 +51,7 @@ struct Entry {
     expires_at: UnixMs,
     /// When the last approval's audit record was written, if it has a reason.
     recorded_at: Option<UnixMs>,
-    /// The operation as an older client signed it, if the node has added a default to it.
+    /// The operation as an older client signed it, if the node has added a default or a restriction.
     signed_act: Option<Act>,
 }
 
@@ -56,7 +59,7 @@ impl Entry {
     fn from_approvals(state: &State, about: String, act: Act, by: &ApprovalMap) -> Option<Self> {
         let expiries = by.values().map(|approval| approval.statement.expires_at);
         Some(Self {
-            signed_act: without_default(&act, by),
+            signed_act: without_default(&act, by).or_else(|| without_restrictions(&act, by)),
             about,
             act,
             approvers: by.keys().map(ToString::to_string).collect(),
@@ -92,6 +95,32 @@ fn without_default(act: &Act, by: &ApprovalMap) -> Option<Act> {
     let digest = signed.digest();
     let is_signed = by.values().all(|one| one.statement.arguments == digest);
     is_signed.then_some(signed)
+}
+
+/// Returns a caller's registration without the restrictions that it keeps, if that is what was signed.
+fn without_restrictions(act: &Act, by: &ApprovalMap) -> Option<Act> {
+    let Act::Register(terms) = act else {
+        return None;
+    };
+    let both = vec![Portal::Ccms, Portal::Dms];
+    let sent = [
+        (false, &terms.portals),
+        (false, &both),
+        (terms.drill, &both),
+    ];
+    sent.into_iter()
+        .map(|(drill, portals)| {
+            Act::Register(RegistrationTerms {
+                drill,
+                limited: false,
+                portals: portals.clone(),
+                ..terms.clone()
+            })
+        })
+        .find(|signed| {
+            by.values()
+                .all(|one| one.statement.arguments == signed.digest())
+        })
 }
 
 /// Returns the operations that a line's state holds.
@@ -218,17 +247,34 @@ async fn list(
         lines.push((branch, state));
     }
     let now = edge.now(&view.state);
+    if !call.body.preview_act.is_empty() {
+        let act: Act = decode(&call.body.preview_act)
+            .map_err(|_| Refusal::malformed(Field::Other("preview_act"), "an encoded operation"))?;
+        // While a branch is open, change requests are decided there.
+        let branch = lines
+            .get(1)
+            .filter(|_| matches!(act, Act::ChangeRequest(..)));
+        let state = branch.map_or(&view.state, |(_, state)| state);
+        response.access_changes = access_changes(state, now, &act);
+        let what = format!("effect of {} {}", act.name(), act.id());
+        edge.reads().record(&call, &view.state, &what, 1)?;
+        return Ok(response);
+    }
     let mut in_memory = promotion(edge, &view.state, now);
     let wanted = call.body.id.as_str();
     for (line, state) in &lines {
         let mut entries = Vec::from_iter(in_memory.take());
         entries.extend(stored(state, now));
-        // Release 0.4.0's CLI distrusts a node that lists a field which it does not know.
-        if call.client_rules == ClientRules::UNNAMED {
-            for entry in &mut entries {
-                if let Some(signed) = entry.signed_act.take() {
-                    entry.act = signed;
-                }
+        for entry in &mut entries {
+            // An older CLI prints the id of what it signed. That of release 0.4.0 also distrusts a node
+            // that lists a field which it does not know.
+            let lists_as_signed = if matches!(entry.act, Act::Register(_)) {
+                !call.client_rules.signs_kept_restrictions()
+            } else {
+                call.client_rules == ClientRules::UNNAMED
+            };
+            if let Some(signed) = entry.signed_act.take().filter(|_| lists_as_signed) {
+                entry.act = signed;
             }
         }
         entries.retain(|entry| match wanted {
@@ -263,6 +309,27 @@ async fn list(
     Ok(response)
 }
 
+async fn withdraw(
+    edge: &Edge,
+    call: RpcCall<operator::WithdrawApprovalRequest>,
+) -> Result<operator::WithdrawApprovalResponse, Refusal> {
+    let body = &call.body;
+    let key = call.key(&body.request_id, edge.keyring())?;
+    if body.id.len() != ID_DIGITS || !body.id.bytes().all(|digit| digit.is_ascii_hexdigit()) {
+        let should_be = format!("{ID_DIGITS} hexadecimal digits");
+        return Err(Refusal::malformed(Field::Other("id"), &should_be));
+    }
+    let command = domain::Command::WithdrawApproval(Withdrawal {
+        id: body.id.to_ascii_lowercase(),
+        reason: call.reason(&body.reason)?,
+    });
+    let line = edge.router().line(&call)?;
+    let request = (Some(key), WriteMode::from_flag(body.validate_only));
+    edge.propose_or_validate(&call, &line, request, command)
+        .await?;
+    Ok(operator::WithdrawApprovalResponse {})
+}
+
 fn to_message(state: &State, entry: &Entry, now: UnixMs) -> operator::WaitingApproval {
     let mut message = operator::WaitingApproval {
         id: entry.act.id(),
@@ -271,6 +338,7 @@ fn to_message(state: &State, entry: &Entry, now: UnixMs) -> operator::WaitingApp
         approvers: entry.approvers.clone(),
         needed_count: entry.needed,
         expire_time: Some(convert::time(entry.expires_at)),
+        access_changes: access_changes(state, now, &entry.act),
         ..operator::WaitingApproval::default()
     };
     match &entry.act {

@@ -1,8 +1,8 @@
 //! Validation of request fields that several services share.
 
-use domain::directory::account::login_name::LoginName;
+use domain::directory::account::login_name::{LoginName, NameResolver};
 use domain::directory::account::{Class, TITLE_BYTES_MAX};
-use domain::{ParticipantId, State, UnixMs};
+use domain::{AccountId, ParticipantId, State, UnixMs};
 use prost_types::{FieldMask, Timestamp};
 
 use crate::convert::status::{Field, Refusal};
@@ -14,6 +14,26 @@ use crate::rpc::scope::AdminScope;
 /// the text can be neither.
 pub(crate) fn read_user(text: &str) -> Option<LoginName> {
     LoginName::parse(&typed_text::identifier(text)).ok()
+}
+
+/// Resolves a filter's user id or login name. Returns `None` if the text names nobody.
+pub(crate) fn resolve_user(
+    state: &State,
+    firm: Option<&ParticipantId>,
+    text: &str,
+) -> Result<Option<AccountId>, Refusal> {
+    let resolved = read_user(text).map(|user| user.resolve(state, firm));
+    Ok(resolved.transpose()?.flatten())
+}
+
+/// Prepares to resolve the user ids and login names in the rows of an upload or an import.
+pub(crate) fn row_resolver<'a>(
+    state: &'a State,
+    firm: Option<&'a ParticipantId>,
+    texts: impl Iterator<Item = impl AsRef<str>>,
+) -> NameResolver<'a> {
+    let names = Vec::from_iter(texts.filter_map(|text| read_user(text.as_ref())));
+    NameResolver::new(state, firm, &names)
 }
 
 /// The resource name of an existing account, which may end in a login name in place of the user id.
@@ -37,12 +57,20 @@ impl AccountPath {
 
     /// Returns the resource name with the user id. Returns `None` for a login name that is unknown,
     /// or that belongs to another firm than the caller's.
-    pub(crate) fn resolve(self, state: &State, scope: &AdminScope) -> Option<AccountName> {
-        Some(AccountName {
-            id: self.user.resolve(state, scope.firm())?,
+    ///
+    /// # Errors
+    /// `AMBIGUOUS_NAME`.
+    pub(crate) fn resolve(
+        self,
+        state: &State,
+        scope: &AdminScope,
+    ) -> Result<Option<AccountName>, Refusal> {
+        let id = self.user.resolve(state, scope.firm())?;
+        Ok(id.map(|id| AccountName {
+            id,
             participant: self.participant,
             class: self.class,
-        })
+        }))
     }
 }
 

@@ -13,7 +13,7 @@ use domain::schedule::session::Fencing;
 use domain::topology::witness::{self, WitnessMode};
 use domain::{ClusterId, Digest, UnixMs};
 use proto::approval::v1::Approval;
-use proto::operator::v1::GetStatusResponse;
+use proto::operator::v1::{AccessChange, GetStatusResponse};
 use zeroize::Zeroizing;
 
 use super::token;
@@ -225,6 +225,34 @@ pub fn argument_lines(act: &Act) -> String {
         }
     }
     text
+}
+
+/// Formats a record's restrictions and roles under a heading, each on a new line that starts with
+/// `indent`. Empty if there are none.
+#[must_use]
+pub fn access_lines(changes: &[AccessChange], indent: &str) -> String {
+    if changes.is_empty() {
+        return String::new();
+    }
+    let shown = |value: &str| one_line(if value.is_empty() { "none" } else { value });
+    let mut text = format!("\n{indent}access before and after (the node's word)");
+    for change in changes {
+        let (name, before) = (one_line(&change.name), shown(&change.before));
+        let line = if change.before == change.after {
+            format!("  {name:<11} {before}")
+        } else {
+            format!("! {name:<11} {before} -> {}", shown(&change.after))
+        };
+        text.push_str(&format!("\n{indent}{line}"));
+    }
+    text
+}
+
+/// Converts the same for JSON output.
+#[must_use]
+pub fn access_documents(changes: &[AccessChange]) -> serde_json::Value {
+    let document = |change: &AccessChange| serde_json::json!({ "name": change.name, "before": change.before, "after": change.after });
+    changes.iter().map(document).collect()
 }
 
 /// Prints the statement to be signed on stderr.

@@ -4,7 +4,9 @@ use std::sync::atomic::Ordering;
 
 use client::is_degraded;
 use domain::access::approval::Act;
+use domain::primitives::encoding::encode;
 use proto::call::Connection;
+use proto::operator::v1::{AccessChange, ListApprovalsRequest};
 use proto::{ApprovedRpc, Rpc};
 use tokio::time::Instant;
 use tonic::{Code, Status};
@@ -37,7 +39,48 @@ impl Operator {
         self.change(id, change, message).await
     }
 
-    /// Prints the statement of `act`, signs it unless this is a dry run, and submits the message.
+    /// Returns the restrictions and roles of the record that `act` would replace, as the node reports
+    /// them. A node of an earlier release reports none.
+    ///
+    /// # Errors
+    /// The node's refusal.
+    pub async fn access_changes(&self, act: &Act) -> Result<Vec<AccessChange>, Failure> {
+        if !act.replaces_record() {
+            return Ok(Vec::new());
+        }
+        let message = ListApprovalsRequest {
+            id: act.id(),
+            preview_act: encode(act),
+        };
+        match self
+            .approvals()
+            .list_approvals(self.request(message, None))
+            .await
+        {
+            Ok(response) => Ok(response.into_inner().access_changes),
+            Err(status) if status.code() == Code::Unimplemented => Ok(Vec::new()),
+            Err(status) => Err(refusal::read_failure(status)),
+        }
+    }
+
+    /// Prints the effect of `act` on access, unless `approval sign` has done so.
+    async fn show_access(&self, act: &Act, output: Output) {
+        if approval::is_restricted() {
+            return;
+        }
+        match self.access_changes(act).await {
+            Ok(changes) if changes.is_empty() => {}
+            Ok(changes) => output.note(approval::access_lines(&changes, "").trim_start()),
+            // The approval itself is retried, and reports a lasting failure.
+            Err(failure) => output.note(&format!(
+                "warning: the change in access could not be read: {}",
+                failure.what
+            )),
+        }
+    }
+
+    /// Prints the effect and the statement of `act`, signs it unless this is a dry run, and submits
+    /// the message.
     ///
     /// # Errors
     /// As `sign` and `submit`.
@@ -48,6 +91,7 @@ impl Operator {
         change: &Change,
         output: Output,
     ) -> Result<M::Response, Failure> {
+        Box::pin(self.show_access(act, output)).await;
         if change.dry_run {
             output.note("dry run: nothing is signed; the statement would be:");
             approval::show(act, seen, output);

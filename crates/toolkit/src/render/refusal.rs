@@ -260,6 +260,9 @@ fn known(reason: ErrorReason) -> Option<(Exit, &'static str)> {
         ErrorReason::IdUsedBefore => {
             refused("choose another id; a deleted account's id is never used again")
         }
+        ErrorReason::AmbiguousName => refused(
+            "compare both with tidemark account show ID, then repeat the command with the id",
+        ),
         ErrorReason::ChangeRequestOutdated => {
             refused("check the account with tidemark account show, then submit a new request")
         }

@@ -91,8 +91,8 @@ async fn outcome(cluster: &Cluster, method: &MethodDescriptor, user: &str) -> Op
     sent.err().map(|status| reason_of(&status).unwrap())
 }
 
-/// Tries every method of the two services that act on an account by its resource name.
-async fn assert_resource_names_take_login_names(cluster: &Cluster) {
+/// Every method of the two services that act on an account by its resource name.
+fn account_methods() -> Vec<MethodDescriptor> {
     let pool = DescriptorPool::decode(proto::FILE_DESCRIPTOR_SET).unwrap();
     let services = pool
         .services()
@@ -101,8 +101,12 @@ async fn assert_resource_names_take_login_names(cluster: &Cluster) {
         .flat_map(|one| one.methods().collect::<Vec<_>>())
         .collect();
     methods.retain(|one| one.input().get_field_by_name("name").is_some());
+    methods
+}
+
+async fn assert_resource_names_take_login_names(cluster: &Cluster) {
     let mut looked_up = 0;
-    for method in &methods {
+    for method in &account_methods() {
         let known = outcome(cluster, method, "N3").await;
         for name in &KIMS_NAMES[1..] {
             assert_eq!(
@@ -265,6 +269,79 @@ async fn login_name_works_everywhere_and_no_secret_reaches_the_disk() {
     cluster.apply_policy(&closed).await;
     assert!(cluster.set_policy(1, &open).await.is_err());
     assert_eq!(cluster.policy().await, closed);
+    cluster.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn login_name_that_is_a_colleagues_address_is_refused_except_at_login() {
+    let cluster = Box::pin(Cluster::pair()).await;
+    cluster.serves_at("2023-06-10 18:00").await;
+    let hash = verifier(OTP, cluster.params());
+    let moved_on = AccountRow {
+        email: "kim@elsewhere.example".to_owned(),
+        ..row("N3", &KIM, &hash, SECRET)
+    };
+    let successor = AccountRow {
+        login_name: String::new(),
+        ..row("N4", &KIM, &hash, "")
+    };
+    cluster.imports(Vec::new(), vec![moved_on, successor]).await;
+
+    let mut looked_up = 0;
+    for method in &account_methods() {
+        if outcome(&cluster, method, "N3").await != outcome(&cluster, method, "N9").await {
+            let refusal = outcome(&cluster, method, KIM.id).await;
+            assert_eq!(
+                refusal.as_deref(),
+                Some("AMBIGUOUS_NAME"),
+                "{}",
+                method.name()
+            );
+            looked_up += 1;
+        }
+    }
+    assert!(looked_up >= 7, "{looked_up}");
+
+    let (own, other) = (
+        cluster.with_card(&MAK).await,
+        cluster.with_card(&CHEUNG).await,
+    );
+    let made = cluster
+        .make(
+            Admin::Token(&own),
+            &resource(KIM.id),
+            Act::ResetBoth(Default::default()),
+        )
+        .await;
+    let message = made.unwrap_err().message().to_owned();
+    assert!(
+        message.contains("N3") && message.contains("N4"),
+        "{message}"
+    );
+    let in_batch = cluster.request_roles(&own, &[(&KIM, "ccms/clerk")]).await;
+    assert_eq!(refused(in_batch), "AMBIGUOUS_NAME");
+    let in_batch = cluster.request_roles(&other, &[(&KIM, "ccms/clerk")]).await;
+    assert_eq!(refused(in_batch), "OTHER_PARTICIPANT");
+    let list = ListAuditEventsRequest {
+        line: "main".to_owned(),
+        filter: Some(AuditFilter {
+            account: KIM.id.to_owned(),
+            ..Default::default()
+        }),
+        ..Default::default()
+    };
+    let listed = send(
+        cluster.operators(1),
+        &list,
+        rpc!(AuditServiceClient::list_audit_events),
+    );
+    assert_eq!(refused(listed.await), "AMBIGUOUS_NAME");
+
+    cluster.authenticators().enrol_app(&KIM, APP, SECRET);
+    assert_eq!(
+        cluster.with_app(&KIM).await.response.account,
+        resource("N3")
+    );
     cluster.end().await;
 }
 

@@ -224,6 +224,16 @@ async fn roles_are_granted_from_a_file_or_a_selection_and_removed_at_once() {
     }
     let batch = checker.get(&submit(&maker, &preview).await.url).await;
     batch.assert_has("Roles for several users");
+    batch.assert_has("Before: Active · Roles: None<br>After: Active · Roles: ccms/dealer");
+    let first = batch.between("<a href=\"/dms/requests/", "\"");
+    let request = checker.get(&format!("/dms/requests/{first}")).await;
+    for text in [
+        "Access, as the service reports it",
+        "Roles: None",
+        "Active · Roles: ccms/",
+    ] {
+        request.assert_has(text);
+    }
     let approved = approve(&site, &checker, &batch).await;
     approved.assert_has("approved and carried out: 2");
     maker.get(&chan).await.assert_has("ccms/clerk, ccms/dealer");

@@ -237,6 +237,7 @@ pub(crate) async fn register(
         portal: Vec::new(),
         drill: false,
         limited,
+        lift: Vec::new(),
         connection: connection(cluster, "profile.toml", Some(name)),
         change: change(),
     };
@@ -418,6 +419,7 @@ async fn deregistered_caller_is_rejected_by_every_node_within_a_second_s32() {
         portals: Vec::new(),
         drill: false,
         limited: false,
+        lifts: [].into(),
     });
     let taken = Act::Register(RegistrationTerms {
         holder: CallerId::Script("night".parse().unwrap()),
@@ -425,6 +427,7 @@ async fn deregistered_caller_is_rejected_by_every_node_within_a_second_s32() {
         portals: Vec::new(),
         drill: false,
         limited: false,
+        lifts: [].into(),
     });
     for (operation, key, expected) in [
         (&operation, first_key(&cluster).await, "APPROVAL_DIFFERS"),

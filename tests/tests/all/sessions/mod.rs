@@ -1,6 +1,7 @@
 //! Sessions at the secondary: the boundary rule, drills and rollover.
 
 pub(crate) mod canaries;
+mod early_requests;
 pub(crate) mod leaders;
 pub(crate) mod links;
 pub(crate) mod must_repeat;

@@ -16,6 +16,7 @@ use crate::args::Connection;
 use crate::commands::signing::flags::Requirements;
 use crate::exit::Failure;
 use crate::operator::Operator;
+use crate::operator::approval::access_lines;
 use crate::profile::Profile;
 use crate::render::refusal::read_failure;
 use crate::render::{one_line, wire};
@@ -97,7 +98,7 @@ impl Entry {
                 &format!("{count} {accounts} (the node's word)"),
             ));
         }
-        text
+        text + &access_lines(&listed.access_changes, "  ")
     }
 }
 
@@ -166,7 +167,13 @@ impl Listing {
 }
 
 async fn call(node: &Operator, id: &str) -> Result<ListApprovalsResponse, Status> {
-    let request = node.request(ListApprovalsRequest { id: id.to_owned() }, None);
+    let request = node.request(
+        ListApprovalsRequest {
+            id: id.to_owned(),
+            preview_act: Vec::new(),
+        },
+        None,
+    );
     let mut client = node.approvals();
     let limit = node.timeout().min(NODE_WAIT_MAX);
     let response = tokio::time::timeout(limit, client.list_approvals(request)).await;

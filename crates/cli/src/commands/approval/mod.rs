@@ -1,4 +1,5 @@
-//! `approval`: lists the operations that wait for another operator, and signs one by its id.
+//! `approval`: lists the operations that wait for another operator, and signs or withdraws one by
+//! its id.
 //!
 //! A node is not trusted with the choice of what is signed. `entry` computes the id from the
 //! arguments, `content` checks the records behind digests, and `original` runs the operation's own
@@ -8,6 +9,7 @@ pub mod args;
 mod content;
 mod entry;
 mod original;
+mod withdraw;
 
 use std::io::Write as _;
 use std::path::Path;
@@ -35,7 +37,7 @@ use crate::render::{Output, Table, one_line, wire};
 /// The longest reason that every operation accepts, in bytes.
 const REASON_BYTES_MAX: usize = session::REASON_BYTES_MAX;
 
-/// Lists or signs.
+/// Lists, signs or withdraws.
 ///
 /// # Errors
 /// The failure, with its exit code.
@@ -43,6 +45,7 @@ pub async fn run(flags: &Approval, output: Output) -> Result<(), Failure> {
     match flags {
         Approval::List(connection) => Box::pin(list(connection, output)).await,
         Approval::Sign(flags) => Box::pin(sign(flags, output)).await,
+        Approval::Withdraw(flags) => Box::pin(withdraw::run(flags, output)).await,
     }
 }
 
@@ -124,6 +127,7 @@ fn document(entry: &Entry) -> Value {
         "needed": entry.listed.needed_count, "reason": entry.listed.reason,
         "until": wire::local(entry.listed.expire_time.as_ref()),
         "erased_accounts": entry.erased_accounts(),
+        "access_changes": approval::access_documents(&entry.listed.access_changes),
         "check_first": Requirements::for_act(&entry.act).check_first,
         "command": entry.command(),
     })

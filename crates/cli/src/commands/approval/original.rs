@@ -222,6 +222,7 @@ fn words(act: &Act, flags: &Sign, circumstances: Circumstances<'_>) -> Option<Wo
                 .each("--portal", portals)
                 .switch("--drill", terms.drill)
                 .switch("--limited", terms.limited)
+                .each("--lift", terms.lifts.iter().map(|one| one.name()))
                 .files(file, "--file", flags)
         }
         Act::DeleteCaller(holder) => Words::new("caller delete").value(holder),

@@ -184,6 +184,7 @@ fn every_operation() -> Vec<Act> {
             portals: vec![Portal::Ccms, Portal::Dms],
             drill: true,
             limited: false,
+            lifts: [].into(),
         }),
         Act::DeleteCaller("operator/carol".parse().unwrap()),
         Act::Grant(Box::new(script::Terms {
@@ -336,8 +337,8 @@ fn a_confirmed_list_replaces_that_of_a_node_that_is_cut_off() {
     let in_memory = listed_as(&promotion(Loss::None, false, &[]));
     let response = |approvals, confirmed| ListApprovalsResponse {
         approvals,
-        omitted_count: 0,
         confirmed,
+        ..ListApprovalsResponse::default()
     };
     let mut listing = Listing::default();
     listing.add(response(vec![stale.clone(), in_memory.clone()], false), 4);

@@ -58,7 +58,7 @@ pub struct Sign {
 }
 
 /// Accepts no prefix: a node could find other arguments that have a short one.
-fn parse_id(text: &str) -> Result<String, String> {
+pub(crate) fn parse_id(text: &str) -> Result<String, String> {
     if text.len() != ID_DIGITS || !text.bytes().all(|digit| digit.is_ascii_hexdigit()) {
         return Err(format!(
             "an id has {ID_DIGITS} hexadecimal digits; see tidemark approval list"

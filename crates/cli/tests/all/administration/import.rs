@@ -275,6 +275,15 @@ fn exports_bring_leaving_dates_and_only_free_second_names() {
     cluster.expect(&with(&import, &["--dry-run"]), DONE, &listed);
     cluster.import_with(&import);
     shown("ann@firm.example", &["\"user_id\": \"ANN\""]);
-    shown("desk@firm.example", &["\"user_id\": \"GONE\""]);
+    // One account's login name is the other's address.
+    for command in ["show", "stolen", "suspend", "explain"] {
+        let mut line = vec!["account", command, "desk@firm.example"];
+        if matches!(command, "stolen" | "suspend") {
+            line.extend(["--reason", "test"]);
+        }
+        let both = ["login name of GONE", "address of BO", "AMBIGUOUS_NAME"];
+        cluster.expect(&line, crate::exit::REFUSED, &both);
+    }
+    shown("bo", &["\"status\": \"active\""]);
     cluster.expect(&with(&import, &["--skip-imported"]), ALREADY, &[]);
 }

@@ -1,5 +1,6 @@
 //! Commands for accounts, participants, applications and callers.
 
+mod access_changes;
 pub(crate) mod access_commands;
 pub(crate) mod account_commands;
 pub(crate) mod application_commands;

@@ -171,6 +171,8 @@ fn every_update_keeps_the_fields_that_a_release_does_not_know() {
             unknown.retain(|name| keepable_fields().all(|one| !name.ends_with(&format!(".{one}"))));
             // A standing order has only the powers that its operators signed.
             unknown.retain(|name| *name != "Settings.protects_drills");
+            // This is an instruction, which no record stores.
+            unknown.retain(|name| *name != "RegistrationTerms.lifts");
             unknown.join(", ")
         };
         assert_eq!(dropped(&known), "", "add these to `domain::access::update`");

@@ -344,6 +344,7 @@ impl AuditTrails {
             revocations: revocation::branch_lists(&state).cloned().collect(),
             used_steps: domain::auth::used_steps::to_carry(&state),
             logouts: domain::sso::logout::BranchLogouts::from_branch(&state),
+            early_requests: domain::apply::early_requests::EarlyRequests::from_branch(&state),
         };
         let counted = rows.iter();
         evidence.count(counted.take_while(|row| row.sequence <= closed.sequence));

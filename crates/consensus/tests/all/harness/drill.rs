@@ -62,6 +62,7 @@ pub fn as_recorded(evidence: &Evidence) -> Evidence {
     Evidence {
         used_steps: None,
         logouts: None,
+        early_requests: None,
         ..evidence.clone()
     }
 }

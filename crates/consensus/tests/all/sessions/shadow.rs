@@ -47,6 +47,7 @@ async fn grant(drill: &Drill) {
             portals: Vec::new(),
             drill: false,
             limited: false,
+            lifts: [].into(),
         },
         reason: "daily drills".to_owned(),
     };

@@ -4,14 +4,18 @@
 //! shown. The server verifies signatures; this module counts approvals and keeps them for audits.
 
 mod collect;
+mod effect;
 mod waiting;
+mod withdrawal;
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::collect::{Target, require_enough};
+pub use self::effect::{AccessChange, access_changes};
 pub use self::waiting::{ApprovedAct, ID_DIGITS, approved_acts, tally};
+pub use self::withdrawal::Withdrawal;
 use crate::access::policy::Policy;
 use crate::access::registration::{self, CallerId, RegistrationTerms};
 use crate::access::script;
@@ -318,6 +322,7 @@ impl Act {
             | Command::Promote(_)
             | Command::Registration(_)
             | Command::Removal(_)
+            | Command::WithdrawApproval(_)
             | Command::Script(_) => None,
         }
     }

@@ -18,7 +18,7 @@ pub(crate) use branch::check_line_retires;
 pub use branch::{check_operators_remain, is_registered_before, is_retired_on_branch};
 pub use deletion::{Deleted, pending_key as deletion_of};
 pub(crate) use pending::check_script_known;
-pub use terms::RegistrationTerms;
+pub use terms::{RegistrationTerms, Restriction};
 
 use serde::{Deserialize, Serialize};
 
@@ -30,7 +30,7 @@ use crate::apply::descriptor::{
 };
 use crate::apply::envelope::{Actor, Command as AnyCommand};
 use crate::apply::outcome::{Answer, Rejection};
-use crate::apply::rules::{V1, V5, V7, needed_if};
+use crate::apply::rules::{V1, V5, V7, V8, needed_if};
 use crate::apply::{Context, Effect};
 use crate::audit::{Event, Facts, Kind, retention};
 use crate::auth::portal::Portal;
@@ -197,8 +197,9 @@ impl Command {
     pub(crate) fn descriptor(&self) -> Descriptor<'_> {
         match self {
             Self::Register { registering, .. } => {
-                let rules =
-                    needed_if(registering.drill, V5).max(needed_if(registering.limited, V7));
+                let rules = needed_if(registering.drill, V5)
+                    .max(needed_if(registering.limited, V7))
+                    .max(needed_if(!registering.lifts.is_empty(), V8));
                 declare(
                     "Register",
                     Kind::RegistrationApproved,
@@ -374,6 +375,7 @@ fn is_grantable(command: &AnyCommand) -> bool {
         | AnyCommand::Promote(_)
         | AnyCommand::Registration(_)
         | AnyCommand::Sso(_)
+        | AnyCommand::WithdrawApproval(_)
         | AnyCommand::Partial(_)
         | AnyCommand::Signed(_) => false,
     }
@@ -408,6 +410,9 @@ fn register(
     let mut detail = format!("{holder}, key {}: {reason}", registering.key);
     if registering.limited {
         detail.push_str("; limited to its grants");
+    }
+    if let Some(names) = registering.lifted() {
+        detail.push_str(&format!("; lifts {names}"));
     }
     let event = Event::new(Kind::RegistrationApproved).detail(detail.clone());
     let validated = may_set(state, context)

@@ -4,7 +4,7 @@
 //! and portals. A restriction from before the backup is copied to the new registration. A later one
 //! is a removal, so it is held.
 
-use super::{CallerId, Registration, RegistrationTerms};
+use super::{CallerId, Registration, RegistrationTerms, Restriction};
 use crate::access::approval::Act;
 use crate::audit::{Facts, Kind, RepeatReason, Row};
 use crate::auth::portal::Portal;
@@ -96,13 +96,16 @@ fn is_drill_registration(row: &Row) -> Option<bool> {
     let (holder, key) = (holder.parse::<CallerId>().ok()?, (*key)?);
     let signed = row.approved.as_ref()?.act;
     let sets = [vec![], vec![Ccms], vec![Dms], vec![Ccms, Dms]];
-    Some(sets.into_iter().any(|portals| {
+    let added = (vec![Ccms, Dms], Some(Restriction::Portals));
+    let mut tried = sets.into_iter().map(|set| (set, None)).chain([added]);
+    Some(tried.any(|(portals, lifted)| {
         let terms = RegistrationTerms {
             holder: holder.clone(),
             key,
             portals,
             drill: true,
             limited: false,
+            lifts: lifted.into_iter().collect(),
         };
         Act::Register(terms).digest() == signed
     }))

@@ -245,6 +245,10 @@ behaviours! {
         merges_early_items,
         /// A removal stays a fact about its person, so that no import, recovery or new password undoes it.
         keeps_lasting_removals,
+        /// A registration keeps the caller's restrictions, unless its signed terms lift them.
+        keeps_caller_restrictions,
+        /// A rollover refuses the request ids that its branch executed ahead of their date.
+        carries_early_requests,
     }
 }
 

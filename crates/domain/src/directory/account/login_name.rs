@@ -1,5 +1,7 @@
 //! Login names, which work in place of a user id, and their resolution.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use super::Account;
@@ -43,10 +45,19 @@ impl LoginName {
         &self.0
     }
 
-    /// Returns the user id that this name or id stands for, which need not exist. Returns `None` for
-    /// an unknown name that cannot be an id. With `firm`, the names of other firms are unknown.
-    #[must_use]
-    pub fn resolve(&self, state: &State, firm: Option<&ParticipantId>) -> Option<AccountId> {
+    /// Resolves one name for an operator or an administrator, as [`NameResolver::resolve`] does.
+    ///
+    /// # Errors
+    /// If the name is another account's e-mail address.
+    pub fn resolve(
+        &self,
+        state: &State,
+        firm: Option<&ParticipantId>,
+    ) -> Result<Option<AccountId>, AmbiguousName> {
+        NameResolver::new(state, firm, [self]).resolve(self)
+    }
+
+    fn owner(&self, state: &State, firm: Option<&ParticipantId>) -> Option<AccountId> {
         let is_visible = |one: &&Account| firm.is_none_or(|firm| one.participant == *firm);
         let owner = find(state, &self.0).filter(is_visible);
         let owner = owner.filter(|one| !self.only_resembles(one));
@@ -71,6 +82,79 @@ impl std::str::FromStr for LoginName {
 
     fn from_str(text: &str) -> Result<Self, MalformedName> {
         Self::parse(text)
+    }
+}
+
+/// The error for a login name that is the e-mail address of another account. A name never changes,
+/// so the person who types it may mean either.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("this is the login name of {owner}, and the e-mail address of {addressee}; use a user id")]
+pub struct AmbiguousName {
+    /// The account with this login name.
+    pub owner: AccountId,
+    /// The first other account with this address.
+    pub addressee: AccountId,
+}
+
+/// Resolves the names in an operator's or administrator's request. Addresses have no index, so it
+/// looks for all of them in one pass over the accounts.
+#[derive(Debug)]
+pub struct NameResolver<'a> {
+    state: &'a State,
+    firm: Option<&'a ParticipantId>,
+    /// The accounts that have each of the names, in lower case, as their address.
+    addressees: BTreeMap<String, Vec<&'a AccountId>>,
+}
+
+impl<'a> NameResolver<'a> {
+    /// Prepares to resolve these names. With `firm`, the accounts of other firms are unknown.
+    pub fn new<'n>(
+        state: &'a State,
+        firm: Option<&'a ParticipantId>,
+        names: impl IntoIterator<Item = &'n LoginName>,
+    ) -> Self {
+        let mut addressees: BTreeMap<_, Vec<_>> = names
+            .into_iter()
+            .filter(|name| name.0.contains('@') && name.owner(state, firm).is_some())
+            .map(|name| (name.0.to_lowercase(), Vec::new()))
+            .collect();
+        let accounts: Box<dyn Iterator<Item = &Account>> = match firm {
+            _ if addressees.is_empty() => Box::new(std::iter::empty()),
+            Some(firm) => Box::new(state.accounts_of(firm, &AccountId::first())),
+            None => Box::new(state.accounts()),
+        };
+        for account in accounts {
+            if let Some(email) = &account.email
+                && let Some(found) = addressees.get_mut(&email.address.to_lowercase())
+                && !state.is_deleted(account)
+            {
+                found.push(&account.id);
+            }
+        }
+        Self {
+            state,
+            firm,
+            addressees,
+        }
+    }
+
+    /// Returns the user id that one of the names or ids stands for, which need not exist. Returns
+    /// `None` for an unknown name that cannot be an id.
+    ///
+    /// # Errors
+    /// If the name is another account's e-mail address.
+    pub fn resolve(&self, name: &LoginName) -> Result<Option<AccountId>, AmbiguousName> {
+        let Some(owner) = name.owner(self.state, self.firm) else {
+            return Ok(None);
+        };
+        let addressees = self.addressees.get(&name.0.to_lowercase());
+        match addressees.into_iter().flatten().find(|id| ***id != owner) {
+            Some(&addressee) => Err(AmbiguousName {
+                owner,
+                addressee: addressee.clone(),
+            }),
+            None => Ok(Some(owner)),
+        }
     }
 }
 

@@ -200,6 +200,17 @@ fn may_reset(account: &Account, factor: Reset) -> Result<(), Rejection> {
     }
 }
 
+/// Returns the state as the request's approval would leave it, to show its effect to a checker.
+#[must_use]
+pub fn preview(state: &State, now: UnixMs, request: &ChangeRequest) -> State {
+    let mut after = state.clone();
+    // A joiner's id may since have gone to another account, which an approval would not replace.
+    if request.act.new_account().is_none() || state.account(&request.account).is_none() {
+        carry_out(&mut after, now, request, &request.maker);
+    }
+    after
+}
+
 /// Applies a change that `validate` has accepted.
 pub(super) fn carry_out(
     state: &mut State,

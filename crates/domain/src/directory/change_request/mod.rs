@@ -21,6 +21,7 @@ pub(crate) use basis::outdate_grants;
 pub use batch::{
     BATCH_MAX, NewAddress, NewChange, NewGrant, StaffChange, batch_refusals, batch_step_up,
 };
+pub use carry_out::preview;
 pub(crate) use decide::apply;
 pub use decide::approval_refusal;
 pub(crate) use erase::erase_personal_data;

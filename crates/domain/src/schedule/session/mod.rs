@@ -357,6 +357,10 @@ pub struct Evidence {
     /// store this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub logouts: Option<crate::sso::logout::BranchLogouts>,
+    /// The executed request ids that are dated too late for the main line to refuse them by their
+    /// date. It does not store this field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub early_requests: Option<crate::apply::early_requests::EarlyRequests>,
 }
 
 impl Evidence {

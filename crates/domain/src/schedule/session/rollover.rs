@@ -89,6 +89,7 @@ fn end_branch(
         evidence: Some(Evidence {
             used_steps: None,
             logouts: None,
+            early_requests: None,
             ..evidence.clone()
         }),
         replies: replies.clone(),
@@ -114,6 +115,7 @@ fn end_branch(
         // A dropped branch may have served a little longer, but never past its closing time.
         let served_until = closed_at.min(plan.session.closes);
         refuse_used_codes(state, context, evidence, served_until);
+        refuse_early_requests(state, context, evidence);
         state.plans.set(Plan {
             final_record: Some(record),
             ..plan
@@ -129,7 +131,18 @@ fn end_branch(
     }
     end_plan(state, context, plan, Phase::RolledOver, record);
     refuse_used_codes(state, context, evidence, closed_at);
+    refuse_early_requests(state, context, evidence);
     plan_answer(id, Phase::RolledOver)
+}
+
+fn refuse_early_requests(state: &mut State, context: &Context<'_>, evidence: &Evidence) {
+    if let Some(early) = &evidence.early_requests {
+        let branch = line::LineId::Branch {
+            session: evidence.session.clone(),
+            genesis: evidence.genesis,
+        };
+        early.carry(state, context, &branch);
+    }
 }
 
 /// Makes the main line refuse the authenticator codes that the branch accepted. If those are

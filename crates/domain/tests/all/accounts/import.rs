@@ -166,6 +166,7 @@ fn import_ignores_expired_approvals_and_those_of_retired_operators_s34() {
         portals: Vec::new(),
         drill: false,
         limited: false,
+        lifts: [].into(),
     };
     for who in ["ann", "ben"] {
         let registering = cat.clone();

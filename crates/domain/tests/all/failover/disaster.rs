@@ -79,6 +79,7 @@ fn after_promotion_must_repeat_items_of_the_abandoned_branch_put_accounts_on_hol
     let recorded = Evidence {
         used_steps: None,
         logouts: None,
+        early_requests: None,
         ..evidence.clone()
     };
     assert_eq!(final_record.evidence, Some(recorded));

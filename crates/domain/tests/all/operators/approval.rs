@@ -228,6 +228,7 @@ pub(crate) fn register(holder: CallerId, key: u8, portals: &[Portal]) -> Command
             portals: portals.to_vec(),
             drill: false,
             limited: false,
+            lifts: [].into(),
         },
         reason: "test".to_owned(),
     })

@@ -22,6 +22,7 @@ pub(crate) fn limit(holder: CallerId) -> Command {
             portals: Vec::new(),
             drill: false,
             limited: true,
+            lifts: [].into(),
         },
         reason: "test".to_owned(),
     })
@@ -63,8 +64,9 @@ fn limit_needs_a_script_two_operators_and_a_complete_upgrade() {
 }
 
 #[test]
-fn older_client_keeps_the_limit_and_only_a_current_one_lifts_it() {
-    let mut world = limited();
+fn under_rules_7_only_an_older_client_keeps_the_limit() {
+    let mut world = World::in_session_1_under(V7);
+    by_both(&mut world, &limit(script_holder()));
     let old = |world: &World, key| {
         ClientRules::UNNAMED.mark(&world.state, register(script_holder(), key, &[]))
     };

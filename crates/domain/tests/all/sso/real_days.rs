@@ -65,3 +65,17 @@ fn two_operators_admit_a_client_until_the_rollover() {
     main.done(&operator("ann"), roll_over(branch.evidence()));
     assert!(main.state.sso().applications().all(|one| !one.is_admitted));
 }
+
+#[test]
+fn approval_of_an_admission_is_withdrawn_on_the_branch() {
+    let (_, mut branch) = lines("business");
+    branch.done(&operator("ann"), admission("S2"));
+    let act = domain::access::approval::Act::from_command(&branch.state, &admission("S2"));
+    let withdrawal = domain::access::approval::Withdrawal {
+        id: act.unwrap().id(),
+        reason: "a mistake".to_owned(),
+    };
+    branch.done(&operator("ann"), Command::WithdrawApproval(withdrawal));
+    branch.done(&operator("ben"), admission("S2"));
+    assert!(!works(&mut branch, DESK));
+}

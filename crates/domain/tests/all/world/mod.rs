@@ -514,6 +514,7 @@ impl World {
             revocations: revocation::branch_lists(&self.state).cloned().collect(),
             used_steps: used_steps::to_carry(&self.state),
             logouts: domain::sso::logout::BranchLogouts::from_branch(&self.state),
+            early_requests: domain::apply::early_requests::EarlyRequests::from_branch(&self.state),
         };
         evidence.count(self.rows.iter());
         evidence

@@ -281,3 +281,20 @@ fn partial_export_verifies_without_the_approvals_that_precede_it() {
     ));
     assert_eq!(read(&records, key(&ours)).unwrap().rows, 6);
 }
+
+#[test]
+fn withdrawn_approval_does_not_count() {
+    let (li, chan) = (operator("li.wei"), operator("chan.mei"));
+    let mut rows = rows(Head::default(), 6);
+    mark_approval(&mut rows[0], &li, "policy.set");
+    mark_approval(&mut rows[2], &chan, "policy.set");
+    mark_executed(&mut rows[3], Kind::PolicySet);
+    resign_and_verify(&keyring(1), rows.clone()).unwrap();
+
+    let act = statement("policy.set").arguments;
+    rows[1].kind = Kind::ApprovalWithdrawn;
+    rows[1].actor = "operator/li.wei".to_owned();
+    rows[1].facts = Some(Box::new(domain::audit::Facts::ApprovalWithdrawal { act }));
+    let found = resign_and_verify(&keyring(1), rows).unwrap_err();
+    assert!(found.to_string().contains("lacks the approvals"), "{found}");
+}

@@ -125,6 +125,7 @@ impl PreviewRow {
                 problem(t.row_bad_id)
             }
             Some(ErrorReason::AccountExists | ErrorReason::IdUsedBefore) => problem(t.row_id_taken),
+            Some(ErrorReason::AmbiguousName) => problem(t.row_ambiguous),
             Some(ErrorReason::TooMany) => problem(t.row_no_room),
             _ => problem(t.row_no_user),
         };

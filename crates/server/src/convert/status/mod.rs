@@ -10,6 +10,7 @@ use std::time::Duration;
 use consensus::replication::line;
 use domain::access::policy::SupportText;
 use domain::audit::help_desk::{Cause, Reference};
+use domain::directory::account::login_name::AmbiguousName;
 use domain::primitives::id::{CentreName, NodeId, SessionId};
 use domain::schedule::calendar::Zone;
 use domain::{Rejection, UnixMs};
@@ -227,6 +228,8 @@ pub enum Refusal {
         /// The caller's next step.
         next: String,
     },
+    /// An operator or administrator gave a name that could mean two people.
+    AmbiguousName(AmbiguousName),
     /// The resource has changed since the caller read it.
     EtagMismatch,
     /// The resource does not exist. Returned only to callers who are allowed to know that.
@@ -310,6 +313,12 @@ impl Refusal {
 impl From<line::Error> for Refusal {
     fn from(error: line::Error) -> Self {
         Self::Line(error)
+    }
+}
+
+impl From<AmbiguousName> for Refusal {
+    fn from(name: AmbiguousName) -> Self {
+        Self::AmbiguousName(name)
     }
 }
 

@@ -341,6 +341,15 @@ pub(super) fn from_refusal(refusal: Refusal) -> ErrorSpec {
             ErrorReason::EtagMismatch,
             "the resource changed since it was read; read it again and retry",
         ),
+        Refusal::AmbiguousName(name) => {
+            let (owner, addressee) = (&name.owner, &name.addressee);
+            let chinese =
+                format!("這是 {owner} 的登入名稱，也是 {addressee} 的電郵地址。請使用用戶識別碼。");
+            ErrorSpec::precondition(ErrorReason::AmbiguousName, name.to_string())
+                .in_chinese(Some(chinese))
+                .with("owner", owner)
+                .with("addressee", addressee)
+        }
         Refusal::NotFound { what } => {
             ErrorSpec::new(ErrorReason::NotFound, format!("there is no {what}"))
         }

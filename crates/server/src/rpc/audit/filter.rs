@@ -65,7 +65,7 @@ impl Filter {
         let mut has_unknown_name = false;
         let mut read_account = |text: &str, field: &'static str| match read_user(text) {
             Some(user) => {
-                let id = user.resolve(state, own.as_ref());
+                let id = user.resolve(state, own.as_ref())?;
                 has_unknown_name |= id.is_none();
                 Ok(id)
             }

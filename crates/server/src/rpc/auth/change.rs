@@ -106,7 +106,7 @@ fn read_target(
     let Ok(scope) = AdminScope::of_caller(call, state, now) else {
         return Ok(convert::read_account_name(name)?.id);
     };
-    let name = AccountPath::parse(name)?.resolve(state, &scope);
+    let name = AccountPath::parse(name)?.resolve(state, &scope)?;
     Ok(name.ok_or_else(|| scope.not_found(now))?.id)
 }
 

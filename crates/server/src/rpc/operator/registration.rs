@@ -1,9 +1,12 @@
 //! `RegistrationService`: registers, retires and deletes callers and their keys.
 
+use std::collections::BTreeSet;
+
 use domain::access::approval;
 use domain::access::approval::Act;
 use domain::access::registration::{
-    CallerId, Command, Registration, RegistrationTerms, check_operators_remain, deletion_of,
+    CallerId, Command, Registration, RegistrationTerms, Restriction, check_operators_remain,
+    deletion_of,
 };
 use domain::auth::portal::Portal;
 use domain::primitives::id::{BackEndId, FrontEndId, OperatorId, ScriptId};
@@ -41,7 +44,22 @@ fn read_terms(holder: CallerId, key: &str) -> Result<RegistrationTerms, Refusal>
         portals: Vec::new(),
         drill: false,
         limited: false,
+        lifts: BTreeSet::new(),
     })
+}
+
+fn read_lifts(lifts: &[i32]) -> Result<BTreeSet<Restriction>, Refusal> {
+    use operator::CallerRestriction as Wire;
+    let read = |number: &i32| match Wire::try_from(*number) {
+        Ok(Wire::Drill) => Ok(Restriction::Drill),
+        Ok(Wire::Limited) => Ok(Restriction::Limited),
+        Ok(Wire::Portals) => Ok(Restriction::Portals),
+        Ok(Wire::Unspecified) | Err(_) => Err(Refusal::malformed(
+            Field::Other("lifts"),
+            "a list of CALLER_RESTRICTION values",
+        )),
+    };
+    lifts.iter().map(read).collect()
 }
 
 /// Approves a registration. Returns the approvals given and the number needed.
@@ -53,6 +71,17 @@ async fn register(
     reason: &str,
 ) -> Result<(u32, u32), Refusal> {
     let reason = call.reason(reason)?;
+    if !edge
+        .node()
+        .main()
+        .state()
+        .rules()
+        .keeps_caller_restrictions()
+    {
+        let (_, state) = edge.router().read_latest(call).await?;
+        (call.client_rules.check_new_key(&state, &registering))
+            .map_err(|rejection| Refusal::rejected(rejection, edge.now(&state)))?;
+    }
     let command = domain::Command::Registration(Command::Register {
         registering,
         reason,
@@ -98,6 +127,7 @@ async fn register_front_end(
     let terms = RegistrationTerms {
         portals,
         drill: call.body.drill,
+        lifts: read_lifts(&call.body.lifts)?,
         ..read_terms(CallerId::FrontEnd(id), &call.body.key)?
     };
     let (approval_count, needed_count) =
@@ -116,6 +146,7 @@ async fn register_back_end(
     let approval_request = approval_request(edge, &call)?;
     let terms = RegistrationTerms {
         drill: call.body.drill,
+        lifts: read_lifts(&call.body.lifts)?,
         ..read_terms(CallerId::BackEnd(id), &call.body.key)?
     };
     let (approval_count, needed_count) =
@@ -134,6 +165,7 @@ async fn register_script(
     let approval_request = approval_request(edge, &call)?;
     let terms = RegistrationTerms {
         limited: call.body.limited,
+        lifts: read_lifts(&call.body.lifts)?,
         ..read_terms(CallerId::Script(id), &call.body.key)?
     };
     let (approval_count, needed_count) =

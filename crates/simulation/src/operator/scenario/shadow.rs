@@ -76,6 +76,7 @@ async fn begin(node: &Node, shared: &Shared, state: &State) -> ActionResult {
         portals: Vec::new(),
         drill: false,
         limited: false,
+        lifts: [].into(),
     });
     callers.retain(|caller| state.registered(&caller.holder).is_none());
     if let Some(registering) = callers.pop() {

@@ -166,6 +166,10 @@ async fn older_client_finds_the_registration_that_it_signed(p: &Provider) {
     let registered = Box::pin(service.register_application(message)).await;
     assert_eq!(registered.unwrap().into_inner().approval_count, 1);
     let mut service = ApprovalServiceClient::new(cluster.dial_operator(2, 1));
-    let listed = Box::pin(service.list_approvals(ListApprovalsRequest { id: act.id() })).await;
+    let listed = Box::pin(service.list_approvals(ListApprovalsRequest {
+        id: act.id(),
+        preview_act: Vec::new(),
+    }))
+    .await;
     assert_eq!(listed.unwrap().into_inner().approvals.len(), 1);
 }

@@ -16,7 +16,9 @@ pub enum Caller {
     /// Show one caller, even a retired or deleted one.
     #[command(after_help = "Example:\n  tidemark caller show operator/alice")]
     Show(Show),
-    /// Register the holder of a certificate. Two operators must run this.
+    /// Register the holder of a certificate, or replace its key. Two operators must run this.
+    ///
+    /// A caller that is already known keeps its restrictions, unless you pass --lift.
     #[command(
         after_help = "Examples:\n  tidemark caller register cluster/operators/carol.pem --reason \
          \"new hire\" --as alice\n  \
@@ -79,7 +81,7 @@ pub struct Register {
     /// The caller's certificate in PEM. It contains the role, the id and the key to pin.
     #[arg(value_name = "CERTIFICATE")]
     pub certificate: PathBuf,
-    /// A portal that the front end may serve. Default: both.
+    /// A portal that the front end may serve. Default: its current ones, or else both.
     #[arg(long, value_enum, value_delimiter = ',')]
     pub portal: Vec<Portal>,
     /// The front end or back end reaches only shadow drills, and never production.
@@ -89,10 +91,24 @@ pub struct Register {
     /// trail and the log.
     #[arg(long)]
     pub limited: bool,
+    /// End a restriction that the caller has.
+    #[arg(long, value_enum, value_delimiter = ',', value_name = "RESTRICTION")]
+    pub lift: Vec<Lifted>,
     #[command(flatten)]
     pub connection: Connection,
     #[command(flatten)]
     pub change: Change,
+}
+
+/// A restriction that `--lift` ends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum Lifted {
+    /// The front end or back end reaches production.
+    Drill,
+    /// The script reads all that an operator can.
+    Limited,
+    /// The front end serves both portals.
+    Portals,
 }
 
 /// A portal.

@@ -3,13 +3,15 @@
 
 pub mod args;
 mod operator_key;
+mod restrictions;
 
 use credential::pki::certificate;
 use domain::access::approval::Act;
 use domain::access::registration::{CallerId, ParseCallerIdError, RegistrationTerms};
-use domain::apply::rules::V7;
+use domain::apply::rules::Rules;
 use domain::auth::portal::Portal;
 use input::file::InputFile;
+use proto::ErrorReason;
 use proto::account::v1 as account;
 use proto::operator::v1::{
     DeleteCallerRequest, GetRegistrationRequest, ListRegistrationsRequest, RegisterBackEndRequest,
@@ -19,7 +21,7 @@ use proto::operator::v1::{
 
 use crate::args::read_input;
 use crate::commands::access::caller::args::{
-    Caller, Delete, List, Portal as Named, Register, Retire, Role, Show,
+    Caller, Delete, Lifted, List, Portal as Named, Register, Retire, Role, Show,
 };
 use crate::commands::signing::{approved_with, file_flag};
 use crate::commands::{already, approved, both_lines, confirmed, would};
@@ -231,6 +233,18 @@ fn read(flags: &Register) -> Result<RegistrationTerms, Failure> {
         ))
         .next("run the command without --limited"));
     }
+    for lifted in &flags.lift {
+        let applies = match lifted {
+            Lifted::Drill => matches!(holder, CallerId::FrontEnd(_) | CallerId::BackEnd(_)),
+            Lifted::Limited => matches!(holder, CallerId::Script(_)),
+            Lifted::Portals => matches!(holder, CallerId::FrontEnd(_)),
+        };
+        if !applies {
+            let name = restrictions::from_flag(*lifted).name();
+            let what = format!("--lift {name} does not apply to {holder}");
+            return Err(Failure::usage(what).next("run the command without it"));
+        }
+    }
     let mut portals: Vec<Portal> = flags
         .portal
         .iter()
@@ -250,40 +264,32 @@ fn read(flags: &Register) -> Result<RegistrationTerms, Failure> {
         portals,
         drill: flags.drill,
         limited: flags.limited,
+        lifts: flags
+            .lift
+            .iter()
+            .copied()
+            .map(restrictions::from_flag)
+            .collect(),
     })
 }
 
-/// Refuses a limit that the nodes cannot enforce yet, and notes one that is being lifted.
-async fn check_limit(
-    node: &Operator,
-    script: &RegistrationTerms,
-    output: Output,
-) -> Result<(), Failure> {
-    let name = script.holder.to_string();
-    if script.limited {
-        if node.status().await?.rules_version < V7 {
-            let what = format!("cannot limit {name}: the cluster's upgrade is not complete");
-            return Err(Failure::pre_check(what).next("upgrade every node; see tidemark status"));
-        }
-    } else if get(node, &name).await.is_ok_and(|known| known.limited) {
-        output.note(&format!(
-            "{name} is limited to its grants; without --limited, this lifts that limit"
-        ));
-    }
-    Ok(())
-}
-
 async fn register(flags: &Register, output: Output) -> Result<(), Failure> {
-    let registering = read(flags)?;
+    let mut registering = read(flags)?;
     let reason = flags.change.required_reason()?;
     let node = Operator::connect(&flags.connection).await?;
     let seen = node.seen().await?;
+    let rules_version = node.status().await?.rules_version;
     if matches!(registering.holder, CallerId::Operator(_)) {
-        operator_key::check(&flags.certificate, node.status().await?.rules_version)?;
+        operator_key::check(&flags.certificate, rules_version)?;
     }
-    if matches!(registering.holder, CallerId::Script(_)) {
-        Box::pin(check_limit(&node, &registering, output)).await?;
+    let rules = Rules::from_version(rules_version);
+    match get(&node, &registering.holder.to_string()).await {
+        Ok(known) => restrictions::keep(&mut registering, &known, !flags.portal.is_empty(), rules),
+        Err(failure) if failure.reason.as_deref() == Some(ErrorReason::NoSuchCaller.as_str()) => {}
+        Err(failure) => return Err(failure),
     }
+    restrictions::check_rules(&registering, rules)?;
+    let lifts = restrictions::to_message(&registering);
     let act = Act::Register(registering.clone());
     let validate_only = flags.change.dry_run;
     let key = registering.key.to_string();
@@ -309,6 +315,7 @@ async fn register(flags: &Register, output: Output) -> Result<(), Failure> {
                 key,
                 portals: portals.collect(),
                 drill: registering.drill,
+                lifts,
                 reason,
                 ..Default::default()
             };
@@ -320,6 +327,7 @@ async fn register(flags: &Register, output: Output) -> Result<(), Failure> {
                 back_end: back_end.to_string(),
                 key,
                 drill: registering.drill,
+                lifts,
                 reason,
                 ..Default::default()
             };
@@ -331,6 +339,7 @@ async fn register(flags: &Register, output: Output) -> Result<(), Failure> {
                 script: script.to_string(),
                 key,
                 limited: registering.limited,
+                lifts,
                 reason,
                 ..Default::default()
             };

@@ -140,6 +140,7 @@ impl People {
             | Command::SetRevocationList(_)
             | Command::Notice(_)
             | Command::Registration(_)
+            | Command::WithdrawApproval(_)
             | Command::Script(_)
             | Command::Keys(_)
             | Command::Protection(_)

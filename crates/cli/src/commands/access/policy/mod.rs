@@ -99,6 +99,7 @@ async fn set(flags: &Set, output: Output) -> Result<(), Failure> {
     let act = policy.map(|policy| Act::Policy(Box::new(policy), etag));
     let approval = match &act {
         Some(act) => {
+            output.note("settings before and after (the node's word)");
             output.note(&differences(&before, &passkeys::comparable(&text)).join("\n"));
             Some(node.sign(act, &seen, output)?)
         }

@@ -189,6 +189,7 @@ async fn script_steps(
                 portals: Vec::new(),
                 drill: false,
                 limited,
+                lifts: [].into(),
             }),
             request: StepRequest::Register(RegisterScriptRequest {
                 script: script.clone(),

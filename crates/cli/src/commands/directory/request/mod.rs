@@ -5,6 +5,7 @@ pub mod args;
 use std::path::Path;
 
 use domain::Digest;
+use domain::access::approval;
 use domain::directory::change_request::verifier_digest;
 use input::file::InputFile;
 use proto::account::v1::{ChangeReason, Method};
@@ -21,6 +22,7 @@ use crate::commands::directory::suspension;
 use crate::commands::directory::warning;
 use crate::commands::directory::wording::Wording;
 use crate::exit::Failure;
+use crate::operator::approval::{access_documents, access_lines};
 use crate::operator::{Operator, read_response};
 use crate::render::wire;
 use crate::render::{Output, Table};
@@ -230,7 +232,14 @@ async fn get(node: &Operator, request: &str) -> Result<ChangeRequest, Failure> {
 async fn show(flags: &Show, output: Output) -> Result<(), Failure> {
     let node = Operator::serving(&flags.connection).await?;
     let request = get(&node, &flags.request).await?;
-    output.data(&document(&request), || details(&request))
+    let changes = node.access_changes(&signed_act(&request, None)?).await?;
+    let mut document = document(&request);
+    if let Some(fields) = document.as_object_mut() {
+        fields.insert("access_changes".to_owned(), access_documents(&changes));
+    }
+    output.data(&document, || {
+        details(&request) + &access_lines(&changes, "")
+    })
 }
 
 /// The request's row and, for a resume, why the account is suspended.
@@ -292,21 +301,26 @@ fn incomplete_response() -> Failure {
     Failure::internal("the node's response lacks the request's id or digest")
 }
 
+/// Returns the operation that an operator signs to approve the request.
+fn signed_act(request: &ChangeRequest, file: Option<&Path>) -> Result<approval::Act, Failure> {
+    let id = request.name.rsplit('/').next().unwrap_or_default();
+    Ok(approval::Act::ChangeRequest(
+        id.parse().map_err(|_| incomplete_response())?,
+        request
+            .content_digest
+            .parse()
+            .map_err(|_| incomplete_response())?,
+        verifier(request, file)?,
+    ))
+}
+
 async fn approve(flags: &Approve, output: Output) -> Result<(), Failure> {
     let file = flags.card_verifier_file.as_deref();
     let flags = &flags.decide;
     let node = Operator::serving(&flags.connection).await?;
     let seen = node.seen().await?;
     let request = get_and_show(&node, flags, output).await?;
-    let id = request.name.rsplit('/').next().unwrap_or_default();
-    let act = domain::access::approval::Act::ChangeRequest(
-        id.parse().map_err(|_| incomplete_response())?,
-        request
-            .content_digest
-            .parse()
-            .map_err(|_| incomplete_response())?,
-        verifier(&request, file)?,
-    );
+    let act = signed_act(&request, file)?;
     let message = ApproveChangeRequestRequest {
         name: name(&flags.request),
         ..Default::default()

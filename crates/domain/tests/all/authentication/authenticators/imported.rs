@@ -221,7 +221,7 @@ fn either_name_resolves_to_the_id_but_not_for_another_firm() {
     let resolve = |text: &str, firm: Option<&str>| {
         let firm = firm.map(|firm| domain::ParticipantId::parse(firm).unwrap());
         let name = LoginName::parse(text).unwrap();
-        name.resolve(&world.state, firm.as_ref())
+        name.resolve(&world.state, firm.as_ref()).unwrap()
     };
     for (text, identifier) in [
         ("an1", Identifier::UserId),
@@ -243,7 +243,12 @@ fn name_does_not_resolve_to_an_account_that_only_shares_its_upper_case() {
     let mut world = ready();
     let rows = [row("AN1", named("strasse")), row("AN2", named("aydın"))];
     assert!(is_done(&world.import(&[], &rows).result));
-    let resolve = |text| LoginName::parse(text).unwrap().resolve(&world.state, None);
+    let resolve = |text| {
+        LoginName::parse(text)
+            .unwrap()
+            .resolve(&world.state, None)
+            .unwrap()
+    };
     assert_eq!(resolve("straße"), None);
     assert_eq!(resolve("Strasse"), Some(id("AN1")));
     assert_eq!(resolve("Aydın"), Some(id("AN2")));
@@ -452,4 +457,47 @@ fn discarded_set_up_leaves_the_imported_factor() {
         let found = discards::list(&world.state, account, &missing, &[]);
         assert_eq!(found[0].cause(), cause);
     }
+}
+
+#[test]
+fn name_that_is_another_accounts_address_is_ambiguous_within_the_callers_view() {
+    let resolve = |world: &World, text: &str, firm: Option<&str>| {
+        let firm = firm.map(|firm| firm.parse().unwrap());
+        LoginName::parse(text)
+            .unwrap()
+            .resolve(&world.state, firm.as_ref())
+    };
+    let with_address = |who: &str, firm: &str| Imported {
+        email: Some("Ann@firm.example".to_owned()),
+        ..newcomer(who, firm, None)
+    };
+    let ambiguous = |addressee: &str| {
+        Err(login_name::AmbiguousName {
+            owner: id("AN1"),
+            addressee: id(addressee),
+        })
+    };
+    let (mut world, ann) = (moved_in(), Ok(Some(id("AN1"))));
+    assert_eq!(resolve(&world, SECOND, None), ann);
+
+    assert!(is_done(
+        &world.import(&[], &[with_address("BN1", "B")]).result
+    ));
+    assert_eq!(resolve(&world, SECOND, None), ambiguous("BN1"));
+    assert_eq!(resolve(&world, SECOND, Some("A")), ann);
+    assert_eq!(resolve(&world, SECOND, Some("B")), Ok(None));
+
+    assert!(is_done(
+        &world.import(&[], &[with_address("AN2", "A")]).result
+    ));
+    assert_eq!(
+        resolve(&world, "ANN@FIRM.example", Some("A")),
+        ambiguous("AN2")
+    );
+    assert_eq!(resolve(&world, NAME, None), ann);
+    // Login still finds the name's owner.
+    assert_eq!(
+        login_name::find(&world.state, SECOND).unwrap().id,
+        id("AN1")
+    );
 }

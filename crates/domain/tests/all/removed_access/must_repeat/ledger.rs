@@ -300,6 +300,7 @@ fn held_operator_answers_nothing() {
             portals: Vec::new(),
             drill: false,
             limited: false,
+            lifts: [].into(),
         };
         let reason = "the key was stolen".to_owned();
         by_both(

@@ -37,6 +37,7 @@ fn register_for_drills(actor: &Actor, key: u8, portals: &[Portal]) -> Command {
             portals: portals.to_vec(),
             drill: true,
             limited: false,
+            lifts: [].into(),
         },
         reason: "test".to_owned(),
     })

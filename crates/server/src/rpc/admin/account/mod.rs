@@ -15,7 +15,7 @@ use crate::convert::status::{Field, Refusal};
 use crate::edge::request::{CallHead, RpcCall};
 use crate::edge::{self, Edge, WriteMode};
 use crate::rpc::carry_forward;
-use crate::rpc::fields::{AccountPath, read_mask, read_optional_time, read_title, read_user};
+use crate::rpc::fields::{AccountPath, read_mask, read_optional_time, read_title, resolve_user};
 use crate::rpc::paging;
 use crate::rpc::scope::{AdminScope, accounts};
 use crate::rpc::service;
@@ -73,7 +73,7 @@ async fn get(
     let (_, state) = edge.router().read_latest(&call).await?;
     let now = edge.now(&state);
     let scope = AdminScope::of_caller(&call, &state, now)?;
-    let name = path.resolve(&state, &scope);
+    let name = path.resolve(&state, &scope)?;
     let name = name.ok_or_else(|| scope.not_found(now))?;
     let account = state
         .account(&name.id)
@@ -123,8 +123,7 @@ async fn list(
     let mut filter = call.body.filter.clone().unwrap_or_default();
     // Leave a malformed id in the filter, where it matches no account. Clearing it would match them
     // all.
-    let user = read_user(&filter.user_id);
-    if let Some(id) = user.and_then(|user| user.resolve(&state, participant.as_ref())) {
+    if let Some(id) = resolve_user(&state, participant.as_ref(), &filter.user_id)? {
         filter.user_id = id.to_string();
     }
     let matcher = matcher(&filter)?;
@@ -215,7 +214,7 @@ fn borrow_account<'a>(
 ) -> Result<&'a Account, Refusal> {
     let path = AccountPath::parse(name)?;
     let scope = AdminScope::of_caller(call, state, now)?;
-    let name = path.resolve(state, &scope);
+    let name = path.resolve(state, &scope)?;
     let name = name.ok_or_else(|| scope.not_found(now))?;
     state
         .account(&name.id)

@@ -7,6 +7,7 @@ use domain::apply::request::Key;
 use domain::apply::rules::Rules;
 use domain::auth::token::Token;
 use domain::directory::account::Class;
+use domain::directory::account::login_name::NameResolver;
 use domain::directory::change_request::{
     BATCH_MAX, Command, Decision, NewAddress, NewChange, NewGrant, StaffChange, batch_refusals,
 };
@@ -23,7 +24,7 @@ use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
 use crate::edge::request::{CallHead, RpcCall};
 use crate::rpc::carry_forward;
-use crate::rpc::fields::read_user;
+use crate::rpc::fields::{read_user, row_resolver};
 use crate::rpc::scope::AdminScope;
 
 fn check_size(count: usize, field: &'static str) -> Result<(), Refusal> {
@@ -85,23 +86,47 @@ fn malformed_user() -> Refusal {
     Refusal::malformed(Field::Other("user_id"), "the id of a user")
 }
 
-/// Reads an existing user's id or login name. An unknown name is refused as an unknown id would be.
-fn read_user_id(state: &State, maker: &Token, text: &str) -> Result<AccountId, Refusal> {
-    let user = read_user(text).ok_or_else(malformed_user)?;
-    let unknown = || Refusal::rejected(Rejection::OtherParticipant, state.header().clock);
-    let id = user.resolve(state, Some(&maker.participant));
-    id.ok_or_else(unknown)
+/// Finds the existing users that an upload's rows name, in the maker's firm.
+struct RowUsers<'a> {
+    state: &'a State,
+    maker: &'a Token,
+    names: NameResolver<'a>,
+}
+
+impl<'a> RowUsers<'a> {
+    fn new(state: &'a State, maker: &'a Token, texts: impl Iterator<Item = &'a String>) -> Self {
+        let names = row_resolver(state, Some(&maker.participant), texts);
+        Self {
+            state,
+            maker,
+            names,
+        }
+    }
+
+    /// Reads a user id or login name. An unknown name is refused as an unknown id would be.
+    fn id(&self, text: &str) -> Result<AccountId, Refusal> {
+        let user = read_user(text).ok_or_else(malformed_user)?;
+        let unknown = || Refusal::rejected(Rejection::OtherParticipant, self.state.header().clock);
+        self.names.resolve(&user)?.ok_or_else(unknown)
+    }
+
+    /// The user with this id or login name, if the maker's firm has one.
+    fn subject(&self, text: &str) -> Option<Account> {
+        let user = self.state.account(&self.id(text).ok()?)?;
+        let is_own = user.participant == self.maker.participant && user.class == Class::User;
+        is_own.then(|| convert::account(self.state, user))
+    }
 }
 
 fn read_row(
     edge: &Edge,
-    state: &State,
-    (key, maker): (&Key, &Token),
+    users: &RowUsers<'_>,
+    key: &Key,
     (index, row): (usize, &admin::EmailRow),
 ) -> Result<NewAddress, Refusal> {
     Ok(NewAddress {
         id: request_id(edge, key, index),
-        account: read_user_id(state, maker, &row.user_id)?,
+        account: users.id(&row.user_id)?,
         address: read_email(row.email.trim())?,
     })
 }
@@ -116,17 +141,16 @@ pub(super) async fn create(
     let now = edge.now(&state);
     let token = administrator(&call, &state, now)?;
     let reason = check_batch(&call, body.rows.len(), &body.reason)?;
+    let users = RowUsers::new(&state, token, body.rows.iter().map(|row| &row.user_id));
     let rows = body.rows.iter().enumerate();
-    let rows: Vec<_> = rows
-        .map(|row| read_row(edge, &state, (&key, token), row))
-        .collect();
+    let rows: Vec<_> = rows.map(|row| read_row(edge, &users, &key, row)).collect();
     let mut response = admin::CreateEmailRequestsResponse::default();
     let command = if body.validate_only {
         let count = rows.len();
         edge.reads().record(&call, &state, "validate only", count)?;
         let wanted = rows.iter().flatten().map(wanted_address).collect();
         let shared = shared_address::find(edge, &state, (&token.participant, now), wanted).await?;
-        response.checks = check_rows(&state, now, token, (&body.rows, rows), &shared);
+        response.checks = check_rows(&users, now, (&body.rows, rows), &shared);
         None
     } else {
         let addresses = rows.into_iter().collect::<Result<Vec<_>, _>>()?;
@@ -147,19 +171,18 @@ fn wanted_address(new: &NewAddress) -> WantedAddress {
 }
 
 fn check_rows(
-    state: &State,
+    users: &RowUsers<'_>,
     now: UnixMs,
-    maker: &Token,
     (rows, parsed): (&[admin::EmailRow], Vec<Result<NewAddress, Refusal>>),
     shared: &BTreeSet<WantedAddress>,
 ) -> Vec<admin::EmailRowCheck> {
     let is_shared = |new: &NewAddress| shared.contains(&wanted_address(new));
     let marks = parsed.iter().map(|new| new.as_ref().is_ok_and(is_shared));
     let marks: Vec<bool> = marks.collect();
-    let refusals = refusals(state, now, maker, parsed, NewAddress::change);
+    let refusals = refusals(users.state, now, users.maker, parsed, NewAddress::change);
     let checks = rows.iter().zip(refusals).zip(marks);
     let checks = checks.map(|((row, refusal), address_shared)| admin::EmailRowCheck {
-        subject: subject(state, maker, &row.user_id),
+        subject: users.subject(&row.user_id),
         refusal,
         address_shared,
     });
@@ -187,22 +210,15 @@ fn refusals<T>(
     reasons.collect()
 }
 
-/// The user with this id or login name, if the maker's firm has one.
-fn subject(state: &State, maker: &Token, user_id: &str) -> Option<Account> {
-    let user = state.account(&read_user_id(state, maker, user_id).ok()?)?;
-    let is_own = user.participant == maker.participant && user.class == Class::User;
-    is_own.then(|| convert::account(state, user))
-}
-
 fn read_grant(
     edge: &Edge,
-    state: &State,
-    (key, maker): (&Key, &Token),
+    users: &RowUsers<'_>,
+    key: &Key,
     (index, row): (usize, &admin::RoleRow),
 ) -> Result<NewGrant, Refusal> {
     Ok(NewGrant {
         id: request_id(edge, key, index),
-        account: read_user_id(state, maker, &row.user_id)?,
+        account: users.id(&row.user_id)?,
         role: convert::read_role(&row.role)?,
     })
 }
@@ -217,9 +233,10 @@ pub(super) async fn create_grants(
     let now = edge.now(&state);
     let token = administrator(&call, &state, now)?;
     let reason = check_batch(&call, body.rows.len(), &body.reason)?;
+    let users = RowUsers::new(&state, token, body.rows.iter().map(|row| &row.user_id));
     let rows = body.rows.iter().enumerate();
     let rows: Vec<_> = rows
-        .map(|row| read_grant(edge, &state, (&key, token), row))
+        .map(|row| read_grant(edge, &users, &key, row))
         .collect();
     let mut response = admin::CreateRoleRequestsResponse::default();
     let command = if body.validate_only {
@@ -228,7 +245,7 @@ pub(super) async fn create_grants(
         let refusals = refusals(&state, now, token, rows, NewGrant::change);
         let checks = body.rows.iter().zip(refusals);
         let checks = checks.map(|(row, refusal)| admin::RoleRowCheck {
-            subject: subject(&state, token, &row.user_id),
+            subject: users.subject(&row.user_id),
             refusal,
         });
         response.checks = checks.collect();
@@ -249,20 +266,20 @@ pub(super) async fn create_grants(
 
 fn read_staff_change(
     edge: &Edge,
-    state: &State,
-    (key, maker): (&Key, &Token),
+    users: &RowUsers<'_>,
+    key: &Key,
     (index, row): (usize, &admin::StaffRow),
 ) -> Result<StaffChange, Refusal> {
     let request = request_id(edge, key, index);
     let id = if matches!(row.change, Some(Change::Joiner(_))) {
         AccountId::parse(&typed_text::identifier(&row.user_id)).map_err(|_| malformed_user())?
     } else {
-        read_user_id(state, maker, &row.user_id)?
+        users.id(&row.user_id)?
     };
     match &row.change {
         Some(Change::Joiner(new)) if new.card.is_none() => {
             let name = convert::AccountName {
-                participant: maker.participant.clone(),
+                participant: users.maker.participant.clone(),
                 class: Class::User,
                 id,
             };
@@ -300,9 +317,10 @@ pub(super) async fn create_staff(
         .require(Rules::takes_staff_lists)
         .map_err(|why| Refusal::rejected(why, now))?;
     let reason = check_batch(&call, body.rows.len(), &body.reason)?;
+    let users = RowUsers::new(&state, token, body.rows.iter().map(|row| &row.user_id));
     let rows = body.rows.iter().enumerate();
     let rows: Vec<_> = rows
-        .map(|row| read_staff_change(edge, &state, (&key, token), row))
+        .map(|row| read_staff_change(edge, &users, &key, row))
         .collect();
     let mut response = admin::CreateStaffRequestsResponse::default();
     let command = if body.validate_only {
@@ -314,7 +332,7 @@ pub(super) async fn create_staff(
         let refusals = refusals(&state, now, token, rows, StaffChange::change);
         let checks = body.rows.iter().zip(refusals).zip(addresses);
         let checks = checks.map(|((row, refusal), address)| admin::EmailRowCheck {
-            subject: subject(&state, token, &row.user_id),
+            subject: users.subject(&row.user_id),
             refusal,
             address_shared: address.is_some_and(|one| shared.contains(&one)),
         });

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use domain::directory::account::By;
-use domain::directory::change_request::{Act, ChangeRequest, approval_refusal};
+use domain::directory::change_request::{Act, ChangeRequest, approval_refusal, preview};
 use domain::primitives::id::ChangeRequestId;
 use domain::{Rejection, State, UnixMs};
 use proto::admin::v1 as admin;
@@ -77,13 +77,31 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Like `message`, and marks the shared addresses for a delegated administrator.
+    /// The account as the open request's approval would leave it.
+    fn subject_after(&self, request: &ChangeRequest) -> Option<proto::account::v1::Account> {
+        let after = request
+            .open(self.now)
+            .then(|| preview(self.state, self.now, request))?;
+        let subject = after.account(&request.account);
+        subject
+            .filter(|account| self.scope.contains(account))
+            .map(|account| convert::account(&after, account))
+    }
+
+    /// Like `message`, with each request's effect. Marks the shared addresses for a delegated
+    /// administrator.
     async fn messages(
         &self,
         edge: &Edge,
         requests: &[&ChangeRequest],
     ) -> Result<Vec<admin::ChangeRequest>, Refusal> {
-        let mut messages: Vec<_> = requests.iter().map(|it| self.message(it)).collect();
+        let mut messages: Vec<_> = requests
+            .iter()
+            .map(|it| admin::ChangeRequest {
+                subject_after: self.subject_after(it),
+                ..self.message(it)
+            })
+            .collect();
         if let AdminScope::UsersOf(firm) = &self.scope {
             let wanted = requests.iter().map(|it| wanted_by(it, self.now));
             let wanted: Vec<_> = wanted.collect();
@@ -106,7 +124,7 @@ impl<'a> Reader<'a> {
             .map_err(|_| Refusal::malformed(Field::Other("state"), "a CHANGE_REQUEST_STATE"))?;
         let account = match body.account.as_str() {
             "" => None,
-            name => Some(AccountPath::parse(name)?.resolve(self.state, &self.scope)),
+            name => Some(AccountPath::parse(name)?.resolve(self.state, &self.scope)?),
         };
         let batch = match body.batch.as_str() {
             "" => None,

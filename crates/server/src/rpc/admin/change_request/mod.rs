@@ -101,7 +101,7 @@ async fn create(
     let name = if matches!(requested, RequestedAct::Create(_)) {
         convert::read_account_name(&body.account)?
     } else {
-        let name = path.resolve(&state, &scope);
+        let name = path.resolve(&state, &scope)?;
         name.ok_or_else(|| scope.not_found(now))?
     };
     // Reject a mismatched or out-of-scope account name before any secret is processed.

@@ -2,7 +2,8 @@
 
 use domain::directory::account::IMPORT_ROWS_MAX;
 use domain::directory::account::import::check_roles;
-use domain::{AccountId, Answer, State};
+use domain::directory::account::login_name::NameResolver;
+use domain::{AccountId, Answer};
 use proto::admin::v1 as admin;
 
 use super::{ParsedRows, refusal};
@@ -10,24 +11,25 @@ use crate::convert;
 use crate::convert::status::{Field, Refusal};
 use crate::edge::request::RpcCall;
 use crate::edge::{self, Edge};
-use crate::rpc::fields::read_user;
+use crate::rpc::fields::{read_user, row_resolver};
 
 /// Returns the user id that the row names, or adds the row's problem.
 fn read_holder(
     parsed: &mut ParsedRows,
-    state: &State,
+    names: &NameResolver<'_>,
     row: &admin::RoleImportRow,
 ) -> Option<AccountId> {
     let Some(user) = read_user(&row.user_id) else {
         parsed.add_problem(row.line, "user_id", "must be a user id or a login name");
         return None;
     };
-    let id = user.resolve(state, None);
-    if id.is_none() {
-        let text = format!("there is no account {}", user.as_str());
-        parsed.add_problem(row.line, "", text);
-    }
-    id
+    let problem = match names.resolve(&user) {
+        Ok(Some(id)) => return Some(id),
+        Ok(None) => format!("there is no account {}", user.as_str()),
+        Err(ambiguous) => ambiguous.to_string(),
+    };
+    parsed.add_problem(row.line, "", problem);
+    None
 }
 
 pub(super) async fn import(
@@ -43,9 +45,10 @@ pub(super) async fn import(
     let (line, state) = edge.router().read_latest(&call).await?;
     let mut parsed = ParsedRows::default();
     let (mut lines, mut grants, mut user_ids) = (Vec::new(), Vec::new(), Vec::new());
+    let names = row_resolver(&state, None, body.rows.iter().map(|row| &row.user_id));
     for row in &body.rows {
         let role = parsed.role(row.line, "role", &row.role);
-        let id = read_holder(&mut parsed, &state, row);
+        let id = read_holder(&mut parsed, &names, row);
         user_ids.push(convert::text_or_empty(id.as_ref()));
         if let Some(grant) = id.zip(role) {
             lines.push(row.line);

@@ -24,6 +24,7 @@ use crate::convert::status::{Field, Refusal};
 use crate::edge::Edge;
 use crate::edge::factor::ClaimedUser;
 use crate::edge::request::RpcCall;
+use crate::rpc::fields::resolve_user;
 
 const HISTORY_MS: u64 = 7 * 24 * 3_600_000;
 const ATTEMPTS_MAX: usize = 10;
@@ -295,8 +296,8 @@ fn read_query(state: &domain::State, reader: &Reader, query: &str) -> Result<Que
         ""
     });
     let name = LoginName::parse(&query).ok();
-    let named = name.as_ref().and_then(|name| name.resolve(state, None));
-    let named = named.and_then(|id| state.account(&id));
+    let id = resolve_user(state, reader.firm.as_ref(), &query)?;
+    let named = id.as_ref().and_then(|id| state.account(id));
     if query.contains('@')
         && named.is_none_or(|one| !reader.sees(&one.participant))
         && let Some(account) = find_by_address(state, reader, &query)
@@ -314,7 +315,6 @@ fn read_query(state: &domain::State, reader: &Reader, query: &str) -> Result<Que
             "a reference of twelve digits, a user id or a login name",
         ));
     }
-    let id = name.and_then(|name| name.resolve(state, None));
     Ok(Query {
         id,
         reference,

@@ -80,12 +80,14 @@ fn read_scope(
         }
         ("", text) => {
             let user = read_user(text).ok_or_else(|| malformed("a user id or a login name"))?;
-            let find = |state: &State| {
+            // The address may be another person's in only one of the states.
+            let mut found = None;
+            for state in states {
                 let id = user.resolve(state, None)?;
-                state.account(&id).is_some().then_some(Scope::Account(id))
-            };
+                found = found.or(id.filter(|id| state.account(id).is_some()));
+            }
             let wanted = format!("account {}", user.as_str());
-            (states.into_iter().find_map(find), wanted)
+            (found.map(Scope::Account), wanted)
         }
         _ => return Err(malformed("one participant or one account")),
     };

@@ -14,7 +14,7 @@ use crate::convert::status::{Field, Refusal};
 use crate::edge::approvals::{self, approval_request};
 use crate::edge::request::{CallHead, RpcCall, check_display_text};
 use crate::edge::{Edge, WriteMode};
-use crate::rpc::fields::read_user;
+use crate::rpc::fields::resolve_user;
 
 pub(super) async fn list(
     edge: &Edge,
@@ -99,7 +99,7 @@ fn read_selection(state: &State, given: &operator::ItemSelection) -> Result<Sele
             .map(|at| convert::read_time(&at).ok_or_else(malformed))
             .transpose()
     };
-    let account = read_user(&given.actor).and_then(|user| user.resolve(state, None));
+    let account = resolve_user(state, None, &given.actor)?;
     let actor = account.map_or_else(|| given.actor.clone(), |id| id.to_string());
     Ok(Selection::Matching {
         actor: (!actor.is_empty()).then_some(actor),

@@ -73,9 +73,15 @@ impl RowFilter {
 }
 
 /// Returns the id of the account, even a deleted one, that has this id or login name. Files must stay
-/// readable by id while the accounts are not, so a failed call finds nothing.
-async fn find_owner(node: Option<&Operator>, typed: Option<&str>) -> Option<String> {
-    let (node, typed) = node.zip(typed.filter(|text| !text.trim().is_empty()))?;
+/// readable by id while the accounts are not, so a failed call finds nothing. Only a name that could
+/// mean two people is an error.
+async fn find_owner(
+    node: Option<&Operator>,
+    typed: Option<&str>,
+) -> Result<Option<String>, Failure> {
+    let Some((node, typed)) = node.zip(typed.filter(|text| !text.trim().is_empty())) else {
+        return Ok(None);
+    };
     for status in [AccountStatus::Unspecified, AccountStatus::Deleted] {
         let message = ListAccountsRequest {
             parent: "participants/-".to_owned(),
@@ -87,12 +93,18 @@ async fn find_owner(node: Option<&Operator>, typed: Option<&str>) -> Option<Stri
             ..ListAccountsRequest::default()
         };
         let request = node.request(message, None);
-        let page = node.account().list_accounts(request).await.ok()?;
-        if let Some(account) = page.into_inner().accounts.pop() {
-            return Some(account.user_id);
+        let mut page = match node.account().list_accounts(request).await {
+            Ok(page) => page.into_inner(),
+            Err(status) if client::Error::from(&status).is(proto::ErrorReason::AmbiguousName) => {
+                return Err(crate::render::refusal::read_failure(status));
+            }
+            Err(_) => break,
+        };
+        if let Some(account) = page.accounts.pop() {
+            return Ok(Some(account.user_id));
         }
     }
-    None
+    Ok(None)
 }
 
 /// The fields of an event that the command prints.
@@ -201,7 +213,7 @@ pub(crate) async fn run(
         None => TrailFiles::require(&parts.archives, FileKinds::Exports)?,
     };
     print_warnings(&found.warnings, output);
-    let owner = find_owner(node, flags.filter.account.as_deref()).await;
+    let owner = find_owner(node, flags.filter.account.as_deref()).await?;
     let matching = MatchingEvents {
         filter: RowFilter::from_flags(flags, owner.as_deref())?,
         events: LongList::new(output, &table(&[]))?,
