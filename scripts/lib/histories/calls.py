@@ -1,4 +1,4 @@
-"""The calls of a history. Each is recorded with its result, and some are sent again with the same request id."""
+"""The calls of a history. Each is recorded with its result, and some are retried with the same id."""
 
 import hmac
 import random
@@ -70,7 +70,7 @@ def send(method: Any, request: object, seconds: float, result: Operation, token:
 def write(
     method_at: Callable[[str], Any], request: object, seconds: float, result: Operation, token: str = ""
 ) -> Any:
-    """Like `send`, but may repeat the message at the same centre. A refusal then leaves the outcome unknown."""
+    """Like `send`, but may retry at the same centre. A refusal then leaves the outcome unknown."""
     node = str(result["node"])
     response = send(method_at(node), request, seconds, result, token)
     for retries in range(1, RETRIES_MAX + 1):

@@ -18,7 +18,7 @@ use domain::removal::{Selection, Waiver, ledger};
 use domain::schedule::calendar::Session;
 use domain::schedule::session::{self, Plan};
 use domain::sso::exception::ClientException;
-use domain::{AccountId, LineId, State, UnixMs};
+use domain::{AccountId, LineId, Rejection, State, UnixMs};
 use proto::operator::v1 as operator;
 
 use super::operator::session::{find_session, must_be_forced, session_to_abandon};
@@ -326,7 +326,14 @@ async fn withdraw(
     let line = edge.router().line(&call)?;
     let request = (Some(key), WriteMode::from_flag(body.validate_only));
     edge.propose_or_validate(&call, &line, request, command)
-        .await?;
+        .await
+        .map_err(|refusal| {
+            if matches!(refusal.rejection(), Some(Rejection::BadValues(_))) {
+                let next = "the operation may have run or expired; see tidemark approval list";
+                return refusal.explained(None, next);
+            }
+            refusal
+        })?;
     Ok(operator::WithdrawApprovalResponse {})
 }
 

@@ -120,6 +120,7 @@ async fn restrict_to_users(cluster: &Cluster, front_end: &str) {
             portal: vec![args::Portal::Ccms],
             drill: false,
             limited: false,
+            lift: Vec::new(),
             connection: connection(cluster, "profile.toml", Some(name)),
             change: change(),
         });

@@ -225,7 +225,7 @@ async fn roles_are_granted_from_a_file_or_a_selection_and_removed_at_once() {
     let batch = checker.get(&submit(&maker, &preview).await.url).await;
     batch.assert_has("Roles for several users");
     batch.assert_has("Before: Active · Roles: None<br>After: Active · Roles: ccms/dealer");
-    let first = batch.between("<a href=\"/dms/requests/", "\"");
+    let first = batch.between("data-label=\"Request\"><a href=\"/dms/requests/", "\"");
     let request = checker.get(&format!("/dms/requests/{first}")).await;
     for text in [
         "Access, as the service reports it",

@@ -436,6 +436,7 @@ async fn deregistered_caller_is_rejected_by_every_node_within_a_second_s32() {
         let message = RegisterScriptRequest {
             request_id: cluster.id(),
             script: "night".to_owned(),
+            lifts: Vec::new(),
             limited: false,
             key: key.to_string(),
             reason: "test".to_owned(),

@@ -4,7 +4,7 @@ use std::fs;
 
 use super::approvals::printed_command;
 use crate::cluster::{Cluster, code_and_text, repository, tidemark, with};
-use crate::exit::{DONE, PRE_CHECK, REFUSED, USAGE};
+use crate::exit::{DONE, PRE_CHECK, USAGE};
 
 const BOB: [&str; 2] = ["--as", "bob"];
 const HEADING: &str = "access before and after (the node's word)";
@@ -82,7 +82,7 @@ fn printed_commands_replace_a_key_and_keep_its_restrictions() {
     let lifting = format!("{register} --lift limited");
     cluster.expect(
         &words(&format!("{lifting} --limited")),
-        REFUSED,
+        PRE_CHECK,
         &["both set and lifted"],
     );
     cluster.expect(
@@ -141,19 +141,19 @@ fn operators_and_checkers_see_the_access_before_and_after() {
     let file = cluster.path("policy.toml");
     fs::write(
         &file,
-        policy.replace("activations_an_hour = 3", "activations_an_hour = 9"),
+        policy.replace("activations_an_hour = 3", "activations_an_hour = 2"),
     )
     .unwrap();
     let set = ["policy", "set", file.to_str().unwrap()];
     cluster.expect(
         &set,
         DONE,
-        &["(the node's word)", "+ activations_an_hour = 9"],
+        &["(the node's word)", "+ activations_an_hour = 2"],
     );
     cluster.expect(
         &["approval", "list"],
         DONE,
-        &["! activations_an_hour 3 -> 9"],
+        &["! activations_an_hour 3 -> 2"],
     );
 }
 
@@ -170,7 +170,7 @@ fn withdrawn_approval_is_no_longer_offered_to_colleagues() {
         let sign = with(&printed_command(&first), &BOB);
         let withdraw = ["approval", "withdraw", sign[2], "--reason", "wrong one"];
         cluster.expect(&withdraw[..3], USAGE, &["--reason"]);
-        cluster.expect(&with(&withdraw, &BOB), REFUSED, &["no approval by bob"]);
+        cluster.expect(&with(&withdraw, &BOB), PRE_CHECK, &["no approval by bob"]);
         cluster.expect(&with(&withdraw, &["--dry-run"]), DONE, &["would withdraw"]);
         cluster.expect(&["approval", "list"], DONE, &[sign[2]]);
 
@@ -181,7 +181,7 @@ fn withdrawn_approval_is_no_longer_offered_to_colleagues() {
             &["nothing waits"],
         );
         cluster.expect(&sign, PRE_CHECK, &["nothing was signed"]);
-        cluster.expect(&withdraw, REFUSED, &["no approval by alice"]);
+        cluster.expect(&withdraw, PRE_CHECK, &["no approval by alice"]);
     }
     cluster.expect(&["participant", "show", "C00001"], DONE, &["active"]);
     let audit = ["audit", "list", "--kind", "ApprovalWithdrawn"];

@@ -132,7 +132,7 @@ fn first_contact_closes_a_branch_that_serves_beside_a_forced_primary() {
     until("the branch has closed", || !is_serving(&cluster, WEST));
     wait_until_serving(&cluster, EAST);
     let both = AT_EAST.sees_with(&cluster, Code::BothCentresServed, "review that period");
-    assert_eq!(both.document["severity"], "critical", "{}", both.document);
+    assert_eq!(both.document["impact"], "service", "{}", both.document);
     cluster.expect(
         &["history"],
         0,

@@ -39,13 +39,21 @@ impl Withdrawal {
 
     pub(crate) fn apply(&self, state: &mut State, context: &Context<'_>) -> Effect {
         let event = Event::new(Kind::ApprovalWithdrawn);
+        // A firm sees the approval of a change to it, so it sees the withdrawal too.
+        let firm = state.pending(context.now).find_map(|one| {
+            let Act::Participant(change) = &one.act else {
+                return None;
+            };
+            (one.act.id() == self.id).then(|| change.participant.clone())
+        });
         match self.withdraw(state, context) {
             Ok(Approval { statement, .. }) => {
                 let detail = format!("{} {}: {}", statement.act, self.id, self.reason);
                 let act = statement.arguments;
-                let event = event
+                let mut event = event
                     .facts(Facts::ApprovalWithdrawal { act })
                     .detail(detail);
+                event.participant = firm;
                 Effect::done(Answer::Nothing, event)
             }
             Err(rejection) => Effect::rejected(rejection, event),
@@ -132,7 +140,9 @@ impl Withdrawal {
 
 /// Keeps the record even without approvers: a secondary that is cut off may still act on them.
 fn remove_session_approver(state: &mut State, act: &session::Act, operator: &OperatorId) {
+    let was_complete = (state.approvals(act)).is_some_and(|all| all.were_enough(state));
     state.approvals.change(act, |approvals| {
+        approvals.was_complete = was_complete;
         approvals.by.remove(operator);
     });
 }

@@ -287,6 +287,13 @@ pub(super) fn record_item(state: &mut State, item: &Item) {
     }
 }
 
+/// Deletes the record of an item that a later one replaces. No waiver could end it otherwise.
+pub(super) fn remove_item(state: &mut State, item: &Item) {
+    if let Some(record) = LastingRemoval::from_item(state, item) {
+        state.lasting.remove(&record.key());
+    }
+}
+
 /// Follows an item's answer. A waiver ends its record. After a complete repeat no waiver can follow,
 /// so the record joins the person's others.
 pub(super) fn record_answer(state: &mut State, item: &Item) {

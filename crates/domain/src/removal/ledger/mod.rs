@@ -514,6 +514,7 @@ impl HoldRelease {
     /// Deletes an unanswered item that a later one replaces.
     pub(super) fn remove(&mut self, state: &mut State, item: &Item) {
         state.items.remove(&item.key());
+        lasting::remove_item(state, item);
         state.dropped.change(&item.history, |history| {
             history.unanswered = history.unanswered.saturating_sub(1);
         });

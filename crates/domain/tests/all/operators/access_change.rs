@@ -229,6 +229,13 @@ fn every_change_request_shows_what_its_approval_then_does() {
         } else {
             "AD1"
         };
+        // Each reset needs the factors that another would remove.
+        let mut copy = world.clone();
+        let is_reset = matches!(
+            change,
+            Change::ResetPassword | Change::ResetChannel | Change::ResetBoth
+        );
+        let world = if is_reset { &mut copy } else { &mut world };
         if change == Change::Resume {
             world.suspend(&operator("dan"), None, who);
         }
@@ -237,7 +244,7 @@ fn every_change_request_shows_what_its_approval_then_does() {
         let act = stored
             .unwrap_or_else(|| panic!("{change:?}: {made:?}"))
             .approved_as();
-        assert_shows(&world, &act, &[line]);
+        assert_shows(world, &act, &[line]);
         let expected =
             domain::directory::change_request::preview(&world.state, world.now, stored.unwrap());
         let approve = domain::directory::change_request::Command::Approve {
@@ -255,6 +262,6 @@ fn every_change_request_shows_what_its_approval_then_does() {
             )
         };
         assert_eq!(access(&world.state), access(&expected), "{change:?}");
-        assert!(shown(&world, &act).is_empty());
+        assert!(shown(world, &act).is_empty());
     }
 }

@@ -284,6 +284,22 @@ fn re_encryption_finds_every_encrypted_value_in_the_state() {
 }
 
 #[test]
+fn re_encryption_covers_refused_passwords() {
+    let mut world = full();
+    world.revoke_otp("AU1");
+    world.apply_change("AU2", Act::ResetPassword);
+    put_to_use(&mut world, 3, Purpose::Seal);
+    let values = waiting(&world.state, 3);
+    reencrypt(&mut world, 3, values);
+    for who in ["AU1", "AU2"] {
+        let refused = &world.state.account(&id(who)).unwrap().refused_passwords;
+        let keys: Vec<_> = refused.iter().map(|one| one.verifier.key).collect();
+        assert_eq!(keys, [3], "{who}");
+    }
+    assert_eq!(world.state.values_encrypted_by(1), 0);
+}
+
+#[test]
 fn s39_re_encryption_moves_every_secret_to_the_new_key_without_changing_its_plaintext() {
     let mut world = full();
     put_to_use(&mut world, 3, Purpose::Seal);

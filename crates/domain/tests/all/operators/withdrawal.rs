@@ -8,6 +8,7 @@ use domain::access::registration::Restriction;
 use domain::apply::rules::{V7, V8};
 use domain::audit::{Facts, Kind};
 use domain::auth::migration;
+use domain::directory::participant::ParticipantChange;
 use domain::schedule::session as plan;
 use domain::{Answer, Command, Rejection};
 
@@ -69,6 +70,22 @@ fn withdrawn_approval_no_longer_counts_in_any_table() {
         let second = world.done(&operator("ben"), approval);
         assert_eq!(second, Answer::Approved { have: 1, need: 2 });
     }
+}
+
+#[test]
+fn firm_sees_that_the_approval_of_its_deletion_was_withdrawn() {
+    let mut world = evening();
+    world.suspend_firm("ann", "A");
+    world.approve_firm_change("ann", "A", ParticipantChange::Delete);
+    let mut waiting = approved_acts(&world.state, world.now);
+    let deletion = waiting.find(|one| matches!(one.act, Act::Participant(_)));
+    let withdrawal = Withdrawal {
+        id: deletion.unwrap().act.id(),
+        reason: "the wrong firm".to_owned(),
+    };
+    drop(waiting);
+    world.done(&operator("ann"), Command::WithdrawApproval(withdrawal));
+    assert_eq!(world.rows.last().unwrap().participant, "A".parse().ok());
 }
 
 #[test]

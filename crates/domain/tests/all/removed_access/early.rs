@@ -99,4 +99,6 @@ fn a_persons_repeated_changes_share_one_early_item() {
         "{replies:?}"
     );
     assert_eq!(ledger::history(&main.state, &id).unwrap().unanswered, 0);
+    let mut rows = main.state.rows();
+    assert!(!rows.any(|row| matches!(row, domain::state::Row::Lasting(_))));
 }

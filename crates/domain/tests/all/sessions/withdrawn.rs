@@ -6,6 +6,7 @@ use super::unplanned::{adopt, order_by, serving};
 use crate::calendar::time_zone::drill_on;
 use crate::failover::unattended::{announce, ordered};
 use crate::world::*;
+use domain::access::approval;
 use domain::apply::rules::{V7, V8};
 use domain::audit::access::AccessReplay;
 use domain::audit::{Facts, Kind};
@@ -138,6 +139,22 @@ fn approvals_that_have_expired_or_were_replaced_still_keep_the_window() {
         }),
     );
     assert_eq!(world.state.approvals(&act).unwrap().by.len(), 1);
+    postpone(&mut world);
+    assert!(!serves(&world, IN_WINDOW));
+}
+
+#[test]
+fn withdrawn_approvals_still_keep_the_window() {
+    let (mut world, _) = approved(always_open(V8));
+    let plan = Plan::digest_of(&world.state.calendar().timetable[0]);
+    let withdrawal = approval::Withdrawal {
+        id: approval::Act::Session(Act::Open(session("S2")), plan).id(),
+        reason: "not tonight".into(),
+    };
+    for who in ["ann", "ben"] {
+        let command = Command::WithdrawApproval(withdrawal.clone());
+        world.done(&operator(who), command);
+    }
     postpone(&mut world);
     assert!(!serves(&world, IN_WINDOW));
 }

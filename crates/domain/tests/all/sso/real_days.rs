@@ -7,11 +7,15 @@ use super::*;
 /// Returns the main line and a branch of this purpose, with open business functions. Only `WIKI`
 /// is registered for real days, and no client for drills.
 fn lines(purpose: &str) -> (World, World) {
+    lines_under(V6, purpose)
+}
+
+fn lines_under(version: u32, purpose: &str) -> (World, World) {
     let timetable = TIMETABLE.replace(
         "\"connectivity-test\"",
         &format!("\"{purpose}\"\nbusiness_functions_open = true"),
     );
-    let mut main = World::serving(&timetable, V6, ("S1", SATURDAY_1800));
+    let mut main = World::serving(&timetable, version, ("S1", SATURDAY_1800));
     for name in [WIKI, DESK] {
         register(
             &mut main,
@@ -68,7 +72,7 @@ fn two_operators_admit_a_client_until_the_rollover() {
 
 #[test]
 fn approval_of_an_admission_is_withdrawn_on_the_branch() {
-    let (_, mut branch) = lines("business");
+    let (_, mut branch) = lines_under(domain::apply::rules::V8, "business");
     branch.done(&operator("ann"), admission("S2"));
     let act = domain::access::approval::Act::from_command(&branch.state, &admission("S2"));
     let withdrawal = domain::access::approval::Withdrawal {

@@ -83,6 +83,7 @@ impl Topic {
                 "ActReviewed",
                 "ActUnreviewed",
                 "ActApproved",
+                "ApprovalWithdrawn",
                 "MigrationProposed",
             ],
             Self::Mail => &["CodeMailed", "RemindersSent", "NoticeSent", "NoticeGivenUp"],

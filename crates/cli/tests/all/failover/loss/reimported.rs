@@ -61,7 +61,10 @@ fn repeated_import_lists_and_leaves_out_the_credentials_that_were_removed_i13() 
     );
     assert_eq!(logins(&grpc), [true; 3]);
     change(&old, "account stolen STOLEN");
-    change(&old, "account revoke-otp REVOKED");
+    change(
+        &old,
+        &format!("account revoke-otp {}", PEOPLE[1].resource()),
+    );
     let trail = export(&old, "old.audit");
     old.kill(&ALL);
 
