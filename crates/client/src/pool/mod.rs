@@ -191,6 +191,11 @@ impl Pool {
         }
     }
 
+    /// Lets later calls start in another centre than this one, which has responded but may be cut off.
+    pub fn prefer_other_than(&self, centre: &str) {
+        put_other_centre_first(&mut self.order(), centre);
+    }
+
     fn order(&self) -> MutexGuard<'_, Order> {
         self.order.lock().unwrap_or_else(PoisonError::into_inner)
     }

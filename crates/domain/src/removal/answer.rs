@@ -235,9 +235,10 @@ fn record(
     let before = ledger::history(state, id)
         .ok_or(Rejection::NoSuchSession)?
         .unanswered;
-    let events = match context.actor {
-        Actor::Node(_) => early::record(state, id, items),
-        _ => ledger::record(state, id, items),
+    let events = if matches!(context.actor, Actor::Node(_)) {
+        early::record(state, id, items)
+    } else {
+        ledger::record(state, id, items)
     };
     let (mut count, mut gap) = (0, None);
     state.dropped.change(id, |history| {

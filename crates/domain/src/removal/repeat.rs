@@ -285,9 +285,7 @@ fn from_other(
         }
         (Removal::GoLive(go_live), _) => migration.go_live = Some(go_live.clone()),
         (Removal::Caller(_), AccessTarget::Caller(id)) => {
-            state
-                .registrations
-                .change(id, |known| known.retired = Some(repeat.clone()));
+            crate::access::registration::set_retired(state, id, repeat.clone());
             return Some(Kind::CallerRetired);
         }
         (Removal::Portal(portal), AccessTarget::Caller(id)) => {

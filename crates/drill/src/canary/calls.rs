@@ -97,6 +97,14 @@ impl CanaryClient {
         pool.send(message, addressed).await
     }
 
+    /// While a session is due, the primary serves only canaries. If it is cut off, it never learns of
+    /// the opening, and would keep them from the centre at which people log in.
+    fn follow_people(&self, served_by: Option<&ServedBy>) {
+        if let Some(primary) = served_by.filter(|it| it.session_due) {
+            self.pool.prefer_other_than(&primary.centre);
+        }
+    }
+
     /// The cluster's time.
     pub(crate) fn now(&self) -> UnixMs {
         UnixMs(self.ids.now_ms())
@@ -107,6 +115,7 @@ impl CanaryClient {
         let pool = token.map_or_else(|| self.pool.clone(), |token| self.pool.with_token(token));
         let call = rpc!(CanaryServiceClient::get_canaries);
         let status = self.send(&pool, GetCanariesRequest {}, call).await?;
+        self.follow_people(status.served_by.as_ref());
         let time = wire::unix_ms(status.clock_time.as_ref()).0;
         // A slow response must not set the clock back.
         match self.clock_known.swap(true, Ordering::Relaxed) {
@@ -158,7 +167,9 @@ impl CanaryClient {
             code: code(account, step)?,
         };
         let call = rpc!(CanaryServiceClient::log_in_canary);
-        self.send(&self.pool.at_most_once(), message, call).await
+        let issued = self.send(&self.pool.at_most_once(), message, call).await?;
+        self.follow_people(issued.served_by.as_ref());
+        Ok(issued)
     }
 
     pub(super) async fn change_password(

@@ -16,10 +16,11 @@ use super::grants::{self, WAIT_MS_MAX};
 use super::operation::{Operation, change};
 use super::probing::Probing;
 use super::runner::Runner;
-use super::session::{poll, window};
+use super::session::{PRIMARY_LIMIT, poll, read, window};
 use super::{checks, doctor};
 use toolkit::args::Connection;
 use toolkit::exit::{Exit, Failure};
+use toolkit::operator::queries::WITHDRAWN;
 use toolkit::operator::{Operator, write_response};
 use toolkit::poll::{Poller, timed_out};
 use toolkit::render::{Output, local_time};
@@ -247,7 +248,25 @@ async fn until_primary_off(
         node.submit(message, &change(false, None)).await?;
     }
     Box::pin(prepare(runner, probing, schedule)).await?;
+    require_unchanged(runner, session).await?;
+    if let Err(failure) = open.validate(runner).await
+        && failure.exit == Exit::Refused
+    {
+        return Err(failure);
+    }
     runner.report("switch the primary off now");
+    // Side by side, so that asking a primary that is off delays no opening.
+    tokio::select! {
+        result = Box::pin(until_openable(runner, open, limit)) => result,
+        failure = Box::pin(until_changed(runner, session)) => Err(failure),
+    }
+}
+
+async fn until_openable(
+    runner: &Runner<'_>,
+    open: Operation<'_>,
+    limit: Duration,
+) -> Result<(), Failure> {
     let (mut poller, mut last) = (runner.poller(limit), None);
     while poller.tick().await {
         match until_accepted(runner, open).await {
@@ -256,6 +275,34 @@ async fn until_primary_off(
         }
     }
     Err(timed_out("the primary to be off", last))
+}
+
+async fn until_changed(runner: &Runner<'_>, session: &Session) -> Failure {
+    loop {
+        tokio::time::sleep(DEFER_RETRY).await;
+        if let Err(failure) = require_unchanged(runner, session).await {
+            return failure;
+        }
+    }
+}
+
+/// Fails if the primary's timetable has changed the session. Switching it off would be a real outage.
+async fn require_unchanged(runner: &Runner<'_>, session: &Session) -> Result<(), Failure> {
+    let listed = Box::pin(read(runner, Some(&runner.primary)));
+    let is_changed = match tokio::time::timeout(PRIMARY_LIMIT, listed).await {
+        Ok(Ok(listed)) => {
+            listed.ending == WITHDRAWN
+                || (window(&listed), &listed.centre) != (window(session), &session.centre)
+        }
+        Ok(Err(failure)) => failure.is(ErrorReason::NoSuchSession),
+        Err(_) => false,
+    };
+    if !is_changed {
+        return Ok(());
+    }
+    let id = &runner.session;
+    let what = format!("{id} was changed or deleted in the timetable; leave the primary on");
+    Err(Failure::new(Exit::Refused, what).next("see tidemark session list, and grant it again"))
 }
 
 /// Keeps the stopped primary from resuming while the session is due. Runs until it is dropped.

@@ -120,7 +120,7 @@ pub(super) async fn close_and_roll_over(
 }
 
 /// The limit for a second opinion from the primary, which may be switched off.
-const PRIMARY_LIMIT: Duration = Duration::from_secs(1);
+pub(super) const PRIMARY_LIMIT: Duration = Duration::from_secs(1);
 
 /// The session's opening and closing times.
 pub(super) fn window(session: &Session) -> (UnixMs, UnixMs) {

@@ -15,7 +15,7 @@ use std::time::Duration;
 use client::{RequestIds, Tls};
 use proto::ErrorReason;
 use proto::header;
-use proto::operator::v1::{self as operator, GetStatusRequest, GetStatusResponse};
+use proto::operator::v1::{self as operator, AnswerState, GetStatusRequest, GetStatusResponse};
 use proto::{admin::v1 as admin, audit::v1 as audit};
 use tokio::task::JoinSet;
 use tonic::transport::Channel;
@@ -248,18 +248,27 @@ impl Operator {
     pub async fn serving(flags: &Connection) -> Result<Self, Failure> {
         let first = Self::connect(flags).await?;
         let status = first.status().await?;
-        let serving = status.centres.iter().find(|centre| centre.serving);
-        let Some(serving) = serving.filter(|centre| centre.centre != status.node_centre) else {
-            return Ok(first);
-        };
-        if flags.node.is_some() {
-            return Ok(first);
-        }
-        if let Ok(found) = Self::connect_at(flags, &serving.centre).await {
+        let mut others = status.centres.iter();
+        let other = others.find(|centre| centre.centre != status.node_centre);
+        let login = (status.assessment.as_ref()).and_then(|found| found.login.as_ref());
+        // Without the link, only the other centre knows whether it serves.
+        let is_unknown = login.is_some_and(|answer| answer.state() == AnswerState::Unknown);
+        if let Some(other) = other.filter(|centre| centre.serving || is_unknown)
+            && flags.node.is_none()
+            && let Ok(found) = Self::connect_at(flags, &other.centre).await
+            && (other.serving || found.is_at_serving_centre().await)
+        {
             return Ok(found);
         }
-        // The first node will reject the change, and name the serving centre.
+        // If the other centre serves, this node will reject the change and name it.
         Ok(first)
+    }
+
+    async fn is_at_serving_centre(&self) -> bool {
+        self.probe().await.is_ok_and(|status| {
+            let mut centres = status.centres.iter();
+            centres.any(|centre| centre.serving && centre.centre == status.node_centre)
+        })
     }
 
     /// A connection to each node that the flags allow, connected or not.

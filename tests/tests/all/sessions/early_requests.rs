@@ -37,13 +37,8 @@ async fn retry_of_a_branchs_request_is_not_executed_on_the_main_line() {
     cluster.at("2023-06-10 23:00").await;
     cluster.closed().await;
     cluster.rolled_over(Answer::Waive).await;
-    // On a slow machine, the rollover comes after the id's date, which then refuses it.
-    let since = cluster.node(1).lines().main().state().header().line_since;
-    println!(
-        "the id is dated {} ms after the rollover",
-        dated.since(since)
-    );
 
+    // On a slow machine, the rollover comes after the id's date, which then refuses it.
     let retry = send(cluster.operators(1), &suspend, method()).await;
     assert_eq!(refused(retry), "LINE_CHANGED");
     cluster.end().await;

@@ -25,8 +25,12 @@ const OPEN_ALONE: [&str; 8] = [
 
 /// Moves the drill to the next day, and returns the command's output.
 fn postpone(cluster: &Cluster) -> String {
-    let path = cluster.path("postponed.toml");
-    std::fs::write(&path, LONG_DRILL.replace("2023-06-10", "2023-06-11")).unwrap();
+    change_drill(cluster, "2023-06-10", "2023-06-11")
+}
+
+fn change_drill(cluster: &Cluster, old: &str, new: &str) -> String {
+    let path = cluster.path("changed.toml");
+    std::fs::write(&path, LONG_DRILL.replace(old, new)).unwrap();
     let (code, output) =
         cluster.operator(&["calendar", "set", path.to_str().unwrap(), "--node", "1"]);
     assert!(matches!(code, 0 | 6), "{output}");
@@ -144,6 +148,32 @@ fn first_contact_closes_a_branch_that_serves_beside_a_forced_primary() {
         .goes(&cluster);
     advance(&cluster, EAST, "20:30");
     both.goes(&cluster);
+}
+
+#[test]
+fn session_that_was_shortened_unknown_to_the_secondary_is_rolled_over_when_it_closes() {
+    let mut cluster = start_without_witness();
+    approve_drill(&cluster);
+    AT_WEST
+        .sees_with(&cluster, Code::ServiceDown, "open it")
+        .stays();
+    cluster.kill(&[WEST]);
+    until("east does not claim to know who serves", || {
+        let (_, status) = cluster.operator(&["status"]);
+        status.contains("cannot know whether west has opened it")
+    });
+    change_drill(&cluster, "23:00", "22:00");
+    cluster.kill(&[EAST]);
+    cluster.spawn(&[WEST]);
+    until_done(&cluster, WEST, &OPEN_ALONE);
+    wait_until_serving(&cluster, WEST);
+    cluster.spawn(&[EAST]);
+    until("the loss of west would stop the logins", || {
+        let (_, status) = cluster.operator(&["status", "--node", "1"]);
+        status.contains("operators abandon the session")
+    });
+    advance(&cluster, EAST, "23:01");
+    wait_until_serving(&cluster, EAST);
 }
 
 #[test]

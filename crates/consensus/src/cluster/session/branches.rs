@@ -220,7 +220,8 @@ impl Branches {
     ) -> Result<Line, Error> {
         // Run to completion: a cancelled caller must not leave a Raft group that cannot be stopped.
         let (this, session, voters) = (self.clone(), session.clone(), voters.clone());
-        run_to_completion(async move { this.start_inner(&session, genesis, &voters).await }).await
+        let start = async move { this.start_inner(&session, genesis, &voters).await };
+        run_to_completion(Box::pin(start)).await
     }
 
     async fn start_inner(

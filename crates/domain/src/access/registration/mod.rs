@@ -17,7 +17,7 @@ mod terms;
 pub(crate) use branch::check_line_retires;
 pub use branch::{check_operators_remain, is_registered_before, is_retired_on_branch};
 pub use deletion::{Deleted, pending_key as deletion_of};
-pub(crate) use pending::check_script_known;
+pub(crate) use pending::{check_script_known, set_retired};
 pub use terms::{RegistrationTerms, Restriction};
 
 use serde::{Deserialize, Serialize};
@@ -514,9 +514,7 @@ fn retire(state: &mut State, context: &Context<'_>, holder: &CallerId, reason: &
         by: by.clone(),
         reason: reason.to_owned(),
     };
-    state
-        .registrations
-        .change(holder, |known| known.retired = Some(retired));
+    set_retired(state, holder, retired);
     let count = match holder {
         CallerId::FrontEnd(front_end) => state.short_lived.tokens.end_for_front_end(front_end),
         CallerId::Operator(_) | CallerId::BackEnd(_) | CallerId::Script(_) => 0,

@@ -12,6 +12,16 @@ pub(super) fn key(holder: &CallerId) -> String {
     format!("register {holder}")
 }
 
+/// Retires the caller. An earlier approval of a new key must not bring it back.
+pub(crate) fn set_retired(state: &mut State, holder: &CallerId, retired: super::Retired) {
+    state
+        .registrations
+        .change(holder, |known| known.retired = Some(retired));
+    if state.rules().retirement_ends_approvals() {
+        state.pending.remove(&key(holder));
+    }
+}
+
 /// Checks that a grant's script is registered, or is new and has this operator's approval. Each
 /// operator can thus sign both at one time. The script can do nothing until both are complete.
 pub(crate) fn check_script_known(

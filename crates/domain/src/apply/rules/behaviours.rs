@@ -247,6 +247,8 @@ behaviours! {
         keeps_lasting_removals,
         /// A registration keeps the caller's restrictions, unless its signed terms lift them.
         keeps_caller_restrictions,
+        /// A caller's retirement ends the approvals of its registration that were given before.
+        retirement_ends_approvals,
         /// A rollover refuses the request ids that its branch executed ahead of their date.
         carries_early_requests,
     }

@@ -75,17 +75,23 @@ pub(crate) fn restrict(state: &State, account: &mut Account, row: &Imported, by:
             continue;
         }
         for removal in &record.rights {
-            match removal {
-                Removal::Role(role) if right::is_right(state, role) => right::withdraw(account),
-                // Taking this role away would make its holder an administrator.
-                Removal::Role(role) if help_desk::is_role(state, role) => {}
-                Removal::Suspension if !account.active() => {}
-                _ if remove_from(account, removal, now, by.clone()).is_none() => {}
-                Removal::Suspension => {
-                    let why = Suspension::new(SuspensionCause::Repeat, now, by, "");
-                    suspension::record(state, account, why);
+            if let Removal::Role(role) = removal {
+                if right::is_right(state, role) {
+                    right::withdraw(account);
+                    continue;
                 }
-                _ => {}
+                // Taking this role away would make its holder an administrator.
+                if help_desk::is_role(state, role) {
+                    continue;
+                }
+            }
+            let suspends = *removal == Removal::Suspension;
+            if suspends && !account.active() {
+                continue;
+            }
+            if remove_from(account, removal, now, by.clone()).is_some() && suspends {
+                let why = Suspension::new(SuspensionCause::Repeat, now, by, "");
+                suspension::record(state, account, why);
             }
         }
         if let Some((at, author)) = &record.theft {

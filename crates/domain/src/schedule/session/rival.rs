@@ -7,10 +7,16 @@ use super::{Ending, Fencing, Phase, Plan, withdrawn};
 use crate::primitives::time::UnixMs;
 use crate::state::State;
 
-/// Whether the main line's timetable has given up the window of this session, which was opened without
-/// the primary. Its rollover then has no time of its own, and is due as soon as it has closed.
+/// Whether the main line's timetable has changed this session, which was opened without the primary.
+/// Its rollover then has no time of its own, and is due as soon as it has closed.
 #[must_use]
-pub fn is_unlisted(main: &State, plan: &Plan) -> bool {
+pub fn is_changed(main: &State, plan: &Plan) -> bool {
+    plan.is_unplanned_and_unfinished()
+        && !super::planned(main, &plan.session.id).is_ok_and(|listed| listed == plan.session)
+}
+
+/// Whether the main line's timetable has given up the window of such a session.
+fn is_unlisted(main: &State, plan: &Plan) -> bool {
     let own = &plan.session;
     let listed = super::planned(main, &own.id).is_ok_and(|listed| {
         listed.centre == own.centre && listed.opens <= own.opens && own.closes <= listed.closes

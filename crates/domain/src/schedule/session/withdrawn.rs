@@ -159,7 +159,8 @@ pub fn revision(state: &State, id: &SessionId) -> u64 {
 
 /// Whether some earlier state of this line let the secondary open the session alone. A secondary that
 /// is cut off knows of no later withdrawal or expiry, so those do not count.
-fn was_openable(state: &State, session: &Session) -> bool {
+#[must_use]
+pub fn was_openable(state: &State, session: &Session) -> bool {
     if let Some(plan) = state.plan(&session.id) {
         // A line that adopted the session while it served its own is held back only by the timetable.
         return plan.is_unplanned_and_unfinished()

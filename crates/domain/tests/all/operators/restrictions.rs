@@ -163,3 +163,16 @@ fn rules_7_replay_as_released_and_a_node_refuses_what_they_cannot_keep() {
         assert!(!has(&world, restriction, &terms));
     }
 }
+
+#[test]
+fn approval_of_a_new_key_does_not_outlast_the_callers_retirement() {
+    for (version, have) in [(V7, 2), (V8, 1)] {
+        let mut world = World::in_session_1_under(version);
+        by_both(&mut world, &command(&plain("script/new", 70)));
+        let new_key = command(&plain("script/new", 71));
+        world.done(&operator("ann"), new_key.clone());
+        world.done(&operator("ben"), retire("script/new".parse().unwrap()));
+        let answer = world.done(&operator("ben"), new_key);
+        assert_eq!(answer, Answer::Approved { have, need: 2 });
+    }
+}

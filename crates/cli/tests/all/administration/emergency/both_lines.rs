@@ -206,7 +206,7 @@ fn retirements_take_effect_on_the_branch_while_the_primary_is_off() {
 
     cluster.kill(&PRIMARY);
     let on_branch =
-        |command: &str| assert_eq!(json(&cluster, &words(command), 0)["line"], "branch");
+        |command: &str| assert_eq!(json(&cluster, &words(command), LOSS)["line"], "branch");
     until("the secondary has noticed the outage", || {
         let dry = words("application retire trading --dry-run --timeout 1s");
         cluster.operator(&dry).0 == 0
@@ -376,7 +376,7 @@ fn client_is_admitted_and_its_old_secret_retired_while_the_primary_is_off() {
             .0
             == 0
     });
-    assert_eq!(json(&cluster, &retire, 0)["line"], "branch");
+    assert_eq!(json(&cluster, &retire, LOSS)["line"], "branch");
     assert!(!secret_works(&grpc, &old) && secret_works(&grpc, &new));
     let admit = format!("application admit trading --session {S2}");
     cluster.expect_two_approvals(&words(&admit), 0, "done, 2 of 2");

@@ -5,6 +5,7 @@ use std::fs;
 use serde_json::Value;
 use tests::cast::LAU;
 use tests::cluster::local;
+use tests::relay::Relay;
 
 use super::shadow::INCOMPLETE;
 use super::{claims, enable_canaries, report, start};
@@ -18,6 +19,10 @@ pub(super) const CLOSES: &str = "2023-06-10 22:30";
 
 /// Starts one node per centre, grants these operations, and moves to just before the drill.
 pub(super) fn cluster_with(operations: &[&str]) -> (Cluster, GrpcClients) {
+    configured_cluster(operations, |_| {})
+}
+
+fn configured_cluster(operations: &[&str], configure: impl Fn(&Cluster)) -> (Cluster, GrpcClients) {
     let folder = tempfile::tempdir().unwrap();
     let timetable = folder.path().join("timetable.toml");
     let text = format!(
@@ -25,7 +30,11 @@ pub(super) fn cluster_with(operations: &[&str]) -> (Cluster, GrpcClients) {
          centre = 'west'\npurpose = 'drill'\nopens = '22:00'\ncloses = '22:30'\nsource = 'test'\n"
     );
     fs::write(&timetable, text).unwrap();
-    let initialise = || Cluster::initialise_with(&timetable, &["--nodes", "1"]);
+    let initialise = || {
+        let cluster = Cluster::initialise_with(&timetable, &["--nodes", "1"]);
+        configure(&cluster);
+        cluster
+    };
     let cluster = Cluster::start_nodes(&[1, 2], initialise);
     let grpc = GrpcClients::connect(&cluster);
     cluster.wait_until_protected();
@@ -184,4 +193,46 @@ fn the_primary_stays_stopped_only_while_a_runner_waits_for_it_to_be_off() {
     let (code, output) = RunningCommand::start(start(&cluster, &flags)).end();
     assert_eq!(code, REFUSED, "{output}");
     assert!(output.contains(&format!("{S2} was missed")), "{output}");
+}
+
+#[test]
+fn runner_does_not_ask_to_switch_the_primary_off_for_a_deleted_drill() {
+    let (cluster, grpc) = cluster_with(&["open-unplanned", "rollover", "canary"]);
+    let flags = ["--kind", "primary-off", "--wait-for-off", "10m"];
+    let mut run = RunningCommand::start(start(&cluster, &flags));
+    run.until("prepared; waiting");
+    let timetable = cluster.path("no-drill.toml");
+    fs::write(&timetable, "always_open = true\n").unwrap();
+    cluster.expect(&["calendar", "set", timetable.to_str().unwrap()], DONE, &[]);
+    set_clock(&grpc, OPENS, 1);
+    let (code, output) = run.end();
+    assert_eq!(code, REFUSED, "{output}");
+    assert!(output.contains("leave the primary on"), "{output}");
+    assert!(!output.contains("switch the primary off"), "{output}");
+}
+
+#[test]
+fn canary_and_removals_find_the_branch_although_the_primary_is_only_cut_off() {
+    let (runtime, relay) = (tokio::runtime::Runtime::new().unwrap(), Relay::default());
+    let (cluster, grpc) = configured_cluster(&["open-unplanned", "rollover", "canary"], |new| {
+        runtime.block_on(relay.route(&new.path(""), 1, [2]));
+        runtime.block_on(relay.route(&new.path(""), 2, [1]));
+    });
+    let flags = ["--kind", "primary-off", "--wait-for-off", "10m"];
+    let mut run = RunningCommand::start(start(&cluster, &flags));
+    run.until("prepared; waiting");
+    set_clock(&grpc, OPENS, 1);
+    run.until("switch the primary off now");
+    relay.set_cut(true);
+    run.until("PASS  Log in on the branch");
+    // A login at the primary would count as a write that the branch has lost.
+    let writes = || {
+        let probes = fs::read_to_string(cluster.path(S2).join("probes.jsonl")).unwrap();
+        probes.matches("main e1 east").count()
+    };
+    let before = writes();
+    let suspend = ["account", "suspend", "C00001U1", "--reason", "card stolen"];
+    cluster.expect(&suspend, DONE, &["only the secondary has this removal"]);
+    std::thread::sleep(std::time::Duration::from_secs(3));
+    assert_eq!(writes(), before);
 }

@@ -137,8 +137,9 @@ fn open_branch_stays_a_gap_in_an_export_and_its_removals_come_from_the_feed_i13(
         text.contains(&format!("may lack removals of {S2}")),
         "{text}"
     );
+    // The main line has recorded the branch's removal too.
     assert!(
-        text.contains("1 removals") && !text.contains("22:5"),
+        text.contains("2 removals") && !text.contains("22:5"),
         "{text}"
     );
 

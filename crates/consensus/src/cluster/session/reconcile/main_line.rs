@@ -211,7 +211,7 @@ pub fn rollover_due(plan: &Plan, state: &State) -> Option<UnixMs> {
         let closed = plan.closed_at.unwrap_or(plan.session.closes);
         return Some(closed.plus(shadow::ROLLOVER_AFTER_MS));
     }
-    if rival::is_unlisted(state, plan) {
+    if rival::is_changed(state, plan) {
         return Some(plan.closed_at.unwrap_or(plan.session.closes));
     }
     let primary = &state.primary()?.name;

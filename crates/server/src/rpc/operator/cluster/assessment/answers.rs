@@ -2,7 +2,7 @@
 
 use domain::CentreName;
 use domain::schedule::calendar::Session;
-use domain::schedule::session::Phase;
+use domain::schedule::session::{Phase, withdrawn};
 use domain::topology::protection::Mode;
 use domain::topology::witness::{self, WitnessMode};
 use proto::operator::v1::{AnswerState, HealthAnswer, LossPrediction};
@@ -173,8 +173,17 @@ pub(super) fn login(survey: &Survey<'_>) -> HealthAnswer {
         OutageCause::Withdrawn if !survey.reaches(centre) => {
             let text = format!(
                 "Not here. {} stays out of the old window of {id}; this node cannot know whether \
-                 {centre} has opened it.",
+                 {centre} serves in it.",
                 survey.primary()
+            );
+            return answer(AnswerState::Unknown, text);
+        }
+        OutageCause::Unopened
+            if !survey.reaches(centre) && withdrawn::was_openable(survey.state, session) =>
+        {
+            let text = format!(
+                "Not here. {id} was due at {}; this node cannot know whether {centre} has opened it.",
+                survey.short_time(session.opens)
             );
             return answer(AnswerState::Unknown, text);
         }
@@ -278,13 +287,17 @@ pub(super) fn predictions(survey: &Survey<'_>) -> Vec<LossPrediction> {
         Some(view) if view.would_grant() => WitnessState::GrantsPromotion,
         Some(_) => WitnessState::GrantsDegrade,
     };
+    // A branch in a kept window stops the primary as well, although the main line is not paused for it.
+    let pausing = withdrawn::pausing(survey.state, survey.now);
+    let in_window = pausing.and_then(|window| survey.state.plan(&window.session.id));
+    let branch = current_branch_plan(survey.state).or(in_window);
     prediction::predict(&LossFacts {
         primary: survey.primary().as_str(),
         secondary: survey.secondary().map_or("", CentreName::as_str),
         secondary_state,
         mode: survey.state.policy().protection,
         witness,
-        drill: match current_branch_plan(survey.state).filter(|plan| plan.phase != Phase::Closed) {
+        drill: match branch.filter(|plan| plan.phase != Phase::Closed) {
             None => DrillState::None,
             Some(plan) if plan.lease.is_some() => DrillState::Leased,
             Some(_) => DrillState::Unleased,

@@ -3,7 +3,7 @@
 use domain::access::registration::CallerId;
 use domain::access::script::Grant;
 use domain::schedule::calendar::{Session, interrupts_business};
-use domain::schedule::session::unattended;
+use domain::schedule::session::{unattended, withdrawn};
 use domain::{ScriptId, State};
 use proto::health::Code;
 use proto::operator::v1::FindingImpact as Impact;
@@ -41,7 +41,9 @@ pub(super) fn check(survey: &Survey<'_>, findings: &mut Findings) {
 fn unapproved(survey: &Survey<'_>, session: &Session) -> Option<Finding> {
     let (state, id) = (survey.state, &session.id);
     let interrupts = interrupts_business(state, session, session.opens);
-    if unattended::is_approved(state, session) {
+    // The secondary may still act on the approvals of the old window, which has its own finding.
+    let is_kept = withdrawn::kept(state).any(|window| window.session.id == *id);
+    if is_kept || unattended::is_approved(state, session) {
         return None;
     }
     let observed = format!(
