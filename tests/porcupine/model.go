@@ -197,8 +197,11 @@ func (s state) allows(op Operation) bool {
 }
 
 func (s state) apply(op Operation, lossMax int) state {
-	fallbacks := append(slices.Clip(s.fallbacks), s.access)
-	s.fallbacks = fallbacks[max(0, len(fallbacks)-lossMax):]
+	// Nothing returns to a branch's earlier states, and keeping them would tell each order of writes apart.
+	if !s.onBranch {
+		fallbacks := append(slices.Clip(s.fallbacks), s.access)
+		s.fallbacks = fallbacks[max(0, len(fallbacks)-lossMax):]
+	}
 	switch op.Kind {
 	case Login:
 		s.tokens |= bitsOf(op.Token)
@@ -260,12 +263,13 @@ func (s state) changeLine(op Operation) []state {
 // openBranch returns one state for each copy from which the branch may start. Without the primary,
 // that copy may lack the writes that were not protected.
 func (s state) openBranch(op Operation) (after []state) {
-	s.tokens = 0
+	fallbacks := s.fallbacks
+	s.tokens, s.fallbacks = 0, nil
 	s.onBranch, s.isUnplanned, s.boundary = true, op.Unplanned, s.access
 	after = append(after, s)
 	newer := s.access
-	for index := len(s.fallbacks) - 1; op.Unplanned && index >= 0; index-- {
-		s.access = s.fallbacks[index]
+	for index := len(fallbacks) - 1; op.Unplanned && index >= 0; index-- {
+		s.access = fallbacks[index]
 		s.mayBeHeld = s.mayBeHeld.and(removalsBetween(s.access, newer))
 		s.tokens, newer = 0, s.access
 		after = append(after, s)

@@ -36,8 +36,9 @@ class History:
         finally:
             for operation in operations:
                 operation["return"] = self.now()
-                # Every branch of these histories runs at west.
-                operation["on_main"] = operation.get("directed") or str(operation.get("node")) in EAST
+                # Every branch of these histories runs at west. A grant is an import, which no branch takes.
+                names_main = operation.get("directed") or operation["kind"] == "grant-role"
+                operation["on_main"] = names_main or str(operation.get("node")) in EAST
             self.operations.extend(operations)
 
     @contextmanager
