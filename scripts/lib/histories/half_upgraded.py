@@ -38,5 +38,7 @@ def first_contact_closes_branch(cluster: Cluster) -> None:
     cluster.await_service(EAST)
     status = f"status --node={WEST[0]}"
     until("the finding", lambda: "BOTH_CENTRES_SERVED" in cluster.cli.run(status, ANY).stdout)
-    holds = f"session answer-holds {DRILL} --list --node={EAST[0]}"
-    until("the hold", lambda: thief.id in cluster.cli.run(holds, ANY).stdout)
+    at_east = f"status --node={EAST[0]}"
+    until("the hold", lambda: thief.id in cluster.cli.run(at_east, ANY).stdout)
+    # The old leader does not roll the session over by itself.
+    run.insist(f"session rollover {DRILL} --hold-rest --confirm={DRILL}")

@@ -307,8 +307,9 @@ async fn forced_resume_holds_accounts_suspended_on_the_branch_when_the_secondary
     assert_eq!(done.session.unwrap().ending_reason, "west is down");
     assert!(wire::unix_ms(done.codes_resume_time.as_ref()) > before);
     cluster.serves_at("2023-06-10 22:00").await;
-    // The main line does not know of the suspension yet.
-    let suspended = cluster.with_card(&NG).await;
+    // The main line recorded the suspension before it was acknowledged.
+    let login = cluster.log_in(&NG, NG.card_option(), CARD, By::Card).await;
+    assert_eq!(refused(login), "ACCESS_ON_HOLD");
     let other = cluster.with_card(&CHAN).await;
     let unknown = "suspensions on its branch are unknown";
     assert!(cluster.warnings().await.concat().contains(unknown));
@@ -317,17 +318,13 @@ async fn forced_resume_holds_accounts_suspended_on_the_branch_when_the_secondary
         cluster.restart(node).await;
     }
     until("the branch's evidence is attached", async || {
-        let state = cluster.node(1).lines().main().state();
-        (state.holds().count() == 1).then_some(())
+        (!cluster.warnings().await.concat().contains(unknown)).then_some(())
     })
     .await;
-    assert!(!cluster.warnings().await.concat().contains(unknown));
+    assert_eq!(cluster.node(1).lines().main().state().holds().count(), 1);
     let evidence = cluster.evidence().await;
     assert!(evidence.closed_time.is_some() && evidence.not_available.is_empty());
     assert_eq!(evidence.session.unwrap().centre, WEST);
-    cluster.wait_until_invalid(&suspended).await;
-    let login = cluster.log_in(&NG, NG.card_option(), CARD, By::Card).await;
-    assert_eq!(refused(login), "ACCESS_ON_HOLD");
     assert!(cluster.is_valid(&other, other.scope()).await);
     until("the branch is gone", async || {
         let is_gone = |node| cluster.node(node).lines().branch().is_none();
