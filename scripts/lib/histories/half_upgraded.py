@@ -41,4 +41,5 @@ def first_contact_closes_branch(cluster: Cluster) -> None:
     at_east = f"status --node={EAST[0]}"
     until("the hold", lambda: thief.id in cluster.cli.run(at_east, ANY).stdout)
     # The old leader does not roll the session over by itself.
+    run.insist(f"session close {DRILL} --confirm={DRILL}")
     run.insist(f"session rollover {DRILL} --hold-rest --confirm={DRILL}")

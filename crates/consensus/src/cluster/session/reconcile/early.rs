@@ -115,7 +115,7 @@ async fn is_removal(
 pub(super) async fn round(node: &Node) -> Result<(), Error> {
     let Some(branch) = node
         .branch()
-        .filter(|branch| !branch.state().header().ended)
+        .filter(|branch| !branch.state().header().ended || closed_beside_primary(node, branch))
     else {
         return Ok(());
     };
@@ -130,6 +130,13 @@ pub(super) async fn round(node: &Node) -> Result<(), Error> {
     // The loop would otherwise read the trail after every entry.
     tokio::time::sleep(Duration::from_millis(LEADER_DELAY_MS / 2)).await;
     Ok(())
+}
+
+/// Whether the primary may serve before this branch's rollover, which an older leader does not start.
+fn closed_beside_primary(node: &Node, branch: &Line) -> bool {
+    let (own, main) = (branch.state(), node.main().state());
+    let plan = early::session(&own).and_then(|plan| main.plan(&plan.session.id));
+    plan.is_some_and(|plan| domain::schedule::session::rival::is_changed(&main, plan))
 }
 
 /// Records the branch's items on the main line, in order, up to the first one from `made_before` on.

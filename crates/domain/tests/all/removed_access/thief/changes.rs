@@ -106,6 +106,10 @@ impl Scene {
             Intent::Removes(all) => self.oracle.remove(meant, all, self.world.now),
             Intent::Grants(access) => self.oracle.grant(&access),
         }
+        // An import brings a deleted person back suspended, so two operators decide on the return here.
+        if meant == Change::Resume {
+            self.oracle.grant(&Access::Existence);
+        }
         Some(())
     }
 
