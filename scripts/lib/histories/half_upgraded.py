@@ -4,7 +4,7 @@ from year.cli import ANY, DONE
 from year.waiting import until
 
 from . import scenarios
-from .cluster import DRILL, EAST, WEST, Cluster
+from .cluster import EAST, WEST, Cluster
 from .history import History
 
 # The scenarios, and the nodes that are not upgraded in each.
@@ -40,6 +40,3 @@ def first_contact_closes_branch(cluster: Cluster) -> None:
     until("the finding", lambda: "BOTH_CENTRES_SERVED" in cluster.cli.run(status, ANY).stdout)
     at_east = f"status --node={EAST[0]}"
     until("the hold", lambda: thief.id in cluster.cli.run(at_east, ANY).stdout)
-    # The old leader does not roll the session over by itself.
-    run.insist(f"session close {DRILL} --confirm={DRILL}")
-    run.insist(f"session rollover {DRILL} --hold-rest --confirm={DRILL}")
