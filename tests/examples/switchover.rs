@@ -71,7 +71,7 @@ async fn wait_for_sync_replication(cluster: &Cluster) {
     until("replication is not degraded", async || {
         let channel = endpoint(cluster, 1, 2).channel.clone();
         let status = ClusterServiceClient::new(channel)
-            .get_status(request(GetStatusRequest {}))
+            .get_status(request(GetStatusRequest::default()))
             .await
             .ok()?
             .into_inner();
@@ -120,7 +120,7 @@ async fn promote(cluster: &Cluster) -> Duration {
     for operator in [1, 2] {
         let channel = endpoint(cluster, operator, 4).channel.clone();
         let status = ClusterServiceClient::new(channel.clone())
-            .get_status(request(GetStatusRequest {}))
+            .get_status(request(GetStatusRequest::default()))
             .await
             .unwrap();
         let position =

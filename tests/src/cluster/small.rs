@@ -103,7 +103,7 @@ impl Cluster {
     pub async fn status(&self, node: u64) -> GetStatusResponse {
         let mut client = ClusterServiceClient::new(self.dial_operator(1, node));
         until("the cluster has bootstrapped", async || {
-            match client.get_status(GetStatusRequest {}).await {
+            match client.get_status(GetStatusRequest::default()).await {
                 Ok(status) => Some(status.into_inner()),
                 Err(status) if status.code() == Code::Unavailable => None,
                 Err(status) => panic!("{status:?}"),

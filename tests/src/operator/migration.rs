@@ -384,9 +384,10 @@ impl Cluster {
 
     /// The problems that the cluster status reports.
     pub async fn status_reasons(&self) -> Vec<String> {
+        let request = GetStatusRequest::default();
         let response = send(
             self.operators(1),
-            &GetStatusRequest {},
+            &request,
             rpc!(ClusterServiceClient::get_status),
         );
         response.await.unwrap().reasons

@@ -98,9 +98,10 @@ impl Cluster {
 
     /// The problems that the cluster status reports.
     pub async fn warnings(&self) -> Vec<String> {
+        let request = GetStatusRequest::default();
         let response = send(
             self.operators(1),
-            &GetStatusRequest {},
+            &request,
             rpc!(ClusterServiceClient::get_status),
         );
         response.await.unwrap().reasons

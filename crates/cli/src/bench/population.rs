@@ -117,7 +117,10 @@ impl Population {
         let clock = Clock::new(operators.to_vec());
         let now = clock.now().await?;
         let status = pool(operators)
-            .send(GetStatusRequest {}, rpc!(ClusterServiceClient::get_status))
+            .send(
+                GetStatusRequest::default(),
+                rpc!(ClusterServiceClient::get_status),
+            )
             .await
             .map_err(|error| refusal::failure(error.status(), refusal::RequestKind::Read))?;
         let serving = status.centres.iter().find(|centre| centre.serving);

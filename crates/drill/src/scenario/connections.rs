@@ -141,7 +141,10 @@ impl Connections {
 pub async fn seen(endpoints: &[Endpoint]) -> Result<LinePosition, tonic::Status> {
     let nodes = pool(endpoints);
     let status = nodes
-        .send(GetStatusRequest {}, rpc!(ClusterServiceClient::get_status))
+        .send(
+            GetStatusRequest::default(),
+            rpc!(ClusterServiceClient::get_status),
+        )
         .await?;
     LinePosition::from_status(&status)
         .map_err(|failure| tonic::Status::failed_precondition(failure.what))

@@ -64,7 +64,7 @@ async fn newest_status(
     for endpoint in nodes.iter().cloned() {
         calls.spawn(tokio::time::timeout(STATUS_TIMEOUT, async move {
             let mut client = ClusterServiceClient::new(endpoint.channel.clone());
-            let response = client.get_status(GetStatusRequest {}).await;
+            let response = client.get_status(GetStatusRequest::default()).await;
             response.map(|status| (endpoint, status.into_inner()))
         }));
     }

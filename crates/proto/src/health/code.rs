@@ -59,6 +59,15 @@ catalogue! {
     /// The primary lacks the secondary, and may not continue alone.
     PrimaryHalted = "PRIMARY_HALTED", "status",
         "docs/runbooks/witness.md#the-primary-has-lost-both-the-witness-and-the-secondary";
+    /// A portal has no front end that the nodes accept.
+    FrontEndMissing = "FRONT_END_MISSING", "callers",
+        "docs/runbooks/alerts.md#callers-are-refused";
+    /// There is no back end that the nodes accept.
+    BackEndMissing = "BACK_END_MISSING", "callers",
+        "docs/runbooks/alerts.md#callers-are-refused";
+    /// A public address does not lead to the service. The program that probes it reports this.
+    AddressUnreachable = "ADDRESS_UNREACHABLE", "addresses",
+        "docs/runbooks/alerts.md#a-public-address-is-unreachable";
     /// A node's disk is full, or nearly so.
     DiskFull = "DISK_FULL", "disks",
         "docs/runbooks/alerts.md#disk-space";
@@ -146,6 +155,15 @@ catalogue! {
     /// A revocation list is overdue or missing.
     RevocationListOverdue = "REVOCATION_LIST_OVERDUE", "status",
         "docs/runbooks/alerts.md#revocation-lists";
+    /// The nodes are refusing a front end, a back end or a script.
+    CallerRefused = "CALLER_REFUSED", "callers",
+        "docs/runbooks/alerts.md#callers-are-refused";
+    /// A job's grant has expired, expires soon, or does not cover a due operation.
+    GrantUnusable = "GRANT_UNUSABLE", "grants",
+        "docs/runbooks/alerts.md#callers-are-refused";
+    /// A certificate of a node, an anchor or a caller expires soon, or a caller's has expired.
+    CertificateExpiring = "CERTIFICATE_EXPIRING", "certificates",
+        "docs/runbooks/certificates.md";
     /// The backups have stopped, or the last one is old.
     BackupOverdue = "BACKUP_OVERDUE", "backup",
         "docs/runbooks/backup.md#take-one-by-hand";

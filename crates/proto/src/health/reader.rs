@@ -52,6 +52,7 @@ fn from_reasons(status: &GetStatusResponse) -> Assessment {
         findings,
         passed_checks: passed.into_iter().collect(),
         predictions: Vec::new(),
+        parts: Vec::new(),
     }
 }
 

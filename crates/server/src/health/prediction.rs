@@ -117,6 +117,7 @@ pub fn predict(facts: &LossFacts<'_>) -> Vec<LossPrediction> {
             data_at_risk: outcome.risk.into(),
             operator_count: outcome.operators,
             text: outcome.text,
+            outage_seconds: None,
         })
     };
     parts.into_iter().filter_map(convert).collect()

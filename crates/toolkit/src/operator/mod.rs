@@ -303,7 +303,7 @@ impl Operator {
     }
 
     async fn probe(&self) -> Result<GetStatusResponse, Status> {
-        let mut request = Request::new(GetStatusRequest {});
+        let mut request = Request::new(GetStatusRequest::default());
         request.set_timeout(PROBE_TIMEOUT);
         // A frozen node ignores the request's own timeout.
         let mut client = self.cluster();
@@ -344,7 +344,7 @@ impl Operator {
     /// # Errors
     /// If the node does not answer.
     pub async fn status(&self) -> Result<GetStatusResponse, Failure> {
-        let request = self.request(GetStatusRequest {}, None);
+        let request = self.request(GetStatusRequest::default(), None);
         read_response(self.cluster().get_status(request).await)
     }
 

@@ -173,7 +173,7 @@ async fn assert_old_certificates_rejected(old: &Cluster, new: &Cluster) {
             &operator,
         );
         async move {
-            let request = proto::operator::v1::GetStatusRequest {};
+            let request = proto::operator::v1::GetStatusRequest::default();
             proto::operator::v1::cluster_service_client::ClusterServiceClient::new(channel)
                 .get_status(request)
                 .await

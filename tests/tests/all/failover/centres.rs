@@ -33,7 +33,7 @@ fn endpoint_at(cluster: &Cluster, operator: usize, node: u64) -> &Endpoint {
 pub(crate) async fn status(cluster: &Cluster, node: u64) -> GetStatusResponse {
     let channel = endpoint_at(cluster, 1, node).channel.clone();
     let response = ClusterServiceClient::new(channel)
-        .get_status(request(GetStatusRequest {}))
+        .get_status(request(GetStatusRequest::default()))
         .await;
     response.unwrap().into_inner()
 }

@@ -28,7 +28,7 @@ async fn status(cluster: &Cluster, node: u64) -> GetStatusResponse {
         .find(|endpoint| endpoint.node == node)
         .unwrap();
     let response = ClusterServiceClient::new(endpoint.channel.clone())
-        .get_status(request(GetStatusRequest {}))
+        .get_status(request(GetStatusRequest::default()))
         .await;
     response.unwrap().into_inner()
 }

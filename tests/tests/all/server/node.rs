@@ -54,14 +54,14 @@ async fn front_end_port_serves_login_rpcs_but_not_operator_rpcs() {
     // The front listener has no operator services, and the operator listener rejects a front end.
     let channel = cluster.dial_front("web-1", 1);
     let absent = ClusterServiceClient::new(channel)
-        .get_status(GetStatusRequest {})
+        .get_status(GetStatusRequest::default())
         .await
         .unwrap_err();
     assert_eq!(absent.code(), Code::Unimplemented);
     let front_end = cluster.profile().file().front_ends.values().next().unwrap();
     let channel = cluster.dial(front_end, 1, |node| &node.operator);
     let status = ClusterServiceClient::new(channel)
-        .get_status(GetStatusRequest {})
+        .get_status(GetStatusRequest::default())
         .await;
     assert!(
         status.is_err(),

@@ -36,7 +36,7 @@ fn install(cluster: &Cluster, node: u64, issued: &IssuedCertificate) {
 
 async fn responds(channel: Channel) -> bool {
     let mut client = ClusterServiceClient::new(channel);
-    client.get_status(GetStatusRequest {}).await.is_ok()
+    client.get_status(GetStatusRequest::default()).await.is_ok()
 }
 
 async fn operator_can_connect(cluster: &Cluster) -> bool {

@@ -53,7 +53,7 @@ async fn warnings(cluster: &Cluster) -> Vec<String> {
     let endpoints = cluster.operators_at(WEST);
     let response = call(&endpoints, |channel| async move {
         proto::operator::v1::cluster_service_client::ClusterServiceClient::new(channel)
-            .get_status(request(GetStatusRequest {}))
+            .get_status(request(GetStatusRequest::default()))
             .await
     });
     let status = response.await.unwrap();

@@ -363,7 +363,10 @@ async fn wait_for_removal(
     let node = pool(slice::from_ref(endpoint));
     loop {
         let status = node
-            .send(GetStatusRequest {}, rpc!(ClusterServiceClient::get_status))
+            .send(
+                GetStatusRequest::default(),
+                rpc!(ClusterServiceClient::get_status),
+            )
             .await?;
         let mut lines = status.lines.iter().filter_map(|line| line.line.as_ref());
         let is_removed = lines.all(|line| words::genesis(line, session).is_none());

@@ -130,6 +130,7 @@ impl NodeView {
             heard_ms: self.last_contact_ms,
             lines: self.lines.iter().map(LineView::message).collect(),
             reachable: self.is_reachable(),
+            cut_off: false,
             clock_ahead_ms: self.ahead_ms,
             version: self.version.clone(),
             disk_free_bytes: self.facts.disk.map(|room| room.free_bytes),

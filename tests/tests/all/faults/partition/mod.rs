@@ -64,7 +64,7 @@ async fn status(cluster: &Cluster, node: u64) -> Option<GetStatusResponse> {
         .iter()
         .find(|endpoint| endpoint.node == node);
     let response = ClusterServiceClient::new(endpoint?.channel.clone())
-        .get_status(request(GetStatusRequest {}))
+        .get_status(request(GetStatusRequest::default()))
         .await;
     Some(response.ok()?.into_inner())
 }

@@ -245,7 +245,7 @@ async fn probe_nodes<'p>(
                 .iter()
                 .find(|node| node.id == operator.node())?;
             Some(async move {
-                let request = operator.request(GetStatusRequest {}, None);
+                let request = operator.request(GetStatusRequest::default(), None);
                 let began = Instant::now();
                 let mut client = operator.cluster();
                 let answer = tokio::time::timeout(ANSWER_MAX, client.get_status(request)).await;

@@ -227,7 +227,7 @@ where
 pub(crate) async fn check_ready(node: &Endpoint) -> Result<(), StepError> {
     let node = scenario::pool(std::slice::from_ref(node));
     let get = rpc!(ClusterServiceClient::get_status);
-    let status = node.send(GetStatusRequest {}, get).await?;
+    let status = node.send(GetStatusRequest::default(), get).await?;
     let witness = status.witness.unwrap_or_default();
     if witness.grant() == WitnessGrant::None
         && status.promoted_centre.is_empty()

@@ -54,7 +54,7 @@ impl People {
         let endpoints = self.clients().operators(1).iter();
         for endpoint in endpoints.filter(|endpoint| nodes.contains(&endpoint.node)) {
             let mut client = ClusterServiceClient::new(endpoint.channel.clone());
-            let status = client.get_status(GetStatusRequest {});
+            let status = client.get_status(GetStatusRequest::default());
             for line in self.runtime.block_on(status).unwrap().into_inner().lines {
                 let (reference, digests) = (line.line.unwrap(), line.digests.unwrap());
                 let applied = line.applied_log_id.unwrap();

@@ -215,6 +215,7 @@ impl Witness {
         Ok(peer::DecideResponse {
             record: record.unwrap_or_default().into(),
             refusal: refusal.unwrap_or_default().into(),
+            recent_nodes: Vec::new(),
         })
     }
 }

@@ -128,6 +128,7 @@ pub(super) fn judge(survey: &Survey<'_>, rollover: Option<&RolloverStatus>) -> J
             findings: messages,
             passed_checks,
             predictions: answers::predictions(survey),
+            parts: Vec::new(),
         },
     }
 }
