@@ -214,6 +214,20 @@ pub fn identify(
     }
 }
 
+/// Whether a branch has retired the caller, at this node or at a peer.
+pub(crate) fn is_retired_on_branch(
+    node: &consensus::Node,
+    main: &State,
+    holder: &CallerId,
+) -> bool {
+    match node.branch() {
+        Some(branch) => {
+            domain::access::registration::is_retired_on_branch(main, &branch.state(), holder)
+        }
+        None => node.monitor().is_retired_at_peer(main, holder),
+    }
+}
+
 /// Whether the state has no node in this slot, or the certificate has the key of a node whose
 /// successor has joined with another key.
 pub(crate) fn is_former_node(

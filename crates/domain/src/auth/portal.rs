@@ -20,6 +20,15 @@ pub enum Portal {
 }
 
 impl Portal {
+    /// Names the people who log in at this portal, in the plural.
+    #[must_use]
+    pub fn people(self) -> &'static str {
+        match self {
+            Self::Ccms => "users",
+            Self::Dms => "administrators",
+        }
+    }
+
     /// Returns the class of accounts that may log in at this portal (R50).
     #[must_use]
     pub fn class(self) -> Class {

@@ -5,13 +5,15 @@
 //! not use this module.
 
 use crate::access::approval::{Act, Approval, Signed, TTL_MS_MAX};
-use crate::access::registration::CallerId;
+use crate::access::registration::{CallerId, Registration};
 use crate::access::script::ScriptOperation;
 use crate::apply::outcome;
+use crate::auth::portal::Portal;
 use crate::primitives::id::{ApplicationId, CentreName, OperatorId};
 use crate::primitives::time::UnixMs;
 use crate::sso::application::Application;
 use crate::state::State;
+use crate::topology::cluster::KeyPin;
 use crate::topology::protection::Mode;
 use crate::topology::shape;
 use crate::topology::witness::{self, WitnessMode};
@@ -36,11 +38,16 @@ enum Safeguard {
     Job(ScriptOperation, &'static str),
     /// No local program can pose as this application's client unnoticed.
     Confirmation(ApplicationId),
+    /// The portal has a front end.
+    FrontEnd(Portal),
+    BackEnd,
+    /// The key of a portal's only front end, or of the only back end.
+    OnlyKey(CallerId, KeyPin),
 }
 
 impl Safeguard {
     /// Returns its strength in `state`. Only the order of two values has a meaning.
-    fn level(&self, state: &State, now: UnixMs) -> usize {
+    fn level(&self, state: &State, now: UnixMs, refused: &[CallerId]) -> usize {
         let policy = state.policy();
         let approvals = usize::try_from(policy.approvals).unwrap_or(usize::MAX);
         match self {
@@ -66,7 +73,33 @@ impl Safeguard {
                 let known = state.sso().application(id);
                 usize::from(!known.is_some_and(Application::lacks_confirmation))
             }
+            Self::FrontEnd(_) | Self::BackEnd => self.callers(state, refused).take(1).count(),
+            // A retirement is reported as the loss of the last caller.
+            Self::OnlyKey(holder, key) => {
+                usize::from(state.registered(holder).is_none_or(|now| now.key == *key))
+            }
         }
+    }
+
+    /// The working callers that provide this safeguard.
+    fn callers<'a>(
+        &'a self,
+        state: &'a State,
+        refused: &'a [CallerId],
+    ) -> impl Iterator<Item = &'a Registration> {
+        state.registrations().filter(move |known| {
+            let has_role = match &known.holder {
+                CallerId::FrontEnd(_) => {
+                    matches!(self, Self::FrontEnd(portal) if known.portals.contains(portal))
+                }
+                CallerId::BackEnd(_) => *self == Self::BackEnd,
+                CallerId::Operator(_) | CallerId::Script(_) => false,
+            };
+            has_role
+                && !known.drill
+                && state.registered(&known.holder).is_some()
+                && !refused.contains(&known.holder)
+        })
     }
 
     /// Describes `state`, in which the safeguard has fallen to `level`.
@@ -117,6 +150,23 @@ impl Safeguard {
                      pose as it"
                 );
             }
+            Self::FrontEnd(portal) => {
+                return format!(
+                    "no {} can log in, because their portal has no working front end; to end that, \
+                     operators register one with tidemark caller register",
+                    portal.people()
+                );
+            }
+            Self::BackEnd => {
+                "no application can check a token, because there is no working back end; to end \
+                 that, operators register one with tidemark caller register"
+            }
+            Self::OnlyKey(holder, _) => {
+                return format!(
+                    "people cannot log in until {holder} runs with its new key, because no other \
+                     caller does its work"
+                );
+            }
         };
         text.to_owned()
     }
@@ -128,15 +178,35 @@ pub struct Safeguards {
     levels: Vec<(Safeguard, usize)>,
     /// Both states are assessed at this time, so that no expiry counts as the change's effect.
     at: UnixMs,
+    /// The registered callers that the nodes are refusing.
+    refused: Vec<CallerId>,
 }
 
 impl Safeguards {
     /// Assesses the state before a change.
     #[must_use]
     pub fn from_state(state: &State, at: UnixMs) -> Self {
+        Self::with_refused(state, at, Vec::new())
+    }
+
+    /// Like `from_state`, but does not count these front ends and back ends as working.
+    #[must_use]
+    pub fn with_refused(state: &State, at: UnixMs, refused: Vec<CallerId>) -> Self {
+        let ways_in = [
+            Safeguard::FrontEnd(Portal::Ccms),
+            Safeguard::FrontEnd(Portal::Dms),
+            Safeguard::BackEnd,
+        ];
+        let mut only_keys = Vec::new();
+        for way in &ways_in {
+            if let [only] = Vec::from_iter(way.callers(state, &refused).take(2)).as_slice() {
+                only_keys.push(Safeguard::OnlyKey(only.holder.clone(), only.key));
+            }
+        }
+        only_keys.dedup();
         let centres = state.centres().into_iter().flat_map(|both| both.all());
         let applications = state.sso().applications();
-        let levels = [
+        let general = [
             Safeguard::AutomaticFailover,
             Safeguard::Replication,
             Safeguard::Witness,
@@ -147,23 +217,30 @@ impl Safeguards {
             Safeguard::Job(ScriptOperation::Backup, "regular backups"),
             Safeguard::Job(ScriptOperation::Archive, "audit archives"),
             Safeguard::Job(ScriptOperation::Shadow, "shadow drills"),
-        ]
-        .into_iter()
-        .chain(centres.map(|centre| Safeguard::Nodes(centre.name.clone())))
-        .chain(applications.map(|known| Safeguard::Confirmation(known.settings.id.clone())))
-        .map(|safeguard| {
-            let level = safeguard.level(state, at);
-            (safeguard, level)
-        })
-        .collect();
-        Self { levels, at }
+        ];
+        let levels = ways_in
+            .into_iter()
+            .chain(only_keys)
+            .chain(general)
+            .chain(centres.map(|centre| Safeguard::Nodes(centre.name.clone())))
+            .chain(applications.map(|known| Safeguard::Confirmation(known.settings.id.clone())))
+            .map(|safeguard| {
+                let level = safeguard.level(state, at, &refused);
+                (safeguard, level)
+            })
+            .collect();
+        Self {
+            levels,
+            at,
+            refused,
+        }
     }
 
     /// Describes each safeguard that is weaker in `after`.
     #[must_use]
     pub fn lowered_in(&self, after: &State) -> Vec<String> {
         let lowered = self.levels.iter().filter_map(|(safeguard, before)| {
-            let level = safeguard.level(after, self.at);
+            let level = safeguard.level(after, self.at, &self.refused);
             (level < *before).then(|| safeguard.describe(after, level))
         });
         lowered.collect()

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use client::{Endpoint, Error, Pool, Timeouts, rpc};
+use proto::health::views::{joined_request, staleness};
 use proto::operator::v1::cluster_service_client::ClusterServiceClient;
 use proto::operator::v1::registration_service_client::RegistrationServiceClient;
 use proto::operator::v1::session_service_client::SessionServiceClient;
@@ -56,7 +57,8 @@ impl Snapshot {
 }
 
 /// Calls all nodes, because the first to respond may be cut off or belong to a fenced primary.
-/// Also returns the number of responses.
+/// Returns the node with the newest records, the status that `tidemark status` would show, and the
+/// number of responses.
 async fn newest_status(
     nodes: &[Endpoint],
 ) -> Result<((Endpoint, GetStatusResponse), usize), Error> {
@@ -78,10 +80,19 @@ async fn newest_status(
         }
     }
     let count = responses.len();
-    let newest = responses
-        .into_iter()
-        .max_by_key(|(_, status)| freshness(status));
-    Ok((newest.ok_or(error)?, count))
+    let newest = responses.iter().max_by_key(|(_, status)| freshness(status));
+    let current = responses.iter().min_by_key(|(_, status)| staleness(status));
+    let ((newest, _), (endpoint, own)) = newest.zip(current).ok_or(error)?;
+    let mut status = own.clone();
+    if let Some(request) = joined_request(own, responses.iter().map(|(_, status)| status)) {
+        let mut client = ClusterServiceClient::new(endpoint.channel.clone());
+        if let Ok(Ok(joined)) =
+            tokio::time::timeout(STATUS_TIMEOUT, client.get_status(request)).await
+        {
+            status = joined.into_inner();
+        }
+    }
+    Ok(((newest.clone(), status), count))
 }
 
 /// Orders responses by the main line's epoch and position. On a tie, the node that reaches more

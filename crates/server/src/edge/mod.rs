@@ -410,7 +410,7 @@ impl Edge {
         request: Option<Key>,
         command: Command,
     ) -> Result<AppliedCommand, Refusal> {
-        let comparison = Comparison::begin(call, || line.state(), &command);
+        let comparison = Comparison::begin(self, call, || line.state(), &command);
         let trail_from =
             (command.may_remove_access()).then(|| line.state().header().audit.sequence);
         let proposal = Proposal {
@@ -490,7 +490,7 @@ impl Edge {
     ) -> Result<AppliedCommand, Refusal> {
         let id = line.reference().line;
         let now = self.now(&state);
-        let comparison = Comparison::begin(call, || Arc::clone(&state), &command);
+        let comparison = Comparison::begin(self, call, || Arc::clone(&state), &command);
         let mut state = State::clone(&state);
         let mut at = state.header().applied;
         // Advance the copy's clock first, as the leader does before it appends to an idle line.

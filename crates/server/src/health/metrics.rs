@@ -24,7 +24,6 @@ use crate::config::certificates;
 use crate::edge::Edge;
 use crate::edge::monitor::halt;
 use crate::edge::monitor::logouts::backlogs;
-use crate::edge::monitor::service::Service;
 use crate::edge::monitor::views::{self, current_branch_plan};
 use crate::edge::monitor::witness::{Obstacle, WitnessView, awaits_reinstatement};
 use crate::transport::plain_http;
@@ -99,12 +98,16 @@ pub(crate) fn registry(edge: &Edge, rpc_metrics: &RpcMetrics, assess: Assess) ->
         "1 if this node's clock agrees with its peers'",
         i64::from(node.clock_verdict().is_good()),
     );
+    let assessed = assess(edge);
     // Omit this gauge if a promotion has replaced this node's main line. The node cannot tell
     // whether the new primary is serving.
     let is_replaced = edge.router().superseded().is_some() || halt::replaced_by(edge).is_some();
     if !is_replaced {
-        let is_down = matches!(Service::current(edge), Service::Down(..));
-        let help = "1 while a session is due and no reachable node serves it";
+        let is_down = assessed
+            .findings
+            .iter()
+            .any(|one| one.is(proto::health::Code::ServiceDown));
+        let help = "1 while the service should be open and no reachable node serves it";
         gauge(&mut metrics, "service_down", help, i64::from(is_down));
     }
     let is_outdated = is_replaced || edge.router().is_removed();
@@ -116,7 +119,7 @@ pub(crate) fn registry(edge: &Edge, rpc_metrics: &RpcMetrics, assess: Assess) ->
         primary.get_or_create(&label).set(1);
     }
     metrics.register("primary", "The primary centre", primary);
-    assessment::register(&mut metrics, &assess(edge));
+    assessment::register(&mut metrics, &assessed);
     faults(&mut metrics, edge);
     let (now, plan) = (edge.now(&state), current_branch_plan(&state));
     protection(&mut metrics, edge, &state, now);

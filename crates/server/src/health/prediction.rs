@@ -6,11 +6,22 @@
 use domain::topology::protection::Mode;
 use proto::operator::v1::{DataAtRisk, LossPrediction, LostPart};
 
+/// The time for an automatic takeover, or for the primary to resume after a lost branch.
+const CHANGE_SECONDS: u32 = 15;
+/// The further time that a takeover in a drill waits for the branch's holds.
+const HOLDS_SECONDS: u32 = 8;
+/// The time for which writes wait before the primary degrades, with the longest `degrade_after_ms`.
+const DEGRADE_SECONDS: u32 = 8;
+
 /// The secondary centre's state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SecondaryState {
     /// There is none, or most of its nodes are unreachable.
     Missing,
+    /// It is unreachable, and may be off or only cut off.
+    Unknown,
+    /// It runs, but the link to it is cut.
+    CutOff,
     /// It is reachable, but replication is degraded.
     Behind,
     /// It keeps up with the primary.
@@ -22,14 +33,27 @@ pub enum SecondaryState {
 pub enum WitnessState {
     /// The cluster has no witness.
     Absent,
-    /// The primary's leader cannot use it.
+    /// Neither centre can use it.
     Unusable,
+    /// Only the secondary knows its record.
+    Unknown,
     /// The primary could degrade, but the secondary would get no grant.
     GrantsDegrade,
     /// Operators would get the grant to promote.
     GrantsPromotion,
     /// The secondary would promote itself.
     PromotesSecondary,
+}
+
+/// The centres that can use a witness that is not unusable.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum WitnessReach {
+    /// Both.
+    Both,
+    /// The secondary cannot.
+    PrimaryOnly,
+    /// The primary's leader cannot.
+    SecondaryOnly,
 }
 
 /// The session that the secondary serves while the primary is paused.
@@ -56,12 +80,29 @@ pub struct LossFacts<'a> {
     pub mode: Mode,
     /// The witness's state.
     pub witness: WitnessState,
+    /// The centres that can use it.
+    pub reach: WitnessReach,
     /// The running drill.
     pub drill: DrillState,
     /// Whether the standing order lets the primary resume after a lost session.
     pub ends_lost_drills: bool,
     /// The number of operators who must approve an operation.
     pub operators: u32,
+    /// The longest pause of authenticator codes.
+    pub code_pause_seconds: u32,
+}
+
+impl LossFacts<'_> {
+    fn primary_lacks_witness(&self) -> bool {
+        self.witness == WitnessState::Unusable || self.reach == WitnessReach::SecondaryOnly
+    }
+
+    /// The outcome of a change of centre that takes `seconds`, and then pauses codes.
+    fn with_paused_codes<'a>(&self, serving: &'a str, event: &str, seconds: u32) -> Outcome<'a> {
+        let total = seconds + self.code_pause_seconds;
+        let text = format!("{event} within {seconds} s, or {total} s for people with an app");
+        Outcome::within(total, serving, text)
+    }
 }
 
 /// The result of one loss.
@@ -70,6 +111,7 @@ struct Outcome<'a> {
     serving: &'a str,
     risk: DataAtRisk,
     operators: u32,
+    outage_seconds: Option<u32>,
     text: String,
 }
 
@@ -80,7 +122,16 @@ impl<'a> Outcome<'a> {
             serving,
             risk: DataAtRisk::None,
             operators: 0,
+            outage_seconds: None,
             text,
+        }
+    }
+
+    /// Like `unattended`, and everybody can log in again within this time.
+    fn within(seconds: u32, serving: &'a str, text: String) -> Self {
+        Self {
+            outage_seconds: Some(seconds),
+            ..Self::unattended(serving, text)
         }
     }
 }
@@ -88,7 +139,11 @@ impl<'a> Outcome<'a> {
 /// Predicts the loss of each part that the cluster still has.
 #[must_use]
 pub fn predict(facts: &LossFacts<'_>) -> Vec<LossPrediction> {
-    let has_secondary = facts.secondary_state != SecondaryState::Missing;
+    let has_link = matches!(
+        facts.secondary_state,
+        SecondaryState::InSync | SecondaryState::Behind
+    );
+    let has_secondary = has_link || facts.secondary_state == SecondaryState::CutOff;
     let has_witness = !matches!(facts.witness, WitnessState::Absent | WitnessState::Unusable);
     let parts = [
         (LostPart::Primary, facts.primary, Some(lose_primary(facts))),
@@ -105,7 +160,7 @@ pub fn predict(facts: &LossFacts<'_>) -> Vec<LossPrediction> {
         (
             LostPart::Link,
             "the link",
-            has_secondary.then(|| lose_link(facts)),
+            has_link.then(|| lose_link(facts)),
         ),
     ];
     let convert = |(part, name, outcome): (LostPart, &str, Option<Outcome<'_>>)| {
@@ -117,7 +172,7 @@ pub fn predict(facts: &LossFacts<'_>) -> Vec<LossPrediction> {
             data_at_risk: outcome.risk.into(),
             operator_count: outcome.operators,
             text: outcome.text,
-            outage_seconds: None,
+            outage_seconds: outcome.outage_seconds,
         })
     };
     parts.into_iter().filter_map(convert).collect()
@@ -125,52 +180,76 @@ pub fn predict(facts: &LossFacts<'_>) -> Vec<LossPrediction> {
 
 fn lose_primary<'a>(facts: &LossFacts<'a>) -> Outcome<'a> {
     let (secondary, count) = (facts.secondary, facts.operators);
+    let without_secondary = |text| Outcome {
+        risk: DataAtRisk::SinceBackup,
+        ..Outcome::unattended("", text)
+    };
     if facts.secondary_state == SecondaryState::Missing {
-        let text = "nobody serves; a restore loses everything since the last backup".to_owned();
-        return Outcome {
-            risk: DataAtRisk::SinceBackup,
-            ..Outcome::unattended("", text)
-        };
+        let text = "nobody serves; a restore loses everything since the last backup";
+        return without_secondary(text.to_owned());
+    }
+    if facts.secondary_state == SecondaryState::Unknown {
+        return without_secondary(format!(
+            "cannot know: operators promote {secondary} if it runs; otherwise a restore"
+        ));
     }
     let is_in_sync = facts.secondary_state == SecondaryState::InSync;
+    if is_in_sync && facts.witness == WitnessState::Unknown {
+        return depends_on_record(facts);
+    }
     if is_in_sync && facts.witness == WitnessState::PromotesSecondary {
-        let also = match facts.drill {
-            DrillState::None => "",
-            DrillState::Leased | DrillState::Unleased => " and ends the drill",
-        };
-        let text = format!("{secondary} takes over by itself{also}; nothing is lost");
-        return Outcome::unattended(secondary, text);
+        if facts.drill == DrillState::None {
+            let text = format!("{secondary} takes over by itself; nothing is lost");
+            return Outcome::within(CHANGE_SECONDS, secondary, text);
+        }
+        let event = format!("{secondary} takes over by itself and ends the drill");
+        return facts.with_paused_codes(secondary, &event, CHANGE_SECONDS + HOLDS_SECONDS);
     }
     // Without a witness, a synchronous primary may have degraded just before it was lost.
     let is_proved = facts.witness == WitnessState::GrantsPromotion || facts.mode == Mode::Strict;
     let (risk, loss) = if is_in_sync && is_proved {
-        (DataAtRisk::None, "nothing is lost")
+        (DataAtRisk::None, "nothing is lost".to_owned())
     } else {
-        (DataAtRisk::Recent, "recent writes may be lost")
+        let pause = facts.code_pause_seconds;
+        let loss = format!("recent writes may be lost, and codes then pause for up to {pause} s");
+        (DataAtRisk::Recent, loss)
     };
+    let text = format!("{secondary} serves once {count} operators promote it; {loss}");
     Outcome {
-        serving: secondary,
         risk,
         operators: count,
-        text: format!("{secondary} serves once {count} operators promote it; {loss}"),
+        ..Outcome::unattended(secondary, text)
+    }
+}
+
+/// A promotion, where this node lacks the witness's record. Its fields assume the worse case.
+fn depends_on_record<'a>(facts: &LossFacts<'a>) -> Outcome<'a> {
+    let secondary = facts.secondary;
+    let text =
+        format!("cannot know whether {secondary} would take over; run status at {secondary}");
+    Outcome {
+        risk: DataAtRisk::Recent,
+        operators: facts.operators,
+        ..Outcome::unattended(secondary, text)
     }
 }
 
 /// The primary's result when it cannot reach the secondary.
 fn alone<'a>(facts: &LossFacts<'a>) -> Outcome<'a> {
     let (primary, count) = (facts.primary, facts.operators);
-    let is_degraded = facts.secondary_state == SecondaryState::Behind;
+    let is_degraded = facts.secondary_state != SecondaryState::InSync;
     if facts.mode == Mode::Strict && !is_degraded {
         let text = "nobody serves until it is back, because replication is strict".to_owned();
         Outcome::unattended("", text)
-    } else if facts.witness == WitnessState::Unusable && !is_degraded {
+    } else if facts.primary_lacks_witness() && !is_degraded {
         let text = format!("{primary} stops until {count} operators override the witness");
         Outcome {
             operators: count,
             ..Outcome::unattended(primary, text)
         }
     } else {
-        Outcome::unattended(primary, format!("{primary} continues, without protection"))
+        let text = format!("{primary} continues, without protection");
+        Outcome::within(DEGRADE_SECONDS, primary, text)
     }
 }
 
@@ -179,49 +258,83 @@ fn lose_secondary<'a>(facts: &LossFacts<'a>) -> Outcome<'a> {
     if facts.drill == DrillState::None || outcome.serving.is_empty() || outcome.operators > 0 {
         return outcome;
     }
-    let ends_lease = facts.drill == DrillState::Leased && facts.witness != WitnessState::Unusable;
-    let (operators, text) = if facts.ends_lost_drills && ends_lease {
-        (0, format!("{primary} resumes by itself within 15 s"))
+    let ends_lease = facts.drill == DrillState::Leased && !facts.primary_lacks_witness();
+    let outcome = if facts.ends_lost_drills && ends_lease {
+        facts.with_paused_codes(
+            primary,
+            &format!("{primary} resumes by itself"),
+            CHANGE_SECONDS,
+        )
     } else if facts.ends_lost_drills {
-        (
-            0,
-            format!("nobody serves until the session ends; then {primary} resumes"),
-        )
+        let text = format!("nobody serves until the session ends; then {primary} resumes");
+        Outcome::unattended(primary, text)
     } else {
-        (
-            count,
-            format!("{primary} resumes once {count} operators abandon the session"),
-        )
+        let text = format!(
+            "{primary} resumes once {count} operators abandon the session; codes then pause for up \
+             to {} s",
+            facts.code_pause_seconds
+        );
+        Outcome {
+            operators: count,
+            ..Outcome::unattended(primary, text)
+        }
     };
     // The removals of access on the branch would be missing.
     Outcome {
-        serving: primary,
         risk: DataAtRisk::Recent,
-        operators,
-        text,
+        ..outcome
     }
 }
 
 fn lose_witness<'a>(facts: &LossFacts<'a>) -> Outcome<'a> {
+    if facts.drill == DrillState::Leased && facts.secondary_state == SecondaryState::CutOff {
+        return nobody_serves();
+    }
     let serving = if facts.drill == DrillState::None {
         facts.primary
     } else {
         facts.secondary
     };
     let text = format!("{serving} continues; a further loss would need operators");
-    Outcome::unattended(serving, text)
+    Outcome::within(0, serving, text)
+}
+
+fn nobody_serves<'a>() -> Outcome<'a> {
+    Outcome::unattended(
+        "",
+        "nobody serves until the link or the witness is back".to_owned(),
+    )
 }
 
 fn lose_link<'a>(facts: &LossFacts<'a>) -> Outcome<'a> {
-    if facts.drill == DrillState::None {
-        return alone(facts);
+    let is_in_sync = facts.secondary_state == SecondaryState::InSync;
+    let (is_drill, secondary) = (facts.drill != DrillState::None, facts.secondary);
+    if facts.reach == WitnessReach::SecondaryOnly && is_in_sync {
+        // To the secondary and the witness, the primary is then lost.
+        let promotes = match facts.witness {
+            WitnessState::PromotesSecondary => true,
+            WitnessState::GrantsPromotion | WitnessState::Unknown => !is_drill,
+            WitnessState::Absent | WitnessState::Unusable | WitnessState::GrantsDegrade => false,
+        };
+        if promotes {
+            return lose_primary(facts);
+        }
     }
-    if facts.drill == DrillState::Leased && facts.witness == WitnessState::Unusable {
-        let text = "nobody serves until the link or the witness is back".to_owned();
-        return Outcome::unattended("", text);
+    if !is_drill {
+        // Nobody should override the witness while the secondary runs.
+        let outcome = alone(facts);
+        return if outcome.operators > 0 {
+            nobody_serves()
+        } else {
+            outcome
+        };
     }
-    let text = format!("{} continues its session", facts.secondary);
-    Outcome::unattended(facts.secondary, text)
+    match (facts.drill, facts.witness, facts.reach) {
+        (DrillState::Leased, WitnessState::Unusable, _) => nobody_serves(),
+        // The branch gets no lease, so the primary takes it for lost.
+        (DrillState::Leased, _, WitnessReach::PrimaryOnly) => lose_secondary(facts),
+        _ => Outcome::within(0, secondary, format!("{secondary} continues its session")),
+    }
 }
 
 #[cfg(test)]
@@ -242,10 +355,12 @@ mod tests {
             drill: DrillState::None,
             ends_lost_drills: true,
             operators: 2,
+            reach: WitnessReach::Both,
+            code_pause_seconds: 37,
         };
         change(&mut facts);
         let found = predict(&facts).into_iter().find(|one| one.part() == part)?;
-        assert!(found.text.len() <= 80, "{found:?}");
+        assert!(found.text.len() <= 120, "{found:?}");
         Some((
             found.serving_centre.clone(),
             found.data_at_risk(),
@@ -295,14 +410,32 @@ mod tests {
         for part in [LostPart::Secondary, LostPart::Link] {
             assert_eq!(result(part, |it| it.mode = Mode::Strict), at("", NONE, 0));
             assert_eq!(
-                result(part, |it| it.witness = WitnessState::Unusable),
-                at("east", NONE, 2)
-            );
-            assert_eq!(
                 result(part, |it| it.secondary_state = SecondaryState::Missing),
                 None
             );
         }
+    }
+
+    #[test]
+    fn witness_is_overridden_only_for_a_lost_secondary() {
+        let lose = |part| result(part, |it| it.witness = WitnessState::Unusable);
+        assert_eq!(lose(LostPart::Secondary), at("east", NONE, 2));
+        assert_eq!(lose(LostPart::Link), at("", NONE, 0));
+    }
+
+    #[test]
+    fn secondary_takes_over_from_a_primary_that_loses_the_witness_and_the_link() {
+        let lose = |part| result(part, |it| it.reach = WitnessReach::SecondaryOnly);
+        assert_eq!(lose(LostPart::Primary), at("west", NONE, 0));
+        assert_eq!(lose(LostPart::Link), at("west", NONE, 0));
+        assert_eq!(lose(LostPart::Secondary), at("east", NONE, 2));
+    }
+
+    #[test]
+    fn secondary_that_is_cut_off_can_still_be_promoted() {
+        let lose = |part| result(part, |it| it.secondary_state = SecondaryState::CutOff);
+        assert_eq!(lose(LostPart::Primary), at("west", RECENT, 2));
+        assert_eq!(lose(LostPart::Link), None);
     }
 
     #[test]

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use consensus::Node;
 use consensus::cluster::session::reconcile::SecondaryOnly;
-use domain::access::registration::{self, CallerId};
+use domain::access::registration::CallerId;
 use domain::access::script_limit::ScriptLimit;
 use domain::schedule::session::shadow;
 use domain::topology::cluster::{Founding, KeyPin};
@@ -36,7 +36,7 @@ use crate::transport::caller_certificates::CallerCertificates;
 use crate::transport::grpc_web::MissingAddress;
 use crate::transport::method_table::{MethodTable, Rpc, Target};
 use crate::transport::rpc_metrics::RpcMetrics;
-use crate::transport::script_rights;
+use crate::transport::{caller_contacts, script_rights};
 
 /// The response header that lists the supported compression algorithms. It is set if a call used an
 /// unsupported one.
@@ -149,6 +149,10 @@ impl Gate {
         self
     }
 
+    pub(super) fn node(&self) -> &Node {
+        &self.node
+    }
+
     /// Refuses a removed or replaced node.
     fn check_member(&self, slot: NodeId, leaf: &[u8]) -> Result<(), Status> {
         let state = self.node.main().state();
@@ -204,7 +208,7 @@ impl Gate {
             .map(|chain| Arc::clone(&chain.0));
         let state = self.node.main().state();
         let refused = |refusal| status::from_refusal(refusal, &state.policy().support());
-        let caller = identity::identify(
+        let identified = identity::identify(
             &self.certificates,
             chain.as_ref().map(|chain| chain.as_slice()),
             self.listener,
@@ -218,8 +222,9 @@ impl Gate {
                 }),
                 None => Ok(caller),
             },
-        )
-        .map_err(|error| {
+        );
+        caller_contacts::record_identity(&self.node, &identified);
+        let caller = identified.map_err(|error| {
             tracing::info!(listener = %self.listener, %error, "refused a caller");
             refused(Refusal::Caller(error))
         })?;
@@ -251,7 +256,13 @@ impl Gate {
         }
         if matches!(caller, Caller::Script(_)) {
             self.check_script(&state, &caller, rpc.as_deref(), request.uri().path())
-                .map_err(|rejection| refused(Refusal::rejected(rejection, state.header().clock)))?;
+                .map_err(|rejection| refused(Refusal::rejected(rejection, state.header().clock)))
+                .inspect_err(|status| {
+                    if let Some(job) = job(&caller, rpc.as_deref()) {
+                        let response = status.clone().into_http::<()>();
+                        caller_contacts::record_operation(&self.node, job, response.headers());
+                    }
+                })?;
         }
         let rpc = rpc.map(|rpc| with_chosen_line(&caller, rpc, request.headers()));
         let rpc = rpc.transpose().map_err(refused)?;
@@ -271,6 +282,15 @@ impl Gate {
     }
 }
 
+/// The caller, if it is a script that runs an operation for which it needs a grant.
+fn job(caller: &Caller, rpc: Option<&Rpc>) -> Option<CallerId> {
+    let Caller::Script(id) = caller else {
+        return None;
+    };
+    rpc.filter(|rpc| rpc.writes && rpc.scripts)
+        .map(|_| CallerId::Script(id.clone()))
+}
+
 fn registered_key(main: &State, caller: &Caller) -> Option<KeyPin> {
     Some(
         main.registered(&CallerId::from_actor(&caller.actor())?)?
@@ -281,10 +301,8 @@ fn registered_key(main: &State, caller: &Caller) -> Option<KeyPin> {
 /// Returns the caller's id if a branch has retired it, at this node or at a peer. A closed branch
 /// counts too, until the rollover deletes it.
 fn retired_on_branch(node: &Node, main: &State, caller: &Caller) -> Option<CallerId> {
-    CallerId::from_actor(&caller.actor()).filter(|holder| match node.branch() {
-        Some(branch) => registration::is_retired_on_branch(main, &branch.state(), holder),
-        None => node.monitor().is_retired_at_peer(main, holder),
-    })
+    let holder = CallerId::from_actor(&caller.actor());
+    holder.filter(|holder| identity::is_retired_on_branch(node, main, holder))
 }
 
 /// Checks that neither line has retired the caller or replaced its `key`, and that it is no limited
@@ -429,6 +447,7 @@ pin_project! {
         lowered: Arc<OnceLock<Vec<String>>>,
         secondary_only: Arc<OnceLock<SecondaryOnly>>,
         began: Instant,
+        job: Option<CallerId>,
     }
 }
 
@@ -486,6 +505,9 @@ where
             let took = this.began.elapsed();
             this.gate.rpc_metrics.record(rpc, response.headers(), took);
         }
+        if let Some(job) = this.job.take() {
+            caller_contacts::record_operation(&this.gate.node, job, response.headers());
+        }
         let read_consistency = this.read_consistency.get().copied();
         let protection = match this.secondary_only.get() {
             Some(SecondaryOnly::PrimaryLost) => Some(SECONDARY_ONLY),
@@ -537,6 +559,7 @@ where
                 let read_consistency = call.read_consistency.clone();
                 let lowered = Arc::clone(&call.lowered);
                 let secondary_only = Arc::clone(&call.secondary_only);
+                let job = job(&call.caller, call.rpc.as_deref());
                 request.extensions_mut().insert(call);
                 Either::Left(GatedResponse {
                     response: self.inner.call(request),
@@ -546,6 +569,7 @@ where
                     lowered,
                     secondary_only,
                     began: Instant::now(),
+                    job,
                 })
             }
             Err(status) => Either::Right(future::ready(Ok(status.into_http()))),

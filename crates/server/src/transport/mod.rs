@@ -1,6 +1,7 @@
 //! Listeners, TLS identity, and the layers that every call passes before its handler.
 
 pub(crate) mod caller_certificates;
+mod caller_contacts;
 pub mod dev_hooks;
 pub mod gate;
 pub mod grpc_web;

@@ -84,6 +84,8 @@ pub(super) fn check_prediction(cell: Cell, survivor: Option<Site>) -> Result<(),
         witness,
         drill: DrillState::None,
         ends_lost_drills: true,
+        reach: prediction::WitnessReach::Both,
+        code_pause_seconds: 37,
         operators: 2,
     });
     let Some(found) = predictions.iter().find(|one| one.part() == part) else {

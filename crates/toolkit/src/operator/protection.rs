@@ -97,10 +97,10 @@ pub fn degraded_result() -> &'static str {
     if AWAITS_APPROVAL.load(Ordering::Relaxed) {
         "your approval is recorded. Exit code 6 only reports that the data is not protected"
     } else if RECOVERED.load(Ordering::Relaxed) {
-        "succeeded, and the data is protected again. Exit code 6 only reports that it was not when \
+        "done, and the data is protected again. Exit code 6 only reports that it was not when \
          the command began"
     } else {
-        "succeeded, but not protected yet: until the secondary centre confirms the change, it is \
+        "done, but not protected yet: until the secondary centre confirms the change, it is \
          lost if the primary fails\n  next: tidemark status"
     }
 }

@@ -4,7 +4,7 @@
 use crate::cluster::{Cluster, tidemark, until};
 use crate::exit::{ALREADY, LOSS, PRE_CHECK, UNKNOWN};
 
-const NOT_PROTECTED: &str = "succeeded, but not protected yet";
+const NOT_PROTECTED: &str = "done, but not protected yet";
 const NOT_CONFIRMED: &str = "not confirmed";
 
 #[test]

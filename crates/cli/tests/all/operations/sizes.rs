@@ -71,7 +71,7 @@ fn one_node_per_centre_supports_promotion_and_reinstatement() {
     });
     let back = ["centre", "reinstate", "--centre", "east", "--node", "2"];
     let back = [&back[..], &["--confirm", "east", "--reason", "repaired"]].concat();
-    cluster.expect_two_approvals(&back, LOSS, "succeeded, and the data is protected again");
+    cluster.expect_two_approvals(&back, LOSS, "done, and the data is protected again");
     switchover(&cluster, "east", "2");
     cluster.expect(&[&SHOW[..], &["--node", "1"]].concat(), 0, &["A firm"]);
 }

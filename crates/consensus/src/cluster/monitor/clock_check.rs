@@ -55,6 +55,11 @@ impl PeerStatuses {
         Some((at.elapsed(), status.clone()))
     }
 
+    /// The age of a node's latest status.
+    pub(super) fn age(&self, node: NodeId) -> Option<Duration> {
+        Some(read_lock(&self.latest).get(&node)?.0.elapsed())
+    }
+
     /// Whether the latest status of some node satisfies the predicate.
     pub(super) fn any(&self, predicate: impl Fn(&GetNodeStatusResponse) -> bool) -> bool {
         let latest = read_lock(&self.latest);

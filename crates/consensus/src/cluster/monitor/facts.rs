@@ -100,8 +100,7 @@ impl HostFacts {
     pub fn message(self) -> peer::NodeFacts {
         let (fence_hook, fence_hook_problem) = self.fence_hook.wire_fields();
         peer::NodeFacts {
-            reached_nodes: Vec::new(),
-            callers: Vec::new(),
+            contacts: None,
             disk_free_bytes: self.disk.map_or(0, |disk| disk.free_bytes),
             disk_total_bytes: self.disk.map_or(0, |disk| disk.total_bytes),
             disk_growth_bytes_per_day: self.disk.and_then(|disk| disk.growth_bytes_per_day),

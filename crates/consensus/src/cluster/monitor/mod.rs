@@ -1,6 +1,7 @@
 //! Peer monitoring: status reports, clock comparison and replication lag.
 
 pub mod clock_check;
+pub mod contacts;
 pub mod facts;
 pub(crate) mod lag;
 mod retirements;
@@ -15,8 +16,10 @@ use domain::topology::witness::LEADER_SILENCE_MS;
 use domain::{CentreName, ClusterId, Digest, LineId, NodeId, UnixMs};
 use failover_rules::membership;
 use proto::peer::v1 as peer;
+use tokio::time::Instant;
 
 use self::clock_check::{PeerStatuses, STATUS_AGE_MAX};
+use self::contacts::{CallerContacts, NodeCalls, SIGN_OF_LIFE_MAX};
 use self::facts::HostFacts;
 use self::lag::MemberLags;
 use crate::cluster::LocalNode;
@@ -37,6 +40,9 @@ pub struct PeerMonitor {
     facts: RwLock<HostFacts>,
     lags: Mutex<MemberLags>,
     old_primary_back: RwLock<Option<UnixMs>>,
+    started: Instant,
+    callers: CallerContacts,
+    node_calls: NodeCalls,
 }
 
 impl PeerMonitor {
@@ -47,6 +53,9 @@ impl PeerMonitor {
             facts: RwLock::default(),
             lags: Mutex::default(),
             old_primary_back: RwLock::default(),
+            started: Instant::now(),
+            callers: CallerContacts::default(),
+            node_calls: NodeCalls::default(),
         }
     }
 
@@ -68,6 +77,36 @@ impl PeerMonitor {
     #[must_use]
     pub fn statuses(&self) -> &PeerStatuses {
         &self.statuses
+    }
+
+    /// The front ends, back ends and scripts that have called this node.
+    #[must_use]
+    pub fn callers(&self) -> &CallerContacts {
+        &self.callers
+    }
+
+    /// The peers that have called this node.
+    #[must_use]
+    pub fn node_calls(&self) -> &NodeCalls {
+        &self.node_calls
+    }
+
+    /// This node's latest contacts with its peers and callers.
+    #[must_use]
+    pub fn contacts(&self) -> peer::Contacts {
+        let mut contacts = peer::Contacts {
+            callers: self.callers.report(),
+            ..peer::Contacts::default()
+        };
+        for peer in self.local.peers().other_ids() {
+            let age = self.statuses.age(peer);
+            if age.is_some_and(|age| age <= SIGN_OF_LIFE_MAX) {
+                contacts.reached_nodes.push(peer.0);
+            } else if age.unwrap_or_else(|| self.started.elapsed()) > STATUS_AGE_MAX {
+                contacts.unreached_nodes.push(peer.0);
+            }
+        }
+        contacts
     }
 
     /// A peer's latest status report, of any age.

@@ -58,7 +58,10 @@ pub(crate) fn build(node: &Node) -> peer::GetNodeStatusResponse {
             .iter()
             .map(ToString::to_string)
             .collect(),
-        facts: Some(node.monitor().facts().message()),
+        facts: Some(peer::NodeFacts {
+            contacts: Some(node.monitor().contacts()),
+            ..node.monitor().facts().message()
+        }),
         registered: registered(node),
         rules: node.versions().rules,
         unplanned: node
@@ -92,6 +95,10 @@ pub(crate) fn build(node: &Node) -> peer::GetNodeStatusResponse {
             .witness()
             .contact()
             .map(|contact| peer::WitnessContact {
+                record: contact
+                    .as_ref()
+                    .map(|signed| encoding::encode(&signed.record).into())
+                    .unwrap_or_default(),
                 problem: contact.err().unwrap_or_default(),
                 ready_to_promote: secondary::is_ready_to_promote(node),
                 claimed_sequence: Some(node.witness().claimed.load(Ordering::SeqCst)),

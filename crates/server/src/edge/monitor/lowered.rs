@@ -3,10 +3,13 @@
 use std::sync::Arc;
 
 use domain::access::approval::Act;
+use domain::access::registration::CallerId;
 use domain::apply::outcome;
 use domain::topology::safeguards::{self, Safeguards};
 use domain::{Command, OperatorId, Outcome, Rejection, State};
 
+use super::{callers, views};
+use crate::edge::Edge;
 use crate::edge::request::CallHead;
 use crate::identity::Caller;
 
@@ -23,6 +26,7 @@ impl<'a> Comparison<'a> {
     /// Assesses the state before `command`. Returns `None`, and reads no state, unless the caller
     /// is an operator.
     pub(crate) fn begin(
+        edge: &Edge,
         call: &'a CallHead,
         state: impl FnOnce() -> Arc<State>,
         command: &Command,
@@ -34,7 +38,11 @@ impl<'a> Comparison<'a> {
         Some(Self {
             call,
             operator,
-            before: Safeguards::from_state(&state, state.header().clock),
+            before: Safeguards::with_refused(
+                &state,
+                state.header().clock,
+                cut_off_callers(edge, command),
+            ),
             approved: Act::from_command(&state, command).map(|_| Box::new(command.clone())),
         })
     }
@@ -56,4 +64,18 @@ impl<'a> Comparison<'a> {
             self.call.lowered.get_or_init(|| lowered);
         }
     }
+}
+
+/// The callers that cannot stand in for one that `command` retires, because the nodes refuse them.
+fn cut_off_callers(edge: &Edge, command: &Command) -> Vec<CallerId> {
+    let state = edge.router().serving_line().state();
+    let (Command::Registration(_), Some(centre)) = (command, state.serving_centre()) else {
+        return Vec::new();
+    };
+    let refused = callers::refused(&state, &views::nodes(edge), centre, edge.now(&state));
+    refused
+        .into_iter()
+        .filter(|one| one.is_cut_off)
+        .map(|one| one.id)
+        .collect()
 }

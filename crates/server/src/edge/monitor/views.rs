@@ -10,6 +10,7 @@ use consensus::replication::line::Role;
 use domain::primitives::id::{CentreName, NodeId};
 use domain::schedule::session::{Plan, shadow};
 use domain::topology::cluster::Centre;
+use domain::topology::witness::Record;
 use domain::{Digest, Digests, LineId, LineRef, LogId, State};
 use proto::operator::v1 as operator;
 use proto::peer::v1 as peer;
@@ -74,6 +75,11 @@ pub(crate) struct NodeView {
     pub(crate) witness_problem: Option<String>,
     /// Whether it has lost the primary, and would support an automatic promotion.
     pub(crate) is_ready_to_promote: bool,
+    /// The witness's record at the node's last call to it.
+    pub(crate) witness_record: Option<Record>,
+    /// Whether it is unreachable from this node, but known to run.
+    pub(crate) is_cut_off: bool,
+    pub(crate) contacts: peer::Contacts,
     pub(crate) facts: HostFacts,
     pub(crate) lines: Vec<LineView>,
 }
@@ -99,6 +105,9 @@ impl NodeView {
             refusal: None,
             witness_problem: None,
             is_ready_to_promote: false,
+            witness_record: None,
+            is_cut_off: false,
+            contacts: peer::Contacts::default(),
             facts: HostFacts::default(),
             lines: Vec::new(),
         }
@@ -107,6 +116,15 @@ impl NodeView {
     pub(crate) fn is_reachable(&self) -> bool {
         self.last_contact_ms
             .is_some_and(|ms| u128::from(ms) <= STATUS_AGE_MAX.as_millis())
+    }
+
+    /// Whether it is reachable from this node, or known to run.
+    pub(crate) fn runs(&self) -> bool {
+        self.is_reachable() || self.is_cut_off
+    }
+
+    pub(crate) fn cannot_reach(&self, other: NodeId) -> bool {
+        self.contacts.unreached_nodes.contains(&other.0)
     }
 
     pub(crate) fn is_frozen(&self) -> bool {
@@ -130,7 +148,7 @@ impl NodeView {
             heard_ms: self.last_contact_ms,
             lines: self.lines.iter().map(LineView::message).collect(),
             reachable: self.is_reachable(),
-            cut_off: false,
+            cut_off: self.is_cut_off,
             clock_ahead_ms: self.ahead_ms,
             version: self.version.clone(),
             disk_free_bytes: self.facts.disk.map(|room| room.free_bytes),
@@ -268,7 +286,9 @@ fn node_view(edge: &Edge, centre: &Centre, node: &domain::topology::cluster::Nod
         node_view.facts = own.monitor().facts();
         node_view.frozen = Some(own.failover().standing().releasable().is_some());
         node_view.clock_step_held_ms = own.clock_step_held_ms();
+        node_view.contacts = own.monitor().contacts();
         let contact = own.witness().contact();
+        node_view.witness_record = contact.clone().and_then(Result::ok).map(|it| it.record);
         node_view.witness_problem = contact.map(|result| result.err().unwrap_or_default());
         node_view.is_ready_to_promote = secondary::is_ready_to_promote(own);
         node_view.lines = std::iter::once(&own.main())
@@ -296,10 +316,13 @@ fn node_view(edge: &Edge, centre: &Centre, node: &domain::topology::cluster::Nod
         node_view.clock_step_held_ms = report.clock_step_held_ms;
         if let Some(contact) = report.witness {
             node_view.is_ready_to_promote = contact.ready_to_promote;
+            node_view.witness_record = domain::primitives::encoding::decode(&contact.record).ok();
             node_view.witness_problem = Some(contact.problem);
         }
         node_view.version = report.version;
-        node_view.facts = report.facts.map(HostFacts::read).unwrap_or_default();
+        let mut facts = report.facts.unwrap_or_default();
+        node_view.contacts = facts.contacts.take().unwrap_or_default();
+        node_view.facts = HostFacts::read(facts);
         node_view.lines = report.lines.into_iter().filter_map(peer_line).collect();
     }
     node_view

@@ -45,10 +45,12 @@ pub(crate) fn awaits_reinstatement(main: &State) -> bool {
 pub(crate) struct WitnessView<'a> {
     pub(crate) mode: WitnessMode,
     pub(crate) tenure: Tenure,
-    /// The witness's record, if this node's last call succeeded.
+    /// The witness's record, from this node's last call or else from a peer's.
     pub(crate) record: Option<Record>,
     pub(crate) blocker: Option<Blocker>,
     pub(crate) has_standing_order: bool,
+    /// Whether the primary's leader reaches this node, although this node cannot call it.
+    pub(crate) hears_primary: bool,
     pub(crate) nodes: &'a [NodeView],
 }
 
@@ -56,10 +58,14 @@ impl<'a> WitnessView<'a> {
     /// `None` if the cluster has no witness.
     pub(crate) fn new(edge: &Edge, main: &State, nodes: &'a [NodeView]) -> Option<Self> {
         let last = edge.node().witness().contact().and_then(Result::ok);
+        let reachable = nodes.iter().filter(|node| node.is_reachable());
+        let of_peers = reachable.filter_map(|node| node.witness_record.as_ref());
+        let of_peers = || of_peers.max_by_key(|record| record.sequence).cloned();
         Some(Self {
             mode: main.witness()?.settings().mode,
             tenure: witness::tenure(main)?,
-            record: last.map(|signed| signed.record),
+            record: last.map(|signed| signed.record).or_else(of_peers),
+            hears_primary: super::service::hears_unreachable_leader(edge, nodes),
             blocker: witness::blocker_at(main, edge.now(main)),
             has_standing_order: witness::standing_order(main).is_some(),
             nodes,
@@ -94,7 +100,8 @@ impl<'a> WitnessView<'a> {
             WitnessMode::Automatic | WitnessMode::Observe => {}
         }
         // Nodes support a promotion only once the primary is lost.
-        let is_unsupported = !self.has_majority(true, |_| true)
+        let is_unsupported = !self.hears_primary
+            && !self.has_majority(true, |_| true)
             && !self.has_majority(false, |node| node.is_ready_to_promote)
             && !self.is_claimed();
         (self.blocker.map(Obstacle::Blocked))
@@ -155,6 +162,7 @@ impl<'a> WitnessView<'a> {
             tenure,
             blocker: None,
             has_standing_order: true,
+            hears_primary: false,
             nodes,
         }
     }
@@ -210,6 +218,10 @@ mod tests {
         (nodes[0].last_contact_ms, nodes[1].last_contact_ms) = (None, None);
         nodes[3].is_ready_to_promote = true;
         assert_eq!(assess(&nodes, |_| {}), (true, Some(Obstacle::Unsupported)));
+        assert_eq!(
+            assess(&nodes, |view| view.hears_primary = true),
+            (true, None)
+        );
         nodes[4].is_ready_to_promote = true;
         assert_eq!(assess(&nodes, |_| {}), (true, None));
     }

@@ -208,7 +208,6 @@ async fn retire(
     };
     Ok(operator::RetireCallerResponse {
         ended_token_count: count,
-        warnings: Vec::new(),
         carry_forward: convert::carry(line.reference().line.carry()).into(),
     })
 }

@@ -20,6 +20,7 @@ use rustls::{CertificateError, RootCertStore, ServerConfig};
 use tonic::transport::{ClientTlsConfig, Identity};
 use zeroize::Zeroizing;
 
+use super::rejected::ReportingVerifier;
 use super::{Error, expiries};
 use crate::config::Config;
 use crate::config::peer_name;
@@ -82,7 +83,7 @@ impl Credentials {
                 .build()
                 .map_err(|_| unusable(path, "all of its certificates are damaged"))?;
             let mut server = ServerConfig::builder()
-                .with_client_cert_verifier(Arc::clone(&verifier))
+                .with_client_cert_verifier(Arc::new(ReportingVerifier(Arc::clone(&verifier))))
                 .with_single_cert(chain.certificates().to_vec(), key.clone_key())
                 .map_err(|error| key_error(config, &error))?;
             server.alpn_protocols = vec![b"h2".to_vec()];

@@ -24,7 +24,7 @@ use crate::config::reloadable::Reloadable;
 use crate::config::web::WebOrigins;
 use crate::identity::Listener;
 use crate::transport::gate::Gate;
-use crate::transport::plain_http;
+use crate::transport::{caller_contacts, plain_http};
 
 mod coalesce;
 mod connection;
@@ -32,6 +32,7 @@ mod credentials;
 mod descriptors;
 mod handshake_log;
 mod port;
+mod rejected;
 
 use connection::TlsConnection;
 pub(crate) use credentials::{Credentials, read_certificates, unusable};
@@ -202,7 +203,12 @@ impl ListenerSet {
             server = server.concurrency_limit_per_connection(CALLS_PER_CONNECTION_MAX);
         }
         let tls = Box::new(move || credentials.get().server(listener));
-        let incoming = self.accept(bound, tls, HandshakeLog::new(listener))?;
+        let incoming = self.accept(
+            bound,
+            tls,
+            HandshakeLog::new(listener),
+            Some(gate.node().clone()),
+        )?;
         let mut stopping = self.stop.subscribe();
         let web = web.clone();
         self.tasks.spawn("gRPC server", async move {
@@ -236,7 +242,7 @@ impl ListenerSet {
         routes: Routes,
     ) -> Result<(), Error> {
         let log = HandshakeLog::for_witness();
-        let incoming = self.accept(bound, Box::new(move || tls.get()), log)?;
+        let incoming = self.accept(bound, Box::new(move || tls.get()), log, None)?;
         let mut stopping = self.stopping();
         let mut server = Server::builder()
             .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
@@ -255,11 +261,13 @@ impl ListenerSet {
     }
 
     /// Accepts connections until `stop`. Each handshake calls `tls` for the latest configuration.
+    /// `node` learns of the callers whose certificates are rejected.
     fn accept(
         &self,
         bound: BoundListener,
         tls: Box<dyn Fn() -> Arc<ServerConfig> + Send + Sync>,
         log: HandshakeLog,
+        node: Option<consensus::Node>,
     ) -> Result<impl Stream<Item = std::io::Result<TlsConnection>> + use<>, Error> {
         let listener = bound.listener;
         let cap = DescriptorBudget::current().connections(listener);
@@ -271,8 +279,14 @@ impl ListenerSet {
             let stopping = for_connections.clone();
             let (config, established) = (tls(), established.clone());
             let (log, from) = (log.clone(), socket.peer_addr().ok());
+            let node = node.clone();
             async move {
-                match TlsConnection::handshake(socket, permit, config, stopping).await {
+                let handshake = TlsConnection::handshake(socket, permit, config, stopping);
+                let (result, rejected) = Box::pin(rejected::observe(handshake)).await;
+                if let Some((node, (leaf, error))) = node.zip(rejected) {
+                    caller_contacts::record_certificate(&node, &leaf, &error);
+                }
+                match result {
                     Ok(connection) => drop(established.send(connection).await),
                     Err(error) => log.failed(from, &error),
                 }

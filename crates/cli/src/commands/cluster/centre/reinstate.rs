@@ -104,13 +104,16 @@ pub(super) async fn run(flags: &Reinstate, output: Output) -> Result<(), Failure
     held::note_unsettled(&operator, output).await;
     if is_approved {
         wait_for_catch_up(&operator, &rejoining, began, output).await?;
-        output.note(&format!("{} is reinstated as the secondary", flags.centre));
+        output.note(&format!(
+            "done: {} is reinstated as the secondary",
+            flags.centre
+        ));
         protection::wait_for_recovery(&operator).await;
         output.note(&super::topology(&operator.status().await?));
         output.note(super::report::HINT);
         if !lost.is_empty() {
             let what = format!(
-                "reinstated, but any writes held only by node {} are lost, and are not in this list",
+                "done: reinstated, but any writes held only by node {} are lost, and are not in this list",
                 listed(&lost)
             );
             return Err(Failure::new(Exit::Loss, what).next(

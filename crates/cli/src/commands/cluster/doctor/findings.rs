@@ -11,10 +11,18 @@ use crate::operator::is_outside;
 pub(super) fn checks(current: &GetStatusResponse, all: &[&GetStatusResponse]) -> Vec<Check> {
     let assessment = reader::assessment(current).into_owned();
     let (mut findings, mut passed) = (assessment.findings, assessment.passed_checks);
+    // The other side of a cut link would advise to start the centre that `current` belongs to.
+    let is_cut_off = |id: u64| {
+        current
+            .nodes
+            .iter()
+            .any(|node| node.node_id == id && node.cut_off)
+    };
     for status in all.iter().filter(|status| !is_outside(status)) {
         for finding in status.assessment.iter().flat_map(|own| &own.findings) {
             let is_known = findings.iter().any(|known| covers(known, finding));
-            if !is_known && is_first_hand(finding, status.node_id) {
+            let is_mirror = finding.is(Code::CentreUnreachable) && is_cut_off(status.node_id);
+            if !is_known && !is_mirror && is_first_hand(finding, status.node_id) {
                 passed.retain(|check| check.check != finding.check);
                 findings.push(finding.clone());
             }

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use proto::ErrorReason;
+use proto::health::views::staleness;
 use proto::operator::v1::{
     GetStatusRequest, GetStatusResponse, HealthFinding, NodeStatus, Verdict,
 };
@@ -18,7 +19,7 @@ use tonic::Status;
 
 use self::args::Doctor;
 use super::format::counted;
-use super::status::source::staleness;
+use super::status::source::joined;
 use crate::args::Connection;
 use crate::exit::{Exit, Failure};
 use crate::operator::{Operator, read_response};
@@ -205,7 +206,8 @@ pub async fn run(flags: &Doctor, output: Output) -> Result<(), Failure> {
     if let Some((node, status)) = current {
         crate::render::local_time::set_zone(&status.time_zone);
         let statuses: Vec<_> = answers().map(|(_, status)| status).collect();
-        checks.extend(findings::checks(status, &statuses));
+        let both_views = Box::pin(joined(node, status, &statuses)).await;
+        checks.extend(findings::checks(&both_views, &statuses));
         checks.extend(certificates::of_nodes(&found, status));
         checks.extend(certificates::shared_profile(&profile, status));
         mail::add_delivery_checks(&mut checks, answers().map(|(_, status)| status));

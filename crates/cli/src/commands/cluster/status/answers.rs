@@ -3,9 +3,10 @@
 use std::path::Path;
 
 use proto::health::Code;
+use proto::health::hosts::HostNames;
 use proto::operator::v1::{
     AnswerState, Assessment, DataAtRisk, FindingImpact, HealthAnswer, HealthFinding,
-    LossPrediction, LostPart, NextStep, StepKind, Verdict,
+    LossPrediction, LostPart, NextStep, PartStatus, StepKind, Verdict,
 };
 
 use super::screen::{step_lines, wrapped};
@@ -44,6 +45,29 @@ pub(super) fn without_node(failure: &Failure, only: Option<u64>) -> Assessment {
         }),
         ..Assessment::default()
     }
+}
+
+/// Names hosts in place of nodes, in everything but the commands.
+pub(super) fn with_hosts(mut assessment: Assessment, hosts: &HostNames) -> Assessment {
+    let answers = assessment
+        .login
+        .iter_mut()
+        .chain(&mut assessment.protection);
+    let mut texts = Vec::from_iter(answers.map(|answer| &mut answer.text));
+    let mut steps = Vec::from_iter(&mut assessment.next);
+    for finding in &mut assessment.findings {
+        texts.push(&mut finding.observed);
+        steps.extend(&mut finding.next);
+    }
+    texts.extend(
+        steps
+            .into_iter()
+            .flat_map(|step| [&mut step.text, &mut step.check_first]),
+    );
+    for text in texts {
+        *text = hosts.in_text(text);
+    }
+    assessment
 }
 
 /// The three answers, then the finding that the step resolves, then the other findings.
@@ -208,7 +232,23 @@ pub(super) fn prediction_document(prediction: &LossPrediction) -> serde_json::Va
         "serving_centre": non_empty(&prediction.serving_centre),
         "data_at_risk": data_at_risk,
         "operators": prediction.operator_count,
+        "outage_seconds": prediction.outage_seconds,
         "text": prediction.text,
+    })
+}
+
+pub(super) fn part_document(part: &PartStatus) -> serde_json::Value {
+    let name = |wire: &str, prefix| {
+        let name = wire
+            .trim_start_matches(prefix)
+            .replace("UNSPECIFIED", "unknown");
+        name.to_lowercase().replace('_', "-")
+    };
+    serde_json::json!({
+        "kind": name(part.kind().as_str_name(), "PART_KIND_"),
+        "name": part.name,
+        "state": name(part.state().as_str_name(), "PART_STATE_"),
+        "text": part.text,
     })
 }
 

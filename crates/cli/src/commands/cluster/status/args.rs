@@ -9,7 +9,8 @@ use crate::args::{Connection, duration};
 /// Flags of `status`.
 #[derive(Debug, Clone, Args)]
 pub struct Status {
-    /// Also show one row per node and line. JSON output always includes them.
+    /// Also show the centres, the session, the witness, and one row per node and line. JSON output
+    /// always includes them.
     #[arg(long)]
     pub nodes: bool,
     /// Exit with 6 on a WARNING too, such as degraded replication. By default only an ERROR fails.

@@ -222,7 +222,7 @@ fn digest(rows: &[&LineRow]) -> String {
 }
 
 /// One row per node and line.
-pub(super) fn each(rows: &[LineRow]) -> String {
+pub(super) fn each(status: &GetStatusResponse, rows: &[LineRow]) -> String {
     let mut table = Table::new(&[
         "NODE",
         "CENTRE",
@@ -235,6 +235,7 @@ pub(super) fn each(rows: &[LineRow]) -> String {
         "CLOCK OFFSET",
         "DIGEST",
         "ROUND TRIP",
+        "ADDRESS",
     ]);
     let dash = || "-".to_owned();
     for row in rows {
@@ -259,6 +260,11 @@ pub(super) fn each(rows: &[LineRow]) -> String {
             row.full_digest.as_deref().map_or_else(dash, short),
             row.round_trip_ms
                 .map_or_else(dash, |ms| format!("{ms:.1} ms")),
+            status
+                .nodes
+                .iter()
+                .find(|node| node.node_id == row.node)
+                .map_or_else(dash, |node| node.peer_address.clone()),
         ]);
     }
     table.text()
@@ -419,7 +425,7 @@ mod tests {
             ..CentreStatus::default()
         });
         assert_eq!(canary_age_ms(&rows(&status)), Some(700));
-        assert!(each(&rows(&status)).contains("90000 ms"));
+        assert!(each(&status, &rows(&status)).contains("90000 ms"));
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use proto::health::hosts::HostNames;
 use proto::health::reader;
 use proto::operator::v1::{
     GetStatusResponse, PlanStage, ProtectionStatus, RolloverStatus, Session, Verdict,
@@ -81,9 +82,9 @@ impl StatusReport {
 
     fn text(&self, flags: &Status) -> String {
         let profile = screen::profile_flag(&flags.connection);
-        let mut text = text(&self.status, &self.rows, self.asked.elapsed(), profile);
+        let mut text = text(&self.status, self.asked.elapsed(), profile);
         if flags.nodes {
-            text.push_str(&format!("\n\n{}", lines::each(&self.rows)));
+            text.push_str(&format!("\n\n{}", tables(&self.status, &self.rows)));
         }
         text
     }
@@ -120,6 +121,7 @@ fn document(status: &GetStatusResponse, rows: &[LineRow], age: Duration) -> serd
         "answers": answers::document(&assessment),
         "findings": findings,
         "predictions": predictions,
+        "parts": Vec::from_iter(assessment.parts.iter().map(answers::part_document)),
         "waiting_approvals": status.pending_acts.len(),
         "verdict": verdict(status.verdict()),
         "summary": status.summary,
@@ -185,13 +187,9 @@ fn rollover(rollover: &RolloverStatus) -> serde_json::Value {
     })
 }
 
-fn text(
-    status: &GetStatusResponse,
-    rows: &[LineRow],
-    age: Duration,
-    profile: Option<&Path>,
-) -> String {
-    let assessment = reader::assessment(status);
+fn text(status: &GetStatusResponse, age: Duration, profile: Option<&Path>) -> String {
+    let hosts = HostNames::from_nodes(&status.nodes);
+    let assessment = answers::with_hosts(reader::assessment(status).into_owned(), &hosts);
     let mut parts = vec![answers::text(&assessment, profile)];
     parts.extend(answers::predictions_text(&assessment.predictions));
     if !status.pending_acts.is_empty() {
@@ -200,31 +198,56 @@ fn text(
             counted(status.pending_acts.len(), "operation")
         ));
     }
-    let label = format!("{}  ", verdict(status.verdict()));
-    let heading = format!(
-        "checked {:.1} s ago at node {}: {}",
+    // Only a session at the secondary has news that the answers lack: its changes are discarded.
+    if let Some(branch) = branch_text(status) {
+        parts.push(wrapped_lines(&branch));
+    }
+    let checked = format!(
+        "checked {:.1} s ago at node {}",
         age.as_secs_f32(),
-        status.node_id,
-        status.summary
+        status.node_id
     );
-    let mut lines = vec![wrapped(&label, &heading), grouped(status, rows)];
-    lines.extend(details(status, rows).lines().map(|line| wrapped("", line)));
-    parts.push(lines.join("\n"));
+    parts.push(format!(
+        "{}  {}",
+        verdict(status.verdict()),
+        hosts.in_text(&checked)
+    ));
     parts.join("\n\n")
+}
+
+fn wrapped_lines(text: &str) -> String {
+    Vec::from_iter(text.lines().map(|line| wrapped("", line))).join("\n")
+}
+
+/// The session that awaits a rollover, if that is the one that the status shows.
+fn branch_text(status: &GetStatusResponse) -> Option<String> {
+    let (session, rollover) = status.session.as_ref().zip(status.rollover.as_ref())?;
+    (rollover.session == session.session)
+        .then(|| session_line(status, session) + &rollover_text(session, rollover))
+}
+
+/// The summary, the centres, the details and the nodes.
+fn tables(status: &GetStatusResponse, rows: &[LineRow]) -> String {
+    let (summary, details) = (
+        wrapped("", &status.summary),
+        wrapped_lines(&details(status, rows)),
+    );
+    format!(
+        "{summary}\n{}\n{details}\n\n{}",
+        grouped(status, rows),
+        lines::each(status, rows)
+    )
 }
 
 /// The session, replication, the witness, the promotion and the clock, a line or two for each.
 fn details(status: &GetStatusResponse, rows: &[LineRow]) -> String {
     let mut text = String::new();
-    if let Some(session) = &status.session {
+    if let Some(session) = status
+        .session
+        .as_ref()
+        .filter(|_| branch_text(status).is_none())
+    {
         text.push_str(&session_line(status, session));
-        if let Some(rollover) = status
-            .rollover
-            .as_ref()
-            .filter(|rollover| rollover.session == session.session)
-        {
-            text.push_str(&rollover_text(session, rollover));
-        }
     }
     if let Some(protection) = &status.protection {
         let degraded = protection.degraded_time.as_ref();
@@ -452,7 +475,7 @@ mod tests {
     #[test]
     fn a_healthy_status_begins_with_the_answers_and_fits_24_lines_of_100_characters() {
         let status = healthy();
-        let shown = text(&status, &lines::rows(&status), Duration::ZERO, None);
+        let shown = text(&status, Duration::ZERO, None);
         let start = "Can people log in?      Yes, at east.\n\
                      Is the data protected?  Yes, at east.\n\
                      What must I do?         Nothing.\n";

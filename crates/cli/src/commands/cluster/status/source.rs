@@ -1,22 +1,20 @@
-//! Chooses the node whose status is shown.
-//!
-//! The first node that responds may be an old primary that has not learnt of a promotion, or may be
-//! cut off from the nodes that serve. Unless it finds all well, the other nodes are compared with it.
+//! Chooses the node whose status is shown, and joins the other nodes' views with it.
 
-use std::cmp::Reverse;
 use std::time::Duration;
 
 use futures::future::join_all;
-use proto::health::{Code, has_quorum};
+use proto::health::views::{joined_request, staleness};
 use proto::operator::v1::{GetStatusResponse, Verdict};
+use tokio::time::timeout;
 
 use crate::exit::Failure;
-use crate::operator::{Operator, is_outside, is_stalled};
+use crate::operator::{Operator, read_response};
 
 /// How long the comparison waits for a silent node.
 const COMPARISON_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Returns the most current status of these nodes.
+/// Returns the most current status of these nodes. Unless the first that responds finds all well,
+/// the others are called too.
 pub(super) async fn current_status(nodes: Vec<Operator>) -> Result<GetStatusResponse, Failure> {
     let first = Operator::first(nodes.clone()).await?;
     let status = first.status().await?;
@@ -24,65 +22,39 @@ pub(super) async fn current_status(nodes: Vec<Operator>) -> Result<GetStatusResp
         return Ok(status);
     }
     let others = nodes.iter().filter(|node| node.node() != first.node());
-    let calls = others.map(|node| tokio::time::timeout(COMPARISON_TIMEOUT, node.status()));
-    let responses = join_all(calls).await.into_iter().flatten().flatten();
-    Ok(responses.fold(status, |best, other| {
-        if staleness(&other) < staleness(&best) {
-            other
-        } else {
-            best
-        }
-    }))
+    let calls = others.map(|node| async move {
+        let response = timeout(COMPARISON_TIMEOUT, node.status()).await;
+        Some((node, response.ok()?.ok()?))
+    });
+    let responses = Vec::from_iter(join_all(calls).await.into_iter().flatten());
+    let others = responses.iter().map(|(node, status)| (*node, status));
+    let all = Vec::from_iter([(&first, &status)].into_iter().chain(others));
+    let best = all
+        .iter()
+        .copied()
+        .min_by_key(|(_, status)| staleness(status));
+    let (node, chosen) = best.unwrap_or((&first, &status));
+    let statuses = Vec::from_iter(all.iter().map(|(_, status)| *status));
+    Ok(joined(node, chosen, &statuses).await)
 }
 
-/// Orders the nodes' views, the most current first.
-pub(crate) fn staleness(status: &GetStatusResponse) -> impl Ord + use<> {
-    let main = status.lines.first().and_then(|main| main.line.as_ref());
-    let mut findings = status.assessment.iter().flat_map(|own| &own.findings);
-    let is_outdated = findings.any(|finding| finding.is(Code::NodeOutdated));
-    (
-        is_outside(status) || is_outdated,
-        Reverse(main.map(|line| line.epoch)),
-        is_stalled(status),
-        !status.centres.iter().any(|centre| centre.serving),
-        !has_quorum(&status.nodes, &status.node_centre),
+/// Returns the node's status with the views in `all`, or its own view if it needs or takes no other.
+pub(crate) async fn joined(
+    node: &Operator,
+    own: &GetStatusResponse,
+    all: &[&GetStatusResponse],
+) -> GetStatusResponse {
+    let Some(message) = joined_request(own, all.iter().copied()) else {
+        return own.clone();
+    };
+    let mut client = node.cluster();
+    let response = timeout(
+        COMPARISON_TIMEOUT,
+        client.get_status(node.request(message, None)),
     )
-}
-
-#[cfg(test)]
-mod tests {
-    use proto::line::v1::LineReference;
-    use proto::operator::v1::{CentreStatus, LineStatus};
-
-    use super::*;
-
-    fn view(epoch: u64, serving: bool) -> GetStatusResponse {
-        GetStatusResponse {
-            node_centre: "east".to_owned(),
-            lines: vec![LineStatus {
-                line: Some(LineReference {
-                    epoch,
-                    ..LineReference::default()
-                }),
-                ..LineStatus::default()
-            }],
-            centres: vec![CentreStatus {
-                serving,
-                ..CentreStatus::default()
-            }],
-            ..GetStatusResponse::default()
-        }
-    }
-
-    #[test]
-    fn a_later_epoch_wins_and_then_a_node_that_sees_the_service() {
-        let fenced = GetStatusResponse {
-            promoted_centre: "west".to_owned(),
-            ..view(2, true)
-        };
-        let views = [view(2, true), view(2, false), view(1, true), fenced];
-        for pair in views.windows(2) {
-            assert!(staleness(&pair[0]) < staleness(&pair[1]));
-        }
-    }
+    .await;
+    let status = response
+        .ok()
+        .and_then(|response| read_response(response).ok());
+    status.unwrap_or_else(|| own.clone())
 }

@@ -390,6 +390,8 @@ fn assert_predicted(state: State, (site, fault): (Site, Fault), primary: u64) {
         witness: WitnessState::PromotesSecondary,
         drill: DrillState::None,
         ends_lost_drills: true,
+        reach: prediction::WitnessReach::Both,
+        code_pause_seconds: 37,
         operators: 2,
     });
     let found = predictions.iter().find(|one| one.part() == part).unwrap();

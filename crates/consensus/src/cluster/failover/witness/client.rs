@@ -11,13 +11,14 @@ use domain::topology::witness::{
     self, Grant, KeyReader, Opening, Operation, Position, Refusal, Request, Roster, Settings,
     SignedRecord, Tenure, WitnessKey,
 };
-use domain::{CentreName, ClusterId, SessionId, State};
+use domain::{CentreName, ClusterId, NodeId, SessionId, State};
 use proto::peer::v1 as peer;
 use proto::peer::v1::witness_service_client::WitnessServiceClient;
 use tokio::time::Instant;
 use tonic::transport::Channel;
 
 use super::responses::Responses;
+use crate::cluster::monitor::contacts::SIGN_OF_LIFE_MAX;
 use crate::cluster::{Failover, LocalNode};
 use crate::replication::transport::peers::root_cause;
 use crate::runtime::locks::lock;
@@ -44,6 +45,8 @@ pub struct WitnessClient {
     /// The result of the last call to this witness.
     contact: Mutex<Option<(WitnessKey, Result<SignedRecord, String>)>>,
     responses: Mutex<Responses>,
+    /// The nodes that the witness last named as its callers, and when it did.
+    heard: Mutex<Option<(Instant, Vec<u64>)>>,
 }
 
 impl WitnessClient {
@@ -62,6 +65,7 @@ impl WitnessClient {
             channel: Mutex::default(),
             contact: Mutex::default(),
             responses: Mutex::default(),
+            heard: Mutex::default(),
         }
     }
 
@@ -74,6 +78,20 @@ impl WitnessClient {
             Some((known, result)) if *known == key => result.clone(),
             Some(_) | None => Err("it has not responded yet".to_owned()),
         })
+    }
+
+    /// The slots of the nodes that have just called the witness. Empty if this node cannot know.
+    #[must_use]
+    pub fn heard_nodes(&self) -> Vec<NodeId> {
+        let heard = lock(&self.heard);
+        let recent = heard
+            .iter()
+            .filter(|(at, _)| at.elapsed() <= SIGN_OF_LIFE_MAX);
+        recent
+            .flat_map(|(_, slots)| slots)
+            .copied()
+            .map(NodeId)
+            .collect()
     }
 
     /// How long the witness has responded to this node without a break.
@@ -289,6 +307,7 @@ impl WitnessClient {
         if signed.witness != settings.key || !(self.verifier)(cluster, &signed) {
             return Err(OTHER_KEY.to_owned());
         }
+        *lock(&self.heard) = Some((Instant::now(), response.recent_nodes));
         // A promotion removes the old primary's nodes, which must still learn of it.
         let epoch = signed.record.tenure.as_ref().map(|tenure| tenure.epoch);
         let shows_promotion =
@@ -302,7 +321,8 @@ impl WitnessClient {
 
 /// The error of `WitnessClient::probe` for a witness that lacks a power of the settings.
 pub const OLD_RELEASE: &str = "it runs an older release than the nodes";
-const OTHER_KEY: &str = "the server at this address does not have the witness's key";
+/// The problem of a node that finds another server at the witness's address.
+pub const OTHER_KEY: &str = "the server at this address does not have the witness's key";
 
 /// The witness's key is its only trust anchor, so an invalid certificate means another key.
 fn explain(cause: &str) -> String {

@@ -14,7 +14,7 @@ use std::time::Duration;
 use domain::topology::witness::{self, Operation, Position};
 use tokio::time::{Instant, MissedTickBehavior};
 
-pub use self::client::{OLD_RELEASE, RecordVerifier, WitnessClient};
+pub use self::client::{OLD_RELEASE, OTHER_KEY, RecordVerifier, WitnessClient};
 use crate::cluster::Node;
 use crate::replication::Line;
 

@@ -21,6 +21,7 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 use tonic::{Response, Status};
 
+use crate::cluster::monitor::contacts::NodeCalls;
 use crate::cluster::{Error, blocking};
 use crate::replication::wire;
 use crate::runtime::blocking::run_to_completion;
@@ -87,6 +88,7 @@ struct Inner {
     signer: RecordSigner,
     started: Instant,
     stored: Mutex<Stored>,
+    calls: NodeCalls,
     /// The time of the last write, or its error.
     written: std::sync::Mutex<Result<Instant, String>>,
 }
@@ -130,6 +132,7 @@ impl Witness {
             signer,
             stored: Mutex::new(stored.await?),
             started: Instant::now(),
+            calls: NodeCalls::default(),
             written: Ok(Instant::now()).into(),
         })))
     }
@@ -215,7 +218,7 @@ impl Witness {
         Ok(peer::DecideResponse {
             record: record.unwrap_or_default().into(),
             refusal: refusal.unwrap_or_default().into(),
-            recent_nodes: Vec::new(),
+            recent_nodes: Vec::from_iter(self.0.calls.recent().iter().map(|slot| slot.0)),
         })
     }
 }
@@ -272,6 +275,9 @@ impl WitnessService for Witness {
         if wire::read_cluster(&message.cluster)? != self.0.cluster {
             let why = format!("this witness belongs to cluster {}", self.0.cluster);
             return Err(Status::failed_precondition(why));
+        }
+        if let Some(certificate) = certificate {
+            self.0.calls.record(certificate.slot);
         }
         let malformed = |error: &dyn ToString| Status::invalid_argument(error.to_string());
         let centre = CentreName::parse(&message.centre).map_err(|error| malformed(&error))?;

@@ -22,13 +22,14 @@ use crate::rpc::{approval, audit};
 
 pub(super) async fn status(
     edge: &Edge,
-    _call: RpcCall<operator::GetStatusRequest>,
+    call: RpcCall<operator::GetStatusRequest>,
 ) -> Result<operator::GetStatusResponse, Refusal> {
     views::refresh(edge).await;
     let node = edge.node();
     let rollover = rollover(edge, &node.main().state()).await;
-    let (state, known) = (node.main().state(), views::nodes(edge));
-    let survey = Survey::new(edge, &state, &known);
+    let (state, mut views) = (node.main().state(), views::nodes(edge));
+    let survey = Survey::new(edge, &state, &mut views, &call.body.responding_nodes);
+    let known = survey.views;
     let judgement = assessment::judge(&survey, rollover.as_ref());
     let (now, centres, service) = (survey.now, &survey.centres, &survey.service);
     let (superseded, founding) = (survey.superseded.as_ref(), node.founding());
@@ -89,7 +90,7 @@ pub(super) async fn status(
             None => outlook::estimate(
                 centres,
                 &state,
-                &known,
+                known,
                 is_contested(node),
                 survey.would_grant(),
                 survey.degraded_since().is_some(),

@@ -1,19 +1,19 @@
-//! Answers an operator's first questions in plain words, and gathers the facts for the predictions.
+//! Answers an operator's first questions in plain words.
 
 use domain::CentreName;
 use domain::schedule::calendar::Session;
 use domain::schedule::session::{Phase, withdrawn};
 use domain::topology::protection::Mode;
-use domain::topology::witness::{self, WitnessMode};
-use proto::operator::v1::{AnswerState, HealthAnswer, LossPrediction};
+use proto::health::Code;
+use proto::operator::v1::{AnswerState, FindingImpact as Impact, HealthAnswer};
 
-use super::finding::Finding;
+use super::callers::cut_off_front_ends;
+use super::finding::{Finding, Findings};
 use super::protection::{OldPrimary, returning};
 use super::sessions::codes_paused_until;
 use super::survey::Survey;
 use crate::edge::monitor::service::{OutageCause, Service};
 use crate::edge::monitor::views::current_branch_plan;
-use crate::health::prediction::{self, DrillState, LossFacts, SecondaryState, WitnessState};
 
 fn answer(state: AnswerState, text: impl Into<String>) -> HealthAnswer {
     HealthAnswer {
@@ -71,6 +71,9 @@ pub(super) fn summary(survey: &Survey<'_>, worst: Option<&Finding>) -> String {
                 name(session)
             )
         }
+        (Service::Closed(_), _) if worst.is_some_and(|one| one.code == Code::ServiceDown) => {
+            "nobody can log in, because an operator closed the service".to_owned()
+        }
         (Service::Closed(_), Some(waits)) => {
             format!(
                 "closed{plan}; session {} awaits rollover{effect}",
@@ -85,7 +88,7 @@ pub(super) fn summary(survey: &Survey<'_>, worst: Option<&Finding>) -> String {
 }
 
 /// The answer to every question, if this node's state is no basis for one.
-fn cannot_know(survey: &Survey<'_>) -> Option<HealthAnswer> {
+pub(super) fn cannot_know(survey: &Survey<'_>) -> Option<HealthAnswer> {
     let why = if let Some(promoted) = &survey.superseded {
         format!("{promoted} was promoted without it")
     } else if survey.state.primary().is_none() {
@@ -103,6 +106,14 @@ fn cannot_know(survey: &Survey<'_>) -> Option<HealthAnswer> {
 
 fn unreachable_since(survey: &Survey<'_>, centre: &CentreName) -> String {
     match survey.last_contact(centre) {
+        at if survey.is_cut_off(centre) => {
+            let since = at.map(|at| format!(" since {}", survey.short_time(at)));
+            format!(
+                "{centre} runs, but is cut off from {}{}",
+                survey.own_centre(),
+                since.unwrap_or_default()
+            )
+        }
         Some(at) => format!(
             "{centre} has been unreachable since {}",
             survey.short_time(at)
@@ -120,19 +131,46 @@ fn may_serve_unseen(survey: &Survey<'_>, centre: &CentreName) -> bool {
     survey.node_at(centre).is_none() && !needs_secondary
 }
 
+/// The answer while `centre` serves, which depends on the front ends and back ends.
+fn served(survey: &Survey<'_>, centre: &CentreName, findings: &Findings) -> HealthAnswer {
+    let with = |code| findings.all.iter().filter(move |one| one.code == code);
+    let blocks = |one: &&Finding| one.impact == Impact::Service;
+    let front: Vec<&Finding> = with(Code::FrontEndMissing).collect();
+    let blocked = front.iter().copied().find(blocks);
+    if let Some(finding) = blocked.or_else(|| with(Code::BackEndMissing).find(blocks)) {
+        let why = match finding.observed.split_once(", because ") {
+            Some((_, cause)) if front.len() > 1 => format!("no front end works, because {cause}"),
+            Some(_) | None => finding.observed.clone(),
+        };
+        return answer(AnswerState::No, format!("No: {centre} serves, but {why}."));
+    }
+    if front.len() > 1 {
+        let text = format!("Not yet: {centre} serves, but no front end is set up.");
+        return answer(AnswerState::NoAsPlanned, text);
+    }
+    let mut text = match cut_off_front_ends(survey, centre).as_slice() {
+        [] => format!("Yes, at {centre}."),
+        refused => format!(
+            "Yes, at {centre}. But not through {}.",
+            refused.join(" or ")
+        ),
+    };
+    if let Some(until) = codes_paused_until(survey) {
+        let seconds = until.since(survey.now).div_ceil(1_000);
+        text += &format!(" Authenticator codes are refused for another {seconds} s.");
+    }
+    answer(AnswerState::Yes, text)
+}
+
 /// Can people log in?
-pub(super) fn login(survey: &Survey<'_>) -> HealthAnswer {
+pub(super) fn login(survey: &Survey<'_>, findings: &Findings) -> HealthAnswer {
     if let Some(unknown) = cannot_know(survey) {
         return unknown;
     }
     let (session, cause) = match &survey.service {
-        Service::Served(session) => {
-            let mut text = format!("Yes, at {}.", session.centre);
-            if let Some(until) = codes_paused_until(survey) {
-                let seconds = until.since(survey.now).div_ceil(1_000);
-                text += &format!(" Authenticator codes are refused for another {seconds} s.");
-            }
-            return answer(AnswerState::Yes, text);
+        Service::Served(session) => return served(survey, &session.centre, findings),
+        Service::Closed(_) if findings.has(Code::ServiceDown) => {
+            return answer(AnswerState::No, "No: an operator has closed the service.");
         }
         Service::Changing(session) => {
             let text = format!(
@@ -158,9 +196,12 @@ pub(super) fn login(survey: &Survey<'_>) -> HealthAnswer {
     let why = match cause {
         OutageCause::NoLeader if may_serve_unseen(survey, centre) => {
             let lost = unreachable_since(survey, centre);
-            let text = format!(
-                "Not here. {lost}; this node cannot know whether it is off or only cut off."
-            );
+            let doubt = if survey.is_cut_off(centre) {
+                "it serves"
+            } else {
+                "it is off or only cut off"
+            };
+            let text = format!("Not here. {lost}; this node cannot know whether {doubt}.");
             return answer(AnswerState::Unknown, text);
         }
         OutageCause::NoLease if !survey.reaches(survey.primary()) => {
@@ -223,6 +264,7 @@ pub(super) fn protection(survey: &Survey<'_>) -> HealthAnswer {
     let why = if let Some((old, stage)) = returning(survey) {
         let news = match stage {
             OldPrimary::Away => "has not returned".to_owned(),
+            OldPrimary::CutOff => format!("runs, but is cut off from {primary}"),
             OldPrimary::Rejoining(0) => "is rejoining now".to_owned(),
             OldPrimary::Rejoining(seconds) => format!("is back; it rejoins in {seconds} s"),
             OldPrimary::AwaitsOperators(_) => "is back; operators must reinstate it".to_owned(),
@@ -258,51 +300,4 @@ pub(super) fn protection(survey: &Survey<'_>) -> HealthAnswer {
         );
     };
     answer(AnswerState::No, format!("No: {why}."))
-}
-
-/// Predicts each single loss. There is none during an outage, or while the roles are changing or
-/// unknown.
-pub(super) fn predictions(survey: &Survey<'_>) -> Vec<LossPrediction> {
-    let is_unsettled =
-        survey.centres.switch.is_some() || matches!(survey.service, Service::Down(..));
-    if cannot_know(survey).is_some() || is_unsettled || !survey.has_leader() {
-        return Vec::new();
-    }
-    let secondary_state = match survey.secondary() {
-        Some(centre) if survey.reaches(centre) && survey.degraded_since().is_none() => {
-            SecondaryState::InSync
-        }
-        Some(centre) if survey.reaches(centre) => SecondaryState::Behind,
-        Some(_) | None => SecondaryState::Missing,
-    };
-    let leader = survey.edge.node().main().leader();
-    let mut nodes = survey.views.iter();
-    let leader_lacks_witness = nodes.any(|node| Some(node.id) == leader && node.lacks_witness());
-    let witness = match &survey.witness {
-        None => WitnessState::Absent,
-        Some(_) if leader_lacks_witness => WitnessState::Unusable,
-        Some(view) if view.mode == WitnessMode::Automatic && view.obstacle().is_none() => {
-            WitnessState::PromotesSecondary
-        }
-        Some(view) if view.would_grant() => WitnessState::GrantsPromotion,
-        Some(_) => WitnessState::GrantsDegrade,
-    };
-    // A branch in a kept window stops the primary as well, although the main line is not paused for it.
-    let pausing = withdrawn::pausing(survey.state, survey.now);
-    let in_window = pausing.and_then(|window| survey.state.plan(&window.session.id));
-    let branch = current_branch_plan(survey.state).or(in_window);
-    prediction::predict(&LossFacts {
-        primary: survey.primary().as_str(),
-        secondary: survey.secondary().map_or("", CentreName::as_str),
-        secondary_state,
-        mode: survey.state.policy().protection,
-        witness,
-        drill: match branch.filter(|plan| plan.phase != Phase::Closed) {
-            None => DrillState::None,
-            Some(plan) if plan.lease.is_some() => DrillState::Leased,
-            Some(_) => DrillState::Unleased,
-        },
-        ends_lost_drills: witness::unattended_order(survey.state).is_some(),
-        operators: survey.operators(),
-    })
 }

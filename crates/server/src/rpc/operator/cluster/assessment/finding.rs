@@ -206,6 +206,10 @@ impl Findings {
         self.all.push(finding);
     }
 
+    pub(super) fn has(&self, code: Code) -> bool {
+        self.all.iter().any(|one| one.code == code)
+    }
+
     /// Records the result of the check that `code` belongs to, in case that it has no finding.
     pub(super) fn otherwise(&mut self, code: Code, observed: impl Into<String>) {
         self.observations.push((code.check(), observed.into()));

@@ -16,11 +16,14 @@ use crate::edge::monitor::views;
 use crate::health::probes;
 
 mod answers;
+mod callers;
 mod finding;
 mod hosts;
 mod nodes;
 mod openings;
 mod outage;
+mod parts;
+mod predictions;
 mod protection;
 mod removals;
 mod sessions;
@@ -43,8 +46,8 @@ pub(super) struct Judgement {
 
 /// Assesses the cluster from the peers' latest reports.
 pub(crate) fn assess(edge: &Edge) -> Assessment {
-    let (state, views) = (edge.node().main().state(), views::nodes(edge));
-    judge(&Survey::new(edge, &state, &views), None).assessment
+    let (state, mut views) = (edge.node().main().state(), views::nodes(edge));
+    judge(&Survey::new(edge, &state, &mut views, &[]), None).assessment
 }
 
 /// Describes the first reason why reachable nodes cannot use the witness.
@@ -59,7 +62,9 @@ pub(super) fn judge(survey: &Survey<'_>, rollover: Option<&RolloverStatus>) -> J
     let (state, mut findings) = (survey.state, Findings::default());
     nodes::check(survey, &mut findings);
     hosts::check(survey, &mut findings);
+    let mut parts = parts::of_cluster(survey);
     if state.primary().is_some() {
+        parts.extend(callers::check(survey, &mut findings));
         protection::check(survey, &mut findings);
         sessions::check(survey, rollover, &mut findings);
         openings::check(survey, &mut findings);
@@ -122,13 +127,13 @@ pub(super) fn judge(survey: &Survey<'_>, rollover: Option<&RolloverStatus>) -> J
             .collect(),
         removal_checks: findings.all.iter().filter_map(removal_check).collect(),
         assessment: Assessment {
-            login: Some(answers::login(survey)),
+            login: Some(answers::login(survey, &findings)),
             protection: Some(answers::protection(survey)),
             next: worst.and_then(|one| one.message(state).next),
             findings: messages,
             passed_checks,
-            predictions: answers::predictions(survey),
-            parts: Vec::new(),
+            predictions: predictions::predict(survey, &findings),
+            parts,
         },
     }
 }

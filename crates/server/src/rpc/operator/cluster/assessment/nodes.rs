@@ -37,6 +37,7 @@ pub(super) fn check(survey: &Survey<'_>, findings: &mut Findings) {
     for centre in survey.centres.all() {
         findings.all.extend(unreachable(survey, &centre.name));
     }
+    findings.all.extend(cut_towards_here(survey));
     let count = views.len();
     findings.otherwise(
         Code::NodeUnreachable,
@@ -48,9 +49,9 @@ pub(super) fn check(survey: &Survey<'_>, findings: &mut Findings) {
         let nodes = views.iter().filter(|node| node.is_reachable());
         findings
             .all
-            .extend(nodes.filter_map(|node| other_epoch(node, own, survey.operators())));
+            .extend(nodes.filter_map(|node| other_epoch(node, own)));
     }
-    check_progress(node.id(), views, survey.operators(), findings);
+    check_progress(node.id(), views, findings);
 }
 
 /// Whether this node knows of two conflicting promotions for its current epoch or a later one.
@@ -206,21 +207,55 @@ fn unreachable(survey: &Survey<'_>, centre: &CentreName) -> Option<Finding> {
             Service::Closed(_) if is_primary && survey.superseded.is_none() => {
                 recover_primary(survey)
             }
-            Service::Served(_) if is_primary => {
+            Service::Served(_) if is_primary && !survey.is_cut_off(centre) => {
                 Step::physical(format!("{start}, unless {centre} is off for this drill"))
             }
             Service::Closed(_) | Service::Served(_) | Service::Changing(_) | Service::Down(..) => {
                 Step::physical(start)
             }
         };
-        let observed = format!("{observed}, so that centre has no quorum");
+        let observed = if survey.is_cut_off(centre) {
+            format!("{observed}, although {centre} runs")
+        } else {
+            format!("{observed}, so that centre has no quorum")
+        };
         Finding::new(Code::CentreUnreachable, Impact::Service, observed).step(step)
+    } else if survey.is_cut_off(centre) {
+        let observed = format!("{observed}, although {centre} runs");
+        Finding::new(Code::CentreUnreachable, Impact::Redundancy, observed)
+            .effect("the secondary is cut off, so the data is not protected")
+            .step(Step::physical(start))
     } else {
         Finding::new(Code::CentreUnreachable, Impact::Redundancy, observed)
             .effect("the secondary is lost, so the data is not protected")
             .step(Step::physical(start_secondary(survey, centre)))
     };
     Some(finding.about(&ids).since(survey.last_contact(centre)))
+}
+
+/// Reports a link that works from this centre, but not back to it.
+fn cut_towards_here(survey: &Survey<'_>) -> Option<Finding> {
+    let own = survey.own_centre();
+    let other = &survey
+        .centres
+        .all()
+        .find(|centre| centre.name != *own)?
+        .name;
+    if !survey.reaches(own) || !survey.cannot_call(other, own) {
+        return None;
+    }
+    let ids = Vec::from_iter(survey.members(own).iter().map(|node| node.id));
+    let observed = format!("both centres run, but {other} cannot reach {own}");
+    let effect = if own == survey.primary() {
+        "the secondary cannot pass calls on to the primary"
+    } else {
+        "the secondary gets no writes, so the data is not protected"
+    };
+    let step = Step::physical(format!(
+        "repair the link from {other} to {own}, and do not promote"
+    ));
+    let finding = Finding::new(Code::CentreUnreachable, Impact::Redundancy, observed);
+    Some(finding.effect(effect).step(step).about(&ids))
 }
 
 /// Explains why a machine cannot join this epoch's main line without an operator. This happens if
@@ -247,7 +282,7 @@ fn left_behind(node: &NodeView, epoch: u64) -> Option<String> {
 }
 
 /// Reports a node that runs the main line of another epoch. Its lag cannot be measured.
-fn other_epoch(node: &NodeView, own: u64, operators: u32) -> Option<Finding> {
+fn other_epoch(node: &NodeView, own: u64) -> Option<Finding> {
     let mut lines = node.lines.iter();
     let main = lines.find(|line| line.running && line.reference.line == LineId::Main)?;
     let (id, epoch) = (node.id, main.reference.epoch);
@@ -255,9 +290,10 @@ fn other_epoch(node: &NodeView, own: u64, operators: u32) -> Option<Finding> {
         Ordering::Less if node.runs_as == id => {
             let observed =
                 format!("node {id} is still in epoch {epoch}, and gets no entries of epoch {own}");
-            let step = Step::wait("wait a minute; if it lasts, replace the node");
-            Finding::new(Code::NodeLeftBehind, Impact::Attention, observed)
-                .step(or_replace(step, id, operators))
+            let step = Step::wait(
+                "wait a minute; if it lasts, check the network to the node, and then follow the runbook",
+            );
+            Finding::new(Code::NodeLeftBehind, Impact::Attention, observed).step(step)
         }
         Ordering::Greater => {
             let observed = format!(
@@ -344,7 +380,7 @@ fn check_lines(views: &[NodeView], epoch: u64, operators: u32, findings: &mut Fi
 }
 
 /// Reports the reachable nodes that are frozen or stalled, as node `own` sees them.
-fn check_progress(own: NodeId, views: &[NodeView], operators: u32, findings: &mut Findings) {
+fn check_progress(own: NodeId, views: &[NodeView], findings: &mut Findings) {
     let nodes: Vec<&NodeView> = views.iter().filter(|node| node.is_reachable()).collect();
     let mut frozen: BTreeMap<&CentreName, Vec<NodeId>> = BTreeMap::new();
     for node in &nodes {
@@ -352,7 +388,7 @@ fn check_progress(own: NodeId, views: &[NodeView], operators: u32, findings: &mu
             frozen.entry(&node.centre).or_default().push(node.id);
         }
         for lag in &node.stalls {
-            let mut finding = stalled(node, lag, &nodes, operators);
+            let mut finding = stalled(node, lag, &nodes);
             if node.id == own {
                 finding.impact = Impact::Service;
             }
@@ -378,7 +414,7 @@ fn check_progress(own: NodeId, views: &[NodeView], operators: u32, findings: &mu
 
 /// A node that has stopped applying entries affects the service if it leads the line, or if the
 /// line has no quorum without it.
-fn stalled(node: &NodeView, lag: &Lag, nodes: &[&NodeView], operators: u32) -> Finding {
+fn stalled(node: &NodeView, lag: &Lag, nodes: &[&NodeView]) -> Finding {
     let (id, centre, name) = (node.id, &node.centre, &lag.line.line);
     let (entries, seconds) = (lag.entries, lag.duration().as_secs());
     let mut leaders = nodes.iter().filter_map(|other| {
@@ -406,15 +442,27 @@ fn stalled(node: &NodeView, lag: &Lag, nodes: &[&NodeView], operators: u32) -> F
         "node {id} of {centre} is {entries} entries behind on {name} and has made no progress for \
          {seconds} s"
     );
-    let step =
-        Step::physical("check its log and disk, and restart it; if it stalls again, replace it");
+    let is_leader = |other: &NodeView| {
+        other
+            .line(&lag.line)
+            .is_some_and(|line| line.leader == Some(other.id))
+    };
+    let step = match nodes
+        .iter()
+        .find(|other| is_leader(other) && other.cannot_reach(id))
+    {
+        Some(leader) => Step::physical(format!(
+            "repair the network from {} to {centre}, because the leader cannot reach the node",
+            leader.centre
+        )),
+        None => Step::physical(
+            "check its log and disk, and restart it; if it stalls again, follow the runbook",
+        ),
+    };
     if voters.contains(&id) && working.count() <= voters.len() / 2 {
-        // A replacement needs the quorum.
-        let step = Step::physical("check its log and disk, and restart it");
         let observed = format!("{observed}; no quorum is left");
         return Finding::new(Code::NodeStalled, Impact::Service, observed).step(step);
     }
-    let step = or_replace(step, id, operators).check_first("it is not receiving a snapshot");
     Finding::new(Code::NodeStalled, Impact::Redundancy, observed).step(step)
 }
 
@@ -463,7 +511,7 @@ mod tests {
 
     fn progress(own: u64, nodes: &[NodeView]) -> Vec<Finding> {
         let mut findings = Findings::default();
-        check_progress(NodeId(own), nodes, 2, &mut findings);
+        check_progress(NodeId(own), nodes, &mut findings);
         findings.all
     }
 
@@ -501,8 +549,8 @@ mod tests {
     #[test]
     fn both_sides_report_that_a_node_runs_an_earlier_epoch() {
         let views = [node(4, 4, 3), node(6, 6, 1)];
-        for (own, advice) in [(3, "node replace 6"), (1, "--node 4")] {
-            let found = Vec::from_iter(views.iter().filter_map(|node| other_epoch(node, own, 2)));
+        for (own, advice) in [(3, "wait a minute"), (1, "--node 4")] {
+            let found = Vec::from_iter(views.iter().filter_map(|node| other_epoch(node, own)));
             assert_only(&found, Impact::Attention, &[advice]);
         }
     }
@@ -560,7 +608,7 @@ mod tests {
         let mut nodes = cluster([9, 9, 6]);
         let words = [
             "NODE_STALLED: node 3 of east is 3 entries behind",
-            "node replace 3",
+            "restart it",
         ];
         assert_only(&progress(1, &nodes), Impact::Redundancy, &words);
         assert_only(&progress(3, &nodes), Impact::Service, &words);
@@ -569,6 +617,17 @@ mod tests {
             &progress(1, &nodes),
             Impact::Service,
             &["no quorum is left"],
+        );
+    }
+
+    #[test]
+    fn node_that_its_leader_cannot_reach_needs_the_network_repaired() {
+        let mut nodes = cluster([9, 9, 6]);
+        nodes[0].contacts.unreached_nodes = vec![3];
+        assert_only(
+            &progress(2, &nodes),
+            Impact::Redundancy,
+            &["repair the network"],
         );
     }
 

@@ -11,6 +11,7 @@ use proto::operator::v1::FindingImpact as Impact;
 
 use super::finding::{Finding, Findings, Step};
 use super::hosts::is_disk_full;
+use super::parts::witness_runs;
 use super::survey::Survey;
 use crate::edge::monitor::halt::Halt;
 use crate::edge::monitor::service::{OutageCause, Service};
@@ -134,10 +135,32 @@ fn step_of_cause(centre: &CentreName, findings: &Findings) -> Step {
 
 /// Tells the operator to bring back the centre's unreachable nodes.
 pub(super) fn start_nodes(survey: &Survey<'_>, centre: &CentreName) -> String {
-    let nodes = survey.unreachable(centre);
+    let mut nodes = survey.unreachable(centre);
+    if survey.is_cut_off(centre) && !survey.is_here(centre) {
+        let own = survey.own_centre();
+        let link = if survey.is_called_by(centre) {
+            format!("from {own} to {centre}")
+        } else {
+            format!("between {own} and {centre}")
+        };
+        let names = survey.unresolved_names(centre);
+        let names = names.map(|names| format!(", and make {names} resolve at {own}"));
+        return format!(
+            "{centre} runs; repair the link {link}{}",
+            names.unwrap_or_default()
+        );
+    }
+    // Never tell anybody to start a node that runs.
+    let all_run = nodes.iter().all(|node| node.is_cut_off);
+    nodes.retain(|node| all_run || !node.is_cut_off);
     let ids: Vec<NodeId> = nodes.iter().map(|node| node.id).collect();
     let ids = listed(&ids);
-    if nodes.is_empty() {
+    if all_run && !nodes.is_empty() {
+        format!(
+            "node {ids} of {centre} runs; repair the network to it from node {}",
+            survey.own_id()
+        )
+    } else if nodes.is_empty() {
         format!("restore the nodes of {centre}")
     } else if nodes.iter().any(|node| is_disk_full(node)) {
         // A node exits when it cannot write.
@@ -161,7 +184,10 @@ pub(super) fn start_nodes(survey: &Survey<'_>, centre: &CentreName) -> String {
 pub(super) fn start_secondary(survey: &Survey<'_>, secondary: &CentreName) -> String {
     let start = start_nodes(survey, secondary);
     let lacks_witness = |node: &NodeView| node.is_reachable() && node.lacks_witness();
-    if !survey.is_overridden() || !survey.views.iter().any(lacks_witness) {
+    if survey.is_cut_off(secondary)
+        || !survey.is_overridden()
+        || !survey.views.iter().any(lacks_witness)
+    {
         return start;
     }
     let primary = survey.primary();
@@ -199,10 +225,19 @@ pub(super) fn recover_primary(survey: &Survey<'_>) -> Step {
     let start = start_nodes(survey, primary);
     let secondary = survey.secondary().filter(|to| survey.reaches(to));
     let Some(node) = secondary.and_then(|to| survey.node_at(to)) else {
+        if let Some(secondary) = survey.secondary().filter(|to| survey.is_cut_off(to)) {
+            return Step::physical(format!(
+                "{start}; {secondary} runs, so run tidemark status there"
+            ));
+        }
         return Step::physical(format!(
             "{start}; if no centre can return, restore a backup (docs/runbooks/restore.md)"
         ));
     };
+    // Only the witness's grant makes it safe to replace a primary that runs.
+    if survey.is_cut_off(primary) && !survey.would_grant() {
+        return Step::physical(format!("{start}, and do not promote {}", node.centre));
+    }
     let is_lossless =
         survey.state.policy().protection == Mode::Strict && survey.degraded_since().is_none();
     promote(&start, primary, node, survey.witness.as_ref(), is_lossless)
@@ -278,7 +313,7 @@ fn abandon(survey: &Survey<'_>, session: &Session) -> Step {
     let node = survey.node_at(survey.primary());
     // A strict primary commits nothing without the secondary.
     let can_commit = policy.protection != Mode::Strict && survey.has_leader();
-    let Some(node) = node.filter(|_| can_commit) else {
+    let Some(node) = node.filter(|_| can_commit && !survey.is_cut_off(centre)) else {
         return Step::physical(start);
     };
     let has_ended = lease::leased(survey.state).is_some_and(|(_, lease)| lease.is_ended);
@@ -348,7 +383,7 @@ fn open(survey: &Survey<'_>, session: &Session) -> (Step, &'static str) {
         // Nobody can approve without the primary, so its last entry decides.
         let node = survey
             .node_at(centre)
-            .filter(|_| is_approved(state.header().clock));
+            .filter(|_| is_approved(state.header().clock) && !survey.is_cut_off(primary));
         let step = match node.map(|node| node.id) {
             Some(node) => Step::physical(format!("{start}; or open the session without {primary}"))
                 .or_run(&format!(
@@ -422,11 +457,20 @@ fn halted(survey: &Survey<'_>, code: Code, halt: Halt) -> Finding {
         ),
         Halt::NoGrant => (
             format!("it has neither {secondary} nor the witness's grant to degrade"),
-            format!("{start}, or start the witness"),
+            if witness_runs(survey.views) {
+                format!(
+                    "{start}, or repair the network from {} to the witness",
+                    survey.primary()
+                )
+            } else {
+                format!("{start}, or start the witness")
+            },
         ),
     };
     let step = if halt == Halt::Claimed && survey.reaches(secondary) {
         release(secondary)
+    } else if survey.is_cut_off(secondary) {
+        Step::physical(first)
     } else {
         override_witness(survey, &first, secondary)
     };

@@ -1,9 +1,10 @@
 //! Checks what protects the data against the loss of a centre: replication, the witness, and the
 //! return of an old primary.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+use consensus::cluster::failover::witness::OTHER_KEY;
 use domain::topology::protection::Mode;
 use domain::topology::witness::{self, Blocker, WitnessMode, reinstatement};
 use domain::{CentreName, NodeId};
@@ -12,6 +13,7 @@ use proto::operator::v1::FindingImpact as Impact;
 
 use super::finding::{Finding, Findings, Step};
 use super::outage::{release, start_secondary};
+use super::parts::witness_runs;
 use super::survey::Survey;
 use crate::edge::monitor::views::{NodeView, listed};
 use crate::edge::monitor::witness::{Obstacle, WitnessView, awaits_reinstatement};
@@ -53,6 +55,8 @@ fn replication(survey: &Survey<'_>, findings: &mut Findings) {
             format!(
                 "wait for {secondary} to catch up; if it does not, repair the network from {primary} to it"
             )
+        } else if survey.is_cut_off(secondary) {
+            "wait: replication resumes by itself once the link works".to_owned()
         } else if survey.members(secondary).is_empty() {
             format!("wait: replication resumes by itself once {secondary} is reinstated")
         } else {
@@ -90,6 +94,8 @@ fn replication(survey: &Survey<'_>, findings: &mut Findings) {
 pub(super) enum OldPrimary {
     /// Most of its nodes have not returned.
     Away,
+    /// Most of its nodes run, but this node cannot reach them.
+    CutOff,
     /// It is back, and the leader reinstates it in this many seconds.
     Rejoining(u64),
     /// It is back, and operators must reinstate it, for this reason if an order should have.
@@ -104,7 +110,25 @@ pub(super) fn returning<'a>(survey: &Survey<'a>) -> Option<(&'a CentreName, OldP
     state.promotion_order()?;
     let name = &reinstatement::awaited(state)?.name;
     let Some(back) = node.monitor().old_primary_back_since() else {
-        return Some((name, OldPrimary::Away));
+        let retired = state.centres()?.retired.keys();
+        let slots = BTreeSet::from_iter(retired.map(|id| id.slot()));
+        let is_cut_off = |slot: &&NodeId| {
+            survey.signs.runs(**slot)
+                && !survey.signs.calling.contains(slot)
+                && survey.views.iter().all(|node| node.id.slot() != **slot)
+        };
+        let others = slots
+            .iter()
+            .filter(|slot| survey.views.iter().all(|node| node.id.slot() != **slot));
+        let runs = slots.iter().filter(is_cut_off).count() > others.count() / 2;
+        return Some((
+            name,
+            if runs {
+                OldPrimary::CutOff
+            } else {
+                OldPrimary::Away
+            },
+        ));
     };
     let mut retired = state.centres()?.retired.keys();
     if let Some(problem) = retired.find_map(|id| returning_problem(node, state, *id)) {
@@ -126,11 +150,18 @@ fn old_primary(survey: &Survey<'_>) -> Option<Finding> {
     let (state, primary, own) = (survey.state, survey.primary(), survey.own_id());
     let (old, stage) = returning(survey)?;
     let (news, step) = match stage {
-        OldPrimary::Away => {
-            let mut step = format!(
-                "start the nodes of {old}, and check their disk space and logs if they do not stay \
-                 up; if they are destroyed, follow docs/runbooks/rebuild.md"
-            );
+        OldPrimary::Away | OldPrimary::CutOff => {
+            let (news, mut step) = if matches!(stage, OldPrimary::CutOff) {
+                let step =
+                    format!("the nodes of {old} run; repair the link between {old} and {primary}");
+                ("is cut off", step)
+            } else {
+                let step = format!(
+                    "start the nodes of {old}, and check their disk space and logs if they do not \
+                     stay up; if they are destroyed, follow docs/runbooks/rebuild.md"
+                );
+                ("has not returned", step)
+            };
             step = match reinstatement::authority(state, survey.now) {
                 Ok(_) => format!(
                     "{step}. They are wiped and reinstated a minute after they return, unless you \
@@ -142,7 +173,7 @@ fn old_primary(survey: &Survey<'_>) -> Option<Finding> {
                 }
                 Err(_) => step,
             };
-            ("has not returned".to_owned(), Step::physical(step))
+            (news.to_owned(), Step::physical(step))
         }
         OldPrimary::Rejoining(0) => {
             let step = "wait while it is reinstated; if that lasts, the leader's log has the cause";
@@ -185,7 +216,16 @@ fn check_witness(survey: &Survey<'_>, view: &WitnessView<'_>, findings: &mut Fin
         return;
     };
     let settings = witnessing.settings();
-    findings.all.extend(unusable_witness(view.nodes));
+    let effect = match (survey.has_witness(primary), survey.has_witness(secondary)) {
+        (true, true) => "people are not affected yet",
+        (true, false) => NO_TAKEOVER,
+        (false, true) => "the primary would stop if it lost the secondary",
+        (false, false) => "the loss of either centre would need operators",
+    };
+    let unusable = unusable_witness(view.nodes).into_iter();
+    findings
+        .all
+        .extend(unusable.map(|finding| finding.effect(effect)));
     let users =
         (view.nodes.iter()).filter(|node| node.is_reachable() && node.witness_problem.is_some());
     let users: Vec<NodeId> = users.map(|node| node.id).collect();
@@ -246,6 +286,11 @@ fn check_witness(survey: &Survey<'_>, view: &WitnessView<'_>, findings: &mut Fin
     }
 }
 
+/// Whether this problem shows a witness without its data or key. Peers report it only as text.
+pub(super) fn must_be_replaced(problem: &str) -> bool {
+    problem.contains(&witness::Refusal::WentBack.to_string()) || problem.contains(OTHER_KEY)
+}
+
 /// One finding for each reason why reachable nodes cannot use the witness.
 pub(super) fn unusable_witness(views: &[NodeView]) -> Vec<Finding> {
     let mut by_problem: BTreeMap<&str, Vec<NodeId>> = BTreeMap::new();
@@ -256,15 +301,11 @@ pub(super) fn unusable_witness(views: &[NodeView]) -> Vec<Finding> {
         let problem = node.witness_problem.as_deref().unwrap_or_default();
         by_problem.entry(problem).or_default().push(node.id);
     }
-    let went_back = witness::Refusal::WentBack.to_string();
     let describe = |(problem, ids): (&str, Vec<NodeId>)| {
         let observed = format!("node {} cannot use the witness ({problem})", listed(&ids));
-        let finding = Finding::new(Code::WitnessUnusable, Impact::Attention, observed)
-            .effect("the loss of either centre would need operators")
-            .about(&ids);
-        // Peers report the problem only as text.
-        if problem.contains(&went_back) {
-            let step = "set up a new witness, and name it in tidemark witness replace";
+        let finding = Finding::new(Code::WitnessUnusable, Impact::Attention, observed).about(&ids);
+        if must_be_replaced(problem) {
+            let step = "the witness has lost its data or its key: set up a new one, and name it in tidemark witness replace";
             return finding
                 .step(Step::physical(step))
                 .runbook(Code::WitnessMisplaced.runbook());
@@ -274,9 +315,17 @@ pub(super) fn unusable_witness(views: &[NodeView]) -> Vec<Finding> {
                         the runbook";
             return finding.step(Step::wait(step));
         }
-        finding.step(Step::physical(
-            "start the witness on its own data folder, or repair the network to it",
-        ))
+        let step = if witness_runs(views) {
+            format!(
+                "the witness runs; repair the network to it from node {}",
+                listed(&ids)
+            )
+        } else {
+            "start the witness on its own data folder, or repair the network to it; if its disk \
+             is lost, do not start it, but set up a new one for tidemark witness replace"
+                .to_owned()
+        };
+        finding.step(Step::physical(step))
     };
     by_problem.into_iter().map(describe).collect()
 }

@@ -11,6 +11,7 @@ use proto::operator::v1::{FindingImpact as Impact, RolloverStatus};
 use super::finding::{Finding, Findings, Step};
 use super::outage::{roll_over, start_nodes};
 use super::survey::Survey;
+use crate::edge::monitor::service::Service;
 use crate::edge::monitor::views::current_branch_plan;
 use crate::health::rules;
 
@@ -22,6 +23,7 @@ const WEEK_MS: u64 = 7 * 24 * 3_600_000;
 /// The calendar cannot know whether the secondary has opened a session without the primary, and a
 /// session's `source` is optional.
 const IGNORED_LINTS: [&str; 2] = ["SESSION_NOT_OPENED", "NO_SOURCE"];
+const CLOSED: &str = "CLOSED_BY_OPERATOR";
 
 pub(super) fn check(survey: &Survey<'_>, counts: Option<&RolloverStatus>, findings: &mut Findings) {
     let (edge, state, now) = (survey.edge, survey.state, survey.now);
@@ -54,8 +56,12 @@ pub(super) fn check(survey: &Survey<'_>, counts: Option<&RolloverStatus>, findin
         ));
     }
     let problems = calendar::lint_for_cluster(state, state.calendar(), now).into_iter();
+    // A node that has missed entries may not know that the service was reopened.
+    let is_closed = survey.superseded.is_none() && matches!(survey.service, Service::Closed(_));
     let problems = problems.filter(|one| {
-        !IGNORED_LINTS.contains(&one.code.as_str()) && !one.is_distant(state.calendar(), now)
+        (is_closed || one.code != CLOSED)
+            && !IGNORED_LINTS.contains(&one.code.as_str())
+            && !one.is_distant(state.calendar(), now)
     });
     findings
         .all
@@ -63,6 +69,16 @@ pub(super) fn check(survey: &Survey<'_>, counts: Option<&RolloverStatus>, findin
 }
 
 fn timetable(survey: &Survey<'_>, problem: &calendar::Finding) -> Finding {
+    if problem.code == CLOSED {
+        let step = Step::command("reopen the service", "calendar set --reopen")
+            .reason("resume the service")
+            .check_first("the cause of the closing has ended");
+        let observed = "an operator closed the service, which is meant to be always open";
+        return Finding::new(Code::ServiceDown, Impact::Service, observed)
+            .precheck(Impact::Attention)
+            .effect("nobody can log in")
+            .step(step);
+    }
     let impact = match problem.severity {
         Severity::Warning => Impact::Attention,
         Severity::Error => Impact::Service,
@@ -73,9 +89,6 @@ fn timetable(survey: &Survey<'_>, problem: &calendar::Finding) -> Finding {
             &format!("calendar move --from {from} --to {}", survey.primary()),
         )
         .reason(format!("{from} has no nodes")),
-        ("CLOSED_BY_OPERATOR", _) => Step::command("reopen the service", "calendar set --reopen")
-            .reason("resume the service")
-            .check_first("the cause of the closing has ended"),
         ("SECONDARY_MISSING", Some(centre)) => Step::wait(format!("wait until {centre} is back")),
         (_, _) => Step::physical(
             "correct the timetable file as the finding says, and load it with tidemark calendar set",

@@ -2,10 +2,12 @@
 
 use domain::topology::centre::Centres;
 use domain::{CentreName, NodeId, State, UnixMs};
+use proto::operator::v1::NodeStatus;
 
 use crate::edge::Edge;
 use crate::edge::monitor::halt;
 use crate::edge::monitor::service::{self, Service};
+use crate::edge::monitor::signs_of_life::SignsOfLife;
 use crate::edge::monitor::views::{NodeView, digest_mismatches};
 use crate::edge::monitor::witness::WitnessView;
 
@@ -28,10 +30,20 @@ pub(in crate::rpc) struct Survey<'a> {
     pub(in crate::rpc) differing: Vec<String>,
     /// Whether the primary's leader reaches this node, although this node cannot call it.
     pub(super) hears_primary: bool,
+    pub(super) signs: SignsOfLife,
 }
 
 impl<'a> Survey<'a> {
-    pub(in crate::rpc) fn new(edge: &'a Edge, state: &'a State, views: &'a [NodeView]) -> Self {
+    /// `responding` are the nodes that have responded to the status's caller.
+    pub(in crate::rpc) fn new(
+        edge: &'a Edge,
+        state: &'a State,
+        views: &'a mut [NodeView],
+        responding: &[NodeStatus],
+    ) -> Self {
+        let signs = SignsOfLife::gather(edge, views, responding);
+        signs.mark(edge, views, responding);
+        let views = &*views;
         let superseded = (edge.router().superseded()).or_else(|| halt::replaced_by(edge));
         // A node with an obsolete main line cannot know which session is open.
         let service = match superseded {
@@ -49,6 +61,7 @@ impl<'a> Survey<'a> {
             witness: WitnessView::new(edge, state, views),
             differing: digest_mismatches(edge, views),
             hears_primary: service::hears_unreachable_leader(edge, views),
+            signs,
         }
     }
 
@@ -95,6 +108,42 @@ impl<'a> Survey<'a> {
     /// Whether this node reaches a majority of the centre.
     pub(super) fn reaches(&self, centre: &CentreName) -> bool {
         self.unreachable(centre).len() * 2 < self.members(centre).len()
+    }
+
+    /// Whether a majority of the centre runs, although this node does not reach one.
+    pub(super) fn is_cut_off(&self, centre: &CentreName) -> bool {
+        !self.reaches(centre) && self.most_of(centre, NodeView::runs)
+    }
+
+    /// Whether a majority of the centre's nodes passes `test`.
+    pub(super) fn most_of(&self, centre: &CentreName, test: impl Fn(&NodeView) -> bool) -> bool {
+        let members = self.members(centre);
+        members.iter().filter(|node| test(node)).count() > members.len() / 2
+    }
+
+    /// Whether a majority of the centre runs, and can use the witness.
+    pub(super) fn has_witness(&self, centre: &CentreName) -> bool {
+        self.most_of(centre, |node| {
+            node.runs() && node.witness_problem.as_deref() == Some("")
+        })
+    }
+
+    /// Whether most nodes of `from` report that they cannot call most nodes of `to`.
+    pub(super) fn cannot_call(&self, from: &CentreName, to: &CentreName) -> bool {
+        self.most_of(from, |node| {
+            node.is_reachable() && self.most_of(to, |other| node.cannot_reach(other.id))
+        })
+    }
+
+    /// Whether most nodes of the centre call this node.
+    pub(super) fn is_called_by(&self, centre: &CentreName) -> bool {
+        self.most_of(centre, |node| self.signs.calling.contains(&node.id.slot()))
+    }
+
+    /// This node's centre, or the primary if it is in none.
+    pub(super) fn own_centre(&self) -> &CentreName {
+        let secondary = self.secondary().filter(|centre| self.is_here(centre));
+        secondary.unwrap_or(self.primary())
     }
 
     /// The node of `centre` that a command should call: this one, or else the first reachable one.
