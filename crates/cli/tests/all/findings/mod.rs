@@ -1,7 +1,9 @@
 //! Causes each finding on real processes, takes the step that `status` prints, and sees it go.
 
+mod callers;
 mod drills;
 mod hosts;
+mod links;
 mod nodes;
 mod outages;
 pub(crate) mod reader;

@@ -23,14 +23,14 @@ use crate::failover::witness::harness::{
 const BOTH_RISKS: [&str; 2] = ["--accept-loss=unknown", "--accept-split-brain"];
 
 /// A node that calls one of its peers at an address where nothing listens.
-struct BrokenLink {
+pub(super) struct BrokenLink {
     caller: u64,
     settings: String,
 }
 
 impl BrokenLink {
     /// Restarts `caller` with a wrong address for `peer`, which can still call it.
-    fn new(cluster: &mut Cluster, caller: u64, peer: u64) -> Self {
+    pub(super) fn new(cluster: &mut Cluster, caller: u64, peer: u64) -> Self {
         Self::to(cluster, caller, peer, &free_address().to_string())
     }
 
@@ -43,7 +43,7 @@ impl BrokenLink {
         Self { caller, settings }
     }
 
-    fn repair(self, cluster: &mut Cluster) {
+    pub(super) fn repair(self, cluster: &mut Cluster) {
         let file = cluster.path(&format!("nodes/{}/node.toml", self.caller));
         fs::write(file, self.settings).unwrap();
         cluster.kill_and_start(&[self.caller]);
@@ -137,16 +137,21 @@ fn peer_whose_name_does_not_resolve_is_reported_with_that_name() {
 }
 
 #[test]
-fn node_that_gets_no_entries_is_stalled_until_it_is_replaced_and_reachable() {
+fn node_that_gets_no_entries_is_stalled_until_the_link_is_repaired_and_never_wiped() {
     let mut cluster = start_without_witness();
     wait_for_prediction(&cluster, "link", "east", 0);
     let link = BrokenLink::new(&mut cluster, EAST, WEST);
     until_done(&cluster, EAST, &create("C00081"));
     wait_until_serving(&cluster, EAST);
     let stalled = AT_WEST
-        .sees_with(&cluster, Code::NodeStalled, "node 2 of west")
-        .checks_first("it is not receiving a snapshot")
-        .run_command(&cluster);
+        .sees_with(
+            &cluster,
+            Code::NodeStalled,
+            "the leader cannot reach the node",
+        )
+        .advises("physical", "repair the network from east to west");
+    let findings = AT_WEST.status(&cluster)["findings"].to_string();
+    assert!(!findings.contains("replace"), "{findings}");
 
     link.repair(&mut cluster);
     wait_for_firm(&cluster, WEST, "C00081");

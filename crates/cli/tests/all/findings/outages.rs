@@ -170,6 +170,12 @@ fn primary_that_halts_outside_a_session_resumes_after_the_printed_override() {
     let (mut cluster, witness) = start("manual", |_| ());
     wait_until_serving(&cluster, EAST);
     succeed(&cluster, &["session", "close", "open", "--confirm", "open"]);
+    cluster.expect(
+        &["status"],
+        crate::exit::LOSS,
+        &["No: an operator has closed the service"],
+    );
+    assert_eq!(READER.status(&cluster)["answers"]["login"]["state"], "no");
     set_timetable(&cluster, CLOSED_UNTIL_EVENING);
     until("business has closed", || !is_serving(&cluster, EAST));
 
@@ -305,7 +311,7 @@ fn service_that_an_operator_closed_is_reopened_by_the_printed_command() {
     let cluster = start_without_witness();
     succeed(&cluster, &["session", "close", "open", "--confirm", "open"]);
     READER
-        .sees_with(&cluster, Code::TimetableProblem, "reopen the service")
+        .sees_with(&cluster, Code::ServiceDown, "reopen the service")
         .checks_first("the cause of the closing has ended")
         .run_command(&cluster)
         .goes(&cluster);

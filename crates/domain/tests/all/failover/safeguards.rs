@@ -9,7 +9,9 @@ use crate::operators::standing_grant::standing;
 use crate::world::*;
 use domain::access::approval::Act;
 use domain::access::policy::Policy;
+use domain::access::registration::CallerId;
 use domain::access::script::{self, ScriptOperation};
+use domain::auth::portal::Portal;
 use domain::schedule::session::Fencing;
 use domain::topology::protection::Mode;
 use domain::topology::safeguards::{Safeguards, awaits_approvals, lowered_once_approved};
@@ -142,4 +144,31 @@ fn changes_that_keep_or_raise_protection_are_not_reported() {
     ] {
         assert_lowers(witnessed(), &harmless, &[]);
     }
+}
+
+#[test]
+fn cutting_off_the_last_working_front_end_is_reported() {
+    let mut world = scripted();
+    let last: CallerId = "front-end/web".parse().unwrap();
+    let portals = [Portal::Ccms, Portal::Dms];
+    let nobody = ["no users can log in", "no administrators can log in"];
+    assert_lowers(world.clone(), &retire(last.clone()), &nobody);
+    assert_lowers(
+        world.clone(),
+        &register(last.clone(), 71, &portals),
+        &["its new key"],
+    );
+
+    let spare: CallerId = "front-end/spare".parse().unwrap();
+    for who in ["ann", "ben"] {
+        world.done(&operator(who), register(spare.clone(), 72, &portals));
+    }
+    assert_lowers(world.clone(), &retire(last.clone()), &[]);
+    let before = Safeguards::with_refused(&world.state, world.now, vec![spare]);
+    world.done(&operator("ann"), retire(last));
+    assert_eq!(
+        before.lowered_in(&world.state).len(),
+        2,
+        "a refused spare is none"
+    );
 }
