@@ -113,7 +113,7 @@ tests:
       - alertname: TidemarkCertificateExpiresSoon
         eval_time: 17m
         exp_alerts:
-          - exp_labels: {job: tidemark, instance: a, certificate: node, severity: warning}
+          - exp_labels: {job: tidemark, instance: a, certificate: node, severity: warning, code: CERTIFICATE_EXPIRING}
             exp_annotations:
               summary: node at a is overdue for renewal.
               runbook: docs/runbooks/certificates.md
@@ -127,7 +127,7 @@ tests:
       - alertname: TidemarkCertificateExpiring
         eval_time: 17m
         exp_alerts:
-          - exp_labels: {job: tidemark, instance: a, certificate: node, severity: critical}
+          - exp_labels: {job: tidemark, instance: a, certificate: node, severity: critical, code: CERTIFICATE_EXPIRING}
             exp_annotations:
               summary: node at a is about to expire.
               runbook: docs/runbooks/certificates.md
@@ -143,7 +143,7 @@ tests:
       - alertname: TidemarkCertificateExpiresSoon
         eval_time: 82m
         exp_alerts:
-          - exp_labels: {job: tidemark, instance: a, certificate: node, severity: warning}
+          - exp_labels: {job: tidemark, instance: a, certificate: node, severity: warning, code: CERTIFICATE_EXPIRING}
             exp_annotations:
               summary: node at a is overdue for renewal.
               runbook: docs/runbooks/certificates.md
@@ -151,7 +151,7 @@ tests:
       - alertname: TidemarkCertificateExpiring
         eval_time: 97m
         exp_alerts:
-          - exp_labels: {job: tidemark, instance: a, certificate: node, severity: critical}
+          - exp_labels: {job: tidemark, instance: a, certificate: node, severity: critical, code: CERTIFICATE_EXPIRING}
             exp_annotations:
               summary: node at a is about to expire.
               runbook: docs/runbooks/certificates.md

@@ -165,7 +165,7 @@ groups:
           (tidemark_certificate_warning_seconds or tidemark_certificate_expiry_seconds - 30 * 86400) < time()
           unless tidemark:replaced_certificate
         for: 5m
-        labels: {severity: warning}
+        labels: {severity: warning, code: CERTIFICATE_EXPIRING}
         annotations:
           summary: "{{ $labels.certificate }} at {{ $labels.instance }} is overdue for renewal."
           runbook: docs/runbooks/certificates.md
@@ -175,7 +175,7 @@ groups:
           (tidemark_certificate_error_seconds or tidemark_certificate_expiry_seconds - 2 * 86400) < time()
           unless tidemark:replaced_certificate
         for: 5m
-        labels: {severity: critical}
+        labels: {severity: critical, code: CERTIFICATE_EXPIRING}
         annotations:
           summary: "{{ $labels.certificate }} at {{ $labels.instance }} is about to expire."
           runbook: docs/runbooks/certificates.md

@@ -130,7 +130,7 @@ ROUTINE: Runbook = [
     # The remedies below are refused while a branch waits for its rollover.
     (r"doctor rollover: (\S+): \d+ changes must be repeated", roll_over),
     (r"doctor standing order:.*witness mode automatic", sign_standing_order),
-    (r"doctor grants: standing grant", renew_grants),
+    (r"(doctor grants|status): standing grant", renew_grants),
     (r"doctor holidays:", load_holidays),
     (r"doctor reviews: \d", review_removals),
     (r"start the backup job again|repair its timer", start_backup_job),
@@ -155,7 +155,7 @@ def outline(finding: str) -> str:
 def is_overlooked(world: World, finding: str) -> bool:
     """Operators read warnings about grants only in some weeks, so that some grants expire."""
     return (
-        finding.startswith("doctor grants: standing grant")
+        finding.startswith(("doctor grants: standing grant", "status: standing grant"))
         and world.clock.today().isocalendar().week % 4 != 0
     )
 

@@ -19,6 +19,7 @@ use super::{Plan, PlannedNode, create};
 use crate::args::read_input;
 use crate::exit::Failure;
 use crate::profile::Profile;
+pub(crate) use server::health::rules::utc;
 
 /// How many days the certificates of a new cluster are valid.
 pub(crate) const CERTIFICATE_DAYS: u16 = 730;
@@ -168,13 +169,6 @@ pub(crate) fn valid_for(days: impl Into<u64>, now: UnixMs) -> Validity {
         not_before: now.minus(LEEWAY_MS),
         not_after: now.plus(days.into() * DAY_MS),
     }
-}
-
-/// Formats a certificate's date. It is in UTC, because offline commands know no time zone.
-pub(crate) fn utc(at: UnixMs) -> String {
-    let seconds = i64::try_from(at.0 / 1_000).unwrap_or(i64::MAX);
-    let time = jiff::Timestamp::from_second(seconds).unwrap_or(jiff::Timestamp::MAX);
-    time.to_string()
 }
 
 pub(crate) fn read_pem(path: &Path) -> Result<Zeroizing<String>, Failure> {

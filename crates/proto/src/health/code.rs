@@ -160,9 +160,9 @@ catalogue! {
         "docs/runbooks/alerts.md#callers-are-refused";
     /// A job's grant has expired, expires soon, or does not cover a due operation.
     GrantUnusable = "GRANT_UNUSABLE", "grants",
-        "docs/runbooks/alerts.md#callers-are-refused";
+        "docs/runbooks/alerts.md#a-grant-has-expired";
     /// A certificate of a node, an anchor or a caller expires soon, or a caller's has expired.
-    CertificateExpiring = "CERTIFICATE_EXPIRING", "certificates",
+    CertificateExpiring = "CERTIFICATE_EXPIRING", "certificates of nodes",
         "docs/runbooks/certificates.md";
     /// The backups have stopped, or the last one is old.
     BackupOverdue = "BACKUP_OVERDUE", "backup",
@@ -176,7 +176,7 @@ catalogue! {
     /// The go-live date has come without approval.
     GoLiveUnapproved = "GO_LIVE_UNAPPROVED", "status",
         "docs/rules/accounts.md#go-live";
-    /// The queue of notices is late or long.
+    /// The queue of notices is late or long, or a delivery has failed.
     MailLate = "MAIL_LATE", "mail",
         "docs/runbooks/alerts.md#mail-is-not-delivered";
     /// An application does not confirm its back-channel logouts.
@@ -212,10 +212,16 @@ catalogue! {
     /// A restore or a promotion placed a legal hold, so no audit record is archived.
     ArchivingHeld = "ARCHIVING_HELD", "retention",
         "docs/operate/audit-events.md#legal-holds";
+    /// A node lacks an announced key, or values still need re-encryption.
+    KeyRotationPending = "KEY_ROTATION_PENDING", "keys",
+        "docs/operate/operations.md#rotating-keys";
+    /// A setting of a node, an application or the policy weakens the service.
+    SettingUnsafe = "SETTING_UNSAFE", "clients",
+        "docs/operate/findings.md#upkeep";
     /// The policy asks for asynchronous replication.
     ReplicationAsync = "REPLICATION_ASYNC", "protection",
         "docs/runbooks/protection.md#change-the-mode";
-    /// Operations await a second operator.
+    /// Operations await a second operator, or change requests are about to expire.
     ApprovalPending = "APPROVAL_PENDING", "approvals",
         "docs/operate/approvals.md";
     /// Removals of access await review by a second person.

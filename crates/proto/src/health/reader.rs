@@ -44,6 +44,7 @@ fn from_reasons(status: &GetStatusResponse) -> Assessment {
     let passed = (first == FindingImpact::Note).then(|| PassedCheck {
         check: CHECK.to_owned(),
         observed: status.summary.clone(),
+        advice: String::new(),
     });
     Assessment {
         login: Some(login(status, &findings)),

@@ -4,11 +4,16 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use credential::keys::keyring::Error;
+use domain::State;
+use domain::access::keys::{Purpose, Stage};
 use proto::operator::v1::KeyWrapping;
 use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
 
 /// How long a caller waits for a test of unwrapping: a little longer than one call to a key source.
 const TEST_TIMEOUT: Duration = Duration::from_secs(12);
+/// How long a count of no values to re-encrypt is believed. Only a recovery can add more.
+const REENCRYPTED_TTL: Duration = Duration::from_secs(60);
 
 /// The state of this node's keys.
 #[derive(Debug, Default)]
@@ -19,6 +24,8 @@ pub(crate) struct KeyStatus {
     /// A failure to unwrap is kept apart from `problem`, which blocks a switchover to this node.
     wrapping: watch::Sender<Option<KeyWrapping>>,
     test_request: Notify,
+    /// The key that encrypted every value at the last count, and the time of that count.
+    reencrypted: Mutex<Option<(u32, Instant)>>,
 }
 
 impl KeyStatus {
@@ -57,6 +64,23 @@ impl KeyStatus {
 
     pub(crate) fn set_fault(&self, fault: Error) {
         *self.fault.lock().unwrap_or_else(PoisonError::into_inner) = Some(fault);
+    }
+
+    /// Counts the values that an old key still encrypts. That scans every account, so it is skipped
+    /// without an old key, and rare once none is left.
+    pub(crate) fn values_to_reencrypt(&self, state: &State) -> usize {
+        let has_old_key =
+            (state.keys()).any(|key| key.purpose == Purpose::Seal && key.stage == Stage::Old);
+        let Some(key) = state.key_in_use(Purpose::Seal).filter(|_| has_old_key) else {
+            return 0;
+        };
+        let last = || (self.reencrypted.lock()).unwrap_or_else(PoisonError::into_inner);
+        if last().is_some_and(|(id, at)| id == key.id && at.elapsed() < REENCRYPTED_TTL) {
+            return 0;
+        }
+        let count = state.to_reencrypt(key.id).count();
+        *last() = (count == 0).then(|| (key.id, Instant::now()));
+        count
     }
 
     /// The result of the last attempt to unwrap the key file. `None` if the file is plain.

@@ -51,6 +51,26 @@ impl CertificateDeadlines {
     pub fn verdict(self, now: UnixMs) -> Verdict {
         grade(self.error <= now, self.warning <= now)
     }
+
+    /// States when the certificate expires, or expired.
+    #[must_use]
+    pub fn describe(self, now: UnixMs) -> String {
+        const DAY_MS: u64 = 86_400_000;
+        let date = utc(self.expiry);
+        match self.expiry.since(now) {
+            0 => format!("expired at {date}"),
+            1..DAY_MS => format!("expires at {date}, within a day"),
+            left => format!("expires at {date}, in {} days", left / DAY_MS),
+        }
+    }
+}
+
+/// Formats a certificate's date in UTC, as the tools that issue certificates do.
+#[must_use]
+pub fn utc(at: UnixMs) -> String {
+    let seconds = i64::try_from(at.0 / 1_000).unwrap_or(i64::MAX);
+    let time = jiff::Timestamp::from_second(seconds).unwrap_or(jiff::Timestamp::MAX);
+    time.to_string()
 }
 
 /// Rates the offset between two machines' clocks as OK, a warning or an error.

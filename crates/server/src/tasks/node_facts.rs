@@ -66,6 +66,9 @@ pub(crate) async fn run(
         edge.node().monitor().set_facts(HostFacts {
             disk: disk_space,
             certificates,
+            mail_delivery: Some(edge.parts().outbox.stats().status()),
+            revocation_fetch_failures: edge.revocation_fetches().failing(),
+            uncovered_card_issuers: crate::edge::card::uncovered_issuers(&edge),
             key_problem: edge.keys().problem(),
             key_proofs: edge
                 .keyring()

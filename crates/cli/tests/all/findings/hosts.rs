@@ -27,7 +27,7 @@ use crate::key_management::unwrapping::{configure, distribute, node_file, with_w
 const HOUR_MS: i64 = 3_600_000;
 
 #[track_caller]
-fn run_offline(arguments: &[&str]) {
+pub(super) fn run_offline(arguments: &[&str]) {
     let (code, text) = code_and_text(&tidemark(arguments));
     assert_eq!(code, DONE, "{text}");
 }

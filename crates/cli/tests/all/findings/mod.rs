@@ -1,6 +1,7 @@
 //! Causes each finding on real processes, takes the step that `status` prints, and sees it go.
 
 mod callers;
+mod doctor;
 mod drills;
 mod hosts;
 mod links;

@@ -17,10 +17,10 @@ use crate::failover::protection::set_replication_mode;
 use crate::failover::witness::harness::{EAST, WEST, initialise, set_clock, set_timetable};
 
 const MINUTE_MS: u64 = 60_000;
-const HOUR_MS: u64 = 60 * MINUTE_MS;
-const DAY_MS: u64 = 24 * HOUR_MS;
+pub(super) const HOUR_MS: u64 = 60 * MINUTE_MS;
+pub(super) const DAY_MS: u64 = 24 * HOUR_MS;
 /// The start of the simulated clock: 17:55 on 10 June 2023 in London.
-const BEGINS: UnixMs = UnixMs(1_686_416_100_000);
+pub(super) const BEGINS: UnixMs = UnixMs(1_686_416_100_000);
 
 /// Starts an always-open service in London that has only one node.
 pub(super) fn single_centre() -> Cluster {
@@ -33,21 +33,21 @@ pub(super) fn single_centre() -> Cluster {
 }
 
 /// Advances the simulated clock.
-fn pass(cluster: &Cluster, ms: u64) {
+pub(super) fn pass(cluster: &Cluster, ms: u64) {
     until_ok("the clock advances", || {
         set_clock(cluster, EAST, |now| now.plus(ms))
     });
 }
 
-/// Loads an empty revocation list that is valid for one day.
-fn load_revocation_list(cluster: &Cluster, number: u64, from: UnixMs) {
+/// Loads an empty revocation list that is valid for two days.
+pub(super) fn load_revocation_list(cluster: &Cluster, number: u64, from: UnixMs) {
     let read = |name: &str| fs::read_to_string(cluster.path(name)).unwrap();
     let authority = Authority::load(&read("ca/card.pem"), &read("ca/card.key")).unwrap();
-    let day = Validity {
+    let days = Validity {
         not_before: from,
-        not_after: from.plus(DAY_MS),
+        not_after: from.plus(2 * DAY_MS),
     };
-    let list = authority.revoke(number, &[], day).unwrap();
+    let list = authority.revoke(number, &[], days).unwrap();
     let file = save(cluster, "list.pem", list);
     run(cluster, &format!("revocation set {file}"));
 }

@@ -3,13 +3,15 @@
 //! warn.
 
 use domain::{Digest, UnixMs};
-use proto::operator::v1::KeyWrapping;
+use proto::operator::v1::{KeyWrapping, MailDelivery, RevocationFetchFailure};
 use proto::peer::v1 as peer;
 
 /// This binary's version, as reported to peers.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// The maximum number of certificates that are read from a peer's report.
 const CERTIFICATES_MAX: usize = 64;
+/// The same for failing downloads, and for uncovered card issuers.
+const REVOCATION_PROBLEMS_MAX: usize = 64;
 
 /// The space on the file system that holds the data folder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,6 +50,12 @@ pub enum FenceHook {
 /// The facts that a node reports about its host.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct HostFacts {
+    /// The results of its mail deliveries, if it reports them.
+    pub mail_delivery: Option<MailDelivery>,
+    /// The revocation lists whose last download failed.
+    pub revocation_fetch_failures: Vec<RevocationFetchFailure>,
+    /// The issuers of presented cards that no revocation list covers.
+    pub uncovered_card_issuers: Vec<String>,
     /// The disk space, if it could be read.
     pub disk: Option<DiskSpace>,
     /// The certificates that the node uses.
@@ -82,6 +90,13 @@ impl HostFacts {
                 .collect(),
             key_problem: Some(message.key_problem).filter(|problem| !problem.is_empty()),
             key_wrapping: message.key_wrapping,
+            mail_delivery: message.mail_delivery,
+            revocation_fetch_failures: (message.revocation_fetch_failures.into_iter())
+                .take(REVOCATION_PROBLEMS_MAX)
+                .collect(),
+            uncovered_card_issuers: (message.uncovered_card_issuers.into_iter())
+                .take(REVOCATION_PROBLEMS_MAX)
+                .collect(),
             key_proofs: message
                 .key_proofs
                 .iter()
@@ -115,6 +130,9 @@ impl HostFacts {
                 .collect(),
             key_problem: self.key_problem.unwrap_or_default(),
             key_wrapping: self.key_wrapping,
+            mail_delivery: self.mail_delivery,
+            revocation_fetch_failures: self.revocation_fetch_failures,
+            uncovered_card_issuers: self.uncovered_card_issuers,
             key_proofs: self
                 .key_proofs
                 .iter()
@@ -146,6 +164,9 @@ mod tests {
     #[test]
     fn disk_certificate_and_key_status_of_a_host_round_trips_through_protobuf() {
         let facts = HostFacts {
+            mail_delivery: Some(MailDelivery::default()),
+            revocation_fetch_failures: vec![RevocationFetchFailure::default()],
+            uncovered_card_issuers: vec!["CN=cards".to_owned()],
             disk: Some(DiskSpace {
                 free_bytes: 1,
                 total_bytes: 2,

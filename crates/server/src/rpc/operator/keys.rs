@@ -54,6 +54,11 @@ impl KeyHolders {
     }
 }
 
+/// The nodes that have not proved that they hold the key.
+pub(super) fn missing_holders(edge: &Edge, state: &State, key: &Key) -> Vec<NodeId> {
+    KeyHolders::collect(edge, state, key).missing
+}
+
 /// Verifies the `code` with which a node proves that it holds `key`. Returns `None` if this node
 /// lacks the key, and so cannot check.
 fn proof_matches(edge: &Edge, key: &Key, node: NodeId, code: &Digest) -> Option<bool> {

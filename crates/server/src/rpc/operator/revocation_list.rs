@@ -28,7 +28,7 @@ const SET_AGAIN: &str = "set the list again with tidemark revocation set";
 
 /// Why a list is described.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Occasion {
+pub(super) enum Occasion {
     /// An operator is setting it, and gets every doubt once.
     Set,
     /// It is stored. `doctor` repeats these warnings, so operators must be able to resolve each.
@@ -36,7 +36,7 @@ enum Occasion {
 }
 
 /// Describes lists, with the gaps that they leave on one line.
-struct ListReport<'a> {
+pub(super) struct ListReport<'a> {
     state: &'a State,
     now: UnixMs,
     anchors: Arc<Anchors>,
@@ -46,7 +46,7 @@ struct ListReport<'a> {
 }
 
 impl<'a> ListReport<'a> {
-    fn new(edge: &Edge, state: &'a State) -> Self {
+    pub(super) fn new(edge: &Edge, state: &'a State) -> Self {
         let anchors = edge.parts().anchors.get();
         let mut keys = BTreeMap::new();
         for (issuer, authority) in anchors.authorities() {
@@ -86,7 +86,11 @@ impl<'a> ListReport<'a> {
         }
     }
 
-    fn warnings(&self, list: &List, occasion: Occasion) -> Vec<operator::RevocationListWarning> {
+    pub(super) fn warnings(
+        &self,
+        list: &List,
+        occasion: Occasion,
+    ) -> Vec<operator::RevocationListWarning> {
         let mut warnings = Vec::new();
         let mut warn = |problem: String, next: &str| {
             let next = next.to_owned();
@@ -193,7 +197,7 @@ impl<'a> ListReport<'a> {
     }
 
     /// Returns the configured keys whose cards no list applies to.
-    fn issuers_without(&self) -> Vec<String> {
+    pub(super) fn issuers_without(&self) -> Vec<String> {
         let configured = self.anchors.authorities().iter();
         let without = configured.filter(|(issuer, authority)| {
             let mut lists = self.state.revocations();

@@ -136,7 +136,7 @@ fn terms(terms: &Terms) -> operator::GrantTerms {
     }
 }
 
-fn state_of(grant: &Grant, now: UnixMs) -> operator::GrantState {
+pub(super) fn state_of(grant: &Grant, now: UnixMs) -> operator::GrantState {
     use operator::GrantState as State;
     if grant.withdrawn.is_some() {
         State::Withdrawn

@@ -1,54 +1,31 @@
-//! Checks certificate expiry: for nodes, for callers that have connected, and for callers in the
-//! profile. Other callers' certificates are unknown, because only their keys are registered.
-//! Also checks that the profile does not hold several operators' keys.
+//! Checks the profile: the expiry of its certificates, and that it does not hold several operators'
+//! keys.
 
-use std::cmp::{Reverse, max_by_key, min_by_key};
-use std::collections::BTreeMap;
+use std::cmp::{Reverse, min_by_key};
 use std::path::Path;
 
 use credential::pki::certificate;
 use domain::UnixMs;
-use proto::operator::v1::{GetStatusResponse, NodeCertificate};
+use proto::operator::v1::GetStatusResponse;
 use server::health::rules::CertificateDeadlines;
 
-use super::{Check, Level, NodeProbe};
+use super::{Check, Level};
 use crate::bootstrap::certificates::{read_bundle, unusable, utc};
 use crate::commands::setup::init;
 use crate::exit::Failure;
 use crate::profile::{Identity, Profile};
-use crate::render::wire;
 
-const DAY_MS: u64 = 86_400_000;
 /// What to do about a CA.
 const ROTATE: &str = "follow docs/runbooks/rotate-ca.md to its end, starting with `tidemark \
                       certificate rotate-ca begin --dir DIR`; if that was done, copy the current \
                       file from the cluster folder";
 
-/// What to do about a node's or caller's certificate.
+/// What to do about a caller's certificate.
 fn renew(holder: &str) -> String {
-    let then = match holder.starts_with("node/") {
-        true => "copy node.pem to the node, and send it SIGHUP",
-        false => "and give the certificate to its holder",
-    };
     format!(
-        "run `tidemark certificate renew {holder} --dir DIR` (with --csr for your own CA), {then}"
+        "run `tidemark certificate renew {holder} --dir DIR` (with --csr for your own CA), and \
+         give the certificate to its holder"
     )
-}
-
-fn deadlines(one: &NodeCertificate) -> CertificateDeadlines {
-    CertificateDeadlines::new(
-        wire::unix_ms(one.start_time.as_ref()),
-        wire::unix_ms(one.expire_time.as_ref()),
-    )
-}
-
-fn until(now: UnixMs, not_after: UnixMs) -> String {
-    let date = utc(not_after);
-    match not_after.since(now) {
-        0 => format!("expired at {date}"),
-        1..DAY_MS => format!("expires at {date}, within a day"),
-        left => format!("expires at {date}, in {} days", left / DAY_MS),
-    }
 }
 
 struct CertificateExpiry {
@@ -86,86 +63,6 @@ fn summarise(
     }
 }
 
-/// Those of the nodes, the anchors that they trust, and what callers showed them.
-pub(super) fn of_nodes(found: &[NodeProbe<'_>], status: &GetStatusResponse) -> Vec<Check> {
-    let Ok(machine) = init::now() else {
-        return Vec::new();
-    };
-    let cluster = wire::unix_ms(status.clock_time.as_ref());
-    let (mut nodes, mut callers) = (Vec::new(), BTreeMap::new());
-    let mut soonest: Option<UnixMs> = None;
-    for found in found {
-        let certificates = found
-            .itself()
-            .into_iter()
-            .flat_map(|node| &node.certificates);
-        for one in certificates {
-            let dates = deadlines(one);
-            match one.name.strip_prefix("caller/") {
-                // The newest that any node was shown is in use.
-                Some(caller) => {
-                    let known = callers.entry(caller.to_owned()).or_insert(dates);
-                    *known = max_by_key(*known, dates, |one| (one.expiry, one.warning));
-                }
-                None => {
-                    soonest = soonest.into_iter().chain([dates.expiry]).min();
-                    nodes.push(ending(found.node.id, one, (machine, cluster)));
-                }
-            }
-        }
-    }
-    let first = callers.values().map(|dates| dates.expiry).min();
-    let callers = callers.into_iter().map(|(whose, dates)| CertificateExpiry {
-        next: renew(&whose),
-        whose,
-        level: dates.verdict(machine).into(),
-        when: until(machine, dates.expiry),
-    });
-    let mut checks = summarise("certificates of nodes", nodes, soonest);
-    checks.extend(summarise("certificates shown", callers.collect(), first));
-    checks
-}
-
-/// Smartcards are judged by the cluster's clock, everything else by the machine's.
-fn ending(
-    node: u64,
-    one: &NodeCertificate,
-    (machine, cluster): (UnixMs, UnixMs),
-) -> CertificateExpiry {
-    let dates = deadlines(one);
-    let now = if one.name == "anchor/cards" {
-        cluster
-    } else {
-        machine
-    };
-    let (whose, next) = match one.name.strip_prefix("anchor/") {
-        Some("cards") => (
-            format!("node {node}'s trust anchor for cards"),
-            "update the card issuers in anchors.cards, and send the node SIGHUP; for the card CA \
-             from tidemark init, see docs/runbooks/rotate-ca.md"
-                .to_owned(),
-        ),
-        Some(role) => (
-            format!("node {node}'s trust anchor for {role}"),
-            ROTATE.to_owned(),
-        ),
-        None if one.name == "card-listener" => (
-            format!("node {node}'s card listener certificate"),
-            "replace the file in card_login.certificate, and send the node SIGHUP".to_owned(),
-        ),
-        None => (
-            format!("node {node}'s certificate"),
-            renew(&format!("node/{node}")),
-        ),
-    };
-    CertificateExpiry {
-        whose,
-        level: dates.verdict(now).into(),
-        when: until(now, dates.expiry),
-        next,
-    }
-}
-
 /// Those of the callers that the profile knows, and of the nodes' authority.
 pub(super) fn of_profile(profile: &Profile) -> Vec<Check> {
     const NAME: &str = "certificates of callers";
@@ -196,7 +93,7 @@ pub(super) fn of_profile(profile: &Profile) -> Vec<Check> {
                 all.push(CertificateExpiry {
                     whose,
                     level: dates.verdict(now).into(),
-                    when: until(now, dates.expiry),
+                    when: dates.describe(now),
                     next,
                 });
             }
@@ -254,35 +151,4 @@ fn most_urgent(
         first = min_by_key(first, next, |one| (Reverse(one.verdict(now)), one.expiry));
     }
     Ok(first)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn certificate_thresholds_shrink_only_with_a_short_known_lifetime() {
-        let end = UnixMs(1_000 * DAY_MS);
-        for (lifetime, warning, error) in [
-            (None, 30 * DAY_MS, 2 * DAY_MS),
-            (Some(730 * DAY_MS), 30 * DAY_MS, 2 * DAY_MS),
-            (Some(40 * DAY_MS), 10 * DAY_MS, 2 * DAY_MS),
-            (Some(240_000), 60_000, 24_000),
-        ] {
-            let one = NodeCertificate {
-                name: "node".to_owned(),
-                start_time: lifetime.map(|ms| wire::timestamp(end.minus(ms))),
-                expire_time: Some(wire::timestamp(end)),
-            };
-            let level = |left| ending(1, &one, (end.minus(left), end)).level;
-            assert_eq!(
-                [warning + 1, warning].map(level),
-                [Level::Ok, Level::Warning]
-            );
-            assert_eq!(
-                [error + 1, error].map(level),
-                [Level::Warning, Level::Error]
-            );
-        }
-    }
 }

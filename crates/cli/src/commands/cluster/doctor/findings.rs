@@ -28,18 +28,37 @@ pub(super) fn checks(current: &GetStatusResponse, all: &[&GetStatusResponse]) ->
             }
         }
     }
-    let mut checks: Vec<Check> = findings.into_iter().map(from_finding).collect();
-    let passed = passed.into_iter();
-    checks.extend(passed.map(|check| Check::ok(&check.check, check.observed)));
-    if current.assessment.is_none() {
-        let found = format!(
-            "node {} runs an earlier release, so disks, backups, fence hooks and more were not checked",
-            current.node_id
-        );
-        let next = "until the upgrade, also run that release's own doctor";
-        checks.push(Check::problem(Level::Warning, "versions", found, next));
-    }
+    let mut checks: Vec<Check> = findings.iter().flat_map(from_finding).collect();
+    checks.extend(passed.into_iter().map(|check| Check {
+        next: Some(check.advice).filter(|advice| !advice.is_empty()),
+        ..Check::ok(&check.check, check.observed)
+    }));
+    checks.extend(unchecked(current));
     checks
+}
+
+/// How much the node's release leaves unchecked: 0 for nothing, 1 for release 0.5, and 2 for those
+/// without an assessment.
+pub(super) fn release_age(status: &GetStatusResponse) -> u8 {
+    let mut own = (status.nodes.iter()).filter(|node| node.node_id == status.node_id);
+    if status.assessment.is_none() {
+        return 2;
+    }
+    own.any(|node| node.version.starts_with("0.5.")).into()
+}
+
+fn unchecked(status: &GetStatusResponse) -> Option<Check> {
+    let subjects = match release_age(status) {
+        0 => return None,
+        1 => "grants, certificates, keys, revocation lists",
+        _ => "disks, backups, fence hooks, grants, certificates",
+    };
+    let found = format!(
+        "node {} runs an earlier release, so {subjects} and more were not checked",
+        status.node_id
+    );
+    let next = "until the upgrade, also run that release's own doctor";
+    Some(Check::problem(Level::Warning, "versions", found, next))
 }
 
 /// Whether the finding is about the reporting node, or about its own contact with its peers.
@@ -50,27 +69,30 @@ fn is_first_hand(finding: &HealthFinding, node_id: u64) -> bool {
 }
 
 fn covers(known: &HealthFinding, other: &HealthFinding) -> bool {
-    known.code == other.code && other.node_ids.iter().all(|id| known.node_ids.contains(id))
+    (&known.code, &known.check) == (&other.code, &other.check)
+        && other.node_ids.iter().all(|id| known.node_ids.contains(id))
 }
 
-fn from_finding(finding: HealthFinding) -> Check {
+fn from_finding(finding: &HealthFinding) -> Vec<Check> {
     let level = if finding.impact() == FindingImpact::Diverged {
         Level::Mismatch
     } else {
         finding.doctor_verdict().into()
     };
-    Check {
+    let names = [&finding.check, &finding.second_check].into_iter();
+    let check = |name: &String| Check {
         level,
-        name: finding.check.clone(),
+        name: name.clone(),
         found: finding.observed.clone(),
         next: finding.next.as_ref().map(NextStep::sentence),
-        finding: Some(finding),
-    }
+        finding: Some(finding.clone()),
+    };
+    names.filter(|name| !name.is_empty()).map(check).collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use proto::operator::v1::{Assessment, PassedCheck};
+    use proto::operator::v1::{Assessment, NodeStatus, PassedCheck};
 
     use super::*;
 
@@ -110,6 +132,23 @@ mod tests {
         assert_eq!(found.len(), 1, "{found:?}");
         assert_eq!(found[0].name, "peers");
         assert_eq!(found[0].level, Level::Error);
+    }
+
+    #[test]
+    fn node_of_release_0_5_is_a_warning_that_names_what_was_not_checked() {
+        let warnings = |version: &str| {
+            let mut status = status(1, &[]);
+            status.nodes.push(NodeStatus {
+                node_id: 1,
+                version: version.to_owned(),
+                ..NodeStatus::default()
+            });
+            let all = checks(&status, &[]).into_iter();
+            let warnings = all.filter(|check| check.level == Level::Warning);
+            warnings.map(|check| check.found).collect::<String>()
+        };
+        assert!(warnings("0.5.0").contains("so grants, certificates"));
+        assert_eq!(warnings("0.6.0"), "");
     }
 
     #[test]

@@ -28,16 +28,12 @@ use crate::render::Output;
 
 mod archive;
 pub mod args;
+mod audit_heads;
 mod audit_trails;
 mod certificates;
 mod findings;
-mod grants;
-mod mail;
-mod queries;
 mod report;
-mod revocations;
 mod unwrapping;
-mod waivers;
 
 /// The timeout for one node's response.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
@@ -201,20 +197,14 @@ pub async fn run(flags: &Doctor, output: Output) -> Result<(), Failure> {
         answers.filter_map(|found| Some((&found.client, found.answer.as_ref().ok()?)))
     };
     // During an upgrade, a node of this release assesses more than an older one.
-    let current =
-        answers().min_by_key(|(_, status)| (staleness(status), status.assessment.is_none()));
+    let current = answers().min_by_key(|(_, status)| (staleness(status), findings::release_age(status)));
     if let Some((node, status)) = current {
         crate::render::local_time::set_zone(&status.time_zone);
         let statuses: Vec<_> = answers().map(|(_, status)| status).collect();
         let both_views = Box::pin(joined(node, status, &statuses)).await;
         checks.extend(findings::checks(&both_views, &statuses));
-        checks.extend(certificates::of_nodes(&found, status));
         checks.extend(certificates::shared_profile(&profile, status));
-        mail::add_delivery_checks(&mut checks, answers().map(|(_, status)| status));
-        checks.extend(queries::of(connection, node, status).await);
-        let now = crate::render::wire::unix_ms(status.clock_time.as_ref());
-        checks.extend(revocations::check(node, &statuses, now).await);
-        checks.push(queries::audit(&found).await);
+        checks.push(audit_heads::check(&found).await);
         checks.push(audit_trails::check(&found).await);
     }
     let zone = crate::render::local_time::zone();

@@ -86,7 +86,7 @@ pub(super) fn text(assessment: &Assessment, profile: Option<&Path>) -> String {
     // The waiting approvals have a line of their own.
     let findings = assessment.findings.iter();
     let (advice, faults): (Vec<&HealthFinding>, Vec<&HealthFinding>) = findings
-        .filter(|finding| !finding.is(Code::ApprovalPending))
+        .filter(|finding| finding.check != Code::ApprovalPending.check())
         .partition(|it| it.status_verdict() == Verdict::Ok && it.doctor_verdict() == Verdict::Ok);
     for finding in &faults {
         lines.push(String::new());

@@ -4,7 +4,7 @@ mod advice;
 mod own_keys;
 mod removed_nodes;
 mod renewal;
-mod signing_command;
+pub(crate) mod signing_command;
 
 use std::fs;
 use std::io::{Read as _, Write as _};

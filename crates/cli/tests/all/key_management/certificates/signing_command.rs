@@ -18,7 +18,7 @@ const NODE: &str = "nodes/1/node.pem";
 const RENEW: &str = "certificate renew cluster/nodes/1/node.pem --sign-with sign --if-due";
 
 /// Reissues a certificate for these days, counted from now.
-fn reissue(
+pub(crate) fn reissue(
     cluster: &Cluster,
     file: &str,
     ca: &str,
@@ -44,7 +44,7 @@ fn reissue(
     .unwrap()
 }
 
-pub(super) fn set_lifetime(cluster: &Cluster, days: [i64; 2]) -> String {
+pub(crate) fn set_lifetime(cluster: &Cluster, days: [i64; 2]) -> String {
     let pem = reissue(cluster, NODE, "peer", days, |_| ());
     fs::write(cluster.path(NODE), &pem).unwrap();
     pem

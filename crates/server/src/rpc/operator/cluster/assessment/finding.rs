@@ -24,6 +24,19 @@ const PREFIXED: [Code; 12] = [
     Code::CodesPaused,
 ];
 
+/// A finding describes at most this many things of one kind.
+const DESCRIBED_MAX: usize = 5;
+
+/// Joins the first few descriptions, and counts the others.
+pub(super) fn some_of(descriptions: &[String]) -> String {
+    match descriptions.split_at_checked(DESCRIBED_MAX) {
+        Some((first, others @ [_, ..])) => {
+            format!("{}; and {} more", first.join("; "), others.len())
+        }
+        Some(_) | None => descriptions.join("; "),
+    }
+}
+
 /// The step that resolves a finding.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Step(pub(super) NextStep);
@@ -90,6 +103,9 @@ pub(super) struct Finding {
     pub(super) effect: &'static str,
     /// Whether `reasons` lists it.
     pub(super) is_reason: bool,
+    /// Another name under which `doctor` lists it; usually empty.
+    pub(super) second_check: &'static str,
+    check: &'static str,
     precheck: Impact,
     runbook: &'static str,
     since: Option<UnixMs>,
@@ -112,6 +128,8 @@ impl Finding {
             next: None,
             effect,
             is_reason: true,
+            second_check: "",
+            check: code.check(),
             precheck: Impact::Unspecified,
             runbook: code.runbook(),
             since: None,
@@ -140,6 +158,12 @@ impl Finding {
 
     pub(super) fn precheck(mut self, impact: Impact) -> Self {
         self.precheck = impact;
+        self
+    }
+
+    /// Lists it in `doctor` under another name than its code's.
+    pub(super) fn under(mut self, check: &'static str) -> Self {
+        self.check = check;
         self
     }
 
@@ -187,7 +211,8 @@ impl Finding {
                 ..next
             }),
             runbook: self.runbook.to_owned(),
-            check: self.code.check().to_owned(),
+            check: self.check.to_owned(),
+            second_check: self.second_check.to_owned(),
             since_time: self.since.map(convert::time),
             node_ids: self.nodes.iter().map(|node| node.0).collect(),
         }
@@ -199,6 +224,7 @@ impl Finding {
 pub(super) struct Findings {
     pub(super) all: Vec<Finding>,
     observations: Vec<(&'static str, String)>,
+    passes: Vec<PassedCheck>,
 }
 
 impl Findings {
@@ -212,19 +238,41 @@ impl Findings {
 
     /// Records the result of the check that `code` belongs to, in case that it has no finding.
     pub(super) fn otherwise(&mut self, code: Code, observed: impl Into<String>) {
-        self.observations.push((code.check(), observed.into()));
+        self.otherwise_under(code.check(), observed);
+    }
+
+    /// Records the result of the named check, in case that it has no finding.
+    pub(super) fn otherwise_under(&mut self, check: &'static str, observed: impl Into<String>) {
+        self.observations.push((check, observed.into()));
+    }
+
+    /// Records a good result that stands beside the check's findings. `advice` may be empty.
+    pub(super) fn pass(&mut self, check: &str, observed: impl Into<String>, advice: &str) {
+        self.passes.push(PassedCheck {
+            check: check.to_owned(),
+            observed: observed.into(),
+            advice: advice.to_owned(),
+        });
     }
 
     /// The checks that ran, and have no finding.
     pub(super) fn passed(&self, state: &State) -> Vec<PassedCheck> {
-        let has_passed = |check: &str| self.all.iter().all(|one| one.code.check() != check);
-        let passed = (self.observations.iter()).filter(|(check, _)| has_passed(check));
-        passed
+        let has_passed = |check: &str| {
+            (self.all.iter()).all(|one| one.check != check && one.second_check != check)
+        };
+        let mut passed: Vec<PassedCheck> = (self.observations.iter())
+            .filter(|(check, _)| has_passed(check))
             .map(|(check, observed)| PassedCheck {
                 check: (*check).to_owned(),
-                observed: state.calendar().zone.localise(observed),
+                observed: observed.clone(),
+                advice: String::new(),
             })
-            .collect()
+            .chain(self.passes.iter().cloned())
+            .collect();
+        for one in &mut passed {
+            one.observed = state.calendar().zone.localise(&one.observed);
+        }
+        passed
     }
 }
 

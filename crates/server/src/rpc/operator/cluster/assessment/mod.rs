@@ -17,8 +17,13 @@ use crate::health::probes;
 
 mod answers;
 mod callers;
+mod backlog;
+mod certificates;
 mod finding;
+mod grants;
 mod hosts;
+mod keys;
+mod mail;
 mod nodes;
 mod openings;
 mod outage;
@@ -26,8 +31,11 @@ mod parts;
 mod predictions;
 mod protection;
 mod removals;
+mod revocations;
 mod sessions;
+mod settings;
 mod survey;
+mod timetable;
 mod upkeep;
 mod withdrawals;
 
@@ -63,6 +71,7 @@ pub(super) fn judge(survey: &Survey<'_>, rollover: Option<&RolloverStatus>) -> J
     nodes::check(survey, &mut findings);
     hosts::check(survey, &mut findings);
     let mut parts = parts::of_cluster(survey);
+    certificates::check(survey, &mut findings);
     if state.primary().is_some() {
         parts.extend(callers::check(survey, &mut findings));
         protection::check(survey, &mut findings);
@@ -71,6 +80,13 @@ pub(super) fn judge(survey: &Survey<'_>, rollover: Option<&RolloverStatus>) -> J
         withdrawals::check(survey, &mut findings);
         removals::check(survey, &mut findings);
         upkeep::check(survey, &mut findings);
+        grants::check(survey, &mut findings);
+        keys::check(survey, &mut findings);
+        revocations::check(survey, &mut findings);
+        mail::check(survey, &mut findings);
+        timetable::check(survey, &mut findings);
+        settings::check(survey, &mut findings);
+        backlog::check(survey, &mut findings);
         // This comes last, because an outage takes its step from the finding that causes it.
         outage::check(survey, &mut findings);
     }
@@ -100,6 +116,7 @@ pub(super) fn judge(survey: &Survey<'_>, rollover: Option<&RolloverStatus>) -> J
         passed_checks.push(PassedCheck {
             check: general.to_owned(),
             observed: summary.clone(),
+            advice: String::new(),
         });
     }
     let text = |finding: &Finding| state.calendar().zone.localise(&finding.reason());

@@ -1,9 +1,8 @@
-//! Checks the routine work around the cluster: backups, drills, revocation lists, mail, logouts,
-//! firms without administrators, and whatever awaits a second person.
+//! Checks the routine work around the cluster: backups, drills, logouts, firms without
+//! administrators, and whatever awaits a second person.
 
 use domain::access::approval::Act;
 use domain::audit::retention::Retention;
-use domain::auth::revocation::ListSet;
 use domain::directory::account::By;
 use domain::topology::shape::{self, Missing};
 use domain::{ParticipantId, State, UnixMs, drill};
@@ -11,7 +10,6 @@ use evidence::counted;
 use proto::health::Code;
 use proto::operator::v1::{FindingImpact as Impact, Verdict};
 
-use super::super::waiting;
 use super::finding::{Finding, Findings, Step};
 use super::survey::Survey;
 use crate::edge::monitor::logouts::backlogs;
@@ -20,10 +18,6 @@ use crate::health::rules;
 const HOUR_MS: u64 = 3_600_000;
 /// Without a job, a backup is taken every week, and may come a day late.
 const BACKUP_OLD_MS: u64 = 8 * 24 * HOUR_MS;
-/// A notice that has waited this long to be mailed is late.
-const MAIL_LATE_MINUTES: i64 = 10;
-/// This many queued notices need attention, even if none is late.
-const MAIL_MANY: u64 = 1_000;
 /// A finding names at most this many firms.
 const FIRMS_NAMED_MAX: usize = 5;
 
@@ -34,8 +28,6 @@ pub(super) fn check(survey: &Survey<'_>, findings: &mut Findings) {
     backups(survey, findings);
     findings.all.extend(held_archiving(survey));
     drills(survey, findings);
-    revocation_lists(survey, findings);
-    mail(survey, findings);
     logouts(survey, findings);
     second_person(survey, findings);
     findings.all.extend(missing_administrators(survey.state));
@@ -200,58 +192,6 @@ fn drills(survey: &Survey<'_>, findings: &mut Findings) {
     let step =
         Step::physical("hold a drill; if a timer runs them, read its log and check its grant");
     findings.add(Finding::upkeep(Code::DrillOverdue, Impact::Attention, observed).step(step));
-}
-
-/// Only the card issuers that this node trusts count. Cards from other issuers are refused anyway.
-fn revocation_lists(survey: &Survey<'_>, findings: &mut Findings) {
-    let (state, now) = (survey.state, survey.now);
-    let (anchors, policy) = (survey.edge.parts().anchors.get(), state.policy());
-    let mut add = |impact, observed: String| {
-        let step = "get the issuer's current list, and load that file with tidemark revocation set";
-        let finding = Finding::new(Code::RevocationListOverdue, impact, observed);
-        findings.add(
-            finding
-                .effect("smartcards need a current list")
-                .step(Step::physical(step)),
-        );
-    };
-    let trusted = state.revocations().filter(|list| anchors.trusts(list));
-    for list in trusted.filter(|list| list.next_update <= now && !list.is_superseded(state, now)) {
-        let observed = format!(
-            "the next revocation list of {} was due at {}: its smartcards are refused from {} on",
-            list.title(),
-            list.next_update,
-            ListSet::stored(state).covered_until(list, policy, now)
-        );
-        add(Impact::Attention, observed);
-    }
-    for anchor in anchors.issuers().iter() {
-        if policy.revocation_list_required && state.revocation_list(&anchor.id).is_none() {
-            let observed = format!(
-                "no revocation list of {anchor} is installed, so its smartcards are refused"
-            );
-            add(Impact::Service, observed);
-        }
-    }
-}
-
-fn mail(survey: &Survey<'_>, findings: &mut Findings) {
-    let (mail, now) = (waiting::mail(survey.edge), crate::convert::time(survey.now));
-    let oldest = mail.oldest_time.map_or(now.seconds, |at| at.seconds);
-    let (count, minutes) = (mail.waiting_count, now.seconds.saturating_sub(oldest) / 60);
-    let dropped = match mail.dropped_count {
-        0 => String::new(),
-        dropped => format!("; {dropped} were dropped because the queue was full"),
-    };
-    if minutes >= MAIL_LATE_MINUTES || count >= MAIL_MANY {
-        let observed = format!(
-            "{count} notices are waiting to be mailed, the oldest for {minutes} min{dropped}"
-        );
-        let step = Step::physical("check the mail server and the leader's log");
-        let finding = Finding::new(Code::MailLate, Impact::Attention, observed);
-        findings.add(finding.effect("people get their notices late").step(step));
-    }
-    findings.otherwise(Code::MailLate, format!("{count} notices queued{dropped}"));
 }
 
 fn logouts(survey: &Survey<'_>, findings: &mut Findings) {
