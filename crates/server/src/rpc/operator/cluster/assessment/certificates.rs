@@ -178,31 +178,31 @@ fn finding(kind: Kind, urgency: Urgency, group: &Group<'_>, now: UnixMs) -> Find
     };
     let (effect, step) = match kind {
         Kind::Anchor => (
-            "once it has expired, the nodes refuse the certificates that it issued",
+            "once the CA has expired, the nodes refuse the certificates that it issued",
             "follow docs/runbooks/rotate-ca.md to its end, starting with `tidemark certificate \
              rotate-ca begin --dir DIR`; if that was done, copy the current file from the cluster \
              folder"
                 .to_owned(),
         ),
         Kind::CardAnchor => (
-            "once it has expired, that issuer's smartcards are refused",
+            "once the CA has expired, its smartcards are refused",
             "update the card issuers in anchors.cards, and send the node SIGHUP; for the card CA \
              from tidemark init, see docs/runbooks/rotate-ca.md"
                 .to_owned(),
         ),
         Kind::Node => (
-            "once it has expired, nobody can connect to that node",
+            "once the certificate has expired, nobody can connect to that node",
             renew(
                 nodes.iter().map(|id| format!("node/{id}")).collect(),
                 "copy node.pem to the node, and send it SIGHUP",
             ),
         ),
         Kind::CardListener => (
-            "once it has expired, browsers refuse smartcard logins at that node",
+            "once the certificate has expired, browsers refuse smartcard logins at that node",
             "replace the file in card_login.certificate, and send the node SIGHUP".to_owned(),
         ),
         Kind::Caller => (
-            "once it has expired, the nodes refuse that caller",
+            "once the certificate has expired, the nodes refuse that caller",
             renew(
                 (group.keys())
                     .map(|(_, name)| name.trim_start_matches("caller/").to_owned())

@@ -123,13 +123,13 @@ fn job_finding(survey: &Survey<'_>, due: &DueOperation<'_>, observed: String) ->
             .step(step.reason("the job is retired"));
     }
     let (flags, effect) = if due.operation == Operation::Backup {
-        let effect = "without it, the job takes no backup, and a restore would lose more";
+        let effect = "without a grant, the job takes no backup, and a restore would lose more";
         ("--act backup", effect)
     } else if due.operation == Operation::Archive {
-        let effect = "without it, the job archives no audit record, and the disks fill";
+        let effect = "without a grant, the job archives no audit record, and the disks fill";
         ("--act archive", effect)
     } else {
-        let effect = "without it, no shadow drill shows that the secondary can serve";
+        let effect = "without a grant, no shadow drill shows that the secondary can serve";
         ("--shadow", effect)
     };
     // The renewal lasts as long as the operators chose before.
@@ -137,7 +137,7 @@ fn job_finding(survey: &Survey<'_>, due: &DueOperation<'_>, observed: String) ->
     let end = survey.now.plus(lifetime_ms.clamp(7 * DAY_MS, 364 * DAY_MS));
     let end = survey.state.calendar().zone.format(end);
     let step = Step::command(
-        format!("renew the grant; if the job is retired, use tidemark {withdraw} instead"),
+        format!("renew the grant of {caller}; if the job is retired, use tidemark {withdraw}"),
         &format!("script grant {script} {flags} --until {end:.10}"),
     );
     let finding = if due.problem == Some(Problem::EndsSoon) {

@@ -63,7 +63,8 @@ fn clients(state: &State, findings: &mut Findings) {
         );
         let step =
             "tidemark application update ID --real-days; on such a day, tidemark application admit";
-        findings.add(finding(observed).step(Step::physical(step)));
+        let finding = finding(observed).effect("people are not affected until such a day");
+        findings.add(finding.step(Step::physical(step)));
     }
     if !state.rules().confirms_native_logins() {
         return;
@@ -77,7 +78,8 @@ fn clients(state: &State, findings: &mut Findings) {
         )
         .reason("ask people to confirm")
         .by_operators(state.policy().approvals);
-        findings.add(finding(observed).step(step));
+        let finding = finding(observed).effect("another program could get a person's access to it");
+        findings.add(finding.step(step));
     }
 }
 
