@@ -51,7 +51,8 @@ impl Periods {
     }
 
     /// All other times.
-    pub(crate) fn gaps(&self) -> Self {
+    #[must_use]
+    pub fn gaps(&self) -> Self {
         let starts = [UnixMs(0)]
             .into_iter()
             .chain(self.iter().map(|(_, until)| until));

@@ -96,7 +96,7 @@ pub enum Command {
         after_help = "Examples:\n  tidemark doctor\n  tidemark doctor --support-archive support.zip"
     )]
     Doctor(doctor::args::Doctor),
-    /// List takeovers, drills and other past events, with their outage and loss.
+    /// List outages, takeovers, drills and other past events, and who ordered them.
     #[command(
         after_help = "Examples:\n  tidemark history\n  tidemark history --from 2023-06-01 --output csv"
     )]

@@ -11,6 +11,7 @@ use crate::apply::descriptor::{Descriptor, Removes, declare};
 use crate::apply::request;
 use crate::apply::rules::{V1, V2, V3, V5, V6, V7, needed_if};
 use crate::audit::Kind;
+use crate::audit::outage::Outage;
 use crate::auth::authenticator::allow_list;
 use crate::auth::{change, initiation, login, token};
 use crate::auth::{migration, revocation};
@@ -112,6 +113,8 @@ pub enum Command {
     Partial(Box<update::PartialUpdate>),
     /// An operator takes back their own approval.
     WithdrawApproval(approval::Withdrawal),
+    /// The leader records an outage that has ended.
+    RecordOutage(Box<Outage>),
 }
 
 impl Command {
@@ -190,6 +193,7 @@ impl Command {
                 descriptor
             }
             Self::WithdrawApproval(_) => approval::Withdrawal::descriptor(),
+            Self::RecordOutage(_) => Outage::descriptor(),
             Self::Cluster(command) => command.descriptor(),
             Self::Session(command) => command.descriptor(),
             Self::Account(command) => command.descriptor(),

@@ -358,6 +358,7 @@ fn execute(
         Command::Registration(command) => registration::apply(state, context, command),
         Command::Script(command) => script::apply(state, context, command),
         Command::WithdrawApproval(withdrawal) => withdrawal.apply(state, context),
+        Command::RecordOutage(outage) => outage.apply(state, context),
         // An approval covers one operation, so these cannot be nested.
         Command::Signed(_) | Command::Partial(_) => {
             Effect::rejected(Rejection::NotAllowed, Event::new(descriptor.kind))

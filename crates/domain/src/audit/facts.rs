@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::outage::Outage;
 use super::{Disruption, Kind};
 use crate::auth::authenticator::AuthenticatorId;
 use crate::auth::factor::ChannelKind;
@@ -209,6 +210,8 @@ pub enum Facts {
     },
     /// The old window of a changed session at the secondary.
     Withdrawal(WindowFacts),
+    /// An outage has ended.
+    Outage(Box<Outage>),
 }
 
 /// The session that a record is about. The main line writes most such records while no session is
@@ -339,6 +342,7 @@ impl Facts {
             | Self::Client { .. }
             | Self::Refusal { .. }
             | Self::RefusedAttempts { .. }
+            | Self::Outage(_)
             | Self::Withdrawal(_) => return None,
         }
         Some(self)

@@ -317,6 +317,8 @@ pub enum Kind {
     WindowReleased,
     /// An operator took back their approval of an operation.
     ApprovalWithdrawn,
+    /// A period in which people could not log in has ended.
+    OutageRecorded,
 }
 
 impl fmt::Display for Kind {
@@ -382,6 +384,7 @@ impl Kind {
             | Self::ProtectionDegraded
             | Self::ProtectionRecovered
             | Self::ProtectionConfirmed
+            | Self::OutageRecorded
             | Self::Promoted
             | Self::WitnessChanged
             | Self::WitnessRecorded

@@ -6,6 +6,7 @@ pub(crate) mod disruption;
 mod facts;
 pub mod help_desk;
 mod kind;
+pub mod outage;
 pub mod retention;
 pub mod sentence;
 
@@ -395,6 +396,16 @@ impl Row {
     #[must_use]
     pub fn disruption(&self) -> Option<Disruption> {
         self.facts.as_ref()?.disruption()
+    }
+
+    /// Returns the outage, if the record is of one.
+    #[must_use]
+    pub fn outage(&self) -> Option<&outage::Outage> {
+        if let Facts::Outage(outage) = self.facts.as_deref()? {
+            Some(outage)
+        } else {
+            None
+        }
     }
 
     /// Returns the role that was granted or removed, if the record is about one.

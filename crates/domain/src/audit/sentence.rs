@@ -98,6 +98,58 @@ pub fn reason(row: &Row) -> Option<&str> {
     DESCRIBED.contains(&row.kind).then_some(reason)
 }
 
+/// Returns the reason that operators gave for a promotion, a switchover or another operation on the
+/// cluster.
+#[must_use]
+#[allow(
+    clippy::wildcard_enum_match_arm,
+    reason = "other operations have no reason"
+)]
+pub fn operation_reason(row: &Row) -> Option<&str> {
+    let text = row.detail.as_deref()?;
+    let after = |mark: &str| Some(text.split_once(mark)?.1.split_once(": ")?.1);
+    let reason = match row.kind {
+        Kind::Promoted => before_last(after("; signed by ")?, "; entries of the timetable "),
+        Kind::NodesChanged => before_last(after(": ")?, "; dropped, and kept apart: "),
+        Kind::SessionAdopted => before_last(after("; ordered by ")?, "; boundary "),
+        Kind::Restored => after(", digests account ")?,
+        Kind::WitnessChanged => after(": ")?,
+        Kind::SwitchStarted | Kind::ShadowCancelled => text.split_once(": ")?.1,
+        Kind::SessionAbandoned => {
+            let (_, rest) = text.split_once(": ")?;
+            let fences = ["the secondary was fenced: ", "split brain accepted: "];
+            let reason = fences.iter().find_map(|fence| rest.strip_prefix(fence));
+            reason.unwrap_or(rest)
+        }
+        _ => return None,
+    };
+    Some(reason)
+}
+
+/// Returns the callers that ordered an operation on the cluster. A node writes the record of a
+/// promotion, and of a session that was opened without the primary, in their name.
+#[must_use]
+pub fn operation_callers(row: &Row) -> Vec<String> {
+    let names = |mark| {
+        between(text(row), mark, ": ")
+            .unwrap_or_default()
+            .split(", ")
+    };
+    if row.kind == Kind::Promoted {
+        let signers = names("; signed by ").filter(|name| !name.is_empty());
+        signers.map(|name| format!("operator/{name}")).collect()
+    } else if row.kind == Kind::SessionAdopted {
+        let callers = names("; ordered by ").filter(|name| !name.is_empty());
+        callers.map(str::to_owned).collect()
+    } else {
+        vec![row.by.clone()]
+    }
+}
+
+fn before_last<'a>(text: &'a str, mark: &str) -> &'a str {
+    text.rsplit_once(mark).map_or(text, |(before, _)| before)
+}
+
 /// Returns the sentence of an approval of the operation `act`, without that name at its start.
 #[must_use]
 pub fn approval_text<'a>(row: &'a Row, act: &str) -> Option<&'a str> {

@@ -112,6 +112,7 @@ const NOT_CHANGES: &[Kind] = &[
     Kind::ProtectionDegraded,
     Kind::ProtectionRecovered,
     Kind::ProtectionConfirmed,
+    Kind::OutageRecorded,
     Kind::Promoted,
     Kind::WitnessChanged,
     Kind::WitnessRecorded,

@@ -158,6 +158,9 @@ pub struct Header {
     /// The old windows of sessions at the secondary. Read them with `withdrawn::windows`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub withdrawn: Option<Arc<Vec<WithdrawnWindow>>>,
+    /// The end of the last recorded outage. Read it with `outage::recorded_until`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub outages_until: Option<UnixMs>,
 }
 
 /// The replicated state of a line.
@@ -252,6 +255,7 @@ impl State {
                 job_backups: Vec::new(),
                 awaited_shape: None,
                 withdrawn: None,
+                outages_until: None,
                 retention: None,
                 kept_tokens: None,
                 first_cluster: None,

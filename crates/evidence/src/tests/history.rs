@@ -4,6 +4,7 @@ use domain::Digest;
 use domain::audit::{Facts, Head, Kind, Row, Verdict};
 use domain::topology::promotion::Loss;
 
+use super::agreement::recorded;
 use super::fixture::{at, chain, row};
 use super::outage::{disruption, serving};
 use super::witnessed::witnessed;
@@ -11,6 +12,7 @@ use crate::bundle::BundleSubject;
 use crate::concerns_session;
 use crate::history::{
     EventEnd, EventKind, EventLoss, EventOutage, HistoryBuilder, HistoryEvent, NearbyRows,
+    attribute,
 };
 use crate::verify::claims::LossList;
 
@@ -47,13 +49,16 @@ fn reinstated(records: u64, complete: bool) -> Row {
 }
 
 /// The measured events of these records, newest first.
-fn history(mut rows: Vec<Row>, branch: &[Row], is_degraded: bool) -> Vec<HistoryEvent> {
+pub(super) fn history(mut rows: Vec<Row>, branch: &[Row], is_degraded: bool) -> Vec<HistoryEvent> {
     chain(&mut rows, Head::default());
     let mut builder = HistoryBuilder::default();
     for row in &rows {
         builder.add(row);
     }
     let mut events = builder.finish(is_degraded);
+    for outage in rows.iter().filter_map(Row::outage) {
+        attribute(&mut events, outage);
+    }
     for event in events.iter_mut().filter(|one| one.needs_nearby_rows()) {
         let (first, last) = (event.first.sequence, event.last_sequence());
         let all = rows.iter();
@@ -63,6 +68,7 @@ fn history(mut rows: Vec<Row>, branch: &[Row], is_degraded: bool) -> Vec<History
             before: Vec::from_iter(all.clone().filter(|row| row.sequence < first).cloned()),
             after: Vec::from_iter(all.filter(|row| row.sequence > last).cloned()),
             branch,
+            ..NearbyRows::default()
         });
     }
     events
@@ -207,6 +213,32 @@ fn outage_of_a_drill_is_bounded_by_its_two_handovers() {
     for (resumed, branch) in [(106, &branch[..0]), (90_000, &branch[..])] {
         let drill = history(main(resumed), branch, false).remove(0);
         assert_eq!(drill.outage, EventOutage::Unknown);
+    }
+}
+
+#[test]
+fn recorded_outage_belongs_to_the_override_or_the_skipped_drill_that_ended_it() {
+    let overridden = row(60, Kind::ProtectionDegraded, None);
+    let overridden = with_facts(overridden, Facts::WitnessOverride {});
+    let later = recorded(200, 230, true);
+    let rows = vec![overridden, recorded(20, 61, true), later.clone()];
+    let mut events = history(rows, &[], true);
+    assert_eq!(events[0].outage, EventOutage::Exactly(41_000));
+    assert!(!attribute(&mut events, later.outage().unwrap()));
+
+    let skipped = |resumed| {
+        vec![
+            serving(5, Kind::LoginVerified),
+            closed(10, None),
+            step(40, Kind::SessionMissed, "S3"),
+            serving(resumed, Kind::SessionStarted),
+            recorded(10, 41, true),
+        ]
+    };
+    // The second primary resumes after a night in which no session was due.
+    for resumed in [41, 50_000] {
+        let outage = history(skipped(resumed), &[], false)[0].outage;
+        assert_eq!(outage, EventOutage::Exactly(31_000));
     }
 }
 

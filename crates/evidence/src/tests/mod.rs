@@ -1,6 +1,7 @@
 //! Tests of verifying evidence bundles and of rendering their reports.
 
 mod access_report;
+mod agreement;
 mod checks;
 mod fixture;
 mod history;

@@ -30,7 +30,7 @@ pub(super) fn disruption(since: u64, tokens_ended: u64, paused_until: Option<u64
     }
 }
 
-fn disrupting(second: u64, kind: Kind, disruption: Disruption) -> Row {
+pub(super) fn disrupting(second: u64, kind: Kind, disruption: Disruption) -> Row {
     Row {
         facts: Some(Box::new(Facts::Disruption(disruption.into()))),
         ..row(second, kind, None)
@@ -142,7 +142,7 @@ fn an_outage_that_is_not_over_misses_every_target() {
 }
 
 /// Makes the drill end at second 50 without a rollover, after which the primary resumes.
-fn abandoned(main: Vec<Row>, ending: Ending) -> Drill {
+pub(super) fn abandoned(main: Vec<Row>, ending: Ending) -> Drill {
     let branch = vec![row(12, Kind::BranchStarted, None)];
     let mut drill = Drill::from_rows("S2", main, 0, branch);
     drill.branch.clear();
@@ -230,7 +230,7 @@ pub(super) fn promotion(disruption: Option<Disruption>, due: &[(u64, u64)]) -> D
 }
 
 #[test]
-fn a_promotions_outage_includes_its_pause_of_codes_and_is_called_no_upper_bound() {
+fn a_promotions_outage_includes_its_pause_of_codes() {
     use crate::Verdict::{Fail, NotTested, Pass};
     let pause = Some(disruption(31, 12, Some(65)));
     for (disruption, due, ms, tokens, result) in [
@@ -243,7 +243,7 @@ fn a_promotions_outage_includes_its_pause_of_codes_and_is_called_no_upper_bound(
         assert_eq!(assessment.rto.measured_ms, Some(ms));
         assert_eq!(result_of(&assessment, "rto"), result);
         assert_eq!(impact(&drill).tokens_ended, Some(tokens));
-        assert!(!view::html(&assessment).unwrap().contains("upper bound"));
+        assert_eq!(assessment.rto.is_upper_bound, ms > 0);
     }
     let mut released = promotion(pause, &[]);
     released.service = None;

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::bundle::{BundleSubject, ClusterFacts, Extract};
+use domain::audit::outage::Outage;
 use domain::audit::{Head, Kind, Row, Verdict};
 use domain::auth::factor::{ChannelKind, Method};
 use domain::directory::account::Class;
@@ -187,6 +188,8 @@ pub(crate) struct AuditSummary {
     pub(crate) served_at_first: bool,
     /// The rows that ended tokens or paused the service, each with its extract.
     pub(crate) disruptions: Vec<(Extract, Row)>,
+    /// The outages that the nodes recorded.
+    pub(crate) outages: Vec<Outage>,
     /// The times of people's logins that a line refused because it was not available.
     pub(crate) refusals: Vec<UnixMs>,
     drill_callers: BTreeSet<String>,
@@ -254,6 +257,7 @@ impl AuditSummary {
         if row.disruption().is_some() {
             self.disruptions.push((extract, row.clone()));
         }
+        self.outages.extend(row.outage().cloned());
         let is_login = matches!(row.kind, Kind::LoginBegun | Kind::LoginVerified);
         if let Verdict::Rejected(code) = &row.verdict
             && is_login

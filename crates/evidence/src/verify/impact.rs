@@ -10,7 +10,8 @@ use serde::Serialize;
 
 use super::contents::LocalTime;
 use super::extracts::AuditSummary;
-use super::recovery::duration;
+use super::recovery::{at_most, duration};
+use super::unserved::{self, Unserved};
 use crate::bundle::{BundleSubject, ClusterFacts, Extract, ServiceFacts};
 use crate::detail::{is_step_of, served_until};
 use crate::periods::Periods;
@@ -42,6 +43,10 @@ pub struct MissedDrill {
 pub struct Impact {
     /// The total time in which a session was due but people with an app could not log in.
     pub outage_ms: u64,
+    /// Whether people may have been served in a part of that time.
+    pub is_upper_bound: bool,
+    /// The part of the total that the cluster's own records show. Only the prober saw the rest.
+    pub recorded_ms: u64,
     /// The periods that make up the total.
     pub outages: Vec<Outage>,
     /// The further time in which a session was due, and the prober was interrupted. A fault in that
@@ -64,6 +69,9 @@ pub struct Impact {
     /// Whether a session was due at any time during the event.
     #[serde(skip)]
     pub(crate) was_due: bool,
+    /// Whether the records would show a pause of codes.
+    #[serde(skip)]
+    has_code_pauses: bool,
 }
 
 impl Impact {
@@ -84,7 +92,12 @@ impl Impact {
         let disruptions = event.disruptions(resumed.unwrap_or_default().max(event.end));
         let pauses = disruptions.iter();
         let pauses = pauses.filter_map(|one| Some((one.since, one.codes_paused_until?)));
-        let all = unserved.iter().chain(pauses).chain(failed_logins(samples));
+        let recorded = Unserved {
+            periods: unserved.iter().chain(pauses).collect(),
+            is_upper_bound: event.lacks_end_of_service(),
+        };
+        let recorded = recorded.with_records(&event.recorded_outages());
+        let all = recorded.periods.iter().chain(failed_logins(samples));
         let outage = all.collect::<Periods>().within(&service.due);
         let unprobed = crate::run::gaps(samples).into_iter();
         let unprobed: Periods = unprobed.map(|(from, ms)| (from, from.plus(ms))).collect();
@@ -105,6 +118,8 @@ impl Impact {
         let is_due = |(_, until): (UnixMs, UnixMs)| event.start <= until;
         Some(Self {
             outage_ms: outage.total_ms(),
+            is_upper_bound: recorded.is_upper_bound && outage.total_ms() > 0,
+            recorded_ms: recorded.periods.within(&service.due).total_ms(),
             outages: outages.collect(),
             unmeasured_ms: unmeasured.total_ms(),
             is_over: after.total_ms() == 0,
@@ -117,19 +132,37 @@ impl Impact {
             discarded_changes: (audit.branch.count > 0).then_some(audit.discarded.len()),
             missed_drills: missed.collect(),
             limits: event.limits(),
+            has_code_pauses: event.has_facts(),
             was_due: outage.total_ms() > 0 || due.iter().any(is_due),
         })
+    }
+
+    /// The total outage, with the words that say how exact it is. Every part of a report uses this
+    /// text, so that no two can differ.
+    pub(crate) fn outage_text(&self) -> String {
+        let is_complete = self.is_over && self.has_code_pauses && self.unmeasured_ms == 0;
+        match (self.is_upper_bound, is_complete) {
+            (false, true) => duration(self.outage_ms),
+            (true, true) => at_most(self.outage_ms),
+            (false, false) => format!("at least {}", duration(self.outage_ms)),
+            (true, false) => format!("an estimated {}", duration(self.outage_ms)),
+        }
     }
 
     /// The figures as labelled values for people.
     #[must_use]
     pub fn lines(&self) -> Vec<(&'static str, String)> {
-        let mut outage = duration(self.outage_ms);
+        let mut outage = self.outage_text();
         if !self.is_over {
-            outage = format!("at least {outage}, and not over");
+            outage.push_str(", and not over");
         }
         for one in self.outages.iter().take(SHOWN_MAX) {
-            outage.push_str(&format!("; {} from {}", duration(one.ms), one.at));
+            let length = if self.is_upper_bound {
+                at_most(one.ms)
+            } else {
+                duration(one.ms)
+            };
+            outage.push_str(&format!("; {length} from {}", one.at));
         }
         if self.unmeasured_ms > 0 {
             outage.push_str(&format!("; {} not measured", duration(self.unmeasured_ms)));
@@ -227,6 +260,20 @@ impl<'a> Event<'a> {
         self.audit.fork.as_ref().filter(|_| is_lost)
     }
 
+    /// Whether a line was lost without a record of when it stopped serving.
+    fn lacks_end_of_service(&self) -> bool {
+        (self.last_contact().is_some() && self.served_until().is_none())
+            || (self.pausing_plan()).is_some_and(|plan| plan.phase != Phase::RolledOver)
+    }
+
+    /// The outages that the nodes recorded during the event. A shadow drill causes none.
+    fn recorded_outages(&self) -> Vec<domain::audit::outage::Outage> {
+        let all = self.audit.outages.iter().filter(|_| !self.is_shadow());
+        all.filter(|outage| unserved::is_part_of(outage, self.start, self.end))
+            .cloned()
+            .collect()
+    }
+
     /// Whether a promotion lacked history, and so ended tokens that it could not count.
     fn ends_unknown_tokens(&self) -> bool {
         self.promotion.is_some_and(|row| row.disruption().is_some())
@@ -302,8 +349,8 @@ impl<'a> Event<'a> {
             ),
             (
                 self.last_contact().is_some() && self.served_until().is_none(),
-                "The outage is counted from the primary's last replicated record, so it includes \
-                 any idle time before the primary stopped serving.",
+                "The outage is counted from the primary's last replicated record, or from the last \
+                 service that the nodes saw. The primary may have served for longer.",
             ),
             (
                 self.ends_unknown_tokens(),
@@ -316,7 +363,7 @@ impl<'a> Event<'a> {
             (
                 plan.is_some_and(|plan| plan.phase != Phase::RolledOver),
                 "The branch was not rolled over, so its time counts as outage unless the prober \
-                 was served there. Its tokens and refusals may be missing from the counts.",
+                 or the nodes saw it serve. Its tokens and refusals may be missing from the counts.",
             ),
             (
                 !self.has_facts(),

@@ -15,6 +15,7 @@ mod repeats;
 pub(crate) mod signers;
 pub(crate) mod timeline;
 pub(crate) mod timestamp;
+mod unserved;
 pub(crate) mod witness;
 
 use std::io::{Read, Seek};

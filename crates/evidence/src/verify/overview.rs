@@ -150,16 +150,23 @@ fn logins(a: &Assessment) -> String {
 fn outage(a: &Assessment) -> String {
     let Some(impact) = &a.impact else {
         return match a.rto.measured_ms {
-            Some(ms) => format!("The longest measured interruption lasted {}.", duration(ms)),
+            Some(_) => format!(
+                "The longest measured interruption lasted {}.",
+                a.rto.measured_text()
+            ),
             None => "The records do not show whether logins were interrupted.".to_owned(),
         };
     };
-    let time = duration(impact.outage_ms);
+    let time = impact.outage_text();
     let mut text = match (impact.is_over, impact.outage_ms) {
         (false, _) => {
             format!("Logins had been unavailable for {time}, and still were, when this was signed")
         }
         (true, 0) => "The records show no outage during service hours".to_owned(),
+        (true, ms) if impact.recorded_ms < ms => format!(
+            "Logins were unavailable for {time}, of which only a test client saw {}",
+            duration(ms - impact.recorded_ms)
+        ),
         (true, _) => format!("The records show that logins were unavailable for {time}"),
     };
     if let Some(wait) = a.rto.measured_ms.filter(|ms| *ms > impact.outage_ms) {
@@ -207,6 +214,10 @@ fn data(a: &Assessment) -> String {
 
 fn remedy(a: &Assessment, claim: &Claim) -> String {
     let missed = |what: &str, objective: &super::Objective| match objective.measured_ms {
+        Some(_) if objective.is_upper_bound => format!(
+            "find out whether the {what} exceeded its target of {}",
+            objective.target_text()
+        ),
         Some(_) => format!(
             "find out why the {what} exceeded its target of {}",
             objective.target_text()

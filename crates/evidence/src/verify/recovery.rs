@@ -24,9 +24,12 @@ pub struct Objective {
     /// False if the measurement cannot show a missed target.
     #[serde(skip)]
     is_tested: bool,
-    /// The outage by the audit trails, which is shown if nothing confirmed that it had ended.
+    /// Whether the true figure may be lower than the measurement.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_upper_bound: bool,
+    /// The total outage and its text, if the bundle has the facts for it.
     #[serde(skip)]
-    recorded_ms: Option<u64>,
+    total: Option<(u64, String)>,
 }
 
 impl Objective {
@@ -37,7 +40,8 @@ impl Objective {
             basis,
             method: method.into(),
             is_tested: true,
-            recorded_ms: None,
+            is_upper_bound: false,
+            total: None,
         }
     }
 
@@ -61,15 +65,24 @@ impl Objective {
         let total = Self::total_outage(impact);
         match probed.measured_ms {
             Some(longest) if impact.is_over => {
-                let method = format!("{}, and at least {}", total.method, probed.method);
-                Self::new(Some(longest.max(impact.outage_ms)), Basis::Runner, method)
+                let method = format!(
+                    "{}; the target also applies to {}",
+                    total.method, probed.method
+                );
+                Self {
+                    measured_ms: Some(longest.max(impact.outage_ms)),
+                    is_upper_bound: total.is_upper_bound && longest < impact.outage_ms,
+                    basis: Basis::Runner,
+                    method,
+                    ..total
+                }
             }
             Some(_) => total,
             // The records show that the primary went on serving. Any other drill moves the service,
             // and only a client can show that it arrived.
             None if is_shadow && samples.is_empty() => total,
             None => Self {
-                recorded_ms: total.recorded_ms,
+                total: total.total,
                 method: format!("by the audit trails only: {}", probed.method),
                 ..probed
             },
@@ -88,7 +101,8 @@ impl Objective {
             ),
         };
         Self {
-            recorded_ms: Some(impact.outage_ms),
+            is_upper_bound: impact.is_upper_bound,
+            total: Some((impact.outage_ms, impact.outage_text())),
             ..Self::new(measured, Basis::Recomputed, method)
         }
     }
@@ -187,13 +201,22 @@ impl Objective {
             None => (from.map(|row| row.at), method),
         };
         let took = from.map(|from| change.at.since(from));
+        let is_upper_bound =
+            change.kind == Kind::Promoted && crate::detail::served_until(change).is_none();
         match impact {
-            None => Self::new(took, Basis::Recomputed, method),
+            None => Self {
+                is_upper_bound,
+                ..Self::new(took, Basis::Recomputed, method)
+            },
             Some(impact) if impact.was_due => Self::total_outage(impact),
             Some(impact) => {
                 let took = took.map_or_else(|| "unknown".to_owned(), duration);
                 let method = format!("no session was due; {method}: {took}");
-                Self::new(Some(impact.outage_ms), Basis::Recomputed, method).not_tested()
+                Self {
+                    measured_ms: Some(impact.outage_ms),
+                    method,
+                    ..Self::total_outage(impact).not_tested()
+                }
             }
         }
     }
@@ -243,9 +266,15 @@ impl Objective {
     /// The measurement, for people.
     #[must_use]
     pub fn measured_text(&self) -> String {
-        match (self.measured_ms, self.recorded_ms) {
-            (Some(ms), _) => duration(ms),
-            (None, Some(ms)) => format!("{}, unconfirmed", duration(ms)),
+        match (self.measured_ms, &self.total) {
+            // A slow call is no outage, although the target applies to it too.
+            (Some(wait), Some((ms, total))) if wait > *ms => {
+                format!("{total} (a test client waited up to {})", duration(wait))
+            }
+            (Some(_), Some((_, total))) => total.clone(),
+            (Some(ms), None) if self.is_upper_bound => at_most(ms),
+            (Some(ms), None) => duration(ms),
+            (None, Some((_, total))) => format!("{total}, unconfirmed"),
             (None, None) => "not measured".to_owned(),
         }
     }
@@ -268,6 +297,13 @@ impl Objective {
 /// At least a millisecond, so that any loss misses a target of zero.
 fn span(kept: UnixMs, lost: UnixMs) -> u64 {
     lost.since(kept).max(1)
+}
+
+/// Formats an upper bound. It is rounded up to a second, as in `history`.
+pub(crate) fn at_most(ms: u64) -> String {
+    let unit_ms = if ms < 7_200_000 { 1_000 } else { 60_000 };
+    let rounded = ms.div_ceil(unit_ms).saturating_mul(unit_ms);
+    format!("at most {}", duration(rounded))
 }
 
 /// Formats a duration for people.

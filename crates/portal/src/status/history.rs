@@ -113,6 +113,7 @@ fn row(t: &StatusTexts, zone: &TimeZone, event: &HistoryEvent) -> HistoryRow {
             HistoryKind::Restore => t.history_restore,
             HistoryKind::NodeChange => t.history_node_change,
             HistoryKind::BothServed => t.history_both_served,
+            HistoryKind::Outage => t.history_outage,
             HistoryKind::Unspecified => format::NONE,
         },
         lasted: match event.start_time.zip(event.end_time) {

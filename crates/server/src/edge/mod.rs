@@ -49,6 +49,7 @@ use crate::transport::method_table::MethodTable;
 pub(crate) mod account_index;
 mod applied;
 pub mod approvals;
+pub(crate) mod availability;
 pub mod backup_file;
 pub mod browser_card;
 pub(crate) mod card;
@@ -119,6 +120,7 @@ struct Inner {
     throttle: Throttle,
     keys: KeyStatus,
     account_index: AccountIndex,
+    availability: availability::Availability,
     progress: ProgressTracker,
     changeover: ChangeoverTracker,
     revocation_fetches: RevocationFetches,
@@ -153,6 +155,7 @@ impl Edge {
                 keys: KeyStatus::default(),
                 loaded_backup: watch::Sender::default(),
                 account_index: AccountIndex::default(),
+                availability: availability::Availability::default(),
                 progress: ProgressTracker::default(),
                 changeover: ChangeoverTracker::default(),
                 revocation_fetches: RevocationFetches::default(),
@@ -176,6 +179,11 @@ impl Edge {
     #[must_use]
     pub fn node(&self) -> &Node {
         &self.inner.parts.node
+    }
+
+    /// This node's knowledge of when the service worked.
+    pub(crate) fn availability(&self) -> &availability::Availability {
+        &self.inner.availability
     }
 
     /// The cluster's secret keys.

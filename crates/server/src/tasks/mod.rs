@@ -7,6 +7,7 @@ pub(crate) mod leavers;
 pub(crate) mod logouts;
 pub(crate) mod node_facts;
 pub(crate) mod node_key;
+pub(crate) mod outages;
 pub(crate) mod refused_attempts;
 pub(crate) mod revocation_lists;
 pub(crate) mod trust;

@@ -3,6 +3,7 @@
 mod failures;
 mod feed;
 mod harness;
+pub(crate) mod history;
 mod joined;
 mod newer;
 mod retention;

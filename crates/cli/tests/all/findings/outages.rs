@@ -67,6 +67,14 @@ pub(super) fn open_drill(cluster: &Cluster) {
     wait_until_serving(cluster, WEST);
 }
 
+/// Checks that the latest event of this kind has a figure and a reason, and returns it.
+fn assert_has_outage(cluster: &Cluster, kind: &str) -> Value {
+    let event = crate::audit::history::events(cluster, kind).remove(0);
+    assert!(event["outage_ms"].as_u64() > Some(1_500), "{event}");
+    assert!(event["reason"].is_string(), "{event}");
+    event
+}
+
 #[test]
 fn lost_primary_without_a_witness_is_replaced_and_reinstated_by_the_printed_commands() {
     let mut cluster = start_without_witness();
@@ -80,6 +88,8 @@ fn lost_primary_without_a_witness_is_replaced_and_reinstated_by_the_printed_comm
         .run_command(&cluster)
         .goes(&cluster);
     wait_until_serving(&cluster, WEST);
+    let takeover = assert_has_outage(&cluster, "takeover");
+    assert_eq!(takeover["by"], "operator/alice, operator/bob");
 
     let away = AT_WEST
         .sees_with(&cluster, Code::ReinstatementPending, "has not returned")
@@ -162,7 +172,9 @@ fn primary_without_its_witness_and_secondary_resumes_after_the_printed_override(
     cluster.spawn(&[WEST]);
     unusable.goes(&cluster);
     overridden.goes(&cluster);
-    cluster.expect(&["history"], 0, &["the primary had stopped"]);
+    let both = "operator/alice, operator/bob";
+    cluster.expect(&["history"], 0, &["the primary had stopped", both]);
+    assert_has_outage(&cluster, "degraded");
 }
 
 #[test]
@@ -245,6 +257,7 @@ fn due_drill_is_approved_opened_and_abandoned_by_the_printed_commands() {
         .goes(&cluster);
     wait_until_serving(&cluster, EAST);
     cluster.expect(&["history"], 0, &["abandoned, accepting a split brain"]);
+    assert_has_outage(&cluster, "drill");
     cluster.expect(
         &["drill", "list"],
         0,

@@ -38,6 +38,7 @@ pub struct PeerMonitor {
     local: Arc<LocalNode>,
     statuses: PeerStatuses,
     facts: RwLock<HostFacts>,
+    served: RwLock<Vec<(UnixMs, UnixMs)>>,
     lags: Mutex<MemberLags>,
     old_primary_back: RwLock<Option<UnixMs>>,
     started: Instant,
@@ -51,6 +52,7 @@ impl PeerMonitor {
             local: Arc::clone(local),
             statuses: PeerStatuses::default(),
             facts: RwLock::default(),
+            served: RwLock::default(),
             lags: Mutex::default(),
             old_primary_back: RwLock::default(),
             started: Instant::now(),
@@ -141,6 +143,26 @@ impl PeerMonitor {
         let reachable = others.filter(|peer| self.is_reachable(peer.node));
         let round_trips = reachable.filter_map(|peer| self.statuses().round_trip(peer.node));
         round_trips.max().unwrap_or_default()
+    }
+
+    /// Sets the periods without an outage that this node reports.
+    pub fn set_served(&self, periods: Vec<(UnixMs, UnixMs)>) {
+        *write_lock(&self.served) = periods;
+    }
+
+    /// The periods without an outage that this node reports.
+    #[must_use]
+    pub fn served(&self) -> Vec<(UnixMs, UnixMs)> {
+        read_lock(&self.served).clone()
+    }
+
+    /// The periods without an outage in the peers' reports.
+    #[must_use]
+    pub fn served_at_peers(&self) -> Vec<(UnixMs, UnixMs)> {
+        let periods = self.reports().into_iter().flat_map(|report| report.served);
+        periods
+            .map(|period| (UnixMs(period.from_ms), UnixMs(period.until_ms)))
+            .collect()
     }
 
     /// Sets the host facts that this node reports.

@@ -62,6 +62,12 @@ pub(crate) fn build(node: &Node) -> peer::GetNodeStatusResponse {
             contacts: Some(node.monitor().contacts()),
             ..node.monitor().facts().message()
         }),
+        served: (node.monitor().served().into_iter())
+            .map(|(from, until)| peer::ServedPeriod {
+                from_ms: from.0,
+                until_ms: until.0,
+            })
+            .collect(),
         registered: registered(node),
         rules: node.versions().rules,
         unplanned: node

@@ -47,8 +47,8 @@ impl Selector {
 }
 
 /// Whether the row starts, ends or qualifies an event of the cluster's history, such as a takeover.
-/// The index marks these rows, so raise its `FORMAT` when you add a kind. Daily events, such as the
-/// start of a session, are left out to keep the search short.
+/// The index marks these rows, so raise its `FORMAT` when you add a released kind. Daily events, such
+/// as the start of a session, are left out to keep the search short.
 #[must_use]
 pub fn is_cluster_event(row: &Row) -> bool {
     row.verdict == Verdict::Done
@@ -72,6 +72,7 @@ pub fn is_cluster_event(row: &Row) -> bool {
                 | Kind::SessionWithdrawn
                 | Kind::ShadowCancelled
                 | Kind::DrillRecorded
+                | Kind::OutageRecorded
         )
 }
 

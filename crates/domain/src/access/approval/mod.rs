@@ -323,6 +323,7 @@ impl Act {
             | Command::Registration(_)
             | Command::Removal(_)
             | Command::WithdrawApproval(_)
+            | Command::RecordOutage(_)
             | Command::Script(_) => None,
         }
     }

@@ -32,7 +32,7 @@ use crate::apply::envelope::{Actor, Command as AnyCommand};
 use crate::apply::outcome::{Answer, Rejection};
 use crate::apply::rules::{V1, V5, V7, V8, needed_if};
 use crate::apply::{Context, Effect};
-use crate::audit::{Event, Facts, Kind, retention};
+use crate::audit::{Event, Facts, Kind, outage, retention};
 use crate::auth::portal::Portal;
 use crate::directory::account::{By, review};
 use crate::primitives::id::{BackEndId, FrontEndId, OperatorId, ScriptId};
@@ -376,6 +376,7 @@ fn is_grantable(command: &AnyCommand) -> bool {
         | AnyCommand::Registration(_)
         | AnyCommand::Sso(_)
         | AnyCommand::WithdrawApproval(_)
+        | AnyCommand::RecordOutage(_)
         | AnyCommand::Partial(_)
         | AnyCommand::Signed(_) => false,
     }
@@ -433,7 +434,7 @@ fn register(
     };
     let mut effect = Effect::done(approved, event);
     if counted.have >= counted.need {
-        state.registrations.set(Registration {
+        let registration = Registration {
             holder: holder.clone(),
             key: registering.key,
             portals: registering.portals.clone(),
@@ -443,7 +444,9 @@ fn register(
             approvals: counted.by,
             retired: None,
             deleted: None,
-        });
+        };
+        let outages = outage::ended_by(state, &registration);
+        state.registrations.set(registration);
         let done = Event::new(Kind::CallerRegistered)
             .facts(Facts::Registration {
                 holder: holder.to_string(),
@@ -452,6 +455,7 @@ fn register(
             .detail(detail)
             .approved(counted.act);
         effect.events.push(done);
+        effect.events.extend(outages);
     }
     effect
 }

@@ -251,6 +251,8 @@ behaviours! {
         retirement_ends_approvals,
         /// A rollover refuses the request ids that its branch executed ahead of their date.
         carries_early_requests,
+        /// The audit trail has a record of each outage that the nodes know of.
+        records_outages,
     }
 }
 

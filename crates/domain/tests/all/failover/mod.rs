@@ -5,6 +5,7 @@ pub(crate) mod centre;
 pub(crate) mod disaster;
 mod leased_drills;
 pub(crate) mod node_move;
+mod outages;
 pub(crate) mod promotion_logins;
 mod restored_access;
 mod safeguards;

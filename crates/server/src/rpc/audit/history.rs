@@ -1,22 +1,30 @@
-//! Lists the cluster's takeovers, drills and other events, from the main line's audit trail.
+//! Lists the cluster's outages, takeovers, drills and other events, from the main line's audit trail.
 //!
 //! The index finds their records, so the cost depends on the number of events and not on the
 //! length of the trail.
 
+use std::cmp::Reverse;
+
 use consensus::cluster::audit::TrailCatalog;
 use consensus::storage::audit::{Selector, is_cluster_event};
 use domain::audit::Row;
+use domain::audit::outage::{self, Outage, OutageReason};
 use domain::audit::retention::Retention;
 use domain::{SessionId, State, UnixMs};
+use evidence::Periods;
 use evidence::history::{
     EventEnd, EventKind, EventLoss, EventOutage, HistoryBuilder, HistoryEvent, NearbyRows,
+    attribute,
 };
 use proto::audit::v1::{self as wire, AuditGapKind, HistoryKind, HistoryLoss, HistoryOutage};
 
+use super::orders::Order;
 use super::{ROWS_PER_READ, Source, coverage, operators_only};
 use crate::convert;
 use crate::convert::status::Refusal;
 use crate::edge::Edge;
+use crate::edge::availability::closed_at;
+use crate::edge::monitor::service::Service;
 use crate::edge::request::RpcCall;
 use crate::rpc::fields::read_optional_time;
 
@@ -33,11 +41,22 @@ const NEARBY_ROWS: u32 = 256;
 struct HistoryScan {
     /// Newest first.
     events: Vec<HistoryEvent>,
+    /// The outages that are not part of those events.
+    outages: Vec<ListedOutage>,
     /// The records before this number were not read.
     unread_until: u64,
 }
 
-/// Handles `GetHistory`. The response names no person, so the read is not recorded.
+/// An outage that has a line of its own.
+#[derive(Clone)]
+struct ListedOutage {
+    outage: Outage,
+    /// The sequence number of its record, or 0 if it has none yet.
+    sequence: u64,
+    is_ongoing: bool,
+}
+
+/// Handles `GetHistory`. The response has no data of participants' accounts, so the read is not recorded.
 pub(super) async fn get(
     edge: &Edge,
     call: RpcCall<wire::GetHistoryRequest>,
@@ -57,18 +76,34 @@ pub(super) async fn get(
     let mut gaps = coverage::gaps(edge, &main, "main").await?;
     let HistoryScan {
         mut events,
+        mut outages,
         unread_until,
     } = Box::pin(scan(edge, &main, &state, until, limit)).await?;
-    let has_enough = events.len() > limit;
+    let has_enough = events.len() + outages.len() > limit;
     events.retain(|event| Some(event.first.at) >= from);
-    let truncated = events.len() > limit;
-    events.truncate(limit);
-    for event in &mut events {
+    outages.retain(|listed| Some(listed.outage.from) >= from);
+    let truncated = events.len() + outages.len() > limit;
+    let restored = edge.node().founding().restored.as_ref();
+    let backup_time = restored.map(|restored| restored.backup.clock);
+    let mut lines = Vec::new();
+    for event in events.iter_mut().take(limit) {
         if event.needs_nearby_rows() {
-            let nearby = Box::pin(nearby_rows(edge, &main, event)).await?;
+            let nearby = NearbyRows {
+                sessions: opened_sessions(&state),
+                backup_time,
+                ..Box::pin(nearby_rows(edge, &main, event)).await?
+            };
             event.measure(&nearby);
         }
+        let order = Box::pin(Order::of_event(edge, &main, event)).await?;
+        lines.push((event.first.at, message(event, order, backup_time)));
     }
+    outages.sort_by_key(|listed| Reverse(listed.outage.from));
+    for listed in outages.iter().take(limit) {
+        let order = Box::pin(Order::of_outage(edge, &main, &listed.outage)).await?;
+        lines.push((listed.outage.from, outage_message(listed, order)));
+    }
+    lines.sort_by_key(|(start, _)| Reverse(*start));
     coverage::check_not_archived(edge, floor.max(unread_until))?;
 
     coverage::omit_older_archives(edge, &mut gaps, from);
@@ -82,11 +117,12 @@ pub(super) async fn get(
     }
     let is_archived = gaps.iter().any(|gap| gap.kind() == AuditGapKind::Archived);
     let archived_until = Retention::from_state(&state).archived_until;
-    let restored = edge.node().founding().restored.as_ref();
-    let backup_time = restored.map(|restored| restored.backup.clock);
-    let events = events.iter().map(|event| message(event, backup_time));
     Ok(wire::GetHistoryResponse {
-        events: events.collect(),
+        events: lines
+            .into_iter()
+            .take(limit)
+            .map(|(_, line)| line)
+            .collect(),
         truncated,
         coverage: Some(wire::AuditCoverage { gaps }),
         archived_time: archived_until.filter(|_| is_archived).map(convert::time),
@@ -108,7 +144,9 @@ async fn scan(
         ..Selector::default()
     };
     let is_degraded = state.header().protection.degraded_since.is_some();
-    let (mut rows, mut events): (Vec<Row>, Vec<HistoryEvent>) = (Vec::new(), Vec::new());
+    let unrecorded = unrecorded_outages(edge, state);
+    let mut rows: Vec<Row> = Vec::new();
+    let (mut events, mut outages) = (Vec::new(), unrecorded.clone());
     let mut unread_until = state.header().audit.sequence;
     for _ in 0..SCANS_MAX {
         let found = main.search(edge, unread_until, selector.clone(), ROWS_PER_READ);
@@ -122,16 +160,57 @@ async fn scan(
                 builder.add(row);
             }
             events = builder.finish(is_degraded);
+            outages = rows.iter().filter_map(recorded_outage).collect();
+            outages.extend(unrecorded.iter().cloned());
+            outages.retain(|listed| !attribute(&mut events, &listed.outage));
             events.retain(|event| event.first.at < until);
         }
-        if unread_until == 0 || events.len() > limit || rows.len() >= KEPT_ROWS_MAX {
+        outages.retain(|listed| listed.outage.from < until);
+        let count = events.len() + outages.len();
+        if unread_until == 0 || count > limit || rows.len() >= KEPT_ROWS_MAX {
             break;
         }
     }
     Ok(HistoryScan {
         events,
+        outages,
         unread_until,
     })
+}
+
+fn recorded_outage(row: &Row) -> Option<ListedOutage> {
+    Some(ListedOutage {
+        outage: row.outage()?.clone(),
+        sequence: row.sequence,
+        is_ongoing: false,
+    })
+}
+
+/// The outages that this node knows of, and that have no record yet.
+fn unrecorded_outages(edge: &Edge, state: &State) -> Vec<ListedOutage> {
+    let mut faults = edge.availability().unrecorded(edge, state);
+    // A node that cannot call the leader may still hear that it serves.
+    faults.retain(|fault| {
+        let is_unexplained = fault.is_ongoing && fault.outage.cause == OutageReason::Unconfirmed;
+        !is_unexplained || Service::current(edge).served().is_none()
+    });
+    let faults = faults.into_iter().map(|it| (it.outage, it.is_ongoing));
+    let callers = outage::missing_callers(state, edge.now(state)).into_iter();
+    let callers = callers.filter(|it| it.ms() > 0).map(|it| (it, true));
+    let listed = |(outage, is_ongoing)| ListedOutage {
+        outage,
+        sequence: 0,
+        is_ongoing,
+    };
+    faults.chain(callers).map(listed).collect()
+}
+
+fn opened_sessions(state: &State) -> Periods {
+    let plans = state.plans();
+    let opened = plans.filter(|plan| plan.shadow.is_none() && !plan.was_never_opened());
+    opened
+        .map(|plan| (plan.session.opens, closed_at(plan)))
+        .collect()
 }
 
 /// Returns the last rows before this sequence number, oldest first.
@@ -154,10 +233,10 @@ async fn nearby_rows(
     let mut nearby = NearbyRows {
         before: rows_before(edge, main, event.first.sequence).await?,
         after: main.page(edge, next, NEARBY_ROWS).await?,
-        branch: Vec::new(),
+        ..NearbyRows::default()
     };
     if let Some(session) = event.session() {
-        // Without the branch's trail, the outage stays unknown.
+        // Without the branch's trail, only the recorded outages give a figure.
         nearby.branch = branch_ends(edge, &session).await.unwrap_or_default();
     }
     Ok(nearby)
@@ -173,7 +252,30 @@ async fn branch_ends(edge: &Edge, session: &SessionId) -> Option<Vec<Row>> {
     Some(rows)
 }
 
-fn message(event: &HistoryEvent, backup_time: Option<UnixMs>) -> wire::HistoryEvent {
+fn outage_message(listed: &ListedOutage, order: Order) -> wire::HistoryEvent {
+    let outage = &listed.outage;
+    let exactness = if outage.is_exact {
+        HistoryOutage::Measured
+    } else {
+        HistoryOutage::AtMost
+    };
+    wire::HistoryEvent {
+        kind: HistoryKind::Outage.into(),
+        sequence: listed.sequence,
+        start_time: Some(convert::time(outage.from)),
+        end_time: (!listed.is_ongoing).then(|| convert::time(outage.until)),
+        ongoing: listed.is_ongoing,
+        summary: outage.cause.to_string(),
+        session: convert::text_or_empty(outage.drill.as_ref()),
+        outage: exactness.into(),
+        outage_ms: outage.ms(),
+        by: order.by.join(", "),
+        reason: order.reason,
+        ..wire::HistoryEvent::default()
+    }
+}
+
+fn message(event: &HistoryEvent, order: Order, backup_time: Option<UnixMs>) -> wire::HistoryEvent {
     let kind = match event.kind {
         EventKind::Takeover => HistoryKind::Takeover,
         EventKind::Switchover => HistoryKind::Switchover,
@@ -217,5 +319,7 @@ fn message(event: &HistoryEvent, backup_time: Option<UnixMs>) -> wire::HistoryEv
         loss: loss.into(),
         loss_count,
         backup_time: backup_time.map(convert::time),
+        by: order.by.join(", "),
+        reason: order.reason,
     }
 }

@@ -28,6 +28,7 @@ mod filter;
 mod history;
 mod list;
 mod matrix;
+mod orders;
 pub(super) mod retention;
 mod sessions;
 mod watch;

@@ -1,4 +1,4 @@
-//! `history`: the cluster's takeovers, switchovers, drills, degraded periods, restores and node
+//! `history`: the cluster's outages, takeovers, switchovers, drills, degraded periods, restores and node
 //! changes, newest first.
 
 use clap::Args;
@@ -13,7 +13,17 @@ use crate::operator::{Operator, read_response};
 use crate::render::local_time::LocalTime;
 use crate::render::{Output, Table, wire};
 
-const HEADINGS: [&str; 6] = ["TIME", "EVENT", "LASTED", "OUTAGE", "LOSS", "DETAIL"];
+const HEADINGS: [&str; 8] = [
+    "TIME", "EVENT", "LASTED", "OUTAGE", "LOSS", "DETAIL", "BY", "REASON",
+];
+/// The causes of an outage that leave no trace in the nodes' records.
+const UNSEEN: [&str; 5] = [
+    "the balancer",
+    "the portal",
+    "DNS",
+    "the network to the nodes",
+    "a caller's certificate",
+];
 
 /// Flags of `history`.
 #[derive(Debug, Clone, Args)]
@@ -58,9 +68,18 @@ pub async fn run(flags: &History, output: Output) -> Result<(), Failure> {
     if history.truncated {
         coverage.truncate();
     }
-    let mut list = json!({ "events": Vec::from_iter(history.events.iter().map(document)) });
+    let mut list = json!({
+    "events": Vec::from_iter(history.events.iter().map(document)),
+    "cannot_see": UNSEEN,
+    });
     coverage.add_to(&mut list);
     output.list(&list, || table(&history.events))?;
+    if !output.json() {
+        output.note(&format!(
+            "the nodes cannot see an outage that is caused by: {}",
+            UNSEEN.join(", ")
+        ));
+    }
     if history.truncated {
         output.note("partial: there are older events; raise --limit, or use --until");
     }
@@ -86,6 +105,7 @@ fn kind_name(event: &HistoryEvent) -> &'static str {
         HistoryKind::Restore => "restore",
         HistoryKind::NodeChange => "node-change",
         HistoryKind::BothServed => "both-served",
+        HistoryKind::Outage => "outage",
         HistoryKind::Unspecified => "other",
     }
 }
@@ -93,6 +113,10 @@ fn kind_name(event: &HistoryEvent) -> &'static str {
 fn length_ms(event: &HistoryEvent) -> Option<u64> {
     let end = wire::unix_ms(Some(event.end_time.as_ref()?));
     Some(end.since(wire::unix_ms(event.start_time.as_ref())))
+}
+
+fn if_set(text: &str) -> Option<&str> {
+    Some(text).filter(|text| !text.is_empty())
 }
 
 fn document(event: &HistoryEvent) -> Value {
@@ -114,12 +138,11 @@ fn document(event: &HistoryEvent) -> Value {
     };
     let ended = event.end_time.as_ref().map(|at| wire::local(Some(at)));
     let backup = event.backup_time.as_ref().map(|at| wire::local(Some(at)));
-    let session = Some(event.session.as_str()).filter(|id| !id.is_empty());
     json!({
         "time": wire::local(event.start_time.as_ref()),
         "kind": kind_name(event),
         "sequence": event.sequence,
-        "session": session,
+        "session": if_set(&event.session),
         "detail": event.summary,
         "ended": ended,
         "ongoing": event.ongoing,
@@ -129,10 +152,12 @@ fn document(event: &HistoryEvent) -> Value {
         "loss": loss,
         "loss_count": loss_count,
         "backup_time": backup,
+        "by": if_set(&event.by),
+        "reason": if_set(&event.reason),
     })
 }
 
-fn cells(event: &HistoryEvent) -> [String; 6] {
+fn cells(event: &HistoryEvent) -> [String; 8] {
     let lasted = match length_ms(event) {
         Some(ms) => duration(ms),
         None if event.ongoing => "ongoing".to_owned(),
@@ -153,6 +178,8 @@ fn cells(event: &HistoryEvent) -> [String; 6] {
             )
         }
     };
+    let is_growing = event.ongoing && event.outage_ms > 0 && event.kind() != HistoryKind::Degraded;
+    let outage = outage + if is_growing { " so far" } else { "" };
     let loss = match event.loss() {
         HistoryLoss::Unspecified => "-".to_owned(),
         HistoryLoss::Unknown => "unknown".to_owned(),
@@ -171,6 +198,8 @@ fn cells(event: &HistoryEvent) -> [String; 6] {
         outage,
         loss,
         event.summary.clone(),
+        if_set(&event.by).unwrap_or("-").to_owned(),
+        if_set(&event.reason).unwrap_or("-").to_owned(),
     ]
 }
 
@@ -194,7 +223,7 @@ mod tests {
             loss: HistoryLoss::Unknown.into(),
             ..HistoryEvent::default()
         };
-        let [_, _, _, outage, loss, _] = cells(&event);
+        let [_, _, _, outage, loss, ..] = cells(&event);
         assert_eq!((outage.as_str(), loss.as_str()), ("at most 12s", "unknown"));
         event.set_outage(HistoryOutage::Unknown);
         assert_eq!(document(&event).get("outage_ms"), Some(&Value::Null));

@@ -141,6 +141,7 @@ impl People {
             | Command::Notice(_)
             | Command::Registration(_)
             | Command::WithdrawApproval(_)
+            | Command::RecordOutage(_)
             | Command::Script(_)
             | Command::Keys(_)
             | Command::Protection(_)

@@ -2,7 +2,6 @@
 //! them to compute how a drill or failover affected people.
 
 use consensus::storage::audit::Selector;
-use domain::schedule::calendar::{self, Session};
 use domain::schedule::session::withdrawn;
 use domain::schedule::session::{Phase, Plan};
 use domain::{State, UnixMs};
@@ -12,6 +11,7 @@ use evidence::bundle::ServiceFacts;
 use super::ROWS_PER_READ;
 use crate::convert::status::Refusal;
 use crate::edge::Edge;
+use crate::edge::availability::{closed_at, due};
 use crate::edge::read_log;
 use crate::rpc::operator::session::missed_drills;
 use crate::tasks::refused_attempts;
@@ -69,43 +69,6 @@ fn end_of(plan: &Plan) -> UnixMs {
         .as_ref()
         .filter(|_| plan.phase == Phase::RolledOver);
     rollover.map_or_else(|| closed_at(plan), |record| record.at)
-}
-
-fn closed_at(plan: &Plan) -> UnixMs {
-    let evidence = plan
-        .final_record
-        .as_ref()
-        .and_then(|record| record.evidence.as_ref());
-    let closed = [plan.closed_at, evidence.map(|evidence| evidence.closed_at)];
-    closed
-        .into_iter()
-        .flatten()
-        .fold(plan.session.closes, Ord::min)
-}
-
-/// Returns the periods in which a session should have been open. Besides the timetable, it uses the
-/// records of opened sessions, because the timetable may have changed.
-fn due(state: &State, from: UnixMs, until: UnixMs) -> Periods {
-    let mut listed = Vec::new();
-    if let Some(primary) = state.primary().map(|primary| &primary.name) {
-        listed = state.calendar().sessions_between(from, until, primary);
-        listed.extend(state.calendar().session_at(from, primary));
-    }
-    // After a drill that ended early, nobody expects to log in, unless it fell in business hours.
-    let window = |session: &Session| {
-        let plan = state.plan(&session.id);
-        // A later timetable may give a past session other hours. A generated session's record has
-        // the time at which it started, but it was due from the start of its gap.
-        let stored = plan.filter(|_| !state.calendar().is_continuous(&session.id));
-        let session = stored.map_or(session, |plan| &plan.session);
-        let closed = plan.filter(|plan| plan.boundary.is_some()).map(closed_at);
-        let closed = closed.filter(|at| !calendar::interrupts_business(state, session, *at));
-        (session.opens, closed.unwrap_or(session.closes))
-    };
-    let held = state.plans().filter(|plan| plan.shadow.is_none());
-    let held = held.map(|plan| (plan.session.opens, closed_at(plan)));
-    let all: Periods = listed.iter().map(window).chain(held).collect();
-    all.between(from, until)
 }
 
 /// Counts the calls that this node refused while a session should have been open. Each read-log

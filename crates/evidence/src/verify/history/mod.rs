@@ -1,18 +1,17 @@
 //! Derives the cluster's history from the main line's audit records: its takeovers, switchovers,
 //! drills, degraded periods, restores and node changes.
 //!
-//! No figure depends on the timetable or another setting. The records do not show when a session was
-//! due, so an outage is often an upper bound, or unknown. A signed report has the timetable too.
+//! No figure depends on the present timetable or another setting.
+
+mod outage;
 
 use domain::UnixMs;
+use domain::audit::outage::Outage;
 use domain::audit::{Facts, Kind, Row, Verdict, sentence};
 use domain::topology::promotion::Loss;
 
+pub use self::outage::{NearbyRows, attribute};
 use crate::detail::{self, is_shadow_step};
-use crate::periods::Periods;
-
-/// Longer handovers consist mostly of closed hours, and would only mislead.
-const HANDOVERS_MS_MAX: u64 = 3_600_000;
 
 /// A shorter pause for a withdrawn window is an ordinary change-over, and no event.
 const PAUSE_MS_MIN: u64 = 3_000;
@@ -58,7 +57,7 @@ pub enum EventOutage {
     Exactly(u64),
     /// The figure may include idle time, or time in which no session was due.
     AtMost(u64),
-    /// Only a drill's planned handovers. A fault on its branch may leave no record.
+    /// A drill's planned handovers. The records show no fault in between.
     Handovers(u64),
 }
 
@@ -81,18 +80,6 @@ pub enum EventLoss {
     AfterBackup,
 }
 
-/// The records around an event, from which its outage is computed. Each list is oldest first, and
-/// may be empty.
-#[derive(Debug, Default)]
-pub struct NearbyRows {
-    /// The main line's records just before the event's first one.
-    pub before: Vec<Row>,
-    /// The main line's records just after its last one.
-    pub after: Vec<Row>,
-    /// The first and the last records of a drill's branch.
-    pub branch: Vec<Row>,
-}
-
 /// One line of the history.
 #[derive(Debug, Clone)]
 pub struct HistoryEvent {
@@ -110,6 +97,8 @@ pub struct HistoryEvent {
     pub loss: EventLoss,
     /// The record that ended it.
     last: Option<Row>,
+    /// The outages that the nodes recorded during it.
+    recorded: Vec<Outage>,
 }
 
 impl HistoryEvent {
@@ -122,6 +111,7 @@ impl HistoryEvent {
             outage: EventOutage::NotApplicable,
             loss: EventLoss::NotApplicable,
             last: None,
+            recorded: Vec::new(),
         }
     }
 
@@ -153,84 +143,21 @@ impl HistoryEvent {
         self.last.as_ref().unwrap_or(&self.first).sequence
     }
 
-    /// Whether the outage is unknown until [`Self::measure`] is called.
-    #[must_use]
-    pub fn needs_nearby_rows(&self) -> bool {
-        let is_planned_drill = self.first.kind == Kind::SessionOpened;
-        self.kind == EventKind::Takeover || (is_planned_drill && self.loss == EventLoss::Discarded)
-    }
-
-    /// Computes the outage of a takeover, or of a drill that paused the main line.
-    pub fn measure(&mut self, nearby: &NearbyRows) {
-        let outage = if self.kind == EventKind::Takeover {
-            takeover_outage(&self.first, nearby)
-        } else {
-            let rollover = self.last.as_ref();
-            rollover.and_then(|rollover| drill_outage(&self.first, rollover, nearby))
+    /// The records of the commands that started and ended the event, as far as somebody ordered them.
+    pub fn orders(&self) -> impl Iterator<Item = &Row> {
+        let is_order =
+            |row: &&Row| matches!(row.kind, Kind::SessionAbandoned | Kind::ShadowCancelled);
+        let is_ordered = match self.kind {
+            EventKind::Degraded => self.outage != EventOutage::NotApplicable,
+            EventKind::BothServed => false,
+            EventKind::Takeover | EventKind::NodeChange => {
+                detail::standing_order(&self.first).is_none()
+            }
+            EventKind::Switchover | EventKind::Drill | EventKind::Restore => true,
         };
-        self.outage = outage.unwrap_or(self.outage);
+        let first = is_ordered.then_some(&self.first);
+        first.into_iter().chain(self.last.iter().filter(is_order))
     }
-}
-
-/// The period in which the record's entry made the line refuse one-time codes.
-fn code_pause(row: &Row) -> Option<(UnixMs, UnixMs)> {
-    Some((row.at, row.disruption()?.codes_paused_until?))
-}
-
-/// When the service stopped, by a record that closed a session. That record may be written late.
-fn stop_time(closed: &Row) -> Option<UnixMs> {
-    Some(closed.disruption()?.since)
-}
-
-fn is_done(row: &Row, kind: Kind) -> bool {
-    row.kind == kind && row.verdict == Verdict::Done
-}
-
-fn takeover_outage(promoted: &Row, nearby: &NearbyRows) -> Option<EventOutage> {
-    let has_expired = |row: &Row| {
-        is_done(row, Kind::SessionClosed) && stop_time(row).is_some_and(|at| at < promoted.at)
-    };
-    // Unless one session spans the takeover, only the timetable shows who waited. Records without
-    // facts do not show a pause of codes.
-    if promoted.session.is_none()
-        || promoted.facts.is_none()
-        || nearby.after.iter().any(has_expired)
-    {
-        return None;
-    }
-    let previous = nearby.before.last();
-    let previous = previous.filter(|row| row.sequence.saturating_add(1) == promoted.sequence);
-    let served_until = detail::served_until(promoted);
-    let from = served_until.max(previous.map(|row| row.at))?;
-    let until = code_pause(promoted).map_or(promoted.at, |(at, until)| until.max(at));
-    Some(match served_until {
-        Some(_) => EventOutage::Exactly(until.since(from)),
-        None => EventOutage::AtMost(until.since(from)),
-    })
-}
-
-/// Adds up the handover to the branch, the handover back, and the pauses of codes.
-fn drill_outage(opened: &Row, rollover: &Row, nearby: &NearbyRows) -> Option<EventOutage> {
-    // An evicted session's id can be used again, so check that this is the drill's own branch.
-    let fork = nearby.branch.first()?.sequence;
-    if fork <= opened.sequence || fork > rollover.sequence {
-        return None;
-    }
-    let pairs = nearby.before.iter().zip(nearby.before.iter().skip(1));
-    let stops = pairs.filter(|(earlier, row)| earlier.session.is_some() && row.session.is_none());
-    let (_, stopped) = stops.max_by_key(|(_, row)| row.sequence)?;
-    let on_branch = |kind: Kind| nearby.branch.iter().find(|row| is_done(row, kind));
-    let mut later = nearby.after.iter();
-    let resumed = later.find(|row| is_done(row, Kind::SessionStarted))?;
-    let handovers = [
-        (stop_time(stopped)?, on_branch(Kind::SessionStarted)?.at),
-        (stop_time(on_branch(Kind::SessionClosed)?)?, resumed.at),
-    ];
-    let rows = [stopped, opened, rollover, resumed].into_iter();
-    let pauses = rows.chain(&nearby.branch).filter_map(code_pause);
-    let unserved: Periods = pauses.chain(handovers).collect();
-    let ms = unserved.total_ms();
-    (ms <= HANDOVERS_MS_MAX).then_some(EventOutage::Handovers(ms))
 }
 
 /// Builds the history from the main line's records.
@@ -416,7 +343,6 @@ impl HistoryBuilder {
         if self.has_policy_changed || self.ongoing(EventKind::Degraded).is_none() {
             self.start_degraded(row, "writes did not wait for the secondary");
         }
-        // The primary had stopped until then, and no record shows since when.
         if let Some(period) = self.ongoing(EventKind::Degraded)
             && detail::is_override(row)
         {
