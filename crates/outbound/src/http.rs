@@ -71,6 +71,7 @@ pub struct HttpClient {
     anchors_setting: String,
     proxy: Option<Proxy>,
     connect_timeout: Option<Duration>,
+    server: Option<SocketAddr>,
 }
 
 impl HttpClient {
@@ -82,6 +83,7 @@ impl HttpClient {
             anchors_setting: anchors_setting.to_owned(),
             proxy: proxy.cloned(),
             connect_timeout: None,
+            server: None,
         }
     }
 
@@ -89,6 +91,13 @@ impl HttpClient {
     #[must_use]
     pub fn with_connect_timeout(mut self, timeout: Duration) -> Self {
         self.connect_timeout = Some(timeout);
+        self
+    }
+
+    /// Connects to this address, in place of those that the URL's name resolves to.
+    #[must_use]
+    pub fn with_server(mut self, address: SocketAddr) -> Self {
+        self.server = Some(address);
         self
     }
 
@@ -114,7 +123,7 @@ impl HttpClient {
         let proxy = self.proxy.as_ref().filter(|proxy| proxy.applies_to(url));
         let allowed = match guard {
             Some(guard) => allowed_addresses(url, guard, proxy.is_some()).await?,
-            None => Vec::new(),
+            None => Vec::from_iter(self.server),
         };
         let client = self.build_client(url, proxy, &allowed);
         let response = client.map_err(|_| Error::Request)?.execute(request).await;

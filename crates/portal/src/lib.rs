@@ -36,7 +36,7 @@ pub use config::{Config, ConfigError};
 pub use i18n::{CommonTexts, Language, Languages, Translated};
 pub use keys::CookieKeys;
 pub use server::{Monitoring, Portal};
-pub use status::StatusPage;
+pub use status::{AddressMonitor, StatusPage};
 pub use web::{
     Assets, Failure, FieldErrors, Layout, Notice, Reply, Tone, Visit, Width, secure_headers,
 };

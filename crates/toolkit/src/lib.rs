@@ -12,6 +12,7 @@ pub mod logging;
 pub mod operator;
 pub mod poll;
 pub mod profile;
+pub mod public;
 pub mod render;
 pub mod stream;
 pub mod value;

@@ -10,11 +10,15 @@ use std::sync::OnceLock;
 use credential::pki::certificate::Holder;
 use domain::{BackEndId, CentreName, ClusterId, FrontEndId, OperatorId, ScriptId};
 use input::file::InputFile;
+pub use reachability::PublicAddresses;
 use serde::{Deserialize, Serialize};
 
 use crate::args::read_input;
 use crate::exit::{Failure, file_failure};
 use crate::stream;
+
+/// Where a holder's folder has the CA of `[public]`.
+pub const PUBLIC_CA: &str = "ca/public.pem";
 
 /// The contents of the profile file.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -44,6 +48,9 @@ pub struct File {
     /// Folders in which nodes leave the mail that they send; for drills.
     #[serde(default)]
     pub mailboxes: Vec<PathBuf>,
+    /// The addresses that people, front ends and back ends use.
+    #[serde(default, skip_serializing_if = "PublicAddresses::is_unset")]
+    pub public: PublicAddresses,
     /// The nodes.
     #[serde(default)]
     pub node: Vec<Node>,
@@ -65,6 +72,16 @@ impl File {
             back_ends: BTreeMap::new(),
             cards: None,
             mailboxes: Vec::new(),
+            public: PublicAddresses {
+                ca: self
+                    .public
+                    .ca
+                    .as_ref()
+                    .map(|_| Path::new("..").join(PUBLIC_CA)),
+                // The holder works on another machine.
+                outside: false,
+                ..self.public.clone()
+            },
             ..self.clone()
         };
         match holder {

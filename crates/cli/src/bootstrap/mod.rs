@@ -525,6 +525,7 @@ impl Writer<'_> {
                 .iter()
                 .map(|node| PathBuf::from(format!("nodes/{}/data/outbox", node.id)))
                 .collect(),
+            public: profile::PublicAddresses::default(),
             node: plan
                 .nodes
                 .iter()

@@ -18,7 +18,7 @@ use super::brand::{Brand, Font, FooterLink, Logo};
 use super::colour::Colour;
 use super::input::{self, ConfigError};
 use super::network::Network;
-use super::profile::connect_as_script;
+use super::profile::{connect_as_script, prober};
 use crate::i18n::{Language, Languages, Translated};
 
 #[derive(Deserialize)]
@@ -75,6 +75,8 @@ pub struct StatusConfig {
     pub(crate) tls: Arc<ServerConfig>,
     /// The operator listener of every node, called as a script.
     pub(crate) nodes: Vec<Endpoint>,
+    /// Probes the public addresses in the same profile.
+    pub(crate) prober: reachability::Prober,
 }
 
 #[derive(Deserialize)]
@@ -113,7 +115,8 @@ impl StatusSection {
                 ("status.key", &folder.join(self.key)),
                 operators,
             )?,
-            nodes: connect_as_script(&folder.join(self.profile), self.script.as_deref())?,
+            nodes: connect_as_script(&folder.join(&self.profile), self.script.as_deref())?,
+            prober: prober(&folder.join(self.profile))?,
         })
     }
 }

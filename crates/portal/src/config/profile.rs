@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use client::{Endpoint, Pool, Tls};
+use reachability::{ClusterIdentity, Prober, PublicAddresses};
 use serde::Deserialize;
 
 use super::input::{self, ConfigError};
@@ -12,6 +13,8 @@ use crate::cluster::Cluster;
 /// The part of a profile that the portal reads. Operators' keys are never opened.
 #[derive(Deserialize)]
 struct Profile {
+    #[serde(default)]
+    cluster: String,
     server_name: String,
     ca: PathBuf,
     #[serde(default)]
@@ -20,6 +23,8 @@ struct Profile {
     back_ends: BTreeMap<String, Identity>,
     #[serde(default)]
     scripts: BTreeMap<String, Identity>,
+    #[serde(default)]
+    public: PublicAddresses,
     #[serde(default)]
     node: Vec<Node>,
 }
@@ -67,6 +72,27 @@ pub(super) fn connect_as_script(
     let profile = Profile::read("status.profile", path)?;
     let script = select("status.script", &profile.scripts, script)?;
     profile.endpoints(path, "status.script", script, |node| &node.operator)
+}
+
+/// Prepares the probes of the profile's public addresses. The status page ignores `outside`.
+pub(super) fn prober(path: &Path) -> Result<Prober, ConfigError> {
+    const SETTING: &str = "status.profile";
+    let profile = Profile::read(SETTING, path)?;
+    let folder = path.parent().unwrap_or(Path::new(""));
+    let read = |file: &PathBuf| input::read_text(SETTING, &folder.join(file));
+    if profile.cluster.is_empty() && profile.public.balancers.is_some() {
+        let problem = "public.balancers needs `cluster`, the cluster's UUID";
+        return Err(ConfigError::in_file(SETTING, path, problem));
+    }
+    let cluster = ClusterIdentity {
+        id: &profile.cluster,
+        server_name: &profile.server_name,
+        ca: &read(&profile.ca)?,
+    };
+    let portal_ca = profile.public.ca.as_ref().map(read).transpose()?;
+    let portal_ca = portal_ca.as_deref().map(String::as_str);
+    Prober::new(&profile.public, cluster, portal_ca)
+        .map_err(|error| ConfigError::in_file(SETTING, path, error))
 }
 
 impl Profile {

@@ -68,6 +68,7 @@ impl Portal {
             monitoring,
         } = self;
         let https = site.config.public_url.scheme() == "https";
+        let readiness = monitoring.clone().public_routes();
         let add_headers = move |mut response: Response| {
             monitoring.count(response.status());
             let headers = response.headers_mut();
@@ -90,6 +91,8 @@ impl Portal {
             .merge(forward_auth::routes(site))
             .merge(listener::probe_routes())
             .layer(axum::middleware::map_response(add_headers))
+            // Probes stay out of the counts, which would otherwise hide a few failing pages.
+            .merge(readiness)
     }
 }
 
@@ -154,6 +157,10 @@ mod tests {
         assert_eq!(probe.status(), 503);
         let reason = text(probe).await;
         assert!(reason.starts_with("not ready: no node serves"), "{reason}");
+
+        let probe = public.call(get("/serving")).await.unwrap();
+        assert_eq!(probe.status(), 503);
+        assert_eq!(text(probe).await, "not ready\n");
 
         let page = text(metrics.call(get("/metrics")).await.unwrap()).await;
         for line in [

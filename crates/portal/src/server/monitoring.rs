@@ -1,7 +1,7 @@
 //! The portal's readiness probe and metrics, each on a plain HTTP listener of its own.
 //!
 //! As on a node, these listeners are off by default and unauthenticated, and name no people. The
-//! public listener never serves their pages.
+//! public listener has only `/serving`, which is the readiness without its reason.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,6 +23,7 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use crate::listener::{self, Transport};
+use crate::status::AddressMonitor;
 use crate::web::Site;
 
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -36,6 +37,7 @@ pub struct Monitoring {
     site: Arc<Site>,
     responses: Family<[(&'static str, &'static str); 1], Counter>,
     last_check: Arc<Mutex<Option<ReadinessCheck>>>,
+    addresses: Option<AddressMonitor>,
 }
 
 #[derive(Debug)]
@@ -50,6 +52,7 @@ impl Monitoring {
             site,
             responses: Family::default(),
             last_check: Arc::default(),
+            addresses: None,
         };
         // Create each series at zero, so that its increase includes the first response.
         for class in STATUS_CLASSES {
@@ -57,6 +60,13 @@ impl Monitoring {
             monitoring.responses.get_or_create(&label).inc_by(0);
         }
         monitoring
+    }
+
+    /// Adds the gauges of the public addresses, if this process has the status page.
+    #[must_use]
+    pub fn with_addresses(mut self, addresses: Option<AddressMonitor>) -> Self {
+        self.addresses = addresses;
+        self
     }
 
     /// Serves `/readyz` and `/livez` until `shutdown` completes.
@@ -85,6 +95,24 @@ impl Monitoring {
         if let Some(class) = index.and_then(|index| STATUS_CLASSES.get(index)) {
             self.responses.get_or_create(&[("status", *class)]).inc();
         }
+    }
+
+    /// The route with which tidemark probes the portal's public URL. It reveals no more than an
+    /// outage page does.
+    pub(super) fn public_routes(self) -> Router {
+        let handler = move |method: Method| {
+            let monitoring = self.clone();
+            async move {
+                let (status, text) = match monitoring.readiness().await {
+                    Ok(()) => (StatusCode::OK, "ready\n"),
+                    Err(_) => (StatusCode::SERVICE_UNAVAILABLE, "not ready\n"),
+                };
+                probe::respond(&method, "/serving", probe::TEXT, || {
+                    (status, text.to_owned())
+                })
+            }
+        };
+        Router::new().route("/serving", any(handler))
     }
 
     pub(super) fn health_routes(self) -> Router {
@@ -142,6 +170,9 @@ impl Monitoring {
         metrics.register("portal_ready", "1 if /readyz returns 200", ready);
         let help = "Responses of the public listener, by class of HTTP status";
         metrics.register("portal_responses", help, self.responses.clone());
+        if let Some(addresses) = &self.addresses {
+            addresses.register(&mut metrics);
+        }
         let mut page = String::new();
         match text::encode(&mut page, &metrics) {
             Ok(()) => (StatusCode::OK, page),

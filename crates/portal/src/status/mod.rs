@@ -3,6 +3,7 @@
 //! TLS checks that the operators' authority issued the certificate. Every request then checks that
 //! its key belongs to an operator who is not retired.
 
+mod addresses;
 mod assessment;
 mod history;
 mod snapshot;
@@ -21,6 +22,7 @@ use axum::{Extension, Router};
 use client::Endpoint;
 use tokio::net::TcpListener;
 
+pub use self::addresses::AddressMonitor;
 use self::snapshot::Snapshot;
 use self::view::Overview;
 use crate::config::{Brand, StatusConfig};
@@ -35,6 +37,7 @@ const REFRESH_SECONDS: u16 = 10;
 pub struct StatusPage {
     tls: Arc<rustls::ServerConfig>,
     nodes: Vec<Endpoint>,
+    addresses: AddressMonitor,
     assets: Assets,
     languages: texts::Languages,
 }
@@ -46,9 +49,16 @@ impl StatusPage {
         Self {
             tls: config.tls,
             nodes: config.nodes,
+            addresses: AddressMonitor::new(config.prober),
             languages: brand.languages.clone(),
             assets: Assets::new(brand),
         }
+    }
+
+    /// Returns the results of its probes of the public addresses, for the metrics.
+    #[must_use]
+    pub fn addresses(&self) -> AddressMonitor {
+        self.addresses.clone()
     }
 
     /// Serves until `shutdown` completes, then lets requests in progress finish.
@@ -58,13 +68,17 @@ impl StatusPage {
             secure_headers(response.headers_mut());
             std::future::ready(response)
         };
+        let (addresses, nodes) = (self.addresses(), self.nodes.clone());
         let router = Router::new()
             .route("/", get(show))
             .with_state(Arc::new(self))
             .merge(assets)
             .merge(listener::probe_routes())
             .layer(axum::middleware::map_response(add_headers));
-        listener::serve(listener, transport, router, Box::pin(shutdown)).await;
+        tokio::select! {
+            () = listener::serve(listener, transport, router, Box::pin(shutdown)) => {}
+            never = Box::pin(addresses.run(&nodes)) => match never {},
+        }
     }
 }
 
@@ -118,7 +132,8 @@ async fn show(
     let refusal = |status, title, text| (status, Refusal { title, text }.render());
     let mut zone = None;
     let (status, body) = match Box::pin(Snapshot::fetch(&page.nodes, &key.0)).await {
-        Ok(Some(snapshot)) => {
+        Ok(Some(mut snapshot)) => {
+            page.addresses.join(&mut snapshot.status).await;
             zone = Some(snapshot.zone());
             let events = Box::pin(history::section(t, &page.nodes, &snapshot.status)).await;
             let toggled = Options {

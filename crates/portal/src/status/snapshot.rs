@@ -59,7 +59,7 @@ impl Snapshot {
 /// Calls all nodes, because the first to respond may be cut off or belong to a fenced primary.
 /// Returns the node with the newest records, the status that `tidemark status` would show, and the
 /// number of responses.
-async fn newest_status(
+pub(super) async fn newest_status(
     nodes: &[Endpoint],
 ) -> Result<((Endpoint, GetStatusResponse), usize), Error> {
     let mut calls = JoinSet::new();

@@ -189,6 +189,7 @@ impl Listeners {
         let metrics = self.metrics.as_ref().map(share).transpose()?;
         let settings = config.status.take();
         let page = settings.map(|settings| StatusPage::new(settings, config.brand.clone()));
+        let addresses = page.as_ref().map(StatusPage::addresses);
         let ids = config.cluster.request_ids().clone();
         let portal = ::portal::Portal::new(config).map_err(|error| config_failure(path, &error))?;
         let (running, replaced) = oneshot::channel();
@@ -200,11 +201,8 @@ impl Listeners {
             servers.spawn(portal.monitoring().serve_health(listener, replaced.clone()));
         }
         if let Some(listener) = metrics {
-            servers.spawn(
-                portal
-                    .monitoring()
-                    .serve_metrics(listener, replaced.clone()),
-            );
+            let monitoring = portal.monitoring().with_addresses(addresses);
+            servers.spawn(monitoring.serve_metrics(listener, replaced.clone()));
         }
         servers.spawn(async move {
             tokio::select! {

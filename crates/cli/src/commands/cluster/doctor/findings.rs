@@ -73,7 +73,7 @@ fn covers(known: &HealthFinding, other: &HealthFinding) -> bool {
         && other.node_ids.iter().all(|id| known.node_ids.contains(id))
 }
 
-fn from_finding(finding: &HealthFinding) -> Vec<Check> {
+pub(super) fn from_finding(finding: &HealthFinding) -> Vec<Check> {
     let level = if finding.impact() == FindingImpact::Diverged {
         Level::Mismatch
     } else {

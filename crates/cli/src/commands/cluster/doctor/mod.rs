@@ -26,6 +26,7 @@ use crate::operator::{Operator, read_response};
 use crate::profile::Profile;
 use crate::render::Output;
 
+mod addresses;
 mod archive;
 pub mod args;
 mod audit_heads;
@@ -203,6 +204,7 @@ pub async fn run(flags: &Doctor, output: Output) -> Result<(), Failure> {
         let statuses: Vec<_> = answers().map(|(_, status)| status).collect();
         let both_views = Box::pin(joined(node, status, &statuses)).await;
         checks.extend(findings::checks(&both_views, &statuses));
+        checks.extend(addresses::checks(&profile, status).await);
         checks.extend(certificates::shared_profile(&profile, status));
         checks.push(audit_heads::check(&found).await);
         checks.push(audit_trails::check(&found).await);

@@ -39,8 +39,9 @@ pub async fn run(flags: &Status, output: Output) -> Result<(), Failure> {
     if flags.watch {
         return watch::run(flags, output).await;
     }
-    let nodes = profile_nodes(&flags.connection)?;
-    let report = StatusReport::fetch(nodes).await.inspect_err(|failure| {
+    let (profile, nodes) = profile_nodes(&flags.connection)?;
+    let report = StatusReport::fetch(&profile, nodes).await;
+    let report = report.inspect_err(|failure| {
         if failure.exit == Exit::PreCheck {
             output.progress(&answers::text(
                 &answers::without_node(failure, flags.connection.node),
@@ -52,8 +53,10 @@ pub async fn run(flags: &Status, output: Output) -> Result<(), Failure> {
     exit_status(&report.status, flags.fail_on_warning)
 }
 
-fn profile_nodes(connection: &Connection) -> Result<Vec<Operator>, Failure> {
-    Operator::each(connection, &Profile::read(&connection.profile)?)
+fn profile_nodes(connection: &Connection) -> Result<(Profile, Vec<Operator>), Failure> {
+    let profile = Profile::read(&connection.profile)?;
+    let nodes = Operator::each(connection, &profile)?;
+    Ok((profile, nodes))
 }
 
 /// One node's status response.
@@ -65,9 +68,10 @@ struct StatusReport {
 }
 
 impl StatusReport {
-    async fn fetch(nodes: Vec<Operator>) -> Result<Self, Failure> {
+    async fn fetch(profile: &Profile, nodes: Vec<Operator>) -> Result<Self, Failure> {
         let asked = Instant::now();
-        let status = Box::pin(source::current_status(nodes)).await?;
+        let status = Box::pin(source::current_status(nodes));
+        let status = Box::pin(toolkit::public::assess(profile, status)).await?;
         let rows = lines::rows(&status);
         Ok(Self {
             status,

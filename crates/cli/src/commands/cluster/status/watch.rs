@@ -23,7 +23,8 @@ pub(super) async fn run(flags: &Status, output: Output) -> Result<(), Failure> {
     while left > 0 {
         let looked = async {
             every.tick().await;
-            StatusReport::fetch(profile_nodes(&flags.connection)?).await
+            let (profile, nodes) = profile_nodes(&flags.connection)?;
+            StatusReport::fetch(&profile, nodes).await
         };
         let looked = tokio::select! {
             looked = looked => looked,

@@ -77,6 +77,13 @@ fn own_profile(
     if !dry_run && !anchors.exists() {
         create(&anchors, &cluster.text(&cluster.file().ca)?, 0o644)?;
     }
+    let public_ca = dir.join(crate::profile::PUBLIC_CA);
+    if let Some(source) = &cluster.file().public.ca
+        && !dry_run
+        && !public_ca.exists()
+    {
+        create(&public_ca, &cluster.text(source)?, 0o644)?;
+    }
     if !dry_run && !path.exists() {
         create(&path, &text, 0o644)?;
     }
