@@ -504,3 +504,110 @@ tests:
             exp_annotations:
               summary: The nodes report REPLICAS_DIVERGED. Run tidemark status.
               runbook: docs/runbooks/alerts.md#any-other-finding
+
+  - name: the last front end is refused at one node, then the nodes say no, then that is an outage
+    interval: 1m
+    input_series:
+      - {series: 'tidemark_ready{job="tidemark",instance="a"}', values: '1x30'}
+      - {series: 'tidemark_ready{job="tidemark",instance="b"}', values: '1x30'}
+      - {series: 'tidemark_finding{job="tidemark",instance="a",code="FRONT_END_MISSING",severity="critical"}', values: '_x4 1x3 stale'}
+      - {series: 'tidemark_login_state{job="tidemark",instance="a",state="no"}', values: '0x3 1x26'}
+      - {series: 'tidemark_login_state{job="tidemark",instance="b",state="yes"}', values: '1x12 0x17'}
+      - {series: 'tidemark_service_down{job="tidemark",instance="a"}', values: '0x19 1x10'}
+    alert_rule_test:
+      - {alertname: TidemarkLoginImpossible, eval_time: 4m}
+      - alertname: TidemarkLoginImpossible
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {job: tidemark, severity: critical, code: FRONT_END_MISSING}
+            exp_annotations:
+              summary: The nodes report that people cannot log in. Run tidemark status.
+              runbook: docs/runbooks/alerts.md#people-cannot-log-in
+      - {alertname: TidemarkLoginImpossible, eval_time: 11m}
+      - alertname: TidemarkLoginImpossible
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {job: tidemark, severity: critical}
+            exp_annotations:
+              summary: The nodes report that people cannot log in. Run tidemark status.
+              runbook: docs/runbooks/alerts.md#people-cannot-log-in
+      - {alertname: TidemarkLoginImpossible, eval_time: 22m}
+
+  - name: an address fails for one prober in closed hours, then in a session, then the probes stop
+    interval: 1m
+    input_series:
+      - {series: 'tidemark_ready{job="tidemark",instance="a"}', values: '1x30'}
+      - {series: 'tidemark_login_state{job="tidemark",instance="a",state="no_as_planned"}', values: '1x9 0x20'}
+      - {series: 'tidemark_address_reachable{job="tidemark",instance="p",kind="portal",address="u"}', values: '1x3 0x11 stale'}
+      - {series: 'tidemark_address_reachable{job="tidemark",instance="q",kind="portal",address="u"}', values: '1x19 stale'}
+    alert_rule_test:
+      - {alertname: TidemarkAddressImpaired, eval_time: 5m}
+      - alertname: TidemarkAddressImpaired
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: {job: tidemark, kind: portal, address: u, code: ADDRESS_UNREACHABLE, severity: warning}
+            exp_annotations:
+              summary: The portal u works only in part, or fails in closed hours.
+              runbook: docs/runbooks/alerts.md#a-public-address-is-unreachable
+      - {alertname: TidemarkAddressUnreachable, eval_time: 8m}
+      - {alertname: TidemarkAddressUnreachable, eval_time: 10m}
+      - alertname: TidemarkAddressUnreachable
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {job: tidemark, kind: portal, address: u, code: ADDRESS_UNREACHABLE, severity: critical}
+            exp_annotations:
+              summary: People cannot log in through the portal u.
+              runbook: docs/runbooks/alerts.md#a-public-address-is-unreachable
+      - {alertname: TidemarkProbesMissing, eval_time: 21m}
+      - alertname: TidemarkProbesMissing
+        eval_time: 23m
+        exp_alerts:
+          - exp_labels: {job: tidemark, severity: warning}
+            exp_annotations:
+              summary: No portal probes the public addresses any more.
+              runbook: docs/runbooks/alerts.md#a-public-address-is-unreachable
+
+  - name: no node serves, then one balancer has every server disabled, then the other stops
+    interval: 1m
+    input_series:
+      - {series: 'up{job="tidemark",instance="a"}', values: '1x30'}
+      - {series: 'tidemark_serving{job="tidemark",instance="a"}', values: '0x4 1x25'}
+      - {series: 'up{job="tidemark",instance="e",component="balancer"}', values: '1x30'}
+      - {series: 'up{job="tidemark",instance="w",component="balancer"}', values: '1x11 0x18'}
+      - {series: 'haproxy_backend_active_servers{job="tidemark",instance="e",component="balancer",proxy="tidemark"}', values: '0x30'}
+      - {series: 'haproxy_backend_active_servers{job="tidemark",instance="w",component="balancer",proxy="tidemark"}', values: '0x4 3x6 stale'}
+    alert_rule_test:
+      - {alertname: TidemarkBalancerFailing, eval_time: 4m}
+      - {alertname: TidemarkBalancersDown, eval_time: 4m}
+      - {alertname: TidemarkBalancersDown, eval_time: 10m}
+      - alertname: TidemarkBalancerFailing
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: {job: tidemark, instance: e, severity: warning}
+            exp_annotations:
+              summary: The balancer at e is down, or has no active server.
+              runbook: docs/runbooks/alerts.md#a-balancer-is-failing
+      - alertname: TidemarkBalancersDown
+        eval_time: 13m
+        exp_alerts:
+          - exp_labels: {job: tidemark, severity: critical}
+            exp_annotations:
+              summary: No balancer works, so no front end can log people in through one.
+              runbook: docs/runbooks/alerts.md#a-balancer-is-failing
+      - {alertname: TidemarkNodeDown, eval_time: 20m}
+
+  - name: every portal pod is gone, and then operators declare that it is on purpose
+    interval: 1m
+    input_series:
+      - {series: 'up{job="tidemark",instance="p",component="portal"}', values: '1x4 stale'}
+      - {series: 'tidemark:retired{job="tidemark",component="portal"}', values: '_x15 1x10'}
+    alert_rule_test:
+      - {alertname: TidemarkPortalDown, eval_time: 5m}
+      - alertname: TidemarkPortalDown
+        eval_time: 14m
+        exp_alerts:
+          - exp_labels: {job: tidemark, severity: critical}
+            exp_annotations:
+              summary: No portal is ready, so nobody can log in through one.
+              runbook: docs/runbooks/alerts.md#a-portal-is-not-ready
+      - {alertname: TidemarkPortalDown, eval_time: 16m}

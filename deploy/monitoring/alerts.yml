@@ -1,6 +1,7 @@
 # Prometheus alert rules. docs/operate/monitoring.md lists them, and alerts*.test.yml test them.
 # Give each cluster its own job, with a name that starts with "tidemark".
-# Give its portals the label component="portal". An alert's `code` is that of its finding in `status`.
+# Give its portals the label component="portal", and its balancers component="balancer".
+# An alert's `code` is that of its finding in `status`.
 # Runbook paths are relative to the repository, or to /usr/share/doc/tidemark.
 groups:
   - name: tidemark
@@ -19,6 +20,41 @@ groups:
           count by (job, instance) (tidemark_ready == 1 or (tidemark_ready unless on (job) tidemark_ready == 1))
           unless tidemark:outdated
 
+      # The kinds of process that each cluster has now.
+      - record: tidemark:present
+        expr: |
+          group by (job, component) (up{job=~"tidemark.*",component=~"portal|balancer"})
+          or label_replace(group by (job) (tidemark_address_reachable), "component", "prober", "", "")
+          or label_replace(group by (job) (up{job=~"tidemark.*",component!~"portal|balancer"}
+            unless on (job, instance) tidemark:outdated), "component", "node", "", "")
+
+      # Service discovery drops a lost pod's series, even `up`. This rule reads its own result, so it
+      # remembers each kind for good, unless Prometheus stops for a day. To make it forget one, see
+      # "Something is gone on purpose" in docs/operate/monitoring.md.
+      - record: tidemark:expected
+        expr: |
+          (tidemark:present or last_over_time(tidemark:expected[1d]))
+          unless on (job, component) tidemark:retired
+          unless on (job) tidemark:retired{component=""}
+
+      - record: tidemark:missing
+        expr: tidemark:expected unless tidemark:present
+
+      # Planned closed hours.
+      - record: tidemark:closed
+        expr: |
+          group by (job) (tidemark_login_state{state="no_as_planned"} == 1 and on (job, instance) tidemark:current)
+          unless on (job) (tidemark_login_state{state=~"yes|no"} == 1 and on (job, instance) tidemark:current)
+
+      # A balancer that is down, or that has no active server although a node serves.
+      - record: tidemark:failing_balancer
+        expr: |
+          group by (job, instance) (
+            up{job=~"tidemark.*",component="balancer"}
+            unless on (job, instance) haproxy_backend_active_servers{proxy="tidemark"} > 0
+            unless on (job, instance) (up{component="balancer"} == 1 unless on (job) tidemark_serving == 1)
+          )
+
       # A node reports a caller's old certificate until that caller returns to it.
       - record: tidemark:replaced_certificate
         expr: |
@@ -36,8 +72,9 @@ groups:
 
       - alert: TidemarkClusterDown
         expr: |
-          max by (job) (up{job=~"tidemark.*",component!="portal"} unless on (job, instance) tidemark:outdated) == 0
-          or absent(up{job=~"tidemark.*",component!="portal"})
+          max by (job) (up{job=~"tidemark.*",component!~"portal|balancer"} unless on (job, instance) tidemark:outdated) == 0
+          or group by (job) (tidemark:missing{component="node"})
+          or on () absent(up{job=~"tidemark.*",component!~"portal|balancer"})
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -53,8 +90,75 @@ groups:
           summary: A session is due, and nobody serves it.
           runbook: docs/runbooks/alerts.md#nobody-serves
 
+      # Every other "No" of the nodes. Those that refuse a caller may be the only ones to know.
+      - alert: TidemarkLoginImpossible
+        expr: |
+          group by (job, code) (
+            tidemark_finding{code=~"FRONT_END_MISSING|BACK_END_MISSING",severity="critical"}
+            and on (job, instance) tidemark:current
+          )
+          or on (job) (
+            group by (job) (tidemark_login_state{state="no"} == 1 and on (job, instance) tidemark:current)
+            unless on (job) (tidemark_login_state{state="yes"} == 1 and on (job, instance) tidemark:current)
+            unless on (job) ALERTS{alertname="TidemarkServiceDown"}
+          )
+        for: 15s
+        labels: {severity: critical}
+        annotations:
+          summary: The nodes report that people cannot log in. Run tidemark status.
+          runbook: docs/runbooks/alerts.md#people-cannot-log-in
+
+      # One prober is enough, because its status page says "No".
+      - alert: TidemarkAddressUnreachable
+        expr: |
+          min by (job, kind, address) (tidemark_address_reachable) == 0
+          unless on (job) (tidemark:closed or ALERTS{alertname="TidemarkServiceDown"})
+        for: 15s
+        labels: {severity: critical, code: ADDRESS_UNREACHABLE}
+        annotations:
+          summary: People cannot log in through the {{ $labels.kind }} {{ $labels.address }}.
+          runbook: docs/runbooks/alerts.md#a-public-address-is-unreachable
+
+      - alert: TidemarkAddressImpaired
+        expr: |
+          group by (job, kind, address) (
+            tidemark_address_impaired == 1 or (tidemark_address_reachable == 0 and on (job) tidemark:closed)
+          )
+        for: 2m
+        labels: {severity: warning, code: ADDRESS_UNREACHABLE}
+        annotations:
+          summary: The {{ $labels.kind }} {{ $labels.address }} works only in part, or fails in closed hours.
+          runbook: docs/runbooks/alerts.md#a-public-address-is-unreachable
+
+      - alert: TidemarkProbesMissing
+        expr: group by (job) (tidemark:missing{component="prober"})
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: No portal probes the public addresses any more.
+          runbook: docs/runbooks/alerts.md#a-public-address-is-unreachable
+
+      - alert: TidemarkBalancerFailing
+        expr: tidemark:failing_balancer
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: The balancer at {{ $labels.instance }} is down, or has no active server.
+          runbook: docs/runbooks/alerts.md#a-balancer-is-failing
+
+      - alert: TidemarkBalancersDown
+        expr: |
+          group by (job) (tidemark:expected{component="balancer"})
+          unless on (job) (up{component="balancer"} unless on (job, instance) tidemark:failing_balancer)
+          unless on (job) tidemark:closed
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: No balancer works, so no front end can log people in through one.
+          runbook: docs/runbooks/alerts.md#a-balancer-is-failing
+
       - alert: TidemarkNodeDown
-        expr: up{job=~"tidemark.*",component!="portal"} == 0
+        expr: up{job=~"tidemark.*",component!~"portal|balancer"} == 0
         for: 2m
         labels: {severity: warning, code: NODE_UNREACHABLE}
         annotations:
@@ -315,7 +419,9 @@ groups:
           runbook: docs/runbooks/alerts.md#a-portal-is-not-ready
 
       - alert: TidemarkPortalDown
-        expr: max by (job) (tidemark_portal_ready or up{job=~"tidemark.*",component="portal"}) == 0
+        expr: |
+          max by (job) (tidemark_portal_ready or up{job=~"tidemark.*",component="portal"}) == 0
+          or group by (job) (tidemark:missing{component="portal"})
         for: 1m
         labels: {severity: critical}
         annotations:

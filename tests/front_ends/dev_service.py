@@ -88,7 +88,7 @@ def running_haproxy(dev: DevService, folder: Path) -> Iterator[list[str]]:
 
 def haproxy_config(address: str, nodes: list[str], health: list[str]) -> str:
     lines, servers = [], 0
-    for line in HAPROXY_CONFIG.read_text().splitlines():
+    for line in HAPROXY_CONFIG.read_text().partition("# For Prometheus")[0].splitlines():
         words = line.split()
         if words[:1] == ["bind"]:
             line = f"    bind {address}" if words[1] == ":7443" else ""

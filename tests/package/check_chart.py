@@ -130,6 +130,12 @@ class Chart(unittest.TestCase):
                     selector = term["labelSelector"]["matchLabels"]
                     self.assertLessEqual(selector.items(), pod["metadata"]["labels"].items())
 
+    def test_portal_has_a_target_that_outlives_its_pods(self) -> None:
+        east = self.render("east", OPTIONAL)
+        (fixed,) = east["ScrapeConfig/portal"]["spec"]["staticConfigs"]
+        self.assertEqual(fixed["targets"], ["portal.tidemark-east.svc:8403"])
+        self.assertIn({"name": "metrics", "port": 8403}, east["Service/portal"]["spec"]["ports"])
+
     def test_each_port_is_open_only_to_its_callers(self):
         east = self.render("east")
         ends = {"portal", "job"}

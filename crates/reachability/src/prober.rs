@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use futures::future::{Either, join, join_all, select};
 use outbound::http::HttpClient;
 use proto::operator::v1::{AnswerState, GetStatusResponse};
@@ -22,6 +23,9 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Outlasts a portal's cached readiness (1 s), and a balancer's change of centre (0.6 s).
 const RETRY_DELAY: Duration = Duration::from_millis(1200);
 const SILENT: &str = "does not respond within 3 s";
+/// Connections per attempt. With fewer, a balancer that takes turns among both centres' three nodes
+/// could seem to use only one centre.
+const CONNECTIONS: usize = 4;
 const IP_ADDRESSES_MAX: usize = 8;
 /// A node's id is its slot plus a multiple of this. Its certificate has only the slot.
 const NODE_SLOTS: u64 = 1_000;
@@ -112,7 +116,9 @@ impl Prober {
     ) -> (Result<GetStatusResponse, E>, Report) {
         let portals = self.addresses.portals.iter().flatten().map(|url| {
             let attempt = move |ip| async move {
-                let outcome = timeout(ATTEMPT_TIMEOUT, portal::probe(&self.http, url, ip)).await;
+                // Erasing the type keeps the callers' futures within the compiler's recursion limit.
+                let probe = portal::probe(&self.http, url, ip).boxed();
+                let outcome = timeout(ATTEMPT_TIMEOUT, probe).await;
                 outcome.unwrap_or_else(|_| Outcome::Unreachable(SILENT.to_owned()))
             };
             let probe = move |ip| with_retry(move || attempt(ip), |outcome| !outcome.is_down());
@@ -137,15 +143,16 @@ impl Prober {
         let found = join_all(balancers.map(|address| at_each_ip(&address.0, identify)));
         let (status, found) = join(status, found).await;
         let known = status.as_ref().ok();
-        let check = |(ip, node): (SocketAddr, Result<u64, String>)| async move {
-            let outcome = match node {
+        let assess = |slots: &[u64]| worst(slots.iter().map(|slot| node_outcome(*slot, known)));
+        let check = |(ip, slots): (SocketAddr, Result<Vec<u64>, String>)| async move {
+            let outcome = match slots {
                 Err(problem) => Outcome::Unreachable(problem),
-                Ok(slot) if node_outcome(slot, known) == Outcome::Works => Outcome::Works,
+                Ok(slots) if assess(&slots) == Outcome::Works => Outcome::Works,
                 // The service may just have moved, and the balancer may be about to follow.
                 Ok(_) => {
                     sleep(RETRY_DELAY).await;
                     let again = self.identify(ip).await;
-                    again.map_or_else(Outcome::Unreachable, |slot| node_outcome(slot, known))
+                    again.map_or_else(Outcome::Unreachable, |slots| assess(&slots))
                 }
             };
             (ip, outcome)
@@ -160,9 +167,19 @@ impl Prober {
         (status, outcomes)
     }
 
-    async fn identify(&self, ip: SocketAddr) -> Result<u64, String> {
-        let result = timeout(ATTEMPT_TIMEOUT, self.nodes.identify(ip)).await;
-        result.unwrap_or_else(|_| Err(SILENT.to_owned()))
+    /// Returns the slots of the nodes that it reaches. It fails only if every connection does, because
+    /// a client repeats one that fails.
+    async fn identify(&self, ip: SocketAddr) -> Result<Vec<u64>, String> {
+        let connect = |_| timeout(ATTEMPT_TIMEOUT, self.nodes.identify(ip).boxed());
+        let (mut slots, mut problem) = (Vec::new(), SILENT.to_owned());
+        for result in join_all((0..CONNECTIONS).map(connect)).await {
+            match result {
+                Ok(Ok(slot)) => slots.push(slot),
+                Ok(Err(cause)) => problem = cause,
+                Err(_) => {}
+            }
+        }
+        (!slots.is_empty()).then_some(slots).ok_or(problem)
     }
 }
 
@@ -246,6 +263,7 @@ fn node_outcome(slot: u64, status: Option<&GetStatusResponse>) -> Outcome {
     let in_slot = in_slot.filter(|node| node.node_id % NODE_SLOTS == slot);
     match in_slot.max_by_key(|node| node.node_id) {
         None => Outcome::Unreachable(format!("leads to node {slot}, which was removed")),
+        // A client stays on its connection, so it is locked out even if others are not.
         Some(node) if node.centre != *serving => {
             Outcome::Unreachable(format!("leads to {}, but {serving} serves", node.centre))
         }
@@ -273,9 +291,12 @@ fn reduce(responses: Responses<Outcome>) -> Outcome {
             return Outcome::Impaired(format!("works only in part: {} {outcome}", ip.ip()));
         }
     }
-    let outcomes = results.into_iter().map(|(_, outcome)| outcome);
-    let worst = outcomes.min_by_key(|outcome| (!outcome.is_fault(), *outcome == Outcome::Works));
-    worst.unwrap_or(Outcome::Skipped)
+    worst(results.into_iter().map(|(_, outcome)| outcome))
+}
+
+fn worst(outcomes: impl Iterator<Item = Outcome>) -> Outcome {
+    let rank = |it: &Outcome| (!it.is_down(), !it.is_fault(), *it == Outcome::Works);
+    outcomes.min_by_key(rank).unwrap_or(Outcome::Skipped)
 }
 
 #[cfg(test)]

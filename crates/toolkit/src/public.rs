@@ -20,19 +20,21 @@ pub async fn probe(
     if file.public.outside || skipped.checks.is_empty() {
         return Ok((status.await?, skipped));
     }
+    let prober = prober(profile).map_err(|failure| failure.with_reason("BAD_PROFILE"))?;
+    let (status, report) = Box::pin(prober.probe_with(status)).await;
+    Ok((status?, report))
+}
+
+fn prober(profile: &Profile) -> Result<Prober, Failure> {
+    let file = profile.file();
     let cluster = ClusterIdentity {
         id: &profile.cluster().to_string(),
         server_name: &file.server_name,
         ca: &profile.text(&file.ca)?,
     };
     let portal_ca = file.public.ca.as_ref().map(|path| profile.text(path));
-    let prober = Prober::new(&file.public, cluster, portal_ca.transpose()?.as_deref());
-    let prober = prober.map_err(|error| {
-        Failure::pre_check(format!("{}: {error}", profile.source().display()))
-            .with_reason("BAD_PROFILE")
-    })?;
-    let (status, report) = Box::pin(prober.probe_with(status)).await;
-    Ok((status?, report))
+    Prober::new(&file.public, cluster, portal_ca.transpose()?.as_deref())
+        .map_err(|error| Failure::pre_check(format!("{}: {error}", profile.source().display())))
 }
 
 /// Like [`probe`], and joins the results into the status.

@@ -11,6 +11,7 @@ from identity_bench.processes import BenchError
 from .cases import CASES
 from .prometheus import ALERTS, Prometheus
 from .site import Site
+from .vanishing import check_vanishing
 
 
 def check_coverage() -> None:
@@ -41,6 +42,9 @@ def run_cases(site: Site, names: list[str]) -> None:
 def main(arguments: list[str]) -> None:
     check_coverage()
     if arguments == ["coverage"]:
+        return
+    if arguments == ["vanishing"]:
+        check_vanishing()
         return
     folder, port, *names = arguments
     if unknown := set(names) - CASES.keys():

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
-from . import people
+from . import balancer, people
 from .prometheus import Prometheus
 from .site import MEMBERS, NODES, OUTSIDE, PORTAL_HEALTH, Site, get, until
 
@@ -44,7 +44,8 @@ def write(site: Site) -> None:
 
 
 def has_finding(site: Site, code: str) -> bool:
-    return any(one["code"] == code for one in json.loads(site.cli("status --output=json"))["findings"])
+    status = json.loads(site.attempt("status --output=json") or "{}")
+    return any(one["code"] == code for one in status.get("findings", []))
 
 
 @case("PortalNotReady", "PortalDown")
@@ -56,6 +57,37 @@ def lost_portal(site: Site, prometheus: Prometheus) -> None:
         site.start(*names)
         prometheus.clears("PortalNotReady", "PortalDown")
     until("the portal's probe", lambda: get(site.port + PORTAL_HEALTH, "/readyz"))
+
+
+@case("BalancerFailing", "BalancersDown", "AddressUnreachable")
+def disabled_servers(site: Site, prometheus: Prometheus) -> None:
+    alerts = ("BalancerFailing", "BalancersDown", "AddressUnreachable")
+    balancer.switch_servers(site.folder, "disable")
+    prometheus.fires(*alerts)
+    until("the finding", lambda: has_finding(site, "ADDRESS_UNREACHABLE"))
+    balancer.switch_servers(site.folder, "enable")
+    prometheus.clears(*alerts)
+    until("the finding's end", lambda: not has_finding(site, "ADDRESS_UNREACHABLE"))
+
+
+@case("AddressImpaired")
+def one_dead_balancer_of_two(site: Site, prometheus: Prometheus) -> None:
+    site.point_balancer_name_at("127.0.0.1", "127.0.0.2")
+    prometheus.fires("AddressImpaired")
+    # A warning leaves the exit code at 0.
+    site.cli("status")
+    site.point_balancer_name_at("127.0.0.1")
+    prometheus.clears("AddressImpaired")
+
+
+@case("PortalDown", "ProbesMissing", "BalancersDown", "ClusterDown")
+def vanished_targets(_site: Site, prometheus: Prometheus) -> None:
+    prometheus.configure("portal", "balancer")
+    prometheus.fires("PortalDown", "ProbesMissing", "BalancersDown")
+    prometheus.configure("nodes")
+    prometheus.fires("ClusterDown", labels='job="tidemark"')
+    prometheus.configure()
+    prometheus.clears("PortalDown", "ProbesMissing", "BalancersDown", "ClusterDown")
 
 
 @case("NoLeader", "ClusterDown")
@@ -291,3 +323,17 @@ def growing_disk(site: Site, prometheus: Prometheus) -> None:
     prometheus.clears("DiskFilling")
     site.fakes_uptime = False
     site.restart_at(site.ahead_s)
+
+
+@case("LoginImpossible")
+def retired_front_end(site: Site, prometheus: Prometheus) -> None:
+    site.await_ready(*NODES)
+    until("the portal's probe", lambda: get(site.port + PORTAL_HEALTH, "/readyz"))
+    site.attempt("caller retire front-end/web-1 --reason=stolen")
+    prometheus.fires("LoginImpossible", labels='code="FRONT_END_MISSING"')
+    site.cli("certificate issue front-end/web-2 --dir=cluster")
+    site.approve("caller register cluster/front-ends/web-2.pem --reason=test")
+    profile = site.folder / "cluster/profile.toml"
+    profile.write_text(profile.read_text().replace("web-1", "web-2"))
+    site.reload("portal")
+    prometheus.clears("LoginImpossible")

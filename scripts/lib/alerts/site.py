@@ -1,4 +1,4 @@
-"""Two centres of one node, a witness and a portal, with their clocks and disks under our control."""
+"""Two centres of one node, a witness, a portal and a balancer, on clocks and disks that we control."""
 
 import os
 import signal
@@ -14,12 +14,15 @@ from urllib.request import ProxyHandler, build_opener
 from identity_bench.processes import BenchError, kill, run, spawn
 from identity_bench.web import ORIGIN
 
+from . import balancer
+
 NODES = ("1", "2")
 MEMBERS = ("witness", *NODES)
 WAIT_S = 120
 # Offsets from the first port. Node 2's ports are ten above node 1's, and the witness has 8 and 9.
 HEALTH, METRICS, CARD, OUTSIDE = 4, 5, 6, 7
 PORTAL, PORTAL_HEALTH, PORTAL_METRICS, PROMETHEUS = 16, 17, 18, 19
+BALANCER, BALANCER_METRICS = 20, 21
 # A script that stands for a key service. It "wraps" by swapping case, and fails while a file exists.
 KEY_HOOK = '#!/bin/sh\n[ ! -e "$0.broken" ] && tr A-Za-z a-zA-Z\n'
 
@@ -103,15 +106,18 @@ class Site:
             "FAKETIME_CACHE_DURATION": "1",
             "FAKETIME_DONT_FAKE_MONOTONIC": "0" if self.fakes_uptime and name in NODES else "1",
             "NO_FAKE_STAT": "1",
+            "RESOLV_MULTI": "on",
         }
 
     def cli(self, command: str) -> str:
         return run(self.binary, *command.split(), cwd=self.folder, env=self.environment("operator"))
 
-    def attempt(self, command: str, typed: str = "") -> None:
-        """Runs a command whose result does not matter, because its effect is awaited."""
+    def attempt(self, command: str, typed: str = "") -> bytes:
+        """Runs a command whose exit code does not matter, and returns its stdout."""
         words, env = [self.binary, *command.split()], self.environment("operator")
-        subprocess.run(words, input=typed.encode(), capture_output=True, cwd=self.folder, env=env, timeout=60)
+        return subprocess.run(
+            words, input=typed.encode(), capture_output=True, cwd=self.folder, env=env, timeout=60
+        ).stdout
 
     def approve(self, command: str) -> str:
         """Runs a command as both operators, and returns the second one's output."""
@@ -183,6 +189,24 @@ class Site:
         self.cli("backup take --out=backup --reason=test")
         self.cli("backup verify backup --online")
 
+    def point_balancer_name_at(self, *addresses: str) -> None:
+        lines = ["127.0.0.1 localhost", *(f"{address} balancer.test" for address in addresses)]
+        (self.folder / "hosts").write_text("\n".join(lines) + "\n")
+
+    def install_balancer(self) -> None:
+        """Also names it and the portal in the profile, so that the portal probes both."""
+        self.point_balancer_name_at("127.0.0.1")
+        run("mount", "--bind", self.folder / "hosts", "/etc/hosts")
+        ports = [(self.node_port(node, 0), self.node_port(node, HEALTH)) for node in NODES]
+        servers = dict(zip(("10.1.0.1", "10.2.0.1"), ports, strict=True))
+        text = balancer.configuration(self.port + BALANCER, self.port + BALANCER_METRICS, servers)
+        self.launch("balancer", "haproxy", "-db", "-f", self.write("haproxy.cfg", text))
+        with (self.folder / "cluster/profile.toml").open("a") as profile:
+            profile.write(
+                f'\n[public]\nportals = ["http://127.0.0.1:{self.port + PORTAL}"]\n'
+                f'balancers = ["balancer.test:{self.port + BALANCER}"]\n'
+            )
+
     def install(self) -> None:
         self.set_clock(0, "operator", "portal", *MEMBERS)
         keys = self.write("key-hook", KEY_HOOK, 0o700)
@@ -207,6 +231,7 @@ class Site:
             f'health.listen = "127.0.0.1:{self.port + PORTAL_HEALTH}"\n'
             f'metrics.listen = "127.0.0.1:{self.port + PORTAL_METRICS}"\n',
         )
+        self.install_balancer()
         self.start(*MEMBERS, "portal")
         self.await_ready(*NODES)
         self.back_up()

@@ -27,6 +27,9 @@ def install(manual: Manual) -> None:
     manual.follow("certificate request")
     shell(f"mkdir requests; cp {Path.home()}/*/tidemark/operators/*.csr requests")
     manual.follow("init --dir cluster")
+    # The trial has no ingress controller, so the portal's URL leads nowhere.
+    shell("sed -i 's/^portals = .*/portals = []/' cluster/profile.toml cluster/*/*.profile.toml")
+    shell("tar -C cluster -cf operators.tar ca/peer.pem operators")
     Path("values.yaml").write_text(manual.block("repository:") + manual.block("spread:"))
     shell("sed -i 's/127.0.0.1/198.18.0.1/' cluster/portal.toml")
     manual.follow("--values values.yaml")

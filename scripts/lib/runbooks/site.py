@@ -119,11 +119,19 @@ class Site:
             raise Failure(f"still running after {COMMAND_S} s: {command}") from None
         finally:
             kill(process)
+        if re.search(r"tidemark (init|backup restore) ", command):
+            self.declare_no_public_addresses()
         output = transcript.read_bytes()[start:].decode()
         for written, real in self.aliases.items():
             output = output.replace(real, written)
         lines = output.replace(f"{self.folder}/", "").splitlines()
         return Outcome("".join(f"{line.rstrip()}\n" for line in lines), process.returncode)
+
+    def declare_no_public_addresses(self) -> None:
+        """The site has no portal and no balancer, and nothing may probe the pages' example names."""
+        for profile in self.folder.rglob("*profile.toml"):
+            rest = re.sub(r"(?m)^\[public\]\n(?:.+\n)*", "", profile.read_text())
+            profile.write_text(f"{rest}\n[public]\nportals = []\nbalancers = []\n")
 
     def cli(self, arguments: str) -> str:
         """Runs a command that stages the situation. Exit code 6 means done, but not replicated."""

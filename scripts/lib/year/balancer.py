@@ -18,7 +18,7 @@ class Balancer:
 
     def start(self) -> None:
         host = self.machines.host
-        text = (DEPLOY / "steering/haproxy.cfg").read_text()
+        text = (DEPLOY / "steering/haproxy.cfg").read_text().partition("# For Prometheus")[0]
         text = re.sub(r"10\.([12])\.0\.(\d)", lambda at: host(NODES[3 * int(at[1]) + int(at[2]) - 4]), text)
         text = text.replace(":7443", f"{host('balancer')}:{FRONT}").replace(
             ":7444", f"{host('balancer')}:{BACK}"

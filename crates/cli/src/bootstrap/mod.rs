@@ -26,7 +26,7 @@ use zeroize::Zeroizing;
 use crate::exit::{Failure, file_failure};
 use crate::profile;
 
-mod balancer;
+pub(crate) mod balancer;
 pub mod certificates;
 pub mod kubernetes;
 pub(crate) mod node_config;
@@ -146,6 +146,7 @@ pub(crate) struct Additions {
     pub(crate) keys: Option<WrappedKeys>,
     pub(crate) settings: SharedSettings,
     pub(crate) scripts: BTreeSet<ScriptRole>,
+    pub(crate) public: profile::PublicAddresses,
 }
 
 /// Writes a cluster folder.
@@ -525,7 +526,7 @@ impl Writer<'_> {
                 .iter()
                 .map(|node| PathBuf::from(format!("nodes/{}/data/outbox", node.id)))
                 .collect(),
-            public: profile::PublicAddresses::default(),
+            public: self.additions.public.clone(),
             node: plan
                 .nodes
                 .iter()

@@ -3,6 +3,7 @@
 //! A run can be killed at any point. The next one reads the cluster's state and the work folder's
 //! journal, and continues from there.
 
+mod addresses;
 mod args;
 mod checks;
 mod doctor;

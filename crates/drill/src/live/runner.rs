@@ -196,7 +196,12 @@ impl<'a> Runner<'a> {
         self.end_as(step, result, detail)
     }
 
-    fn end_as(&mut self, step: Step, result: Verdict, detail: &str) -> Result<(), Failure> {
+    pub(super) fn end_as(
+        &mut self,
+        step: Step,
+        result: Verdict,
+        detail: &str,
+    ) -> Result<(), Failure> {
         let took_ms = millis(step.began.elapsed());
         let text = format!("{}  {} ({took_ms} ms): {detail}", result.word(), step.title);
         let steps = &mut self.journal.record.steps;

@@ -17,7 +17,7 @@ use super::journal::Folder;
 use super::operation::Operation;
 use super::probing::{self, Probing};
 use super::runner::Runner;
-use super::{checks, doctor, proofs, session};
+use super::{addresses, checks, doctor, proofs, session};
 use crate::canary::DrillPortal;
 use crate::millis;
 use toolkit::exit::{Exit, Failure};
@@ -135,6 +135,7 @@ async fn open(runner: &mut Runner<'_>, probing: &mut Probing) -> Result<String, 
     // Before the canaries are reset, because another drill may be using them.
     open.validate(runner).await?;
     doctor::check(runner).await?;
+    Box::pin(addresses::check(runner)).await?;
     probing.set_up(runner).await?;
     Box::pin(checks::run_at_primary(runner, CheckStage::Before)).await;
     probing.before_shadow(runner).await?;

@@ -75,7 +75,7 @@ pub struct StatusConfig {
     pub(crate) tls: Arc<ServerConfig>,
     /// The operator listener of every node, called as a script.
     pub(crate) nodes: Vec<Endpoint>,
-    /// Probes the public addresses in the same profile.
+    /// Probes the public addresses in the same profile, whatever its `outside` says.
     pub(crate) prober: reachability::Prober,
 }
 
@@ -116,7 +116,7 @@ impl StatusSection {
                 operators,
             )?,
             nodes: connect_as_script(&folder.join(&self.profile), self.script.as_deref())?,
-            prober: prober(&folder.join(self.profile))?,
+            prober: prober("status.profile", &folder.join(self.profile))?,
         })
     }
 }

@@ -66,6 +66,8 @@ pub struct Config {
     pub health: Option<SocketAddr>,
     /// The address for [`crate::Monitoring::serve_metrics`], if any.
     pub metrics: Option<SocketAddr>,
+    /// Probes the public addresses for the metrics, if there is no status page to do that.
+    pub prober: Option<reachability::Prober>,
 }
 
 impl Config {
@@ -90,6 +92,7 @@ impl Config {
             status: None,
             health: None,
             metrics: None,
+            prober: None,
         }
     }
 
@@ -104,6 +107,8 @@ impl Config {
         let cookie_keys = CookieKeys::parse(&input::read_text("cookie_key", &key_path)?)
             .map_err(|why| ConfigError::in_file("cookie_key", &key_path, why))?;
         let (front_end, back_end) = (file.front_end.as_deref(), file.back_end.as_deref());
+        let prober = (file.metrics.is_some() && file.status.is_none())
+            .then(|| profile::prober("profile", &folder.join(&file.profile)));
         let config = Self {
             listen: file.listen,
             public_url: file.public_url.0,
@@ -117,6 +122,7 @@ impl Config {
             status: file.status.map(|status| status.load(folder)).transpose()?,
             health: file.health.map(|section| section.listen),
             metrics: file.metrics.map(|section| section.listen),
+            prober: prober.transpose()?.filter(|it| !it.addresses().outside),
         };
         config.validate()?;
         Ok(config)

@@ -74,15 +74,14 @@ pub(super) fn connect_as_script(
     profile.endpoints(path, "status.script", script, |node| &node.operator)
 }
 
-/// Prepares the probes of the profile's public addresses. The status page ignores `outside`.
-pub(super) fn prober(path: &Path) -> Result<Prober, ConfigError> {
-    const SETTING: &str = "status.profile";
-    let profile = Profile::read(SETTING, path)?;
+/// Prepares the probes of the profile's public addresses.
+pub(super) fn prober(setting: &'static str, path: &Path) -> Result<Prober, ConfigError> {
+    let profile = Profile::read(setting, path)?;
     let folder = path.parent().unwrap_or(Path::new(""));
-    let read = |file: &PathBuf| input::read_text(SETTING, &folder.join(file));
+    let read = |file: &PathBuf| input::read_text(setting, &folder.join(file));
     if profile.cluster.is_empty() && profile.public.balancers.is_some() {
         let problem = "public.balancers needs `cluster`, the cluster's UUID";
-        return Err(ConfigError::in_file(SETTING, path, problem));
+        return Err(ConfigError::in_file(setting, path, problem));
     }
     let cluster = ClusterIdentity {
         id: &profile.cluster,
@@ -92,7 +91,7 @@ pub(super) fn prober(path: &Path) -> Result<Prober, ConfigError> {
     let portal_ca = profile.public.ca.as_ref().map(read).transpose()?;
     let portal_ca = portal_ca.as_deref().map(String::as_str);
     Prober::new(&profile.public, cluster, portal_ca)
-        .map_err(|error| ConfigError::in_file(SETTING, path, error))
+        .map_err(|error| ConfigError::in_file(setting, path, error))
 }
 
 impl Profile {

@@ -58,7 +58,11 @@ impl Portal {
             Some(tls) => Transport::Tls(Arc::clone(tls)),
             None => Transport::Plain(Arc::new(self.site.config.trusted_proxies.clone())),
         };
-        listener::serve(listener, transport, self.into_router(), Box::pin(shutdown)).await;
+        let probes = Box::pin(self.monitoring().probe_addresses());
+        tokio::select! {
+            () = listener::serve(listener, transport, self.into_router(), Box::pin(shutdown)) => {}
+            never = probes => match never {},
+        }
     }
 
     fn into_router(self) -> Router {

@@ -3,6 +3,7 @@
 //! As on a node, these listeners are off by default and unauthenticated, and name no people. The
 //! public listener has only `/serving`, which is the readiness without its reason.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -49,10 +50,10 @@ struct ReadinessCheck {
 impl Monitoring {
     pub(super) fn new(site: Arc<Site>) -> Self {
         let monitoring = Self {
+            addresses: site.config.prober.clone().map(AddressMonitor::new),
             site,
             responses: Family::default(),
             last_check: Arc::default(),
-            addresses: None,
         };
         // Create each series at zero, so that its increase includes the first response.
         for class in STATUS_CLASSES {
@@ -62,11 +63,20 @@ impl Monitoring {
         monitoring
     }
 
-    /// Adds the gauges of the public addresses, if this process has the status page.
+    /// Exports the status page's probes of the public addresses, if this process has that page.
     #[must_use]
     pub fn with_addresses(mut self, addresses: Option<AddressMonitor>) -> Self {
-        self.addresses = addresses;
+        self.addresses = addresses.or(self.addresses);
         self
+    }
+
+    /// Runs the portal's own probes of the public addresses, if it has any.
+    pub(super) async fn probe_addresses(self) -> Infallible {
+        match self.addresses {
+            // It has no script's identity, so it cannot read which centre serves.
+            Some(addresses) => addresses.run(&[]).await,
+            None => std::future::pending().await,
+        }
     }
 
     /// Serves `/readyz` and `/livez` until `shutdown` completes.

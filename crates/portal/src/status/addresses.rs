@@ -1,6 +1,7 @@
 //! Probes the public addresses continuously, for the status page and the metrics.
 
 use std::convert::Infallible;
+use std::pin::Pin;
 use std::time::Duration;
 
 use client::Endpoint;
@@ -26,7 +27,7 @@ pub struct AddressMonitor {
 }
 
 impl AddressMonitor {
-    pub(super) fn new(prober: Prober) -> Self {
+    pub(crate) fn new(prober: Prober) -> Self {
         Self {
             prober,
             latest: watch::Sender::new(None),
@@ -34,7 +35,14 @@ impl AddressMonitor {
     }
 
     /// Probes until it is dropped, whether or not anybody views the page or any node responds.
-    pub(super) async fn run(&self, nodes: &[Endpoint]) -> Infallible {
+    pub(crate) fn run<'a>(
+        &'a self,
+        nodes: &'a [Endpoint],
+    ) -> Pin<Box<dyn Future<Output = Infallible> + Send + 'a>> {
+        Box::pin(self.probe_in_rounds(nodes))
+    }
+
+    async fn probe_in_rounds(&self, nodes: &[Endpoint]) -> Infallible {
         let mut rounds = tokio::time::interval(INTERVAL);
         rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let has_balancers = self.prober.addresses().balancers.iter().flatten().count() > 0;

@@ -77,7 +77,7 @@ impl StatusPage {
             .layer(axum::middleware::map_response(add_headers));
         tokio::select! {
             () = listener::serve(listener, transport, router, Box::pin(shutdown)) => {}
-            never = Box::pin(addresses.run(&nodes)) => match never {},
+            never = addresses.run(&nodes) => match never {},
         }
     }
 }

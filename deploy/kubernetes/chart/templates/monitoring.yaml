@@ -16,6 +16,23 @@ spec:
     - {action: replace, targetLabel: job, replacement: {{ $job }}}
 {{- if $.Values.portal.enabled }}
 ---
+# A fixed target, which is down while there is no pod. Each scrape may reach another pod, so the
+# counters come from the PodMonitor.
+apiVersion: monitoring.coreos.com/v1alpha1
+kind: ScrapeConfig
+metadata:
+  name: portal
+  labels: {{ toJson .labels }}
+spec:
+  scrapeInterval: 15s
+  staticConfigs:
+    - targets: ["portal.{{ $.Values.namespace }}.svc:8403"]
+  relabelings:
+    - {action: replace, targetLabel: job, replacement: {{ $job }}}
+    - {action: replace, targetLabel: component, replacement: portal}
+  metricRelabelings:
+    - {action: keep, sourceLabels: [__name__], regex: tidemark_portal_ready}
+---
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:

@@ -62,6 +62,7 @@ spec:
   ports:
     - {name: pages, port: 8400}
     - {name: health, port: 8402}
+    - {name: metrics, port: 8403}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

@@ -119,6 +119,34 @@ fn init_wraps_the_keys_and_configures_nodes_portal_and_balancer() {
 }
 
 #[test]
+fn init_names_the_balancers_only_if_it_writes_their_file_and_is_given_their_name() {
+    let folder = tempfile::tempdir().unwrap();
+    let machines = "--host a.example,b.example --health --port 7443";
+    let name = "--server-name api.example";
+    for (dir, flags, is_named) in [
+        ("named", format!("{machines} {name} --metrics"), true),
+        ("default", machines.to_owned(), false),
+        ("trial", format!("--health {name}"), false),
+        ("pods", format!("--kubernetes {name}"), false),
+    ] {
+        let init = format!("init --dir {dir} --nodes 1 {flags}");
+        expect(folder.path(), &init, DONE, "");
+        let dir = folder.path().join(dir);
+        let text = fs::read_to_string(dir.join("profile.toml")).unwrap();
+        let addresses = ["[public]", "\"api.example:7443\"", "\"api.example:7444\""];
+        assert_eq!(
+            addresses.map(|it| text.contains(it)),
+            [is_named; 3],
+            "{text}"
+        );
+    }
+    for (dir, has_exporter) in [("named", true), ("default", false)] {
+        let text = fs::read_to_string(folder.path().join(dir).join("haproxy.cfg")).unwrap();
+        assert_eq!(text.contains("bind :8405"), has_exporter, "{text}");
+    }
+}
+
+#[test]
 fn refused_init_leaves_no_file_and_prints_no_secret() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
@@ -199,6 +227,18 @@ fn set_up_needs_two_operators_and_config_shows_exactly_its_effects() {
         free_ports()
     );
     expect(folder, &init, DONE, "script approve --set-up");
+    // The portal's name is an example, so nothing may probe it.
+    for holder in ["operators/alice", "operators/bob", "scripts/backup"] {
+        let path = cluster.path(&format!("{holder}.profile.toml"));
+        let text = fs::read_to_string(&path).unwrap();
+        let table = "[public]\nportals = [\"https://login.thames.example\"]\n";
+        assert!(text.contains(table), "{text}");
+        fs::write(
+            path,
+            text.replace(table, &format!("{table}outside = true\n")),
+        )
+        .unwrap();
+    }
     for key in ["operators/alice.key", "operators/bob.key"] {
         fs::copy(folder.join("own").join(key), cluster.path(key)).unwrap();
     }

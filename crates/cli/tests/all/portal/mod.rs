@@ -3,5 +3,6 @@
 mod demo;
 pub(crate) mod http;
 mod london;
+pub(crate) mod public_addresses;
 mod reload;
 mod status;

@@ -11,7 +11,7 @@ use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use super::http::{Browser, Server, between, connect, exchange, status_code};
 use crate::cluster::{Cluster, PRIMARY, SECONDARY, code_and_text, tidemark, until_ok};
 
-const CONFIG: &str = r#"
+pub(super) const CONFIG: &str = r#"
 listen = "127.0.0.1:0"
 public_url = "http://localhost"
 profile = "cluster/profile.toml"
@@ -43,7 +43,7 @@ fn issue(cluster: &Cluster, role: &str, id: &str) -> String {
         .to_owned()
 }
 
-fn register(cluster: &Cluster, role: &str, id: &str) {
+pub(super) fn register(cluster: &Cluster, role: &str, id: &str) {
     let certificate = issue(cluster, role, id);
     for operator in ["alice", "bob"] {
         let register = [
@@ -90,7 +90,7 @@ fn visit(cluster: &Cluster, port: u16, identity: Option<&str>) -> io::Result<Str
     )
 }
 
-fn wait_for_page(
+pub(super) fn wait_for_page(
     cluster: &Cluster,
     port: u16,
     identity: &str,

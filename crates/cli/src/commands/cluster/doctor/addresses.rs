@@ -17,7 +17,7 @@ pub(super) async fn checks(profile: &Profile, status: &GetStatusResponse) -> Vec
     let findings = assessment.findings.into_iter();
     let passed = assessment.passed_checks.into_iter();
     findings
-        .map(from_finding)
+        .flat_map(|finding| from_finding(&finding))
         .chain(passed.map(|check| Check::ok(&check.check, check.observed)))
         .filter(|check| check.name == name)
         .collect()

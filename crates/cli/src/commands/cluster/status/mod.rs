@@ -42,7 +42,7 @@ pub async fn run(flags: &Status, output: Output) -> Result<(), Failure> {
     let (profile, nodes) = profile_nodes(&flags.connection)?;
     let report = StatusReport::fetch(&profile, nodes).await;
     let report = report.inspect_err(|failure| {
-        if failure.exit == Exit::PreCheck {
+        if failure.exit == Exit::PreCheck && failure.reason.as_deref() != Some("BAD_PROFILE") {
             output.progress(&answers::text(
                 &answers::without_node(failure, flags.connection.node),
                 None,

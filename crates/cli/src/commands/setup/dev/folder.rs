@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::bootstrap::{self, Plan};
+use crate::bootstrap::{self, Additions, Plan};
 use crate::exit::{Failure, file_failure};
-use crate::profile::Profile;
+use crate::profile::{Profile, PublicAddresses};
 
 /// Marks a folder that `dev` created, and holds its cluster's id. A running `dev` locks it.
 const MARKER: &str = "tidemark-dev";
@@ -77,10 +77,18 @@ impl DevFolder {
     }
 
     /// Writes a new cluster's keys and configuration.
-    pub(super) fn initialise(&mut self, plan: &Plan) -> Result<(), Failure> {
+    pub(super) fn initialise(
+        &mut self,
+        plan: &Plan,
+        public: PublicAddresses,
+    ) -> Result<(), Failure> {
         // A cluster is created only in an empty folder, and this one has the marker.
         let staging = self.path.join(STAGING);
-        let cluster = bootstrap::found(plan, &staging)?;
+        let additions = Additions {
+            public,
+            ..Additions::default()
+        };
+        let cluster = bootstrap::found_with(plan, None, &additions, &staging)?;
         let mut move_up = || {
             self.marker.write_all(cluster.to_string().as_bytes())?;
             for entry in fs::read_dir(&staging)?.collect::<io::Result<Vec<_>>>()? {

@@ -34,6 +34,7 @@ use crate::bootstrap::{Plan, PlannedWitness};
 use crate::commands::interrupt::Interrupts;
 use crate::exit::Failure;
 use crate::logging;
+use crate::profile::PublicAddresses;
 use crate::render::Output;
 
 /// Flags of `dev`.
@@ -73,7 +74,7 @@ pub async fn run(flags: &Dev, output: Output) -> Result<(), Failure> {
     let samples = Samples::new(application, flags.import.as_deref(), output)?;
     let mut folder = DevFolder::claim(flags.data_dir.as_deref())?;
     let plan = plan(&ports)?;
-    folder.initialise(&plan)?;
+    folder.initialise(&plan, public_addresses(&ports))?;
     protos::write(&folder.path().join(folder::PROTOS))?;
     let description = Description::new(&ports, folder.path(), &samples, guard.token());
 
@@ -95,6 +96,16 @@ pub async fn run(flags: &Dev, output: Output) -> Result<(), Failure> {
     folder.withdraw();
     Box::pin(service.stop()).await;
     result
+}
+
+fn public_addresses(ports: &Ports) -> PublicAddresses {
+    let portal = browser::origin(ports.portal.address).try_into().ok();
+    let balancers = [ports.front, ports.back].map(|address| address.to_string().try_into().ok());
+    PublicAddresses {
+        portals: portal.map(|url| vec![url]),
+        balancers: balancers.into_iter().collect(),
+        ..PublicAddresses::default()
+    }
 }
 
 fn plan(ports: &Ports) -> Result<Plan, Failure> {

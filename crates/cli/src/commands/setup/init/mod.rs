@@ -1,6 +1,7 @@
 //! `init`: creates the folder of a new cluster.
 
 mod production;
+mod public;
 mod wraps;
 
 use std::collections::BTreeSet;

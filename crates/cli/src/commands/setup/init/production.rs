@@ -27,7 +27,7 @@ pub struct Production {
     /// Settings to add to every `node.toml`, such as `[mail]` and `fence_hook`.
     #[arg(long, value_name = "FILE")]
     node_settings: Option<PathBuf>,
-    /// The portal's public address. Writes `portal.toml`. `init` also turns passkeys on for this host name.
+    /// The portal's public address. Writes `portal.toml`, and `status` probes it. `init` also turns passkeys on for this host name.
     #[arg(long, value_name = "URL", value_parser = origin)]
     portal_url: Option<String>,
     /// Create these scripts' identities, and a file from which two operators approve them.
@@ -70,6 +70,7 @@ impl Production {
             keys: None,
             settings: settings.transpose()?.unwrap_or_default(),
             scripts: self.scripts.iter().copied().collect(),
+            public: super::public::addresses(plan, self.portal_url.as_deref()),
         })
     }
 

@@ -16,6 +16,7 @@ use crate::exit::{ALREADY, DONE, MISMATCH, REFUSED, USAGE};
 use crate::grpc_clients::GrpcClients;
 use crate::key_management::unwrapping::{node_file, with_wraps};
 use crate::portal::http::Server;
+use crate::portal::public_addresses::{front_port, set_public};
 
 /// The exit code of a drill whose evidence is written, but which did not complete a step.
 pub(super) const INCOMPLETE: i32 = 1;
@@ -319,4 +320,22 @@ fn a_canary_logs_in_through_the_drills_portal_but_not_through_productions() {
     assert_eq!(code, INCOMPLETE, "{output}");
     assert!(output.contains("the portal refused the canary"), "{output}");
     assert_eq!(claims(&report, "FAIL"), ["steps"], "{output}");
+}
+
+#[test]
+fn an_unreachable_public_address_fails_the_shadow_drill() {
+    let (cluster, _grpc) = cluster_with("");
+    grant(&cluster);
+    let [east, west] = [1, 2].map(|node| format!("127.0.0.1:{}", front_port(&cluster, node)));
+    set_public(&cluster, &format!("balancers = [\"{east}\", \"{west}\"]"));
+    let (code, output) = begin(&cluster, &["--dir", "astray"]).end();
+    assert_eq!(code, INCOMPLETE, "{output}");
+    let report = report(&cluster.path("astray"));
+    assert_eq!(claims(&report, "FAIL"), ["steps"], "{output}");
+    let detail = format!(
+        "the balancer {east} works; the balancer {west} leads to west, but east serves; not \
+         checked: portals (none in the profile)"
+    );
+    assert!(report.to_string().contains(&detail), "{output}");
+    cluster.expect(&["drill", "list"], DONE, &["FAIL"]);
 }
