@@ -1,13 +1,19 @@
 //! The node's answers, findings and predictions, as the status page shows them. They are in English.
 
-use proto::health::{Code, reader};
-use proto::operator::v1::{GetStatusResponse, HealthFinding, LossPrediction, NextStep, Verdict};
+use proto::health::Code;
+use proto::operator::v1::{
+    AnswerState, Assessment, HealthAnswer, HealthFinding, LossPrediction, NextStep, Verdict,
+};
 
+use super::runbooks::RunbookLink;
+use crate::i18n::StatusTexts;
 use crate::web::Tone;
 
 pub(super) struct AssessmentView {
-    pub(super) login: String,
-    pub(super) protection: String,
+    pub(super) login: AnswerView,
+    pub(super) protection: AnswerView,
+    /// Whether people cannot log in although they should, for whatever cause.
+    pub(super) is_outage: bool,
     /// The step of the most urgent problem, if there is one.
     pub(super) next: Option<StepView>,
     /// That problem.
@@ -18,6 +24,12 @@ pub(super) struct AssessmentView {
     findings: Vec<HealthFinding>,
 }
 
+pub(super) struct AnswerView {
+    pub(super) class: &'static str,
+    pub(super) text: String,
+}
+
+#[derive(PartialEq, Eq)]
 pub(super) struct StepView {
     pub(super) text: String,
     pub(super) check_first: String,
@@ -26,28 +38,37 @@ pub(super) struct StepView {
 }
 
 pub(super) struct FindingView {
+    pub(super) class: &'static str,
+    pub(super) severity: &'static str,
     pub(super) code: String,
     pub(super) text: String,
-    /// Its step in one sentence; empty if it has none.
-    pub(super) step: String,
-    pub(super) runbook: String,
+    pub(super) step: Option<StepView>,
+    pub(super) runbook: RunbookLink,
 }
 
 impl AssessmentView {
-    pub(super) fn new(status: &GetStatusResponse) -> Self {
-        let assessment = reader::assessment(status).into_owned();
-        let mut others: Vec<_> = assessment.findings.iter().map(FindingView::new).collect();
-        let mut findings = assessment.findings.iter();
-        let urgent = findings.position(|finding| finding.status_verdict() != Verdict::Ok);
+    pub(super) fn new(t: &StatusTexts, assessment: Assessment) -> Self {
+        let findings = assessment.findings;
+        let mut others: Vec<_> = findings.iter().map(|it| FindingView::new(t, it)).collect();
+        let urgent = findings
+            .iter()
+            .position(|finding| finding.status_verdict() != Verdict::Ok);
         let cause = urgent.map(|index| others.remove(index));
+        let next = assessment.next.as_ref().map(StepView::new);
+        // One step often resolves several findings. It is shown once.
+        for finding in &mut others {
+            finding.step.take_if(|step| Some(&*step) == next.as_ref());
+        }
+        let login = assessment.login.unwrap_or_default();
         Self {
-            login: assessment.login.unwrap_or_default().text,
-            protection: assessment.protection.unwrap_or_default().text,
-            next: assessment.next.as_ref().map(StepView::new),
+            is_outage: login.state() == AnswerState::No,
+            login: AnswerView::new(login, Tone::Bad),
+            protection: AnswerView::new(assessment.protection.unwrap_or_default(), Tone::Warning),
+            next,
             cause,
             others,
             predictions: assessment.predictions,
-            findings: assessment.findings,
+            findings,
         }
     }
 
@@ -66,6 +87,22 @@ impl AssessmentView {
     }
 }
 
+impl AnswerView {
+    /// `fault` is the tone of an unplanned "No".
+    fn new(answer: HealthAnswer, fault: Tone) -> Self {
+        let tone = match answer.state() {
+            AnswerState::Yes => Tone::Good,
+            AnswerState::No => fault,
+            AnswerState::Unknown => Tone::Warning,
+            AnswerState::NoAsPlanned | AnswerState::Unspecified => Tone::Neutral,
+        };
+        Self {
+            class: tone.class(),
+            text: answer.text,
+        }
+    }
+}
+
 impl StepView {
     fn new(step: &NextStep) -> Self {
         Self {
@@ -78,15 +115,21 @@ impl StepView {
 }
 
 impl FindingView {
-    fn new(finding: &HealthFinding) -> Self {
+    fn new(t: &StatusTexts, finding: &HealthFinding) -> Self {
         let mut parts = vec![finding.observed.as_str(), finding.effect.as_str()];
         parts.retain(|part| !part.is_empty());
-        let step = finding.next.as_ref().map(NextStep::sentence);
+        let (tone, severity) = match finding.status_verdict() {
+            Verdict::Ok => (Tone::Neutral, t.note),
+            Verdict::Warning => (Tone::Warning, t.warning),
+            Verdict::Error | Verdict::Unspecified => (Tone::Bad, t.error),
+        };
         Self {
+            class: tone.class(),
+            severity,
             code: finding.code.clone(),
             text: parts.join("; "),
-            step: step.unwrap_or_default(),
-            runbook: finding.runbook.clone(),
+            step: finding.next.as_ref().map(StepView::new),
+            runbook: RunbookLink::new(&finding.runbook),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The status page's list of recent events. It shows the newest lines of `tidemark history`.
+//! The status page's history: a timeline of the last days, and the newest lines of `tidemark history`.
 
 use std::time::Duration;
 
@@ -11,19 +11,22 @@ use proto::audit::v1::{
 };
 use proto::operator::v1::GetStatusResponse;
 
+use super::timeline::Timeline;
 use crate::i18n::StatusTexts;
 use crate::web::format;
 
-const EVENTS_SHOWN: u32 = 10;
+const EVENTS_LISTED: usize = 10;
+const EVENTS_DRAWN: u32 = 200;
 /// A replaced node keeps its slot, by which the profile names it: node 1 becomes node 1001.
 const NODE_SLOTS: u64 = 1_000;
 /// A node waits up to a second for its leader. The page is shown without the list after this time.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Template)]
-#[template(path = "history.html")]
+#[template(path = "status/history.html")]
 struct HistorySection<'a> {
     t: &'a StatusTexts,
+    timeline: Option<Timeline<'a>>,
     rows: Vec<HistoryRow>,
     /// The reason why there are no rows, or why there are more events.
     hint: &'static str,
@@ -48,7 +51,8 @@ pub(super) async fn section(
     status: &GetStatusResponse,
 ) -> String {
     let history = fetch(nodes, status.node_id).await;
-    render(t, &format::zone(&status.time_zone), history.as_ref())
+    let now = status.clock_time.map_or(0, milliseconds);
+    render(t, &format::zone(&status.time_zone), now, history.as_ref())
 }
 
 async fn fetch(nodes: &[Endpoint], node: u64) -> Option<GetHistoryResponse> {
@@ -56,7 +60,7 @@ async fn fetch(nodes: &[Endpoint], node: u64) -> Option<GetHistoryResponse> {
     let endpoint = endpoints.find(|endpoint| endpoint.node % NODE_SLOTS == node % NODE_SLOTS)?;
     let mut client = AuditServiceClient::new(endpoint.channel.clone());
     let call = client.get_history(GetHistoryRequest {
-        limit: EVENTS_SHOWN,
+        limit: EVENTS_DRAWN,
         ..GetHistoryRequest::default()
     });
     match tokio::time::timeout(TIMEOUT, call).await.ok()? {
@@ -68,17 +72,26 @@ async fn fetch(nodes: &[Endpoint], node: u64) -> Option<GetHistoryResponse> {
     }
 }
 
-fn render(t: &StatusTexts, zone: &TimeZone, history: Option<&GetHistoryResponse>) -> String {
+fn render(
+    t: &StatusTexts,
+    zone: &TimeZone,
+    now: u64,
+    history: Option<&GetHistoryResponse>,
+) -> String {
     let events = history.iter().flat_map(|history| &history.events);
     let coverage = history.and_then(|history| history.coverage.as_ref());
     let gaps = coverage.iter().flat_map(|coverage| &coverage.gaps);
     let section = HistorySection {
         t,
-        rows: events.map(|event| row(t, zone, event)).collect(),
+        timeline: history.map(|history| Timeline::new(t, zone, now, history)),
+        rows: events
+            .take(EVENTS_LISTED)
+            .map(|event| row(t, zone, event))
+            .collect(),
         hint: match history {
             None => t.history_unreadable,
             Some(history) if history.events.is_empty() => t.history_empty,
-            Some(history) if history.truncated => t.history_more,
+            Some(history) if history.events.len() > EVENTS_LISTED => t.history_more,
             Some(_) => "",
         },
         gaps: gaps.map(|gap| gap.description.clone()).collect(),
@@ -97,11 +110,25 @@ fn duration(ms: u64) -> String {
     }
 }
 
+pub(super) fn milliseconds(at: prost_types::Timestamp) -> u64 {
+    let whole = at.seconds.saturating_mul(1_000);
+    u64::try_from(whole.saturating_add(i64::from(at.nanos) / 1_000_000)).unwrap_or(0)
+}
+
+pub(super) fn outage_text(t: &StatusTexts, event: &HistoryEvent) -> String {
+    match (event.outage(), event.outage_ms) {
+        (HistoryOutage::Unspecified, _) => format::NONE.to_owned(),
+        (HistoryOutage::Unknown, _) => t.history_unknown.to_owned(),
+        (HistoryOutage::Measured | HistoryOutage::AtMost, 0) => t.history_none.to_owned(),
+        (HistoryOutage::Measured, outage_ms) => duration(outage_ms),
+        (HistoryOutage::AtMost, outage_ms) => format!("≤ {}", duration(outage_ms)),
+        (HistoryOutage::Handovers, outage_ms) => {
+            format!("{} ({})", duration(outage_ms), t.history_handovers)
+        }
+    }
+}
+
 fn row(t: &StatusTexts, zone: &TimeZone, event: &HistoryEvent) -> HistoryRow {
-    let ms = |at: prost_types::Timestamp| {
-        let whole = at.seconds.saturating_mul(1_000);
-        u64::try_from(whole.saturating_add(i64::from(at.nanos) / 1_000_000)).unwrap_or(0)
-    };
     let count = event.loss_count;
     HistoryRow {
         time: format::time(zone, event.start_time),
@@ -114,24 +141,15 @@ fn row(t: &StatusTexts, zone: &TimeZone, event: &HistoryEvent) -> HistoryRow {
             HistoryKind::NodeChange => t.history_node_change,
             HistoryKind::BothServed => t.history_both_served,
             HistoryKind::Outage => t.history_outage,
-            HistoryKind::Unspecified => format::NONE,
+            HistoryKind::Unspecified => t.history_other,
         },
         lasted: match event.start_time.zip(event.end_time) {
-            Some((start, end)) => duration(ms(end).saturating_sub(ms(start))),
+            Some((start, end)) => duration(milliseconds(end).saturating_sub(milliseconds(start))),
             None if event.ongoing => t.history_ongoing.to_owned(),
             None if event.kind() == HistoryKind::Degraded => t.history_unknown.to_owned(),
             None => format::NONE.to_owned(),
         },
-        outage: match (event.outage(), event.outage_ms) {
-            (HistoryOutage::Unspecified, _) => format::NONE.to_owned(),
-            (HistoryOutage::Unknown, _) => t.history_unknown.to_owned(),
-            (HistoryOutage::Measured | HistoryOutage::AtMost, 0) => t.history_none.to_owned(),
-            (HistoryOutage::Measured, outage_ms) => duration(outage_ms),
-            (HistoryOutage::AtMost, outage_ms) => format!("≤ {}", duration(outage_ms)),
-            (HistoryOutage::Handovers, outage_ms) => {
-                format!("{} ({})", duration(outage_ms), t.history_handovers)
-            }
-        },
+        outage: outage_text(t, event),
         loss: match event.loss() {
             HistoryLoss::Unspecified => format::NONE.to_owned(),
             HistoryLoss::Unknown => t.history_unknown.to_owned(),
@@ -157,8 +175,8 @@ mod tests {
     fn section_shows_bounds_and_does_not_pass_a_failed_read_for_an_empty_history() {
         let t = StatusTexts::get(Language::english());
         let mut history = GetHistoryResponse::default();
-        assert!(render(t, &TimeZone::UTC, Some(&history)).contains(t.history_empty));
-        assert!(render(t, &TimeZone::UTC, None).contains(t.history_unreadable));
+        assert!(render(t, &TimeZone::UTC, 0, Some(&history)).contains(t.history_empty));
+        assert!(render(t, &TimeZone::UTC, 0, None).contains(t.history_unreadable));
         history.events.push(HistoryEvent {
             kind: HistoryKind::Takeover.into(),
             outage: HistoryOutage::AtMost.into(),
@@ -167,7 +185,7 @@ mod tests {
             summary: "west took over".to_owned(),
             ..HistoryEvent::default()
         });
-        let shown = render(t, &TimeZone::UTC, Some(&history));
+        let shown = render(t, &TimeZone::UTC, 0, Some(&history));
         for part in [">Takeover<", ">≤ 12 s<", ">Unknown<", ">west took over<"] {
             assert!(shown.contains(part), "{part} is not in {shown}");
         }

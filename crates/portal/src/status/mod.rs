@@ -1,12 +1,15 @@
 //! The operators' read-only status page, on its own listener with client certificates.
 //!
-//! TLS checks that the operators' authority issued the certificate. Every request then checks that
-//! its key belongs to an operator who is not retired.
+//! TLS checks that the operators' authority issued the certificate. The page then checks that its key
+//! belongs to an operator who is not retired. The runbooks need no node, so they skip that check.
 
 mod addresses;
 mod assessment;
 mod history;
+mod picture;
+mod runbooks;
 mod snapshot;
+mod timeline;
 mod view;
 mod witness;
 
@@ -15,7 +18,7 @@ use std::sync::Arc;
 use askama::Template;
 use axum::extract::{RawQuery, State};
 use axum::http::header::{ACCEPT_LANGUAGE, REFRESH};
-use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri};
 use axum::response::{Html, IntoResponse, Response};
 use axum::routing::get;
 use axum::{Extension, Router};
@@ -23,6 +26,7 @@ use client::Endpoint;
 use tokio::net::TcpListener;
 
 pub use self::addresses::AddressMonitor;
+use self::runbooks::Runbook;
 use self::snapshot::Snapshot;
 use self::view::Overview;
 use crate::config::{Brand, StatusConfig};
@@ -31,6 +35,7 @@ use crate::listener::{self, ClientKey, Transport};
 use crate::web::{Assets, Layout, format, secure_headers};
 
 const REFRESH_SECONDS: u16 = 10;
+const STYLESHEET: &str = include_str!("../../assets/status.css");
 
 /// A configured status page, ready to serve.
 #[derive(Debug)]
@@ -51,7 +56,7 @@ impl StatusPage {
             nodes: config.nodes,
             addresses: AddressMonitor::new(config.prober),
             languages: brand.languages.clone(),
-            assets: Assets::new(brand),
+            assets: Assets::new(brand).with_styles(STYLESHEET),
         }
     }
 
@@ -71,6 +76,7 @@ impl StatusPage {
         let (addresses, nodes) = (self.addresses(), self.nodes.clone());
         let router = Router::new()
             .route("/", get(show))
+            .route("/docs/{*page}", get(show_runbook))
             .with_state(Arc::new(self))
             .merge(assets)
             .merge(listener::probe_routes())
@@ -121,6 +127,31 @@ struct Refusal<'a> {
     text: &'a str,
 }
 
+/// The page while no node responds. It names no part of the cluster, because only a node can
+/// confirm that the visitor is an operator.
+#[derive(Template)]
+#[template(path = "status/unreadable.html")]
+struct Unreadable<'a> {
+    t: &'a StatusTexts,
+    command: &'static str,
+    runbook: &'static str,
+    error: &'a str,
+}
+
+async fn show_runbook(State(page): State<Arc<StatusPage>>, uri: Uri) -> Response {
+    let Some(runbook) = Runbook::render(uri.path()) else {
+        return StatusCode::NOT_FOUND.into_response();
+    };
+    let language = Language::english();
+    let mut layout = Layout::new(&page.assets, language, runbook.title, &runbook.html);
+    layout.subtitle = StatusTexts::get(language).area;
+    layout.with_script = false;
+    match layout.render() {
+        Ok(html) => Html(html).into_response(),
+        Err(_) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
+    }
+}
+
 async fn show(
     State(page): State<Arc<StatusPage>>,
     Extension(key): Extension<ClientKey>,
@@ -140,17 +171,19 @@ async fn show(
                 refresh: !options.refresh,
                 ..options
             };
-            let overview = Overview::new(t, &snapshot, options.refresh, toggled.url());
-            (StatusCode::OK, overview.render().map(|html| html + &events))
+            let overview = Overview::new(t, &snapshot, &events, options.refresh, toggled.url());
+            (StatusCode::OK, overview.render())
         }
         Ok(None) => refusal(StatusCode::FORBIDDEN, t.denied_title, t.denied),
         Err(error) => {
             tracing::warn!(%error, "the status page cannot read the cluster");
-            refusal(
-                StatusCode::SERVICE_UNAVAILABLE,
-                t.unreadable_title,
-                t.unreadable,
-            )
+            let unreadable = Unreadable {
+                t,
+                command: "tidemark status",
+                runbook: "docs/runbooks/incident.md",
+                error: error.message(),
+            };
+            (StatusCode::SERVICE_UNAVAILABLE, unreadable.render())
         }
     };
     let html = body.and_then(|body| {

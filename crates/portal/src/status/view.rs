@@ -2,13 +2,14 @@
 
 use askama::Template;
 use jiff::tz::TimeZone;
-use proto::health::{self, Code, has_quorum};
+use proto::health::{self, Code, has_quorum, reader};
 use proto::operator::v1::{
     CentreRole, CentreStatus, GetStatusResponse, LineRole, LineStatus, NodeStatus, PlanStage,
     PromotionOutlook, ProtectionMode, ProtectionStatus, Session, Verdict,
 };
 
 use super::assessment::AssessmentView;
+use super::picture::{Picture, host};
 use super::snapshot::Snapshot;
 use super::witness::WitnessView;
 use crate::i18n::StatusTexts;
@@ -19,7 +20,7 @@ const PAST_SESSIONS: usize = 2;
 const SESSIONS: usize = 8;
 
 #[derive(Template)]
-#[template(path = "status.html")]
+#[template(path = "status/overview.html")]
 pub(super) struct Overview<'a> {
     t: &'a StatusTexts,
     status: &'a GetStatusResponse,
@@ -28,8 +29,12 @@ pub(super) struct Overview<'a> {
     toggle_url: String,
     clock: String,
     verdict: Tag,
-    is_outage: bool,
+    picture: Picture<'a>,
     assessment: AssessmentView,
+    /// The rendered history section.
+    history: &'a str,
+    /// The host of the node whose view this is.
+    reporter: &'a str,
     silent_nodes: usize,
     /// The primary comes first.
     centres: Vec<CentreView<'a>>,
@@ -72,11 +77,12 @@ struct CentreView<'a> {
     name: &'a str,
     role: &'static str,
     state: Tag,
-    nodes: Vec<NodeView>,
+    nodes: Vec<NodeView<'a>>,
 }
 
-struct NodeView {
+struct NodeView<'a> {
     id: u64,
+    host: &'a str,
     state: Tag,
     /// Its Raft role on the branch; empty if it runs none.
     on_branch: &'static str,
@@ -112,6 +118,7 @@ impl<'a> Overview<'a> {
     pub(super) fn new(
         t: &'a StatusTexts,
         snapshot: &'a Snapshot,
+        history: &'a str,
         refreshing: bool,
         toggle_url: String,
     ) -> Self {
@@ -130,8 +137,9 @@ impl<'a> Overview<'a> {
             .iter()
             .skip(past.saturating_sub(PAST_SESSIONS));
         let zone = &snapshot.zone();
-        let assessment = AssessmentView::new(status);
-        let is_outage = assessment.has(Code::ServiceDown);
+        let assessment = AssessmentView::new(t, reader::assessment(status).into_owned());
+        let parts = status.assessment.as_ref().map_or(&[][..], |it| &it.parts);
+        let is_service_down = assessment.has(Code::ServiceDown);
         let are_codes_paused = assessment.has(Code::CodesPaused);
         let session = |session: &'a Session| {
             let current = status.session.as_ref();
@@ -143,7 +151,7 @@ impl<'a> Overview<'a> {
             } else if seconds(session.open_time) > seconds(status.clock_time) {
                 SessionService::Future
             } else if !session.shadow
-                && (current.is_some() || is_outage || session.stage() == PlanStage::Open)
+                && (current.is_some() || is_service_down || session.stage() == PlanStage::Open)
             {
                 SessionService::Unserved
             } else {
@@ -159,12 +167,17 @@ impl<'a> Overview<'a> {
             toggle_url,
             clock: format::time_as("%Y-%m-%d %H:%M:%S", zone, status.clock_time),
             verdict: match status.verdict() {
+                _ if assessment.is_outage => Tag::new(Tone::Bad, t.outage),
                 Verdict::Ok if snapshot.silent_nodes == 0 => Tag::new(Tone::Good, t.healthy),
                 Verdict::Warning if are_codes_paused => Tag::new(Tone::Warning, t.codes_paused),
                 Verdict::Ok | Verdict::Warning => Tag::new(Tone::Warning, t.warning),
                 Verdict::Error | Verdict::Unspecified => Tag::new(Tone::Bad, t.error),
             },
-            is_outage,
+            picture: Picture::new(t, status, parts),
+            history,
+            reporter: (status.nodes.iter())
+                .find(|node| node.node_id == status.node_id)
+                .map_or(format::NONE, |node| host(&status.nodes, node)),
             silent_nodes: snapshot.silent_nodes,
             centres: centres
                 .into_iter()
@@ -190,7 +203,7 @@ impl<'a> Overview<'a> {
 impl<'a> CentreView<'a> {
     fn new(
         t: &StatusTexts,
-        status: &GetStatusResponse,
+        status: &'a GetStatusResponse,
         assessment: &AssessmentView,
         centre: &'a CentreStatus,
     ) -> Self {
@@ -224,12 +237,12 @@ impl<'a> CentreView<'a> {
     }
 }
 
-impl NodeView {
+impl<'a> NodeView<'a> {
     fn new(
         t: &StatusTexts,
         status: &GetStatusResponse,
         assessment: &AssessmentView,
-        node: &NodeStatus,
+        node: &'a NodeStatus,
     ) -> Self {
         let stall = node.stalls.first();
         let role = |line: &LineStatus| match line.role() {
@@ -243,7 +256,9 @@ impl NodeView {
         let is_leader = main.is_some_and(|main| main.role() == LineRole::Leader);
         Self {
             id: node.node_id,
+            host: host(&status.nodes, node),
             state: match (stall, main) {
+                _ if node.cut_off && !node.reachable => Tag::new(Tone::Warning, t.cut_off),
                 _ if !node.reachable => Tag::new(Tone::Bad, t.unreachable),
                 _ if node.frozen => Tag::new(Tone::Bad, t.frozen),
                 (Some(_), _) => Tag::new(assessment.stall_tone(node.node_id), t.stalled),
@@ -393,7 +408,7 @@ mod tests {
 
     fn render(snapshot: &Snapshot) -> String {
         let t = StatusTexts::get(Language::english());
-        let overview = Overview::new(t, snapshot, false, String::new());
+        let overview = Overview::new(t, snapshot, "", false, String::new());
         overview.render().unwrap()
     }
 
@@ -437,14 +452,14 @@ mod tests {
     fn the_heading_reports_silent_nodes_and_paused_codes() {
         let mut healthy = snapshot(150, true, &[]);
         healthy.status.set_verdict(Verdict::Ok);
-        assert!(render(&healthy).contains("<h2>Healthy"));
+        assert!(render(&healthy).contains(">Healthy</h2>"));
         healthy.silent_nodes = 1;
         let shown = render(&healthy);
-        assert!(shown.contains("<h2>Warning") && shown.contains("this page: 1"));
+        assert!(shown.contains(">Warning</h2>") && shown.contains("this page: 1"));
 
         let mut paused = snapshot(150, true, &["CODES_PAUSED: until later"]);
         paused.status.set_verdict(Verdict::Warning);
-        assert!(render(&paused).contains("<h2>Codes are refused"));
+        assert!(render(&paused).contains(">Codes are refused"));
     }
 
     #[test]
@@ -473,13 +488,44 @@ mod tests {
             "People cannot log in",
             ">no leader<",
             ">restart it<",
-            ">docs/runbooks/nodes.md<",
+            "<a href=\"/docs/runbooks/nodes.md\">",
             other,
         ] {
             assert_eq!(shown.matches(text).count(), 1, "{text}: {shown}");
         }
         let from_older_node = page(150, false, &["SERVICE_DOWN: no leader: restore its nodes"]);
         assert!(from_older_node.contains(Code::ServiceDown.runbook()));
+    }
+
+    #[test]
+    fn any_unplanned_no_is_an_outage_and_its_step_is_shown_once() {
+        use proto::operator::v1::{
+            AnswerState, Assessment, FindingImpact, HealthAnswer, HealthFinding, NextStep,
+        };
+        let step = NextStep {
+            text: "register <b>web-2</b>".to_owned(),
+            ..NextStep::default()
+        };
+        let finding = |code: Code| HealthFinding {
+            code: code.to_string(),
+            impact: FindingImpact::Service.into(),
+            next: Some(step.clone()),
+            ..HealthFinding::default()
+        };
+        let mut found = snapshot(150, true, &[]);
+        found.status.assessment = Some(Assessment {
+            login: Some(HealthAnswer {
+                state: AnswerState::No.into(),
+                text: "No.".to_owned(),
+            }),
+            findings: vec![finding(Code::FrontEndMissing), finding(Code::CallerRefused)],
+            next: Some(step),
+            ..Assessment::default()
+        });
+        let shown = render(&found);
+        assert!(shown.contains(">People cannot log in</h2>") && shown.contains("CALLER_REFUSED"));
+        assert_eq!(shown.matches("web-2").count(), 1, "{shown}");
+        assert!(!shown.contains("<b>"), "{shown}");
     }
 
     #[test]
@@ -506,10 +552,11 @@ mod tests {
         });
         let shown = render(&found);
         let order = [
+            "id=\"picture\"",
             "Yes, at east.",
             "No, since 03:12.",
             "west is powered off",
-            "<code>tidemark witness</code>",
+            "<code class=\"command\">tidemark witness</code>",
             "nobody serves",
         ];
         assert!(

@@ -70,6 +70,13 @@ impl Assets {
         }
     }
 
+    /// Appends rules that only one listener's pages need.
+    pub(crate) fn with_styles(mut self, css: &str) -> Self {
+        self.stylesheet.push_str(css);
+        self.version = fingerprint(&[self.version.as_bytes(), css.as_bytes()]);
+        self
+    }
+
     /// The stylesheet with its font inside, for a page that can load no other file.
     pub(crate) fn standalone_stylesheet(&self) -> &str {
         &self.standalone_stylesheet

@@ -71,6 +71,10 @@ fn start_portal(cluster: &Cluster) -> (Server, u16, u16) {
 
 /// Fetches the page with an identity such as `operators/alice`, or with none.
 fn visit(cluster: &Cluster, port: u16, identity: Option<&str>) -> io::Result<String> {
+    fetch(cluster, port, identity, "/")
+}
+
+fn fetch(cluster: &Cluster, port: u16, identity: Option<&str>, path: &str) -> io::Result<String> {
     let certificate = |path: &str| CertificateDer::from_pem_file(cluster.path(path)).unwrap();
     let mut roots = RootCertStore::empty();
     roots.add(certificate("ca/peer.pem")).unwrap();
@@ -86,7 +90,7 @@ fn visit(cluster: &Cluster, port: u16, identity: Option<&str>) -> io::Result<Str
     let tls = ClientConnection::new(Arc::new(config), "127.0.0.1".try_into().unwrap()).unwrap();
     exchange(
         StreamOwned::new(tls, connect(port)),
-        "GET / HTTP/1.0\r\n\r\n",
+        &format!("GET {path} HTTP/1.0\r\n\r\n"),
     )
 }
 
@@ -125,7 +129,9 @@ fn only_active_operators_see_the_status_even_while_the_primary_is_down() {
         ">Synchronous<",
     ];
     let page = wait_for_page(&cluster, port, "operators/carol", "200", &healthy);
-    assert!(page.contains("id=\"history\""), "{page}");
+    let order = ["picture", "answers", "timeline", "timetable"];
+    let places = order.map(|id| page.find(&format!("id=\"{id}\"")).expect(id));
+    assert!(places.is_sorted(), "{page}");
     assert!(!page.contains("The history could not be read"), "{page}");
     assert!(page.contains("content-security-policy: default-src 'none'"));
     assert!(
@@ -163,5 +169,18 @@ fn only_active_operators_see_the_status_even_while_the_primary_is_down() {
 
     cluster.kill(&SECONDARY);
     let advice = ["cannot log in", "tidemark status", "docs/runbooks/"];
-    wait_for_page(&cluster, port, "operators/alice", "503", &advice);
+    let page = wait_for_page(&cluster, port, "operators/alice", "503", &advice);
+    // The runbook opens without a node, but not without a certificate.
+    let path = format!("/docs/{}", between(&page, "href=\"/docs/", "\"").unwrap());
+    let runbook = fetch(&cluster, port, Some("operators/alice"), &path).unwrap();
+    assert_eq!(status_code(&runbook), "200");
+    assert!(runbook.contains("tidemark status"), "{runbook}");
+    assert!(fetch(&cluster, port, None, &path).is_err());
+    let other = fetch(
+        &cluster,
+        port,
+        Some("operators/alice"),
+        "/docs/../portal.key",
+    );
+    assert_eq!(status_code(&other.unwrap()), "404");
 }

@@ -1,0 +1,338 @@
+//! The picture at the top of the status page: the way in, the centres, the witness and the links.
+
+use askama::Template;
+use proto::health::has_quorum;
+use proto::operator::v1::{
+    CentreRole, CentreStatus, GetStatusResponse, NodeStatus, PartKind, PartState, PartStatus,
+};
+
+use crate::i18n::StatusTexts;
+use crate::web::Tone;
+
+#[derive(Template)]
+#[template(path = "status/picture.html")]
+pub(super) struct Picture<'a> {
+    t: &'a StatusTexts,
+    /// In the order in which a login passes them.
+    way_in: Vec<Stop<'a>>,
+    /// The primary comes first.
+    centres: Vec<CentreBox<'a>>,
+    /// `None` with one centre.
+    link: Option<State<'a>>,
+    witness: Option<State<'a>>,
+}
+
+/// The state of a part, in a colour, a mark and words.
+struct State<'a> {
+    class: &'static str,
+    words: &'a str,
+    /// Whether the words are the node's, and so in English.
+    is_reported: bool,
+    /// The translated state, which precedes the node's words on a page in another language.
+    label: &'static str,
+}
+
+/// The parts of one kind on the way in.
+struct Stop<'a> {
+    title: &'static str,
+    /// The class of the part in the worst state.
+    class: &'static str,
+    parts: Vec<(&'a str, State<'a>)>,
+}
+
+struct CentreBox<'a> {
+    name: &'a str,
+    role: &'static str,
+    state: State<'a>,
+    hosts: Vec<(&'a str, State<'a>)>,
+    witness_link: Option<State<'a>>,
+}
+
+impl<'a> State<'a> {
+    fn new(t: &StatusTexts, state: PartState) -> Self {
+        let (tone, label) = match state {
+            PartState::Working => (Tone::Good, t.part_working),
+            PartState::Impaired => (Tone::Warning, t.part_impaired),
+            PartState::Down => (Tone::Bad, t.part_down),
+            PartState::Unspecified => (Tone::Neutral, t.part_not_checked),
+        };
+        Self {
+            class: tone.class(),
+            words: label,
+            is_reported: false,
+            label,
+        }
+    }
+
+    fn with_words(t: &StatusTexts, state: PartState, words: &'static str) -> Self {
+        Self {
+            words,
+            ..Self::new(t, state)
+        }
+    }
+
+    fn from_part(t: &StatusTexts, part: &'a PartStatus) -> Self {
+        let mut state = Self::new(t, part.state());
+        if !part.text.is_empty() {
+            (state.words, state.is_reported) = (&part.text, true);
+        }
+        state
+    }
+}
+
+impl<'a> Picture<'a> {
+    /// Nodes before release 0.6.0 send no `parts`. The picture then has what `status` shows.
+    pub(super) fn new(
+        t: &'a StatusTexts,
+        status: &'a GetStatusResponse,
+        parts: &'a [PartStatus],
+    ) -> Self {
+        let reported = |kind| {
+            let part = parts.iter().find(|part| part.kind() == kind);
+            part.map(|part| State::from_part(t, part))
+        };
+        let mut centres: Vec<_> = status.centres.iter().collect();
+        centres.sort_by_key(|centre| centre.role() != CentreRole::Primary);
+        let centre_box = |centre: &'a CentreStatus| {
+            let (role, kind, link) = if centre.role() == CentreRole::Primary {
+                (t.primary, PartKind::Primary, PartKind::PrimaryWitnessLink)
+            } else {
+                let link = PartKind::SecondaryWitnessLink;
+                (t.secondary, PartKind::Secondary, link)
+            };
+            let nodes = status.nodes.iter();
+            CentreBox {
+                name: &centre.centre,
+                role,
+                state: reported(kind).unwrap_or_else(|| centre_state(t, status, centre)),
+                hosts: nodes
+                    .filter(|node| node.centre == centre.centre)
+                    .map(|node| (host(&status.nodes, node), host_state(t, node)))
+                    .collect(),
+                witness_link: status.witness.as_ref().map(|_| {
+                    reported(link).unwrap_or_else(|| State::new(t, witness_link(status, centre)))
+                }),
+            }
+        };
+        let way_in = [
+            (t.portal_url, PartKind::PortalUrl),
+            (t.front_ends, PartKind::FrontEnds),
+            (t.back_ends, PartKind::BackEnds),
+            (t.balancer, PartKind::Balancer),
+        ];
+        Self {
+            t,
+            way_in: way_in
+                .into_iter()
+                .map(|(title, kind)| Stop::new(t, title, kind, parts))
+                .collect(),
+            link: (centres.len() > 1)
+                .then(|| reported(PartKind::Link).unwrap_or_else(|| link_state(t, status))),
+            witness: (status.witness.as_ref())
+                .map(|_| reported(PartKind::Witness).unwrap_or_else(|| witness_state(t, status))),
+            centres: centres.into_iter().map(centre_box).collect(),
+        }
+    }
+}
+
+impl<'a> Stop<'a> {
+    fn new(t: &StatusTexts, title: &'static str, kind: PartKind, parts: &'a [PartStatus]) -> Self {
+        let found = parts.iter().filter(|part| part.kind() == kind);
+        let worst = found.clone().map(PartStatus::state).max();
+        let worst = State::new(t, worst.unwrap_or_default());
+        let class = worst.class;
+        let mut parts: Vec<_> = found
+            .map(|part| (part.name.as_str(), State::from_part(t, part)))
+            .collect();
+        if parts.is_empty() {
+            parts.push(("", worst));
+        }
+        Self {
+            title,
+            class,
+            parts,
+        }
+    }
+}
+
+/// The node's host. It keeps its port if nodes share the host.
+pub(super) fn host<'a>(nodes: &[NodeStatus], node: &'a NodeStatus) -> &'a str {
+    fn name(node: &NodeStatus) -> &str {
+        let address = &node.peer_address;
+        address.rsplit_once(':').map_or(address, |(host, _)| host)
+    }
+    let sharing = nodes.iter().filter(|other| name(other) == name(node));
+    if sharing.count() > 1 {
+        &node.peer_address
+    } else {
+        name(node)
+    }
+}
+
+fn host_state(t: &StatusTexts, node: &NodeStatus) -> State<'static> {
+    let (state, words) = match (node.reachable, node.cut_off) {
+        (false, true) => (PartState::Impaired, t.cut_off),
+        (false, false) => (PartState::Down, t.unreachable),
+        _ if node.frozen => (PartState::Impaired, t.frozen),
+        _ if !node.stalls.is_empty() => (PartState::Impaired, t.stalled),
+        _ => (PartState::Working, t.host_up),
+    };
+    State::with_words(t, state, words)
+}
+
+fn centre_state(
+    t: &StatusTexts,
+    status: &GetStatusResponse,
+    centre: &CentreStatus,
+) -> State<'static> {
+    if !has_quorum(&status.nodes, &centre.centre) {
+        return State::with_words(t, PartState::Down, t.unreachable);
+    }
+    let mut nodes = status.nodes.iter();
+    let state = if nodes.any(|node| node.centre == centre.centre && !node.reachable) {
+        PartState::Impaired
+    } else {
+        PartState::Working
+    };
+    let words = if centre.serving {
+        t.serving
+    } else {
+        t.not_serving
+    };
+    State::with_words(t, state, words)
+}
+
+/// One node's view does not show whether a silent centre is off, or the link is cut.
+fn link_state(t: &StatusTexts, status: &GetStatusResponse) -> State<'static> {
+    let is_reached = |centre: &CentreStatus| {
+        let mut nodes = status.nodes.iter();
+        nodes.any(|node| node.centre == centre.centre && node.reachable)
+    };
+    if status.centres.iter().all(is_reached) {
+        State::new(t, PartState::Working)
+    } else {
+        State::new(t, PartState::Unspecified)
+    }
+}
+
+/// Whether the centre's nodes can use the witness, as far as they are reachable.
+fn witness_link(status: &GetStatusResponse, centre: &CentreStatus) -> PartState {
+    let problems: Vec<&str> = (status.nodes.iter())
+        .filter(|node| node.centre == centre.centre && node.reachable)
+        .filter_map(|node| node.witness_problem.as_deref())
+        .collect();
+    match problems.iter().filter(|text| text.is_empty()).count() {
+        _ if problems.is_empty() => PartState::Unspecified,
+        0 => PartState::Down,
+        working if working < problems.len() => PartState::Impaired,
+        _ => PartState::Working,
+    }
+}
+
+fn witness_state(t: &StatusTexts, status: &GetStatusResponse) -> State<'static> {
+    let mut links = status.centres.iter().map(|it| witness_link(status, it));
+    let is_used_here = (status.witness.as_ref()).is_some_and(|it| it.problem.is_empty());
+    if is_used_here || links.any(|link| matches!(link, PartState::Working | PartState::Impaired)) {
+        State::new(t, PartState::Working)
+    } else {
+        State::with_words(t, PartState::Down, t.unreachable)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::operator::v1::WitnessStatus;
+
+    use super::*;
+    use crate::i18n::Language;
+
+    /// Two centres of one node, and a witness, all working.
+    fn status() -> GetStatusResponse {
+        let centre = |name: &str, role: CentreRole| CentreStatus {
+            centre: name.to_owned(),
+            role: role.into(),
+            serving: role == CentreRole::Primary,
+        };
+        let node = |node_id, centre: &str| NodeStatus {
+            node_id,
+            centre: centre.to_owned(),
+            peer_address: format!("{centre}-1:7440"),
+            reachable: true,
+            witness_problem: Some(String::new()),
+            ..NodeStatus::default()
+        };
+        GetStatusResponse {
+            centres: vec![
+                centre("west", CentreRole::Secondary),
+                centre("east", CentreRole::Primary),
+            ],
+            nodes: vec![node(1, "east"), node(4001, "west")],
+            witness: Some(WitnessStatus::default()),
+            ..GetStatusResponse::default()
+        }
+    }
+
+    fn part(kind: PartKind, name: &str, state: PartState, text: &str) -> PartStatus {
+        PartStatus {
+            kind: kind.into(),
+            name: name.to_owned(),
+            state: state.into(),
+            text: text.to_owned(),
+        }
+    }
+
+    fn texts() -> &'static StatusTexts {
+        StatusTexts::get(Language::english())
+    }
+
+    fn shown<'a>(state: Option<&State<'a>>) -> (&'static str, &'a str) {
+        state.map(|state| (state.class, state.words)).unwrap()
+    }
+
+    #[test]
+    fn reported_parts_decide_the_states_and_stay_text() {
+        let status = status();
+        let parts = [
+            part(PartKind::Link, "", PartState::Down, "cut from east to west"),
+            part(PartKind::FrontEnds, "<b>", PartState::Down, "<i>retired"),
+            part(PartKind::FrontEnds, "main", PartState::Working, ""),
+        ];
+        let picture = Picture::new(texts(), &status, &parts);
+        let link = shown(picture.link.as_ref());
+        assert_eq!(link, ("bad", "cut from east to west"));
+        let classes: Vec<_> = picture.way_in.iter().map(|stop| stop.class).collect();
+        assert_eq!(classes, ["neutral", "bad", "neutral", "neutral"]);
+        let html = picture.render().unwrap();
+        assert!(html.contains("retired") && !html.contains("<b>") && !html.contains("<i>"));
+        assert!(html.find(">east-1<").unwrap() < html.find(">west-1<").unwrap());
+        assert!(!html.contains("4001"), "{html}");
+    }
+
+    #[test]
+    fn without_parts_only_what_the_status_shows_is_claimed() {
+        let mut status = status();
+        status.nodes[0].witness_problem = Some("timed out".to_owned());
+        status.witness.as_mut().unwrap().problem = "timed out".to_owned();
+        let picture = Picture::new(texts(), &status, &[]);
+        assert_eq!(shown(picture.witness.as_ref()), ("good", "Working"));
+        let east = picture.centres[0].witness_link.as_ref();
+        assert_eq!(shown(east), ("bad", "Down"));
+        assert_eq!(picture.render().unwrap().matches("Not checked").count(), 4);
+
+        status.nodes[1].reachable = false;
+        let picture = Picture::new(texts(), &status, &[]);
+        let west = &picture.centres[1];
+        assert_eq!(shown(Some(&west.state)), ("bad", "Unreachable"));
+        assert_eq!(shown(picture.link.as_ref()).1, "Not checked");
+        assert_eq!(shown(west.witness_link.as_ref()).1, "Not checked");
+    }
+
+    #[test]
+    fn one_centre_without_a_witness_has_no_links() {
+        let mut status = status();
+        status.centres.remove(0);
+        status.witness = None;
+        let html = Picture::new(texts(), &status, &[]).render().unwrap();
+        assert!(html.contains(">east<") && !html.contains("link") && !html.contains("Witness"));
+    }
+}
