@@ -5,7 +5,7 @@ use proto::operator::v1::{
     AnswerState, Assessment, HealthAnswer, HealthFinding, LossPrediction, NextStep, Verdict,
 };
 
-use super::runbooks::RunbookLink;
+use super::runbooks::{LinkedText, RunbookLink};
 use crate::i18n::StatusTexts;
 use crate::web::Tone;
 
@@ -31,7 +31,7 @@ pub(super) struct AnswerView {
 
 #[derive(PartialEq, Eq)]
 pub(super) struct StepView {
-    pub(super) text: String,
+    pub(super) text: LinkedText,
     pub(super) check_first: String,
     pub(super) command: String,
     pub(super) operator_count: u32,
@@ -106,7 +106,7 @@ impl AnswerView {
 impl StepView {
     fn new(step: &NextStep) -> Self {
         Self {
-            text: step.text.clone(),
+            text: LinkedText::new(&step.text),
             check_first: step.check_first.clone(),
             command: step.command_line(),
             operator_count: step.operator_count.max(1),

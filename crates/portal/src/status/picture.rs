@@ -23,6 +23,7 @@ pub(super) struct Picture<'a> {
 }
 
 /// The state of a part, in a colour, a mark and words.
+#[derive(PartialEq, Eq)]
 struct State<'a> {
     class: &'static str,
     words: &'a str,
@@ -37,7 +38,8 @@ struct Stop<'a> {
     title: &'static str,
     /// The class of the part in the worst state.
     class: &'static str,
-    parts: Vec<(&'a str, State<'a>)>,
+    /// Each state, with the names of the parts that are in it.
+    parts: Vec<(Vec<&'a str>, State<'a>)>,
 }
 
 struct CentreBox<'a> {
@@ -95,10 +97,14 @@ impl<'a> Picture<'a> {
         centres.sort_by_key(|centre| centre.role() != CentreRole::Primary);
         let centre_box = |centre: &'a CentreStatus| {
             let (role, kind, link) = if centre.role() == CentreRole::Primary {
-                (t.primary, PartKind::Primary, PartKind::PrimaryWitnessLink)
+                (
+                    t.role_primary,
+                    PartKind::Primary,
+                    PartKind::PrimaryWitnessLink,
+                )
             } else {
                 let link = PartKind::SecondaryWitnessLink;
-                (t.secondary, PartKind::Secondary, link)
+                (t.role_secondary, PartKind::Secondary, link)
             };
             let nodes = status.nodes.iter();
             CentreBox {
@@ -141,11 +147,16 @@ impl<'a> Stop<'a> {
         let worst = found.clone().map(PartStatus::state).max();
         let worst = State::new(t, worst.unwrap_or_default());
         let class = worst.class;
-        let mut parts: Vec<_> = found
-            .map(|part| (part.name.as_str(), State::from_part(t, part)))
-            .collect();
+        let mut parts: Vec<(Vec<&str>, State<'_>)> = Vec::new();
+        for part in found {
+            let (name, state) = (distinct_name(part), State::from_part(t, part));
+            match parts.iter_mut().find(|(_, other)| *other == state) {
+                Some((names, _)) => names.extend(name),
+                None => parts.push((Vec::from_iter(name), state)),
+            }
+        }
         if parts.is_empty() {
-            parts.push(("", worst));
+            parts.push((Vec::new(), worst));
         }
         Self {
             title,
@@ -153,6 +164,16 @@ impl<'a> Stop<'a> {
             parts,
         }
     }
+}
+
+/// The part's name without its kind, which is the title above it: "for users" of "front ends for users".
+fn distinct_name(part: &PartStatus) -> Option<&str> {
+    let kinds = ["front ends", "back ends", "balancer", "portal"];
+    let name = part.name.as_str();
+    let rest = kinds
+        .iter()
+        .find_map(|kind| name.strip_prefix(kind)?.strip_prefix(' '));
+    (!name.is_empty() && !kinds.contains(&name)).then(|| rest.unwrap_or(name))
 }
 
 /// The node's host. It keeps its port if nodes share the host.
@@ -306,6 +327,38 @@ mod tests {
         assert!(html.contains("retired") && !html.contains("<b>") && !html.contains("<i>"));
         assert!(html.find(">east-1<").unwrap() < html.find(">west-1<").unwrap());
         assert!(!html.contains("4001"), "{html}");
+    }
+
+    #[test]
+    fn parts_in_the_same_state_share_a_line() {
+        let parts = [
+            part(
+                PartKind::Balancer,
+                "balancer-1:443",
+                PartState::Working,
+                "works",
+            ),
+            part(
+                PartKind::Balancer,
+                "balancer-2:443",
+                PartState::Down,
+                "refuses",
+            ),
+            part(
+                PartKind::Balancer,
+                "balancer-3:443",
+                PartState::Working,
+                "works",
+            ),
+        ];
+        let stop = Stop::new(texts(), "", PartKind::Balancer, &parts);
+        let lines: Vec<_> = stop
+            .parts
+            .iter()
+            .map(|(names, _)| names.join(" "))
+            .collect();
+        assert_eq!(lines, ["balancer-1:443 balancer-3:443", "balancer-2:443"]);
+        assert_eq!(stop.class, "bad");
     }
 
     #[test]

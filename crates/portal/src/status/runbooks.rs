@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use askama::Template;
 use pulldown_cmark::{CowStr, Event, Options, Parser, Tag, TagEnd, html};
 use url::Url;
 
@@ -70,6 +71,35 @@ impl RunbookLink {
             name: name.to_owned(),
             url: page.map(|_| url),
         }
+    }
+}
+
+/// A sentence from a node, in which each mention of a served page is a link.
+#[derive(PartialEq, Eq, Template)]
+#[template(
+    ext = "html",
+    source = r#"{% for (text, is_link) in pieces %}{% if *is_link %}<a href="/{{ text }}">{{ text }}</a>{% else %}{{ text }}{% endif %}{% endfor %}"#
+)]
+pub(super) struct LinkedText {
+    pieces: Vec<(String, bool)>,
+}
+
+impl LinkedText {
+    pub(super) fn new(text: &str) -> Self {
+        let mut pieces = Vec::new();
+        for word in text.split_inclusive(' ') {
+            let name = word.trim_end_matches([' ', '.', ',', ';', ':', ')']);
+            if RunbookLink::new(name).url.is_some() {
+                pieces.push((name.to_owned(), true));
+                pieces.push((
+                    word.strip_prefix(name).unwrap_or_default().to_owned(),
+                    false,
+                ));
+            } else {
+                pieces.push((word.to_owned(), false));
+            }
+        }
+        Self { pieces }
     }
 }
 
@@ -178,6 +208,14 @@ mod tests {
             let url = base.join(target.split('"').next().unwrap()).unwrap();
             assert!(resolves(&url.as_str()["file://".len()..]), "{url}");
         }
+    }
+
+    #[test]
+    fn a_sentence_links_its_runbook_and_stays_text() {
+        let text = LinkedText::new("follow docs/runbooks/rebuild.md. Then <b>");
+        let link = r#"<a href="/docs/runbooks/rebuild.md">docs/runbooks/rebuild.md</a>"#;
+        let expected = format!("follow {link}. Then &#60;b&#62;");
+        assert_eq!(text.render().unwrap(), expected);
     }
 
     #[test]
