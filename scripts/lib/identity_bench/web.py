@@ -48,6 +48,8 @@ class Response:
 class Connection:
     """A keep-alive connection, opened by its first request."""
 
+    origin = ORIGIN
+
     def __init__(self, port: int) -> None:
         self.port = port
         self.streams: tuple[asyncio.StreamReader, asyncio.StreamWriter] | None = None
@@ -63,21 +65,25 @@ class Connection:
             self.streams[1].close()
         self.streams = None
 
+    async def open(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+        return await asyncio.open_connection("127.0.0.1", self.port)
+
     async def request(self, url: str, headers: Mapping[str, str], body: str | None = None) -> Response:
         """Sends a GET, or a POST if there is a body."""
-        if not url.startswith(f"{ORIGIN}/"):
-            raise BenchError(f"{url.partition('?')[0]} is not at {ORIGIN}")
+        if not url.startswith(f"{self.origin}/"):
+            raise BenchError(f"{url.partition('?')[0]} is not at {self.origin}")
         content = (body or "").encode()
+        path = url.removeprefix(self.origin).partition("#")[0]
         lines = [
-            f"{'GET' if body is None else 'POST'} {url.removeprefix(ORIGIN).partition('#')[0]} HTTP/1.1",
-            f"Host: {HOST}",
+            f"{'GET' if body is None else 'POST'} {path} HTTP/1.1",
+            f"Host: {self.origin.removeprefix('https://')}",
             "X-Forwarded-Proto: https",
             *([] if body is None else [f"Content-Length: {len(content)}"]),
             *(f"{name}: {value}" for name, value in {"X-Forwarded-For": "198.19.0.1", **headers}.items()),
         ]
         try:
             async with asyncio.timeout(RESPONSE_SECONDS_MAX):
-                self.streams = self.streams or await asyncio.open_connection("127.0.0.1", self.port)
+                self.streams = self.streams or await self.open()
                 self.streams[1].write("\r\n".join([*lines, "", ""]).encode() + content)
                 response = await read_response(self.streams[0], url)
         except (OSError, EOFError) as error:
@@ -156,7 +162,7 @@ class Browser:
         if self.cookies:
             headers["Cookie"] = "; ".join(f"{name}={value}" for name, value in self.cookies.items())
         if body is not None:
-            headers |= FORM | {"Origin": ORIGIN, "Sec-Fetch-Site": "same-origin"}
+            headers |= FORM | {"Origin": connection.origin, "Sec-Fetch-Site": "same-origin"}
         response = await connection.request(url, headers, body)
         for cookie in response.cookies:
             name, _, value = cookie.partition(";")[0].partition("=")

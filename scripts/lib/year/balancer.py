@@ -8,6 +8,16 @@ from pathlib import Path
 from .machines import BACK, CENTRES, FRONT, HEALTH, METRICS, NODES, Machines
 
 DEPLOY = Path(__file__).resolve().parents[3] / "deploy"
+EXPORTER = METRICS + 1
+
+
+def shipped_configuration(machines: Machines, deploy: Path = DEPLOY) -> str:
+    """Returns the shipped file, with the addresses of these machines."""
+    host = machines.host
+    text = (deploy / "steering/haproxy.cfg").read_text()
+    text = re.sub(r"10\.([12])\.0\.(\d)", lambda at: host(NODES[3 * int(at[1]) + int(at[2]) - 4]), text)
+    text = text.replace(":7443", f"{host('balancer')}:{FRONT}").replace(":7444", f"{host('balancer')}:{BACK}")
+    return text.replace("7447", str(HEALTH)).replace(":8405", f"{host('balancer')}:{EXPORTER}")
 
 
 class Balancer:
@@ -18,12 +28,7 @@ class Balancer:
 
     def start(self) -> None:
         host = self.machines.host
-        text = (DEPLOY / "steering/haproxy.cfg").read_text().partition("# For Prometheus")[0]
-        text = re.sub(r"10\.([12])\.0\.(\d)", lambda at: host(NODES[3 * int(at[1]) + int(at[2]) - 4]), text)
-        text = text.replace(":7443", f"{host('balancer')}:{FRONT}").replace(
-            ":7444", f"{host('balancer')}:{BACK}"
-        )
-        text = text.replace("7447", str(HEALTH)) + (
+        text = shipped_configuration(self.machines) + (
             f"listen portal\n mode http\n bind fd@{self.listener.fileno()}\n"
             f" server portal {host('portal')}:{FRONT} source 127.0.0.1\n"
             f"listen statistics\n mode http\n bind {host('balancer')}:{METRICS}\n stats uri /\n"

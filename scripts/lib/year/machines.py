@@ -17,7 +17,8 @@ CENTRES = {"east": ("1", "2", "3"), "west": ("4", "5", "6")}
 NODES = (*CENTRES["east"], *CENTRES["west"])
 MEMBERS = (*NODES, "witness")
 HOSTS = (*MEMBERS, "portal", "balancer")
-FRONT, BACK, OPERATOR, PEER, HEALTH, METRICS = range(21000, 21006)
+FRONT = int(os.environ.get("TIDEMARK_PORT", 21000))
+BACK, OPERATOR, PEER, HEALTH, METRICS = range(FRONT + 1, FRONT + 6)
 
 
 def other(centre: str) -> str:

@@ -1,0 +1,54 @@
+"""The cases. Each is a fault, or two that are joined by `+` and caused in that order."""
+
+import itertools
+import random
+
+from identity_bench.processes import BenchError
+
+from .faults import FAULTS
+from .oracle import Check
+
+PAIR_COUNT = 20
+# The losses whose predictions depend on the view from the other side of a cut link.
+DIRECTED = (
+    "link-cut+east-lost",
+    "east-to-west-cut+east-lost",
+    "west-to-east-cut+east-lost",
+    "east-to-witness-cut+link-cut",
+    "witness-lost+west-lost",
+)
+SAMPLE = ("front-end-retired", "balancer-disabled", "link-cut+east-lost")
+# The known faults of release 0.5.0, and the checks that each must fail.
+KNOWN_FAULTS = {
+    "front-end-expired": {Check.ANSWER},
+    "front-end-retired": {Check.ANSWER, Check.WARNING},
+    "balancer-disabled": {Check.ANSWER, Check.ALERT, Check.DRILL},
+    "portal-gone": {Check.ALERT},
+    "service-closed": {Check.EXIT_CODE, Check.ALERT, Check.HISTORY},
+    "grant-expired": {Check.JOB},
+    "link-cut+east-lost": {Check.NEEDLESS_STEP, Check.PREDICTION},
+    "east-to-west-cut+east-lost": {Check.HARMFUL_STEP},
+    "west-to-east-cut+east-lost": {Check.PREDICTION},
+    "east-to-witness-cut+link-cut": {Check.PREDICTION},
+}
+
+
+def pairs(seed: int) -> list[str]:
+    """Half of the pairs end with a loss that `status` predicts."""
+    chance = random.Random(seed)
+    possible = [
+        (first, second)
+        for first, second in itertools.permutations(FAULTS, 2)
+        if FAULTS[first].part != FAULTS[second].part and f"{first}+{second}" not in DIRECTED
+    ]
+    predicted = chance.sample([pair for pair in possible if FAULTS[pair[1]].loss], PAIR_COUNT // 2)
+    others = chance.sample([pair for pair in possible if not FAULTS[pair[1]].loss], PAIR_COUNT // 2)
+    return ["+".join(pair) for pair in predicted + others]
+
+
+def select(words: list[str], seed: int) -> list[str]:
+    groups = {"singles": [*FAULTS, *DIRECTED], "pairs": pairs(seed), "sample": list(SAMPLE)}
+    cases = [case for word in words or ("singles", "pairs") for case in groups.get(word, [word])]
+    if unknown := {name for case in cases for name in case.split("+")} - FAULTS.keys():
+        raise BenchError(f"there is no fault {', '.join(sorted(unknown))}; choose from {', '.join(FAULTS)}")
+    return cases
