@@ -61,7 +61,7 @@ def answers(record: Record) -> Violations:
         if any(finding["code"] == CODES_PAUSED for finding in reading.findings):
             if failures == {CODES_PAUSED}:
                 return False
-        return (reading.login["state"] == "yes") == bool(failures)
+        return bool(reading.login["state"] == "yes") == bool(failures)
 
     def is_too_mild(reading: Reading) -> bool:
         # The service is always open, so no hours are planned.
