@@ -96,7 +96,7 @@ class Clients:
             try:
                 await browser.navigate(connection, f"{self.site.portal_url}/", home, answers)
             except BenchError as error:
-                raise BenchError(CODES_PAUSED) if "next code" in str(error) else error from None
+                raise BenchError(CODES_PAUSED) if "enter the current code" in str(error) else error from None
             page = await browser.request(connection, home)
         if page.status != 200 or person.user_id not in page.text:
             raise page.unexpected("not the person's own page")

@@ -67,7 +67,8 @@ def answers(record: Record) -> Violations:
         # The service is always open, so no hours are planned.
         return reading.login["state"] in ("no", "no-as-planned") and reading.exit_code != 6
 
-    for source, readings in (("status", record.readings), ("the page", record.page_readings)):
+    sources = {"status": record.readings, "from west": record.west_readings, "the page": record.page_readings}
+    for source, readings in sources.items():
         for reading, seconds in lasting(readings, disagrees):
             failures = "; ".join(record.failures_at(reading.ended))[:120]
             experience = f"logins failed ({failures})" if failures else "people logged in"
@@ -139,7 +140,7 @@ def part_at_risk(command: list[str]) -> str | None:
 
 
 def printed_steps(record: Record) -> Violations:
-    for reading in record.readings:
+    for reading in (*record.readings, *record.west_readings):
         truths = record.truths_between(reading.began - LAG_S, reading.ended + 1)
         if not truths:
             continue

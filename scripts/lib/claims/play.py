@@ -61,21 +61,21 @@ class Play:
         FAULTS[name].begin(self.watch)
 
     def hold(self, name: str, is_last: bool) -> None:
-        prediction, had_logins = self.prediction_of(FAULTS[name].loss), self.people_log_in()
+        predictions, had_logins = self.predictions_of(FAULTS[name].loss), self.people_log_in()
         began = time.time()
         self.cause(name)
         time.sleep(HOLD_S)
         is_unattended, commands_run = bool(self.serving()), 0
-        if prediction and not is_unattended and is_last:
+        if predictions and not is_unattended and is_last:
             commands_run = self.follow_steps()
             with suppress(BenchError):
                 until("a centre to serve", self.serving, RESUME_S if commands_run else 0)
         serving = self.serving()
-        if prediction and serving and had_logins:
+        if predictions and serving and had_logins:
             # The oracle measures the wait, so its end is no failure here.
             with suppress(BenchError):
                 until("people to log in", self.watch.people_log_in, RECOVERY_S - HOLD_S)
-        if prediction:
+        for prediction in predictions:
             self.record.losses.append(
                 Loss(began, prediction, serving, is_unattended, commands_run, time.time())
             )
@@ -86,12 +86,13 @@ class Play:
     def serving(self) -> str | None:
         return " and ".join(sorted(self.site.truth().serving)) or None
 
-    def prediction_of(self, loss: str) -> Json | None:
+    def predictions_of(self, loss: str) -> list[Json]:
         """A closed service has nobody who serves, so a prediction about it cannot be tested."""
         if not loss or not self.serving():
-            return None
-        predictions = self.watch.read_status().document.get("predictions") or []
-        return next((one for one in predictions if loss in (one["name"], one["part"])), None)
+            return []
+        readings = (self.watch.read_status(), self.watch.read_from_west())
+        predictions = [one for reading in readings for one in reading.document.get("predictions") or []]
+        return [one for one in predictions if loss in (one["name"], one["part"])]
 
     def follow_steps(self) -> int:
         """Runs the first step's command while there is a new one whose fact is true. Returns how many ran."""

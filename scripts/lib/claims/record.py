@@ -113,6 +113,8 @@ class Record:
     attempts: list[Attempt] = field(default_factory=list)
     truths: list[Truth] = field(default_factory=list)
     readings: list[Reading] = field(default_factory=list)
+    # The same with a profile that lists west first, and on the status page.
+    west_readings: list[Reading] = field(default_factory=list)
     page_readings: list[Reading] = field(default_factory=list)
     alerts: list[Alerts] = field(default_factory=list)
     losses: list[Loss] = field(default_factory=list)

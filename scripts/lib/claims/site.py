@@ -31,6 +31,8 @@ BEHIND_RELAY = METRICS + 1
 # Two people log in each second, so nobody needs a second code within three minutes.
 PEOPLE = 400
 STATUS_PAGE = BACK
+# The profile of an operator who lists the nodes of west first.
+WEST_FIRST = "cluster/west-first.toml"
 ACCEPTED = (DONE, DEGRADED, ALREADY)
 
 
@@ -77,6 +79,8 @@ class Site:
         # A binary that does not know public addresses refuses the profile.
         if self.cli.execute(["caller", "list"]).code != DONE:
             self.name_addresses("")
+        head, *nodes = (machines.cluster / "profile.toml").read_text().split("[[node]]")
+        self.write(WEST_FIRST, "[[node]]".join([head, *nodes[3:], *nodes[:3]]))
         self.write("portal.key", secrets.token_hex(32))
         self.start_portal()
         (self.folder / "backups").mkdir()

@@ -16,7 +16,7 @@ from year.waiting import repeating, until
 from .clients import Clients
 from .prometheus import Prometheus
 from .record import CODES_PAUSED, GRPC, PAGES, Alerts, Reading, Record
-from .site import Site
+from .site import WEST_FIRST, Site
 
 JOB_PAUSE_S = 8
 QUESTION = "Can people log in?"
@@ -43,6 +43,9 @@ class Watch:
             threads.enter_context(repeating(self.clients.begin_logins, 1))
             threads.enter_context(repeating(lambda: self.record.truths.append(self.site.truth()), 0.5))
             threads.enter_context(repeating(lambda: self.record.readings.append(self.read_status()), 1))
+            threads.enter_context(
+                repeating(lambda: self.record.west_readings.append(self.read_from_west()), 2)
+            )
             threads.enter_context(repeating(self.read_page, 1))
             threads.enter_context(repeating(self.read_alerts, 1))
             threads.enter_context(repeating(self.is_job_refused, JOB_PAUSE_S))
@@ -65,8 +68,11 @@ class Watch:
             raise BenchError(f"by {failed[-1].kind}: {failed[-1].failure}")
         return len(latest) == 4 and all(time.time() - one.began < 5 for one in latest)
 
-    def read_status(self) -> Reading:
-        began, result = time.time(), self.site.cli.execute(["status"])
+    def read_from_west(self) -> Reading:
+        return self.read_status(f"--profile={WEST_FIRST}")
+
+    def read_status(self, *flags: str) -> Reading:
+        began, result = time.time(), self.site.cli.execute(["status", *flags])
         return Reading(began, time.time(), result.code, json.loads(result.stdout or "{}"))
 
     def read_page(self) -> None:
