@@ -20,8 +20,9 @@ from year.rpc import Channels, call_once
 from .record import CODES_PAUSED, GRPC, PAGES, Attempt, Record
 from .site import Site
 
-# How long a person waits for one call, or for the whole login by the pages.
+# How long a person waits for one call, and for the whole login by the pages.
 PATIENCE_S = 8
+PAGES_PATIENCE_S = 12
 
 
 class PortalConnection(Connection):
@@ -60,7 +61,7 @@ class Clients:
             if kind == GRPC:
                 self.log_in_by_grpc(person)
             else:
-                asyncio.run(asyncio.wait_for(self.log_in_by_pages(person), PATIENCE_S))
+                asyncio.run(asyncio.wait_for(self.log_in_by_pages(person), PAGES_PATIENCE_S))
         except CallError as error:
             failure = error.reason or error.code.name
         # The pool would swallow any other error, and the record would lack the attempt.
