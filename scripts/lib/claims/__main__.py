@@ -45,6 +45,8 @@ def run_case(case: str, watch: Watch) -> Json:
     finally:
         watch.site.stop()
     watch.site.write("record.json", json.dumps(dataclasses.asdict(record), default=sorted))
+    if failure and not any(truth.faults for truth in record.truths):
+        return {"violations": [], "failure": f"{failure}. No fault was caused yet; is the machine too busy?"}
     counts = {
         "logins": len(record.attempts),
         "failed logins": sum(bool(one.failure) for one in record.attempts),

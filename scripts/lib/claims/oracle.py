@@ -85,8 +85,7 @@ def predictions(record: Record) -> Violations:
 
 def contradiction(record: Record, loss: Loss) -> str | None:
     prediction = loss.prediction
-    if prediction["data_at_risk"] == "unknown":
-        # It says that it cannot know.
+    if "cannot know" in prediction["text"]:
         return None
     centre, needs_operators = prediction["serving_centre"], prediction["operators"] > 0
     how = "by itself" if loss.is_unattended else "after the printed step"

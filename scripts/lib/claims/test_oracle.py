@@ -103,14 +103,14 @@ class OracleTest(unittest.TestCase):
 
     def test_a_prediction_must_name_the_centre_the_operators_and_the_wait(self) -> None:
         def after(serving: str | None, is_unattended: bool, **claims: object) -> Record:
-            prediction = {"part": "primary", "name": "east", "text": "", "data_at_risk": "none"}
+            prediction = {"part": "primary", "name": "east", "text": ""}
             claims = {**prediction, "serving_centre": "west", "operators": 0, **claims}
             return replace(honest(), losses=[Loss(30, claims, serving, is_unattended, 0, until=70)])
 
         self.expect(after("west", True, outage_seconds=30))
         self.expect(after("west", False, operators=2))
         self.expect(after(None, False, serving_centre=None))
-        self.expect(after("west", True, serving_centre=None, data_at_risk="unknown"))
+        self.expect(after("west", True, serving_centre=None, text="cannot know: it depends"))
         for wrong in (
             after("west", True, outage_seconds=15),
             after("east", True),
