@@ -195,7 +195,10 @@ pub fn missing_callers(state: &State, now: UnixMs) -> Vec<Outage> {
             found.push(since_retirement(state, retired, cause, now));
         }
     }
-    let back_end = last_retirement(state, |it| matches!(it.holder, CallerId::BackEnd(_)));
+    // Operators delete the retired back ends to run without any.
+    let back_end = last_retirement(state, |it| {
+        matches!(it.holder, CallerId::BackEnd(_)) && it.deleted.is_none()
+    });
     found.extend(back_end.map(|it| since_retirement(state, it, OutageReason::NoBackEnd, now)));
     found
 }

@@ -198,7 +198,8 @@ pub async fn run(flags: &Doctor, output: Output) -> Result<(), Failure> {
         answers.filter_map(|found| Some((&found.client, found.answer.as_ref().ok()?)))
     };
     // During an upgrade, a node of this release assesses more than an older one.
-    let current = answers().min_by_key(|(_, status)| (staleness(status), findings::release_age(status)));
+    let current =
+        answers().min_by_key(|(_, status)| (staleness(status), findings::release_age(status)));
     if let Some((node, status)) = current {
         crate::render::local_time::set_zone(&status.time_zone);
         let statuses: Vec<_> = answers().map(|(_, status)| status).collect();

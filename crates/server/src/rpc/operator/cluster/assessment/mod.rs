@@ -16,8 +16,8 @@ use crate::edge::monitor::views;
 use crate::health::probes;
 
 mod answers;
-mod callers;
 mod backlog;
+mod callers;
 mod certificates;
 mod finding;
 mod grants;

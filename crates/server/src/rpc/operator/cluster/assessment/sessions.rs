@@ -23,7 +23,7 @@ const WEEK_MS: u64 = 7 * 24 * 3_600_000;
 /// The calendar cannot know whether the secondary has opened a session without the primary, and a
 /// session's `source` is optional.
 const IGNORED_LINTS: [&str; 2] = ["SESSION_NOT_OPENED", "NO_SOURCE"];
-const CLOSED: &str = "CLOSED_BY_OPERATOR";
+pub(super) const CLOSED: &str = "CLOSED_BY_OPERATOR";
 
 pub(super) fn check(survey: &Survey<'_>, counts: Option<&RolloverStatus>, findings: &mut Findings) {
     let (edge, state, now) = (survey.edge, survey.state, survey.now);

@@ -31,7 +31,8 @@ pub(super) fn check(survey: &Survey<'_>, findings: &mut Findings) {
     let (mut errors, mut warnings) = (Vec::new(), Vec::new());
     for problem in calendar::lint_for_cluster(state, calendar, now) {
         let is_same = |one: &&mut Finding| {
-            one.code == Code::TimetableProblem && one.observed.ends_with(&problem.what)
+            (one.code == Code::TimetableProblem && one.observed.ends_with(&problem.what))
+                || (one.code == Code::ServiceDown && problem.code == super::sessions::CLOSED)
         };
         if let Some(reported) = findings.all.iter_mut().find(is_same) {
             reported.second_check = TIMETABLE;
