@@ -33,6 +33,7 @@ pub fn join(status: &mut GetStatusResponse, report: &Report) {
         assessment.passed_checks.push(PassedCheck {
             check: Code::AddressUnreachable.check().to_owned(),
             observed: results.join("; "),
+            ..PassedCheck::default()
         });
     }
     status.assessment = Some(assessment);

@@ -16,13 +16,18 @@ macro_rules! pages {
 
 /// The URL path and the Markdown of each runbook, and of the other pages that findings name.
 const PAGES: &[(&str, &str)] = pages![
+    "login/openid-connect.md",
     "operate/approvals.md",
     "operate/audit-events.md",
     "operate/findings.md",
+    "operate/mail.md",
+    "operate/monitoring.md",
     "operate/operations.md",
     "operate/timetable.md",
     "rules/accounts.md",
+    "rules/key-custody.md",
     "rules/removed-access.md",
+    "rules/smartcards.md",
     "runbooks/abandon.md",
     "runbooks/alerts.md",
     "runbooks/backup.md",
