@@ -19,12 +19,14 @@ const TOMORROW: &str = "zone = 'Europe/London'\nalways_open = true\n[[day]]\ndat
 fn drill_without_a_grant_is_a_warning_from_a_day_ahead_until_the_printed_grant() {
     let cluster = start_without_witness();
     register_script(&cluster);
-    // The drill is 25 hours away. Its `source` is optional, so that is no finding either.
+    // The drill is 25 hours away. Its `source` is optional, so that is only a note.
     set_timetable(&cluster, TOMORROW);
     let findings = READER.status(&cluster)["findings"].to_string();
-    for code in [Code::DrillUnapproved, Code::TimetableProblem] {
-        assert!(!findings.contains(code.as_str()), "{findings}");
-    }
+    let unapproved = Code::DrillUnapproved.as_str();
+    assert!(!findings.contains(unapproved), "{findings}");
+    let source = READER.sees_with(&cluster, Code::TimetableProblem, "no source");
+    assert_eq!(source.document["impact"], "note");
+    source.stays();
 
     advance(&cluster, EAST, "19:01");
     let forgotten = READER
