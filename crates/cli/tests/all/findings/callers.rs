@@ -34,7 +34,7 @@ fn certify(cluster: &Cluster, key: &PrivateKey, not_after: u64) -> String {
     let read = |path| fs::read_to_string(cluster.path(path)).unwrap();
     let authority = Authority::load(&read("ca/front.pem"), &read("ca/front.key")).unwrap();
     let former = read(CERTIFICATE);
-    let identity = certificate::peer(&certificate::first_from_pem(&former).unwrap())
+    let identity = certificate::peer(&certificate::from_pem(&former).unwrap()[0])
         .unwrap()
         .identity;
     let validity = Validity {
