@@ -41,6 +41,9 @@ struct HistoryRow {
     outage: String,
     loss: String,
     summary: String,
+    /// Who ordered it, and why.
+    by: String,
+    reason: String,
 }
 
 /// Reads the history from the node that returned `status`, and renders it. A failure affects only
@@ -163,6 +166,8 @@ fn row(t: &StatusTexts, zone: &TimeZone, event: &HistoryEvent) -> HistoryRow {
             }
         },
         summary: event.summary.clone(),
+        by: event.by.clone(),
+        reason: event.reason.clone(),
     }
 }
 
@@ -183,11 +188,15 @@ mod tests {
             outage_ms: 11_200,
             loss: HistoryLoss::Unknown.into(),
             summary: "west took over".to_owned(),
+            by: "operator/alice".to_owned(),
+            reason: "<b>fire".to_owned(),
             ..HistoryEvent::default()
         });
         let shown = render(t, &TimeZone::UTC, 0, Some(&history));
         for part in [">Takeover<", ">≤ 12 s<", ">Unknown<", ">west took over<"] {
             assert!(shown.contains(part), "{part} is not in {shown}");
         }
+        assert!(shown.contains("operator/alice") && shown.contains("fire"));
+        assert!(!shown.contains("<b>"), "{shown}");
     }
 }

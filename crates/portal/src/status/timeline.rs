@@ -187,6 +187,9 @@ fn periods(event: &HistoryEvent, now: u64) -> Vec<Period<'_>> {
         end,
         event: Some(event),
     };
+    if event.kind() == HistoryKind::Outage {
+        return vec![period(Lane::Outage, start, end)];
+    }
     let lane = if event.kind() == HistoryKind::Degraded {
         Lane::Degraded
     } else {
@@ -276,6 +279,21 @@ mod tests {
         assert_eq!(bars(&days[0], Lane::Degraded), [("0.00%", "75.00%")]);
         assert_eq!(bars(&days[1], Lane::Degraded), [("75.00%", "25.00%")]);
         assert!(days.iter().all(|day| day.outages.is_empty()));
+    }
+
+    #[test]
+    fn an_outage_is_drawn_from_its_start_to_its_end() {
+        let outage = HistoryEvent {
+            kind: HistoryKind::Outage.into(),
+            start_time: Some(at(6)),
+            end_time: Some(at(12)),
+            outage: HistoryOutage::Measured.into(),
+            outage_ms: 60_000,
+            ..HistoryEvent::default()
+        };
+        let days = days(vec![outage], false);
+        assert_eq!(bars(&days[0], Lane::Outage), [("25.00%", "25.00%")]);
+        assert_eq!(days[0].bars.len(), 1);
     }
 
     #[test]
