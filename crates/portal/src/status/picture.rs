@@ -2,6 +2,7 @@
 
 use askama::Template;
 use proto::health::has_quorum;
+use proto::health::hosts::HostNames;
 use proto::operator::v1::{
     CentreRole, CentreStatus, GetStatusResponse, NodeStatus, PartKind, PartState, PartStatus,
 };
@@ -46,7 +47,7 @@ struct CentreBox<'a> {
     name: &'a str,
     role: &'static str,
     state: State<'a>,
-    hosts: Vec<(&'a str, State<'a>)>,
+    hosts: Vec<(String, State<'a>)>,
     witness_link: Option<State<'a>>,
 }
 
@@ -95,6 +96,7 @@ impl<'a> Picture<'a> {
         };
         let mut centres: Vec<_> = status.centres.iter().collect();
         centres.sort_by_key(|centre| centre.role() != CentreRole::Primary);
+        let hosts = HostNames::from_nodes(&status.nodes);
         let centre_box = |centre: &'a CentreStatus| {
             let (role, kind, link) = if centre.role() == CentreRole::Primary {
                 (
@@ -113,7 +115,7 @@ impl<'a> Picture<'a> {
                 state: reported(kind).unwrap_or_else(|| centre_state(t, status, centre)),
                 hosts: nodes
                     .filter(|node| node.centre == centre.centre)
-                    .map(|node| (host(&status.nodes, node), host_state(t, node)))
+                    .map(|node| (hosts.of_node(node).to_owned(), host_state(t, node)))
                     .collect(),
                 witness_link: status.witness.as_ref().map(|_| {
                     reported(link).unwrap_or_else(|| State::new(t, witness_link(status, centre)))
@@ -174,20 +176,6 @@ fn distinct_name(part: &PartStatus) -> Option<&str> {
         .iter()
         .find_map(|kind| name.strip_prefix(kind)?.strip_prefix(' '));
     (!name.is_empty() && !kinds.contains(&name)).then(|| rest.unwrap_or(name))
-}
-
-/// The node's host. It keeps its port if nodes share the host.
-pub(super) fn host<'a>(nodes: &[NodeStatus], node: &'a NodeStatus) -> &'a str {
-    fn name(node: &NodeStatus) -> &str {
-        let address = &node.peer_address;
-        address.rsplit_once(':').map_or(address, |(host, _)| host)
-    }
-    let sharing = nodes.iter().filter(|other| name(other) == name(node));
-    if sharing.count() > 1 {
-        &node.peer_address
-    } else {
-        name(node)
-    }
 }
 
 fn host_state(t: &StatusTexts, node: &NodeStatus) -> State<'static> {

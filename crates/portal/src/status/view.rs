@@ -2,6 +2,7 @@
 
 use askama::Template;
 use jiff::tz::TimeZone;
+use proto::health::hosts::HostNames;
 use proto::health::{self, Code, has_quorum, reader};
 use proto::operator::v1::{
     CentreRole, CentreStatus, GetStatusResponse, LineRole, LineStatus, NodeStatus, PlanStage,
@@ -9,7 +10,7 @@ use proto::operator::v1::{
 };
 
 use super::assessment::AssessmentView;
-use super::picture::{Picture, host};
+use super::picture::Picture;
 use super::snapshot::Snapshot;
 use super::witness::WitnessView;
 use crate::i18n::StatusTexts;
@@ -34,7 +35,7 @@ pub(super) struct Overview<'a> {
     /// The rendered history section.
     history: &'a str,
     /// The host of the node whose view this is.
-    reporter: &'a str,
+    reporter: String,
     silent_nodes: usize,
     /// The primary comes first.
     centres: Vec<CentreView<'a>>,
@@ -77,12 +78,12 @@ struct CentreView<'a> {
     name: &'a str,
     role: &'static str,
     state: Tag,
-    nodes: Vec<NodeView<'a>>,
+    nodes: Vec<NodeView>,
 }
 
-struct NodeView<'a> {
+struct NodeView {
     id: u64,
-    host: &'a str,
+    host: String,
     state: Tag,
     /// Its Raft role on the branch; empty if it runs none.
     on_branch: &'static str,
@@ -137,7 +138,11 @@ impl<'a> Overview<'a> {
             .iter()
             .skip(past.saturating_sub(PAST_SESSIONS));
         let zone = &snapshot.zone();
-        let assessment = AssessmentView::new(t, reader::assessment(status).into_owned());
+        let hosts = HostNames::from_nodes(&status.nodes);
+        let assessment = AssessmentView::new(
+            t,
+            hosts.in_assessment(reader::assessment(status).into_owned()),
+        );
         let parts = status.assessment.as_ref().map_or(&[][..], |it| &it.parts);
         let is_service_down = assessment.has(Code::ServiceDown);
         let are_codes_paused = assessment.has(Code::CodesPaused);
@@ -177,7 +182,8 @@ impl<'a> Overview<'a> {
             history,
             reporter: (status.nodes.iter())
                 .find(|node| node.node_id == status.node_id)
-                .map_or(format::NONE, |node| host(&status.nodes, node)),
+                .map_or(format::NONE, |node| hosts.of_node(node))
+                .to_owned(),
             silent_nodes: snapshot.silent_nodes,
             centres: centres
                 .into_iter()
@@ -203,7 +209,7 @@ impl<'a> Overview<'a> {
 impl<'a> CentreView<'a> {
     fn new(
         t: &StatusTexts,
-        status: &'a GetStatusResponse,
+        status: &GetStatusResponse,
         assessment: &AssessmentView,
         centre: &'a CentreStatus,
     ) -> Self {
@@ -237,12 +243,12 @@ impl<'a> CentreView<'a> {
     }
 }
 
-impl<'a> NodeView<'a> {
+impl NodeView {
     fn new(
         t: &StatusTexts,
         status: &GetStatusResponse,
         assessment: &AssessmentView,
-        node: &'a NodeStatus,
+        node: &NodeStatus,
     ) -> Self {
         let stall = node.stalls.first();
         let role = |line: &LineStatus| match line.role() {
@@ -256,7 +262,9 @@ impl<'a> NodeView<'a> {
         let is_leader = main.is_some_and(|main| main.role() == LineRole::Leader);
         Self {
             id: node.node_id,
-            host: host(&status.nodes, node),
+            host: HostNames::from_nodes(&status.nodes)
+                .of_node(node)
+                .to_owned(),
             state: match (stall, main) {
                 _ if node.cut_off && !node.reachable => Tag::new(Tone::Warning, t.cut_off),
                 _ if !node.reachable => Tag::new(Tone::Bad, t.unreachable),
@@ -503,7 +511,7 @@ mod tests {
             AnswerState, Assessment, FindingImpact, HealthAnswer, HealthFinding, NextStep,
         };
         let step = NextStep {
-            text: "register <b>web-2</b>".to_owned(),
+            text: "register <b>web-2</b> at node 4001".to_owned(),
             ..NextStep::default()
         };
         let finding = |code: Code| HealthFinding {
@@ -522,10 +530,18 @@ mod tests {
             next: Some(step),
             ..Assessment::default()
         });
+        found.status.nodes.push(NodeStatus {
+            node_id: 4001,
+            peer_address: "east-1.example.com:7446".to_owned(),
+            ..NodeStatus::default()
+        });
         let shown = render(&found);
         assert!(shown.contains(">People cannot log in</h2>") && shown.contains("CALLER_REFUSED"));
         assert_eq!(shown.matches("web-2").count(), 1, "{shown}");
-        assert!(!shown.contains("<b>"), "{shown}");
+        assert!(
+            shown.contains("at east-1<") && !shown.contains("<b>"),
+            "{shown}"
+        );
     }
 
     #[test]

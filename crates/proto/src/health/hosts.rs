@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use crate::operator::v1::NodeStatus;
+use crate::operator::v1::{Assessment, NodeStatus};
 
 /// The name of each node's host.
 #[derive(Debug, Default)]
@@ -31,6 +31,12 @@ impl HostNames {
         Self(names(true).or_else(|| names(false)).unwrap_or_default())
     }
 
+    /// The node's host, or its address if there are no names.
+    #[must_use]
+    pub fn of_node<'a>(&'a self, node: &'a NodeStatus) -> &'a str {
+        self.0.get(&node.node_id).unwrap_or(&node.peer_address)
+    }
+
     /// Replaces "node 4, 5" with the hosts of those nodes. A flag such as `--node 4` stays.
     #[must_use]
     pub fn in_text(&self, text: &str) -> String {
@@ -49,6 +55,30 @@ impl HostNames {
             }
         }
         shown.join(" ")
+    }
+
+    /// Names hosts in place of nodes, in everything but the commands.
+    #[must_use]
+    pub fn in_assessment(&self, mut assessment: Assessment) -> Assessment {
+        let answers = assessment
+            .login
+            .iter_mut()
+            .chain(&mut assessment.protection);
+        let mut texts = Vec::from_iter(answers.map(|answer| &mut answer.text));
+        let mut steps = Vec::from_iter(&mut assessment.next);
+        for finding in &mut assessment.findings {
+            texts.push(&mut finding.observed);
+            steps.extend(&mut finding.next);
+        }
+        texts.extend(
+            steps
+                .into_iter()
+                .flat_map(|step| [&mut step.text, &mut step.check_first]),
+        );
+        for text in texts {
+            *text = self.in_text(text);
+        }
+        assessment
     }
 
     /// The word with its leading node id replaced, if it has one.

@@ -3,7 +3,6 @@
 use std::path::Path;
 
 use proto::health::Code;
-use proto::health::hosts::HostNames;
 use proto::operator::v1::{
     AnswerState, Assessment, DataAtRisk, FindingImpact, HealthAnswer, HealthFinding,
     LossPrediction, LostPart, NextStep, PartStatus, StepKind, Verdict,
@@ -45,29 +44,6 @@ pub(super) fn without_node(failure: &Failure, only: Option<u64>) -> Assessment {
         }),
         ..Assessment::default()
     }
-}
-
-/// Names hosts in place of nodes, in everything but the commands.
-pub(super) fn with_hosts(mut assessment: Assessment, hosts: &HostNames) -> Assessment {
-    let answers = assessment
-        .login
-        .iter_mut()
-        .chain(&mut assessment.protection);
-    let mut texts = Vec::from_iter(answers.map(|answer| &mut answer.text));
-    let mut steps = Vec::from_iter(&mut assessment.next);
-    for finding in &mut assessment.findings {
-        texts.push(&mut finding.observed);
-        steps.extend(&mut finding.next);
-    }
-    texts.extend(
-        steps
-            .into_iter()
-            .flat_map(|step| [&mut step.text, &mut step.check_first]),
-    );
-    for text in texts {
-        *text = hosts.in_text(text);
-    }
-    assessment
 }
 
 /// The three answers, then the finding that the step resolves, then the other findings.

@@ -193,7 +193,7 @@ fn rollover(rollover: &RolloverStatus) -> serde_json::Value {
 
 fn text(status: &GetStatusResponse, age: Duration, profile: Option<&Path>) -> String {
     let hosts = HostNames::from_nodes(&status.nodes);
-    let assessment = answers::with_hosts(reader::assessment(status).into_owned(), &hosts);
+    let assessment = hosts.in_assessment(reader::assessment(status).into_owned());
     let mut parts = vec![answers::text(&assessment, profile)];
     parts.extend(answers::predictions_text(&assessment.predictions));
     if !status.pending_acts.is_empty() {
