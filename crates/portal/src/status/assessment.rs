@@ -60,8 +60,10 @@ impl AssessmentView {
             finding.step.take_if(|step| Some(&*step) == next.as_ref());
         }
         let login = assessment.login.unwrap_or_default();
+        // A node that cannot see the other centre leaves its answer open, but reports the outage.
+        let is_down = findings.iter().any(|finding| finding.is(Code::ServiceDown));
         Self {
-            is_outage: login.state() == AnswerState::No,
+            is_outage: is_down || login.state() == AnswerState::No,
             login: AnswerView::new(login, Tone::Bad),
             protection: AnswerView::new(assessment.protection.unwrap_or_default(), Tone::Warning),
             next,
