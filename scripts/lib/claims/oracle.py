@@ -226,7 +226,7 @@ def history(record: Record) -> Violations:
     kind = next((kind for kind in (GRPC, PAGES) if not faults & UNSEEN[kind]), None)
     if record.history is None or kind is None:
         return
-    events = [one for one in record.history if one["outage"] not in (None, "none")]
+    events = [one for one in record.history if one["outage"] not in (None, "none") and one["outage_ms"] != 0]
     quiet = list(gaps(record.attempts_of(kind)))
     for gap in (one for one in quiet if one.least_s > FIGURE_S):
         listed = [one for one in events if span(one)[0] <= gap.end and gap.start <= span(one)[1]]
