@@ -328,7 +328,9 @@ def growing_disk(site: Site, prometheus: Prometheus) -> None:
 @case("LoginImpossible")
 def retired_front_end(site: Site, prometheus: Prometheus) -> None:
     site.await_ready(*NODES)
-    until("the portal's probe", lambda: get(site.port + PORTAL_HEALTH, "/readyz"))
+    # A portal that nobody uses is only a note.
+    if people.RESIDENT.user_id not in site.cli("account list"):
+        people.import_people(site)
     site.attempt("caller retire front-end/web-1 --reason=stolen")
     prometheus.fires("LoginImpossible", labels='code="FRONT_END_MISSING"')
     site.cli("certificate issue front-end/web-2 --dir=cluster")
