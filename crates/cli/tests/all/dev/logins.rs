@@ -11,7 +11,7 @@ use proto::auth::v1::{ChangePasswordRequest, ListLandingOptionsRequest};
 use serde_json::{Value, json};
 
 use super::harness::{Dev, http, port, request_id, text};
-use crate::cluster::{code_and_text, tidemark};
+use crate::cluster::{code_and_text, tidemark, until_ok};
 use crate::portal::http::Browser;
 
 fn seconds(state: &Value) -> i64 {
@@ -27,9 +27,12 @@ fn everybody_logs_in_at_once_and_again_after_the_clock_has_moved() {
     let alice = dev.person("ALICE");
 
     // The profile names the portal and both balancers, so nothing is left unchecked.
-    let status = tidemark(&["status", "--profile", text(&dev.document["profile"])]);
-    let (_, shown) = code_and_text(&status);
-    assert!(shown.contains("log in?      Yes, at east.\n"), "{shown}");
+    until_ok("every public address works", || {
+        let status = tidemark(&["status", "--profile", text(&dev.document["profile"])]);
+        let (_, shown) = code_and_text(&status);
+        let is_yes = shown.contains("log in?      Yes, at east.\n");
+        is_yes.then_some(()).ok_or(shown)
+    });
 
     // The printed seed gives the same code as the control.
     let seed = Seed::parse(text(&alice["totp_secret"])).unwrap();
