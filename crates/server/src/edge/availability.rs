@@ -15,6 +15,7 @@ use domain::{SessionId, State, UnixMs};
 use evidence::Periods;
 
 use super::Edge;
+use super::lockouts::Lockouts;
 
 /// The number of periods that a node keeps. Their gaps are recorded within seconds, unless the main
 /// line cannot commit.
@@ -29,6 +30,7 @@ const AHEAD_MS_MAX: u64 = 5_000;
 #[derive(Debug, Default)]
 pub(crate) struct Availability {
     known: Mutex<Knowledge>,
+    pub(crate) lockouts: Lockouts,
 }
 
 #[derive(Debug, Default)]

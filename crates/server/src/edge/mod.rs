@@ -55,6 +55,7 @@ pub mod browser_card;
 pub(crate) mod card;
 pub mod factor;
 mod key_status;
+mod lockouts;
 pub(crate) mod monitor;
 pub(crate) mod passkey;
 pub mod read_log;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use consensus::Proposal;
 use domain::apply::outcome;
-use domain::audit::outage::OutageReason;
+use domain::audit::outage::{Outage, OutageReason};
 use domain::auth::used_steps;
 use domain::{Actor, Command, LineId, State, UnixMs};
 use evidence::Periods;
@@ -42,6 +42,7 @@ pub(crate) async fn run(edge: Edge) {
     tokio::select! {
         () = Box::pin(watch(&edge, stored)) => {}
         () = Box::pin(record(&edge)) => {}
+        () = Box::pin(record_lockouts(&edge)) => {}
         () = store(&edge, path) => {}
         () = edge.stopped() => {}
     }
@@ -176,20 +177,42 @@ async fn record(edge: &Edge) {
         if !first.is_settled {
             continue;
         }
-        let proposed = line.propose(Proposal {
-            actor: Actor::Node(edge.node().id()),
-            request: None,
-            command: Command::RecordOutage(Box::new(first.outage)),
-            address: None,
-        });
-        match proposed.await.map(|outcome| outcome.result) {
-            Ok(outcome::Result::Rejected(rejection)) => {
-                tracing::warn!(reason = rejection.code(), "an outage is not recorded yet");
-                tokio::time::sleep(RETRY_AFTER).await;
-            }
-            Ok(_) => {}
-            Err(error) => tracing::debug!(%error, "an outage is not recorded yet"),
+        propose(edge, first.outage).await;
+    }
+}
+
+/// Follows the refused callers on every node, so that whichever leads at the end records the outage.
+async fn record_lockouts(edge: &Edge) {
+    let mut started = None;
+    loop {
+        tokio::time::sleep(CHECK_EVERY).await;
+        if !is_enabled(edge) {
+            continue;
         }
+        let started = *started.get_or_insert(edge.node().time());
+        for outage in edge.availability().lockouts.update(edge, started) {
+            if edge.node().main().is_leader() {
+                propose(edge, outage).await;
+            }
+        }
+    }
+}
+
+async fn propose(edge: &Edge, outage: Outage) {
+    let line = edge.node().main();
+    let proposed = line.propose(Proposal {
+        actor: Actor::Node(edge.node().id()),
+        request: None,
+        command: Command::RecordOutage(Box::new(outage)),
+        address: None,
+    });
+    match proposed.await.map(|outcome| outcome.result) {
+        Ok(outcome::Result::Rejected(rejection)) => {
+            tracing::warn!(reason = rejection.code(), "cannot record an outage");
+            tokio::time::sleep(RETRY_AFTER).await;
+        }
+        Ok(_) => {}
+        Err(error) => tracing::debug!(%error, "cannot record an outage"),
     }
 }
 

@@ -4,9 +4,12 @@ use std::process::Command;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use client::Tls;
+use proto::auth::v1::ListLandingOptionsRequest;
+use proto::auth::v1::auth_service_client::AuthServiceClient;
 use serde_json::Value;
 
-use crate::cluster::{Cluster, until, until_ok};
+use crate::cluster::{Cluster, tidemark, until, until_ok};
 use crate::failover::witness::harness::{
     EAST, SWITCH_TO_WEST, WEST, initialise, is_serving, succeed,
 };
@@ -106,6 +109,53 @@ fn portal_without_a_front_end_is_an_outage_with_the_operators_reason() {
     let csv = cluster.expect(&["history", "--output", "csv"], 0, &[]);
     assert!(csv.contains("retired,operator/alice,key: stolen"), "{csv}");
     assert!(!csv.contains("ongoing"), "{csv}");
+}
+
+/// Calls east as the front end whose certificate and key have this path.
+fn call_as(cluster: &Cluster, identity: &str) -> Result<(), tonic::Code> {
+    let read = |path: &str| std::fs::read_to_string(cluster.path(path)).unwrap();
+    let [certificate, key] = ["pem", "key"].map(|ending| read(&format!("{identity}.{ending}")));
+    let tls = Tls::from_pem(&read("ca/peer.pem"), &certificate, &key, "127.0.0.1");
+    let config = server::Config::read(&cluster.path("nodes/1/node.toml")).unwrap();
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let channel = tls.channel(&config.listen.front.to_string()).unwrap();
+        let mut client = AuthServiceClient::new(channel);
+        let response = client.list_landing_options(ListLandingOptionsRequest::default());
+        response.await.map(drop).map_err(|status| status.code())
+    })
+}
+
+#[test]
+fn only_front_end_with_another_key_is_an_outage_until_a_call_is_let_in() {
+    let cluster = start();
+    let (dir, out) = (cluster.path(""), cluster.path("other"));
+    let (dir, out) = (dir.to_str().unwrap(), out.to_str().unwrap());
+    let issue = [
+        "certificate",
+        "issue",
+        "front-end/web-1",
+        "--dir",
+        dir,
+        "--out",
+        out,
+    ];
+    assert!(tidemark(&issue).status.success());
+    let other = ["other/web-1", "other/front-ends/web-1"];
+    let exists = |path: &&str| cluster.path(&format!("{path}.pem")).exists();
+    let other = other.into_iter().find(exists).unwrap();
+    let last_call = Instant::now();
+    let _result = call_as(&cluster, "front-ends/web-1");
+    assert!(call_as(&cluster, other).is_err());
+    let refused = Instant::now();
+
+    let detail = "refused the certificate of every front end";
+    outage(&cluster, detail, true);
+    let least_ms = millis(refused);
+    let _result = call_as(&cluster, "front-ends/web-1");
+    let recorded = outage(&cluster, detail, false);
+    assert_eq!(recorded["outage"], "at-most");
+    let ms = recorded["outage_ms"].as_u64().unwrap();
+    assert!((least_ms..=millis(last_call)).contains(&ms), "{recorded}");
 }
 
 #[test]

@@ -195,7 +195,11 @@ fn unrecorded_outages(edge: &Edge, state: &State) -> Vec<ListedOutage> {
         !is_unexplained || Service::current(edge).served().is_none()
     });
     let faults = faults.into_iter().map(|it| (it.outage, it.is_ongoing));
-    let callers = outage::missing_callers(state, edge.now(state)).into_iter();
+    let now = edge.now(state);
+    let refused = edge.availability().lockouts.ongoing(state, now);
+    let callers = outage::missing_callers(state, now)
+        .into_iter()
+        .chain(refused);
     let callers = callers.filter(|it| it.ms() > 0).map(|it| (it, true));
     let listed = |(outage, is_ongoing)| ListedOutage {
         outage,

@@ -22,7 +22,7 @@ const UNSEEN: [&str; 5] = [
     "the portal",
     "DNS",
     "the network to the nodes",
-    "a caller's certificate",
+    "an untrusted certificate",
 ];
 
 /// Flags of `history`.
