@@ -42,7 +42,7 @@ def status_with(words: str) -> str:
     """Waits until the status has these words, and returns it."""
 
     def read() -> str:
-        text = tidemark("status --timeout 5s || true")
+        text = tidemark("status --nodes --timeout 5s || true")
         return text if words in " ".join(text.split()) else ""
 
     return until(f"the status says {words!r}", read)

@@ -4,7 +4,7 @@ from .site import EAST, WEST, Site
 from .stage import ALWAYS_OPEN, SATURDAY_DRILL, Follow, create_cluster, open_drill, scene
 
 PROMOTE = "centre promote --to west --node 4 --reason 'east lost' --accept-loss=unknown --accept-split-brain"
-AT_WEST = "tidemark status --node 4"
+AT_WEST = "tidemark status --nodes --node 4"
 
 
 def lose_east(site: Site) -> None:
@@ -31,7 +31,7 @@ def promote_with_a_lost_suspension(site: Site) -> None:
 def wait_for_the_witness(site: Site) -> None:
     site.wait_for(r"do\? +Nothing")
     for node in WEST:
-        site.wait_for(r"PROMOTION.*3/3.*no data loss", f"tidemark status --node {node}")
+        site.wait_for(r"PROMOTION.*3/3.*no data loss", f"tidemark status --nodes --node {node}")
 
 
 @scene("incident")
@@ -95,7 +95,7 @@ def halves_promote_separately(site: Site, follow: Follow) -> None:
     site.cli("participant create C00002 'Peak Brokers' --node 4")
     site.power_off("4")
     site.start("5", "6")
-    site.wait_for(r"west ready \(2/3", "tidemark status --node 5")
+    site.wait_for(r"west ready \(2/3", "tidemark status --nodes --node 5")
     site.approve(f"{PROMOTE.replace('--node 4', '--node 5')} --confirm west")
     site.cli("account suspend ADA --reason 'phone stolen' --node 5")
     site.start("4")
@@ -142,7 +142,7 @@ def primary_returns_between_the_approvals(site: Site, follow: Follow) -> None:
     site.start(*EAST)
     site.wait_for(r"log in\? +Yes", "tidemark status --node 1")
     site.cli("backup take --out degraded.backup --reason hourly")
-    site.wait_for("DEGRADED", "tidemark status --node 1")
+    site.wait_for("DEGRADED", "tidemark status --nodes --node 1")
     follow("Symptom")
     follow("Steps")
     site.wait_until_protected()

@@ -144,7 +144,7 @@ class Site:
         self.cli(f"{arguments} --as alice")
         return self.cli(f"{arguments} --as bob")
 
-    def wait_for(self, pattern: str, command: str = "tidemark status") -> None:
+    def wait_for(self, pattern: str, command: str = "tidemark status --nodes") -> None:
         poll(pattern, command, lambda: self.shell(command).output)
 
     def wait_for_log(self, name: str, pattern: str) -> None:

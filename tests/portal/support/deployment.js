@@ -114,7 +114,7 @@ export class Deployment {
   /** Kills the primary once the secondary could take over, and waits until it has. No operator takes part. */
   async losePrimary() {
     const westReports = async (pattern) => {
-      const status = await this.tidemark(["status", "--node", `${NODES.west}`], [0, DONE_WITH_WARNING]).catch(() => ({ stdout: "" }));
+      const status = await this.tidemark(["status", "--nodes", "--node", `${NODES.west}`], [0, DONE_WITH_WARNING]).catch(() => ({ stdout: "" }));
       return pattern.test(status.stdout);
     };
     await until("readiness for a takeover", () => westReports(/automatic promotion is on/));

@@ -51,7 +51,7 @@ export class Drill {
   }
 
   #isServedBy(centre) {
-    const status = () => this.deployment.tidemark(["status"]).catch(() => ({ stdout: "" }));
+    const status = () => this.deployment.tidemark(["status", "--nodes"]).catch(() => ({ stdout: "" }));
     return until(`${centre} to serve`, async () => new RegExp(`^${centre} +\\w+ +yes`, "m").test((await status()).stdout));
   }
 }

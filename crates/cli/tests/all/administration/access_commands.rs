@@ -413,6 +413,10 @@ fn abandon_session(cluster: &Cluster) {
     let report = ["session", "report", S2, "--node", node];
     cluster.expect(&report, 0, &["two disks of east are full"]);
     for node in ["1", "2", "3"] {
-        cluster.expect(&["status", "--node", node], 0, &["business day 2023-06-12"]);
+        cluster.expect(
+            &["status", "--nodes", "--node", node],
+            0,
+            &["business day 2023-06-12"],
+        );
     }
 }

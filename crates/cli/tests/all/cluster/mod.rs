@@ -189,7 +189,7 @@ impl Cluster {
             let listed = json(&["key", "list"]);
             let mut keys = listed["node_keys"].as_array().into_iter().flatten();
             let needed = Some(u64::from(domain::apply::rules::V5));
-            !keys.any(is_missing) || json(&["status"])["rules_version"].as_u64() < needed
+            !keys.any(is_missing) || json(&["status", "--nodes"])["rules_version"].as_u64() < needed
         });
     }
 
@@ -306,14 +306,14 @@ impl Cluster {
     /// Waits until the main line of epoch 1 replicates synchronously to the secondary.
     pub fn wait_until_protected(&self) {
         until("the other centre is relied on", || {
-            let (_, text) = self.operator(&["status"]);
+            let (_, text) = self.operator(&["status", "--nodes"]);
             text.contains("main, epoch 1") && !text.contains("DEGRADED")
         });
     }
 
     /// Whether `node` reports this primary, all six nodes reachable, and no degraded replication.
     pub fn is_healthy(&self, primary: &str, node: &str) -> bool {
-        let (_, text) = self.operator(&["status", "--node", node, "--timeout", "2s"]);
+        let (_, text) = self.operator(&["status", "--nodes", "--node", node, "--timeout", "2s"]);
         let rows: Vec<Vec<&str>> = text
             .lines()
             .map(|row| row.split_whitespace().collect())

@@ -92,7 +92,7 @@ fn report(cluster: &Cluster) -> PathBuf {
 
 fn wait_until_protected(cluster: &Cluster) {
     until("replication is not degraded", || {
-        let (code, output) = cluster.operator(&["status"]);
+        let (code, output) = cluster.operator(&["status", "--nodes"]);
         code == 0 && output.contains("main, epoch 1") && !output.contains("DEGRADED")
     });
 }
@@ -210,7 +210,7 @@ fn wait_for_primary(cluster: &Cluster, centre: &str) {
     let words = format!("{centre}    primary");
     // Check both conditions in one response, because another node may lag briefly.
     until(&format!("{words}, and status exits with 0"), || {
-        let (code, output) = cluster.operator(&["status"]);
+        let (code, output) = cluster.operator(&["status", "--nodes"]);
         code == 0 && output.contains(&words)
     });
 }

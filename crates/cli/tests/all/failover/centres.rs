@@ -98,7 +98,7 @@ fn primary_moves_by_switchover_and_by_promotion_after_a_centre_is_lost() {
     // After a restart, the old primary reports that it has stopped.
     cluster.spawn(&[1, 2]);
     until("the old primary has stopped", || {
-        let output = cluster.operator(&["status", "--node", "1"]).1;
+        let output = cluster.operator(&["status", "--nodes", "--node", "1"]).1;
         output.contains("has stopped: west was promoted, in epoch 2")
     });
     let there = ["participant", "show", "C00083", "--node", "5"];
@@ -112,7 +112,7 @@ fn primary_moves_by_switchover_and_by_promotion_after_a_centre_is_lost() {
 
 fn wait_until_protected(cluster: &Cluster) {
     until("replication is not degraded", || {
-        let output = cluster.operator(&["status", "--node", "4"]).1;
+        let output = cluster.operator(&["status", "--nodes", "--node", "4"]).1;
         output.contains("main, epoch 2") && !output.contains("DEGRADED")
     });
 }
@@ -120,7 +120,7 @@ fn wait_until_protected(cluster: &Cluster) {
 /// The profile lists the old primary's nodes first, and commands must skip them. A command that
 /// names such a node fails, and reports which centre is serving.
 fn assert_commands_skip_the_stopped_primary(cluster: &Cluster) {
-    let status = cluster.operator(&["status"]).1;
+    let status = cluster.operator(&["status", "--nodes"]).1;
     assert!(!status.contains("NODE_OUTDATED"), "{status}");
     let create = ["participant", "create", "C00083", "Made at the west"];
     cluster.expect(&create, LOSS, &["C00083"]);

@@ -57,7 +57,7 @@ pub(crate) fn set_hook_exit_code(cluster: &Cluster, code: &str) {
 fn assert_not_promoted(cluster: &Cluster) {
     for node in SECONDARY {
         let node = node.to_string();
-        let output = cluster.operator(&["status", "--node", &node]).1;
+        let output = cluster.operator(&["status", "--nodes", "--node", &node]).1;
         assert!(output.contains("main, epoch 1"), "{output}");
         assert!(output.contains("east    primary"), "{output}");
     }
@@ -157,7 +157,7 @@ fn promotion_completes_only_after_the_fence_hook_succeeds_i11_i12() {
         .find_map(|_| cluster_with_hook())
         .expect("free ports");
     until("replication is not degraded", || {
-        let (code, output) = cluster.operator(&["status"]);
+        let (code, output) = cluster.operator(&["status", "--nodes"]);
         code == 0 && !output.contains("DEGRADED")
     });
     // `doctor` checks the hook in advance. Here, the primary's nodes have no hook.
@@ -185,7 +185,7 @@ fn promotion_completes_only_after_the_fence_hook_succeeds_i11_i12() {
     let processes = PRIMARY.map(|node| cluster.process(node).to_string());
     fs::write(cluster.path("processes"), processes.join(" ")).unwrap();
     until("east is unreachable", || {
-        let status = ["status", "--node", "4"];
+        let status = ["status", "--nodes", "--node", "4"];
         cluster.operator(&status).1.contains("0/3")
     });
     let promote = ["centre", "promote", "--to", "west", "--confirm", "west"];
@@ -220,7 +220,7 @@ fn promotion_completes_only_after_the_fence_hook_succeeds_i11_i12() {
     assert_eq!(hook_calls(&cluster), "1 east\n1 east\n");
     let there = ["participant", "show", "C00081", "--node", "4"];
     cluster.expect(&there, 0, &["A firm"]);
-    let output = cluster.operator(&["status", "--node", "4"]).1;
+    let output = cluster.operator(&["status", "--nodes", "--node", "4"]).1;
     assert!(output.contains("main, epoch 2"), "{output}");
     for node in PRIMARY {
         cluster.wait_for_exit(node);
@@ -239,7 +239,7 @@ fn interrupt_after_the_approval_is_sent_reports_an_unknown_outcome() {
         .find_map(|_| cluster_with_hook())
         .expect("free ports");
     until("replication is not degraded", || {
-        let (code, output) = cluster.operator(&["status"]);
+        let (code, output) = cluster.operator(&["status", "--nodes"]);
         code == 0 && !output.contains("DEGRADED")
     });
     cluster.kill(&[1, 2, 3]);

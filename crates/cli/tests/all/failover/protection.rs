@@ -27,14 +27,17 @@ fn change_unconfirmed_by_the_secondary_commits_and_exits_with_6() {
         !output.contains(NOT_PROTECTED),
         "nothing was committed: {output}"
     );
-    cluster.expect(&["status"], 0, &["WARNING", "DEGRADED since"]);
+    cluster.expect(&["status", "--nodes"], 0, &["WARNING", "DEGRADED since"]);
     // JSON output is printed as usual. The exit code carries the warning.
     let json = [&["--output", "json"], &create("C00074")[..]].concat();
     cluster.expect(&json, LOSS, &["participants/C00074"]);
 
     cluster.spawn(&[5, 6]);
     until("replication has recovered", || {
-        !cluster.operator(&["status"]).1.contains("DEGRADED")
+        !cluster
+            .operator(&["status", "--nodes"])
+            .1
+            .contains("DEGRADED")
     });
     let output = cluster.expect(&create("C00075"), 0, &["C00075"]);
     assert!(!output.contains(NOT_PROTECTED), "{output}");

@@ -26,7 +26,7 @@ fn switchover(cluster: &Cluster, to: &str, node: &str) {
 /// Waits until `centre` is the primary and serves the session that opened before the switchover.
 fn wait_until_serving(cluster: &Cluster, centre: &str) {
     until("status shows the serving primary", || {
-        let text = cluster.operator(&["status"]).1;
+        let text = cluster.operator(&["status", "--nodes"]).1;
         let mut rows = text.lines().map(str::split_whitespace);
         rows.any(|row| row.take(3).eq([centre, "primary", "yes"]))
     });
@@ -66,7 +66,7 @@ fn one_node_per_centre_supports_promotion_and_reinstatement() {
     cluster.expect(&[&SHOW[..], &["--node", "2"]].concat(), 0, &["A firm"]);
     cluster.spawn(&[1]);
     until("the old primary has stopped", || {
-        let text = cluster.operator(&["status", "--node", "1"]).1;
+        let text = cluster.operator(&["status", "--nodes", "--node", "1"]).1;
         text.contains("has stopped: west was promoted")
     });
     let back = ["centre", "reinstate", "--centre", "east", "--node", "2"];
@@ -99,7 +99,7 @@ fn single_centre_serves_and_reports_that_it_has_no_secondary() {
     // With no secondary to wait for, a write exits with 0 and is not reported as degraded.
     cluster.expect(&CREATE, 0, &[]);
     let alone = "replication none: east is the only centre";
-    cluster.expect(&["status"], 0, &["OK", alone]);
+    cluster.expect(&["status", "--nodes"], 0, &["OK", alone]);
     // Ignore the exit code: other checks depend on the test machine.
     let text = cluster.operator(&["doctor", "--all"]).1;
     assert!(text.contains("none: east is the only centre"), "{text}");

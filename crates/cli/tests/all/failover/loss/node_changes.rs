@@ -26,7 +26,7 @@ fn bring_back(cluster: &mut Cluster, nodes: &[u64]) {
     for node in nodes {
         wait_for(
             cluster,
-            &format!("status --node {node}"),
+            &format!("status --nodes --node {node}"),
             "west was promoted",
         );
     }
@@ -53,7 +53,7 @@ fn replaced_node_rejoins_under_an_unused_id() {
     let (mut cluster, _grpc) = start();
     degrade(&mut cluster);
     change_node(&cluster, "replace", 3);
-    wait_for(&cluster, "status --node 3", "ago at node 1003");
+    wait_for(&cluster, "status --nodes --node 3", "ago at node 1003");
     wait_for(&cluster, "node list --node 3", "1003");
     fail_over(&mut cluster, "bob");
     bring_back(&mut cluster, &PRIMARY);
@@ -127,7 +127,11 @@ fn added_nodes_are_fenced_read_and_reinstated_i12() {
     bring_back(&mut cluster, &[1, 2]);
     approve_twice(&cluster, REINSTATE);
     assert_eq!(members_of_east(&cluster), [1_001, 1_007, 1_008]);
-    wait_for(&cluster, "status --node 4", "east ready (3/3 nodes)");
+    wait_for(
+        &cluster,
+        "status --nodes --node 4",
+        "east ready (3/3 nodes)",
+    );
 }
 
 #[test]
@@ -194,14 +198,22 @@ fn dropped_removal_of_a_member_must_be_repeated_i13() {
     wait_for(&cluster, "audit list --node 1", "NodesChanged");
     fail_over(&mut cluster, "bob");
     cluster.spawn(&PRIMARY);
-    wait_for(&cluster, "status --node 4", "node 6 is trusted again");
-    wait_for(&cluster, "status --node 4", advice);
+    wait_for(
+        &cluster,
+        "status --nodes --node 4",
+        "node 6 is trusted again",
+    );
+    wait_for(&cluster, "status --nodes --node 4", advice);
     let (_, answer) = history(&cluster, "promotion");
     assert_prints(&cluster, &format!("{answer} --list"), "STILL A MEMBER");
     let repeat = format!("{answer} --repeat-all");
     assert_eq!(run(&cluster, &repeat)["held"], 1);
     approve_twice(&cluster, "node remove 6 --confirm 6 --node 4");
-    wait_for(&cluster, "status --node 4", "names no current member");
+    wait_for(
+        &cluster,
+        "status --nodes --node 4",
+        "names no current member",
+    );
     assert_eq!(run(&cluster, &repeat)["held"], 0);
 
     let port = free_ports();
@@ -282,7 +294,7 @@ fn fence_removed_nodes(binary: &Path) {
     cluster.use_binary(Path::new(TIDEMARK));
     cluster.spawn(&SECONDARY);
     for node in SECONDARY {
-        wait_for(&cluster, &format!("status --node {node}"), "2/3");
+        wait_for(&cluster, &format!("status --nodes --node {node}"), "2/3");
     }
     let approve = |who| cluster.operator(&promote(who, PrimaryState::Alive));
     until("alice approves", || approve("alice").0 == 0);
@@ -306,11 +318,11 @@ fn members_that_do_not_vote_yet_prove_no_fence_and_no_complete_list_i12() {
         wait_for_role(&cluster, node, &["learner"]);
     }
     change_node(&cluster, "remove", 3);
-    wait_for(&cluster, "status --node 1", " 4/5 ");
+    wait_for(&cluster, "status --nodes --node 1", " 4/5 ");
     cluster.wait_until_protected();
     cluster.kill(&[1, 7, 8]);
     cluster.kill(&SECONDARY);
-    wait_for(&cluster, "status --node 2", "DEGRADED");
+    wait_for(&cluster, "status --nodes --node 2", "DEGRADED");
     run(&cluster, "participant create C00082 Alone --node 2");
     cluster.kill(&[2, 3]);
 
@@ -318,14 +330,14 @@ fn members_that_do_not_vote_yet_prove_no_fence_and_no_complete_list_i12() {
     cluster.spawn(&[1, 7, 8]);
     cluster.spawn(&SECONDARY);
     for node in SECONDARY {
-        wait_for(&cluster, &format!("status --node {node}"), "3/5");
+        wait_for(&cluster, &format!("status --nodes --node {node}"), "3/5");
     }
     let approve = |who| cluster.operator(&promote(who, PrimaryState::Alive));
     until("alice approves", || approve("alice").0 == 0);
     let (_, text) = approve("bob");
     assert!(text.contains("NOT_FENCED"), "{text}");
     // A fence that cannot succeed must stop no node for good.
-    let (_, text) = cluster.operator(&["status", "--node", "1"]);
+    let (_, text) = cluster.operator(&["status", "--nodes", "--node", "1"]);
     assert!(text.contains("east"), "{text}");
     assert!(!text.contains("west was promoted"), "{text}");
     promote_west(&cluster, "bob");
@@ -336,7 +348,7 @@ fn members_that_do_not_vote_yet_prove_no_fence_and_no_complete_list_i12() {
     let assess = format!("{REINSTATE} --reason test --dry-run");
     wait_for(&cluster, &assess, "only 1 of 3 nodes of east are reachable");
     assert_prints(&cluster, &assess, "node 3 was removed but still voted");
-    assert_prints(&cluster, "status --node 4", "may work again");
+    assert_prints(&cluster, "status --nodes --node 4", "may work again");
     cluster.spawn(&[2]);
     wait_for(&cluster, &assess, "C00082");
 }
@@ -351,10 +363,10 @@ fn addition_that_cannot_complete_can_be_undone() {
         &cluster,
         &format!("node add 7 --centre west --address 127.0.0.1:{port} --node 1"),
     );
-    wait_for(&cluster, "status --node 1", "DEGRADED");
+    wait_for(&cluster, "status --nodes --node 1", "DEGRADED");
     change_node(&cluster, "remove", 7);
     until("replication recovers", || {
-        !printed(&cluster, "status --node 1").contains("DEGRADED")
+        !printed(&cluster, "status --nodes --node 1").contains("DEGRADED")
     });
 }
 

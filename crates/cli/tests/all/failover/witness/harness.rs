@@ -169,7 +169,7 @@ pub(crate) fn wait_for_firm(cluster: &Cluster, node: u64, firm: &str) {
 pub(crate) fn wait_for_epoch(cluster: &Cluster, node: u64, epoch: u64) {
     let node = node.to_string();
     until_ok("the node runs the epoch", || {
-        let (_, text) = cluster.operator(&["status", "--node", &node]);
+        let (_, text) = cluster.operator(&["status", "--nodes", "--node", &node]);
         let is_running = text.contains(&format!("main, epoch {epoch}"));
         is_running.then_some(()).ok_or(text)
     });
@@ -260,7 +260,7 @@ pub(crate) fn set_clock(
 /// Waits until a node's status contains the text.
 pub(crate) fn wait_for_text(cluster: &Cluster, node: u64, wanted: &str) {
     until_ok(wanted, || {
-        let (_, text) = cluster.operator(&["status", "--node", &node.to_string()]);
+        let (_, text) = cluster.operator(&["status", "--nodes", "--node", &node.to_string()]);
         text.contains(wanted).then_some(()).ok_or(text)
     });
 }
@@ -270,7 +270,7 @@ pub(crate) fn pass_minutes_until(cluster: &Cluster, primary: u64, holds: impl Fn
     until_ok("minutes have passed", || {
         set_clock(cluster, primary, |now| now.plus(60_000))?;
         std::thread::sleep(std::time::Duration::from_secs(1));
-        let (_, text) = cluster.operator(&["status", "--node", &primary.to_string()]);
+        let (_, text) = cluster.operator(&["status", "--nodes", "--node", &primary.to_string()]);
         holds(&text).then_some(()).ok_or(text)
     });
 }
