@@ -29,6 +29,7 @@ mod openings;
 mod outage;
 mod parts;
 mod predictions;
+mod progress;
 mod protection;
 mod removals;
 mod revocations;
