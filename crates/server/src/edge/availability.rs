@@ -94,7 +94,8 @@ impl Availability {
     /// Adds periods without an outage, and returns all that are known.
     pub(crate) fn add_served(&self, periods: &Periods, now: UnixMs) -> Periods {
         let mut known = self.lock();
-        known.since.get_or_insert(now);
+        // The clock may have been set back since the first check.
+        known.since = Some(known.since.unwrap_or(now).min(now));
         known.add_served(periods.iter(), now);
         known.served.clone()
     }
@@ -144,19 +145,21 @@ impl Availability {
             let due: Periods = due(main, start, end).iter().chain(failed).collect();
             for (from, until) in due.between(start, end).iter().filter(is_long) {
                 let drill = drill_at(main, from).or_else(|| drill_at(main, until));
-                let has_moved = drill.is_some() || from <= header.line_since;
+                let degraded = header.protection.degraded_since;
+                let has_degraded = degraded.is_some_and(|at| (from..=until).contains(&at));
+                // A promotion degrades too. One without loss leaves `line_since` as it was.
+                let is_takeover = has_degraded && main.secondary_nodes().next().is_none();
+                let has_moved = is_takeover || drill.is_some() || from <= header.line_since;
                 let is_settled = now.since(until) >= SETTLING_MS
                     && (header.paused_for.is_none() || hears_secondary);
-                let cause = known.cause(from, until).unwrap_or_else(|| {
-                    let degraded = header.protection.degraded_since;
-                    if degraded.is_some_and(|at| (from..=until).contains(&at)) {
-                        OutageReason::NoSecondary
-                    } else if from < since {
-                        OutageReason::NoLeader
-                    } else {
-                        OutageReason::Unconfirmed
-                    }
-                });
+                let likely = if is_takeover || from < since {
+                    OutageReason::NoLeader
+                } else if has_degraded {
+                    OutageReason::NoSecondary
+                } else {
+                    OutageReason::Unconfirmed
+                };
+                let cause = known.cause(from, until).unwrap_or(likely);
                 let outage = Outage {
                     from,
                     until,
@@ -250,4 +253,25 @@ pub(crate) fn due(state: &State, from: UnixMs, until: UnixMs) -> Periods {
     let held = held.map(|plan| (plan.session.opens, closed_at(plan)));
     let all: Periods = listed.iter().map(window).chain(held).collect();
     all.between(from, until)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clock_that_is_set_back_drops_later_periods_and_restarts_the_watch() {
+        let availability = Availability::default();
+        let check = |ms| {
+            let period = Periods::from_iter([(UnixMs(ms - 1), UnixMs(ms))]);
+            availability.add_served(&period, UnixMs(ms))
+        };
+        for ms in [900_000, 10_000, 10_500, 15_000] {
+            check(ms);
+        }
+        let known = availability.lock();
+        let gaps = Vec::from_iter(known.gaps(UnixMs(15_000)).iter());
+        assert_eq!(gaps, [(UnixMs(10_500), UnixMs(14_999))]);
+        assert_eq!(known.since, Some(UnixMs(10_000)));
+    }
 }

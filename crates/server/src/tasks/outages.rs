@@ -66,7 +66,7 @@ async fn watch(edge: &Edge, mut stored: Periods) {
         }
         let found = check(edge).await;
         let (main, monitor) = (edge.node().main().state(), edge.node().monitor());
-        let now = edge.now(&main);
+        let (checked, now) = (Instant::now(), edge.now(&main));
         let mut served = Vec::from_iter(std::mem::take(&mut stored).iter());
         served.extend(monitor.served_at_peers());
         if let Some((at, instant, true)) = previous
@@ -86,7 +86,7 @@ async fn watch(edge: &Edge, mut stored: Periods) {
             }
             Check::Unknown => {}
         }
-        previous = Some((now, Instant::now(), is_served));
+        previous = Some((now, checked, is_served));
         let known = edge
             .availability()
             .add_served(&Periods::from_iter(served), now);
@@ -183,13 +183,13 @@ async fn record(edge: &Edge) {
 
 /// Follows the refused callers on every node, so that whichever leads at the end records the outage.
 async fn record_lockouts(edge: &Edge) {
-    let mut started = None;
+    let mut started = UnixMs::NEVER;
     loop {
         tokio::time::sleep(CHECK_EVERY).await;
         if !is_enabled(edge) {
             continue;
         }
-        let started = *started.get_or_insert(edge.node().time());
+        started = started.min(edge.node().time());
         for outage in edge.availability().lockouts.update(edge, started) {
             if edge.node().main().is_leader() {
                 propose(edge, outage).await;

@@ -140,12 +140,9 @@ fn only_front_end_with_another_key_is_an_outage_until_a_call_is_let_in() {
         out,
     ];
     assert!(tidemark(&issue).status.success());
-    let other = ["other/web-1", "other/front-ends/web-1"];
-    let exists = |path: &&str| cluster.path(&format!("{path}.pem")).exists();
-    let other = other.into_iter().find(exists).unwrap();
     let last_call = Instant::now();
     let _result = call_as(&cluster, "front-ends/web-1");
-    assert!(call_as(&cluster, other).is_err());
+    assert!(call_as(&cluster, "other/front-ends/web-1").is_err());
     let refused = Instant::now();
 
     let detail = "refused the certificate of every front end";

@@ -26,8 +26,10 @@ pub(super) fn check(after: &State, row: &Row) {
     if after.rules().records_all_facts() {
         // No older record has these facts.
         let step = row.read_facts().and_then(Facts::into_session_step);
-        if matches!(row.kind, Kind::SessionWithdrawn | Kind::WindowReleased)
-            || step.is_some_and(|step| step.both_served.is_some())
+        if matches!(
+            row.kind,
+            Kind::SessionWithdrawn | Kind::WindowReleased | Kind::OutageRecorded
+        ) || step.is_some_and(|step| step.both_served.is_some())
         {
             return;
         }
