@@ -47,7 +47,15 @@ fn amend_answer(login: &mut HealthAnswer, report: &Report) {
             let is_usable = |other: &AddressCheck| {
                 other.kind == AddressKind::Portal && !other.outcome.is_down()
             };
-            let who = if report.checks.iter().any(is_usable) {
+            let mut balancers = report
+                .checks
+                .iter()
+                .filter(|it| it.kind == AddressKind::Balancer)
+                .peekable();
+            // A portal's readiness lags behind its balancers.
+            let has_balancer =
+                balancers.peek().is_none() || balancers.any(|it| !it.outcome.is_down());
+            let who = if has_balancer && report.checks.iter().any(is_usable) {
                 "No, not everybody"
             } else {
                 "No"

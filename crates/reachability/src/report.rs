@@ -61,7 +61,7 @@ impl fmt::Display for Outcome {
             Self::Works => "works",
             Self::OlderPortal => "responds, but is too old to report whether the nodes serve it",
             Self::Impaired(problem) | Self::Unreachable(problem) => problem,
-            Self::PortalNotReady => "responds, but no node serves it",
+            Self::PortalNotReady => "responds, but cannot log anybody in",
             Self::Skipped => "was not checked: this machine is outside its network",
         })
     }

@@ -45,8 +45,8 @@ impl Obstacle {
     fn step(self, id: &CallerId) -> Step {
         Step::physical(match self {
             Self::Expired => format!(
-                "renew it with tidemark certificate renew {id} --dir DIR, install the new \
-                 certificate, and restart that program"
+                "renew the certificate with tidemark certificate renew {id} --dir DIR, install \
+                 it, and restart that program"
             ),
             Self::Invalid => format!(
                 "give {id} a certificate from a CA in the nodes' anchors, with its intermediates, \

@@ -82,7 +82,7 @@ pub(super) fn check(survey: &Survey<'_>, findings: &mut Findings) {
         let Some(problem) = one.problem else { continue };
         let (name, script, why) = (one.operation.name(), &one.terms.script, problem.text());
         let observed = if one.terms.is_standing() {
-            format!("standing grant of {name} to {script}: {why}")
+            format!("standing grant of {name} to script/{script}: {why}")
         } else {
             format!("{name} of {} by {script}: {why}", one.terms.session)
         };

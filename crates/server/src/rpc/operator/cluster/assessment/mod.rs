@@ -71,10 +71,10 @@ pub(super) fn judge(survey: &Survey<'_>, rollover: Option<&RolloverStatus>) -> J
     let (state, mut findings) = (survey.state, Findings::default());
     nodes::check(survey, &mut findings);
     hosts::check(survey, &mut findings);
-    let mut parts = parts::of_cluster(survey);
+    let mut caller_parts = Vec::new();
     certificates::check(survey, &mut findings);
     if state.primary().is_some() {
-        parts.extend(callers::check(survey, &mut findings));
+        caller_parts = callers::check(survey, &mut findings);
         protection::check(survey, &mut findings);
         sessions::check(survey, rollover, &mut findings);
         openings::check(survey, &mut findings);
@@ -91,6 +91,8 @@ pub(super) fn judge(survey: &Survey<'_>, rollover: Option<&RolloverStatus>) -> J
         // This comes last, because an outage takes its step from the finding that causes it.
         outage::check(survey, &mut findings);
     }
+    let mut parts = parts::of_cluster(survey, findings.has(Code::ServiceDown));
+    parts.extend(caller_parts);
     // Never report OK while this node's readiness probe fails.
     if findings.all.iter().all(|one| one.impact == Impact::Note)
         && let Err(why) = probes::readiness(survey.edge)

@@ -93,7 +93,9 @@ fn ungranted_script(state: &State) -> Option<&ScriptId> {
             return None;
         };
         let has_grant = state.grants().any(|grant| grant.terms.script == *script);
-        (!has_grant && state.registered(&known.holder).is_some()).then_some(script)
+        // The manual gives the status page a script of this name, which must stay read-only.
+        (!has_grant && script.as_str() != "status" && state.registered(&known.holder).is_some())
+            .then_some(script)
     })
 }
 

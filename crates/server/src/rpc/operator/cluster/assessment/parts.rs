@@ -26,8 +26,9 @@ fn unknown() -> (PartState, String) {
     (PartState::Unspecified, "unknown".to_owned())
 }
 
-/// The parts, as far as this node can know them.
-pub(super) fn of_cluster(survey: &Survey<'_>) -> Vec<PartStatus> {
+/// The parts, as far as this node can know them. `is_down` is whether the service should be open, and
+/// is not.
+pub(super) fn of_cluster(survey: &Survey<'_>, is_down: bool) -> Vec<PartStatus> {
     let mut parts = Vec::new();
     let is_current = survey.superseded.is_none() && survey.state.primary().is_some();
     let mut add = |kind, name: &str, found: (PartState, String)| {
@@ -35,12 +36,16 @@ pub(super) fn of_cluster(survey: &Survey<'_>) -> Vec<PartStatus> {
         parts.push(part(kind, name, state, text));
     };
     let primary = survey.primary();
-    add(PartKind::Primary, primary.as_str(), centre(survey, primary));
+    add(
+        PartKind::Primary,
+        primary.as_str(),
+        centre(survey, primary, is_down),
+    );
     if let Some(secondary) = survey.secondary() {
         add(
             PartKind::Secondary,
             secondary.as_str(),
-            centre(survey, secondary),
+            centre(survey, secondary, is_down),
         );
         add(PartKind::Link, "the link", link(survey, secondary));
         if survey.witness.is_some() {
@@ -60,7 +65,7 @@ pub(super) fn of_cluster(survey: &Survey<'_>) -> Vec<PartStatus> {
     parts
 }
 
-fn centre(survey: &Survey<'_>, name: &CentreName) -> (PartState, String) {
+fn centre(survey: &Survey<'_>, name: &CentreName, is_down: bool) -> (PartState, String) {
     let members = survey.members(name);
     let has_session = |session: &domain::schedule::calendar::Session| session.centre == *name;
     let (state, text) = match (&survey.service, returning(survey)) {
@@ -78,6 +83,9 @@ fn centre(survey: &Survey<'_>, name: &CentreName) -> (PartState, String) {
         _ if !survey.reaches(name) => (PartState::Down, "unreachable"),
         (Service::Down(due, _), _) if has_session(due) => {
             (PartState::Down, "runs, but does not serve")
+        }
+        (Service::Closed(_), _) if name == survey.primary() && is_down => {
+            (PartState::Down, "closed by an operator")
         }
         (Service::Closed(_), _) if name == survey.primary() => (PartState::Working, "closed"),
         _ if name == survey.primary() => (PartState::Working, "paused"),
