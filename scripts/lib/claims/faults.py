@@ -135,9 +135,16 @@ def retirement(role: str) -> Fault:
 
 
 def expire_grant(watch: Watch) -> None:
-    site, ends = watch.site, int(time.time()) + CREDENTIAL_LIFE_S
+    site = watch.site
     earlier = [one["grant"] for one in site.cli.run("script list").json() if one["script"] == "backup"]
-    site.approve(f"script grant backup --act=backup --until={datetime.fromtimestamp(ends, UTC):%FT%T}")
+
+    def grant_briefly() -> int:
+        ends = int(time.time()) + CREDENTIAL_LIFE_S
+        site.approve(f"script grant backup --act=backup --until={datetime.fromtimestamp(ends, UTC):%FT%T}")
+        return ends
+
+    # On a busy machine, it can expire before its second approval.
+    ends = until("a short grant", grant_briefly)
     for grant in earlier:
         site.cli.run(f"script withdraw {grant} --reason=shortened", ACCEPTED)
     time.sleep(max(0, ends - time.time()))

@@ -21,6 +21,8 @@ STEPS_MAX = 3
 RESUME_S = 20
 # A pause of codes lasts up to 37 s, after an election and a promotion.
 RECOVERY_S = 90
+# The nodes record an outage a few seconds after its end.
+RECORDING_S = 5
 DRILLED_FAULT = "balancer-disabled"
 
 
@@ -53,6 +55,7 @@ class Play:
             self.drill()
         self.follow_steps()
         self.repair()
+        time.sleep(RECORDING_S)
         self.record.history = until("the history", lambda: self.site.cli.run("history").json())["events"]
 
     def cause(self, name: str) -> None:
