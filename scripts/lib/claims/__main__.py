@@ -70,7 +70,8 @@ class Batch:
     def report_of(self, case: str, folder: Path) -> Json:
         flags = (f"--in={folder}", f"--deploy={self.flags.deploy}")
         command = [sys.executable, "-B", "-m", "claims", *flags, case]
-        with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
+        # Linux may share the CPU by session, and the relays must not wait for another case's.
+        with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, start_new_session=True) as process:
             self.running.add(process)
             try:
                 output = process.communicate(timeout=CASE_S)[0]

@@ -40,6 +40,7 @@ class Site:
     def __init__(self, folder: Path, binary: Path, deploy: Path) -> None:
         self.folder, self.binary, self.deploy = folder, binary, deploy
         self.machines, self.journal = Machines(folder, binary), Journal(folder)
+        self.machines.has_own_sessions = True
         self.cli = Cli(self.machines, self.journal, binary)
         self.relays = Relays(lambda: {name: one.pid for name, one in self.machines.processes.copy().items()})
         self.people = [Person(number, secrets.token_bytes(20)) for number in range(PEOPLE)]

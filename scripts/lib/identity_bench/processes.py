@@ -22,7 +22,8 @@ class BenchError(Exception):
 
 def spawn(*command: object, **options: Any) -> subprocess.Popen[str]:
     """Starts a process in a group of its own."""
-    return subprocess.Popen([str(word) for word in command], text=True, process_group=0, **options)
+    group = None if options.get("start_new_session") else 0
+    return subprocess.Popen([str(word) for word in command], text=True, process_group=group, **options)
 
 
 def kill(process: subprocess.Popen[str]) -> None:

@@ -49,6 +49,8 @@ class Machines:
         # Machines that a disaster still holds, so that operators cannot start them.
         self.broken: set[str] = set()
         self.planted_fault = ""
+        # Linux may share the CPU by session. With one each, processes compete as separate machines do.
+        self.has_own_sessions = False
         (folder / "logs").mkdir()
 
     def host(self, name: str) -> str:
@@ -70,7 +72,8 @@ class Machines:
     def launch(self, name: str, *command: object, pass_fds: tuple[int, ...] = ()) -> None:
         with self.log(name).open("a") as log:
             streams = {"stdin": subprocess.DEVNULL, "stdout": log, "stderr": log, "pass_fds": pass_fds}
-            self.processes[name] = spawn(*command, cwd=self.folder, env=self.environment(name), **streams)
+            options = {"env": self.environment(name), "start_new_session": self.has_own_sessions}
+            self.processes[name] = spawn(*command, cwd=self.folder, **options, **streams)
 
     def start(self, *names: str) -> None:
         for name in names:
