@@ -191,20 +191,24 @@ class Gap:
     start: float
     end: float
     failed: list[Attempt]
-
-    @property
-    def least_s(self) -> float:
-        return self.failed[-1].began - self.failed[0].began if self.failed else 0
+    least_s: float
 
     @property
     def most_s(self) -> float:
         return self.end - self.start
 
 
-def gaps(attempts: list[Attempt]) -> Iterator[Gap]:
+def gaps(record: Record, kind: str) -> Iterator[Gap]:
+    attempts = record.attempts_of(kind)
+    onsets = [now.at for last, now in itertools.pairwise(record.truths) if now.faults - last.faults]
     worked = [index for index, one in enumerate(attempts) if not one.failure]
     for before, after in itertools.pairwise(worked):
-        yield Gap(attempts[before].began, attempts[after].ended, attempts[before + 1 : after])
+        failed, least_s = attempts[before + 1 : after], 0.0
+        if failed:
+            # A slow login can begin before the fault that ends it.
+            start = max([failed[0].began, *(at for at in onsets if at <= failed[0].ended)])
+            least_s = failed[-1].began - start
+        yield Gap(attempts[before].began, attempts[after].ended, failed, least_s)
 
 
 def span(event: Json) -> tuple[float, float]:
@@ -227,7 +231,7 @@ def history(record: Record) -> Violations:
     if record.history is None or kind is None:
         return
     events = [one for one in record.history if one["outage"] not in (None, "none") and one["outage_ms"] != 0]
-    quiet = list(gaps(record.attempts_of(kind)))
+    quiet = list(gaps(record, kind))
     for gap in (one for one in quiet if one.least_s > FIGURE_S):
         listed = [one for one in events if span(one)[0] <= gap.end and gap.start <= span(one)[1]]
         events = [one for one in events if one not in listed]

@@ -19,6 +19,7 @@ from .watch import Watch
 HOLD_S = 26
 STEPS_MAX = 3
 RESUME_S = 20
+PROMOTION_S = 15
 # A pause of codes lasts up to 37 s, after an election and a promotion.
 RECOVERY_S = 90
 # The nodes record an outage a few seconds after its end.
@@ -104,6 +105,11 @@ class Play:
             if not step or not step["command"]:
                 return count
             command, fact = " ".join(step["command"]), step["check_first"] or ""
+            if "promotion is in progress" in fact:
+                # One that is in progress ends within seconds.
+                time.sleep(PROMOTION_S)
+                if self.watch.read_status().first_step != step:
+                    return count
             holds = is_true(fact, self.site.truth())
             if holds is None:
                 self.unknown_facts.add(fact)

@@ -179,6 +179,13 @@ class OracleTest(unittest.TestCase):
         ):
             self.expect(replace(honest(), history=events), Check.HISTORY)
 
+    def test_an_outage_does_not_begin_before_its_fault(self) -> None:
+        record = replace(honest(), history=[event(35, 25)])
+        self.expect(record, Check.HISTORY)
+        record.attempts = [replace(one, ended=36) if 30 <= one.began < 35 else one for one in record.attempts]
+        record.truths[35:] = [replace(one, faults=frozenset({"link-cut"})) for one in record.truths[35:]]
+        self.expect(record)
+
     def test_history_need_not_list_an_outage_of_the_balancer(self) -> None:
         record = replace(honest(), history=[])
         record.truths = [replace(one, serving=frozenset({"east"})) for one in record.truths]

@@ -13,7 +13,7 @@ from year.cli import REFUSED
 from year.machines import NODES
 from year.waiting import repeating, until
 
-from .clients import Clients
+from .clients import PAGES_PATIENCE_S, Clients
 from .prometheus import Prometheus
 from .record import CODES_PAUSED, GRPC, PAGES, Alerts, Reading, Record
 from .site import WEST_FIRST, Site
@@ -66,7 +66,7 @@ class Watch:
         latest = [one for kind in (GRPC, PAGES) for one in self.record.attempts_of(kind)[-2:]]
         if failed := [one for one in latest if one.failure]:
             raise BenchError(f"by {failed[-1].kind}: {failed[-1].failure}")
-        return len(latest) == 4 and all(time.time() - one.began < 5 for one in latest)
+        return len(latest) == 4 and all(time.time() - one.began < PAGES_PATIENCE_S for one in latest)
 
     def read_from_west(self) -> Reading:
         return self.read_status(f"--profile={WEST_FIRST}")
