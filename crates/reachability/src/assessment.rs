@@ -14,7 +14,23 @@ use crate::report::{AddressCheck, AddressKind, Outcome, Report};
 /// already report an outage, their answer and their step stay first.
 pub fn join(status: &mut GetStatusResponse, report: &Report) {
     let mut assessment = reader::assessment(status).into_owned();
+    let is_down = assessment
+        .findings
+        .iter()
+        .any(|it| it.is(Code::ServiceDown));
     let login = assessment.login.get_or_insert_default();
+    // A node that cannot know whether another centre serves has the likely cause of a failed probe.
+    if is_down
+        && login.state() == AnswerState::Unknown
+        && report
+            .checks
+            .iter()
+            .any(|it| it.outcome == Outcome::PortalNotReady)
+    {
+        let cause = login.text.trim_start_matches("Not here. ");
+        login.text = format!("No: the portal reaches no serving node. {cause}");
+        login.set_state(AnswerState::No);
+    }
     let nodes_answer = login.state();
     amend_answer(login, report);
     assessment.parts.extend(parts(report));
@@ -47,15 +63,7 @@ fn amend_answer(login: &mut HealthAnswer, report: &Report) {
             let is_usable = |other: &AddressCheck| {
                 other.kind == AddressKind::Portal && !other.outcome.is_down()
             };
-            let mut balancers = report
-                .checks
-                .iter()
-                .filter(|it| it.kind == AddressKind::Balancer)
-                .peekable();
-            // A portal's readiness lags behind its balancers.
-            let has_balancer =
-                balancers.peek().is_none() || balancers.any(|it| !it.outcome.is_down());
-            let who = if has_balancer && report.checks.iter().any(is_usable) {
+            let who = if report.checks.iter().any(is_usable) {
                 "No, not everybody"
             } else {
                 "No"

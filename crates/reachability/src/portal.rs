@@ -3,12 +3,15 @@
 use std::net::SocketAddr;
 
 use http::StatusCode;
-use outbound::http::{Error, HttpClient};
+use http::header::SET_COOKIE;
+use outbound::http::{Error, HttpClient, Response};
 use rustls::CertificateError;
 
 use crate::report::Outcome;
 use crate::settings::PortalUrl;
 
+/// The start of the problem of an address that accepts no connection.
+pub(crate) const NO_CONNECTION: &str = "is unreachable";
 /// The expected bodies are a word or two.
 const BODY_BYTES_MAX: usize = 64;
 
@@ -21,8 +24,17 @@ pub(crate) async fn probe(client: &HttpClient, url: &PortalUrl, address: SocketA
 
 async fn readiness(client: &HttpClient, url: &PortalUrl) -> Result<Outcome, Error> {
     // The body counts too, because a proxy's fallback page may have any status.
-    let (mut status, body) = get(client, url, "/serving").await?;
+    let mut response = send(client, url, "/serving").await?;
+    let (mut status, has_cookie) = (
+        response.status(),
+        response.headers().contains_key(SET_COOKIE),
+    );
+    let body = response.body(BODY_BYTES_MAX).await.unwrap_or_default();
     match (status, body.as_slice()) {
+        (StatusCode::OK, b"ready\n") if !has_cookie => {
+            let problem = "is behind a proxy that drops its cookies";
+            return Ok(Outcome::Unreachable(problem.to_owned()));
+        }
         (StatusCode::OK, b"ready\n") => return Ok(Outcome::Works),
         (StatusCode::SERVICE_UNAVAILABLE, b"not ready\n") => return Ok(Outcome::PortalNotReady),
         (_, _) => {}
@@ -38,14 +50,18 @@ async fn readiness(client: &HttpClient, url: &PortalUrl) -> Result<Outcome, Erro
     Ok(Outcome::Unreachable(problem))
 }
 
+async fn send(client: &HttpClient, url: &PortalUrl, path: &str) -> Result<Response, Error> {
+    let request = http::Request::get(format!("{url}{path}"));
+    Box::pin(client.send(request, Vec::new())).await
+}
+
 /// Returns the status, and the body if that is short.
 async fn get(
     client: &HttpClient,
     url: &PortalUrl,
     path: &str,
 ) -> Result<(StatusCode, Vec<u8>), Error> {
-    let request = http::Request::get(format!("{url}{path}"));
-    let mut response = Box::pin(client.send(request, Vec::new())).await?;
+    let mut response = send(client, url, path).await?;
     let body = response.body(BODY_BYTES_MAX).await.unwrap_or_default();
     Ok((response.status(), body))
 }
@@ -59,11 +75,11 @@ fn problem(error: Error) -> String {
         Error::Tls { .. } => "fails the TLS handshake".to_owned(),
         Error::Connect(cause) => {
             let cause = cause.split(" (os error").next().unwrap_or_default();
-            format!("is unreachable: {}", cause.to_lowercase())
+            format!("{NO_CONNECTION}: {}", cause.to_lowercase())
         }
         Error::Protocol(_) | Error::TooLarge => "sends no valid HTTP response".to_owned(),
         Error::Request | Error::Address | Error::ConnectTimeout | Error::Proxy { .. } => {
-            format!("is unreachable: {error}")
+            format!("{NO_CONNECTION}: {error}")
         }
     }
 }

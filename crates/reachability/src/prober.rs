@@ -127,7 +127,9 @@ impl Prober {
         let portals = Box::pin(join_all(portals));
         let ((status, balancers), portals) = join(Box::pin(self.balancers(status)), portals).await;
         let mut report = Report::skipped(&self.addresses);
-        let outcomes = balancers.into_iter().chain(portals.into_iter().map(reduce));
+        let outcomes = balancers
+            .into_iter()
+            .chain(portals.into_iter().map(reduce_portal));
         for (check, outcome) in report.checks.iter_mut().zip(outcomes) {
             check.outcome = outcome;
         }
@@ -276,6 +278,27 @@ fn node_outcome(slot: u64, status: Option<&GetStatusResponse>) -> Outcome {
     }
 }
 
+/// A browser tries another IP address only if it cannot connect. Any other fault at one of them locks
+/// out the people who got that address.
+fn reduce_portal(responses: Responses<Outcome>) -> Outcome {
+    let mut all = responses.iter().flatten();
+    let is_final = |outcome: &Outcome| match outcome {
+        Outcome::Unreachable(problem) => {
+            problem != SILENT && !problem.starts_with(portal::NO_CONNECTION)
+        }
+        Outcome::PortalNotReady => true,
+        Outcome::Works | Outcome::OlderPortal | Outcome::Impaired(_) | Outcome::Skipped => false,
+    };
+    let has_several = all.clone().count() > 1;
+    match all.find(|(_, outcome)| is_final(outcome)) {
+        Some((ip, Outcome::Unreachable(problem))) if has_several => {
+            Outcome::Unreachable(format!("{problem}, at {}", ip.ip()))
+        }
+        Some((_, outcome)) => outcome.clone(),
+        None => reduce(responses),
+    }
+}
+
 /// A name works in part if some of its IP addresses do, because clients try the others.
 fn reduce(responses: Responses<Outcome>) -> Outcome {
     let mut results = match responses {
@@ -383,5 +406,25 @@ mod tests {
             assert_eq!(began.elapsed(), RETRY_DELAY);
         }
         assert!(!with_retry(|| async { false }, |is_good| *is_good).await);
+    }
+
+    #[test]
+    fn portal_with_a_bad_certificate_at_one_ip_address_is_down_but_a_dead_address_is_not() {
+        let with = |problem: &str| {
+            let (one, other) = ("10.0.0.1:443".parse(), "10.0.0.2:443".parse());
+            let failing = Outcome::Unreachable(problem.to_owned());
+            reduce_portal(Ok(vec![
+                (one.unwrap(), Outcome::Works),
+                (other.unwrap(), failing),
+            ]))
+        };
+        assert_eq!(
+            with("has an expired certificate").to_string(),
+            "has an expired certificate, at 10.0.0.2"
+        );
+        assert!(matches!(
+            with("is unreachable: connection refused"),
+            Outcome::Impaired(_)
+        ));
     }
 }

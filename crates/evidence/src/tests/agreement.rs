@@ -120,3 +120,18 @@ fn slow_call_of_the_prober_is_named_as_such_and_not_as_an_outage() {
     );
     assert!(!view::html(&report).unwrap().contains("<b>314 ms"));
 }
+
+#[test]
+fn promotion_is_not_charged_with_the_time_in_which_an_operator_had_closed_the_service() {
+    let mut closed = recorded(20, 40, true);
+    if let Some(Facts::Outage(outage)) = closed.facts.as_deref_mut() {
+        outage.cause = OutageReason::Closed;
+    }
+    let mut drill = promotion(None, &[(10, 400)]);
+    drill.main.push(closed);
+    chain(&mut drill.main, Head::default());
+    let report = drill.assess();
+    assert_eq!(report.impact.as_ref().unwrap().outage_ms, 0);
+    let sentence = &report.summary[2];
+    assert!(sentence.starts_with("An operator had closed"), "{sentence}");
+}

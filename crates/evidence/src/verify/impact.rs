@@ -4,6 +4,7 @@
 //! or the prober could not log in.
 
 use domain::UnixMs;
+use domain::audit::outage::{OUTAGE_MS_MIN, OutageReason};
 use domain::audit::{Disruption, Kind, Row};
 use domain::schedule::session::{Phase, Plan};
 use serde::Serialize;
@@ -69,6 +70,9 @@ pub struct Impact {
     /// Whether a session was due at any time during the event.
     #[serde(skip)]
     pub(crate) was_due: bool,
+    /// Whether an operator had closed the service. That time is not the event's outage.
+    #[serde(skip)]
+    pub(crate) was_closed: bool,
     /// Whether the records would show a pause of codes.
     #[serde(skip)]
     has_code_pauses: bool,
@@ -89,6 +93,9 @@ impl Impact {
         let (due, gaps) = (due.collect::<Periods>(), event.gaps(samples));
         let unserved = gaps.within(&due).between(service.since, service.until);
         let resumed = unserved.iter().map(|(_, until)| until).max();
+        let closed = event.closed_by_operator();
+        let was_closed = unserved.within(&closed).total_ms() > 0;
+        let unserved = unserved.within(&closed.gaps());
         let disruptions = event.disruptions(resumed.unwrap_or_default().max(event.end));
         let pauses = disruptions.iter();
         let pauses = pauses.filter_map(|one| Some((one.since, one.codes_paused_until?)));
@@ -132,8 +139,9 @@ impl Impact {
             discarded_changes: (audit.branch.count > 0).then_some(audit.discarded.len()),
             missed_drills: missed.collect(),
             limits: event.limits(),
+            was_closed,
             has_code_pauses: event.has_facts(),
-            was_due: outage.total_ms() > 0 || due.iter().any(is_due),
+            was_due: outage.total_ms() > 0 || (!was_closed && due.iter().any(is_due)),
         })
     }
 
@@ -271,6 +279,24 @@ impl<'a> Event<'a> {
         let all = self.audit.outages.iter().filter(|_| !self.is_shadow());
         all.filter(|outage| unserved::is_part_of(outage, self.start, self.end))
             .cloned()
+            .collect()
+    }
+
+    /// The time around a promotion in which an operator had closed the service. The history lists it
+    /// as an outage of its own. The nodes poll, so their record can be a little short at either end.
+    fn closed_by_operator(&self) -> Periods {
+        let all = self
+            .audit
+            .outages
+            .iter()
+            .filter(|_| self.promotion.is_some());
+        all.filter(|outage| outage.cause == OutageReason::Closed)
+            .map(|outage| {
+                (
+                    outage.from.minus(OUTAGE_MS_MIN),
+                    outage.until.plus(OUTAGE_MS_MIN),
+                )
+            })
             .collect()
     }
 

@@ -162,6 +162,9 @@ fn outage(a: &Assessment) -> String {
         (false, _) => {
             format!("Logins had been unavailable for {time}, and still were, when this was signed")
         }
+        (true, 0) if impact.was_closed => {
+            "An operator had closed the service, so this event stopped no further login".to_owned()
+        }
         (true, 0) => "The records show no outage during service hours".to_owned(),
         (true, ms) if impact.recorded_ms < ms => format!(
             "Logins were unavailable for {time}, of which only a test client saw {}",

@@ -211,7 +211,12 @@ impl Objective {
             Some(impact) if impact.was_due => Self::total_outage(impact),
             Some(impact) => {
                 let took = took.map_or_else(|| "unknown".to_owned(), duration);
-                let method = format!("no session was due; {method}: {took}");
+                let why = if impact.was_closed {
+                    "an operator had closed the service"
+                } else {
+                    "no session was due"
+                };
+                let method = format!("{why}; {method}: {took}");
                 Self {
                     measured_ms: Some(impact.outage_ms),
                     method,

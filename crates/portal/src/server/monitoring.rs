@@ -117,9 +117,16 @@ impl Monitoring {
                     Ok(()) => (StatusCode::OK, "ready\n"),
                     Err(_) => (StatusCode::SERVICE_UNAVAILABLE, "not ready\n"),
                 };
-                probe::respond(&method, "/serving", probe::TEXT, || {
+                let mut response = probe::respond(&method, "/serving", probe::TEXT, || {
                     (status, text.to_owned())
-                })
+                });
+                // No login works without cookies, so the probe checks that the proxy passes one on.
+                let cookie =
+                    axum::http::HeaderValue::from_static("probe=; Max-Age=0; Secure; HttpOnly");
+                response
+                    .headers_mut()
+                    .insert(axum::http::header::SET_COOKIE, cookie);
+                response
             }
         };
         Router::new().route("/serving", any(handler))

@@ -145,7 +145,13 @@ impl Day {
         outages.dedup_by(|later, earlier| later.event == earlier.event);
         let named = outages.iter().take(OUTAGES_NAMED).filter_map(|period| {
             let at = local(period.start.max(start))?.strftime("%H:%M");
-            Some(format!("{at} ({})", outage_text(t, period.event?)))
+            let event = period.event?;
+            let ongoing = if event.ongoing && event.kind() == HistoryKind::Outage {
+                format!(", {}", t.history_ongoing)
+            } else {
+                String::new()
+            };
+            Some(format!("{at} ({}{ongoing})", outage_text(t, event)))
         });
         let mut named: Vec<_> = named.collect();
         if outages.len() > OUTAGES_NAMED {

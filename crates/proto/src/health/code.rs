@@ -65,6 +65,9 @@ catalogue! {
     /// There is no back end that the nodes accept.
     BackEndMissing = "BACK_END_MISSING", "callers",
         "docs/runbooks/alerts.md#callers-are-refused";
+    /// Operators have turned off every account's login method, or suspended every firm.
+    LoginsBlocked = "LOGINS_BLOCKED", "logins",
+        "docs/runbooks/alerts.md#people-cannot-log-in";
     /// A public address does not lead to the service. The program that probes it reports this.
     AddressUnreachable = "ADDRESS_UNREACHABLE", "addresses",
         "docs/runbooks/alerts.md#a-public-address-is-unreachable";

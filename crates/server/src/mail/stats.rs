@@ -29,6 +29,8 @@ struct OpenFailure {
 #[derive(Default)]
 struct FailureHistory {
     count: u64,
+    /// The failures since the last delivery.
+    consecutive: u64,
     /// The unresolved failures, oldest first.
     open: VecDeque<OpenFailure>,
 }
@@ -67,8 +69,11 @@ impl DeliveryStats {
     /// those that affected all mail.
     pub(super) fn record_sent(&self, kind: &'static str, message_id: &str) {
         self.sent.get_or_create(&[("kind", kind)]).inc();
-        let open = &mut self.history().open;
-        open.retain(|open| open.message_id.as_ref().is_some_and(|id| id != message_id));
+        let mut history = self.history();
+        history.consecutive = 0;
+        history
+            .open
+            .retain(|open| open.message_id.as_ref().is_some_and(|id| id != message_id));
     }
 
     pub(super) fn record_failure(&self, message_id: &str, error: &DeliveryError) {
@@ -78,6 +83,7 @@ impl DeliveryStats {
         let message_id = (!error.affects_all_mail()).then(|| message_id.to_owned());
         let mut history = self.history();
         history.count += 1;
+        history.consecutive += 1;
         history.open.retain(|open| open.message_id != message_id);
         if history.open.len() == FAILURES_MAX {
             history.open.pop_front();
@@ -122,6 +128,7 @@ impl DeliveryStats {
             failure: latest.map(|open| MailFailure {
                 description: open.error.to_string(),
                 advice: open.error.advice().to_owned(),
+                consecutive_count: history.consecutive,
                 age_ms: u64::try_from(open.at.elapsed().as_millis()).unwrap_or(u64::MAX),
             }),
         }

@@ -16,7 +16,8 @@ use tokio::time::{Instant, MissedTickBehavior};
 
 use crate::edge::Edge;
 use crate::edge::availability::due;
-use crate::edge::monitor::service::{OutageCause, Service};
+use crate::edge::monitor::service::{OutageCause, Service, hears_unreachable_leader};
+use crate::edge::monitor::views;
 
 /// The file in the data folder that keeps the periods of service across a restart.
 const FILE: &str = "served.json";
@@ -28,6 +29,8 @@ const STORE_EVERY: Duration = Duration::from_secs(1);
 const READ_WAIT: Duration = Duration::from_secs(1);
 /// A failed check speaks for the time since the previous one, unless the process was suspended.
 const CHECK_GAP_MS_MAX: u64 = 5_000;
+/// The time in which a node notices that a peer is unreachable, and checks again.
+const NOTICED_WITHIN_MS: u64 = 7_000;
 /// A rejected entry leaves an audit record, so it is not repeated at once.
 const RETRY_AFTER: Duration = Duration::from_secs(30);
 
@@ -76,9 +79,10 @@ async fn watch(edge: &Edge, mut stored: Periods) {
             let elapsed_ms = u64::try_from(instant.elapsed().as_millis()).unwrap_or(u64::MAX);
             served.push((at, now.minus(elapsed_ms)));
         }
-        let is_served = found == Check::Served;
+        let is_served = matches!(found, Check::Served | Check::LeaderHeard);
         match found {
             Check::Served => served.push((now.minus(1), now)),
+            Check::LeaderHeard => served.push((now.minus(NOTICED_WITHIN_MS), now)),
             Check::Failed(cause) => {
                 let last = previous.map(|(at, ..)| at);
                 let from = last.filter(|at| now.since(*at) <= CHECK_GAP_MS_MAX);
@@ -99,6 +103,8 @@ async fn watch(edge: &Edge, mut stored: Periods) {
 enum Check {
     /// People can log in, or no session is due.
     Served,
+    /// This node cannot call the primary, whose leader's messages still arrive.
+    LeaderHeard,
     /// A session is due, and this node cannot confirm that it is served.
     Failed(OutageReason),
     /// This node cannot tell.
@@ -122,7 +128,13 @@ async fn check(edge: &Edge) -> Check {
     }
     let main = node.main().state();
     let now = edge.now(&main);
-    if due(&main, now, now.plus(1)).iter().next().is_some() {
+    let views = views::nodes(edge);
+    if hears_unreachable_leader(edge, &views)
+        && Service::assess(edge, &views).served().is_some()
+        && used_steps::paused_until(&main, now).is_none()
+    {
+        Check::LeaderHeard
+    } else if due(&main, now, now.plus(1)).iter().next().is_some() {
         Check::Failed(cause(edge, &main, now))
     } else if confirmed.is_some() && line.reference().line == LineId::Main {
         Check::Served

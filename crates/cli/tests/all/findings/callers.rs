@@ -198,3 +198,24 @@ fn job_without_a_grant_is_reported_when_it_is_refused_and_until_it_gets_one() {
     succeed(&cluster, &as_bob(&grant));
     refused.goes(&cluster);
 }
+
+#[test]
+fn turning_off_everybodys_login_method_is_an_outage_until_the_printed_command() {
+    let cluster = crate::portal::london::start_with_a_login();
+    let off = [
+        "method",
+        "set",
+        "otp",
+        "off",
+        "--service",
+        "--reason=mistake",
+    ];
+    succeed(&cluster, &off);
+    succeed(&cluster, &as_bob(&off));
+    let blocked = READER.sees_with(&cluster, Code::LoginsBlocked, "is off");
+    assert_nobody_can_log_in(&cluster);
+    blocked
+        .checks_first("has ended")
+        .run_command(&cluster)
+        .goes(&cluster);
+}

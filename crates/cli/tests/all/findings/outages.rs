@@ -160,7 +160,7 @@ fn primary_without_its_witness_and_secondary_resumes_after_the_printed_override(
     cluster.kill(&[WEST]);
     READER
         .sees_with(&cluster, Code::ServiceDown, "override the witness")
-        .checks_first("west has not been promoted, and that all its nodes are powered off")
+        .checks_first("west has not been promoted, and all its nodes are powered off")
         .run_command(&cluster)
         .goes(&cluster);
     wait_until_serving(&cluster, EAST);

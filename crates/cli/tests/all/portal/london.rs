@@ -71,6 +71,21 @@ fn assert_has(text: &str, part: &str) {
     assert!(text.contains(part), "no {part:?} in:\n{text}");
 }
 
+/// Starts the example, in which nobody has a smartcard, and logs one person in.
+pub(crate) fn start_with_a_login() -> Cluster {
+    let cluster = Cluster::start_nodes(&[1, 2], init);
+    let (accounts, firms) = (example("accounts.csv"), example("participants.csv"));
+    cluster.import_with(&["account", "import", &accounts, "--participants", &firms]);
+    let half = second_half(&cluster, "OLIVIA");
+    login(
+        &cluster,
+        "OLIVIA --set-up --channel email",
+        &[&half, PASSWORD],
+    );
+    assert_has(&login(&cluster, "OLIVIA", &[PASSWORD]).1, "scopes");
+    cluster
+}
+
 fn check_cli_logins(cluster: &Cluster) {
     let set_up = "--set-up --channel email";
     for (user, flags, scopes) in [

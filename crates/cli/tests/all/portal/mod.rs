@@ -2,7 +2,7 @@
 
 mod demo;
 pub(crate) mod http;
-mod london;
+pub(crate) mod london;
 pub(crate) mod public_addresses;
 mod reload;
 mod status;

@@ -186,6 +186,9 @@ fn the_status_page_probes_the_portal_unviewed_and_without_any_node() {
     proxy.lead_to(web_server(&[("/serving", "Welcome")]));
     let no = format!("No: the portal {url} leads to no working portal (HTTP status 200).");
     wait_for_answer(&cluster, LOSS, &no);
+    proxy.lead_to(web_server(&[("/serving", "ready\n")]));
+    let no = format!("No: the portal {url} is behind a proxy that drops its cookies.");
+    wait_for_answer(&cluster, LOSS, &no);
     // The routes of release 0.5.0.
     proxy.lead_to(web_server(&[("/livez", "alive\n"), ("/", "Log in")]));
     let older = "Yes, at east. Not checked: an older portal's access to the nodes.";

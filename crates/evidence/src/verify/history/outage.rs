@@ -60,6 +60,15 @@ impl HistoryEvent {
         self.outage != EventOutage::NotApplicable && !is_shadow_step(&self.first) && !is_overtaken
     }
 
+    /// The start of the event, or of the recorded outage that led to it.
+    #[must_use]
+    pub fn began(&self) -> UnixMs {
+        self.recorded
+            .iter()
+            .map(|outage| outage.from)
+            .fold(self.first.at, Ord::min)
+    }
+
     fn spans(&self, outage: &Outage) -> bool {
         let end = match self.end {
             // An override ends the outage, and starts the degraded period.

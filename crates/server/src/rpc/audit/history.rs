@@ -163,7 +163,7 @@ async fn scan(
             outages = rows.iter().filter_map(recorded_outage).collect();
             outages.extend(unrecorded.iter().cloned());
             outages.retain(|listed| !attribute(&mut events, &listed.outage));
-            events.retain(|event| event.first.at < until);
+            events.retain(|event| event.began() < until);
         }
         outages.retain(|listed| listed.outage.from < until);
         let count = events.len() + outages.len();

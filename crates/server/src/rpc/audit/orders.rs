@@ -37,7 +37,13 @@ impl Order {
                 None
             };
             let row = change.as_ref().unwrap_or(row);
-            if let Some(approved) = row.approved.as_ref().filter(|it| it.by.is_empty()) {
+            // Those who signed a script's grant did not order each of its runs.
+            let is_by_operator = !row.by.starts_with("script/");
+            if let Some(approved) = row
+                .approved
+                .as_ref()
+                .filter(|it| it.by.is_empty() && is_by_operator)
+            {
                 let is_approval = |other: &Row| {
                     let signed = other.approval.as_ref();
                     other.by != row.by

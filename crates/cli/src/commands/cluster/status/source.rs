@@ -16,8 +16,14 @@ const COMPARISON_TIMEOUT: Duration = Duration::from_secs(2);
 /// Returns the most current status of these nodes. Unless the first that responds finds all well,
 /// the others are called too.
 pub(super) async fn current_status(nodes: Vec<Operator>) -> Result<GetStatusResponse, Failure> {
-    let first = Operator::first(nodes.clone()).await?;
-    let status = first.status().await?;
+    let mut first = Operator::first(nodes.clone()).await?;
+    let mut response = first.status().await;
+    if response.is_err() {
+        // That node may just have stopped.
+        first = Operator::first(nodes.clone()).await?;
+        response = first.status().await;
+    }
+    let status = response?;
     if status.verdict() == Verdict::Ok {
         return Ok(status);
     }

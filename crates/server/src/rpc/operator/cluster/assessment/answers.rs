@@ -137,7 +137,8 @@ fn served(survey: &Survey<'_>, centre: &CentreName, findings: &Findings) -> Heal
     let blocks = |one: &&Finding| one.impact == Impact::Service;
     let front: Vec<&Finding> = with(Code::FrontEndMissing).collect();
     let blocked = front.iter().copied().find(blocks);
-    if let Some(finding) = blocked.or_else(|| with(Code::BackEndMissing).find(blocks)) {
+    let others = with(Code::BackEndMissing).chain(with(Code::LoginsBlocked));
+    if let Some(finding) = blocked.into_iter().chain(others).find(blocks) {
         let why = match finding.observed.split_once(", because ") {
             Some((_, cause)) if front.len() > 1 => format!("no front end works, because {cause}"),
             Some(_) | None => finding.observed.clone(),

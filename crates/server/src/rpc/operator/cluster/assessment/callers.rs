@@ -67,8 +67,8 @@ impl Obstacle {
                 "if {id} is yours, have two operators run tidemark caller register on its certificate"
             ),
             Self::Retired => format!(
-                "issue a certificate with a new key for {id}, have two operators run tidemark \
-                 caller register on it, and restart that program with it"
+                "have two operators run tidemark caller register on the certificate of {id}; if its \
+                 key was stolen, first issue one with a new key, and restart that program with it"
             ),
         })
     }

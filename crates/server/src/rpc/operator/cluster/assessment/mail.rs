@@ -12,6 +12,8 @@ use crate::edge::monitor::views::{NodeView, listed};
 const LATE_MINUTES: i64 = 10;
 /// This many queued notices need attention, even if none is late.
 const MANY: u64 = 1_000;
+/// This many failures without a delivery between them show that no mail is sent.
+const FAILURES_MAX: u64 = 3;
 
 pub(super) fn check(survey: &Survey<'_>, findings: &mut Findings) {
     let (mail, now) = (waiting::mail(survey.edge), crate::convert::time(survey.now));
@@ -46,14 +48,18 @@ fn deliveries(views: &[NodeView], is_rehearsal: bool, findings: &mut Findings) -
         let (id, Some(delivery)) = (node.id, &node.facts.mail_delivery) else {
             continue;
         };
-        // One wrong address is a failure too, so only a late queue is a warning in `status`.
+        // One wrong address is a failure too, so only a run of them is a warning in `status`.
         if let Some(failure) = &delivery.failure {
             let (seconds, cause) = (failure.age_ms / 1_000, &failure.description);
             let observed = format!("node {id}, {seconds} s ago: {cause} ({})", totals(delivery));
-            let finding = Finding::upkeep(Code::MailLate, Impact::Attention, observed)
-                .effect("a code or a notice may not arrive")
-                .step(Step::physical(&failure.advice));
-            findings.add(finding.about(&[id]));
+            let finding = if failure.consecutive_count >= FAILURES_MAX {
+                Finding::new(Code::MailLate, Impact::Attention, observed)
+                    .effect("no mail is sent, so people with mailed codes cannot log in")
+            } else {
+                Finding::upkeep(Code::MailLate, Impact::Attention, observed)
+                    .effect("a code or a notice may not arrive")
+            };
+            findings.add(finding.step(Step::physical(&failure.advice)).about(&[id]));
         }
         to_folder.extend(delivery.to_folder.then_some(id));
         for (total, count) in [
@@ -121,8 +127,28 @@ mod tests {
             description: "AUTH failed".to_owned(),
             advice: "check the password".to_owned(),
             age_ms: 3_000,
+            consecutive_count: 1,
         });
         let open = observed(false, Some(delivery));
         assert!(open.starts_with("node 4, 3 s ago: AUTH failed"), "{open}");
+    }
+
+    #[test]
+    fn only_a_run_of_failures_is_a_warning() {
+        for (consecutive_count, expected) in [(2, Impact::Note), (3, Impact::Attention)] {
+            let (mut node, mut findings) = (NodeView::example(4, 9), Findings::default());
+            node.facts.mail_delivery = Some(MailDelivery {
+                failure: Some(MailFailure {
+                    consecutive_count,
+                    ..MailFailure::default()
+                }),
+                ..MailDelivery::default()
+            });
+            deliveries(&[node], true, &mut findings);
+            assert_eq!(
+                Vec::from_iter(findings.all.iter().map(|one| one.impact)),
+                [expected]
+            );
+        }
     }
 }

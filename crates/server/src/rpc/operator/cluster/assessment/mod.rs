@@ -15,6 +15,7 @@ use crate::edge::Edge;
 use crate::edge::monitor::views;
 use crate::health::probes;
 
+mod admission;
 mod answers;
 mod backlog;
 mod callers;
@@ -75,6 +76,7 @@ pub(super) fn judge(survey: &Survey<'_>, rollover: Option<&RolloverStatus>) -> J
     certificates::check(survey, &mut findings);
     if state.primary().is_some() {
         caller_parts = callers::check(survey, &mut findings);
+        admission::check(survey, &mut findings);
         protection::check(survey, &mut findings);
         sessions::check(survey, rollover, &mut findings);
         openings::check(survey, &mut findings);

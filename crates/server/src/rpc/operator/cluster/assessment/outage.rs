@@ -493,7 +493,7 @@ fn override_witness(survey: &Survey<'_>, first: &str, secondary: &CentreName) ->
     } else {
         (
             "--accept-split-brain",
-            "has not been promoted, and that all its nodes are powered off",
+            "has not been promoted, and all its nodes are powered off",
         )
     };
     Step::physical(format!(
@@ -508,7 +508,7 @@ fn override_witness(survey: &Survey<'_>, first: &str, secondary: &CentreName) ->
 /// The step that undoes an unfinished promotion.
 pub(super) fn release(centre: &CentreName) -> Step {
     Step::command(
-        "finish the promotion, or else undo it",
+        "finish the promotion, or wait a few seconds if it is automatic; or else undo it",
         &format!("centre release --centre {centre}"),
     )
     .check_first("no promotion is in progress")
