@@ -112,7 +112,7 @@ fn portal_without_a_front_end_is_an_outage_with_the_operators_reason() {
 }
 
 /// Calls east as the front end whose certificate and key have this path.
-fn call_as(cluster: &Cluster, identity: &str) -> Result<(), tonic::Code> {
+pub(crate) fn call_as(cluster: &Cluster, identity: &str) -> Result<(), tonic::Code> {
     let read = |path: &str| std::fs::read_to_string(cluster.path(path)).unwrap();
     let [certificate, key] = ["pem", "key"].map(|ending| read(&format!("{identity}.{ending}")));
     let tls = Tls::from_pem(&read("ca/peer.pem"), &certificate, &key, "127.0.0.1");

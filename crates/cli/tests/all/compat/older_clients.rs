@@ -19,12 +19,13 @@ use super::stored::{NODES, unpack};
 use super::{entries, file_name, releases, releases_with};
 use crate::cluster::{Cluster, TIDEMARK, code_and_text, repository, run, until, with};
 
-/// Returns the names that an export's records use, apart from the facts that rules version 8 added.
-/// Every trail has those, so earlier verifiers stop at the raise of the rules version.
+/// Returns the names that an export's records use, apart from the facts and the outages that rules
+/// version 8 added. Every trail has those facts, so earlier verifiers stop at the raise of the rules version.
 fn names_in(export: &Path) -> UsedNames {
     let mut used = UsedNames::default();
     for record in Reader::default().take(&fs::read(export).unwrap()).unwrap() {
         match record {
+            Record::Row(row) if row.kind == Kind::OutageRecorded => {}
             Record::Row(mut row) => {
                 let facts = row.facts.take().and_then(|facts| Facts::before_v8(*facts));
                 row.facts = facts.map(Box::new);

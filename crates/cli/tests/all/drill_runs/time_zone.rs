@@ -4,7 +4,7 @@ use crate::cluster::{Cluster, code_and_text, repository, tidemark, until_ok};
 
 fn wait_for(cluster: &Cluster, words: &str) {
     until_ok(words, || {
-        let (_, status) = cluster.operator(&["status"]);
+        let (_, status) = cluster.operator(&["status", "--nodes"]);
         status.contains(words).then_some(()).ok_or(status)
     });
 }
@@ -17,7 +17,11 @@ fn an_always_open_london_cluster_resumes_after_its_drill() {
     });
     wait_for(&cluster, "primary session is open");
     // `--simulated-clock` was read as London time.
-    cluster.expect(&["status"], 0, &["clock 2023-06-10 17:5", "+01:00"]);
+    cluster.expect(
+        &["status", "--nodes"],
+        0,
+        &["clock 2023-06-10 17:5", "+01:00"],
+    );
     let window = ["2030-06-08 23:00:00+01:00"];
     cluster.expect(&["calendar", "show"], 0, &window);
 

@@ -21,7 +21,7 @@ fn logins_resume_within_10_s_when_primary_and_one_secondary_node_hang() {
     let cluster = Cluster::start();
     let grpc = GrpcClients::connect(&cluster);
     until_ok("both centres are healthy", || {
-        let text = || cluster.operator(&["status"]).1;
+        let text = || cluster.operator(&["status", "--nodes"]).1;
         cluster.is_healthy(EAST, "1").then_some(()).ok_or_else(text)
     });
     let clients = grpc.runtime.block_on(async {
@@ -38,7 +38,7 @@ fn logins_resume_within_10_s_when_primary_and_one_secondary_node_hang() {
     });
     cluster.pause(&[1, 2, 3, 4]);
     until_ok("node 5 reports the hung nodes", || {
-        let (_, text) = cluster.operator(&["status", "--node", "5"]);
+        let (_, text) = cluster.operator(&["status", "--nodes", "--node", "5"]);
         let is_detected = text.contains("0/3") && text.contains("2/3");
         is_detected.then_some(()).ok_or(text)
     });

@@ -125,7 +125,7 @@ fn promote_with_kill(cluster: &mut Cluster, primary: PrimaryState, after_ms: u64
             let release = ["centre", "release", "--centre", "west", "--reason", "retry"];
             cluster.operator(&release);
         }
-        let status = ["status", "--node", "4", "--timeout", "2s"];
+        let status = ["status", "--nodes", "--node", "4", "--timeout", "2s"];
         let text = cluster.operator(&status).1;
         let mut rows = text.lines().map(str::split_whitespace);
         let is_primary = rows.any(|row| row.take(2).eq([WEST, "primary"]));

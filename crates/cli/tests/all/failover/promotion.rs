@@ -36,7 +36,8 @@ pub(crate) fn promote_as_both_operators(
 }
 
 fn is_frozen(cluster: &Cluster) -> bool {
-    let output = ["4", "5", "6"].map(|node| cluster.operator(&["status", "--node", node]).1);
+    let output =
+        ["4", "5", "6"].map(|node| cluster.operator(&["status", "--nodes", "--node", node]).1);
     output
         .iter()
         .any(|output| output.contains("frozen for a promotion"))
@@ -140,7 +141,10 @@ fn aborted_promotion_unfreezes_nodes_and_lossless_promotion_exits_with_0() {
     cluster.expect(&odd, USAGE, &["0, a number of entries, or unknown"]);
     assert!(!is_frozen(&cluster));
     until("replication is not degraded", || {
-        !cluster.operator(&["status"]).1.contains("DEGRADED")
+        !cluster
+            .operator(&["status", "--nodes"])
+            .1
+            .contains("DEGRADED")
     });
 
     cluster.expect(&create("C00081"), 0, &[]);
@@ -164,7 +168,7 @@ fn a_write_between_the_approvals_stops_a_lossless_promotion_and_the_advice_works
     let first = promote(&["--confirm", "west", "--node", "4", "--accept-loss=0"]);
     cluster.expect(&first, 0, &["1 of 2", "even a login"]);
     cluster.expect(&create("C00081"), LOSS, &[]);
-    let status = cluster.operator(&["status", "--node", "4"]).1;
+    let status = cluster.operator(&["status", "--nodes", "--node", "4"]).1;
     assert!(status.contains("nodes of west are frozen"), "{status}");
 
     let second = [&first[..], &["--as", "bob"]].concat();
@@ -275,7 +279,7 @@ fn two_promoted_halves_stop_until_operators_promote_one_again() {
         "both halves report the conflicting promotion orders",
         || {
             ["4", "5", "6"].iter().all(|node| {
-                let output = cluster.operator(&["status", "--node", node]).1;
+                let output = cluster.operator(&["status", "--nodes", "--node", node]).1;
                 output.contains("there are two promotion orders for epoch 2")
                     && output.contains("ERROR")
             })
@@ -296,7 +300,7 @@ fn two_promoted_halves_stop_until_operators_promote_one_again() {
     let unknown = ["--accept-loss", "unknown"];
     promote_as_both_operators(&cluster, "5", &unknown, LOSS, &words);
     until("node 4 reports the new promotion", || {
-        let output = cluster.operator(&["status", "--node", "4"]).1;
+        let output = cluster.operator(&["status", "--nodes", "--node", "4"]).1;
         output.contains("from a line that this node does not have")
     });
 

@@ -109,8 +109,12 @@ fn after_a_promotion_every_command_reports_the_new_primary() {
     until("the new primary's verdict is WARNING", || {
         status_json(&cluster, 2)["verdict"] == "WARNING"
     });
-    cluster.expect(&["status"], 0, &["WARNING"]);
-    cluster.expect(&["status", "--fail-on-warning"], LOSS, &["WARNING"]);
+    cluster.expect(&["status", "--nodes"], 0, &["WARNING"]);
+    cluster.expect(
+        &["status", "--nodes", "--fail-on-warning"],
+        LOSS,
+        &["WARNING"],
+    );
 
     cluster.spawn(&[1]);
     until("the old primary responds", || {
@@ -131,7 +135,11 @@ fn after_a_promotion_every_command_reports_the_new_primary() {
     for id in [1, 1_001] {
         assert_eq!(status_json(&cluster, id)["asked_node"], 1_001);
     }
-    cluster.expect(&["status", "--node", "2001"], USAGE, &["--node 1001"]);
+    cluster.expect(
+        &["status", "--nodes", "--node", "2001"],
+        USAGE,
+        &["--node 1001"],
+    );
 }
 
 #[test]

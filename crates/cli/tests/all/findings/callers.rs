@@ -26,7 +26,7 @@ fn with_people() -> Cluster {
 
 /// Calls the nodes as the profile's front end. Only the connection matters, not the login.
 fn call_as_front_end(cluster: &Cluster) {
-    cluster.operator(&["login", "C00001U1", "--timeout=2s"]);
+    let _refused = crate::audit::history::call_as(cluster, "front-ends/web-1");
 }
 
 /// Gives the front end a certificate from its CA, for `key`. Returns the certificate that it had.
@@ -86,7 +86,9 @@ fn rejected_certificate_with_a_front_ends_name_but_another_key_proves_nothing() 
     );
     fs::write(cluster.path(KEY), other).unwrap();
     call_as_front_end(&cluster);
-    assert!(cluster.log(1).contains("a TLS handshake failed"));
+    crate::cluster::until("the handshake has failed", || {
+        cluster.log(1).contains("a TLS handshake failed")
+    });
     let status = READER.status(&cluster);
     assert_eq!(status["answers"]["login"]["state"], "yes");
     assert!(

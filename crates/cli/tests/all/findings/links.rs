@@ -63,7 +63,7 @@ fn witness_shows_that_the_other_centre_runs_and_nobody_overrides_it_while_that_r
     AT_EAST
         .sees_with(&cluster, Code::CentreUnreachable, REPAIR)
         .stays();
-    let down = AT_WEST.sees_with(&cluster, Code::ServiceDown, "east runs; repair the link");
+    let down = AT_WEST.sees_with(&cluster, Code::ServiceDown, "and do not promote west");
     assert_eq!(down.document["next"]["command"], serde_json::json!([]));
     down.stays();
     drop(witness);

@@ -50,7 +50,7 @@ fn move_to<'a>(node: &'a str, address: &'a str) -> Vec<&'a str> {
 fn wait_until_healthy(cluster: &Cluster) {
     for node in NODES {
         until_ok("all three nodes are healthy", || {
-            let (code, text) = code_and_text(&cluster.status(node, &[]));
+            let (code, text) = code_and_text(&cluster.status(node, &["--nodes"]));
             (code == DONE && text.contains("3/3"))
                 .then_some(())
                 .ok_or(text)

@@ -28,7 +28,7 @@ pub(crate) fn run_as_both_operators(cluster: &Cluster, args: &[&str]) {
 /// Waits until the centre's node count is `nodes` (such as "3/3") and replication is not degraded.
 fn wait_for_nodes(cluster: &Cluster, centre: &str, nodes: &str) {
     until_ok("the centre has the expected node count", || {
-        let (_, text) = cluster.operator(&["status", "--timeout", "2s"]);
+        let (_, text) = cluster.operator(&["status", "--nodes", "--timeout", "2s"]);
         let mut rows = text.lines().map(str::split_whitespace);
         let has_count = rows.any(|mut row| row.next() == Some(centre) && row.nth(2) == Some(nodes));
         let is_healthy = has_count && !text.contains("DEGRADED");
@@ -148,12 +148,12 @@ fn removed_node_that_still_runs_reports_its_removal_and_commands_avoid_it() {
     cluster.wait_until_protected();
     run_as_both_operators(&cluster, &["node", "remove", "1", "--confirm", "1"]);
     until_ok("node 1 reports its removal", || {
-        let (code, text) = cluster.operator(&["status", "--node", "1"]);
+        let (code, text) = cluster.operator(&["status", "--nodes", "--node", "1"]);
         let is_reported = code != 0 && text.contains("node 1 was removed");
         is_reported.then_some(()).ok_or(text)
     });
     // Node 1 is the first in the profile.
-    let (_, text) = cluster.operator(&["status"]);
+    let (_, text) = cluster.operator(&["status", "--nodes"]);
     assert!(
         text.contains("2/2") && !text.contains("at node 1"),
         "{text}"

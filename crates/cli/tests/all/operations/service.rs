@@ -85,7 +85,7 @@ fn each_key_file_that_others_can_read_gets_one_warning() {
     }
     cluster.spawn(&[1]);
     assert!(cluster.ready());
-    let command = cluster.expect(&["status"], DONE, &[]);
+    let command = cluster.expect(&["status", "--nodes"], DONE, &[]);
     let all = cluster.terminate(1).1 + &command;
     assert_eq!(all.matches("other users can read").count(), 3, "{all}");
     for key in keys {

@@ -73,7 +73,7 @@ fn web_server(pages: &'static [(&str, &str)]) -> u16 {
 }
 
 fn start_cluster() -> Cluster {
-    let timetable = repository("deploy/demo/timetable.toml");
+    let timetable = repository("deploy/london/timetable.toml");
     let initialise = || Cluster::initialise_with(&timetable, &["--nodes", "1"]);
     let cluster = Cluster::start_nodes(&[1, 2], initialise);
     cluster.wait_until_protected();
@@ -87,7 +87,7 @@ pub(crate) fn front_port(cluster: &Cluster, node: usize) -> u16 {
 }
 
 /// Replaces the profile's `[public]` table.
-pub(crate) fn set_public(cluster: &Cluster, table: &str) {
+fn set_public(cluster: &Cluster, table: &str) {
     let text = fs::read_to_string(cluster.profile()).unwrap();
     let rest = text.split("\n[public]\n").next().unwrap();
     fs::write(cluster.profile(), format!("{rest}\n[public]\n{table}\n")).unwrap();

@@ -80,7 +80,7 @@ fn an_early_runner_waits_opens_at_once_and_sends_a_hold_to_answer_holds() {
     let opened = end_of_step(&cluster, "Open the session");
     assert!((opens..opens + 10_000).contains(&opened), "{opened}");
 
-    let (_, status) = cluster.operator(&["status"]);
+    let (_, status) = cluster.operator(&["status", "--nodes"]);
     assert!(status.contains(&format!("due before {CLOSES}")), "{status}");
 
     let suspend = ["account", "suspend", "C00001U1", "--reason", "card stolen"];

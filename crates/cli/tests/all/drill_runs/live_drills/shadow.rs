@@ -16,7 +16,7 @@ use crate::exit::{ALREADY, DONE, MISMATCH, REFUSED, USAGE};
 use crate::grpc_clients::GrpcClients;
 use crate::key_management::unwrapping::{node_file, with_wraps};
 use crate::portal::http::Server;
-use crate::portal::public_addresses::{front_port, set_public};
+use crate::portal::public_addresses::front_port;
 
 /// The exit code of a drill whose evidence is written, but which did not complete a step.
 pub(super) const INCOMPLETE: i32 = 1;
@@ -327,7 +327,13 @@ fn an_unreachable_public_address_fails_the_shadow_drill() {
     let (cluster, _grpc) = cluster_with("");
     grant(&cluster);
     let [east, west] = [1, 2].map(|node| format!("127.0.0.1:{}", front_port(&cluster, node)));
-    set_public(&cluster, &format!("balancers = [\"{east}\", \"{west}\"]"));
+    let profile = cluster.path("scripts/saturday.profile.toml");
+    let text = fs::read_to_string(&profile).unwrap();
+    fs::write(
+        profile,
+        format!("{text}\n[public]\nbalancers = ['{east}', '{west}']\n"),
+    )
+    .unwrap();
     let (code, output) = begin(&cluster, &["--dir", "astray"]).end();
     assert_eq!(code, INCOMPLETE, "{output}");
     let report = report(&cluster.path("astray"));

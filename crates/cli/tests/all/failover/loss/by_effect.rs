@@ -41,11 +41,11 @@ fn session_from_a_stale_copy_has_a_gap_until_it_holds_the_main_lines_removals_i1
         [0, ALREADY].contains(&code).then_some(()).ok_or(text)
     });
     until("the thief logs in", || card_works(&grpc, WEST, &CHAN));
-    assert_prints(&cluster, "status --node 4", GAP);
+    assert_prints(&cluster, "status --nodes --node 4", GAP);
 
     cluster.spawn(&PRIMARY);
     until("the gap closes", || {
-        !printed(&cluster, "status --node 4").contains(GAP)
+        !printed(&cluster, "status --nodes --node 4").contains(GAP)
     });
     assert!(!card_works(&grpc, WEST, &CHAN) && card_works(&grpc, WEST, &TAM));
 

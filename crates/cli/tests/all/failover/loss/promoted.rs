@@ -38,7 +38,7 @@ fn approve(cluster: &Cluster, who: &str, primary: PrimaryState) -> String {
 
 pub(super) fn promote_west(cluster: &Cluster, second: &str) -> String {
     for node in SECONDARY {
-        wait_for(cluster, &format!("status --node {node}"), "epoch 1");
+        wait_for(cluster, &format!("status --nodes --node {node}"), "epoch 1");
     }
     approve(cluster, "alice", PrimaryState::Dead);
     approve(cluster, second, PrimaryState::Dead)
@@ -130,7 +130,11 @@ fn five_removals_are_held_once_one_old_node_returns_and_outlast_reinstatement_i1
     assert!(!printed(&cluster, "status").contains(GAP));
 
     cluster.spawn(&[1]);
-    wait_for(&cluster, "status --node 4", "operator/carol is on hold");
+    wait_for(
+        &cluster,
+        "status --nodes --node 4",
+        "operator/carol is on hold",
+    );
     assert_eq!(tried(), [false; 5]);
     assert!(card_works(&grpc, WEST, &WONG), "only the app is held");
     assert!(
@@ -144,7 +148,7 @@ fn five_removals_are_held_once_one_old_node_returns_and_outlast_reinstatement_i1
     for node in PRIMARY {
         wait_for(
             &cluster,
-            &format!("status --node {node}"),
+            &format!("status --nodes --node {node}"),
             "this node has stopped",
         );
     }
@@ -169,7 +173,7 @@ fn five_removals_are_held_once_one_old_node_returns_and_outlast_reinstatement_i1
     assert!(card_works(&grpc, WEST, &LEE));
     assert_eq!(run(&cluster, &format!("{answer} --repeat-all"))["held"], 0);
     assert_eq!(tried(), [false; 5]);
-    assert!(!printed(&cluster, "status --node 4").contains("on hold"));
+    assert!(!printed(&cluster, "status --nodes --node 4").contains("on hold"));
 
     // The signed report counts the waived items too, and checks the effect of each repeat.
     let report = crate::drill_runs::evidence::centre_report(&cluster, &["--node", "4"], LOSS);
@@ -320,6 +324,6 @@ fn machine_that_was_believed_lost_reports_its_removals_after_it_is_wiped_i13() {
         ),
     );
     cluster.spawn(&[1]);
-    wait_for(&cluster, "status --node 4", "is on hold");
+    wait_for(&cluster, "status --nodes --node 4", "is on hold");
     assert!(card_works(&grpc, WEST, &TAM) && !card_works(&grpc, WEST, &CHAN));
 }

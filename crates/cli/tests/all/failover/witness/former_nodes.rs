@@ -248,7 +248,7 @@ fn node_whose_addition_was_dropped_cannot_write_or_return_automatically() {
     cluster.spawn(&[3]);
     cluster.operator(&with(&as_bob(&add), &["--timeout", "5s"]));
     until_ok("the added node has the log", || {
-        let (_, text) = cluster.operator(&["status", "--node", "1"]);
+        let (_, text) = cluster.operator(&["status", "--nodes", "--node", "1"]);
         text.contains("2/2").then_some(()).ok_or(text)
     });
     cluster.kill(&[EAST, 3]);
@@ -275,5 +275,9 @@ fn node_whose_addition_was_dropped_cannot_write_or_return_automatically() {
     });
     fs::copy(&keys[1], &keys[2]).unwrap();
     pass_minutes_until(&cluster, WEST, |text| !text.contains("degraded since"));
-    cluster.expect(&["status", "--node", "2"], DONE, &["east ready (1/1"]);
+    cluster.expect(
+        &["status", "--nodes", "--node", "2"],
+        DONE,
+        &["east ready (1/1"],
+    );
 }

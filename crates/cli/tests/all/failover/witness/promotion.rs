@@ -37,7 +37,7 @@ fn secondary_promotes_itself_without_loss_and_is_protected_again_after_reinstate
 
     cluster.spawn(&[EAST]);
     until("the old primary has stopped", || {
-        let text = cluster.operator(&["status", "--node", "1"]).1;
+        let text = cluster.operator(&["status", "--nodes", "--node", "1"]).1;
         text.contains("has stopped: west was promoted")
     });
     let back = ["centre", "reinstate", "--centre", "east", "--node", "2"];
