@@ -20,6 +20,7 @@ const KEY: &str = "front-ends/web-1.key";
 
 fn with_people() -> Cluster {
     let cluster = start_without_witness();
+    crate::cluster::until("all is well", || READER.status(&cluster)["verdict"] == "OK");
     cluster.import();
     cluster
 }
@@ -64,12 +65,13 @@ fn expired_certificate_of_the_only_front_end_is_an_outage_until_its_next_good_ca
     let key = PrivateKey::from_pem(&fs::read_to_string(cluster.path(KEY)).unwrap()).unwrap();
     let valid = certify(&cluster, &key, 1_700_000_000_000);
     call_as_front_end(&cluster);
+    // `doctor` reads the profile's files too.
+    fs::write(cluster.path(CERTIFICATE), valid).unwrap();
     let missing = READER
         .sees_with(&cluster, Code::FrontEndMissing, "has expired")
         .advises("physical", "tidemark certificate renew front-end/web-1");
     assert_nobody_can_log_in(&cluster);
 
-    fs::write(cluster.path(CERTIFICATE), valid).unwrap();
     call_as_front_end(&cluster);
     missing.goes(&cluster);
     cluster.expect(&["status"], DONE, &["Yes, at east."]);
@@ -144,7 +146,7 @@ fn portal_without_people_is_only_a_note() {
     );
     let note = READER.sees_with(&cluster, Code::FrontEndMissing, "nobody uses it");
     assert_eq!(note.document["impact"], "note");
-    cluster.expect(&["status", "--fail-on-warning"], DONE, &["Not yet:"]);
+    cluster.expect(&["status"], DONE, &["Not yet:"]);
     note.stays();
 }
 

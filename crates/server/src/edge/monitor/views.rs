@@ -203,6 +203,13 @@ fn certificate(one: &facts::CertificateExpiry) -> operator::NodeCertificate {
 /// poll runs only once a second. Peers that have gone silent are not waited for.
 pub(crate) async fn refresh(edge: &Edge) {
     let (node, began) = (edge.node(), Instant::now());
+    // The host's facts are collected only every few seconds, but these change with a single call.
+    node.monitor().set_facts(HostFacts {
+        mail_delivery: Some(edge.parts().outbox.stats().status()),
+        revocation_fetch_failures: edge.revocation_fetches().failing(),
+        uncovered_card_issuers: edge::card::uncovered_issuers(edge),
+        ..node.monitor().facts()
+    });
     let responded_within = |peer: NodeId, limit: Duration| {
         let contact = node.monitor().statuses().latest(peer);
         contact.is_some_and(|(ago, _)| ago <= limit)

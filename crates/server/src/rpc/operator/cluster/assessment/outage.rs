@@ -139,7 +139,7 @@ pub(super) fn start_nodes(survey: &Survey<'_>, centre: &CentreName) -> String {
     if survey.is_cut_off(centre) && !survey.is_here(centre) {
         let own = survey.own_centre();
         let link = if survey.is_called_by(centre) {
-            format!("from {own} to {centre}")
+            format!("from {own} to {centre}, unless {centre} is only just back")
         } else {
             format!("between {own} and {centre}")
         };
