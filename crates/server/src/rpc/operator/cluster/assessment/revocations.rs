@@ -163,12 +163,14 @@ fn node_problems(views: &[NodeView]) -> Vec<Finding> {
     let mut problems = Vec::new();
     if !failing.is_empty() {
         let step = "repair the download, or load the list with tidemark revocation set";
-        problems.push(gap(some_of(&Vec::from_iter(downloads)), step));
+        let nodes = Vec::from_iter(failing.values().flat_map(|(_, nodes)| nodes).copied());
+        problems.push(gap(some_of(&Vec::from_iter(downloads)), step).about(&nodes));
     }
     if !uncovered.is_empty() {
         let step = "load that issuer's lists with tidemark revocation set, or add their URLs to \
                     revocation_lists.urls";
-        let finding = gap(some_of(&Vec::from_iter(cards)), step);
+        let nodes = Vec::from_iter(uncovered.values().flatten().copied());
+        let finding = gap(some_of(&Vec::from_iter(cards)), step).about(&nodes);
         problems.push(finding.runbook("docs/runbooks/alerts.md#cards-without-a-revocation-list"));
     }
     problems
