@@ -94,7 +94,7 @@ groups:
       - alert: TidemarkLoginImpossible
         expr: |
           group by (job, code) (
-            tidemark_finding{code=~"FRONT_END_MISSING|BACK_END_MISSING",severity="critical"}
+            tidemark_finding{code=~"FRONT_END_MISSING|BACK_END_MISSING|LOGINS_BLOCKED",severity="critical"}
             and on (job, instance) tidemark:current
           )
           or on (job) (
