@@ -3,7 +3,9 @@
 use proto::health::Code;
 
 use super::nodes::BrokenLink;
-use super::outages::{AT_EAST, AT_WEST, start_without_witness, wait_for_prediction};
+use super::outages::{
+    AT_EAST, AT_WEST, start_without_witness, wait_for_prediction, wait_until_serving,
+};
 use super::reader::{READER, Reader};
 use crate::cluster::{Cluster, until_ok};
 use crate::failover::witness::harness::{EAST, WEST, create, start, until_done};
@@ -100,4 +102,22 @@ fn secondary_that_cannot_call_the_primary_is_reported_there_and_would_still_take
     wait_for_entry(&cluster, READER, "parts", "link", "cut from west to east");
     link.repair(&mut cluster);
     cut.goes(&cluster);
+}
+
+#[test]
+fn replaced_primary_that_calls_the_new_one_is_not_to_be_started() {
+    let (mut cluster, _witness) = start("automatic", |_| ());
+    wait_for_prediction(&cluster, "primary", "west", 0);
+    cluster.kill(&[EAST]);
+    wait_until_serving(&cluster, WEST);
+    let link = BrokenLink::new(&mut cluster, WEST, EAST);
+    cluster.spawn(&[EAST]);
+    AT_WEST
+        .sees_with(&cluster, Code::PromotedAutomatically, "east runs")
+        .advises("physical", "repair the network from west to east")
+        .stays();
+    link.repair(&mut cluster);
+    AT_WEST
+        .sees_with(&cluster, Code::PromotedAutomatically, "east is back")
+        .stays();
 }

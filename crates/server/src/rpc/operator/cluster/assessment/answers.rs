@@ -266,6 +266,7 @@ pub(super) fn protection(survey: &Survey<'_>) -> HealthAnswer {
         let news = match stage {
             OldPrimary::Away => "has not returned".to_owned(),
             OldPrimary::CutOff => format!("runs, but is cut off from {primary}"),
+            OldPrimary::Calling => "runs, but is not back yet".to_owned(),
             OldPrimary::Rejoining(0) => "is rejoining now".to_owned(),
             OldPrimary::Rejoining(seconds) => format!("is back; it rejoins in {seconds} s"),
             OldPrimary::AwaitsOperators(_) => "is back; operators must reinstate it".to_owned(),

@@ -72,6 +72,7 @@ fn centre(survey: &Survey<'_>, name: &CentreName, is_down: bool) -> (PartState, 
         (_, Some((old, stage))) if old == name => match stage {
             OldPrimary::Away => (PartState::Down, "lost, and not back"),
             OldPrimary::CutOff => (PartState::Impaired, "replaced; runs, but is cut off"),
+            OldPrimary::Calling => (PartState::Impaired, "replaced; runs, but is not back yet"),
             OldPrimary::Rejoining(_) => (PartState::Impaired, "back, and rejoining"),
             OldPrimary::AwaitsOperators(_) | OldPrimary::Unfit(_) => {
                 (PartState::Impaired, "back, but not reinstated")
@@ -112,7 +113,7 @@ fn link(survey: &Survey<'_>, secondary: &CentreName) -> (PartState, String) {
     };
     let one_way = |from, to| (PartState::Impaired, format!("cut from {from} to {to}"));
     match returning(survey) {
-        Some((_, OldPrimary::Away)) => unknown(),
+        Some((_, OldPrimary::Away | OldPrimary::Calling)) => unknown(),
         Some((_, OldPrimary::CutOff)) => (PartState::Down, "cut".to_owned()),
         Some(_) => (PartState::Working, "connected".to_owned()),
         None if survey.reaches(other) && survey.cannot_call(other, own) => one_way(other, own),

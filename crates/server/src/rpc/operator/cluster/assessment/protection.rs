@@ -96,6 +96,8 @@ pub(super) enum OldPrimary {
     Away,
     /// Most of its nodes run, but this node cannot reach them.
     CutOff,
+    /// Most of its nodes call this node, which has not yet seen that they are fenced.
+    Calling,
     /// It is back, and the leader reinstates it in this many seconds.
     Rejoining(u64),
     /// It is back, and operators must reinstate it, for this reason if an order should have.
@@ -112,23 +114,19 @@ pub(super) fn returning<'a>(survey: &Survey<'a>) -> Option<(&'a CentreName, OldP
     let Some(back) = node.monitor().old_primary_back_since() else {
         let retired = state.centres()?.retired.keys();
         let slots = BTreeSet::from_iter(retired.map(|id| id.slot()));
-        let is_cut_off = |slot: &&NodeId| {
-            survey.signs.runs(**slot)
-                && !survey.signs.calling.contains(slot)
-                && survey.views.iter().all(|node| node.id.slot() != **slot)
+        let is_vacant = |slot: &NodeId| survey.views.iter().all(|node| node.id.slot() != *slot);
+        let slots = Vec::from_iter(slots.into_iter().filter(is_vacant));
+        let most = |test: &dyn Fn(NodeId) -> bool| {
+            slots.iter().filter(|slot| test(**slot)).count() > slots.len() / 2
         };
-        let others = slots
-            .iter()
-            .filter(|slot| survey.views.iter().all(|node| node.id.slot() != **slot));
-        let runs = slots.iter().filter(is_cut_off).count() > others.count() / 2;
-        return Some((
-            name,
-            if runs {
-                OldPrimary::CutOff
-            } else {
-                OldPrimary::Away
-            },
-        ));
+        let stage = if most(&|slot| survey.signs.calling.contains(&slot)) {
+            OldPrimary::Calling
+        } else if most(&|slot| survey.signs.runs(slot)) {
+            OldPrimary::CutOff
+        } else {
+            OldPrimary::Away
+        };
+        return Some((name, stage));
     };
     let mut retired = state.centres()?.retired.keys();
     if let Some(problem) = retired.find_map(|id| returning_problem(node, state, *id)) {
@@ -149,32 +147,39 @@ pub(super) fn returning<'a>(survey: &Survey<'a>) -> Option<(&'a CentreName, OldP
 fn old_primary(survey: &Survey<'_>) -> Option<Finding> {
     let (state, primary, own) = (survey.state, survey.primary(), survey.own_id());
     let (old, stage) = returning(survey)?;
+    let before_return = |news: &str, step: String| {
+        let step = match reinstatement::authority(state, survey.now) {
+            Ok(_) => format!(
+                "{step}. They are wiped and reinstated a minute after they return, unless you \
+                 first run tidemark centre reinstate --centre {old} --pause --reason \
+                 \"keep the disks\""
+            ),
+            Err(why) if witness::is_unattended(state) => {
+                format!("{step}. They are not reinstated automatically, because {why}")
+            }
+            Err(_) => step,
+        };
+        (news.to_owned(), Step::physical(step))
+    };
     let (news, step) = match stage {
-        OldPrimary::Away | OldPrimary::CutOff => {
-            let (news, mut step) = if matches!(stage, OldPrimary::CutOff) {
-                let step =
-                    format!("the nodes of {old} run; repair the link between {old} and {primary}");
-                ("is cut off", step)
-            } else {
-                let step = format!(
-                    "start the nodes of {old}, and check their disk space and logs if they do not \
-                     stay up; if they are destroyed, follow docs/runbooks/rebuild.md"
-                );
-                ("has not returned", step)
-            };
-            step = match reinstatement::authority(state, survey.now) {
-                Ok(_) => format!(
-                    "{step}. They are wiped and reinstated a minute after they return, unless you \
-                     first run tidemark centre reinstate --centre {old} --pause --reason \
-                     \"keep the disks\""
-                ),
-                Err(why) if witness::is_unattended(state) => {
-                    format!("{step}. They are not reinstated automatically, because {why}")
-                }
-                Err(_) => step,
-            };
-            (news.to_owned(), Step::physical(step))
-        }
+        OldPrimary::Away => before_return(
+            "has not returned",
+            format!(
+                "start the nodes of {old}, and check their disk space and logs if they do not \
+                 stay up; if they are destroyed, follow docs/runbooks/rebuild.md"
+            ),
+        ),
+        OldPrimary::CutOff => before_return(
+            "is cut off",
+            format!("the nodes of {old} run; repair the link between {old} and {primary}"),
+        ),
+        OldPrimary::Calling => before_return(
+            "runs, but is not back yet",
+            format!(
+                "the nodes of {old} run; if this lasts, repair the network from {primary} to \
+                 {old}, or follow docs/runbooks/rebuild.md if they have lost their disks"
+            ),
+        ),
         OldPrimary::Rejoining(0) => {
             let step = "wait while it is reinstated; if that lasts, the leader's log has the cause";
             ("is back".to_owned(), Step::wait(step))
