@@ -10,7 +10,6 @@ use domain::access::registration::{CallerId, Registration};
 use domain::audit::outage::{Outage, OutageReason};
 use domain::auth::portal::Portal;
 use domain::{State, UnixMs};
-use proto::peer::v1::CallerRefusal;
 
 use super::Edge;
 use super::availability::due;
@@ -47,8 +46,7 @@ impl Lockouts {
             return Vec::new();
         };
         let mut cut_off = refused(&main, &views, centre, now);
-        // Anybody can present an untrusted certificate, so that must not cause a record.
-        cut_off.retain(|one| one.is_cut_off && one.why != CallerRefusal::CertificateInvalid);
+        cut_off.retain(|one| one.is_cut_off);
         let serving = Vec::from_iter(views.iter().filter(|node| node.centre == *centre));
         let (mut all, mut ended) = (self.lock(), Vec::new());
         for group in [Some(Portal::Ccms), Some(Portal::Dms), None] {

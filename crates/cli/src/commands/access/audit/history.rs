@@ -17,12 +17,11 @@ const HEADINGS: [&str; 8] = [
     "TIME", "EVENT", "LASTED", "OUTAGE", "LOSS", "DETAIL", "BY", "REASON",
 ];
 /// The causes of an outage that leave no trace in the nodes' records.
-const UNSEEN: [&str; 5] = [
+const UNSEEN: [&str; 4] = [
     "the balancer",
     "the portal",
     "DNS",
     "the network to the nodes",
-    "an untrusted certificate",
 ];
 
 /// Flags of `history`.
