@@ -116,7 +116,11 @@ async fn check(edge: &Edge) -> Check {
     let (node, line) = (edge.node(), edge.router().serving_line());
     let limit = READ_WAIT + node.monitor().longest_round_trip() * 4;
     let read = tokio::time::timeout(limit, line.read_state()).await;
-    let confirmed = read.ok().and_then(Result::ok);
+    // A node whose disk hangs refuses every call, even if it can still read.
+    let confirmed = read
+        .ok()
+        .and_then(Result::ok)
+        .filter(|_| !node.is_disk_hung());
     if let Some(state) = &confirmed
         && let now = edge.now(state)
         && state.open_session(now).is_ok()

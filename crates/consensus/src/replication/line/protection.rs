@@ -123,6 +123,10 @@ pub(crate) async fn followed_since(
 /// one is abandoned. On a slow link they take up to two round trips, or never succeed.
 async fn probe_secondary(line: &Line, term: u64) -> Option<()> {
     tokio::time::sleep(PROBE_AFTER).await;
+    // A probe counts as a heartbeat, so it would keep the secondary from taking over.
+    if line.inner.shared.log().is_hung() {
+        return None;
+    }
     let vote = {
         let metrics = line.inner.raft.metrics();
         let metrics = metrics.borrow_watched();
