@@ -99,8 +99,11 @@ pub(super) async fn check(runner: &mut Runner<'_>) -> Result<(), Failure> {
     };
     // Without findings, doctor itself failed, and only its stderr has the cause.
     let cause = match errors.is_empty() {
-        true => String::from_utf8_lossy(&result.stderr),
-        false => "".into(),
+        true => String::from_utf8_lossy(&result.stderr).into_owned(),
+        false => {
+            let first = errors.iter().take(NOTES_MAX);
+            Vec::from_iter(first.map(|error| error.found.as_str())).join("\n")
+        }
     };
     let what = format!("doctor found errors; nothing was changed\n{cause}");
     let failure = Failure::new(exit, what.trim_end());

@@ -55,7 +55,7 @@ impl Order {
             }
             order.add_callers(sentence::operation_callers(row));
             if let Some(reason) = sentence::operation_reason(row).filter(|_| !order.by.is_empty()) {
-                reason.clone_into(&mut order.reason);
+                typed_reason(reason, &event.summary).clone_into(&mut order.reason);
             }
         }
         Ok(order)
@@ -88,6 +88,18 @@ impl Order {
     }
 }
 
+/// `approval sign` quotes the first operator's request, which repeats the event before their reason.
+fn typed_reason<'a>(recorded: &'a str, summary: &str) -> &'a str {
+    let signed = recorded.strip_prefix("approval ");
+    let Some((_id, asked)) = signed.and_then(|rest| rest.split_once(", asked for: ")) else {
+        return recorded;
+    };
+    let typed = asked.strip_prefix(summary);
+    typed
+        .and_then(|rest| rest.strip_prefix(": "))
+        .unwrap_or(asked)
+}
+
 /// Returns the latest wanted record of a successful command, in this period and before `end`.
 async fn latest(
     edge: &Edge,
@@ -116,4 +128,24 @@ async fn latest(
         }
     }
     Ok(None)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reason_is_what_an_operator_typed() {
+        for (recorded, typed) in [
+            ("disk: lost", "disk: lost"),
+            ("approval 58a1", "approval 58a1"),
+            ("approval 58a1, asked for: a test", "a test"),
+            (
+                "approval 58a1, asked for: west: remove 5: disk lost",
+                "disk lost",
+            ),
+        ] {
+            assert_eq!(typed_reason(recorded, "west: remove 5"), typed);
+        }
+    }
 }
