@@ -83,6 +83,7 @@ def takeover_in_a_drill(site: Site, follow: Follow) -> None:
     site.wait_for(r"PROMOTION.*3/3.*no data loss", AT_WEST)
     site.power_off(*EAST)
     site.wait_for("ADA", "tidemark session answer-holds drill-2030-06-08 --list --node 4")
+    site.wait_for("Discarded changes", "tidemark session report drill-2030-06-08 --node 4")
     follow("In the middle of a drill")
 
 

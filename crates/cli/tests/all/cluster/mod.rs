@@ -307,7 +307,8 @@ impl Cluster {
     pub fn wait_until_protected(&self) {
         until("the other centre is relied on", || {
             let (_, text) = self.operator(&["status", "--nodes"]);
-            text.contains("main, epoch 1") && !text.contains("DEGRADED")
+            let problems = ["DEGRADED", "CENTRE_UNREACHABLE"];
+            text.contains("main, epoch 1") && !problems.iter().any(|one| text.contains(one))
         });
     }
 

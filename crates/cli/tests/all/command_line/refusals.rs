@@ -228,13 +228,13 @@ fn node_with_clock_a_year_ahead_neither_leads_nor_changes_cluster_time() {
     // A new change gets the correct nodes' time.
     let (code, output) = cluster.operator(&["session", "approve", S2, "--node", "2"]);
     assert_eq!(code, 0, "{output}");
-    let (_, output) = code_and_text(&cluster.status(2, &[]));
+    let (_, output) = code_and_text(&cluster.status(2, &["--nodes"]));
     assert_contains(&output, &["clock 2023-06-10"]);
     cluster.spawn(&[1]);
     cluster.kill(&[3]);
     cluster.spawn(&[3]);
     assert!(cluster.ready());
-    let (_, output) = code_and_text(&cluster.status(3, &[]));
+    let (_, output) = code_and_text(&cluster.status(3, &["--nodes"]));
     assert_contains(&output, &["clock 2023-06-10"]);
 }
 

@@ -143,7 +143,7 @@ fn abandon_with_fence_resumes_the_primary_only_after_approvals_and_a_successful_
     let words = [
         "d is abandoned (secondary fenced)",
         "codes are paused for",
-        "suspensions made on the branch are unknown",
+        "access that the branch removed after its last contact",
     ];
     cluster.expect(&fence, LOSS, &words);
     wait_for_stage(&cluster, "open-2023-06-10-2200Z", "open");

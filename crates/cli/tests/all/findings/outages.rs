@@ -152,7 +152,7 @@ fn primary_without_its_witness_and_secondary_resumes_after_the_printed_override(
     wait_for_prediction(&cluster, "witness", "east", 0);
     drop(witness);
     let unusable = AT_EAST
-        .sees(&cluster, Code::WitnessUnusable)
+        .sees_with(&cluster, Code::WitnessUnusable, "start the witness")
         .advises("physical", "start the witness");
     wait_until_serving(&cluster, EAST);
 

@@ -93,7 +93,7 @@ fn status_watch_survives_node_failures_and_doctor_reports_them() {
     });
     assert_fits_a_screen(&cluster.status(1, &[]));
     // The watch prints one block per interval.
-    let output = cluster.status(1, &["--watch", "--interval", "50ms", "--count", "2"]);
+    let output = cluster.status(1, &["--nodes", "--watch", "--interval=50ms", "--count=2"]);
     let (code, report) = code_and_text(&output);
     assert_eq!(code, 0, "{report}");
     assert_eq!(report.matches("\nOK  ").count(), 2, "{report}");
