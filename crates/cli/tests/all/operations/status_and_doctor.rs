@@ -97,7 +97,7 @@ fn status_watch_survives_node_failures_and_doctor_reports_them() {
     let (code, report) = code_and_text(&output);
     assert_eq!(code, 0, "{report}");
     assert_eq!(report.matches("\nOK  ").count(), 2, "{report}");
-    assert_eq!(report.matches("LAG").count(), 2, "{report}");
+    assert_eq!(report.matches("LAG  REPLICATION").count(), 2, "{report}");
     assert!(report.contains("checked 0."), "{report}");
     let json = [
         "--watch",
