@@ -81,6 +81,8 @@ fn promotion_without_a_witness_has_a_bound_that_the_nodes_record_narrows() {
     assert_agree(promoted(), &[], AtMost(45_000), "at most 45 s");
     let record = [recorded(28, 66, false)];
     assert_agree(promoted(), &record, AtMost(37_000), "at most 37 s");
+    let without_the_end = [recorded(28, 33, false)];
+    assert_agree(promoted(), &without_the_end, AtMost(45_000), "at most 45 s");
     let actions = &promoted().assess().summary[4];
     assert!(actions.contains("whether the outage exceeded"), "{actions}");
 }

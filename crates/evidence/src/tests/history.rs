@@ -64,10 +64,12 @@ pub(super) fn history(mut rows: Vec<Row>, branch: &[Row], is_degraded: bool) -> 
         let all = rows.iter();
         let mut branch = branch.to_vec();
         chain(&mut branch, event.first.head());
+        let spanning = (event.kind == EventKind::Takeover).then(|| (at(10), at(400)));
         event.measure(&NearbyRows {
             before: Vec::from_iter(all.clone().filter(|row| row.sequence < first).cloned()),
             after: Vec::from_iter(all.filter(|row| row.sequence > last).cloned()),
             branch,
+            sessions: spanning.into_iter().collect(),
             ..NearbyRows::default()
         });
     }

@@ -124,8 +124,8 @@ impl HistoryEvent {
         };
     }
 
-    /// Drops the parts of long periods that the nodes would have recorded, had they been an outage:
-    /// closed hours, and the time in which a primary was idle or a lost branch served.
+    /// Drops the closed hours from long periods. A missing record does not narrow a bound, because
+    /// nodes that had never seen the service work cannot record its outage.
     fn without_served_time(&self, derived: &Unserved, sessions: &Periods) -> Unserved {
         let recorded = unserved::periods(&self.recorded);
         let mut kept = Vec::new();
@@ -136,10 +136,9 @@ impl HistoryEvent {
                 continue;
             }
             kept.extend(recorded.between(from, until).iter());
+            kept.extend(sessions.between(from, until).iter());
             if derived.is_upper_bound {
                 kept.push((until.minus(OUTAGE_MS_MIN), until));
-            } else {
-                kept.extend(sessions.between(from, until).iter());
             }
         }
         Unserved {
