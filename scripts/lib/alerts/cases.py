@@ -251,6 +251,7 @@ def blocked_rollover(site: Site, prometheus: Prometheus) -> None:
     site.restart_at(opens - int(time.time()))
     site.await_ready(*NODES)
     site.cli("session open test --confirm=test --reason=test")
+    until("the branch to serve", lambda: "Yes, at west" in site.attempt("status --node=1").decode())
     site.cli("session close test --confirm=test --reason=test")
     # The rollover is due an hour before the session's planned end, and needs the secondary.
     site.stop_and_set_clocks(site.ahead_s + 3 * HOUR + 600)
