@@ -98,12 +98,11 @@ pub(super) async fn check(runner: &mut Runner<'_>) -> Result<(), Failure> {
         Some(_) | None => Exit::PreCheck,
     };
     // Without findings, doctor itself failed, and only its stderr has the cause.
-    let cause = match errors.is_empty() {
-        true => String::from_utf8_lossy(&result.stderr).into_owned(),
-        false => {
-            let first = errors.iter().take(NOTES_MAX);
-            Vec::from_iter(first.map(|error| error.found.as_str())).join("\n")
-        }
+    let cause = if errors.is_empty() {
+        String::from_utf8_lossy(&result.stderr).into_owned()
+    } else {
+        let first = errors.iter().take(NOTES_MAX);
+        Vec::from_iter(first.map(|error| error.found.as_str())).join("\n")
     };
     let what = format!("doctor found errors; nothing was changed\n{cause}");
     let failure = Failure::new(exit, what.trim_end());

@@ -96,7 +96,7 @@ impl HistoryEvent {
         let derived = self.derive(nearby, is_watched);
         let is_handover = self.loss == EventLoss::Discarded && derived.is_some();
         let derived = match derived {
-            Some(derived) if is_watched => self.without_served_time(&derived, &nearby.sessions),
+            Some(derived) if is_watched => self.without_closed_hours(&derived, &nearby.sessions),
             Some(derived) => derived,
             None if !is_watched => return,
             None if !self.recorded.is_empty() => Unserved::default(),
@@ -126,7 +126,7 @@ impl HistoryEvent {
 
     /// Drops the closed hours from long periods. A missing record does not narrow a bound, because
     /// nodes that had never seen the service work cannot record its outage.
-    fn without_served_time(&self, derived: &Unserved, sessions: &Periods) -> Unserved {
+    fn without_closed_hours(&self, derived: &Unserved, sessions: &Periods) -> Unserved {
         let recorded = unserved::periods(&self.recorded);
         let mut kept = Vec::new();
         for period @ (from, until) in derived.periods.iter() {

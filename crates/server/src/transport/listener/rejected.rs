@@ -41,7 +41,7 @@ pub(super) async fn observe<T>(
     }
 }
 
-/// Leaves every decision to the inner verifier, and passes a rejection on to `observe`.
+/// Accepts exactly what the inner verifier accepts, but defers a rejection to the signature check.
 #[derive(Debug)]
 pub(super) struct ReportingVerifier(pub(super) Arc<dyn ClientCertVerifier>);
 
@@ -77,7 +77,8 @@ impl ClientCertVerifier for ReportingVerifier {
             error: error.clone(),
             leaf: None,
         };
-        // Outside `observe`, the rejection cannot wait.
+        // Defer the rejection: the signature check and `observe` both return it. Outside `observe`
+        // there is nowhere to keep it, so reject at once.
         let waits = REJECTION.try_with(|waiting| waiting.replace(Some(rejection)));
         waits
             .map(|_| ClientCertVerified::assertion())
@@ -143,7 +144,8 @@ mod tests {
     /// Returns whether the server accepted the client, and whether it reported the certificate.
     async fn handshake(
         version: &'static SupportedProtocolVersion,
-        (not_after, has_key): (u64, bool),
+        not_after: u64,
+        has_key: bool,
         is_observed: bool,
     ) -> (bool, bool) {
         let authority = Authority::create("test", until(VALID_UNTIL)).unwrap();
@@ -186,15 +188,16 @@ mod tests {
     #[tokio::test]
     async fn rejected_certificate_gets_no_connection_and_is_reported_only_with_its_key() {
         for version in [&TLS12, &TLS13] {
-            for (client, is_accepted, is_reported) in [
-                ((VALID_UNTIL, true), true, false),
-                ((VALID_UNTIL, false), false, false),
-                ((EXPIRED_AT, true), false, true),
-                ((EXPIRED_AT, false), false, false),
+            for (not_after, has_key, is_accepted, is_reported) in [
+                (VALID_UNTIL, true, true, false),
+                (VALID_UNTIL, false, false, false),
+                (EXPIRED_AT, true, false, true),
+                (EXPIRED_AT, false, false, false),
             ] {
-                let observed = handshake(version, client, true).await;
+                let client = (version, not_after, has_key);
+                let observed = handshake(version, not_after, has_key, true).await;
                 assert_eq!(observed, (is_accepted, is_reported), "{client:?}");
-                let unobserved = handshake(version, client, false).await;
+                let unobserved = handshake(version, not_after, has_key, false).await;
                 assert_eq!(unobserved, (is_accepted, false), "{client:?}");
             }
         }
