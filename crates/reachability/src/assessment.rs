@@ -6,6 +6,7 @@ use proto::operator::v1::{
     NextStep, PartKind, PartState, PartStatus, PassedCheck, StepKind, Verdict,
 };
 
+use crate::portal::BAD_PROXY;
 use crate::report::{AddressCheck, AddressKind, Outcome, Report};
 
 /// Adds the addresses to the answers, findings, parts, verdict, summary and reasons of `status`.
@@ -110,6 +111,9 @@ fn finding(check: &AddressCheck, nodes_answer: AnswerState) -> HealthFinding {
         }
         AddressKind::Portal if check.outcome == Outcome::PortalNotReady => {
             "check the portal's certificates, and its network path to the nodes"
+        }
+        AddressKind::Portal if check.outcome.to_string().starts_with(BAD_PROXY) => {
+            "make the proxy pass on POST requests, and the Cookie and Set-Cookie headers"
         }
         AddressKind::Portal => {
             "check that the portal and its proxy run, and check the proxy's certificate"

@@ -2,9 +2,9 @@
 
 use std::net::SocketAddr;
 
-use http::StatusCode;
-use http::header::SET_COOKIE;
-use outbound::http::{Error, HttpClient, Response};
+use http::header::{CONTENT_LENGTH, COOKIE, SET_COOKIE};
+use http::{Request, StatusCode};
+use outbound::http::{Error, HttpClient};
 use rustls::CertificateError;
 
 use crate::report::Outcome;
@@ -12,6 +12,8 @@ use crate::settings::PortalUrl;
 
 /// The start of the problem of an address that accepts no connection.
 pub(crate) const NO_CONNECTION: &str = "is unreachable";
+/// The start of the problem of a proxy that passes on less than a login needs.
+pub(crate) const BAD_PROXY: &str = "is behind a proxy that";
 /// The expected bodies are a word or two.
 const BODY_BYTES_MAX: usize = 64;
 
@@ -24,7 +26,8 @@ pub(crate) async fn probe(client: &HttpClient, url: &PortalUrl, address: SocketA
 
 async fn readiness(client: &HttpClient, url: &PortalUrl) -> Result<Outcome, Error> {
     // The body counts too, because a proxy's fallback page may have any status.
-    let mut response = send(client, url, "/serving").await?;
+    let request = Request::get(format!("{url}/serving")).header(COOKIE, "probe=1");
+    let mut response = Box::pin(client.send(request, Vec::new())).await?;
     let (mut status, has_cookie) = (
         response.status(),
         response.headers().contains_key(SET_COOKIE),
@@ -32,14 +35,14 @@ async fn readiness(client: &HttpClient, url: &PortalUrl) -> Result<Outcome, Erro
     let body = response.body(BODY_BYTES_MAX).await.unwrap_or_default();
     match (status, body.as_slice()) {
         (StatusCode::OK, b"ready\n") if !has_cookie => {
-            let problem = "is behind a proxy that drops its cookies";
-            return Ok(Outcome::Unreachable(problem.to_owned()));
+            let problem = format!("{BAD_PROXY} drops its cookies");
+            return Ok(Outcome::Unreachable(problem));
         }
-        (StatusCode::OK, b"ready\n") => return Ok(Outcome::Works),
+        (StatusCode::OK, b"ready\n") => return check_forms(client, url).await,
         (StatusCode::SERVICE_UNAVAILABLE, b"not ready\n") => return Ok(Outcome::PortalNotReady),
         (_, _) => {}
     }
-    if status == StatusCode::NOT_FOUND && get(client, url, "/livez").await?.1 == b"alive\n" {
+    if status == StatusCode::NOT_FOUND && is_alive(client, url).await? {
         (status, _) = get(client, url, "/").await?;
         if status.is_success() || status.is_redirection() {
             return Ok(Outcome::OlderPortal);
@@ -50,9 +53,22 @@ async fn readiness(client: &HttpClient, url: &PortalUrl) -> Result<Outcome, Erro
     Ok(Outcome::Unreachable(problem))
 }
 
-async fn send(client: &HttpClient, url: &PortalUrl, path: &str) -> Result<Response, Error> {
-    let request = http::Request::get(format!("{url}{path}"));
-    Box::pin(client.send(request, Vec::new())).await
+/// Checks that a POST request reaches the portal. At `/livez` release 0.5.0 responds with 405 too,
+/// so during an upgrade it does not matter which portal gets it.
+async fn check_forms(client: &HttpClient, url: &PortalUrl) -> Result<Outcome, Error> {
+    let request = Request::post(format!("{url}/livez")).header(CONTENT_LENGTH, 0);
+    let status = Box::pin(client.send(request, Vec::new())).await?.status();
+    // A proxy may hide this path from every method, which harms nobody.
+    if status == StatusCode::METHOD_NOT_ALLOWED || !is_alive(client, url).await? {
+        return Ok(Outcome::Works);
+    }
+    let status = status.as_u16();
+    let problem = format!("{BAD_PROXY} refuses POST requests (HTTP status {status})");
+    Ok(Outcome::Unreachable(problem))
+}
+
+async fn is_alive(client: &HttpClient, url: &PortalUrl) -> Result<bool, Error> {
+    Ok(get(client, url, "/livez").await?.1 == b"alive\n")
 }
 
 /// Returns the status, and the body if that is short.
@@ -61,7 +77,8 @@ async fn get(
     url: &PortalUrl,
     path: &str,
 ) -> Result<(StatusCode, Vec<u8>), Error> {
-    let mut response = send(client, url, path).await?;
+    let request = Request::get(format!("{url}{path}"));
+    let mut response = Box::pin(client.send(request, Vec::new())).await?;
     let body = response.body(BODY_BYTES_MAX).await.unwrap_or_default();
     Ok((response.status(), body))
 }

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use axum::http::header::CONNECTION;
-use axum::http::{HeaderValue, Method, StatusCode};
+use axum::http::header::{CONNECTION, COOKIE, SET_COOKIE};
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
 use axum::response::Response;
 use axum::routing::any;
 use listen::probe;
@@ -110,7 +110,7 @@ impl Monitoring {
     /// The route with which tidemark probes the portal's public URL. It reveals no more than an
     /// outage page does.
     pub(super) fn public_routes(self) -> Router {
-        let handler = move |method: Method| {
+        let handler = move |method: Method, headers: HeaderMap| {
             let monitoring = self.clone();
             async move {
                 let (status, text) = match monitoring.readiness().await {
@@ -120,12 +120,12 @@ impl Monitoring {
                 let mut response = probe::respond(&method, "/serving", probe::TEXT, || {
                     (status, text.to_owned())
                 });
-                // No login works without cookies, so the probe checks that the proxy passes one on.
-                let cookie =
-                    axum::http::HeaderValue::from_static("probe=; Max-Age=0; Secure; HttpOnly");
-                response
-                    .headers_mut()
-                    .insert(axum::http::header::SET_COOKIE, cookie);
+                // No login works without cookies. The probe sends one, and gets one back only if the
+                // proxy passes them on in both directions.
+                if headers.contains_key(COOKIE) {
+                    let cookie = HeaderValue::from_static("probe=; Max-Age=0; Secure; HttpOnly");
+                    response.headers_mut().insert(SET_COOKIE, cookie);
+                }
                 response
             }
         };

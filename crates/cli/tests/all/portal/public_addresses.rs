@@ -72,6 +72,23 @@ fn web_server(pages: &'static [(&str, &str)]) -> u16 {
     port
 }
 
+/// Starts a proxy that changes each request before it passes it on, and returns its port.
+fn rewriting_proxy(portal: u16, from: &'static str, to: &'static str) -> u16 {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = listener.local_addr().unwrap().port();
+    thread::spawn(move || {
+        for mut client in listener.incoming().flatten() {
+            let mut request = [0; 2048];
+            let length = client.read(&mut request).unwrap_or(0);
+            let request = String::from_utf8_lossy(&request[..length]).replace(from, to);
+            let mut server = connect(portal);
+            server.write_all(request.as_bytes()).unwrap();
+            copy(server, client);
+        }
+    });
+    port
+}
+
 fn start_cluster() -> Cluster {
     let timetable = repository("deploy/london/timetable.toml");
     let initialise = || Cluster::initialise_with(&timetable, &["--nodes", "1"]);
@@ -154,6 +171,23 @@ fn a_balancer_must_lead_to_a_serving_node_of_this_cluster() {
 }
 
 #[test]
+fn an_address_is_not_blamed_for_a_centre_that_has_just_failed() {
+    let mut cluster = start_cluster();
+    // A balancer sends people to the secondary once the primary stops responding.
+    let balancer = Relay::start(front_port(&cluster, 2));
+    let table = format!("balancers = [\"127.0.0.1:{}\"]", balancer.port);
+    set_public(&cluster, &table);
+    cluster.kill(&[1]);
+    let output = cluster.status(2, &["--output", "json"]);
+    let document: Value = serde_json::from_slice(&output.stdout).unwrap();
+    assert_eq!(
+        document["findings"][0]["code"], "SERVICE_DOWN",
+        "{document}"
+    );
+    assert!(!document.to_string().contains("but east serves"));
+}
+
+#[test]
 fn the_status_page_probes_the_portal_unviewed_and_without_any_node() {
     let mut cluster = start_cluster();
     let proxy = Relay::start(0);
@@ -188,6 +222,17 @@ fn the_status_page_probes_the_portal_unviewed_and_without_any_node() {
     wait_for_answer(&cluster, LOSS, &no);
     proxy.lead_to(web_server(&[("/serving", "ready\n")]));
     let no = format!("No: the portal {url} is behind a proxy that drops its cookies.");
+    wait_for_answer(&cluster, LOSS, &no);
+    // This proxy hides the liveness probe, which no login needs.
+    proxy.lead_to(rewriting_proxy(pages, "/livez", "/hidden"));
+    wait_for_answer(&cluster, DONE, "Yes, at east.");
+    proxy.lead_to(rewriting_proxy(pages, "cookie:", "dropped:"));
+    let step = wait_for_answer(&cluster, LOSS, &no)["answers"]["next"].to_string();
+    assert!(step.contains("make the proxy pass on"), "{step}");
+    proxy.lead_to(rewriting_proxy(pages, "POST /livez", "GET /refused"));
+    let no = format!(
+        "No: the portal {url} is behind a proxy that refuses POST requests (HTTP status 404)."
+    );
     wait_for_answer(&cluster, LOSS, &no);
     // The routes of release 0.5.0.
     proxy.lead_to(web_server(&[("/livez", "alive\n"), ("/", "Log in")]));

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use proto::health::hosts::HostNames;
-use proto::health::reader;
+use proto::health::{Code, reader};
 use proto::operator::v1::{
     GetStatusResponse, PlanStage, ProtectionStatus, RolloverStatus, Session, Verdict,
 };
@@ -31,6 +31,9 @@ pub(super) mod source;
 mod watch;
 mod witness;
 
+/// The nodes report a peer as unreachable after at most this long.
+const FAILURE_DETECTION: Duration = Duration::from_secs(5);
+
 /// Shows the status. An error verdict is an exit code too, so that a monitor can use it.
 ///
 /// # Errors
@@ -40,7 +43,15 @@ pub async fn run(flags: &Status, output: Output) -> Result<(), Failure> {
         return watch::run(flags, output).await;
     }
     let (profile, nodes) = profile_nodes(&flags.connection)?;
-    let report = StatusReport::fetch(&profile, nodes).await;
+    let mut report = StatusReport::fetch(&profile, nodes.clone()).await;
+    if let Ok(first) = &report
+        && first.blames_address()
+    {
+        // A centre that has just failed makes the addresses fail before the other nodes notice.
+        output.progress("a public address fails; checking again whether the nodes are the cause");
+        tokio::time::sleep(FAILURE_DETECTION.saturating_sub(first.asked.elapsed())).await;
+        report = StatusReport::fetch(&profile, nodes).await;
+    }
     let report = report.inspect_err(|failure| {
         if failure.exit == Exit::PreCheck && failure.reason.as_deref() != Some("BAD_PROFILE") {
             output.progress(&answers::text(
@@ -78,6 +89,14 @@ impl StatusReport {
             rows,
             asked,
         })
+    }
+
+    /// Whether the only known cause of an outage is a public address.
+    fn blames_address(&self) -> bool {
+        let assessment = reader::assessment(&self.status);
+        let first = assessment.findings.first();
+        self.status.verdict() == Verdict::Error
+            && first.is_some_and(|finding| finding.is(Code::AddressUnreachable))
     }
 
     fn document(&self) -> serde_json::Value {
