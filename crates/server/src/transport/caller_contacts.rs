@@ -10,7 +10,7 @@ use rustls::CertificateError;
 use tonic::Status;
 use tonic_types::StatusExt as _;
 
-use crate::identity::{self, Caller};
+use crate::identity::{self, Caller, Listener};
 
 /// Records the result of identifying a caller.
 pub(super) fn record_identity(node: &Node, result: &Result<Caller, identity::Error>) {
@@ -46,7 +46,12 @@ pub(super) fn record_operation(node: &Node, script: CallerId, response: &HeaderM
 
 /// Records a certificate that TLS rejected. Anybody can write a name into a certificate, so only one
 /// with the caller's registered key counts.
-pub(super) fn record_certificate(node: &Node, leaf: &[u8], error: &rustls::Error) -> Option<()> {
+pub(super) fn record_certificate(
+    node: &Node,
+    listener: Listener,
+    leaf: &[u8],
+    error: &rustls::Error,
+) -> Option<()> {
     let (peer, state) = (certificate::peer(leaf).ok()?, node.main().state());
     let id: CallerId = peer.identity.holder.to_string().parse().ok()?;
     state
@@ -58,7 +63,14 @@ pub(super) fn record_certificate(node: &Node, leaf: &[u8], error: &rustls::Error
             CertificateError::Expired | CertificateError::ExpiredContext { .. }
         )
     );
-    let why = if is_expired {
+    let own_listener = match id {
+        CallerId::FrontEnd(_) => Listener::Front,
+        CallerId::BackEnd(_) => Listener::Back,
+        CallerId::Operator(_) | CallerId::Script(_) => Listener::Operator,
+    };
+    let why = if listener != own_listener {
+        CallerRefusal::WrongListener
+    } else if is_expired {
         CallerRefusal::CertificateExpired
     } else {
         CallerRefusal::CertificateInvalid

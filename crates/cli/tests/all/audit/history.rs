@@ -80,7 +80,12 @@ fn service_that_an_operator_closed_is_an_outage_until_it_is_reopened() {
     let recorded = outage(&cluster, "an operator closed the service", false);
     assert_measured(&recorded, stopwatch_ms);
     assert_eq!(recorded["by"], "operator/alice");
-    let texts = ["operator/alice", "cannot see", "the balancer"];
+    let texts = [
+        "operator/alice",
+        "record no outage",
+        "the balancer",
+        "login method",
+    ];
     cluster.expect(&["history"], 0, &texts);
 }
 
@@ -113,12 +118,16 @@ fn portal_without_a_front_end_is_an_outage_with_the_operators_reason() {
 
 /// Calls east as the front end whose certificate and key have this path.
 pub(crate) fn call_as(cluster: &Cluster, identity: &str) -> Result<(), tonic::Code> {
+    let config = server::Config::read(&cluster.path("nodes/1/node.toml")).unwrap();
+    call_at(cluster, identity, &config.listen.front.to_string())
+}
+
+pub(crate) fn call_at(cluster: &Cluster, identity: &str, address: &str) -> Result<(), tonic::Code> {
     let read = |path: &str| std::fs::read_to_string(cluster.path(path)).unwrap();
     let [certificate, key] = ["pem", "key"].map(|ending| read(&format!("{identity}.{ending}")));
     let tls = Tls::from_pem(&read("ca/peer.pem"), &certificate, &key, "127.0.0.1");
-    let config = server::Config::read(&cluster.path("nodes/1/node.toml")).unwrap();
     tokio::runtime::Runtime::new().unwrap().block_on(async {
-        let channel = tls.channel(&config.listen.front.to_string()).unwrap();
+        let channel = tls.channel(address).unwrap();
         let mut client = AuthServiceClient::new(channel);
         let response = client.list_landing_options(ListLandingOptionsRequest::default());
         response.await.map(drop).map_err(|status| status.code())

@@ -78,6 +78,26 @@ fn expired_certificate_of_the_only_front_end_is_an_outage_until_its_next_good_ca
 }
 
 #[test]
+fn front_end_that_also_reaches_the_back_listener_is_named_in_the_first_answer() {
+    let cluster = with_people();
+    let config = server::Config::read(&cluster.path("nodes/1/node.toml")).unwrap();
+    let back = config.listen.back.to_string();
+    crate::cluster::until("some of its connections are refused", || {
+        crate::audit::history::call_at(&cluster, "front-ends/web-1", &back).unwrap_err();
+        call_as_front_end(&cluster);
+        let answer = READER.status(&cluster)["answers"]["login"]["text"].to_string();
+        answer.contains("Yes, at east. But not always through front-end/web-1.")
+    });
+    let cause = "connects to a listener for other callers";
+    let refused = READER
+        .sees_with(&cluster, Code::CallerRefused, cause)
+        .advises("physical", "correct the port");
+    let status = READER.status(&cluster).to_string();
+    assert!(status.contains("partly refused"), "{status}");
+    refused.goes(&cluster);
+}
+
+#[test]
 fn rejected_certificate_with_a_front_ends_name_but_another_key_proves_nothing() {
     let cluster = with_people();
     let other = fs::read_to_string(cluster.path("back-ends/ccms-1.key")).unwrap();

@@ -284,7 +284,7 @@ impl ListenerSet {
                 let handshake = TlsConnection::handshake(socket, permit, config, stopping);
                 let (result, rejected) = Box::pin(rejected::observe(handshake)).await;
                 if let Some((node, (leaf, error))) = node.zip(rejected) {
-                    caller_contacts::record_certificate(&node, &leaf, &error);
+                    caller_contacts::record_certificate(&node, listener, &leaf, &error);
                 }
                 match result {
                     Ok(connection) => drop(established.send(connection).await),

@@ -16,12 +16,13 @@ use crate::render::{Output, Table, wire};
 const HEADINGS: [&str; 8] = [
     "TIME", "EVENT", "LASTED", "OUTAGE", "LOSS", "DETAIL", "BY", "REASON",
 ];
-/// The causes of an outage that leave no trace in the nodes' records.
-const UNSEEN: [&str; 4] = [
+/// The causes of an outage for which the nodes record none.
+const UNSEEN: [&str; 5] = [
     "the balancer",
     "the portal",
     "DNS",
     "the network to the nodes",
+    "a hold or a setting, such as a login method that is off",
 ];
 
 /// Flags of `history`.
@@ -75,7 +76,7 @@ pub async fn run(flags: &History, output: Output) -> Result<(), Failure> {
     output.list(&list, || table(&history.events))?;
     if !output.json() {
         output.note(&format!(
-            "the nodes cannot see an outage that is caused by: {}",
+            "the nodes record no outage that is caused by: {}",
             UNSEEN.join(", ")
         ));
     }

@@ -7,7 +7,7 @@ use domain::topology::protection::Mode;
 use proto::health::Code;
 use proto::operator::v1::{AnswerState, FindingImpact as Impact, HealthAnswer};
 
-use super::callers::cut_off_front_ends;
+use super::callers::refused_front_ends;
 use super::finding::{Finding, Findings};
 use super::protection::{OldPrimary, returning};
 use super::sessions::codes_paused_until;
@@ -149,13 +149,15 @@ fn served(survey: &Survey<'_>, centre: &CentreName, findings: &Findings) -> Heal
         let text = format!("Not yet: {centre} serves, but no front end is set up.");
         return answer(AnswerState::NoAsPlanned, text);
     }
-    let mut text = match cut_off_front_ends(survey, centre).as_slice() {
-        [] => format!("Yes, at {centre}."),
-        refused => format!(
-            "Yes, at {centre}. But not through {}.",
-            refused.join(" or ")
-        ),
-    };
+    let mut text = format!("Yes, at {centre}.");
+    let refused = refused_front_ends(survey, centre);
+    for (is_cut_off, how) in [(true, "not"), (false, "not always")] {
+        let callers = refused.iter().filter(|one| one.is_cut_off == is_cut_off);
+        let names = Vec::from_iter(callers.map(|one| one.id.to_string()));
+        if !names.is_empty() {
+            text += &format!(" But {how} through {}.", names.join(" or "));
+        }
+    }
     if let Some(until) = codes_paused_until(survey) {
         let seconds = until.since(survey.now).div_ceil(1_000);
         text += &format!(" Authenticator codes are refused for another {seconds} s.");

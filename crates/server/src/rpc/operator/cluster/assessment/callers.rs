@@ -21,6 +21,7 @@ const NAMED_MAX: usize = 8;
 enum Obstacle {
     Expired,
     Invalid,
+    WrongListener,
     OtherKey,
     NotGranted,
     Held,
@@ -33,6 +34,7 @@ impl Obstacle {
         match self {
             Self::Expired => format!("the certificate of {id} has expired"),
             Self::Invalid => format!("the certificate of {id} is not trusted, or not valid yet"),
+            Self::WrongListener => format!("{id} connects to a listener for other callers"),
             Self::OtherKey => format!("{id} calls with another key than its registered one"),
             Self::NotGranted => format!("no grant covers the operation of {id}"),
             Self::Held => format!("{id} is on hold"),
@@ -51,6 +53,10 @@ impl Obstacle {
             Self::Invalid => format!(
                 "give {id} a certificate from a CA in the nodes' anchors, with its intermediates, \
                  and check the clocks; the nodes' logs have the cause"
+            ),
+            Self::WrongListener => format!(
+                "correct the port in the settings of {id}, or in the balancer's server lines; the \
+                 nodes' logs name the listener that it reached"
             ),
             Self::OtherKey => format!(
                 "install the registered key at {id}; or, if its new key is yours, have two \
@@ -85,6 +91,8 @@ struct Group<'a> {
     /// `None` for the back ends.
     portal: Option<Portal>,
     working: Vec<&'a CallerId>,
+    /// Whether a working one is refused on some of its connections.
+    is_partly_refused: bool,
     /// The easiest to repair come first.
     blocked: Vec<(Obstacle, &'a CallerId)>,
 }
@@ -106,6 +114,7 @@ impl<'a> Callers<'a> {
         self.registration(&caller.id).unwrap_or(match caller.why {
             CallerRefusal::CertificateExpired => Obstacle::Expired,
             CallerRefusal::CertificateInvalid | CallerRefusal::Unspecified => Obstacle::Invalid,
+            CallerRefusal::WrongListener => Obstacle::WrongListener,
             CallerRefusal::NotRegistered => Obstacle::OtherKey,
             CallerRefusal::NotGranted => Obstacle::NotGranted,
         })
@@ -140,6 +149,7 @@ impl<'a> Callers<'a> {
         blocked.sort();
         Group {
             portal,
+            is_partly_refused: self.refused.iter().any(|one| working.contains(&&one.id)),
             working,
             blocked,
         }
@@ -224,7 +234,7 @@ impl<'a> Callers<'a> {
             CallerId::FrontEnd(_) if caller.is_cut_off => "people who use it cannot log in",
             CallerId::BackEnd(_) if caller.is_cut_off => "its application cannot check tokens",
             CallerId::FrontEnd(_) | CallerId::BackEnd(_) => {
-                "some of its machines or connections fail, and others work"
+                "some of its connections have failed in the last 15 s, and others work"
             }
             CallerId::Script(_) | CallerId::Operator(_) => "its job does not run",
         };
@@ -252,6 +262,7 @@ impl Group<'_> {
             (0, _) if !is_used => (PartState::Unspecified, "not in use".to_owned()),
             (0, 0) => (PartState::Down, "none registered".to_owned()),
             (0, _) => (PartState::Down, "all refused".to_owned()),
+            (_, 0) if self.is_partly_refused => (PartState::Impaired, "partly refused".to_owned()),
             (count, 0) => (PartState::Working, format!("{count} registered")),
             (count, _) => (
                 PartState::Impaired,
@@ -303,8 +314,11 @@ pub(super) fn check(survey: &Survey<'_>, findings: &mut Findings) -> Vec<PartSta
     parts
 }
 
-/// The front ends that are registered and calling, but that the nodes refuse altogether.
-pub(super) fn cut_off_front_ends(survey: &Survey<'_>, serving: &domain::CentreName) -> Vec<String> {
+/// The front ends that are registered and calling, but that the nodes refuse wholly or in part.
+pub(super) fn refused_front_ends(
+    survey: &Survey<'_>,
+    serving: &domain::CentreName,
+) -> Vec<RefusedCaller> {
     let all = refused(survey.state, survey.views, serving, survey.now).into_iter();
     let is_real = |id: &CallerId| {
         survey
@@ -312,8 +326,7 @@ pub(super) fn cut_off_front_ends(survey: &Survey<'_>, serving: &domain::CentreNa
             .registered(id)
             .is_some_and(|known| !known.drill)
     };
-    all.filter(|one| one.is_cut_off && matches!(one.id, CallerId::FrontEnd(_)) && is_real(&one.id))
+    all.filter(|one| matches!(one.id, CallerId::FrontEnd(_)) && is_real(&one.id))
         .take(NAMED_MAX)
-        .map(|one| one.id.to_string())
         .collect()
 }

@@ -116,7 +116,7 @@ impl Finding {
     pub(super) fn new(code: Code, impact: Impact, observed: impl Into<String>) -> Self {
         let effect = match impact {
             Impact::Note | Impact::Unspecified => "this alone does not affect people",
-            Impact::Attention => "people are not affected yet",
+            Impact::Attention => "this alone does not affect people yet",
             Impact::Redundancy => "a spare node is missing",
             Impact::Service => "logins or changes can fail",
             Impact::Diverged => "nodes can give different responses",

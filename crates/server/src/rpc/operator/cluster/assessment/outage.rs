@@ -157,7 +157,8 @@ pub(super) fn start_nodes(survey: &Survey<'_>, centre: &CentreName) -> String {
     let ids = listed(&ids);
     if all_run && !nodes.is_empty() {
         format!(
-            "node {ids} of {centre} runs; repair the network to it from node {}",
+            "node {ids} of {centre} runs; repair the network to it from node {}, unless it is only \
+             just back",
             survey.own_id()
         )
     } else if nodes.is_empty() {

@@ -222,7 +222,7 @@ fn check_witness(survey: &Survey<'_>, view: &WitnessView<'_>, findings: &mut Fin
     };
     let settings = witnessing.settings();
     let effect = match (survey.has_witness(primary), survey.has_witness(secondary)) {
-        (true, true) => "people are not affected yet",
+        (true, true) => "this alone does not affect people yet",
         (true, false) => NO_TAKEOVER,
         (false, true) => "the primary would stop if it lost the secondary",
         (false, false) => "the loss of either centre would need operators",
