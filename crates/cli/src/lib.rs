@@ -71,9 +71,9 @@ fn report(result: Result<(), Failure>, output: Output) -> Option<Failure> {
             )
         }
         Ok(()) if operator::was_degraded() => {
-            let text = operator::protection::degraded_result();
-            output.note(text);
-            let what = text.lines().next().unwrap_or(text);
+            let text = operator::protection::degraded_result(output.json());
+            output.note(&text);
+            let what = text.lines().next().unwrap_or(&text);
             let failure = Failure::new(Exit::Loss, what).with_reason("DONE_UNPROTECTED");
             Some(failure.next("tidemark status"))
         }

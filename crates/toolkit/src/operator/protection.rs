@@ -93,14 +93,21 @@ pub fn secondary_only() -> Option<bool> {
 
 /// The last line of a command that succeeded while replication was degraded.
 #[must_use]
-pub fn degraded_result() -> &'static str {
+pub fn degraded_result(is_json: bool) -> String {
+    // Only the text output records a missing approval. The JSON document has `done` for that.
+    let result = if is_json { "accepted" } else { "done" };
     if AWAITS_APPROVAL.load(Ordering::Relaxed) {
         "your approval is recorded. Exit code 6 only reports that the data is not protected"
+            .to_owned()
     } else if RECOVERED.load(Ordering::Relaxed) {
-        "done, and the data is protected again. Exit code 6 only reports that it was not when \
-         the command began"
+        format!(
+            "{result}, and the data is protected again. Exit code 6 only reports that it was not \
+             when the command began"
+        )
     } else {
-        "done, but not protected yet: until the secondary centre confirms the change, it is \
-         lost if the primary fails\n  next: tidemark status"
+        format!(
+            "{result}, but not protected yet: until the secondary centre confirms the change, it \
+             is lost if the primary fails\n  next: tidemark status"
+        )
     }
 }

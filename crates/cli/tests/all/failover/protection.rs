@@ -28,6 +28,18 @@ fn change_unconfirmed_by_the_secondary_commits_and_exits_with_6() {
         "nothing was committed: {output}"
     );
     cluster.expect(&["status", "--nodes"], 0, &["WARNING", "DEGRADED since"]);
+    // A first approval completes nothing, in either format.
+    let approve = [
+        "method",
+        "set",
+        "--service",
+        "otp",
+        "off",
+        "--reason=test",
+        "--output=json",
+    ];
+    let output = cluster.expect(&approve, LOSS, &["\"done\": false", "not protected"]);
+    assert!(!output.contains(NOT_PROTECTED), "{output}");
     // JSON output is printed as usual. The exit code carries the warning.
     let json = [&["--output", "json"], &create("C00074")[..]].concat();
     cluster.expect(&json, LOSS, &["participants/C00074"]);
