@@ -127,7 +127,13 @@ def retirement(role: str) -> Fault:
         site = watch.site
         if not (site.machines.cluster / f"{role}s/spare.pem").exists():
             site.cli.run(f"certificate issue {role}/spare --dir=cluster")
-        site.approve(f"caller register cluster/{role}s/spare.pem")
+
+        def register() -> bool:
+            site.approve(f"caller register cluster/{role}s/spare.pem")
+            return True
+
+        # A returning primary takes the call until it learns of the promotion, and then refuses it.
+        until("the registration", register)
         site.callers[role] = "spare"
         reconnect(watch)
 
