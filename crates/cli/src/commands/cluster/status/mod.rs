@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use consensus::cluster::monitor::clock_check::STATUS_AGE_MAX;
 use proto::health::hosts::HostNames;
 use proto::health::{Code, reader};
 use proto::operator::v1::{
@@ -31,9 +32,6 @@ pub(super) mod source;
 mod watch;
 mod witness;
 
-/// The nodes report a peer as unreachable after at most this long.
-const FAILURE_DETECTION: Duration = Duration::from_secs(5);
-
 /// Shows the status. An error verdict is an exit code too, so that a monitor can use it.
 ///
 /// # Errors
@@ -49,7 +47,7 @@ pub async fn run(flags: &Status, output: Output) -> Result<(), Failure> {
     {
         // A centre that has just failed makes the addresses fail before the other nodes notice.
         output.progress("a public address fails; checking again whether the nodes are the cause");
-        tokio::time::sleep(FAILURE_DETECTION.saturating_sub(first.asked.elapsed())).await;
+        tokio::time::sleep(STATUS_AGE_MAX.saturating_sub(first.asked.elapsed())).await;
         report = StatusReport::fetch(&profile, nodes).await;
     }
     let report = report.inspect_err(|failure| {
