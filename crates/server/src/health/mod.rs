@@ -15,6 +15,8 @@ use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_server::{Health, HealthServer};
 use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
+use crate::transport::refused_watch::RefusedWatch;
+
 mod assessment;
 pub mod metrics;
 pub mod prediction;
@@ -82,9 +84,15 @@ impl Health for Service {
         &self,
         request: Request<HealthCheckRequest>,
     ) -> Result<Response<Self::WatchStream>, Status> {
+        let refused = request.extensions().get::<RefusedWatch>().cloned();
         let service = request.into_inner().service;
+        if let Some(refused) = refused.as_ref().filter(|_| service != STEERING_NAME) {
+            return Err(refused.refusal.clone());
+        }
         let probe = Arc::clone(&self.probe);
         let changes = stream::unfold(None, move |reported: Option<Option<bool>>| {
+            // A refused caller's watch counts against its limit for as long as the stream lives.
+            let _counted = &refused;
             let (probe, service) = (Arc::clone(&probe), service.clone());
             async move {
                 let mut now = probe(&service);

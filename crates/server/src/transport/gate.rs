@@ -1,8 +1,8 @@
 //! The layer that identifies the caller and the method before any service runs.
 //!
-//! Unregistered callers reach no service, not even health or reflection. The layer also adds an
-//! error reason to tonic's own errors, and adds the `tidemark-protection` header to responses that
-//! are not protected.
+//! Unregistered callers reach no service, except for one health watch (see `refused_watch`). The
+//! layer also adds an error reason to tonic's own errors, and adds the `tidemark-protection` header
+//! to responses that are not protected.
 
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
@@ -35,6 +35,7 @@ use crate::identity::{self, Caller, CertificateCache, Listener};
 use crate::transport::caller_certificates::CallerCertificates;
 use crate::transport::grpc_web::MissingAddress;
 use crate::transport::method_table::{MethodTable, Rpc, Target};
+use crate::transport::refused_watch::RefusedWatches;
 use crate::transport::rpc_metrics::RpcMetrics;
 use crate::transport::{caller_contacts, script_rights};
 
@@ -107,6 +108,7 @@ pub struct Gate {
     certificates: CertificateCache,
     caller_certificates: CallerCertificates,
     rpc_metrics: RpcMetrics,
+    refused_watches: RefusedWatches,
 }
 
 impl Gate {
@@ -121,6 +123,7 @@ impl Gate {
             certificates: CertificateCache::default(),
             caller_certificates: CallerCertificates::default(),
             rpc_metrics: RpcMetrics::default(),
+            refused_watches: RefusedWatches::default(),
         }
     }
 
@@ -540,7 +543,10 @@ where
 {
     type Response = Response<Body>;
     type Error = S::Error;
-    type Future = Either<GatedResponse<S::Future>, Ready<Result<Response<Body>, S::Error>>>;
+    type Future = Either<
+        GatedResponse<S::Future>,
+        Either<S::Future, Ready<Result<Response<Body>, S::Error>>>,
+    >;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
         self.inner.poll_ready(context)
@@ -572,7 +578,13 @@ where
                     job,
                 })
             }
-            Err(status) => Either::Right(future::ready(Ok(status.into_http()))),
+            Err(status) => {
+                let (watches, listener) = (&self.gate.refused_watches, self.gate.listener);
+                Either::Right(match watches.admit(listener, &mut request, status) {
+                    Ok(()) => Either::Left(self.inner.call(request)),
+                    Err(status) => Either::Right(future::ready(Ok(status.into_http()))),
+                })
+            }
         }
     }
 }

@@ -10,5 +10,6 @@ pub mod method_table;
 pub mod plain_http;
 #[cfg(debug_assertions)]
 mod reason_record;
+pub(crate) mod refused_watch;
 pub mod rpc_metrics;
 mod script_rights;

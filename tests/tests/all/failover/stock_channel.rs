@@ -10,19 +10,21 @@ use proto::operator::v1::Loss;
 use server::health::STEERING_NAME;
 use tests::Cluster;
 use tests::cast::{CARD, CHAN};
-use tests::cluster::{EAST, WEST, refused, until};
+use tests::cluster::{EAST, WAIT_TIMEOUT, WEST, refused, until};
+use tidemark::profile::Identity;
 use tidemark::render::refusal;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::Instant;
-use tonic::{Code, Status};
-use tonic_health::pb::HealthCheckRequest;
+use tonic::{Code, Status, Streaming};
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
+use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
 use crate::failover::centres::{assess, promote, wait_until_protected};
 use crate::failover::promotion::accepting;
 use crate::failover::under_load::switch_with_retry;
+use crate::security::approvals::{issue_certificate, register};
 
 /// The nodes to which a channel with health checks would send its calls.
 async fn chosen(endpoints: &[Endpoint]) -> Vec<u64> {
@@ -101,6 +103,55 @@ async fn health_name_selects_the_serving_centre_and_every_node_between_sessions(
     cluster.session_2().await;
     wait_until_chosen(&fronts, &[4, 5, 6]).await;
     wait_until_chosen(cluster.back(), &[4, 5, 6]).await;
+    cluster.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unregistered_caller_is_steered_to_its_refusal_and_the_same_watch_follows_a_switchover() {
+    let cluster = Box::pin(Cluster::pair()).await;
+    cluster.serves_at("2023-06-10 18:00").await;
+    wait_until_protected(&cluster).await;
+    wait_until_chosen(&fronts(&cluster), &[1]).await;
+    let certificate = issue_certificate(&cluster, "front-end/web-3", "front-ends").await;
+    let identity = Identity {
+        cert: "front-ends/web-3.pem".into(),
+        key: "front-ends/web-3.key".into(),
+    };
+    let [east, west] = [EAST, WEST].map(|centre| {
+        let at = cluster.front_at(centre).remove(0);
+        let mut nodes = cluster.profile().nodes().iter();
+        let address = &nodes.find(|node| node.id == at.node).unwrap().front;
+        let channel = tidemark::operator::dial(cluster.profile(), &identity, address).unwrap();
+        Endpoint { channel, ..at }
+    });
+    let watch = async |at: &Endpoint, service: &str| {
+        let service = service.to_owned();
+        let mut health = HealthClient::new(at.channel.clone());
+        let watch = health.watch(HealthCheckRequest { service }).await;
+        watch.map(tonic::Response::into_inner)
+    };
+    let next = async |watch: &mut Streaming<HealthCheckResponse>| {
+        let change = tokio::time::timeout(WAIT_TIMEOUT, watch.message()).await;
+        change.unwrap().unwrap().unwrap().status()
+    };
+
+    let mut at_east = watch(&east, STEERING_NAME).await.unwrap();
+    let mut at_west = watch(&west, STEERING_NAME).await.unwrap();
+    assert_eq!(next(&mut at_east).await, ServingStatus::Serving);
+    assert_eq!(next(&mut at_west).await, ServingStatus::NotServing);
+    let call = attempt(&east, &login(&cluster), false).await;
+    assert_eq!(refused(call), "CALLER_NOT_REGISTERED");
+    for other in ["", "tidemark.auth.v1.AuthService"] {
+        assert_eq!(refused(watch(&east, other).await), "CALLER_NOT_REGISTERED");
+    }
+
+    for name in ["alice", "bob"] {
+        register(&cluster, &certificate, name, false).await.unwrap();
+    }
+    attempt(&east, &login(&cluster), false).await.unwrap();
+    switch_with_retry(&cluster, WEST).await;
+    assert_eq!(next(&mut at_east).await, ServingStatus::NotServing);
+    assert_eq!(next(&mut at_west).await, ServingStatus::Serving);
     cluster.end().await;
 }
 

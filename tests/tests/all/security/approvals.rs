@@ -210,7 +210,7 @@ pub(crate) fn output() -> Output {
 }
 
 /// Issues a caller's certificate in the cluster's folder.
-async fn issue_certificate(cluster: &Cluster, caller: &str, kind: &str) -> PathBuf {
+pub(crate) async fn issue_certificate(cluster: &Cluster, caller: &str, kind: &str) -> PathBuf {
     let flags = certificate::Issue {
         out: None,
         request: None,
