@@ -165,6 +165,23 @@ fn late_mail_is_reported_until_it_is_delivered() {
 }
 
 #[test]
+fn lifetime_in_seconds_is_reported_until_it_is_corrected() {
+    let cluster = Cluster::start_nodes(&[EAST, WEST], || initialise(&[]));
+    let shown = tidemark(&["policy", "show", "--profile", &cluster.profile()]);
+    let shown = String::from_utf8(shown.stdout).unwrap();
+    let set = |policy: String| {
+        let file = save(&cluster, "policy.toml", policy);
+        approve_twice(&cluster, &format!("policy set {file}"));
+    };
+    set(shown.replace("login_life_ms = 300000", "login_life_ms = 300"));
+    let too_short = READER
+        .sees_with(&cluster, Code::SettingUnsafe, "login_life_ms = 300 is")
+        .advises("physical", "policy set");
+    set(shown);
+    too_short.goes(&cluster);
+}
+
+#[test]
 fn overdue_drill_ends_with_a_shadow_drill_which_is_reported_while_it_runs() {
     let cluster = Cluster::start_nodes(&[EAST, WEST], || initialise(&[]));
     cluster.wait_until_protected();
