@@ -49,7 +49,9 @@ class Browser:
         headers, _ = await self.request("POST", path, form, expect=303)
         return headers["location"]
 
-    async def request(self, method: str, path: str, body: str, expect: int) -> tuple[dict[str, str], str]:
+    async def request(
+        self, method: str, path: str, body: str, expect: int | None
+    ) -> tuple[dict[str, str], str]:
         cookies = "; ".join(f"{name}={value}" for name, value in self.cookies.items())
         self.writer.write(
             f"{method} {path} HTTP/1.1\r\nHost: localhost\r\nCookie: {cookies}\r\n"
@@ -58,7 +60,7 @@ class Browser:
             f"Content-Length: {len(body)}\r\n\r\n{body}".encode()
         )
         status, *lines = (await self.reader.readuntil(b"\r\n\r\n")).decode().strip().split("\r\n")
-        if status.split()[1] != str(expect):
+        if expect and status.split()[1] != str(expect):
             raise LoginRefused(f"{method} {path} returned {status}")
         headers = {}
         for line in lines:

@@ -38,5 +38,6 @@ pub use keys::CookieKeys;
 pub use server::{Monitoring, Portal};
 pub use status::{AddressMonitor, StatusPage};
 pub use web::{
-    Assets, Failure, FieldErrors, Layout, Notice, Reply, Tone, Visit, Width, secure_headers,
+    Assets, Failure, FieldErrors, Layout, Notice, Reply, Tone, Visit, WaitingRoom, Width,
+    secure_headers,
 };

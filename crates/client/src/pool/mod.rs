@@ -133,6 +133,27 @@ impl Pool {
         }
     }
 
+    /// Returns a handle whose calls start at the node with this position in the preferred centre,
+    /// counted round and round. It spreads work that each node does alone. Unless that node is the
+    /// preferred one, the handle's calls do not change the order of other calls.
+    #[must_use]
+    pub fn starting_at(&self, position: usize) -> Self {
+        let mut order = self.round();
+        let centre = order.front().map(|first| first.centre.clone());
+        let is_elsewhere = |at: &Arc<Endpoint>| Some(&at.centre) != centre.as_ref();
+        let nodes = order.iter().filter(|at| !is_elsewhere(at)).count();
+        let Some(skipped) = position.checked_rem(nodes).filter(|skipped| *skipped > 0) else {
+            return self.clone();
+        };
+        let sorted = order.make_contiguous();
+        sorted.sort_by_key(is_elsewhere);
+        sorted.split_at_mut(nodes).0.rotate_left(skipped);
+        Self {
+            order: Arc::new(Mutex::new(order)),
+            ..self.clone()
+        }
+    }
+
     /// Returns the endpoints, in the order in which they were given.
     #[must_use]
     pub fn endpoints(&self) -> &[Endpoint] {

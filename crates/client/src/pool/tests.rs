@@ -48,6 +48,19 @@ fn first_node(pool: &Pool) -> u64 {
 }
 
 #[tokio::test]
+async fn spread_calls_start_at_each_node_of_the_preferred_centre_and_leave_the_order_alone() {
+    let pool = pool();
+    assert!(run(&pool, vec![moved_to_west()]).await.0.is_ok());
+    let starts = [0, 1, 2, 3, 4].map(|position| first_node(&pool.starting_at(position)));
+    assert_eq!(starts, [4, 5, 6, 4, 5]);
+    let spread = pool.starting_at(2);
+    assert!(run(&spread, vec![refused_connection()]).await.0.is_ok());
+    assert_eq!(first_node(&spread), 4);
+    assert!(run(&pool.starting_at(1), Vec::new()).await.0.is_ok());
+    assert_eq!(first_node(&pool), 4);
+}
+
+#[tokio::test]
 async fn dead_and_leaderless_nodes_are_skipped_by_later_calls_too() {
     let pool = pool();
     let failures = vec![

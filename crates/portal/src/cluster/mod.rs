@@ -114,12 +114,14 @@ impl Cluster {
     /// The id never comes from the browser: a form that was sent twice would repeat it, and a
     /// repeated id revokes the token that the first call issued.
     ///
-    /// Sets `secondary_only` if the call removed access, and the primary has not recorded that.
+    /// `node` is the position of the first node to try, as in [`Pool::starting_at`]. Sets
+    /// `secondary_only` if the call removed access, and the primary has not recorded that.
     pub(crate) async fn call<M: Rpc>(
         &self,
         mut message: M,
         token: Option<&str>,
         client_address: &str,
+        node: usize,
         secondary_only: &AtomicBool,
     ) -> Result<M::Response, Error> {
         if let Some(id) = message.request_id_mut() {
@@ -128,7 +130,10 @@ impl Cluster {
                 client_address.clone_into(address);
             }
         }
-        let mut pool = token.map_or_else(|| self.front.clone(), |t| self.front.with_token(t));
+        let mut pool = self.front.starting_at(node);
+        if let Some(token) = token {
+            pool = pool.with_token(token);
+        }
         if M::METHOD.at_most_once {
             pool = pool.at_most_once().with_timeouts(SINGLE_ATTEMPT_TIMEOUTS);
         }
@@ -206,11 +211,9 @@ impl Cluster {
     /// The error names only the reason's code, because anybody may read it.
     pub(crate) async fn check_access(&self) -> Result<(), String> {
         let deadline = Deadline::after(INFO_TIMEOUT);
-        // An empty batch changes nothing, but needs the serving line's leader like any other.
-        let no_tokens = BatchIntrospectTokensRequest::default();
         let (front, back) = tokio::join!(
             Box::pin(self.read(ListLandingOptionsRequest::default(), deadline)),
-            Box::pin(read(&self.back, no_tokens, deadline)),
+            Box::pin(self.check_back_end(deadline)),
         );
         for (identity, error) in [("front end", front.err()), ("back end", back.err())] {
             if let Some(error) = error.filter(|error| !is_closed(error)) {
@@ -221,6 +224,12 @@ impl Cluster {
             }
         }
         Ok(())
+    }
+
+    /// Checks an empty batch of tokens. That changes nothing, but needs the serving line's leader.
+    pub(crate) async fn check_back_end(&self, deadline: Deadline) -> Result<(), Error> {
+        let no_tokens = BatchIntrospectTokensRequest::default();
+        read(&self.back, no_tokens, deadline).await.map(drop)
     }
 
     /// Calls the front-end listener with a message that two nodes may serve at the same time.

@@ -52,7 +52,7 @@ pub(super) struct ListenerSection {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct TlsSection {
-    cert: PathBuf,
+    pub(super) cert: PathBuf,
     key: PathBuf,
 }
 
@@ -83,11 +83,11 @@ pub struct StatusConfig {
 #[serde(deny_unknown_fields)]
 pub(super) struct StatusSection {
     listen: SocketAddr,
-    cert: PathBuf,
+    pub(super) cert: PathBuf,
     key: PathBuf,
-    operator_ca: PathBuf,
-    profile: PathBuf,
-    script: Option<String>,
+    pub(super) operator_ca: PathBuf,
+    pub(super) profile: PathBuf,
+    pub(super) script: Option<String>,
 }
 
 impl StatusSection {
@@ -121,7 +121,7 @@ impl StatusSection {
     }
 }
 
-fn certificates(
+pub(super) fn certificates(
     setting: &'static str,
     path: &Path,
 ) -> Result<Vec<CertificateDer<'static>>, ConfigError> {

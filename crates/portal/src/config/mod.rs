@@ -7,6 +7,7 @@ mod file;
 mod input;
 mod network;
 mod profile;
+mod review;
 #[cfg(test)]
 mod tests;
 
@@ -24,6 +25,7 @@ pub use file::StatusConfig;
 pub use input::ConfigError;
 pub use network::{Network, TrustedProxies};
 pub use profile::connect;
+pub use review::Review;
 
 use crate::cluster::Cluster;
 use crate::keys::CookieKeys;

@@ -1,6 +1,6 @@
 //! Trusted proxies, and the client address that follows from them.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use axum::http::HeaderMap;
 use serde::Deserialize;
@@ -21,6 +21,24 @@ impl Network {
             (IpAddr::V4(_), IpAddr::V6(_)) | (IpAddr::V6(_), IpAddr::V4(_)) => return false,
         };
         common_bits >= self.prefix
+    }
+
+    pub(super) fn is_loopback(self) -> bool {
+        self.address.is_loopback() || self.contains(Ipv4Addr::LOCALHOST.into())
+    }
+
+    /// Returns why no peer can be in this network.
+    pub(super) fn problem(self) -> Option<String> {
+        let (address, canonical) = (self.address, self.address.to_canonical());
+        let is_single = self.prefix == if address.is_ipv4() { 32 } else { 128 };
+        if canonical != address {
+            Some(format!(
+                "{address} matches no connection; write {canonical}"
+            ))
+        } else {
+            (address.is_unspecified() && is_single)
+                .then(|| format!("{address} matches no connection; list the proxy's address"))
+        }
     }
 }
 

@@ -74,6 +74,36 @@ pub(super) fn connect_as_script(
     profile.endpoints(path, "status.script", script, |node| &node.operator)
 }
 
+/// The certificate files with which the portal connects.
+pub(super) struct CertificateFiles {
+    pub(super) ca: PathBuf,
+    pub(super) front_end: PathBuf,
+    pub(super) back_end: PathBuf,
+}
+
+pub(super) fn certificate_files(
+    path: &Path,
+    front_end: Option<&str>,
+    back_end: Option<&str>,
+) -> Result<CertificateFiles, ConfigError> {
+    let profile = Profile::read("profile", path)?;
+    let folder = path.parent().unwrap_or(Path::new(""));
+    Ok(CertificateFiles {
+        ca: folder.join(&profile.ca),
+        front_end: folder.join(&select("front_end", &profile.front_ends, front_end)?.cert),
+        back_end: folder.join(&select("back_end", &profile.back_ends, back_end)?.cert),
+    })
+}
+
+pub(super) fn script_certificate(
+    path: &Path,
+    script: Option<&str>,
+) -> Result<PathBuf, ConfigError> {
+    let profile = Profile::read("status.profile", path)?;
+    let folder = path.parent().unwrap_or(Path::new(""));
+    Ok(folder.join(&select("status.script", &profile.scripts, script)?.cert))
+}
+
 /// Prepares the probes of the profile's public addresses.
 pub(super) fn prober(setting: &'static str, path: &Path) -> Result<Prober, ConfigError> {
     let profile = Profile::read(setting, path)?;

@@ -12,12 +12,12 @@ fn config(listen: &str, public_url: &str) -> Config {
     Config::new(listen, public_url, cluster, keys)
 }
 
-fn proxies(networks: &[&str]) -> TrustedProxies {
+pub(super) fn proxies(networks: &[&str]) -> TrustedProxies {
     let parse = |text: &&str| Network::try_from((*text).to_owned()).unwrap();
     TrustedProxies(networks.iter().map(parse).collect())
 }
 
-fn with_application(url: &str) -> Config {
+pub(super) fn with_application(url: &str) -> Config {
     let mut config = config("127.0.0.1:0", "https://login.example");
     config.trusted_proxies = proxies(&["127.0.0.1"]);
     config.applications.push(Application {

@@ -201,7 +201,7 @@ mod tests {
             CookieKeys::parse(&"ab".repeat(32)).unwrap(),
         );
         let source = Arc::new(KeySource {
-            site: Arc::new(Site::new(config)),
+            site: Arc::new(Site::new(config, crate::WaitingRoom::default())),
             last: Mutex::default(),
         });
         let state = || State(Arc::clone(&source));
@@ -213,6 +213,7 @@ mod tests {
         *source.last.lock().unwrap() = Some(GetKeySetResponse {
             issuer: "http://localhost/shadow".to_owned(),
             key_set: r#"{"keys":[]}"#.to_owned(),
+            client_issuers: Vec::new(),
         });
         assert_eq!(show_keys(state()).await.status(), StatusCode::OK);
         for (prefix, status) in [("/shadow", StatusCode::OK), ("", StatusCode::NOT_FOUND)] {

@@ -11,9 +11,9 @@ use axum::response::Response;
 use tokio::net::TcpListener;
 
 pub use self::monitoring::Monitoring;
-use crate::config::{Config, ConfigError};
+use crate::config::{Config, ConfigError, Review};
 use crate::listener::{self, Transport};
-use crate::web::{Failure, Site, handle_page, secure_headers};
+use crate::web::{Failure, Site, WaitingRoom, handle_page, secure_headers};
 use crate::{console, forward_auth, oidc, user};
 
 /// A configured portal, ready to serve.
@@ -30,8 +30,16 @@ impl Portal {
     /// # Errors
     /// If settings contradict each other.
     pub fn new(config: Config) -> Result<Self, ConfigError> {
+        Self::with_room(config, WaitingRoom::default())
+    }
+
+    /// Like `new`. People who wait at an earlier portal with this room keep their places.
+    ///
+    /// # Errors
+    /// If settings contradict each other.
+    pub fn with_room(config: Config, room: WaitingRoom) -> Result<Self, ConfigError> {
         config.validate()?;
-        let site = Arc::new(Site::new(config));
+        let site = Arc::new(Site::new(config, room));
         Ok(Self {
             monitoring: Monitoring::new(Arc::clone(&site)),
             site,
@@ -44,6 +52,12 @@ impl Portal {
     pub fn merge(mut self, pages: Router) -> Self {
         self.pages = self.pages.merge(pages);
         self
+    }
+
+    /// Compares the portal's settings with the cluster's, as [`Review::of_cluster`] does.
+    pub fn review(&self) -> impl Future<Output = Review> + Send + use<> {
+        let site = Arc::clone(&self.site);
+        async move { Review::of_cluster(&site.config).await }
     }
 
     /// Returns the portal's readiness and metrics, to serve on other listeners.
@@ -169,6 +183,8 @@ mod tests {
         let page = text(metrics.call(get("/metrics")).await.unwrap()).await;
         for line in [
             "tidemark_portal_ready 0\n",
+            "tidemark_portal_waiting_places 0\n",
+            "tidemark_portal_turned_away_total 0\n",
             "tidemark_portal_responses_total{status=\"4xx\"} 2\n",
             "tidemark_portal_responses_total{status=\"5xx\"} 0\n",
         ] {

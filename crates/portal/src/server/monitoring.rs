@@ -14,7 +14,7 @@ use axum::response::Response;
 use axum::routing::any;
 use listen::probe;
 use prometheus_client::encoding::text;
-use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::counter::{ConstCounter, Counter};
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::info::Info;
@@ -187,6 +187,13 @@ impl Monitoring {
         metrics.register("portal_ready", "1 if /readyz returns 200", ready);
         let help = "Responses of the public listener, by class of HTTP status";
         metrics.register("portal_responses", help, self.responses.clone());
+        let (room, places): (_, Gauge) = (&self.site.room, Gauge::default());
+        places.set(i64::try_from(room.places()).unwrap_or(i64::MAX));
+        let help = "Places that people take while they wait for password hashing";
+        metrics.register("portal_waiting_places", help, places);
+        let help = "Forms that found no waiting place, or waited too long";
+        let turned_away = ConstCounter::new(room.turned_away());
+        metrics.register("portal_turned_away", help, turned_away);
         if let Some(addresses) = &self.addresses {
             addresses.register(&mut metrics);
         }

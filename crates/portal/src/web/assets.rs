@@ -2,17 +2,21 @@
 
 use axum::Router;
 use axum::body::Bytes;
-use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
+use axum::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE};
 use axum::routing::get;
 use data_encoding::BASE64;
 
-use crate::config::{Brand, Colour, Font};
+use crate::config::{Brand, Colour, Font, Logo};
 use crate::keys::fingerprint;
 
 const STYLESHEET: &str = include_str!("../../assets/portal.css");
 const CONSOLE_STYLESHEET: &str = include_str!("../../assets/console.css");
 const SCRIPT: &[u8] = include_bytes!("../../assets/portal.js");
 const PASSKEY_SCRIPT: &[u8] = include_bytes!("../../assets/passkey.js");
+/// Drawing programs put an SVG's colours in styles, and embed its bitmaps and fonts. The sandbox keeps
+/// a file that is opened by itself away from the portal's origin.
+const IMAGE_POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; img-src data:; \
+                            font-src data:; frame-ancestors 'none'; sandbox";
 
 /// The static files of a brand.
 #[derive(Debug, Clone)]
@@ -88,13 +92,18 @@ impl Assets {
             let headers = [(CONTENT_TYPE, media_type), (CACHE_CONTROL, "max-age=86400")];
             get(move || std::future::ready((headers.clone(), bytes.clone())))
         };
-        let logo = &self.brand.logo;
+        let image = |image: &Logo| {
+            let headers = [
+                (CONTENT_TYPE, image.media_type),
+                (CACHE_CONTROL, "max-age=86400"),
+                (CONTENT_SECURITY_POLICY, IMAGE_POLICY),
+            ];
+            let bytes = image.bytes.clone();
+            get(move || std::future::ready((headers.clone(), bytes.clone())))
+        };
         let mut router = Router::new();
-        if let Some(image) = &self.brand.wordmark {
-            router = router.route(
-                "/assets/wordmark",
-                file(image.media_type, image.bytes.clone()),
-            );
+        if let Some(wordmark) = &self.brand.wordmark {
+            router = router.route("/assets/wordmark", image(wordmark));
         }
         if let Some(font) = &self.brand.font {
             router = router.route("/assets/font", file(font.media_type, font.bytes.clone()));
@@ -112,6 +121,6 @@ impl Assets {
                 "/assets/passkey.js",
                 file("text/javascript", Bytes::from_static(PASSKEY_SCRIPT)),
             )
-            .route("/assets/logo", file(logo.media_type, logo.bytes.clone()))
+            .route("/assets/logo", image(&self.brand.logo))
     }
 }

@@ -1,21 +1,50 @@
 //! Calls the cluster for a visitor, and warns them if a removal of access reached only the secondary.
 
-use std::sync::atomic::Ordering;
+use std::net::IpAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use proto::Rpc;
+use axum::http::request::Parts;
+use proto::auth::v1::BeginLoginRequest;
+use proto::{ErrorReason, Rpc};
 
+use super::turns::Arrival;
+use super::waiting::{WaitSignal, WaitingRoom};
 use super::{Failure, Notice, Tone, Visit};
 use crate::cluster::is_closed;
+
+/// What the calls of one request share.
+pub(super) struct CallContext {
+    room: WaitingRoom,
+    address: IpAddr,
+    /// The size of the request.
+    bytes: usize,
+    /// Whether a call removed access that the primary has not recorded.
+    secondary_only: AtomicBool,
+    pub(super) wait: WaitSignal,
+}
+
+impl CallContext {
+    pub(super) fn new(room: WaitingRoom, request: &Parts, address: IpAddr, body: &[u8]) -> Self {
+        let headers = request.headers.iter();
+        let headers: usize = headers
+            .map(|(name, value)| name.as_str().len() + value.len())
+            .sum();
+        let url = request.uri.path_and_query();
+        Self {
+            room,
+            address,
+            bytes: url.map_or(0, |url| url.as_str().len()) + headers + body.len(),
+            secondary_only: AtomicBool::new(false),
+            wait: WaitSignal::default(),
+        }
+    }
+}
 
 impl Visit {
     /// Calls the cluster for somebody who is not logged in.
     pub(crate) async fn call<M: Rpc>(&self, message: M) -> Result<M::Response, Failure> {
-        let (address, secondary_only) = self.call_context();
-        Ok(self
-            .config()
-            .cluster
-            .call(message, None, &address, secondary_only)
-            .await?)
+        let result = Box::pin(self.call_in_turn(message, None)).await;
+        Ok(result.ok_or_else(|| self.turned_away())??)
     }
 
     /// Calls the cluster with an access token.
@@ -24,13 +53,8 @@ impl Visit {
         token: &str,
         message: M,
     ) -> Result<M::Response, Failure> {
-        let (address, secondary_only) = self.call_context();
-        match self
-            .config()
-            .cluster
-            .call(message, Some(token), &address, secondary_only)
-            .await
-        {
+        let result = Box::pin(self.call_in_turn(message, Some(token))).await;
+        match result.ok_or_else(|| self.turned_away())? {
             // `LoginRequired` would claim that nothing was changed.
             Err(error) if M::METHOD.writes && error.outcome_unknown() => {
                 Err(Failure::Cluster(Box::new(error)))
@@ -40,9 +64,58 @@ impl Visit {
         }
     }
 
-    /// Adds that warning to the next page's notice, once.
+    /// Repeats a call for as long as the nodes have no room to hash its password. Logins make the
+    /// rush, so they always take turns; another call does so once a node has refused it. Returns
+    /// `None` if the call was turned away.
+    async fn call_in_turn<M: Rpc>(
+        &self,
+        message: M,
+        token: Option<&str>,
+    ) -> Option<Result<M::Response, client::Error>> {
+        let (context, cluster) = (self.call_context(), &self.config().cluster);
+        let address = context.address.to_string();
+        let is_login = M::METHOD.path == BeginLoginRequest::METHOD.path;
+        let arrival = Arrival {
+            address: context.address,
+            bytes: context.bytes,
+            was_refused: !is_login,
+        };
+        let mut attempts = None;
+        if is_login {
+            attempts = Some(context.room.enter(arrival, &context.wait).await?);
+        }
+        loop {
+            let node = attempts.as_ref().map_or(0, |attempts| attempts.node());
+            let only = &context.secondary_only;
+            match cluster
+                .call(message.clone(), token, &address, node, only)
+                .await
+            {
+                // Each attempt has a new request id. That is safe unless an earlier node may have
+                // applied the call, and a second login does no harm.
+                Err(error)
+                    if error.is(ErrorReason::HashingQueueFull)
+                        && (is_login || !error.outcome_unknown()) => {}
+                result => return Some(result),
+            }
+            if attempts.is_none() {
+                attempts = context.room.enter(arrival, &context.wait).await;
+            }
+            attempts.as_mut()?.pause().await.then_some(())?;
+        }
+    }
+
+    fn turned_away(&self) -> Failure {
+        Failure::Invalid(self.common().turned_away)
+    }
+
+    /// Adds the warning about a removal to the next page's notice, once.
     pub(super) fn with_removal_warning(&self, notice: Option<Notice>) -> Option<Notice> {
-        if !self.call_context().1.swap(false, Ordering::Relaxed) {
+        if !self
+            .call_context()
+            .secondary_only
+            .swap(false, Ordering::Relaxed)
+        {
             return notice;
         }
         let mut notice = notice.unwrap_or_else(|| Notice::new(Tone::Warning, ""));

@@ -13,13 +13,15 @@ use axum::response::{IntoResponse, Response};
 use url::Url;
 
 use super::cookies::unix_seconds;
-use super::failure::Failure;
+use super::failure::{Failure, Reply};
 use super::form::{UnsentForm, is_cross_origin};
 use super::format;
 use super::layout::{Notice, Tone, Width};
 use super::site::Site;
+use super::submissions::Outcome;
 use super::upload::UPLOAD_PATH;
 use super::visit::Visit;
+use super::waiting;
 use crate::cluster::Deadline;
 use crate::config::RESUME_PATH;
 use crate::i18n::{CommonTexts, ConsoleTexts};
@@ -80,6 +82,9 @@ pub(crate) async fn handle_page(
     if is_form && let Some(refusal) = check_form(&visit, &parts.headers, body.is_some()).await {
         return finish(&visit, refusal);
     }
+    if !is_form && let Some(reply) = Box::pin(waiting::poll(&visit, &site.room)).await {
+        return Box::pin(conclude(&visit, reply)).await;
+    }
 
     // The form token in the body is unique to one browser and one rendering of the page. The card
     // listener's redirect is a GET, but spends a proof, so its flow cookie stands in for the token.
@@ -95,6 +100,7 @@ pub(crate) async fn handle_page(
     };
     parts.extensions.insert(visit.clone());
     let request = Request::from_parts(parts, Body::from(form));
+    let (submitter, waiter) = (visit.clone(), visit.clone());
     let handler = Box::pin(async move {
         let mut response = next.run(request).await;
         if let Some(failure) = response.extensions_mut().remove::<Failure>() {
@@ -102,9 +108,24 @@ pub(crate) async fn handle_page(
         }
         finish(&visit, response)
     });
-    match key {
-        Some(key) => site.duplicates.run_once(key, handler).await,
-        None => handler.await,
+    let Some(key) = key else {
+        return handler.await;
+    };
+    let waits = async move { waiter.call_context().wait.needs_page().await };
+    match site.room.submissions.run_once(key, handler, waits).await {
+        Outcome::Done(response) => response,
+        Outcome::Waiting(id) => {
+            let mut response = waiting::redirect(&submitter, id);
+            allow_popup(&submitter, response.headers_mut());
+            response
+        }
+    }
+}
+
+async fn conclude(visit: &Visit, reply: Reply) -> Response {
+    match reply {
+        Ok(response) => finish(visit, response),
+        Err(failure) => finish(visit, report(visit, &failure).await),
     }
 }
 
@@ -211,6 +232,11 @@ async fn error_page(visit: &Visit, status: StatusCode, title: &str, notice: &Not
 fn finish(visit: &Visit, mut response: Response) -> Response {
     let headers = response.headers_mut();
     visit.jar().write_to(headers);
+    allow_popup(visit, headers);
+    response
+}
+
+fn allow_popup(visit: &Visit, headers: &mut HeaderMap) {
     let path = visit.path_and_query().0;
     if may_be_in_popup(
         path.strip_prefix(visit.base()).unwrap_or(path),
@@ -218,7 +244,6 @@ fn finish(visit: &Visit, mut response: Response) -> Response {
     ) {
         headers.insert(OPENER_POLICY, HeaderValue::from_static("unsafe-none"));
     }
-    response
 }
 
 /// Whether a page of an area is on the way from an OpenID Connect client and back. A popup loses its

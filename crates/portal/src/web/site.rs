@@ -1,7 +1,7 @@
 //! The state that all requests share.
 
 use super::assets::Assets;
-use super::duplicates::DuplicateFilter;
+use super::waiting::WaitingRoom;
 use crate::config::Config;
 use crate::proxy_log::ProxyLog;
 
@@ -10,15 +10,15 @@ use crate::proxy_log::ProxyLog;
 pub(crate) struct Site {
     pub(crate) config: Config,
     pub(crate) assets: Assets,
-    pub(super) duplicates: DuplicateFilter,
+    pub(crate) room: WaitingRoom,
     pub(super) proxy_log: ProxyLog,
 }
 
 impl Site {
-    pub(crate) fn new(config: Config) -> Self {
+    pub(crate) fn new(config: Config, room: WaitingRoom) -> Self {
         Self {
             assets: Assets::new(config.brand.clone()),
-            duplicates: DuplicateFilter::default(),
+            room,
             proxy_log: ProxyLog::default(),
             config,
         }

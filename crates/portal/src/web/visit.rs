@@ -1,7 +1,6 @@
 //! One request as a handler sees it: language, cookies, form, login and calls to the cluster.
 
 use std::net::IpAddr;
-use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
 use askama::Template;
@@ -18,6 +17,7 @@ use proto::token::v1::{Denial, Introspection};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::calls::CallContext;
 use super::cookies::{CookieJar, select_language, unix_seconds};
 use super::failure::{Failure, Reply};
 use super::fields;
@@ -54,7 +54,7 @@ struct Context {
     area: Area,
     language: Language,
     zone: TimeZone,
-    address: IpAddr,
+    calls: CallContext,
     /// `None` if the request carries a form or a card's proof.
     page_deadline: Option<Deadline>,
     /// The path and query, safe to redirect to.
@@ -69,8 +69,6 @@ struct Context {
     submitted: Option<FormToken>,
     /// The token for the forms of the response.
     issued: OnceLock<String>,
-    /// Whether a call removed access that the primary has not recorded.
-    secondary_only: AtomicBool,
     /// Whether the login lives on a branch. Set once the cluster has confirmed the login.
     on_branch: OnceLock<bool>,
     user_agent: String,
@@ -144,7 +142,7 @@ impl Visit {
             area,
             language,
             zone,
-            address,
+            calls: CallContext::new(site.room.clone(), request, address, body),
             page_deadline: is_page.then_some(page_deadline),
             page: page.unwrap_or("/").to_owned(),
             cookie,
@@ -154,7 +152,6 @@ impl Visit {
                 .or(restored),
             submitted: submitted.filter(|token: &FormToken| token.browser == browser),
             issued: OnceLock::new(),
-            secondary_only: AtomicBool::new(false),
             on_branch: OnceLock::new(),
             user_agent: user_agent
                 .unwrap_or_default()
@@ -561,9 +558,8 @@ impl Visit {
         Ok(checked.await?)
     }
 
-    /// The person's address, and the flag that a removal of access has reached only the secondary.
-    pub(super) fn call_context(&self) -> (String, &AtomicBool) {
-        (self.0.address.to_string(), &self.0.secondary_only)
+    pub(super) fn call_context(&self) -> &CallContext {
+        &self.0.calls
     }
 }
 

@@ -13,6 +13,7 @@ mod openid;
 mod requests;
 mod robustness;
 mod routine;
+mod rush;
 mod setup;
 mod users;
 

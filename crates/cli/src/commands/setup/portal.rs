@@ -9,7 +9,8 @@ use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::time::Duration;
 
-use ::portal::{Config, ConfigError, CookieKeys, StatusPage};
+use ::portal::config::Review;
+use ::portal::{Config, ConfigError, CookieKeys, StatusPage, WaitingRoom};
 use clap::Args;
 use client::{Pool, RequestIds, Tls, rpc};
 use futures::FutureExt as _;
@@ -44,9 +45,12 @@ pub struct Portal {
     /// Write the configuration and a cookie key for the cluster of this profile, and exit.
     #[arg(long, value_name = "PROFILE", conflicts_with_all = ["check", "follow_clock"])]
     pub init: Option<PathBuf>,
-    /// Check the configuration, and exit.
+    /// Check the configuration, compare it with the cluster's settings, and exit.
     #[arg(long)]
     pub check: bool,
+    /// With --check, read only the files, and call no node.
+    #[arg(long, requires = "check")]
+    pub offline: bool,
     /// Follow a test cluster's simulated clock, read as the first operator of this profile.
     #[arg(long, value_name = "PROFILE")]
     pub follow_clock: Option<PathBuf>,
@@ -70,8 +74,7 @@ pub async fn run(flags: &Portal, output: Output) -> Result<(), Failure> {
     let path = &flags.config;
     let config = Config::load(path).map_err(|error| config_failure(path, &error))?;
     if flags.check {
-        output.note(&format!("{} is valid", path.display()));
-        return Ok(());
+        return check(&config, flags, output).await;
     }
     let clock = flags.follow_clock.as_deref();
     let clock = clock.map(operator_pool).transpose()?;
@@ -115,6 +118,27 @@ pub async fn run(flags: &Portal, output: Output) -> Result<(), Failure> {
     result
 }
 
+/// Reports every mistake at once. Warnings do not change the exit code.
+async fn check(config: &Config, flags: &Portal, output: Output) -> Result<(), Failure> {
+    let (path, shown) = (&flags.config, flags.config.display());
+    let mut review =
+        Review::of_files(config, path).map_err(|error| config_failure(path, &error))?;
+    if !flags.offline {
+        let compared = Review::of_cluster(config).await;
+        review.mistakes.extend(compared.mistakes);
+        review.warnings.extend(compared.warnings);
+    }
+    for warning in &review.warnings {
+        output.note(&format!("warning: {shown}: {warning}"));
+    }
+    if review.mistakes.is_empty() {
+        output.note(&format!("{shown} is valid"));
+        return Ok(());
+    }
+    let mistakes = review.mistakes.iter().map(|one| format!("{shown}: {one}"));
+    Err(Failure::pre_check(Vec::from_iter(mistakes).join("\n  ")))
+}
+
 /// The portal's sockets. They stay open across reloads, so that no connection is refused.
 struct Listeners {
     addresses: ListenAddresses,
@@ -122,6 +146,8 @@ struct Listeners {
     status: Option<std::net::TcpListener>,
     health: Option<std::net::TcpListener>,
     metrics: Option<std::net::TcpListener>,
+    /// People also keep their waiting places across reloads.
+    room: WaitingRoom,
 }
 
 /// The listeners' addresses as configured: a port may be 0.
@@ -153,6 +179,7 @@ impl Listeners {
             health: bind_if_set(addresses.health, "health.listen", path).await?,
             metrics: bind_if_set(addresses.metrics, "metrics.listen", path).await?,
             addresses,
+            room: WaitingRoom::default(),
         })
     }
 
@@ -187,11 +214,15 @@ impl Listeners {
         let status = self.status.as_ref().map(share).transpose()?;
         let health = self.health.as_ref().map(share).transpose()?;
         let metrics = self.metrics.as_ref().map(share).transpose()?;
+        let review = Review::of_files(&config, path);
+        review.map_err(|error| config_failure(path, &error))?.log();
         let settings = config.status.take();
         let page = settings.map(|settings| StatusPage::new(settings, config.brand.clone()));
         let addresses = page.as_ref().map(StatusPage::addresses);
         let ids = config.cluster.request_ids().clone();
-        let portal = ::portal::Portal::new(config).map_err(|error| config_failure(path, &error))?;
+        let portal = ::portal::Portal::with_room(config, self.room.clone())
+            .map_err(|error| config_failure(path, &error))?;
+        let compared = portal.review();
         let (running, replaced) = oneshot::channel();
         let replaced = replaced.map(drop).shared();
         if let Some((page, listener)) = page.zip(status) {
@@ -208,10 +239,16 @@ impl Listeners {
             tokio::select! {
                 () = portal.serve(pages, replaced) => {}
                 never = follow_clock(clock, ids) => match never {},
+                never = log_when_done(compared) => match never {},
             }
         });
         Ok(running)
     }
+}
+
+async fn log_when_done(review: impl Future<Output = Review>) -> Infallible {
+    review.await.log();
+    std::future::pending().await
 }
 
 async fn bind(

@@ -58,7 +58,7 @@ fn each_secret_has_only_its_holders_keys_and_none_of_an_operator_or_a_ca() {
         "witness/witness: witness/witness.key",
     ];
     assert_eq!(Vec::from_iter(sites), expected);
-    let check = "portal --check --config cluster/portal.toml";
+    let check = "portal --check --offline --config cluster/portal.toml";
     expect(folder.path(), check, DONE, "is valid");
 }
 

@@ -97,7 +97,7 @@ fn init_wraps_the_keys_and_configures_nodes_portal_and_balancer() {
 
     expect(
         folder,
-        "portal --check --config cluster/portal.toml",
+        "portal --check --offline --config cluster/portal.toml",
         DONE,
         "is valid",
     );

@@ -1,5 +1,6 @@
 //! Tests of `tidemark portal` and the browser demo.
 
+mod check;
 mod demo;
 pub(crate) mod http;
 pub(crate) mod london;

@@ -30,6 +30,7 @@ use crate::edge::monitor::service::Service;
 use crate::edge::request::RpcCall;
 use crate::edge::veto::MainLineVeto;
 use crate::edge::{self, Edge};
+use crate::identity::Caller;
 
 const PAGE_DEFAULT: usize = 50;
 const PAGE_MAX: usize = 200;
@@ -189,7 +190,17 @@ async fn landing_options(
     let support = edge.support();
     let policy = state.policy();
     let passkeys = policy.passkeys.as_deref();
+    let (card_return_url, portals) = if let Caller::FrontEnd(id, portals) = &call.caller {
+        let urls = edge.parts().card_urls.as_ref();
+        (urls.and_then(|urls| urls.return_urls.get(id)), &portals[..])
+    } else {
+        (None, &[][..])
+    };
     Ok(auth::ListLandingOptionsResponse {
+        card_return_url: Some(card_return_url.cloned().unwrap_or_default()),
+        front_end_portals: Vec::from_iter(
+            portals.iter().map(|one| i32::from(convert::portal(*one))),
+        ),
         options,
         session: session_window(languages, &state, &service),
         password_rules: Some(auth::PasswordRules {

@@ -59,7 +59,10 @@ async fn key_set(
     let state = main.state();
     let mut clients = state.sso().applications().filter_map(Application::client);
     let with_ec = clients.any(|client| client.algorithm == Algorithm::Es256);
+    let live = (state.sso().applications()).filter(|one| one.retired.is_none());
+    let issuers = live.filter_map(|one| Some(one.client()?.issuer.clone()));
     Ok(wire::GetKeySetResponse {
+        client_issuers: Vec::from_iter(std::collections::BTreeSet::from_iter(issuers)),
         issuer: front_end.issuer(&body.origin),
         key_set: credential::jose::key_set(signing_key::published(&state), with_ec),
     })

@@ -42,7 +42,9 @@ pub(in crate::rpc::auth) async fn begin(
     }
     let lane = call.lane(address, &claimed.user_id);
     let account = claimed.account.as_ref();
-    let verdict = factor::verify_password(edge, &lane, password, account, Method::Otp).await?;
+    let verdict = factor::verify_password(edge, &lane, password, account, Method::Otp)
+        .await
+        .inspect_err(|why| edge.throttle().refund_if_busy(&call, address, why))?;
     let account = account.filter(|account| account.class == portal.class());
     let binding_id = claimed.binding_id();
     let code = RecoveryCode::parse(&body.recovery_code).map(|code| code.hash(&binding_id));
