@@ -104,9 +104,13 @@ fn init_wraps_the_keys_and_configures_nodes_portal_and_balancer() {
     assert!(read("portal.toml").contains("\"https://login.thames.example\""));
     let balancer = read("haproxy.cfg");
     for (text, times) in [
-        ("    server ", 6),
+        ("    server ", 9),
         ("bind :7444\n    bind :7445\n", 1),
         ("server node-1 a.example check port 7448\n", 2),
+        (
+            "allow-dup-ip init-addr 255.255.255.255\n    server node-1-dns a.example check port 7448\n",
+            2,
+        ),
         (
             "server told-node-2 fd00::2: backup track running/node-2\n",
             1,
