@@ -1,4 +1,4 @@
-"""Counts the examples' plumbing, and runs their programs and the guide's grpcurl login at `tidemark dev`.
+"""Checks the examples' plumbing, and runs their programs and the guide's grpcurl login at `tidemark dev`.
 
 usage: check_examples.py BUILT_EXAMPLES_FOLDER LANGUAGE...
 """
@@ -12,10 +12,11 @@ import sys
 import tempfile
 from pathlib import Path
 
+from channel_options import check_options
 from dev_service import WAIT_SECONDS, DevService, running_dev
 
 DOCS = Path(__file__).resolve().parents[2] / "docs"
-PLUMBING_LINES_MAX = 20
+PLUMBING_LINES_MAX = 50
 # So that the limit is not met by joining lines.
 COLUMNS_MAX = 120
 PLUMBING = {
@@ -36,11 +37,14 @@ PROGRAMS = {
 }
 
 
+def plumbing(language: str) -> str:
+    return re.sub(COMMENTS_AND_IMPORTS, "", (DOCS / "examples" / language / PLUMBING[language]).read_text())
+
+
 def check_plumbing() -> None:
     counts = []
     for language, name in PLUMBING.items():
-        code = re.sub(COMMENTS_AND_IMPORTS, "", (DOCS / "examples" / language / name).read_text())
-        lines = [line for line in code.splitlines() if line.strip()]
+        lines = [line for line in plumbing(language).splitlines() if line.strip()]
         assert 0 < len(lines) <= PLUMBING_LINES_MAX, f"{name} has {len(lines)} lines of plumbing"
         assert all(len(line) <= COLUMNS_MAX for line in lines), f"{name} has a line of over {COLUMNS_MAX}"
         counts.append(f"{language} {len(lines)}")
@@ -73,6 +77,8 @@ def check_grpcurl_guide(dev: DevService) -> None:
 
 def main() -> None:
     check_plumbing()
+    guide = (DOCS / "login/front-end.md").read_text("utf-8")
+    check_options(guide, {language: plumbing(language) for language in PLUMBING})
     with running_dev(Path(sys.argv[1]) / "dev.log") as dev:
         for language in sys.argv[2:]:
             check_program(dev, Path(sys.argv[1]) / language)

@@ -23,7 +23,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import grpc
-from channel import new_request_id
+from channel import OPTIONS, new_request_id
 from login import FrontEnd, reason
 from tidemark.account.v1 import account_pb2 as account
 from tidemark.auth.v1 import auth_service_pb2 as auth
@@ -117,6 +117,7 @@ def connect(user: Settings, is_shadow_branch: bool) -> grpc.Channel:
     options = [
         ("grpc.ssl_target_name_override", os.environ["TIDEMARK_DRILL_SERVER_NAME"]),
         ("grpc.service_config", json.dumps(config)),
+        *OPTIONS,
     ]
     return grpc.secure_channel(target(os.environ["TIDEMARK_DRILL_FRONT"].split()), tls, options)
 

@@ -1,12 +1,26 @@
 // The plumbing: a channel with mutual TLS and tidemark's service config, and request ids.
 
+import { subscribe } from "node:diagnostics_channel";
 import { readFileSync } from "node:fs";
+import type { Socket } from "node:net";
 import { credentials, Metadata, type ChannelCredentials, type ClientOptions } from "@grpc/grpc-js";
 
 export { v7 as newRequestId } from "uuid";
 
 type Files = Record<"serviceConfig" | "ca" | "cert" | "key", string>;
 type Service<Client> = new (target: string, tls: ChannelCredentials, options: ClientOptions) => Client;
+
+// grpc-js has no time limit for connecting, and Linux waits for up to 64 s between its own attempts.
+// This sets one for the process's connections to the targets' ports.
+const connectTimeoutMs = 5_000;
+const targetPorts = new Set<number>();
+subscribe("net.client.socket", (message) => {
+  const { socket } = message as { socket: Socket };
+  socket.once("connectionAttempt", (_address, port) => {
+    const giveUp = () => socket.connecting && socket.destroy(new Error("connect timed out"));
+    if (targetPorts.has(port)) setTimeout(giveUp, connectTimeoutMs).unref();
+  });
+});
 
 /**
  * Returns a client with a channel to a target such as `dns:///login.example.com:7443`. Keep it for all calls.
@@ -15,12 +29,16 @@ type Service<Client> = new (target: string, tls: ChannelCredentials, options: Cl
  */
 export function connect<Client>(service: Service<Client>, target: string, serverName: string, files: Files): Client {
   const tls = credentials.createSsl(readFileSync(files.ca), readFileSync(files.key), readFileSync(files.cert));
+  targetPorts.add(Number(target.split(":").at(-1)));
   return new service(target, tls, {
     "grpc.ssl_target_name_override": serverName,
     "grpc.service_config": readFileSync(files.serviceConfig, "utf8"),
     // A centre that loses power closes no connection. Pings notice that within a call's 30 s.
     "grpc.keepalive_time_ms": 10_000,
-    "grpc.keepalive_timeout_ms": 5_000,
+    "grpc.keepalive_timeout_ms": 3_000,
+    // After a long outage, the defaults would wait for up to two minutes more.
+    "grpc.max_reconnect_backoff_ms": 2_000,
+    "grpc.dns_min_time_between_resolutions_ms": 2_000,
   });
 }
 
