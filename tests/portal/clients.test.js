@@ -29,7 +29,9 @@ clientSuite("OpenID Connect clients", ({ site, visit }) => {
   }
 
   each(Object.keys(STARTERS), "% is registered and starts", async (_, name) => {
-    clients[name] = await STARTERS[name](site);
+    // After a power cut, a shipped client may start before the portal, or before its name resolves.
+    site.isPortalCutOff = name in SHIPPED;
+    clients[name] = await STARTERS[name](site).finally(() => (site.isPortalCutOff = false));
     const role = { apache: "ledger/approver", spring: "payments/approver", "oauth2-proxy": "wiki/reader" }[name];
     if (role) await site.grantRole(wong, role);
   });

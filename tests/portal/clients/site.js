@@ -30,6 +30,7 @@ export class Site {
     proxy.on("connect", ({ url }, client) => {
       client.on("error", () => client.destroy());
       if (url !== PORTAL_URL.host) return client.end("HTTP/1.1 403 Forbidden\r\n\r\n");
+      if (this.isPortalCutOff) return client.end("HTTP/1.1 502 Bad Gateway\r\n\r\n");
       const portal = connect(PORTAL_URL.port, HOST, () => client.write("HTTP/1.1 200 OK\r\n\r\n"));
       portal.on("error", () => client.destroy());
       client.on("close", () => portal.destroy());

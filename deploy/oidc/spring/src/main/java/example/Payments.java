@@ -11,6 +11,9 @@ import java.util.List;
 import java.util.Objects;
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.SpringBootApplication;
+import org.springframework.boot.context.properties.EnableConfigurationProperties;
+import org.springframework.boot.security.oauth2.client.autoconfigure.OAuth2ClientProperties;
+import org.springframework.boot.security.oauth2.client.autoconfigure.OAuth2ClientPropertiesMapper;
 import org.springframework.context.ApplicationEventPublisher;
 import org.springframework.context.annotation.Bean;
 import org.springframework.security.config.annotation.web.builders.HttpSecurity;
@@ -24,6 +27,8 @@ import org.springframework.security.oauth2.client.RefreshTokenOAuth2AuthorizedCl
 import org.springframework.security.oauth2.client.authentication.OAuth2AuthenticationToken;
 import org.springframework.security.oauth2.client.oidc.web.logout.OidcClientInitiatedLogoutSuccessHandler;
 import org.springframework.security.oauth2.client.registration.ClientRegistrationRepository;
+import org.springframework.security.oauth2.client.registration.InMemoryClientRegistrationRepository;
+import org.springframework.security.oauth2.client.registration.SupplierClientRegistrationRepository;
 import org.springframework.security.oauth2.client.web.HttpSessionOAuth2AuthorizedClientRepository;
 import org.springframework.security.oauth2.client.web.OAuth2AuthorizedClientRepository;
 import org.springframework.security.oauth2.core.OAuth2AuthorizationException;
@@ -38,6 +43,7 @@ import org.springframework.web.bind.annotation.RestController;
 
 /** An application that logs people in through tidemark. application.yml has its settings. */
 @SpringBootApplication
+@EnableConfigurationProperties(OAuth2ClientProperties.class)
 @RestController
 public class Payments {
     public static void main(String[] args) {
@@ -50,14 +56,22 @@ public class Payments {
         var atTidemark = new OidcClientInitiatedLogoutSuccessHandler(clients);
         atTidemark.setPostLogoutRedirectUri("{baseUrl}/logged-out");
         return http.authorizeHttpRequests(pages -> pages
-                        .requestMatchers("/logged-out", "/error").permitAll()
+                        .requestMatchers("/logged-out", "/login-failed", "/error").permitAll()
                         .requestMatchers("/approvals/**").hasRole("approver")
                         .anyRequest().authenticated())
-                .oauth2Login(withDefaults())
+                // Without a login page, Spring would read the registration at start.
+                .oauth2Login(login -> login.loginPage("/oauth2/authorization/tidemark").failureUrl("/login-failed"))
                 .logout(logout -> logout.logoutSuccessHandler(atTidemark))
                 .oidcLogout(logout -> logout.backChannel(withDefaults()))
                 .addFilterBefore(refreshOrLogOut(tokens), AnonymousAuthenticationFilter.class)
                 .build();
+    }
+
+    /** Reads the discovery document at first use. By default, Spring exits if the portal is down at start. */
+    @Bean
+    ClientRegistrationRepository clients(OAuth2ClientProperties settings) {
+        return new SupplierClientRegistrationRepository(() -> new InMemoryClientRegistrationRepository(
+                new OAuth2ClientPropertiesMapper(settings).asClientRegistrations()));
     }
 
     /** Turns the `roles` claim into Spring's roles. */
@@ -115,5 +129,10 @@ public class Payments {
     @GetMapping(path = "/logged-out", produces = "text/plain")
     String loggedOut() {
         return "You have logged out.";
+    }
+
+    @GetMapping(path = "/login-failed", produces = "text/plain")
+    String loginFailed() {
+        return "The login failed. Please start again.";
     }
 }
