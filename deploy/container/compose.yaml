@@ -13,7 +13,8 @@ x-service: &service
   <<: *container
   depends_on:
     init: {condition: service_completed_successfully}
-  restart: on-failure
+  # Unlike on-failure, this also starts the containers again after a reboot.
+  restart: unless-stopped
   stop_grace_period: 45s
 
 services:

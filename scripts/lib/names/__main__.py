@@ -1,5 +1,6 @@
 """Runs every case at once, each with a gateway, a name and nodes of its own."""
 
+import subprocess
 import sys
 import tempfile
 import time
@@ -9,11 +10,14 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
+from . import units
 from .gateway import Gateway, edited_by_hand, written_by_init
 from .network import DOMAIN, Failure, Names, Node
 
 # By default, HAProxy disables a server 30 s after its name has vanished.
 VANISHED_SECONDS = 36
+# HAProxy starts only after it has tried each name.
+START_SECONDS = 25
 
 
 @dataclass(frozen=True)
@@ -49,7 +53,7 @@ def run(case: Case, number: int, names: Names, folder: Path) -> str:
 
     def publish(node: Node | None) -> None:
         if case.kind in ("full", "short"):
-            names.records[full_name] = node.address if node else case.failure
+            names.records[full_name] = [node.address] if node else case.failure
         else:
             names.set_host(host, node.address if node else None)
 
@@ -58,18 +62,18 @@ def run(case: Case, number: int, names: Names, folder: Path) -> str:
     if case.kind != "full" and not case.follows_names:
         publish(first)
         with Gateway(folder, config, port, case.follows_names) as gateway:
-            gateway.wait_for(first.address, "present at start")
+            gateway.wait_for(first.address, "present at start", START_SECONDS)
             publish(None)
             gateway.hold(first.address, VANISHED_SECONDS, "vanished")
         return "works as at start"
 
     publish(None)
     with Gateway(folder, config, port, case.follows_names) as gateway:
-        gateway.wait_for("", "missing at start")
+        gateway.wait_for("", "missing at start", START_SECONDS)
         time.sleep(3)
         publish(first)
         if case.kind == "both":
-            names.records[full_name] = foreign.address
+            names.records[full_name] = [foreign.address]
         appeared = gateway.wait_for(first.address, "appeared")
         gateway.hold(first.address, 5, "appeared")
 
@@ -99,18 +103,22 @@ def run(case: Case, number: int, names: Names, folder: Path) -> str:
 
 def main() -> int:
     failed = 0
-    with tempfile.TemporaryDirectory() as scratch, ThreadPoolExecutor(len(CASES)) as pool:
-        names, runs = Names(Path(scratch)), []
+    with tempfile.TemporaryDirectory() as scratch, ThreadPoolExecutor(2 * len(CASES)) as pool:
+        names = Names(Path(scratch))
+        results = {
+            "nginx": pool.submit(units.nginx_needs_no_name),
+            "units": pool.submit(units.units_never_give_up),
+            "a timer's job": pool.submit(units.job_waits_for_the_cluster, names, Path(scratch, "job")),
+        }
         for number, case in enumerate(CASES):
-            folder = Path(scratch, str(number))
-            runs.append((case, folder, pool.submit(run, case, number, names, folder)))
+            results[str(case)] = pool.submit(run, case, number, names, Path(scratch, str(number)))
             time.sleep(0.3)
-        for case, folder, result in runs:
+        for title, result in results.items():
             try:
-                print(f"ok      {case}: {result.result()}")
-            except AssertionError as error:
+                print(f"ok      {title}: {result.result()}")
+            except (AssertionError, subprocess.SubprocessError) as error:
                 failed += 1
-                print(f"FAILED  {case}: {error}\n{(folder / 'log').read_text()[-1000:]}")
+                print(f"FAILED  {title}: {error}")
     return 1 if failed else 0
 
 

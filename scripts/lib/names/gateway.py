@@ -48,6 +48,10 @@ class Gateway(ExitStack):
         self.callback(process.terminate)
         return process
 
+    def failure(self, text: str) -> AssertionError:
+        log = [line for line in (self.folder / "log").read_text().splitlines() if "nameserver" not in line]
+        return AssertionError("\n    ".join([text, *log[-10:]]))
+
     def reload(self) -> None:
         def reloads() -> int:
             return (self.folder / "log").read_text().count("New worker")
@@ -70,20 +74,18 @@ class Gateway(ExitStack):
         except OSError:
             return ""
 
-    def wait_for(self, address: str, step: str) -> float:
+    def wait_for(self, address: str, step: str, limit: int = RECOVERY_SECONDS) -> float:
         """Returns the seconds until all connections reach `address`."""
         started, seen = time.monotonic(), set[str | None]()
-        while (elapsed := time.monotonic() - started) < RECOVERY_SECONDS:
+        while (elapsed := time.monotonic() - started) < limit:
             if (seen := {self.reached() for _ in range(STREAK)}) == {address}:
                 return elapsed
             time.sleep(0.2)
-        raise AssertionError(f"{step}: after {RECOVERY_SECONDS} s, clients reach {seen}, not {address!r}")
+        raise self.failure(f"{step}: after {limit} s, clients reach {seen}, not {address!r}")
 
     def hold(self, address: str, seconds: float, step: str) -> None:
         started = time.monotonic()
         while (elapsed := time.monotonic() - started) < seconds:
             if (seen := self.reached()) != address:
-                raise AssertionError(
-                    f"{step}: after {elapsed:.0f} s, a client reached {seen!r}, not {address}"
-                )
+                raise self.failure(f"{step}: after {elapsed:.0f} s, a client reached {seen!r}, not {address}")
             time.sleep(0.25)

@@ -29,8 +29,8 @@ class Names:
 
     def __init__(self, folder: Path) -> None:
         if [name for _, name in socket.if_nameindex()] != ["lo"]:
-            raise RuntimeError("this needs namespaces of its own; run scripts/steering names")
-        self.records: dict[str, str | Failure] = {}
+            raise RuntimeError("this needs namespaces of its own")
+        self.records: dict[str, list[str] | Failure] = {}
         self.hosts = folder / "hosts"
         self.hosts_lock = threading.Lock()
         for name, text in (
@@ -70,13 +70,15 @@ class Names:
         record = self.records.get(".".join(labels), Failure.NXDOMAIN)
         if record is Failure.SILENCE:
             return None
-        code, answer = 0, b""
+        code, answers = 0, []
         if isinstance(record, Failure):
             code = record.value
         elif kind == TYPE_A:
-            answer = struct.pack("!HHHIH", 0xC00C, TYPE_A, 1, 1, 4) + socket.inet_aton(record)
-        header = query[:2] + struct.pack("!5H", 0x8180 | code, 1, bool(answer), 0, 0)
-        return header + query[12 : end + 5] + answer
+            answers = [
+                struct.pack("!HHHIH4s", 0xC00C, TYPE_A, 1, 1, 4, socket.inet_aton(ip)) for ip in record
+            ]
+        header = query[:2] + struct.pack("!5H", 0x8180 | code, 1, len(answers), 0, 0)
+        return header + query[12 : end + 5] + b"".join(answers)
 
 
 class Node:
