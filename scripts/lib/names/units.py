@@ -66,7 +66,12 @@ def job_waits_for_the_cluster(names: Names, folder: Path) -> str:
         time.sleep(5)
         assert job.poll() is None, "the job did not wait for the names"
         names.records |= {f"east.{DOMAIN}": ["127.2.0.1"], f"west.{DOMAIN}": ["127.2.0.2"]}
-        serve(2)
+        primary, _ = serve(1), serve(2)
+        assert job.wait(60) == 0
+
+        primary.kill()
+        time.sleep(10)
+        job = launch(str(DEPLOY / WAIT_SCRIPT))
         time.sleep(10)
         assert job.poll() is None, "the job did not wait for the primary"
         serve(1)
