@@ -17,11 +17,13 @@ import hmac
 import secrets
 import select
 import subprocess
+import sys
 import threading
 import time
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from pathlib import Path
 
 import grpc
 
@@ -35,6 +37,16 @@ PAUSE_SECONDS = 0.08
 # The service config's timeout, and the start of a driver on a busy machine.
 CALL_SECONDS_MAX = 90
 STATUS_NAMES = {str(status.value[0]): status.name for status in grpc.StatusCode}
+
+
+def driver_commands(built: Path) -> dict[str, list[str]]:
+    classes = f"{built}/java/target/classes:{(built / 'java/target/classpath').read_text()}"
+    return {
+        "Go": [f"{built}/go/bin/driver"],
+        "Java": ["java", "-XX:TieredStopAtLevel=1", "-cp", classes, "example.Driver"],
+        "Python": [sys.executable, f"{built}/python/driver.py"],
+        "TypeScript": ["node", f"{built}/typescript/dist/src/driver.js"],
+    }
 
 
 @dataclass

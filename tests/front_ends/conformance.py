@@ -20,7 +20,7 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from client import Client, Login, People
+from client import Client, Login, People, driver_commands
 from dev_service import DevService, running_dev, running_haproxy
 
 PEOPLE = 600
@@ -212,13 +212,7 @@ class Launcher:
             "HAProxy": [f"dns:///{address}" for address in haproxy],
         }
         self.identities = [(caller["certificate"], caller["key"]) for caller in callers]
-        classes = f"{built}/java/target/classes:{(built / 'java/target/classpath').read_text()}"
-        self.drivers = {
-            "Go": [f"{built}/go/bin/driver"],
-            "Java": ["java", "-XX:TieredStopAtLevel=1", "-cp", classes, "example.Driver"],
-            "Python": [sys.executable, f"{built}/python/driver.py"],
-            "TypeScript": ["node", f"{built}/typescript/dist/src/driver.js"],
-        }
+        self.drivers = driver_commands(built)
 
     @contextmanager
     def start(self, service_config: str, *routes: str) -> Iterator[Run]:
