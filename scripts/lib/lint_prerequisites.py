@@ -38,6 +38,7 @@ ESSENTIAL = {"bsdutils", "util-linux"}
 # For each script, the packages that its `lacks` need not name.
 EXCEPTIONS = {
     # They run inside the machines, whose image has them.
+    "black-start": {"curl", "openssl"},
     "deployment": {"curl", "openssh-client"},
     # It imports the year's mail relay, but starts none.
     "histories": {"openssl"},

@@ -1,0 +1,1 @@
+"""The plan, the clients and the verdict of scripts/black-start, which runs the machines."""

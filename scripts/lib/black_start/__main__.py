@@ -1,0 +1,60 @@
+"""The steps that scripts/black-start runs.
+
+plan SEED WAIT_SECONDS_MAX          prints the kind of loss, and then each wait with its part
+accounts                            prints the people to import
+clients FOLDER RECORD LANGUAGE…     runs the clients
+await RECORD SECONDS                waits until every client is served again
+verdict RECORD                      prints the times, and fails if one is over its limit
+known-faults RECORD…                fails unless the records show each known fault of release 0.5.0
+"""
+
+import sys
+import time
+from pathlib import Path
+
+from .clients import people, run_clients
+from .plan import Plan
+from .record import Record
+from .verdict import KNOWN_FAULTS, report
+
+
+def await_service(path: Path, seconds: int) -> bool:
+    began = time.time()
+    while time.time() < began + seconds:
+        time.sleep(1)
+        record = Record.read(path)
+        if all(max(record.successes(client), default=0) > began for client in record.checks):
+            return True
+    return False
+
+
+def shows_known_faults(records: list[Record]) -> bool:
+    found = {name: any(map(shows, records)) for name, shows in KNOWN_FAULTS.items()}
+    for name, is_found in found.items():
+        print(f"{'found' if is_found else 'not found'}: {name}")
+    return all(found.values())
+
+
+def main(arguments: list[str]) -> bool:
+    match arguments:
+        case ["plan", seed, wait_seconds_max]:
+            plan = Plan.from_seed(int(seed), int(wait_seconds_max))
+            print(plan.loss)
+            print("\n".join(f"{wait} {part}" for wait, part in plan.steps))
+        case ["accounts"]:
+            print(people().csv(), end="")
+        case ["clients", folder, record, *languages]:
+            run_clients(Path(folder), Path(record), languages)
+        case ["await", record, seconds]:
+            return await_service(Path(record), int(seconds))
+        case ["verdict", record]:
+            return report(Record.read(Path(record)))
+        case ["known-faults", *records]:
+            return shows_known_faults([Record.read(Path(record)) for record in records])
+        case _:
+            sys.exit(__doc__)
+    return True
+
+
+if __name__ == "__main__":
+    sys.exit(0 if main(sys.argv[1:]) else 1)
